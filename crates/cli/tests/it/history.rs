@@ -26,19 +26,23 @@ fn history_outlives_a_restart_and_an_upgrade() {
 
     let stricter = place.read("todo/app.js").replace("title.trim() === ''", "title.includes('milk')");
     let stricter = place.write("stricter.js", stricter);
-    node.ask(&["upgrade", &stricter, "--dry-run"]).ended_with(1).prints(&["warning: ", "a todo needs a title"]);
+    node.ask(&["upgrade", &stricter, "--dry-run"]).ended_with(1).prints(&[
+        "new code: 2",
+        "warning: ",
+        "a todo needs a title",
+    ]);
     node.ask(&["upgrade", &stricter, "--note", "no milk"]).ended_with(0);
     node.ask(&["perform", "clear"]).ended_with(0);
     drop(node);
 
     let node = Node::start(&stricter, &flags);
     node.ask(&["perform", "add", "\"call home\""]).ended_with(0);
-    let log = node.ask(&["log"]).ended_with(0).says(&["history: states 0 to 5", "on disk"]);
+    let log = node.ask(&["log"]).ended_with(0).says(&["answered by http://", "history: states 0 to 5", "on disk"]);
     let expected = [
         ("1 ", "add \"buy milk\"", "\"ADDED\""),
         ("1 ", "add \"buy milk\"", "-> rejected: \"buy milk\" is on the list already"),
         ("2 ", "done 1", "\"DONE\""),
-        ("3 ", "", "-> upgrade: no milk"),
+        ("3 ", "-> upgrade", ": no milk"),
         ("4 ", "clear", "\"CLEARED\""),
         ("5 ", "add \"call home\"", "\"ADDED\""),
     ];

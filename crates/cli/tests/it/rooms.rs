@@ -122,7 +122,9 @@ fn options_that_cannot_work_are_refused() {
 fn remote_commands_and_upgrades_know_rooms() {
     let place = TestDir::new("rooms-remote");
     let node = Node::start(&place.write("tables.js", TABLES), &[]);
-    node.ask(&["perform", "add", "1", "--room", "a"]).ended_with(0);
+    let dry = node.ask(&["perform", "add", "1", "--room", "a", "--dry-run"]).ended_with(0).answers();
+    let real = node.ask(&["perform", "add", "1", "--room", "a"]).ended_with(0).answers();
+    assert_eq!(dry[0]["action"], real[0]["action"]);
     node.ask(&["perform", "add", "2", "--room", "b c"]).ended_with(0);
     node.ask(&["perform", "add", "1"]).says(&["pass --room NAME"]);
     assert_eq!(node.ask(&["rooms"]).stdout, "a\nb c\n");

@@ -123,6 +123,22 @@ impl ClientError {
         }
     }
 
+    /// Whether the node does not hold a requested state. Each node has its own history, so another one may.
+    pub(super) fn is_not_held(&self) -> bool {
+        self.code() == Some("not_held")
+    }
+
+    /// Adds to a `not_held` that other addresses were tried. `failed` has those that could not tell, with the causes.
+    pub(super) fn mention_others(mut self, failed: &[(String, String)]) -> ClientError {
+        if self.is_not_held()
+            && let ClientError::Refused { refusal, .. } = &mut self
+        {
+            let failed = if failed.is_empty() { String::new() } else { format!(" ({})", causes(failed)) };
+            refusal.message = format!("{}. No other given address returned it{failed}", refusal.message);
+        }
+        self
+    }
+
     /// Whether the node lacks the routes of the history, or calls as a user. Earlier releases have no code for that.
     pub(super) fn is_of_earlier_release(&self) -> bool {
         let ClientError::Refused { refusal, .. } = self else { return false };

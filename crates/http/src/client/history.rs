@@ -28,6 +28,14 @@ impl Client {
     /// # Errors
     /// Fails if no node responds, or with the code `bad_query` if the query is invalid.
     pub fn log(&self, query: &LogQuery) -> Result<LogPage, ClientError> {
+        self.log_with_address(query).map(|(page, _)| page)
+    }
+
+    /// Like [`log`](Self::log), and also returns the address of the node that answered, whose history it is.
+    ///
+    /// # Errors
+    /// As [`log`](Self::log).
+    pub fn log_with_address(&self, query: &LogQuery) -> Result<(LogPage, String), ClientError> {
         let parameters = [
             ("method", query.method.clone()),
             ("caller", query.caller.clone()),
@@ -44,13 +52,14 @@ impl Client {
             parameters.into_iter().filter_map(|(name, value)| Some(format!("{name}={}", escaped(&value?)))).collect();
         let path =
             if pairs.is_empty() { "/inspect/log".to_owned() } else { format!("/inspect/log?{}", pairs.join("&")) };
-        self.in_turn(&path, self.read_time, read_log).map_err(ClientError::explain_release)
+        let read = |address: &Address, answer: &Answer| read_log(address, answer).map(|it| (it, address.to_string()));
+        self.in_turn(&path, self.read_time, read).map_err(ClientError::explain_release)
     }
 
-    /// Returns the state at `index`, and how far back the node's history reaches.
+    /// Returns the state at `index`, and how far back the history of the first node that holds it reaches.
     ///
     /// # Errors
-    /// Fails if no node responds, or with the code `not_held` if the node does not hold that state.
+    /// Fails if no node responds, or with the code `not_held` if no node holds that state.
     pub fn state_at(&self, index: Index) -> Result<(Value, Reach), ClientError> {
         #[derive(Deserialize)]
         struct Past {

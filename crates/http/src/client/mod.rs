@@ -139,6 +139,20 @@ pub struct Upgrade {
     pub without: Vec<String>,
 }
 
+/// The whole result of an upgrade's dry run. See [`Client::try_upgrade_in_detail`].
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+#[non_exhaustive]
+pub struct TrialDetails {
+    /// The changes that the upgrade would make.
+    #[serde(flatten)]
+    pub report: TrialReport,
+    /// The [warnings](conflux::UpgradeTrial::warnings).
+    #[serde(default)]
+    pub warnings: Vec<String>,
+    /// The number of audited calls that were run with the new code; `None` from a node of an earlier release.
+    pub calls_tried: Option<u64>,
+}
+
 /// The application's state at one position in the history of actions.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 pub struct State {
@@ -392,19 +406,12 @@ impl Client {
         self.post_upgrade(upgrade, true)
     }
 
-    /// Like [`try_upgrade`](Self::try_upgrade), and also returns the [warnings](conflux::UpgradeTrial::warnings).
+    /// Like [`try_upgrade`](Self::try_upgrade), and also returns the warnings and the number of calls that were tried.
     ///
     /// # Errors
     /// As [`upgrade`](Self::upgrade).
-    pub fn try_upgrade_with_warnings(&self, upgrade: &Upgrade) -> Result<(TrialReport, Vec<String>), ClientError> {
-        #[derive(Deserialize)]
-        struct Trial {
-            #[serde(flatten)]
-            report: TrialReport,
-            #[serde(default)]
-            warnings: Vec<String>,
-        }
-        self.post_upgrade(upgrade, true).map(|Trial { report, warnings }| (report, warnings))
+    pub fn try_upgrade_in_detail(&self, upgrade: &Upgrade) -> Result<TrialDetails, ClientError> {
+        self.post_upgrade(upgrade, true)
     }
 
     /// Switches the cluster to the newest disk and wire formats that its nodes support. Returns their version number.
@@ -632,11 +639,18 @@ impl Client {
                     Err(error) if may_go_on(&error) || (is_committed(refused.as_ref()) && !is_outcome(&error)) => {
                         refused = Some(more_telling(refused, error));
                     }
+                    // One node's error must not hide a later node that holds the state.
+                    Err(error) if refused.as_ref().is_some_and(ClientError::is_not_held) => {
+                        tried.push((address.to_string(), error.code().unwrap_or("bad response").to_owned()));
+                    }
                     read => return read,
                 },
                 Err(Miss::Unreachable(cause)) => tried.push((address.to_string(), cause)),
                 Err(Miss::Lost(cause)) => tried.push((address.to_string(), lost(address, cause)?)),
             }
+        }
+        if self.addresses.len() > 1 {
+            refused = refused.map(|error| error.mention_others(&tried));
         }
         Err(refused.unwrap_or(ClientError::Unreachable { tried }))
     }
@@ -657,7 +671,7 @@ fn may_be_asked_again(_: &Address, why: String) -> Result<String, ClientError> {
 /// Whether the request should be tried at the next address after this error.
 fn may_go_on(error: &ClientError) -> bool {
     match error {
-        ClientError::Refused { refusal, .. } => refusal.is_of_the_node(),
+        ClientError::Refused { refusal, .. } => refusal.is_of_the_node() || error.is_not_held(),
         // The node could not reach a leader, or got no reply in time.
         ClientError::NotVisible { .. } | ClientError::Unknown { .. } => true,
         _ => false,
@@ -669,12 +683,17 @@ fn is_committed(said: Option<&ClientError>) -> bool {
     matches!(said, Some(ClientError::NotVisible { .. }))
 }
 
-/// Returns the error that says more about the call's outcome, or the later one on a tie.
+/// Returns the error that says more about the call's outcome or comes from the longer history. On a tie, returns
+/// the later one.
 fn more_telling(said: Option<ClientError>, error: ClientError) -> ClientError {
     let rank = |error: &ClientError| match error {
-        ClientError::NotVisible { .. } => 2,
-        ClientError::Unknown { .. } => 1,
-        _ => 0,
+        ClientError::NotVisible { .. } => (3, 0),
+        ClientError::Unknown { .. } => (2, 0),
+        ClientError::Refused { refusal, .. } if error.is_not_held() => {
+            let index = |name: &str| refusal.details.get("history").and_then(|it| it[name].as_u64()).unwrap_or(0);
+            (1, index("last").saturating_sub(index("first")))
+        }
+        _ => (0, 0),
     };
     said.filter(|said| rank(said) > rank(&error)).unwrap_or(error)
 }

@@ -105,6 +105,20 @@ fn done() -> String {
     answer(200, json!({"index": 1, "action": null}))
 }
 
+#[test]
+fn past_states_come_from_any_node_that_holds_them() {
+    let lacking = |last: u64| {
+        let body = json!({"error": {"code": "not_held", "message": "gone", "history": {"first": 5, "last": last}}});
+        Server::start(move |_| Some(answer(404, &body)))
+    };
+    let past = json!({"state": 7, "history": conflux::timeline::Reach::default()});
+    let (long, short, holding) = (lacking(90), lacking(9), Server::start(move |_| Some(answer(200, &past))));
+    let state = |servers: [&Server; 2]| Client::new(servers.map(|it| &it.url)).expect("valid").state_at(Index(1));
+    assert_eq!(state([&long, &holding]).expect("the second node holds it").0, json!(7));
+    let error = state([&long, &short]).expect_err("no node holds it").to_string();
+    assert!(error.starts_with(&format!("{}: gone. No other", long.url)), "{error}");
+}
+
 /// An event stream that ends with the connection.
 fn events(text: &str) -> String {
     format!("HTTP/1.1 200 OK\r\ncontent-type: text/event-stream\r\nconnection: close\r\n\r\n{text}")

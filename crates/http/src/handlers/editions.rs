@@ -81,9 +81,10 @@ pub(crate) async fn upgrade(State(front): State<Arc<Front>>, request: Request) -
     new = new.note(&by, &note).without(without.iter().map(|name| NodeName::from(&**name)));
     let report = if dry_run {
         let tried = front.node.try_upgrade(new).await.map_err(refused)?;
-        let warnings = json!(tried.warnings);
+        let (warnings, calls_tried) = (json!(tried.warnings), tried.calls_tried);
         serde_json::to_value(TrialReport::from(tried)).map(|mut report| {
             report["warnings"] = warnings;
+            report["calls_tried"] = json!(calls_tried);
             report
         })
     } else {

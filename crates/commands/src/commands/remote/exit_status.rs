@@ -83,6 +83,7 @@ pub(super) fn said(error: &ClientError) -> String {
                 format!("failed: {}{at}", refusal.message)
             }
             "never_proposed" => format!("never proposed: {}", refusal.message),
+            "not_held" => format!("{address}: {}", refusal.message),
             "unauthorized" => format!("{}; pass a token with --token-file", refusal.message),
             // A path in the address is valid only if an application mounts conflux there.
             "no_such_path" => format!(

@@ -82,15 +82,24 @@ fn ask(name: &str, command: RemoteCommand) -> Result<Exit, End> {
     }
 }
 
-/// Shows the committed state. `--at 155` names a port, so the hint at `--index` appears only if no node is there.
+/// Returns the hint at `--index` if an address is a bare number, and whether to print it before connecting. A bare
+/// number is a valid port, but nodes rarely serve on one below 1024.
+fn index_hint(addresses: &[String]) -> Option<(String, bool)> {
+    let number = addresses.iter().find_map(|address| address.parse::<u64>().ok())?;
+    Some((format!("--at names a node; for the state at index {number}, pass --index {number}"), number < 1024))
+}
+
+/// Shows the committed state.
 fn current_state(name: &str, at: &At, room: Option<&RoomName>, linearizable: bool) -> Result<Exit, End> {
-    let hint = match at.addresses.iter().find_map(|address| address.parse::<u64>().ok()) {
-        Some(number) => format!("--at names a node; for the state at index {number}, pass --index {number}"),
-        None => return show_state(&at.client_in(room)?.state(linearizable)?),
+    let Some((hint, is_early)) = index_hint(&at.addresses) else {
+        return show_state(&at.client_in(room)?.state(linearizable)?);
     };
     let client = at.client_in(room).map_err(|refusal| Refusal::new(format!("{refusal}. {hint}")))?;
+    if is_early {
+        tell!("{name}: {hint}");
+    }
     match client.state(linearizable) {
-        Err(error @ (ClientError::Unreachable { .. } | ClientError::BadAnswer { .. })) => {
+        Err(error @ (ClientError::Unreachable { .. } | ClientError::BadAnswer { .. })) if !is_early => {
             let exit = finish(name, Err(error.into()))?;
             tell!("{name}: {hint}");
             Ok(exit)
@@ -211,6 +220,12 @@ mod tests {
     fn refused(status: u16, code: &str) -> ClientError {
         let refusal = Refusal { status, code: code.into(), message: "no".into(), details: serde_json::Map::new() };
         ClientError::Refused { address: "http://x".into(), refusal: Box::new(refusal) }
+    }
+
+    #[test]
+    fn only_low_ports_get_the_hint_before_connecting() {
+        let is_early = |address: &str| index_hint(&[address.to_owned()]).map(|(_, is_early)| is_early);
+        assert_eq!(["1023", "1024", "host:155"].map(is_early), [Some(true), Some(false), None]);
     }
 
     #[test]

@@ -144,7 +144,12 @@ impl Call {
                 Exit::BadLines
             }
             _ => {
-                let (action, differences) = (&result.action, &run.differences);
+                // A real call returns the action together with its room.
+                let action = result.action.as_ref().map(|action| match &self.room {
+                    Some(room) => json!({"room": room.to_string(), "action": action}),
+                    None => action.clone(),
+                });
+                let differences = &run.differences;
                 print_line(&json!({"index": index, "action": action, "differences": differences, "dry_run": true}))?;
                 Exit::Good
             }

@@ -10,7 +10,7 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use conflux::text::one_line;
 use conflux_core::{Digest, Index};
-use conflux_http::client::Upgrade;
+use conflux_http::client::{TrialDetails, Upgrade};
 use conflux_http::{EditionReport, TrialReport};
 use serde_json::Value;
 
@@ -143,11 +143,11 @@ fn ask(flags: &UpgradeFlags, script: Option<&NewScript>, is_back: bool, tested_o
     };
     // Try on a copy first, so that a failing or endless `migrate` blocks no calls.
     tell!("trying {what} on a copy of the state ...");
-    let (trial, others) = client.try_upgrade_with_warnings(&upgrade)?;
+    let TrialDetails { report: trial, warnings: others, calls_tried, .. } = client.try_upgrade_in_detail(&upgrade)?;
     let warnings = warnings(&trial, &others);
     if flags.dry_run {
         let has_rooms = client.report()?.rooms.is_some();
-        print_line(&shown(&trial, &warnings, &what, has_rooms))?;
+        print_line(&shown(&trial, calls_tried, &warnings, &what, has_rooms))?;
         if script.is_some() {
             print_line(&format!(
                 "To upgrade only from what was tested here, add --tested-on {}",
@@ -182,7 +182,7 @@ fn who() -> String {
     named.or_else(asked).unwrap_or_default().trim().to_owned()
 }
 
-fn shown(trial: &TrialReport, warnings: &[String], what: &str, has_rooms: bool) -> String {
+fn shown(trial: &TrialReport, calls_tried: Option<u64>, warnings: &[String], what: &str, has_rooms: bool) -> String {
     let mut lines =
         vec![format!("{what}: nothing has changed yet. Calls would wait for about {:.0} ms", trial.took_ms.max(1.0))];
     for (said, names) in [("new methods", &trial.new_methods), ("removed methods", &trial.gone_methods)] {
@@ -203,6 +203,10 @@ fn shown(trial: &TrialReport, warnings: &[String], what: &str, has_rooms: bool) 
         }
         tried => format!("  recent actions that the new reducer was tried on: {tried}"),
     });
+    lines.extend(calls_tried.map(|count| match count {
+        0 => "  no recent call was run again with the new code: --audit records calls for this".to_owned(),
+        count => format!("  recent calls that were run again with the new code: {count}"),
+    }));
     lines.extend(warnings.iter().map(|warning| format!("  {warning}")));
     lines.extend(trial.obstacle.iter().map(|obstacle| format!("  warning: it would be refused now: {obstacle}")));
     lines.iter().map(|line| one_line(line)).collect::<Vec<_>>().join("\n")

@@ -9,7 +9,7 @@ use conflux_core::Index;
 use conflux_http::client::{Client, ClientError};
 
 use crate::commands::remote::exit_status::End;
-use crate::commands::remote::log::printer::Printer;
+use crate::commands::remote::log::printer::{Printer, gap_note};
 use crate::ui::exit::Exit;
 use crate::ui::output::tell;
 
@@ -48,13 +48,21 @@ pub(super) struct Follower {
     identity: Identity,
     /// The highest index that a node has reported for `identity`.
     reached: Index,
+    /// The address of the node that answered last.
+    address: String,
 }
 
 impl Follower {
     /// Creates a follower for the calls after `printed`.
-    pub(super) fn new(client: Client, mut query: LogQuery, identity: Identity, printed: LogPage) -> Follower {
+    pub(super) fn new(
+        client: Client,
+        mut query: LogQuery,
+        identity: Identity,
+        printed: LogPage,
+        address: String,
+    ) -> Follower {
         (query.after, query.oldest, query.limit) = (Some(printed.end), true, Some(PAGE));
-        Follower { client: client.within(REQUEST_TIME), query, identity, reached: printed.history.last }
+        Follower { client: client.within(REQUEST_TIME), query, identity, reached: printed.history.last, address }
     }
 
     /// Prints calls until an error occurs that waiting does not fix.
@@ -94,7 +102,7 @@ impl Follower {
 
     /// Returns the next calls, and moves past them. Returns `None` if the node cannot continue from this position yet.
     fn poll(&mut self) -> Result<Option<LogPage>, ClientError> {
-        let page = match self.client.log(&self.query) {
+        let page = match self.client.log_with_address(&self.query) {
             Err(error @ ClientError::Unreachable { .. }) => return Err(error),
             // A node may refuse the position because it belongs to another history.
             page => page,
@@ -108,10 +116,17 @@ impl Follower {
             self.restart(identity);
             return Ok(None);
         }
-        let page = page?;
+        let (page, address) = page?;
         // A node that lags, or is replaying its log, must not move the position back.
         if page.history.last < self.reached || page.history.generation != identity.generation {
             return Ok(None);
+        }
+        if address != self.address {
+            tell!("now answered by {address}");
+            self.address = address;
+        }
+        for gap in page.history.gaps.iter().filter(|(_, last)| *last >= self.reached) {
+            tell!("{}", gap_note(*gap));
         }
         self.reached = page.history.last;
         self.query.after = page.next.clone().filter(|_| page.more).or_else(|| Some(page.end.clone()));

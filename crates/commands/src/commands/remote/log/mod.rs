@@ -10,7 +10,7 @@ use conflux_core::RoomName;
 use conflux_http::client::Client;
 
 use self::follow::{Follower, Identity, PAGE};
-use self::printer::Printer;
+use self::printer::{Printer, gap_note};
 use crate::args::values::number_between;
 use crate::commands::remote::exit_status::End;
 use crate::commands::remote::history::tell_reach;
@@ -69,7 +69,7 @@ impl LogOptions {
         let mut progress = Progress::new(None, "calls found", false);
         let found = newest(&client, query.clone(), self.limit, &mut progress);
         progress.finish();
-        let found = found?;
+        let (found, address) = found?;
 
         let mut printer = Printer::new(self.json);
         printer.print(&found)?;
@@ -80,21 +80,33 @@ impl LogOptions {
                 tell!("older calls were not searched: raise --limit, which is {}", self.limit);
             }
             if found.missed {
-                tell!("some earlier calls are no longer retained");
+                tell!("the node does not retain all calls of the searched range");
+            }
+            for gap in &found.history.gaps {
+                tell!("{}", gap_note(*gap));
             }
         }
+        tell!("answered by {address}");
         tell_reach(&found.history);
         match identity {
-            Some(identity) => Follower::new(client, query, identity, found).run(&mut printer),
+            Some(identity) => Follower::new(client, query, identity, found, address).run(&mut printer),
             None => Ok(Exit::Good),
         }
     }
 }
 
-/// Returns the newest `limit` calls that match as one page, which may take several requests.
-fn newest(client: &Client, mut query: LogQuery, limit: usize, progress: &mut Progress) -> Result<LogPage, End> {
+/// Returns the newest `limit` calls that match as one page, which may take several requests, and the node's address.
+fn newest(
+    client: &Client,
+    mut query: LogQuery,
+    limit: usize,
+    progress: &mut Progress,
+) -> Result<(LogPage, String), End> {
     query.limit = Some(limit.clamp(1, PAGE));
-    let mut found = client.log(&query)?;
+    let (mut found, address) = client.log_with_address(&query)?;
+    // All pages come from one node, because another one has other gaps.
+    let node = client.each().find(|node| node.addresses().any(|it| it == address));
+    let client = node.as_ref().unwrap_or(client);
     if limit == 0 {
         found.calls.clear();
         found.unrecorded = 0;
@@ -117,5 +129,5 @@ fn newest(client: &Client, mut query: LogQuery, limit: usize, progress: &mut Pro
         found.unrecorded += page.unrecorded;
     }
     found.calls.reverse();
-    Ok(found)
+    Ok((found, address))
 }

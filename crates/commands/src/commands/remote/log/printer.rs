@@ -3,7 +3,8 @@
 use std::fmt::Write as _;
 
 use conflux::text::one_line;
-use conflux::timeline::{CallOutcome, CallResult, CallSource, LogPage, LoggedCall};
+use conflux::timeline::{CallOutcome, CallSource, LogPage, LoggedCall};
+use conflux_core::Index;
 use serde_json::{Value, json};
 
 use crate::commands::remote::exit_status::print_line;
@@ -15,7 +16,7 @@ use crate::ui::text::shortened;
 const COLUMNS: usize = 6;
 
 /// A longer cell does not widen its column for the other lines.
-const WIDTH_MAX: usize = 40;
+const WIDTH_MAX: usize = 30;
 
 /// The maximum number of characters shown of a call or a result.
 const SHOWN_CHARS: usize = 200;
@@ -69,7 +70,9 @@ impl Printer {
         let rows: Vec<[String; COLUMNS]> = calls.iter().map(cells).collect();
         for row in &rows {
             for (width, cell) in self.widths.iter_mut().zip(row) {
-                *width = cell.chars().count().min(WIDTH_MAX).max(*width);
+                let chars = cell.chars().count();
+                // A width of 0 would hide the column.
+                *width = (*width).max(if chars > WIDTH_MAX { 1 } else { chars });
             }
         }
         let mut lines = Vec::with_capacity(rows.len());
@@ -80,10 +83,19 @@ impl Printer {
                 let cell = if cell.is_empty() { "-" } else { cell.as_str() };
                 let _ = write!(line, "{cell:width$}  ");
             }
-            lines.push(format!("{line}-> {}", shown(&result(&call.result))));
+            lines.push(format!("{line}-> {}", shown(&result(call))));
         }
         lines
     }
+}
+
+/// Describes a gap of the history. The state after a gap is retained, but the call that led to it is not.
+pub(super) fn gap_note((first, last): (Index, Index)) -> String {
+    format!(
+        "gap: the node lacks the states {first} to {last}, and calls at the indexes {first} to {} are missing too; \
+         another node may have them: name it with --at",
+        last.0.saturating_add(1)
+    )
 }
 
 fn shown(text: &str) -> String {
@@ -106,19 +118,22 @@ fn cells(call: &LoggedCall) -> [String; COLUMNS] {
     };
     let (index, time) = (call.index.to_string(), timestamp_of_ms(call.time_ms));
     let room = call.room.as_deref().unwrap_or_default();
-    [index.as_str(), time.as_str(), call.node.as_str(), room, caller, request.as_str()].map(shown)
+    // An upgrade has its author in place of a node.
+    let node = if call.result.outcome == CallOutcome::Upgrade { "-" } else { call.node.as_str() };
+    [index.as_str(), time.as_str(), node, room, caller, request.as_str()].map(shown)
 }
 
-fn result(result: &CallResult) -> String {
+fn result(LoggedCall { result, node, .. }: &LoggedCall) -> String {
     let kind = match result.outcome {
-        CallOutcome::Rejected => "rejected",
-        CallOutcome::Failed => "failed",
-        CallOutcome::Upgrade => "upgrade",
-        CallOutcome::Nothing => "nothing",
+        CallOutcome::Rejected => "rejected".to_owned(),
+        CallOutcome::Failed => "failed".to_owned(),
+        CallOutcome::Upgrade if node.is_empty() => "upgrade".to_owned(),
+        CallOutcome::Upgrade => format!("upgrade by {node}"),
+        CallOutcome::Nothing => "nothing".to_owned(),
         _ => return result.action.as_ref().unwrap_or(&Value::Null).to_string(),
     };
     match result.reason.as_deref() {
-        None | Some("") => kind.to_owned(),
+        None | Some("") => kind,
         Some(reason) => format!("{kind}: {reason}"),
     }
 }
@@ -135,6 +150,8 @@ mod tests {
                 "id": "y", "index": 10, "time_ms": 7, "node": "b", "source": "user", "caller": "u1",
                 "method": "add", "args": ["x", 2], "outcome": "rejected", "reason": "no\n\u{1b}[2J",
             },
+            {"id": "z", "index": 11, "time_ms": 8, "node": "root", "outcome": "upgrade", "reason": "note"},
+            {"id": "w", "index": 11, "time_ms": 9, "node": "a", "method": "long".repeat(9), "outcome": "nothing"},
         ]);
         let calls: Vec<LoggedCall> = serde_json::from_value(calls).expect("they are calls");
         let lines = Printer::new(false).lines(&calls);
@@ -144,5 +161,7 @@ mod tests {
             "{lines:?}"
         );
         assert!(!lines[1].contains(char::is_control), "{lines:?}");
+        assert_eq!(lines[2], "11  1970-01-01T00:00:00.008Z  -  -   -          -> upgrade by root: note");
+        assert!(lines[3].contains("longlong"), "{lines:?}");
     }
 }
