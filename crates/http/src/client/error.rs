@@ -125,7 +125,9 @@ impl ClientError {
 
     /// Whether the node does not hold a requested state. Each node has its own history, so another one may.
     pub(super) fn is_not_held(&self) -> bool {
-        self.code() == Some("not_held")
+        // `/digest` has the same code without a history. Its answer is about one node, so no other may give it.
+        matches!(self, ClientError::Refused { refusal, .. }
+            if refusal.code == "not_held" && refusal.details.contains_key("history"))
     }
 
     /// Adds to a `not_held` that other addresses were tried. `failed` has those that could not tell, with the causes.
