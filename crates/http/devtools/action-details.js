@@ -19,7 +19,7 @@ async function findCall(api, index) {
     const page = await api.get('/inspect/log', { query: { index, before, limit } })
     const call = page.calls.find((one) => one.index === index && advances(one))
     if (call) return call
-    if (!page.more || page.calls[0]?.index < index) throw new Error(`This node does not retain the call at index ${index}. --history keeps more calls.`)
+    if (!page.more || page.calls[0]?.index < index) throw new Error(`This node does not retain the call at index ${index}. Another node may have it.${app.reach?.on_disk ? '' : ' --history keeps more calls.'}`)
     before = page.next
   }
 }
@@ -131,7 +131,7 @@ export function mountDetails(root, close) {
       compared = ''
       const answer = await api.post('/inspect/diff', { from, to })
       if (shown !== call) return
-      fill(diff, part('Difference', differences(answer.differences, answer.more)))
+      fill(diff, part(to.room === null ? 'Difference' : `Difference in the state of room ${to.room}`, differences(answer.differences, answer.more)))
       compared = stamp
     }
     await trees[0].load(api, from)

@@ -30,6 +30,9 @@ const rowOf = (call) => h('div', { role: 'row', class: `call ${call.outcome}`, t
   call.node,
 ]))
 
+/** The action that leads out of a gap is missing too. @param {[number, number]} gap @returns {HTMLElement} */
+const gapRow = ([from, to]) => h('div', { role: 'row', class: 'gap' }, h('div', { role: 'gridcell' }, `Gap: calls from index ${from} to ${to + 1} are missing`))
+
 /** @param {HTMLElement} root */
 export function mount(root) {
   /** The page, newest first. @type {Call[]} */
@@ -143,6 +146,12 @@ export function mount(root) {
   }
 
   const filters = () => ({ search: search.value.trim(), method: method.value.trim(), caller: caller.value.trim(), rejected: rejected.checked, room: app.room })
+  const isFiltered = () => Object.values(filters()).some(Boolean)
+
+  function lostCalls() {
+    const where = [missed && 'in a gap', isLoaded && older === null && app.reach?.calls_first && `up to index ${app.reach.calls_first}`].filter(Boolean).join(' and ')
+    return where ? `Calls ${where} are not retained${isFiltered() ? ', and were not searched' : ''}. Another node may have them.` : null
+  }
 
   /** @param {import('./api.js').Api} api */
   async function load(api) {
@@ -162,8 +171,9 @@ export function mount(root) {
       hasHole ||= page.missed
     }
     if (started !== version || (after !== null && isPaused)) return
-    // The list never has a hole: if calls lie between the new ones and the old ones, the old ones go.
-    const replaces = after === null || page.more || page.missed
+    // The list never has an unmarked hole: if calls lie between the new ones and the old ones, it starts again.
+    if (after !== null && page.missed && !page.more) return void (end = null)
+    const replaces = after === null || page.more
     if (replaces) [older, missed] = [page.more ? page.next : null, hasHole]
     sampling = after === null ? 0 : replaces ? 3 : sampling - 1
     unrecorded = skipped + (replaces ? 0 : unrecorded)
@@ -187,7 +197,9 @@ export function mount(root) {
   function show() {
     const hadFocus = body.contains(document.activeElement)
     rows = new Map(calls.map((call) => [call.id, rows.get(call.id) ?? rowOf(call)]))
-    arrange(body, [...rows.values()])
+    const gaps = (missed && app.reach?.gaps.toReversed()) || []
+    arrange(body, [...rows.values()].flatMap((row, n) =>
+      gaps.filter(([from, to]) => calls[n].index < from && to < (calls[n - 1]?.index ?? ceiling ?? Infinity)).map(gapRow).concat(row)))
     for (const call of calls) {
       const row = /** @type {HTMLElement} */ (rows.get(call.id))
       const edit = advances(call) ? app.edits.find(({ index }) => index === call.index) : undefined
@@ -202,12 +214,12 @@ export function mount(root) {
     if (hadFocus && !body.contains(document.activeElement)) first?.focus({ preventScroll: true })
     grid.hidden = calls.length === 0
     for (const [position, control] of pager.entries()) control.ariaDisabled = String(position < 2 ? turned.length === 0 : older === null)
-    const isFiltered = Object.values(filters()).some(Boolean)
-    render(nothing, [isLoaded && calls.length === 0, isFiltered, older !== null, turned.length, !app.reach?.calls_first], () => isLoaded && calls.length === 0 && (
+    render(nothing, [isLoaded && calls.length === 0, isFiltered(), older !== null, turned.length, lostCalls()], () => isLoaded && calls.length === 0 && (
       older !== null ? empty('No match so far', 'The search has not reached the oldest call. Continue it with Older.')
       : turned.length > 0 ? empty('No older calls')
-      : isFiltered ? empty('No call matches', 'Change the search, the filters or the room.')
-      : empty(app.reach?.calls_first ? 'No retained calls' : 'No calls yet', 'Calls appear here as the cluster decides them. Make one with Perform, or with ', code('conflux perform'), '.')))
+      : isFiltered() ? empty('No call matches', lostCalls() ?? 'Change the search, the filters or the room.')
+      : lostCalls() ? empty('No retained calls', lostCalls())
+      : empty('No calls yet', 'Calls appear here as the cluster decides them. Make one with Perform, or with ', code('conflux perform'), '.')))
     showStatus()
   }
 
@@ -217,8 +229,7 @@ export function mount(root) {
     const summary = isSampling() ? `Sampling: only the newest ${PAGE} calls of each refresh` : `${isPaused ? 'Paused · ' : ''}${amount}${ceiling !== null && ceiling < (app.reach?.last ?? 0) ? ` up to index ${ceiling}` : ''}`
     const audit = unrecorded > 0 ? `The filter skipped ${plural(unrecorded, 'call')} recorded without `
       : app.reach?.audit === false || calls.some((call) => call.method === null && call.outcome !== 'upgrade') ? 'Methods, arguments and callers are recorded only with ' : null
-    const lost = missed ? 'Some calls in this range are not retained'
-      : isLoaded && older === null && app.reach?.calls_first ? `Calls up to index ${app.reach.calls_first} are not retained` : null
+    const lost = lostCalls()
     render(status, [summary, speed, lost, audit], () => [
       h('span', { class: isSampling() ? 'warn toned' : null }, summary, speed && ` · ${speed}`),
       lost && h('span', { class: missed ? 'warn toned' : null }, ` · ${lost}`),
@@ -245,7 +256,7 @@ export function mount(root) {
   })
   // A call that one role has loaded may contain arguments that the next may not see.
   subscribe(['epoch', 'role'], () => showDetails(app.selected))
-  subscribe(['edits'], show)
+  subscribe(['edits', 'reach'], show)
   subscribe(['index'], () => {
     if (turned.length > 0 && !calls.some(({ index }) => index === app.index)) reload()
     follow()

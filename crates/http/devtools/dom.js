@@ -169,6 +169,9 @@ export const input = (attributes) => h('input', { autocomplete: 'off', autocapit
 /** @param {Child} text */
 export const code = (text) => h('code', null, text)
 
+/** Shows the parts of a node's message between backticks as code. @param {string} text */
+export const prose = (text) => text.split(/`([^`]+)`/).map((part, n) => (n % 2 === 1 ? code(part) : part))
+
 /** @param {Child[]} text */
 export const muted = (...text) => h('p', { class: 'muted' }, ...text)
 

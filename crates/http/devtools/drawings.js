@@ -45,7 +45,7 @@ export function topology(peers, label) {
     // A long name stands beside its circle, which then holds its first character and its number.
     const isLong = name.length > 3
     const behind = member?.behind && `${count(member.behind)} behind`
-    const detail = (isLong ? [roleText(peer), behind] : [vitals && `index ${count(vitals.status.index)}`, behind]).filter(Boolean).join(' · ')
+    const detail = tone === 'plain' ? 'see the leader’s page' : (isLong ? [roleText(peer), behind] : [vitals && `index ${count(vitals.status.index)}`, behind]).filter(Boolean).join(' · ')
     return svg('g', { class: `peer ${tone} is-${role}`, transform: `translate(${x} ${y})` },
       svg('circle', { class: 'halo', r: radius + 5 }),
       svg('circle', { class: 'body', r: radius }),
@@ -96,11 +96,13 @@ function plot(title, key, format, meaning, missing) {
 /** @param {Peer[]} peers */
 export function plots(peers) {
   const diskless = peers.every((peer) => (peer.vitals?.counters.syncs ?? null) === null)
+  const silence = peers.some((peer) => peer.vitals) ? null : 'No node answers'
+  const unknown = silence ?? (leader() === null ? 'No leader with a majority' : app.cluster || leader() === app.vitals?.node ? null : 'Only the leader knows')
   const where = app.cluster ? '' : ' on this node'
   return [
-    plot('Actions per second', 'actions', (value) => (value < 10 ? String(Number(value.toFixed(1))) : count(value)), 'Committed, from all callers.', 'Measuring…'),
-    plot('Commit time', 'commit', duration, 'The leader’s mean wait for a majority.', app.cluster || leader() === app.vitals?.node ? 'No commit measured yet' : 'Only the leader knows'),
-    plot('Sync time', 'sync', duration, `The mean wait for the disk${where}.`, diskless ? 'No disk: the log is in memory' : 'No sync measured yet'),
-    plot('Lag', 'lag', count, 'Entries that the slowest node lacks.', 'Only the leader knows'),
+    plot('Actions per second', 'actions', (value) => (value < 10 ? String(Number(value.toFixed(1))) : count(value)), 'Committed, from all callers.', silence ?? 'Measuring…'),
+    plot('Commit time', 'commit', duration, 'The leader’s mean wait for a majority.', unknown ?? 'No commit measured yet'),
+    plot('Sync time', 'sync', duration, `The mean wait for the disk${where}.`, silence ?? (diskless ? 'No disk: the log is in memory' : 'No sync measured yet')),
+    plot('Lag', 'lag', count, 'Entries that the slowest node lacks.', unknown ?? 'No follower measured yet'),
   ]
 }

@@ -16,7 +16,7 @@ const isGarbled = ({ before, after }) =>
   after !== null && ((/^-?\d/.test(before ?? '') && !/^-?\d/.test(after)) || /undefined|NaN|\[object Object]/.test(after))
 
 /**
- * Returns a call that the container would accept now, or one that it would reject. Earlier calls come before guesses.
+ * Returns a call that the container would accept now, or one that it would reject. Prefers one that changes the state, then earlier calls.
  *
  * @param {'action' | 'rejected'} wanted @param {string | null} node @returns {Promise<Draft | null>}
  */
@@ -41,12 +41,17 @@ export async function guess(wanted, node) {
   // A fixed index spares each dry run a round trip to the majority.
   /** @param {Draft} draft */
   const run = ({ room: name, ...call }) => post('/inspect/dry-run', { ...call, at: { index: history.last, room: name } }, { node }).catch(() => null)
+  let fallback = null
   for (const draft of drafts) {
     const answer = await run(draft)
     if (answer?.outcome !== wanted || answer.differences.some(isGarbled)) continue
+    if (wanted === 'action' && answer.differences.length === 0) {
+      fallback ??= draft
+      continue
+    }
     const bare = { ...draft, args: [] }
     const ignoresArguments = wanted === 'action' && JSON.stringify((await run(bare))?.action) === JSON.stringify(answer.action)
     return ignoresArguments ? bare : draft
   }
-  return null
+  return fallback
 }

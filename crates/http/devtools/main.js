@@ -3,7 +3,7 @@
 import * as actions from './actions.js'
 import { app, may, subscribe, update } from './app.js'
 import { connect, mountSignIn, signOut } from './connection.js'
-import { badge, button, h, iconButton, notice, render } from './dom.js'
+import { badge, button, h, iconButton, notice, prose, render } from './dom.js'
 import * as editions from './editions.js'
 import { syncFragment } from './fragment.js'
 import * as nodes from './nodes.js'
@@ -127,7 +127,7 @@ subscribe(['offline', 'vitals', 'reach'], () => {
   ].filter(Boolean)
   render(byId('notices'), [app.offline, problems], () => [
     app.offline && notice('bad', h('strong', null, 'Offline. '), app.offline, ' The page shows old data, and keeps trying.'),
-    problems.map((problem) => notice('warn', problem)),
+    problems.map((problem) => notice('warn', prose(String(problem)))),
   ])
 })
 

@@ -3,7 +3,7 @@
 import { control } from './api.js'
 import { app, subscribe, update } from './app.js'
 import { isSilent, leader, peers, roleText, shortName, watchCluster } from './cluster.js'
-import { announce, badge, button, facts, failure, fill, h, input, muted, notice, patch } from './dom.js'
+import { announce, badge, button, facts, failure, fill, h, input, muted, notice, patch, prose } from './dom.js'
 import { crown, plots, topology } from './drawings.js'
 import { count, duration, plural } from './values.js'
 
@@ -109,13 +109,14 @@ export function mount(root) {
     const notices = [
       status?.stopped && `Stopped: ${status.stopped}`,
       status?.mending && 'Its state diverged from that of the majority, and is being replaced.',
+      role === 'leader' && vitals && name !== leader() && 'It still decides calls, but soon stops appending them to its log. Uncommitted counts only the log.',
       ...(status?.notice?.split('; also ') ?? []),
     ]
     return h('li', { class: `card node ${tone}`, 'data-key': `node ${name}` },
       h('div', { class: 'row' },
         h('h2', { class: 'row grow' }, `Node ${name}`, badge(roleText(peer), tone), !app.cluster && vitals && badge('this node')),
         app.cluster && faults(peer)),
-      (app.cluster || vitals || typeof member?.silent_ms === 'number') && facts([
+      app.cluster || vitals || typeof member?.silent_ms === 'number' ? facts([
         ['Term', known(status?.term, count)],
         ['Index', known(status?.index, count)],
         ['Uncommitted', vitals ? count(uncommitted) : '–'],
@@ -123,8 +124,8 @@ export function mount(root) {
         isSilent(member) ? ['Silent for', known(member?.silent_ms, duration)] : ['Round trip', known(follows ? member?.round_trip_ms : null, duration)],
         ['Sync', known(sync, duration)],
         ['Open calls', known(vitals?.calls_in_flight, count)],
-      ]),
-      notices.map((text) => (text ? notice(status?.stopped ? 'bad' : 'warn', text) : null)))
+      ]) : muted(role === 'leader' ? 'The leader’s own page has its figures.' : 'Only the leader hears from every node, so this page cannot show its health.'),
+      notices.map((text) => (text ? notice(status?.stopped ? 'bad' : 'warn', prose(text)) : null)))
   }
 
   function draw() {

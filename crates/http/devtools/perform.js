@@ -100,7 +100,7 @@ export function mount(root) {
   /** @param {Draft} draft */
   function load(draft) {
     method.value = draft.method
-    args.value = Array.isArray(draft.args[0]) ? oneLine(draft.args) : oneLine(draft.args).slice(1, -1)
+    args.value = oneLine(draft.args).slice(1, -1)
     room.value = draft.room ?? ''
     caller.value = draft.caller ?? ''
     claims.value = claimsText(draft.claims)

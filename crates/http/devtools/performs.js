@@ -2,7 +2,7 @@
 
 import { request } from './api.js'
 import { app, showAction } from './app.js'
-import { h, link } from './dom.js'
+import { h, link, muted } from './dom.js'
 import { callCode, count, duration, json, oneLine } from './values.js'
 
 /** @typedef {{method: string, args: unknown[], room: string | null, caller: string | null, claims: object}} Draft */
@@ -135,7 +135,8 @@ export const stageList = (call) =>
     call.stages.map(({ kind, text, ms, value, index }) =>
       h('li', { class: TONES[kind] },
         h('strong', null, kind[0].toUpperCase() + kind.slice(1)), ' ',
-        h('span', null, text, ' ', value !== undefined && !isPredicted(call, kind, value) && json(withoutRoom(call, value), 120), ' ',
+        h('div', null, text, ' ', value !== undefined && !isPredicted(call, kind, value) && json(withoutRoom(call, value), 120), ' ',
+          kind === 'provisional' && (stageOf(call) === kind || isOpen(call)) && muted('It may not be in any log.'),
           index !== undefined && call.epoch === app.epoch && link(`Index ${count(index)}`, () => showAction(index), `show ${index}`)),
         ms !== undefined && h('small', null, duration(ms)))),
     call.busy && h('li', { class: 'plain is-waiting' }, h('strong', null, 'Waiting…')))

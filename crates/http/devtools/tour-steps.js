@@ -109,7 +109,7 @@ export const STEPS = [
     wants: ['action', 'rejected'],
     obstacle: needsThree,
     text: () => [
-      'A leader that is cut off still decides calls, but it cannot commit them. The other nodes are a majority, so they elect a new leader for a new ', term('term'),
+      'A leader that is cut off still decides calls, but it cannot commit them, and soon stops appending them to its log. The other nodes are a majority, so they elect a new leader for a new ', term('term'),
       '. A caller at the old leader waits until its deadline, and then the outcome is ', term('unknown'), '.',
     ],
     tasks: [
@@ -125,7 +125,7 @@ export const STEPS = [
       performing('Perform at the old leader', (call) => passed(call, 'unknown'), (visit) => visit.node, 2500),
       { label: 'The others elect a new leader', isDone: (visit) => leader() !== null && leader() !== visit.node },
     ],
-    lesson: ({ node }) => `Node ${node} cannot tell whether its messages or only the replies were lost. So unknown is not a failure: the call may have taken effect.`,
+    lesson: ({ node }) => `The caller got no outcome from node ${node}, and cannot tell a lost call from a lost reply. So it must not treat unknown as a failure.`,
   },
   {
     title: 'Ask again, by request id',

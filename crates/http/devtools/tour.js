@@ -181,15 +181,18 @@ function draw() {
       iconButton('close', 'End the tour', close, { 'data-key': 'end' })),
     h('p', { class: 'tour-text' }, ...text()),
     h('div', { class: 'tour-tasks' },
-      h('ol', { 'aria-label': 'Tasks' }, tasks.map((task, number) =>
-        h('li', { class: number < done ? 'is-done' : number === done ? 'is-next' : null }, task.label, number < done && h('span', { class: 'sr-only' }, ' (done)')))),
+      h('ol', { 'aria-label': 'Tasks' }, tasks.map((task, number) => {
+        // The cluster does not wait for the user's earlier tasks.
+        const isDone = number < done || (done > 0 && !task.run && task.isDone(own))
+        return h('li', { class: isDone ? 'is-done' : number === done ? 'is-next' : null }, task.label, isDone ? h('span', { class: 'sr-only' }, ' (done)') : null)
+      })),
       h('div', { class: 'row' },
         button(label, () => visit && mainButton(visit)[1]?.(), { class: 'primary', 'data-key': 'go', 'aria-disabled': !effect }),
         !isComplete && label !== 'Next step' && position < STEPS.length - 1 && button('Skip', () => go(position + 1), { class: 'quiet', 'data-key': `skip ${position}` }))),
     h('div', { class: 'tour-evidence', 'aria-live': 'polite' }, own.problem ? failure(own.problem) : null, evidence(own)),
     h('div', { class: 'tour-lesson', role: 'status' }, isComplete && notice('ok', lesson(own))))
 
-  // On a small screen the tour scrolls: to the prose of a new step, and then to each new result.
+  // In a low window the tour scrolls: to the prose of a new step, and then to each new result.
   const results = done + (own.call?.stages.length ?? 0)
   if (own.ready && results !== own.results) panel.scrollTop = own.results === undefined ? 0 : panel.scrollHeight
   if (own.ready) own.results = results

@@ -73,11 +73,11 @@ export const parseAction = (text) => tryJson(strict(text)) ?? refuse('Action', t
 /** Like {@link parseAction}, for an object that may be omitted. @param {string} text @returns {object} */
 export const parseClaims = (text) => (/^\s*(\{|$)/.test(text) && tryJson(strict(text.trim()) || '{}')) || refuse('Claims', text, 'a JSON object', '{"role": "admin"}')
 
-/** Accepts an array, or literals or plain words between commas. @param {string} text @returns {unknown[]} */
+/** Accepts literals or plain words between commas. @param {string} text @returns {unknown[]} */
 export function parseArguments(text) {
-  const list = (text.trim().startsWith('[') && tryJson(strict(text))) || tryJson(`[${strict(text)}]`)
+  const list = tryJson(`[${strict(text)}]`)
   if (list) return list
-  if (/["[\]{}]|(^|,)\s*'/.test(text)) refuse('Arguments', text, 'a JSON array', '["text", 1]')
+  if (/["[\]{}]|(^|,)\s*'/.test(text)) refuse('Arguments', text, 'a list of values', '"text", 1')
   return text.split(',').map((word) => (tryJson(word) === undefined ? word.trim() : tryJson(word)))
 }
 

@@ -1,10 +1,10 @@
 // Watched paths, and the actions that changed them.
 
 import { ApiError } from './api.js'
-import { app, showAction, subscribe, travel } from './app.js'
+import { app, gapAt, outsideGaps, showAction, subscribe, travel } from './app.js'
 import { badge, code, failure, h, iconButton, link, muted, render } from './dom.js'
 import { pathText } from './tree.js'
-import { beforeAfter, plural } from './values.js'
+import { beforeAfter, clip, plural } from './values.js'
 
 /**
  * @typedef {object} Watch
@@ -12,7 +12,7 @@ import { beforeAfter, plural } from './values.js'
  * @property {string | null} room
  * @property {number} from The index after which the search started.
  * @property {number} until The last examined index.
- * @property {{index: number, before: string | null, after: string | null}[]} changes The newest ones, newest first.
+ * @property {{index: number, before: string | null, after: string | null, gap?: string}[]} changes The newest ones, newest first.
  * @property {number} total
  * @property {boolean} skipped Whether part of the range was not retained.
  * @property {boolean} sampled Whether part of the range was passed over, to keep up with the cluster.
@@ -32,23 +32,35 @@ const SAMPLE = 200
 /** @param {string[]} path @param {string | null} room @returns {Watch} */
 function watchOf(path, room, lookback = LOOKBACK) {
   const { first = 0, last = 0 } = app.reach ?? {}
-  const from = Math.max(first, last - lookback)
+  const from = outsideGaps(Math.max(first, last - lookback), -1)
   const wholeUntil = lookback === Infinity ? last : from
   return { path, room, from, until: from, changes: [], total: 0, skipped: false, sampled: false, wholeUntil, isNew: true, error: null }
 }
 
-/** Examines the next range of retained actions. Returns false if there is none. @param {import('./api.js').Api} api @param {Watch} watch */
+/** Compares the two sides of a gap. @param {import('./api.js').Api} api @param {Watch} watch @param {[number, number]} gap */
+async function compareAcross(api, { room, path }, [start, end]) {
+  /** @param {number} index @returns {Promise<import('./tree.js').Outline | null>} */
+  const valueAt = async (index) => (await api.post('/inspect/tree', { at: { index, room }, path, limit: 0 })).value
+  const until = end + 1
+  const [old, now] = [await valueAt(start - 1), await valueAt(until)]
+  const differs = old?.text !== now?.text || old?.bytes !== now?.bytes
+  const [before, after] = [old, now].map((value) => value && clip(value.text, 400))
+  const gap = `${differs ? 'Changed' : 'Too large to compare'} in the gap from ${start} to ${until}`
+  return { until, changes: differs || old?.whole === false ? [{ index: until, before, after, gap }] : [] }
+}
+
+/** Examines the next range of retained actions, or the next gap. Returns false if there is none. @param {import('./api.js').Api} api @param {Watch} watch */
 async function advance(api, watch) {
   if (!app.reach) return false
   const { first, last, gaps } = app.reach
   if (!watch.isNew && watch.until >= watch.wholeUntil && last - watch.until > LOOKBACK) Object.assign(watch, { until: last - SAMPLE, sampled: true })
-  let from = Math.max(watch.until, first)
-  for (const [start, end] of gaps) if (from >= start - 1 && from <= end) from = end + 1
-  watch.skipped ||= from > watch.until
+  const from = Math.max(watch.until, first)
+  const gap = gapAt(from) ?? gapAt(from + 1)
+  watch.skipped ||= from > watch.until || gap !== undefined
   watch.until = from
   if (from >= last) return false
   const to = (gaps.find(([start]) => start > from)?.[0] ?? last + 1) - 1
-  const { changes, until } = await api.post('/inspect/watch', { room: watch.room, path: watch.path, from, to })
+  const { changes, until } = await (gap ? compareAcross(api, watch, gap) : api.post('/inspect/watch', { room: watch.room, path: watch.path, from, to }))
   watch.changes = [...changes.toReversed(), ...watch.changes].slice(0, CHANGES_MAX)
   watch.total += changes.length
   watch.until = until
@@ -79,15 +91,15 @@ export function mountWatches(root, reload) {
       }, { 'data-key': name })),
       h('p', { class: 'muted' },
         watch.isNew ? 'Searching…' : `${plural(total, 'change')} between index ${from} and ${until}${total > changes.length ? `; these are the last ${changes.length}` : ''}. `,
-        watch.skipped && 'Some actions in that range were no longer retained. ',
+        watch.skipped && 'This node lacks some actions in that range, so there may be more. Another node may have them. ',
         watch.sampled && 'The cluster is too busy to examine every action, so this is a sample. ',
         app.edits.length > 0 && 'A watch ignores the what-if. ',
-        (watch.sampled || (!watch.skipped && from > (app.reach?.first ?? 0))) && link('Search the whole history', () => {
+        (watch.sampled || from > (app.reach?.first ?? 0)) && link('Search the whole history', () => {
           set(watches.map((one) => (one === watch ? watchOf(path, room, Infinity) : one)))
         }, `${name} all`)),
       watch.error !== null && failure(watch.error),
       changes.length > 0 && h('ul', { class: 'diff' }, changes.map((change) => h('li', null,
-        link(`Action ${change.index}`, () => showAction(change.index), `${name} ${change.index}`),
+        change.gap ?? link(`Action ${change.index}`, () => showAction(change.index), `${name} ${change.index}`),
         app.index !== null && change.index > app.index && badge('later'),
         beforeAfter(change),
         iconButton('clock', `Travel to index ${change.index}`, () => travel(change.index), { 'data-key': `${name} to ${change.index}` })))))

@@ -1,7 +1,7 @@
 // The what-if bar: the edits, and how their result differs from the real state.
 
 import { poll } from './api.js'
-import { MOMENT, app, editAction, may, moment, showAction, subscribe, update } from './app.js'
+import { MOMENT, app, editAction, hasRooms, may, moment, showAction, subscribe, travel, update } from './app.js'
 import { button, code, fill, h, iconButton, link, notice, render } from './dom.js'
 import { differences, json, plural } from './values.js'
 
@@ -9,8 +9,8 @@ const focusTab = () => document.getElementById(`tab-${app.tab}`)?.focus()
 
 /** @param {{index: number, reason: string}[]} failed */
 const failures = (failed) => failed.length > 0 && notice('warn',
-  h('strong', null, `${failed.length >= 100 ? 'At least ' : ''}${plural(failed.length, 'later action')} failed on the copy, and ${failed.length === 1 ? 'is' : 'are'} left out.`),
-  failed.map(({ index, reason }) => h('p', null, link(`Action ${index}`, () => showAction(index)), ` ${reason}`)))
+  h('strong', null, `${failed.length >= 100 ? 'At least ' : ''}${plural(failed.length, 'action')} failed on the copy, and ${failed.length === 1 ? 'is' : 'are'} left out.`),
+  failed.map(({ index, reason }) => h('p', null, link(`Action ${index}${app.edits.some((edit) => edit.index === index) ? ' (edited)' : ''}`, () => showAction(index)), ` ${reason}`)))
 
 /** @param {import('./app.js').Edit[]} accepted */
 function answer(accepted) {
@@ -34,7 +34,7 @@ export function mountOffer(root) {
 /** @param {HTMLElement} root */
 export function mount(root) {
   const edits = h('div', { class: 'row grow' })
-  const errors = h('div')
+  const [errors, remedy] = [h('div'), h('div')]
   const summary = h('summary')
   const result = h('div', { class: 'stack scroll', tabindex: 0, role: 'group', 'aria-label': 'Differences from the real state' })
   const details = h('details', { open: matchMedia('(min-width: 700px) and (min-height: 600px)').matches }, summary, result)
@@ -48,7 +48,7 @@ export function mount(root) {
 
   root.append(
     h('div', { class: 'row' }, edits, button('Clear what-if', () => remove(() => update({ edits: [] })), { class: 'small' })),
-    errors, details)
+    errors, remedy, details)
 
   let loaded = ''
   subscribe(['edits', 'index'], () => {
@@ -70,10 +70,19 @@ export function mount(root) {
     try {
       const diff = await api.post('/inspect/diff', { from: { ...at, what_if: [] }, to: at })
       const amount = diff.more ? `${diff.differences.length} or more differences` : plural(diff.differences.length, 'difference')
-      fill(summary, `${amount} from the real state at index ${diff.to}`, diff.failed.length > 0 && `, ${diff.failed.length >= 100 ? 'at least ' : ''}${plural(diff.failed.length, 'failed action')}`)
+      const scope = at.room !== null ? ` of room ${at.room}` : hasRooms() ? ' of all rooms (state.ROOM…)' : ''
+      fill(summary, `${amount} from the real state${scope} at index ${diff.to}`, diff.failed.length > 0 && `, ${diff.failed.length >= 100 ? 'at least ' : ''}${plural(diff.failed.length, 'failed action')}`)
       render(result, [diff.differences, diff.more, diff.failed], () => [failures(diff.failed), differences(diff.differences, diff.more)])
       loaded = stamp
+    } catch (error) {
+      /** @type {{editions: {index: number}[]}} */
+      const { editions } = await api.get('/editions')
+      const barriers = [...editions.map(({ index }) => index), ...(app.reach?.gaps ?? []).map(([from]) => from)]
+      const last = Math.min(...barriers.filter((index) => index > at.what_if[0]?.index && index <= (at.index ?? 0))) - 1
+      render(remedy, last, () => last < Infinity && link(`Travel to index ${last}, the last before the upgrade or gap`, () => (travel(last), focusTab())))
+      throw error
     } finally {
+      remedy.hidden = loaded !== ''
       details.hidden = loaded === ''
     }
   }, { every: 500, on: MOMENT, errors })

@@ -75,6 +75,11 @@ test('a person makes a dry run, performs as a caller, cuts the leader off and he
   const [, old] = await until('a leader', async () => /Node (\w) leads/.exec(await textOf(page, NODES)))
   await click(page, `Cut off node ${old}`)
   await shows(page, NODES, new RegExp(`Node [^${old}] leads in term \\d+\\s+Node ${old} is cut off`))
+  await page.select('#drawer .pair > :last-child select', old)
+  await type(page, 'Arguments', 'late')
+  await click(page, 'Perform', '#drawer form button')
+  await shows(page, '.last-perform', /Provisional[^]*It may not be in any log/)
+  await shows(page, '.card.node', /leader, cut off[^]*stops appending them to its log/)
   await assertAccessible(page)
   await click(page, 'Heal')
   await shows(page, NODES, /leads in term \d+\s+A commit needs 2 of 3 voters/)
@@ -90,7 +95,12 @@ test('the tour makes each outcome happen, by keyboard alone', async (t) => {
   for (const [position, outcome] of outcomes.entries()) {
     // An election on a busy machine can make the tour repeat a task, so the sequence of buttons is not fixed.
     const last = position === 6 ? 'Finish' : 'Next step'
-    await until(`"${last}" in step ${position + 1}`, async () => await ready(page) === last || page.keyboard.press('Enter'))
+    const pressUntil = (label) => until(`"${label}" in step ${position + 1}`, async () => await ready(page) === label || page.keyboard.press('Enter'))
+    if (position === 3) {
+      await pressUntil('Perform at the old leader')
+      await shows(page, '#tour .is-done', 'The others elect a new leader')
+    }
+    await pressUntil(last)
     await shows(page, '.tour-evidence', outcome)
     await shows(page, '.tour-lesson', /\w/)
     if (position === 4) await assertAccessible(page)

@@ -64,7 +64,7 @@ test('a person inspects, travels, edits, watches and sees as a user', async (t) 
   await shows(page, '#what-if', /after:\s+207/)
   await click(page, 'open("anna")', ROW)
   await click(page, 'Leave out')
-  await shows(page, '#what-if', '2 later actions failed')
+  await shows(page, '#what-if', '2 actions failed')
   await assertAccessible(page)
   await click(page, 'Clear what-if')
 
@@ -113,6 +113,35 @@ test('a person inspects, travels, edits, watches and sees as a user', async (t) 
   await until('another node', () => page.url().includes('node=b'))
   await perform({ method: 'pay', args: ['anna', 77], caller: 'ben' }, 'b')
   await shows(page, ROW, 'pay("anna", 77)')
+})
+
+test('the list and a watch disclose a gap', async (t) => {
+  const { page, errors } = await openBank(t, ['--nodes', '1'])
+  await shows(page, ROW, 'no account cleo')
+  // The node seems to lack both payments, and to have reached index 3000 instead of 3.
+  await page.evaluateOnNewDocument(() => {
+    const real = fetch
+    window.fetch = async (url, options) => {
+      const response = await real(url, { ...options, body: options.body?.replace('"index":3000', '"index":3') })
+      const body = await response.json()
+      if (body.gaps) Object.assign(body, { last: 3000, gaps: [[2, 2999]] })
+      if (body.calls) Object.assign(body, { missed: !url.searchParams.has('after'), calls: body.calls.filter(({ index, outcome }) => index < 2 || outcome === 'rejected') })
+      for (const call of body.calls ?? []) if (call.index === 3) call.index = 3000
+      return Response.json(body, response)
+    }
+  })
+  await page.reload()
+  await shows(page, '.calls', /no account cleo[^]*Gap: calls from index 2 to 3000[^]*open\("anna"\)/)
+  await type(page, 'Search calls', 'zed')
+  await shows(page, '.empty', /No call matches\s+Calls in a gap .* were not searched\. Another node may have them/)
+  await click(page, 'State', TAB)
+  await click(page, 'accounts', ITEM)
+  await shows(page, '#panel-state h2', 'state.accounts')
+  await click(page, 'Watch')
+  await shows(page, '.watch', /1 change [^]*Changed in the gap from 2 to 3000\s+before:.*\s+.*0}}\s+after:\s+.*12}}/)
+  await click(page, 'Search the whole history')
+  await shows(page, '.watch', /2 changes[^]*in the gap[^]*Action 1/)
+  assert.deepEqual(errors, [])
 })
 
 test('the keyboard alone performs, inspects and travels', async (t) => {
