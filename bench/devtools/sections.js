@@ -25,7 +25,7 @@ const section = (itemsOf, measure) => async (/** @type {Run} */ run) => {
 /** Returns the index that State shows, which must equal its counter. @param {Page} page */
 async function shownIndex(page) {
   const text = await textOf(page, '#panel-state .toolbar, #panel-state [role=tree] > :nth-child(2)')
-  const [, index, counter] = /State at index (\d+)\s+counter\s+(\d+)/.exec(text) ?? assert.fail(`State shows: ${text}`)
+  const [, index, counter] = /State at index (\d+)[^\n]*\s+counter\s+(\d+)/.exec(text) ?? assert.fail(`State shows: ${text}`)
   // The tree is drawn before the label.
   if (counter !== index) await shows(page, '#panel-state', new RegExp(`State at index ${counter}\\b`))
   return Number(counter)
