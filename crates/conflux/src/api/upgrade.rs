@@ -260,13 +260,12 @@ impl<C: Container> Node<C> {
         let without = |of: &[String], others: &[String]| {
             of.iter().filter(|name| !others.contains(name)).cloned().collect::<Vec<_>>()
         };
-        let calls = on_copy::run(|| rehearsal::try_calls(self.core().clone(), self.local().clone(), &store, &new));
-        let (calls_tried, rejected_calls) = calls.unwrap_or_default();
+        let (calls_tried, about_calls) =
+            on_copy::run(|| rehearsal::try_calls(self.core().clone(), self.local().clone(), &store, &new));
         let warnings = [
             fit::version_mismatch(&store, &new, &taken_up),
             fit::missing_fields(&store, &new, &taken_up),
             fit::removed_views(&**running, &new),
-            rejected_calls,
         ];
         let ignored = self.local().ignored_by(&store, &new);
         Ok(UpgradeTrial {
@@ -285,7 +284,7 @@ impl<C: Container> Node<C> {
                 .err()
                 .map(|failure| failure.to_string()),
             obstacle: None,
-            warnings: warnings.into_iter().flatten().collect(),
+            warnings: warnings.into_iter().flatten().chain(about_calls).collect(),
         })
     }
 }

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use crate::node::core::Core;
 use crate::replica::local::Local;
 use crate::replica::recorder::place_of;
-use crate::timeline::answer::{CallOutcome, LoggedCall};
+use crate::timeline::answer::{CallOutcome, LoggedCall, TimelineError};
 use crate::timeline::log::describe;
 use crate::timeline::past::{Past, key_of};
 use crate::timeline::states::decide;
@@ -26,13 +26,14 @@ const NAMED_MAX: usize = 5;
 const SHOWN_CHARS: usize = 120;
 
 /// Returns the latest batches up to the state of `store` whose states are retained and belong to its code, oldest first.
-fn recent_batches<C: Container>(past: &mut Past<C>, store: &Store<C>) -> Vec<Changes<C>> {
+fn recent_batches<C: Container>(past: &mut Past<C>, store: &Store<C>) -> Result<Vec<Changes<C>>, TimelineError> {
     let (reach, segments) = (past.reach(), past.segments());
     let after_gap = reach.gaps.last().map_or(reach.first, |(_, end)| end.next());
     let first = store.editions().last().map_or(after_gap, |edition| edition.index.max(after_gap));
     let (mut batches, mut records, mut key) = (Vec::new(), 0, Some(place_of(store).key));
     while records < CALLS_MAX
-        && let Some(Ok(Some(changes))) = key.map(|key| past.batch_up_to(&segments, (key, store.index())))
+        && let Some(last) = key
+        && let Some(changes) = past.batch_up_to(&segments, (last, store.index()))?
         && changes.batch().header.base >= first
     {
         records += changes.calls().count();
@@ -40,11 +41,11 @@ fn recent_batches<C: Container>(past: &mut Past<C>, store: &Store<C>) -> Vec<Cha
         batches.push(changes);
     }
     batches.reverse();
-    batches
+    Ok(batches)
 }
 
-/// Runs the recent calls that the code of `store` accepted with `new`. Returns their number, and a warning if `new`
-/// rejects or fails on any. Returns `None` if none can be tried.
+/// Runs the recent calls that the code of `store` accepted with `new`. Returns their number, and warnings if `new`
+/// rejects or fails on any, or if not all could be tried.
 ///
 /// Each call sees the state that the real actions before it produce under the new code.
 pub(crate) fn try_calls<C: Container>(
@@ -52,41 +53,65 @@ pub(crate) fn try_calls<C: Container>(
     local: Arc<Local<C>>,
     store: &Store<C>,
     new: &C,
-) -> Option<(u64, Option<String>)> {
-    let (mut past, running) = (Past::new(core, local), &**store.container());
-    let batches = recent_batches(&mut past, store);
-    let audited = batches.iter().position(|changes| changes.calls().any(|call| call.audit.is_some()))?;
-    let mut state = C::State::clone(&past.point(batches[audited].batch().header.base).ok()?.state);
-    if !store.goes_back_to(new) {
-        new.take_over(running, &mut state, true).ok()?;
-    }
-    let (mut tried, mut refused, begun) = (0, Vec::new(), Instant::now());
-    'batches: for changes in &batches[audited..] {
-        let mut actions = changes.iter();
-        for call in changes.calls().filter(|call| matches!(call.verdict, Verdict::Action(_) | Verdict::Nothing)) {
-            let action = matches!(call.verdict, Verdict::Action(_)).then(|| actions.next()).flatten();
-            let record = call.audit.and_then(|bytes| AuditRecord::decode(bytes).ok());
-            if let Some(AuditRecord { requester, method: AuditedMethod::Whole(method) }) = record {
-                let base = Index(call.index.0 - u64::from(action.is_some()));
-                let again = Call { method, origin: Origin { session: call.session.clone(), number: call.number } };
-                let run =
-                    |batch: &BatchContext| decide((new, &state), &BatchContext { base, ..*batch }, again, requester).0;
-                let result = changes.batch().with_context(run);
-                tried += 1;
-                if matches!(result.outcome, CallOutcome::Rejected | CallOutcome::Failed) {
-                    refused.extend(describe(running, changes, &call).map(|call| LoggedCall { result, ..call }));
+) -> (u64, Vec<String>) {
+    let mut trial = Trial::default();
+    let stopped = trial.run(&mut Past::new(core, local), store, new).err();
+    let Trial { tried, refused } = trial;
+    let named: Vec<String> = refused.iter().rev().take(NAMED_MAX).map(name).collect();
+    let (count, rest) = (refused.len(), if refused.len() > NAMED_MAX { "; and earlier ones" } else { "" });
+    let rejected = || format!("{count} of {tried} recent calls would now be rejected: {}{rest}", named.join("; "));
+    let stopped = stopped.map(|why| format!("not all recent calls were tried with the new code: {}", one_line(&why)));
+    (tried, (count > 0).then(rejected).into_iter().chain(stopped).collect())
+}
+
+#[derive(Default)]
+struct Trial {
+    tried: u64,
+    /// The calls that the new code did not accept, with its results.
+    refused: Vec<LoggedCall>,
+}
+
+impl Trial {
+    /// Tries the calls, oldest first. Returns the reason if it stops early.
+    fn run<C: Container>(&mut self, past: &mut Past<C>, store: &Store<C>, new: &C) -> Result<(), String> {
+        let (running, batches) = (&**store.container(), recent_batches(past, store).map_err(|it| it.to_string())?);
+        let has_audit = |changes: &Changes<C>| changes.calls().any(|call| call.audit.is_some());
+        let Some(audited) = batches.iter().position(has_audit) else { return Ok(()) };
+        let start = past.point(batches[audited].batch().header.base).map_err(|error| error.to_string())?;
+        let mut state = C::State::clone(&start.state);
+        if !store.goes_back_to(new) {
+            let failed = |failure| format!("`migrate` fails on the state at index {}: {failure}", start.index);
+            new.take_over(running, &mut state, true).map_err(failed)?;
+        }
+        let begun = Instant::now();
+        for changes in &batches[audited..] {
+            let mut actions = changes.iter();
+            for call in changes.calls().filter(|call| matches!(call.verdict, Verdict::Action(_) | Verdict::Nothing)) {
+                if begun.elapsed() > TIME_MAX {
+                    return Err(format!("it reached only index {} in {TIME_MAX:?}", call.index));
+                }
+                let action = matches!(call.verdict, Verdict::Action(_)).then(|| actions.next()).flatten();
+                let record = call.audit.and_then(|bytes| AuditRecord::decode(bytes).ok());
+                if let Some(AuditRecord { requester, method: AuditedMethod::Whole(method) }) = record {
+                    let base = Index(call.index.0 - u64::from(action.is_some()));
+                    let again = Call { method, origin: Origin { session: call.session.clone(), number: call.number } };
+                    let run = |batch: &BatchContext| {
+                        decide((new, &state), &BatchContext { base, ..*batch }, again, requester).0
+                    };
+                    let result = changes.batch().with_context(run);
+                    self.tried += 1;
+                    if matches!(result.outcome, CallOutcome::Rejected | CallOutcome::Failed) {
+                        self.refused
+                            .extend(describe(running, changes, &call).map(|call| LoggedCall { result, ..call }));
+                    }
+                }
+                if let Some(Err(failure)) = action.map(|action| action.try_reduce(new, &mut state)) {
+                    return Err(format!("the reducer fails on the action at index {}: {failure}", call.index));
                 }
             }
-            if begun.elapsed() > TIME_MAX || action.is_some_and(|action| action.try_reduce(new, &mut state).is_err()) {
-                break 'batches;
-            }
         }
+        Ok(())
     }
-    let named: Vec<String> = refused.iter().rev().take(NAMED_MAX).map(name).collect();
-    let rest = if refused.len() > NAMED_MAX { "; and earlier ones" } else { "" };
-    let count = refused.len();
-    let warning = || format!("{count} of {tried} recent calls would now be rejected: {}{rest}", named.join("; "));
-    Some((tried, (count > 0).then(warning)))
 }
 
 fn name(LoggedCall { index, room, method, args, caller, result, .. }: &LoggedCall) -> String {
