@@ -342,6 +342,10 @@ impl Writer {
         let segment = Segment { number, head, end: head.start, bytes };
         self.shared.state_bytes.store(bytes, Ordering::Relaxed);
         lock(&self.shared.segments).push(segment);
+        // The previous segment ended as planned, so any earlier problem is over. A gap stays visible as such.
+        if previous.end == head.start {
+            *lock(&self.shared.problem) = None;
+        }
         self.newest = Some((segment, output));
         Ok(())
     }
