@@ -76,7 +76,7 @@ export function mount(root) {
       loaded = stamp
     } catch (error) {
       /** @type {{editions: {index: number}[]}} */
-      const { editions } = await api.get('/editions')
+      const { editions } = await api.get('/editions').catch(() => ({ editions: [] }))
       const barriers = [...editions.map(({ index }) => index), ...(app.reach?.gaps ?? []).map(([from]) => from)]
       const last = Math.min(...barriers.filter((index) => index > at.what_if[0]?.index && index <= (at.index ?? 0))) - 1
       render(remedy, last, () => last < Infinity && link(`Travel to index ${last}, the last before the upgrade or gap`, () => (travel(last), focusTab())))
