@@ -86,6 +86,31 @@ test('a person makes a dry run, performs as a caller, cuts the leader off and he
   assertNoExceptions(errors)
 })
 
+test('a person kills, restarts and wipes a node', async (t) => {
+  const { page, errors, perform, read } = await open(t, WORDS)
+  const card = '.card.node[data-key="node c"]'
+  const hasCaughtUp = () => shows(page, card, /Node c\s+(follower|leader)\s[^]*Index\s+1\s/)
+  await click(page, 'Nodes', TAB)
+  await shows(page, card, /Node c\s+(follower|leader)/)
+  await click(page, 'Kill node c')
+  await shows(page, card, /Node c\s+down/)
+  await perform({ method: 'add', args: ['missed'] })
+  await click(page, 'Restart node c')
+  await hasCaughtUp()
+
+  // The node is cut off, so that it stays empty until the network heals.
+  await click(page, 'Cut off node c')
+  await shows(page, card, ', cut off')
+  await click(page, 'Wipe node c')
+  await shows(page, card, 'Really wipe')
+  assert.deepEqual((await read('/dev/cluster')).nodes[2], { name: 'c', up: true, wiped: false })
+  await click(page, 'Really wipe node c')
+  await shows(page, card, /waiting, cut off[^]*Index\s+0\s/)
+  await click(page, 'Heal')
+  await hasCaughtUp()
+  assertNoExceptions(errors)
+})
+
 test('the tour makes each outcome happen, by keyboard alone', async (t) => {
   const { page, errors, read } = await open(t, WORDS)
   await click(page, 'Tour')

@@ -100,7 +100,14 @@ test('a person inspects, travels, edits, watches and sees as a user', async (t) 
   await click(page, 'Action 4')
   await shows(page, '#details', '"amount": 30')
 
+  // The pause puts all calls between two refreshes. The notice is brief, so an observer records it.
+  await shows(page, `${ROW}:first-child .c-index`, '4')
+  await click(page, 'Pause')
   await Promise.all(Array.from({ length: 110 }, () => perform({ method: 'pay', args: ['anna', 1] })))
+  await page.$eval('#panel-actions .footer', (footer) =>
+    new MutationObserver(() => (window.footers ??= []).push(footer.textContent)).observe(footer, { childList: true, subtree: true }))
+  await click(page, 'Resume')
+  await until('the notice', () => page.evaluate(() => window.footers?.some((text) => text.startsWith('Sampling: only the newest 100 calls'))))
   await shows(page, `${ROW}:first-child .c-index`, '114')
   assert.equal((await textOf(page, `${ROW} .c-index`)).split('\n').length, 100)
   await click(page, 'Older')

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::common::{PATIENCE, Running, conflux, container, program, within};
 
 /// Sends a request, and returns the status and the whole response. `headers` are lines that end with CRLF.
-fn request(address: &str, target: &str, headers: &str, body: &str) -> (u16, String) {
+pub(crate) fn request(address: &str, target: &str, headers: &str, body: &str) -> (u16, String) {
     let mut stream = TcpStream::connect(address).expect("dev listens");
     stream.set_read_timeout(Some(PATIENCE)).expect("the timeout is not zero");
     let text = format!(
@@ -63,6 +63,20 @@ fn controls_work_during_and_after_piped_input() {
     within(|| {
         let (_, response) = get("/nodes/a/inspect/log?limit=5");
         if response.contains("\"bar\"") { Ok(()) } else { Err(response) }
+    });
+
+    // The wiped node is cut off, so that it stays empty until the network heals.
+    control(json!({"op": "cut", "node": "a"}));
+    assert_eq!(
+        control(json!({"op": "wipe", "node": "a"}))["nodes"][0],
+        json!({"name": "a", "up": true, "wiped": true})
+    );
+    let (_, status) = get("/nodes/a/status");
+    assert!(status.contains(r#""role":"waiting""#) && status.contains(r#""index":0"#), "{status}");
+    control(json!({"op": "heal"}));
+    within(|| {
+        let (_, response) = get("/nodes/a/state");
+        if response.contains(r#"["foo","bar"]"#) { Ok(()) } else { Err(response) }
     });
 
     assert_eq!(post("", json!({"op": "delay", "ms": 101})).0, 422);

@@ -24,12 +24,18 @@ fn history_outlives_a_restart_and_an_upgrade() {
     node.ask(&["perform", "done", "7", "--dry-run"]).ended_with(3).prints(&["there is no todo 7"]);
     node.ask(&["perform", "undo", "--dry-run"]).ended_with(2).says(&["there is no method \"undo\""]);
 
+    // A restart does not replay the calls before a snapshot, so the dry run must read them from the history on disk.
+    assert_eq!(node.ask(&["snapshot"]).ended_with(0).answers()[0]["index"], 2);
+    // A kill could lose the newest history, which is written in the background.
+    node.stop();
+    let node = Node::start(&app, &flags);
+    node.ask(&["state", "--linearizable"]).ended_with(0);
     let stricter = place.read("todo/app.js").replace("title.trim() === ''", "title.includes('milk')");
     let stricter = place.write("stricter.js", stricter);
     node.ask(&["upgrade", &stricter, "--dry-run"]).ended_with(1).prints(&[
         "new code: 2",
         "warning: ",
-        "a todo needs a title",
+        "add(\"buy milk\") at index 1: a todo needs a title",
     ]);
     node.ask(&["upgrade", &stricter, "--note", "no milk"]).ended_with(0);
     node.ask(&["perform", "clear"]).ended_with(0);

@@ -6,6 +6,7 @@ use std::net::TcpListener;
 use serde_json::{Value, json};
 
 use crate::common::{Node, PATIENCE, Running, TestDir, WORDS, conflux, program, within};
+use crate::dev_server::request;
 
 const TABLES: &str = "
 export const rooms = true
@@ -153,6 +154,12 @@ fn a_restored_backup_sends_a_signed_webhook_only_once_released() {
     let (backup, data) = (place.path("tables.backup"), place.path("data"));
     let original = Node::start(&app, &[]);
     original.ask(&["perform", "mail", "\"ann\"", "--room", "a"]).ended_with(0);
+    // This node has no webhook for the effect.
+    within(|| {
+        let (_, page) = request(&original.at, "GET /metrics", "", "");
+        let is_one = |name: &str| page.contains(&format!("\nconflux_effects_{name}{{node=\"a\",kind=\"mail\"}} 1\n"));
+        if is_one("open") && is_one("stuck") { Ok(()) } else { Err(page) }
+    });
     original.ask(&["backup", &backup]).ended_with(0);
     drop(original);
     let restored = conflux(&["restore", &backup, &app, "--id", "a", "--data", &data], "").ended_with(0).stdout;

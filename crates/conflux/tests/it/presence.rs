@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conflux::pages::{Account, Hello, Page, Pages};
-use conflux::{Caller, MemoryChannel};
+use conflux::{Caller, MemoryChannel, MemoryDisk, Node, Rooms};
 use futures_util::FutureExt;
 use tokio::time::{Instant, sleep};
 
-use crate::common::table::{Tables, perform, room, say, three, until};
-use crate::common::{close, leading};
+use crate::common::table::{Table, Tables, perform, room, say, three, until};
+use crate::common::{close, leading, open_each, serving};
 
 struct Free;
 impl Account for Free {}
@@ -62,5 +62,41 @@ async fn the_users_of_a_dead_leader_leave() {
     assert!(anna.next().await.is_err());
     present(&nodes[0], &["bob"]).await;
     assert_eq!(nodes[0].state().get("a").unwrap().departures, 1);
+    close(&nodes).await;
+}
+
+async fn open_on(disks: &[MemoryDisk; 3]) -> Vec<Tables> {
+    let channel = MemoryChannel::new();
+    let builder = |name: &str| {
+        let disk = disks[usize::from(name.as_bytes()[0] - b'a')].clone();
+        Node::builder(Rooms::new(Table), name).cluster_size(3).channel(channel.clone()).disk(disk)
+    };
+    let nodes = open_each(&["a", "b", "c"], builder).await;
+    serving(&nodes).await;
+    nodes
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_users_who_return_stay_after_a_restart_of_all_nodes() {
+    let disks = [(); 3].map(|()| MemoryDisk::new());
+    let nodes = open_on(&disks).await;
+    perform(&nodes[0], "a", say("hello")).await.unwrap();
+    perform(&nodes[0], "b", say("hello")).await.unwrap();
+    let pages =
+        [visit(&nodes[0], "anna", "a").await, visit(&nodes[0], "bob", "a").await, visit(&nodes[0], "carl", "b").await];
+    present(&nodes[0], &["anna", "bob"]).await;
+    until(&nodes[0], |rooms| rooms.get("b").is_some_and(|table| table.here.contains("carl"))).await;
+    close(nodes).await;
+    drop(pages);
+
+    let nodes = open_on(&disks).await;
+    sleep(Duration::from_secs(5)).await;
+    assert!(nodes[0].state().get("a").unwrap().here.iter().eq(["anna", "bob"]), "users have time to return");
+    let _bob = visit(&nodes[1], "bob", "a").await;
+    present(&nodes[0], &["bob"]).await;
+    // Nobody returns to this room, so no report names it.
+    until(&nodes[0], |rooms| rooms.get("b").is_some_and(|table| table.here.is_empty())).await;
+    sleep(Duration::from_secs(15)).await;
+    assert_eq!(nodes[0].state().get("a").unwrap().departures, 1, "bob never left");
     close(&nodes).await;
 }
