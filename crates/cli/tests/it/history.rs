@@ -26,8 +26,7 @@ fn history_outlives_a_restart_and_an_upgrade() {
 
     // A restart does not replay the calls before a snapshot, so the dry run must read them from the history on disk.
     assert_eq!(node.ask(&["snapshot"]).ended_with(0).answers()[0]["index"], 2);
-    // A kill could lose the newest history, which is written in the background.
-    node.stop();
+    drop(node);
     let node = Node::start(&app, &flags);
     node.ask(&["state", "--linearizable"]).ended_with(0);
     let stricter = place.read("todo/app.js").replace("title.trim() === ''", "title.includes('milk')");

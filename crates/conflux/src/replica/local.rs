@@ -276,7 +276,13 @@ impl<C: Container> Replica for Local<C> {
 
     fn save(&self) -> Saved {
         let store = self.store().clone();
-        Box::new(move |output| Ok(store.save_to(output)?))
+        // After a restart from this snapshot, the log no longer supplies the earlier batches to the history.
+        let await_history = self.recorder.as_ref().map(|recorder| recorder.files.flush(true));
+        Box::new(move |output| {
+            store.save_to(output)?;
+            await_history.into_iter().for_each(|wait| wait());
+            Ok(())
+        })
     }
 
     fn restore(self: Arc<Self>, input: &mut dyn Read, length: u64) -> Result<Install, Stop> {

@@ -63,7 +63,7 @@ impl<C: Container> Past<C> {
         let list = || recorder.files.segments().into_iter().filter(|segment| segment.head.lineage == lineage);
         let (in_memory, calls) = (self.local.history(History::first), self.local.recent_calls().start.key);
         if list().next_back().is_none_or(|newest| newest.end.index < in_memory || newest.end.key < calls) {
-            recorder.files.flush();
+            recorder.files.flush(false)();
         }
         list().collect()
     }

@@ -74,7 +74,7 @@ fn builder<C: Container>(container: C) -> NodeBuilder<C> {
 
 /// Opens a node that holds few actions in memory, and starts a segment after 10 KB of batches if `limit` is 80 KB.
 async fn on_disk(data: &Path, limit: u64) -> Node<Adder> {
-    let builder = builder(Adder).disk(FileDisk::new(data)).history(16).compaction(8, 1 << 20);
+    let builder = builder(Adder).disk(FileDisk::new(data)).history(16);
     let node = builder.keep_history(data.join("history"), HistoryLimit::bytes(limit)).open().await.unwrap();
     node.linearizable_index().await.unwrap();
     node

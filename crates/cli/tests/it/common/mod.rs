@@ -161,7 +161,7 @@ pub(crate) fn within<T, E: std::fmt::Display>(mut ask: impl FnMut() -> Result<T,
 
 /// A node in a process of its own, which goes with the test.
 pub(crate) struct Node {
-    process: Running,
+    _process: Running,
     /// Where it serves HTTP.
     pub(crate) at: String,
 }
@@ -184,17 +184,11 @@ impl Node {
         });
         // What it says later has to go somewhere.
         std::thread::spawn(move || lines.for_each(drop));
-        Node { process, at: said.expect("it says where it serves") }
+        Node { _process: process, at: said.expect("it says where it serves") }
     }
 
     pub(crate) fn ask(&self, arguments: &[&str]) -> Ran {
         conflux(&[arguments, &["--at", &self.at]].concat(), "")
-    }
-
-    /// Shuts the node down cleanly. Dropping it kills it instead.
-    pub(crate) fn stop(mut self) {
-        self.process.signal("-TERM");
-        assert_eq!(self.process.end(), Some(0));
     }
 }
 

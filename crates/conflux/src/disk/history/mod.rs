@@ -1,7 +1,7 @@
 //! The history on disk: a directory of numbered segments, each with a state and the batches after it.
 //!
-//! Raft never reads it. A background thread writes it and syncs only between segments, because a restarted node applies
-//! its log again, which supplies a lost tail. Once the directory is open, a failure only leaves a gap.
+//! Raft never reads it. A background thread writes it and syncs only for a new segment or a snapshot, because a restarted
+//! node applies its log again, which supplies a lost tail. Once the directory is open, a failure only leaves a gap.
 
 pub(crate) mod limit;
 pub(crate) mod segment;
@@ -30,7 +30,7 @@ const PREFIX: &str = "segment-";
 const PAUSE: Duration = Duration::from_millis(50);
 /// An idle writer checks the age limit this often.
 const IDLE_PAUSE: Duration = Duration::from_secs(60);
-/// A reader waits at most this long for queued batches.
+/// A reader or a snapshot waits at most this long for queued batches.
 const FLUSH_WAIT: Duration = Duration::from_secs(5);
 
 /// While the queue holds this many bytes of batches, or this many states, further ones are left out.
@@ -47,7 +47,7 @@ type Encode = Box<dyn FnOnce(&mut Vec<u8>) -> Result<(), PayloadError> + Send>;
 enum Job {
     Start(Head, Option<Arc<[u8]>>, Save),
     Append(Place, usize, Encode),
-    Flush(Sender<()>),
+    Flush(bool, Sender<()>),
     Close,
 }
 
@@ -182,12 +182,16 @@ impl HistoryFiles {
         let _ = self.jobs.send(Job::Append(place, bytes, encode));
     }
 
-    /// Waits, with a timeout, until readers can see everything that was queued.
-    pub(crate) fn flush(&self) {
+    /// Makes everything that was queued visible to readers and, with `sync`, durable. Returns a function that waits for
+    /// that, with a timeout.
+    pub(crate) fn flush(&self, sync: bool) -> impl FnOnce() + Send + Sync + use<> {
         let (done, flushed) = mpsc::channel();
-        let _ = self.jobs.send(Job::Flush(done));
+        let _ = self.jobs.send(Job::Flush(sync, done));
         lock(&self.writer).iter().for_each(|writer| writer.thread().unpark());
-        let _ = flushed.recv_timeout(FLUSH_WAIT);
+        let flushed = Mutex::new(flushed);
+        move || {
+            let _ = lock(&flushed).recv_timeout(FLUSH_WAIT);
+        }
     }
 
     /// Writes everything that was queued, and releases the directory. Blocks.
@@ -295,8 +299,8 @@ impl Writer {
                         self.attempt(|writer| writer.append(place, encode));
                         self.shared.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
                     }
-                    Job::Flush(done) => {
-                        self.attempt(|writer| writer.publish(false));
+                    Job::Flush(sync, done) => {
+                        self.attempt(|writer| writer.publish(sync));
                         let _ = done.send(());
                     }
                     Job::Close => return self.attempt(|writer| writer.publish(true)),
