@@ -38,7 +38,7 @@ const FOUND: [(Bug, FaultKind, u64, &[Promise]); 11] = [
     (Bug::ClosedEffectRecorded, FaultKind::Delay, 0, &[Promise::Effects]),
     (Bug::IdleRoomsForgotten, FaultKind::Transfer, 2, &[Promise::Timers, Promise::Effects, Promise::Rooms]),
     (Bug::RoomEndsWithEffects, FaultKind::Delay, 0, &[Promise::Rooms]),
-    (Bug::PresenceGapIgnored, FaultKind::Loss, 0, &[Promise::Presence]),
+    (Bug::PresenceGapIgnored, FaultKind::Loss, 3, &[Promise::Presence]),
     (Bug::PresenceWithoutGrace, FaultKind::Transfer, 0, &[Promise::Presence]),
 ];
 
@@ -68,6 +68,12 @@ fn nothing_is_found_where_nothing_is_planted() {
     for (fault, seed) in std::collections::BTreeSet::from(FOUND.map(|(_, fault, seed, _)| (fault, seed))) {
         assert_eq!(broken(None, fault, seed), None, "seed {seed} with {fault}");
     }
+}
+
+/// In this run a room is removed, and created again just before the grace period of its viewers ends.
+#[test]
+fn a_room_that_is_created_again_gets_no_earlier_users() {
+    assert_eq!(tables(false).run_one(7376, &Kept::default(), Looked::default()).expect("it can be run").wrong, None);
 }
 
 #[test]

@@ -86,8 +86,10 @@ impl Attendance {
     pub(crate) fn differences(&self, room: &Option<RoomName>, recorded: &[String]) -> (Vec<String>, Vec<String>) {
         let mut left: BTreeSet<&str> = recorded.iter().map(String::as_str).collect();
         let roll = lock(&self.roll);
-        let arrived = roll.iter().flat_map(|roll| roll.users(room)).filter(|user| !left.remove(&***user));
-        (arrived.map(ToString::to_string).collect(), left.into_iter().map(str::to_owned).collect())
+        // The grace period only keeps a recorded user. It may be left over from a removed room with the same name.
+        let present = roll.iter().flat_map(|roll| roll.users(room));
+        let arrived = present.filter(|(user, is_listed)| !left.remove(&***user) && *is_listed);
+        (arrived.map(|(user, _)| user.to_string()).collect(), left.into_iter().map(str::to_owned).collect())
     }
 
     pub(crate) fn hear_report(&self, from: &NodeName, report: PresenceReport) {

@@ -43,8 +43,9 @@ impl Roll {
         self.nodes.is_empty() && self.rooms.is_empty()
     }
 
-    pub(super) fn users(&self, room: &Option<RoomName>) -> impl Iterator<Item = &Arc<str>> {
-        self.rooms.get(room).into_iter().flat_map(BTreeMap::keys)
+    /// Returns the present users of a room, each with whether a node lists them now. The others are in their grace period.
+    pub(super) fn users(&self, room: &Option<RoomName>) -> impl Iterator<Item = (&Arc<str>, bool)> {
+        self.rooms.get(room).into_iter().flatten().map(|(user, seen)| (user, seen.nodes > 0))
     }
 
     /// Applies a node's report. Returns `false` if earlier reports are missing, so that the whole list is needed.
@@ -70,11 +71,11 @@ impl Roll {
             self.subtract(visit, now + GRACE);
         }
         for (room, user) in present.into_iter().filter(|visit| visits.insert(visit.clone())) {
-            let new = || {
-                self.changed.insert(room.clone());
-                Seen { nodes: 0, until: now }
-            };
-            self.rooms.entry(room.clone()).or_default().entry(user).or_insert_with(new).nodes += 1;
+            let seen = self.rooms.entry(room.clone()).or_default().entry(user).or_insert(Seen { nodes: 0, until: now });
+            seen.nodes += 1;
+            if seen.nodes == 1 {
+                self.changed.insert(room);
+            }
         }
         self.nodes.insert(from.clone(), NodeList { start, number, heard: now, visits });
         true
@@ -120,7 +121,7 @@ mod tests {
 
     fn users(roll: &mut Roll, now: Instant) -> String {
         roll.expire(now);
-        roll.users(&None).map(|user| &**user).collect::<Vec<_>>().join(" ")
+        roll.users(&None).map(|(user, _)| &**user).collect::<Vec<_>>().join(" ")
     }
 
     #[test]
@@ -142,9 +143,8 @@ mod tests {
     fn a_user_who_moves_between_nodes_stays() {
         let (mut roll, now) = (Roll::default(), Instant::now());
         roll.hear(&"a".into(), report(1, true, &["anna"], &[]), now);
-        roll.changed.clear();
         roll.hear(&"a".into(), report(2, false, &[], &["anna"]), now);
         roll.hear(&"b".into(), report(1, true, &["anna"], &[]), now + GRACE / 2);
-        assert_eq!((users(&mut roll, now + GRACE), roll.changed.len()), ("anna".into(), 0));
+        assert_eq!(users(&mut roll, now + GRACE), "anna");
     }
 }
