@@ -4,7 +4,8 @@ use std::borrow::Borrow;
 use std::fmt;
 use std::ops::Deref;
 use std::str::FromStr;
-use std::sync::Arc;
+
+use smol_str::SmolStr;
 
 use crate::base::payload_error::PayloadError;
 use crate::base::random::Random;
@@ -16,7 +17,7 @@ pub(crate) const ROOM_MARK: u8 = 0xC1;
 
 /// The name of a room: 1 to 128 bytes of text without control characters. Cloning is cheap.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct RoomName(Arc<str>);
+pub struct RoomName(SmolStr);
 
 /// The error for a text that is not a valid name for a room.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
