@@ -17,6 +17,11 @@ pub(crate) const STATE_NESTING_MAX: usize = 4096;
 /// Scalars up to this size are hashed in one step from a stack buffer. Every value header also fits.
 const SHORT: usize = 128;
 
+/// An array with at most this many values is hashed in one step. Its digest is the same either way.
+const SHORT_ARRAY: u64 = 32;
+
+const ARRAY: &[u8; 5] = b"array";
+
 /// The prefix hashed before a scalar's bytes.
 const SCALAR: &[u8; 6] = b"scalar";
 
@@ -121,6 +126,8 @@ pub(crate) fn check_nesting(bytes: &[u8]) -> Result<(), PayloadError> {
 pub(crate) struct Outline {
     /// The open sequences and maps, outermost first.
     levels: Vec<Level>,
+    /// The unhashed input of the open short arrays, outermost first.
+    pending: Vec<u8>,
     /// The start of an incomplete value header or short scalar.
     part: Vec<u8>,
     /// The hasher and remaining length of a long scalar in progress.
@@ -135,9 +142,13 @@ struct Level {
     of: Of,
 }
 
-#[expect(clippy::large_enum_variant, reason = "there are few levels, and each is used a million times")]
 enum Of {
-    Array(Xxh3),
+    /// The input of the hash is collected in [`Outline::pending`] from `start` on, because creating a hasher takes longer
+    /// than hashing a few values.
+    ShortArray {
+        start: usize,
+    },
+    Array(Box<Xxh3>),
     /// The entries' hashes are summed, so their order does not matter.
     Map {
         entries: u64,
@@ -147,10 +158,16 @@ enum Of {
 }
 
 impl Level {
-    fn array(values: u64) -> Level {
-        let mut hasher = Xxh3::new();
-        hasher.update(b"array");
-        hasher.update(&values.to_le_bytes());
+    fn array(values: u64, pending: &mut Vec<u8>) -> Level {
+        let start = pending.len();
+        pending.reserve(ARRAY.len() + 8 + 16 * values.min(SHORT_ARRAY) as usize);
+        pending.extend_from_slice(ARRAY);
+        pending.extend_from_slice(&values.to_le_bytes());
+        if values <= SHORT_ARRAY {
+            return Level { left: values, of: Of::ShortArray { start } };
+        }
+        let mut hasher = Box::new(Xxh3::new());
+        hasher.update(pending.drain(start..).as_slice());
         Level { left: values, of: Of::Array(hasher) }
     }
 
@@ -158,9 +175,10 @@ impl Level {
         Level { left: values, of: Of::Map { entries: values / 2, sum: 0, key: None } }
     }
 
-    fn take(&mut self, value: u128) {
+    fn take(&mut self, value: u128, pending: &mut Vec<u8>) {
         self.left -= 1;
         match &mut self.of {
+            Of::ShortArray { .. } => pending.extend_from_slice(&value.to_le_bytes()),
             Of::Array(hasher) => hasher.update(&value.to_le_bytes()),
             Of::Map { sum, key, .. } => match key.take() {
                 None => *key = Some(value),
@@ -174,8 +192,9 @@ impl Level {
         }
     }
 
-    fn digest(&self) -> u128 {
+    fn end(&self, pending: &mut Vec<u8>) -> u128 {
         match &self.of {
+            Of::ShortArray { start } => xxh3_128(pending.drain(start..).as_slice()),
             Of::Array(hasher) => hasher.digest128(),
             Of::Map { entries, sum, .. } => {
                 let mut bytes = [0u8; 27];
@@ -241,11 +260,12 @@ impl Outline {
         let Head { kind, skip, values } = Head::read(marker, after);
         let level = match kind {
             Kind::Scalar => return Ok(self.scalar(bytes, skip.saturating_add(1))),
-            Kind::Array => Level::array(values),
+            Kind::Array => Level::array(values, &mut self.pending),
             Kind::Map => Level::map(values),
         };
         if values == 0 {
-            self.value(level.digest());
+            let digest = level.end(&mut self.pending);
+            self.value(digest);
         } else if self.levels.len() == STATE_NESTING_MAX {
             return Err(PayloadError(format!("a value nests deeper than {STATE_NESTING_MAX} levels")));
         } else {
@@ -278,11 +298,11 @@ impl Outline {
     /// Records a complete value and closes every level that it completes.
     fn value(&mut self, mut digest: u128) {
         while let Some(level) = self.levels.last_mut() {
-            level.take(digest);
+            level.take(digest, &mut self.pending);
             if level.left > 0 {
                 return;
             }
-            digest = level.digest();
+            digest = level.end(&mut self.pending);
             self.levels.pop();
         }
         self.digest = Some(Digest(digest));
@@ -417,6 +437,10 @@ mod tests {
             Value::Ext(5, vec![2; 300]),
             Value::Ext(5, vec![3; 70_000]),
             Value::Array(nils(70_000).collect()),
+            // Short and long arrays inside each other.
+            [1, 33, 32, 2, 33, 33, 31].into_iter().fold(Value::Nil, |inner, count| {
+                Value::Array(nils(count / 2).chain([inner]).chain(nils(count)).take(count).collect())
+            }),
             Value::Map((0..70_000).map(Value::from).zip(nils(70_000)).collect()),
         ] {
             let mut bytes = Vec::new();
