@@ -134,7 +134,11 @@ impl<S: 'static, M: 'static> Users<S, M> {
         view: impl Fn(&S, &Viewer<'_>, A) -> Result<V, Reject> + Send + Sync + 'static,
     ) -> Self {
         self.json_view(name, move |state, viewer, arguments| {
-            let parsed = serde_json::from_value(Value::Array(arguments.to_vec()))
+            // `()` is read from `null`. Trying an array first would format an error for each run.
+            let parsed =
+                if size_of::<A>() == 0 && arguments.is_empty() { A::deserialize(Value::Null).ok() } else { None };
+            let parsed = parsed
+                .map_or_else(|| serde_json::from_value(Value::Array(arguments.to_vec())), Ok)
                 .or_else(|error| if arguments.is_empty() { A::deserialize(Value::Null) } else { Err(error) })
                 .map_err(|error| ViewError::failed(format!("wrong arguments for the view: {error}")))?;
             let value = view(state, viewer, parsed).map_err(ViewError::Rejected)?;

@@ -188,8 +188,20 @@ impl PageCall {
 
 impl fmt::Display for PageCall {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "page:{:032x}:{:016x}", self.page, self.number)
+        write_series_id(f, "page:", self.page, self.number)
     }
+}
+
+/// Writes `{kind}{series:032x}:{number:016x}`. `write!` is slow at this, because it pads one character at a time.
+fn write_series_id(f: &mut fmt::Formatter<'_>, kind: &str, series: u128, number: u64) -> fmt::Result {
+    let digit = |value: u128, from_end: usize| b"0123456789abcdef"[(value >> (4 * from_end)) as usize & 0xf];
+    let digits: [u8; 49] = std::array::from_fn(|at| match at {
+        ..32 => digit(series, 31 - at),
+        32 => b':',
+        _ => digit(number.into(), 48 - at),
+    });
+    f.write_str(kind)?;
+    f.write_str(std::str::from_utf8(&digits).expect("digits are ASCII"))
 }
 
 /// A parsed request id of a client that numbers its calls ([`NumberedCall`]) or of a browser tab ([`PageCall`]).
@@ -237,7 +249,7 @@ fn sixteen_hex_digits(digits: &[u8]) -> Option<u64> {
 
 impl fmt::Display for NumberedCall {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "client:{:032x}:{:016x}", self.client, self.number)
+        write_series_id(f, "client:", self.client, self.number)
     }
 }
 
@@ -254,6 +266,15 @@ mod tests {
             assert_eq!(sixteen_hex_digits(&digits), text.and_then(|text| u64::from_str_radix(text, 16).ok()));
         }
         assert_eq!(sixteen_hex_digits(b"0123456789abcde"), None);
+    }
+
+    #[test]
+    fn numbered_ids_are_padded_hex() {
+        for (series, number) in [(0, 1), (u128::MAX, u64::MAX), (0x0123_4567_89ab_cdef << 60, 0xfedc_ba98_7654_3210)] {
+            let digits = format!("{series:032x}:{number:016x}");
+            assert_eq!(PageCall { page: series, number }.to_string(), format!("page:{digits}"));
+            assert_eq!(NumberedCall { client: series, number }.to_string(), format!("client:{digits}"));
+        }
     }
 
     #[test]

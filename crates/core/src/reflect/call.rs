@@ -82,16 +82,19 @@ fn edits(a: &str, b: &str) -> usize {
 
 /// The variant names of an enum, as serde writes them.
 pub(crate) fn variants<T: DeserializeOwned>() -> Vec<String> {
+    variant_names::<T>().iter().map(|name| (*name).to_owned()).collect()
+}
+
+fn variant_names<T: DeserializeOwned>() -> Names {
     let mut names = None;
     // The probe records the variant names and always fails, so the result is irrelevant.
     let _ = T::deserialize(Probe(&mut names));
-    names.unwrap_or_default().iter().map(|name| (*name).to_owned()).collect()
+    names.unwrap_or_default()
 }
 
 pub(crate) fn from_call<T: DeserializeOwned>(name: &str, arguments: Vec<Value>) -> Result<T, CallError> {
-    let methods = variants::<T>();
-    if !methods.iter().any(|method| method == name) {
-        return Err(CallError::unknown_method(name, methods));
+    if !variant_names::<T>().contains(&name) {
+        return Err(CallError::unknown_method(name, variants::<T>()));
     }
     T::deserialize(EnumAccessDeserializer::new(Call { name, arguments }))
         .map_err(|error| CallError::Arguments { name: name.into(), message: error.to_string() })

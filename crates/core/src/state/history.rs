@@ -129,7 +129,9 @@ impl<C: Container> History<C> {
         if last >= self.last() {
             return Owed::Nothing;
         }
-        Owed::Changes(self.after(last).take(max).collect())
+        let mut actions = Vec::with_capacity(max.min((self.last().0 - last.0) as usize));
+        actions.extend(self.after(last).take(max));
+        Owed::Changes(actions)
     }
 
     /// Iterates over the last `count` actions, oldest first.

@@ -63,6 +63,15 @@ struct Entries<V> {
     series: BTreeMap<(u128, u64), VecDeque<(u64, V)>>,
 }
 
+/// Returns the position of a call in its series, or the position at which to insert it. Most calls are new, so the end
+/// is checked first.
+fn search<V>(calls: &VecDeque<(u64, V)>, number: u64) -> Result<usize, usize> {
+    if calls.back().is_none_or(|(last, _)| *last < number) {
+        return Err(calls.len());
+    }
+    calls.binary_search_by_key(&number, |(number, _)| *number)
+}
+
 impl<V> Entries<V> {
     fn of_series(&self, id: SeriesId<'_>) -> Option<&VecDeque<(u64, V)>> {
         self.series.get(&(id.series, id.window))
@@ -75,13 +84,13 @@ impl<V> Entries<V> {
     fn get(&self, text: &str) -> Option<&V> {
         let Some(id) = SeriesId::parse(text) else { return self.texts.get(text) };
         let calls = self.of_series(id)?;
-        Some(&calls[calls.binary_search_by_key(&id.number, |(number, _)| *number).ok()?].1)
+        Some(&calls[search(calls, id.number).ok()?].1)
     }
 
     fn insert(&mut self, text: &Arc<str>, value: V) {
         let Some(id) = SeriesId::parse(text) else { return drop(self.texts.insert(text.clone(), value)) };
         let calls = self.series.entry((id.series, id.window)).or_insert_with(|| VecDeque::with_capacity(1));
-        match calls.binary_search_by_key(&id.number, |(number, _)| *number) {
+        match search(calls, id.number) {
             Ok(at) => calls[at].1 = value,
             Err(at) => calls.insert(at, (id.number, value)),
         }
@@ -90,7 +99,7 @@ impl<V> Entries<V> {
     fn remove(&mut self, text: &str) -> Option<V> {
         let Some(id) = SeriesId::parse(text) else { return self.texts.remove(text) };
         let calls = self.series.get_mut(&(id.series, id.window))?;
-        let removed = calls.remove(calls.binary_search_by_key(&id.number, |(number, _)| *number).ok()?);
+        let removed = calls.remove(search(calls, id.number).ok()?);
         if calls.is_empty() {
             self.series.remove(&(id.series, id.window));
         }
