@@ -1,6 +1,7 @@
 //! Integration tests of real nodes through the public API. They share one binary, so that common code is built once.
 
 mod after;
+mod batching;
 mod cluster;
 mod common;
 mod comparison;

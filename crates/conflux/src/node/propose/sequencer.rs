@@ -44,6 +44,14 @@ const IN_FLIGHT_MAX: usize = 4;
 /// one of them completes. This avoids small batches, which cost nearly as much as large ones.
 const WORTH_WHILE: usize = 4;
 
+/// After a batch with calls from this many users, the next one waits for the time of `GATHER_COMMITS` commits, but at
+/// most `GATHER_MAX`, or until it has `GATHERED_CALLS` calls. Users call independently of each other, so their calls
+/// would otherwise be spread over many small batches.
+const BUSY_USERS: usize = 8;
+const GATHER_COMMITS: u32 = 3;
+const GATHER_MAX: Duration = Duration::from_millis(5);
+const GATHERED_CALLS: usize = 64;
+
 /// How to continue after the leader discards its working copy of the state.
 enum End {
     /// Take a new working copy, if this node still leads.
@@ -165,7 +173,7 @@ impl<C: Container> Leadership<'_, C> {
         // Set when a batch failed or was an upgrade. The loop then drains the batches in flight, so that the next fork
         // includes all that were applied.
         let mut has_failed = false;
-        let mut own_calls_at = Instant::now();
+        let (mut own_calls_at, mut gather_until) = (Instant::now(), Instant::now());
         if self.fork.store().settled_files().is_pending() {
             self.mark(Mark::default(), None).await?;
         }
@@ -185,14 +193,15 @@ impl<C: Container> Leadership<'_, C> {
             {
                 self.mark(mark, done).await?;
             }
-            let (mut idle, mut is_held) = (false, false);
+            let (mut idle, mut held) = (false, None);
             while self.in_flight.len() < IN_FLIGHT_MAX && !has_failed && !self.fork.is_damaged() {
-                is_held = !self.is_worth_while();
-                let requests = if is_held { Vec::new() } else { self.gather().await? };
+                held = self.time_to_wait(gather_until);
+                let requests = if held.is_some() { Vec::new() } else { self.gather().await? };
                 if requests.is_empty() {
                     idle = true;
                     break;
                 }
+                gather_until = Instant::now() + self.time_to_gather();
                 self.propose(requests).await?;
                 self.first_tries.clear();
             }
@@ -209,13 +218,7 @@ impl<C: Container> Leadership<'_, C> {
                 }
             }
             let until_due = self.until_due().map_or(tick, |until| until.clamp(OWN_CALLS_PAUSE, tick));
-            let pause = if is_held {
-                QUICK_COMMIT
-            } else if self.parked {
-                heartbeat
-            } else {
-                until_due
-            };
+            let pause = held.unwrap_or(if self.parked { heartbeat } else { until_due });
             tokio::select! {
                 biased;
                 Some(proposed) = self.in_flight.next(), if !self.in_flight.is_empty() => {
@@ -289,13 +292,29 @@ impl<C: Container> Leadership<'_, C> {
         }
     }
 
-    /// Returns whether enough calls are waiting to justify a batch.
-    fn is_worth_while(&self) -> bool {
+    /// Returns how long the batch after the current one may gather calls.
+    fn time_to_gather(&self) -> Duration {
+        let time = (self.commit_time * GATHER_COMMITS).min(GATHER_MAX);
+        // One user's calls are mostly adjacent. They must not count, because that user may be waiting for all of them.
+        let mut last = None;
+        let callers = self.user_calls.values().filter_map(|user| user.requester.caller());
+        let mut users = callers.filter(|caller| last.replace(caller.id()) != Some(caller.id()));
+        // Timers are too coarse for a shorter wait.
+        if time >= QUICK_COMMIT && users.nth(BUSY_USERS - 1).is_some() { time } else { Duration::ZERO }
+    }
+
+    /// Returns how long to wait for more calls, or `None` if enough are waiting to justify a batch.
+    fn time_to_wait(&self, gather_until: Instant) -> Option<Duration> {
+        let left = gather_until.saturating_duration_since(Instant::now());
+        if !left.is_zero() {
+            let (remote, ..) = self.proposer.mailbox.inbound.metrics();
+            return (!self.calls.has(GATHERED_CALLS.saturating_sub(remote))).then_some(left);
+        }
         let in_flight: usize = self.flights.iter().map(|(calls, _)| calls).sum();
         let is_quick = self.commit_time < QUICK_COMMIT
             && self.flights.front().is_none_or(|(_, made)| made.elapsed() < QUICK_COMMIT);
         let least = if is_quick { in_flight / WORTH_WHILE } else { 0 };
-        self.calls.has(least) || self.proposer.mailbox.inbound.has_any()
+        (!self.calls.has(least) && !self.proposer.mailbox.inbound.has_any()).then_some(QUICK_COMMIT)
     }
 
     /// Retries this node's calls that were set aside because the cluster could not yet start tracking their numbers
