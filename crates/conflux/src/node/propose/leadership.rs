@@ -56,8 +56,10 @@ pub(crate) struct Leadership<'a, C: Container> {
     /// Recent run times of the container's `wake`, which schedules timer calls, as a moving average.
     pub(crate) wake_time: Duration,
     pub(crate) in_flight: FuturesOrdered<Ticket>,
-    /// The number of actions left before the replicas next compare their state digests, and the earliest time for that.
-    pub(crate) compare_due: (u64, Instant),
+    /// The number of actions left before the replicas next compare their state digests.
+    compare_after: u64,
+    /// When the last comparison on `fork` began.
+    compared_at: Option<Instant>,
     /// The last time at which a batch was in flight, or a member was lagging or silent.
     pub(crate) quiet_since: Instant,
     /// The calls in the current batch whose callers want the leader's decision before the commit.
@@ -116,7 +118,8 @@ impl<'a, C: Container> Leadership<'a, C> {
             starts_at_highest_level: false,
             wake_time: Duration::ZERO,
             in_flight: FuturesOrdered::new(),
-            compare_due: (compare_after, Instant::now()),
+            compare_after,
+            compared_at: None,
             quiet_since: Instant::now(),
             wanted: Vec::new(),
             user_calls: UserCalls::new(),
@@ -165,8 +168,10 @@ impl<'a, C: Container> Leadership<'a, C> {
 
     pub(crate) async fn propose_at(&mut self, mut requests: Vec<Request<C>>, stamps: Stamps) -> Result<(), Stop> {
         let proposer = self.proposer;
-        let compare = (self.compare_due.0 == 0 || proposer.divergence.comparison.is_wanted())
-            && Instant::now() >= self.compare_due.1;
+        let comparison = &proposer.divergence.comparison;
+        // The pause depends on the cost of the last comparison, which is known only after it has ended.
+        let compare = (self.compare_after == 0 || comparison.is_wanted())
+            && self.compared_at.is_none_or(|at| at.elapsed() >= comparison.pause());
         let (counter, seed) = proposer.node.next_batch();
         self.attach(Mark::default());
         let asked = asked(&requests);
@@ -185,11 +190,10 @@ impl<'a, C: Container> Leadership<'a, C> {
         self.screen.observe(&*container, &batch, &self.user_calls, took);
         self.touch_rooms(&batch);
         if compare {
-            proposer.divergence.comparison.begin();
-            self.compare_due =
-                (proposer.node.options.digest_every, Instant::now() + proposer.divergence.comparison.pause());
+            comparison.begin();
+            (self.compare_after, self.compared_at) = (proposer.node.options.digest_every, Some(Instant::now()));
         } else {
-            self.compare_due.0 = self.compare_due.0.saturating_sub(batch.actions());
+            self.compare_after = self.compare_after.saturating_sub(batch.actions());
         }
         self.tell(&batch);
         #[cfg(feature = "bugs")]
