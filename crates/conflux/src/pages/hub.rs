@@ -250,7 +250,9 @@ impl Hub {
             }
             return;
         };
-        let changed: BTreeSet<&RoomName> = changed.iter().collect();
+        let mut changed: Vec<&RoomName> = changed.iter().collect();
+        changed.sort_unstable();
+        changed.dedup();
         for (id, view) in changed.into_iter().filter_map(|room| self.by_room.get(room)).flatten() {
             if let Some(view) = self.tabs.get_mut(id).and_then(|tab| tab.views.get_mut(view)) {
                 view.is_stale = true;
@@ -287,7 +289,7 @@ impl Hub {
         // The pages of an address in debt take turns.
         plans.sort_by_key(|(served_at, ..)| *served_at);
         let mut round = Round::new(state, users);
-        let mut plans = plans.into_iter();
+        let (mut plans, mut items, mut now) = (plans.into_iter(), String::new(), Instant::now());
         for (_, id, last) in plans.by_ref() {
             let tab = self.tabs.get_mut(&id).expect("a planned page is open");
             if let Some(until) = tab.link.account.charge_views(Duration::ZERO) {
@@ -295,9 +297,10 @@ impl Hub {
                 self.postponed.insert((until, id));
                 continue;
             }
-            tab.served_at = Instant::now();
-            let items = round.changes(tab.caller.as_ref(), &mut tab.views, &*tab.link.account, tab.served_at);
-            let now = Instant::now();
+            tab.served_at = now;
+            items.clear();
+            round.write_changes(&mut items, tab.caller.as_ref(), &mut tab.views, &*tab.link.account, now);
+            now = Instant::now();
             tab.link.account.charge_views(now - tab.served_at);
             if !items.is_empty() || !tab.answers.is_empty() {
                 tab.last = last.unwrap_or(tab.last);

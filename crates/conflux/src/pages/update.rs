@@ -1,13 +1,14 @@
 //! Computes a page's views of one state, and builds the message with their changes and the answers to its calls.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
 
 use conflux_core::json_patch::patch_between_texts;
 use conflux_core::{CallError, Caller, Index, RoomName, VIEW_BYTES_MAX, ViewError};
 use serde_json::{Value, json};
+use smol_str::SmolStr;
 use tokio::time::Instant;
 
 use crate::api::json::{JsonOutcome, JsonState, JsonUsers, JsonViews};
@@ -26,11 +27,11 @@ pub(super) const CONFLICT: &str = "the page used one number for two calls";
 
 /// A view's room, its name and its arguments as JSON text. Parsed arguments would take many times the memory.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct ViewKey(Arc<(Option<RoomName>, String, String)>);
+pub(super) struct ViewKey(Arc<(Option<RoomName>, SmolStr, SmolStr)>);
 
 impl ViewKey {
     pub(super) fn new(room: Option<RoomName>, name: String, arguments: Vec<Value>) -> ViewKey {
-        ViewKey(Arc::new((room, name, Value::Array(arguments).to_string())))
+        ViewKey(Arc::new((room, name.into(), Value::Array(arguments).to_string().into())))
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -48,10 +49,11 @@ enum Rendered {
     State(Arc<dyn JsonState>),
 }
 
-/// The JSON field (`value`, `patch` or `error`) that updates a view's previous result, or `None` if it is unchanged.
-type Change = Option<String>;
+/// The name (`value`, `patch` or `error`) and the JSON of the field that updates a view's previous result, or `None` if
+/// it is unchanged.
+type Change<'a> = Option<(&'static str, Cow<'a, str>)>;
 
-type CachedChange = (Option<Arc<Rendered>>, Change);
+type CachedChange = (Option<Arc<Rendered>>, Change<'static>);
 
 pub(super) struct OpenView {
     /// `None` if the arguments were too large to keep, in which case the view fails.
@@ -82,8 +84,8 @@ impl OpenView {
 pub(super) struct Round<'a> {
     state: Box<dyn JsonViews>,
     users: &'a dyn JsonUsers,
-    /// The results that are the same for all users, or for all operators (`true`).
-    shared: BTreeMap<(bool, ViewKey), Arc<Rendered>>,
+    /// The results that are the same for all users, and those for all operators.
+    shared: [BTreeMap<ViewKey, Arc<Rendered>>; 2],
     /// Caches the change from an old result to a new shared one, keyed by their pointers. The entry holds the old
     /// result, so that its pointer is not reused.
     changes: BTreeMap<(usize, usize), CachedChange>,
@@ -95,18 +97,18 @@ fn failed() -> Arc<Rendered> {
 
 impl<'a> Round<'a> {
     pub(super) fn new(state: Box<dyn JsonViews>, users: &'a dyn JsonUsers) -> Round<'a> {
-        Round { state, users, shared: BTreeMap::new(), changes: BTreeMap::new() }
+        Round { state, users, shared: Default::default(), changes: BTreeMap::new() }
     }
 
-    /// Runs the stale views, stores their results, and returns the JSON items for those that changed.
-    pub(super) fn changes(
+    /// Runs the stale views, stores their results, and writes the JSON items for those that changed.
+    pub(super) fn write_changes(
         &mut self,
+        items: &mut String,
         caller: Option<&Caller>,
         views: &mut BTreeMap<u32, OpenView>,
         account: &dyn Account,
         begun: Instant,
-    ) -> String {
-        let mut items = String::new();
+    ) {
         let mut bytes: usize = views.values().filter(|view| !view.is_stale).map(OpenView::bytes).sum();
         for (nth, (id, view)) in views.iter_mut().filter(|(_, view)| view.is_stale).enumerate() {
             let is_over = bytes > PAGE_BYTES_MAX || (nth > 0 && begun.elapsed() > PAGE_TIME_MAX);
@@ -126,24 +128,23 @@ impl<'a> Round<'a> {
             let own;
             let change = if is_shared {
                 let key = (before.as_ref().map_or(0, |it| Arc::as_ptr(it).addr()), Arc::as_ptr(&now).addr());
-                &self.changes.entry(key).or_insert_with(|| (before.clone(), change(before.as_deref(), &now))).1
+                let owned = || change(before.as_deref(), &now).map(|(field, json)| (field, json.into_owned().into()));
+                &self.changes.entry(key).or_insert_with(|| (before.clone(), owned())).1
             } else {
                 own = change(before.as_deref(), &now);
                 &own
             };
-            if let Some(change) = change {
+            if let Some((field, json)) = change {
                 let comma = if items.is_empty() { "" } else { "," };
-                items.reserve(change.len() + 20);
-                let _ = write!(items, r#"{comma}{{"id":{id},{change}}}"#);
+                items.extend([comma, r#"{"id":"#, itoa::Buffer::new().format(*id), ",\"", field, "\":", json, "}"]);
             }
         }
-        items
     }
 
     /// Returns a view's result, and whether other pages share it.
     fn run(&mut self, key: &ViewKey, caller: Option<&Caller>, account: &dyn Account) -> (Arc<Rendered>, bool) {
-        let shared_key = (caller.is_none(), key.clone());
-        if let Some(shared) = self.shared.get(&shared_key) {
+        let known = &mut self.shared[usize::from(caller.is_none())];
+        if let Some(shared) = known.get(key) {
             return (shared.clone(), true);
         }
         let (room, name, arguments) = &*key.0;
@@ -157,7 +158,7 @@ impl<'a> Round<'a> {
             None => (failed(), false),
         };
         if is_shared {
-            self.shared.insert(shared_key, rendered.clone());
+            known.insert(key.clone(), rendered.clone());
         }
         (rendered, is_shared)
     }
@@ -180,8 +181,8 @@ fn render(name: &str, value: Result<String, ViewError>, account: &dyn Account) -
     }
 }
 
-fn change(before: Option<&Rendered>, now: &Rendered) -> Change {
-    let field = |name: &str, json: &[u8]| Some(["\"", name, "\":", &String::from_utf8_lossy(json)].concat());
+fn change<'a>(before: Option<&Rendered>, now: &'a Rendered) -> Change<'a> {
+    let text = |json: Vec<u8>| Cow::Owned(String::from_utf8_lossy(&json).into_owned());
     let patch = match (before, now) {
         (Some(Rendered::Value(old)), Rendered::Value(new)) | (Some(Rendered::Error(old)), Rendered::Error(new))
             if old == new =>
@@ -196,19 +197,19 @@ fn change(before: Option<&Rendered>, now: &Rendered) -> Change {
         _ => None,
     };
     match (patch, now) {
-        (Some(patch), _) => field("patch", &patch),
-        (None, Rendered::Value(value)) => field("value", value.as_bytes()),
-        (None, Rendered::Error(error)) => field("error", error.as_bytes()),
+        (Some(patch), _) => Some(("patch", text(patch))),
+        (None, Rendered::Value(value)) => Some(("value", value.into())),
+        (None, Rendered::Error(error)) => Some(("error", error.into())),
         (None, Rendered::State(state)) => {
-            let mut text = Vec::new();
-            state.write(&mut text);
-            field("value", &text)
+            let mut json = Vec::new();
+            state.write(&mut json);
+            Some(("value", text(json)))
         }
     }
 }
 
 pub(super) fn answer(number: u64, outcome: &str) -> String {
-    format!(r#"{{"number":{number},"outcome":"{outcome}"}}"#)
+    [r#"{"number":"#, itoa::Buffer::new().format(number), r#","outcome":""#, outcome, "\"}"].concat()
 }
 
 /// Returns the answer to a call that could not be queued. Only an operator gets the `error`.
@@ -270,7 +271,7 @@ pub(super) fn message(views: &str, answers: &[String], last: Option<u64>, index:
     }
     for (name, number) in [("last", last), ("index", index.map(|index| index.0))] {
         if let Some(number) = number {
-            let _ = write!(text, r#","{name}":{number}"#);
+            text.extend([",\"", name, "\":", itoa::Buffer::new().format(number)]);
         }
     }
     text + "}"
