@@ -172,7 +172,7 @@ pub(crate) async fn run<F: Factory>(factory: F, settings: Settings) -> Result<Ex
     });
 
     let is_told = {
-        let mut watch = node.watch_status();
+        let mut watch = node.watch_status().ignoring_batches();
         let (mut diary, mut seconds) = (Diary::default(), interval(Duration::from_secs(1)));
         loop {
             tokio::select! {

@@ -62,7 +62,7 @@ pub struct Status {
 pub struct StatusWatch {
     look: Box<dyn Fn() -> Status + Send + Sync>,
     engine: Watcher,
-    published: watch::Receiver<StateInfo>,
+    published: Option<watch::Receiver<StateInfo>>,
     notices: [watch::Receiver<Option<String>>; 11],
     seen: Option<Status>,
 }
@@ -74,7 +74,14 @@ impl StatusWatch {
         published: watch::Receiver<StateInfo>,
         notices: [watch::Receiver<Option<String>>; 11],
     ) -> Self {
-        StatusWatch { look: Box::new(look), engine, published, notices, seen: None }
+        StatusWatch { look: Box::new(look), engine, published: Some(published), notices, seen: None }
+    }
+
+    /// Stops waking the task for each applied batch. A new index is then seen only at the next poll.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn ignoring_batches(self) -> Self {
+        StatusWatch { published: None, ..self }
     }
 
     /// Returns the next changed status, or `None` once the node is closed.
@@ -105,7 +112,7 @@ impl StatusWatch {
             // A pending source has registered the waker, and a ready one may have changed the status. A dropped sender
             // can be ignored: `stopped` reports the stop, and lives as long as the node.
             let mut news = self.engine.poll_changed(context) == Poll::Ready(Ok(()));
-            news |= self.published.poll_changed(context) == Poll::Ready(Ok(()));
+            news |= self.published.as_mut().is_some_and(|it| it.poll_changed(context) == Poll::Ready(Ok(())));
             for notice in &mut self.notices {
                 news |= notice.poll_changed(context) == Poll::Ready(Ok(()));
             }
