@@ -5,7 +5,9 @@ use std::io::Read;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use conflux_core::container::holds;
-use conflux_core::{BatchContext, Container, Failure, Index, NodeName, Payload, PayloadError, Reduction, RoomName};
+use conflux_core::{
+    BatchContext, Container, Failure, Index, NodeName, Payload, PayloadError, Reduction, RoomName, on_copy,
+};
 
 use crate::container::factory::{Factory, Made};
 use crate::ui::exit::Refusal;
@@ -19,8 +21,8 @@ pub(crate) struct Guarding<F: Factory> {
 /// A container that records invariant violations after each applied action.
 ///
 /// A node also reduces past actions again, between new ones, to rebuild earlier states. A finding therefore depends only
-/// on the states before and after its action, so that a repetition yields the same finding, which `Made` drops. Dry runs
-/// and edited actions bypass the check.
+/// on the states before and after its action, so that a repetition yields the same finding, which `Made` drops. Time travel,
+/// dry runs and edited actions bypass the check.
 pub(crate) struct Guarded<C> {
     container: C,
     seen: Mutex<Seen>,
@@ -142,6 +144,9 @@ impl<C: Container> Container for Guarded<C> {
         batch: &BatchContext,
         actions: &[Reduction<'_, C::Action>],
     ) -> Result<(), Failure> {
+        if on_copy::is_active() {
+            return self.container.reduce_batch(state, batch, actions);
+        }
         for reduction in actions {
             let room = self.container.rooms().and_then(|rooms| rooms.room_of_action(reduction.action));
             // Until the first violation, every state is known to satisfy the invariant.
@@ -228,6 +233,15 @@ mod tests {
         take(&node, &mut node.initial(), &["good"]);
         take(&node, &mut state, &["innocent"]);
         assert_eq!(factory.findings(), Vec::<String>::new());
+    }
+
+    #[test]
+    fn work_on_a_copy_is_not_checked() {
+        let factory = Guarding::new(SharedFactory::new(Words::default(), "words".into()));
+        let node = factory.make().expect("it is made");
+        let mut state = node.initial();
+        on_copy::run(|| take(&node, &mut state, &["bad"]));
+        assert_eq!((state, factory.findings()), (vec!["bad".to_owned()], Vec::new()));
     }
 
     #[test]
