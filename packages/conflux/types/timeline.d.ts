@@ -116,7 +116,7 @@ export interface StateDiff {
   history: History
 }
 
-/** What a method would answer. A real call draws other random numbers. */
+/** The result of a dry run of a method. A real call draws other random numbers. */
 export interface DryRun<Action = any> extends CallResult<Action> {
   /** The index of the state that the method ran on. */
   index: number

@@ -1,7 +1,7 @@
 //! Addresses the rooms of a container by name.
 
 use conflux_core::room_access::{HAS_NO_ROOMS, NEEDS_ROOM};
-use conflux_core::{CallError, Container, RoomName};
+use conflux_core::{CallError, Container, Payload, PayloadError, RoomName};
 use serde_json::Value;
 
 /// Checks that a room is named if, and only if, the container has rooms.
@@ -28,14 +28,25 @@ pub(crate) fn method_in<C: Container>(
     })
 }
 
-/// Returns the JSON text of one room's state, or `None` if no room is named.
-pub(crate) fn room_text<C: Container>(container: &C, state: &C::State, room: Option<&RoomName>) -> Option<String> {
-    let (rooms, room) = container.rooms().zip(room)?;
+/// Returns the JSON text of one room's state, or of the whole state if no room is named.
+pub(crate) fn state_text<C: Container>(
+    container: &C,
+    state: &C::State,
+    room: Option<&RoomName>,
+) -> Result<String, PayloadError> {
     let mut text = Vec::new();
-    if let Err(error) = rooms.write_room(state, room, &mut text) {
-        return Some(serde_json::json!({ "unprintable": error.to_string() }).to_string());
+    match container.rooms().zip(room) {
+        Some((rooms, room)) => rooms.write_room(state, room, &mut text)?,
+        None => state.write_json(&mut text)?,
     }
-    Some(String::from_utf8(text).expect("JSON is UTF-8"))
+    Ok(String::from_utf8(text).expect("JSON is UTF-8"))
+}
+
+/// Returns the JSON text of one room's state, with a placeholder if that fails, or `None` if no room is named.
+pub(crate) fn room_text<C: Container>(container: &C, state: &C::State, room: Option<&RoomName>) -> Option<String> {
+    container.rooms().and(room)?;
+    let placeholder = |error: PayloadError| serde_json::json!({ "unprintable": error.to_string() }).to_string();
+    Some(state_text(container, state, room).unwrap_or_else(placeholder))
 }
 
 /// Returns the failure of a user's call that would create one room too many.

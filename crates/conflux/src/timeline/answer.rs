@@ -344,7 +344,7 @@ pub struct Agendas {
     pub history: Reach,
 }
 
-/// What a method would answer.
+/// The result of a dry run of a method.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct DryRun {

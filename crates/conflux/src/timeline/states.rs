@@ -10,7 +10,7 @@ use conflux_core::{
 use serde_json::Value;
 use tokio::time::Instant;
 
-use crate::replica::rooms::{self, method_in, room_too_large, too_many_rooms};
+use crate::replica::rooms::{self, method_in, room_too_large, state_text, too_many_rooms};
 use crate::timeline::answer::{
     CallOutcome, CallResult, DryRun, FailedAction, TimelineError, Viewed, Watched, WatchedChange,
 };
@@ -36,13 +36,8 @@ pub(super) struct Resolved<C: Container> {
 
 /// Returns the JSON text of a state, or of one room.
 fn text_of<C: Container>(container: &C, state: &C::State, room: Option<&RoomName>) -> Result<String, TimelineError> {
-    let mut text = Vec::new();
-    let written = match container.rooms().zip(room) {
-        Some((rooms, room)) => rooms.write_room(state, room, &mut text),
-        None => state.write_json(&mut text),
-    };
-    written.map_err(|error| TimelineError::Failed(format!("the state cannot be written as JSON: {error}")))?;
-    Ok(String::from_utf8(text).expect("JSON is UTF-8"))
+    state_text(container, state, room)
+        .map_err(|error| TimelineError::Failed(format!("the state cannot be written as JSON: {error}")))
 }
 
 /// Runs a method on a copy of `state`, as the leader would. Returns the result and that copy.
