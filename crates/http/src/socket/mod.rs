@@ -4,3 +4,4 @@ pub(crate) mod debt;
 pub(crate) mod handshake;
 pub(crate) mod messages;
 pub(crate) mod session;
+mod wake_filter;

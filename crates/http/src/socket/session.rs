@@ -1,11 +1,13 @@
 //! Serves one browser tab's WebSocket: forwards its calls and views to a [`Page`], and sends the page's updates.
 
+use std::future::poll_fn;
 use std::pin::pin;
 use std::time::Duration;
 
 use axum::extract::ws::{Message, WebSocket};
 use conflux::pages::{Call, Page, VIEW_ARGUMENT_BYTES_MAX};
 use conflux::{Caller, JsonNode, RoomName};
+use futures_util::StreamExt;
 use futures_util::future::poll_immediate;
 use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
@@ -15,6 +17,7 @@ use tokio_tungstenite::tungstenite;
 use crate::protocol::refusals;
 use crate::server::Ending;
 use crate::socket::messages::{self, End, FromPage, Greeting};
+use crate::socket::wake_filter::WakeFilter;
 
 /// The timeout for each step of signing in, such as receiving `hello` or verifying the token.
 pub(crate) const SIGN_IN_TIME: Duration = Duration::from_secs(5);
@@ -114,7 +117,7 @@ async fn converse<V: Visitor>(socket: &mut WebSocket, visitor: &mut V) -> Result
     let (mut heard, mut ping_at) = (Instant::now(), Instant::now() + PING_PAUSE);
     // A message that exceeds the rate limit, and the time at which it is handled. No other is read until then.
     let mut held: Option<(Instant, Box<FromPage>)> = None;
-    let mut timer = pin!(sleep_until(ping_at));
+    let (mut timer, mut input) = (pin!(sleep_until(ping_at)), WakeFilter::default());
     loop {
         let deadlines = [visitor.expires(), held.as_ref().map(|(until, _)| *until)];
         let wake_at = deadlines.into_iter().flatten().fold(ping_at, Instant::min);
@@ -139,7 +142,7 @@ async fn converse<V: Visitor>(socket: &mut WebSocket, visitor: &mut V) -> Result
                     Step::Send(json!({"type": "ping", "time": time(visitor.node())}).to_string())
                 }
             }
-            received = socket.recv(), if held.is_none() => {
+            received = poll_fn(|context| input.poll(context, |context| socket.poll_next_unpin(context))), if held.is_none() => {
                 let (message, cost) = read(received)?;
                 // Charging first also delays the message for the failures of earlier calls.
                 if let Some(until) = visitor.charge(Some(&message), cost) {
