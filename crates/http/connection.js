@@ -230,9 +230,9 @@ export class Connection {
       this.#expect('the node did not answer', SILENCE_MS)
       this.send({ type: 'hello', page: this.page, ...credentials, sent: Math.max(0, ...this.sent.keys()) })
     })
-    on('message', ({ data }) => {
+    socket.addEventListener('message', (/** @type {{ data: string }} */ { data }) => {
       try {
-        this.#receive(link, JSON.parse(data))
+        if (link === this.link) this.#receive(link, JSON.parse(data))
       } catch (error) {
         this.#lose(`a message could not be read: ${messageOf(error)}`)
       }

@@ -33,27 +33,45 @@ const SHORT_LIST = 32
 export function adopted(last, next) {
   if (!isObject(next)) return next
   if (!isObject(last) || Array.isArray(last) !== Array.isArray(next)) return frozen(next)
-  if (isEqual(last, next)) return last
-  if (!Array.isArray(next)) {
-    for (const name of Object.keys(next)) {
-      if (isObject(next[name])) setMember(next, name, adopted(Object.hasOwn(last, name) ? last[name] : undefined, next[name]))
-    }
-    return Object.freeze(next)
+  const isSame = Array.isArray(next) ? adoptItems(last, next) : adoptMembers(last, next)
+  return isSame ? last : Object.freeze(next)
+}
+
+/** Returns whether the objects are equal. @param {any} last @param {any} next */
+function adoptMembers(last, next) {
+  let isSame = true
+  for (const name of Object.keys(next)) {
+    const part = next[name]
+    if (isObject(part)) setMember(next, name, adopted(Object.hasOwn(last, name) ? last[name] : undefined, part))
+    isSame &&= next[name] === last[name]
   }
+  return isSame && isEqual(Object.keys(last), Object.keys(next))
+}
+
+/** Returns whether the lists are equal. @param {any[]} last @param {any[]} next */
+function adoptItems(last, next) {
+  let isSame = last.length === next.length
   for (let i = 0; i < next.length; i++) {
     const item = next[i]
-    if (!isObject(item)) continue
-    const candidates = last.length <= SHORT_LIST ? last : [last[i + last.length - next.length]]
-    next[i] = isEqual(last[i], item) ? last[i] : candidates.find((/** @type {any} */ old) => isEqual(old, item)) ?? adopted(last[i], item)
+    if (isObject(item)) {
+      const candidates = last.length <= SHORT_LIST ? last : [last[i + last.length - next.length]]
+      next[i] = isEqual(last[i], item) ? last[i] : candidates.find((old) => isEqual(old, item)) ?? adopted(last[i], item)
+    }
+    isSame &&= next[i] === last[i]
   }
-  return Object.freeze(next)
+  return isSame
 }
 
 /** Compares JSON values. The order of keys counts. @param {any} one @param {any} other @returns {boolean} */
 function isEqual(one, other) {
   if (!isObject(one) || !isObject(other)) return one === other
-  if (Array.isArray(one)) return Array.isArray(other) && one.length === other.length && one.every((item, i) => isEqual(item, other[i]))
-  if (Array.isArray(other)) return false
+  if (Array.isArray(one) !== Array.isArray(other)) return false
+  if (Array.isArray(one)) {
+    if (one.length !== other.length) return false
+    // `every` is seven times as slow on a frozen array.
+    for (let i = 0; i < one.length; i++) if (!isEqual(one[i], other[i])) return false
+    return true
+  }
   const [names, otherNames] = [Object.keys(one), Object.keys(other)]
   return names.length === otherNames.length && names.every((name, i) => name === otherNames[i] && isEqual(one[name], other[name]))
 }

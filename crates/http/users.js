@@ -34,12 +34,14 @@ import { copied, isObject, settled } from './values.js'
  * @typedef {object} Perform
  * @property {string} method
  * @property {string | undefined} room
- * @property {Predict} predict
+ * @property {Predict | null} predict
  * @property {Map<View, { before: any, after: any } | null> | null} runs the last run of `predict` for each view; `null` if it threw
  * @property {(error?: ConfluxError) => void} settle
  */
 
 /** @typedef {import('./connection.js').Numbered & Perform} Call */
+
+/** @typedef {{ views?: any[], answers?: any[], last?: number }} Update */
 
 /** A token is sent before the node has stated its limits. */
 const TOKEN_BYTES_MAX = 64 * 1024 - ENVELOPE_BYTES
@@ -52,6 +54,8 @@ const RENEW_AHEAD_MS = 60_000
 const RENEW_MS_MIN = 250
 
 const GUEST_KEY = 'conflux:guest'
+
+const NO_OPTIONS = Object.freeze({})
 
 /** An error with a machine-readable `code`. */
 export class ConfluxError extends Error {
@@ -74,6 +78,39 @@ export function connect(addresses, options) {
   return new Client(addresses, options)
 }
 
+/** Callbacks, which may be added and removed while they run. */
+class Listeners {
+  /** @type {Set<{ run: (() => void) | null }>} */
+  #entries = new Set()
+  /** A copy of `#entries`, which is reused until they change. @type {{ run: (() => void) | null }[] | null} */
+  #list = null
+
+  /** @param {() => void} listener @returns {() => void} unsubscribes */
+  add(listener) {
+    if (typeof listener !== 'function') throw invalid(`a listener must be a function, got ${kindOf(listener)}`)
+    /** @type {{ run: (() => void) | null }} */
+    const entry = { run: listener }
+    this.#entries.add(entry)
+    this.#list = null
+    return () => {
+      entry.run = null
+      this.#entries.delete(entry)
+      this.#list = null
+    }
+  }
+
+  /** @param {(error: unknown) => void} onError */
+  notify(onError) {
+    for (const { run } of this.#list ??= [...this.#entries]) {
+      try {
+        run?.()
+      } catch (error) {
+        onError(error)
+      }
+    }
+  }
+}
+
 /** An open view. All handles with the same name and arguments share it. */
 class View {
   /** The node's value, without predictions. @type {any} */
@@ -84,10 +121,15 @@ class View {
   isLive = false
   /** The number of open handles. */
   handles = 0
-  /** @type {Set<() => void>} */
-  listeners = new Set()
-  /** @type {Snapshot} */
-  snapshot = Object.freeze({ value: undefined, status: 'loading', error: null })
+  listeners = new Listeners()
+  /** The value that shows, with predictions. @type {any} */
+  value = undefined
+  /** @type {Snapshot['status']} */
+  status = 'loading'
+  /** @type {ConfluxError | null} */
+  shownError = null
+  /** @type {Snapshot | null} */
+  #snapshot = null
   #wasPredicted = false
 
   /** @param {number} id @param {string | undefined} room @param {string} name @param {any[]} args */
@@ -99,6 +141,11 @@ class View {
     this.args = args
   }
 
+  /** The same object until `show` changes anything. */
+  get snapshot() {
+    return this.#snapshot ??= Object.freeze({ value: this.value, status: this.status, error: this.shownError })
+  }
+
   /** Applies an item of an update. @param {{ value?: any, patch?: any[], error?: any }} item */
   receive({ value, patch, error }) {
     if (error) this.committed = undefined
@@ -107,17 +154,20 @@ class View {
     this.isLive = true
   }
 
-  /** Makes a new snapshot if anything has changed, and returns whether it did. @param {any} value with predictions @param {boolean} isOffline */
+  /** Updates what the view shows, and returns whether that has changed. @param {any} value with predictions @param {boolean} isOffline */
   show(value, isOffline) {
-    const { error, snapshot } = this
+    const { error } = this
     const isPredicted = value !== this.committed
     // Reusing the shown parts spares a render when a prediction comes true.
-    if (isPredicted || this.#wasPredicted) value = reusing(snapshot.value, value)
+    if (isPredicted || this.#wasPredicted) value = reusing(this.value, value)
     if (!isPredicted) this.committed = value
     this.#wasPredicted = isPredicted
     const status = error ? 'refused' : this.isLive ? 'ready' : isOffline || value !== undefined ? 'offline' : 'loading'
-    if (value === snapshot.value && status === snapshot.status && error === snapshot.error) return false
-    this.snapshot = Object.freeze({ value, status, error })
+    if (value === this.value && status === this.status && error === this.shownError) return false
+    this.value = value
+    this.status = status
+    this.shownError = error
+    this.#snapshot = null
     return true
   }
 }
@@ -135,10 +185,11 @@ class Client {
   #status = 'loading'
   /** @type {string | null} */
   #caller = null
-  /** The status and the caller that listeners know. @type {[Status, string | null]} */
-  #announced = ['loading', null]
-  /** @type {Set<() => void>} */
-  #listeners = new Set()
+  /** The status that listeners know. @type {Status} */
+  #announcedStatus = 'loading'
+  /** @type {string | null} */
+  #announcedCaller = null
+  #listeners = new Listeners()
   /** The reason for the status `refused` or `closed`. @type {ConfluxError | null} */
   #stopped = null
   /** Whether the last attempt to connect had no token. @type {boolean | null} */
@@ -147,10 +198,13 @@ class Client {
   #sentToken = null
   /** The first refusal of a token since the last `welcome`. @type {{ token: string, message: string } | null} */
   #refusal = null
-  /** The ids of the views that still show a value from an earlier socket. @type {Set<number>} */
-  #stale = new Set()
-  /** The updates that wait for those views, so that all views change together. @type {any[]} */
-  #held = []
+  /**
+   * After a reconnect: the ids of the views that still show a value from an earlier socket, and the updates that wait for
+   * them, so that all views change together.
+   *
+   * @type {{ stale: Set<number>, updates: Update[] } | null}
+   */
+  #held = null
   /** The calls whose predictions show, in order. @type {Set<Call>} */
   #predicting = new Set()
   /** Ids are not reused, so a late item for a closed view is ignored. */
@@ -202,7 +256,7 @@ class Client {
    */
   subscribe = (listener) => {
     this.#start()
-    return listen(this.#listeners, listener)
+    return this.#listeners.add(listener)
   }
 
   /** Resolves once the user is signed in. Rejects if the user is refused or the client is closed. @returns {Promise<void>} */
@@ -243,33 +297,39 @@ class Client {
   view = (name, args = [], options = {}) => {
     checkOptions('view', options, ['room'])
     const view = this.#openView(roomOf(options), name, checkedArguments('view', name, args))
-    /** @type {Snapshot | null} */
-    let closed = null
-    /** @type {Set<() => void>} */
-    const listeners = new Set()
-    const unsubscribe = listen(view.listeners, () => this.#notify(listeners))
-    const snapshot = () => closed ?? view.snapshot
-    const subscribe = (/** @type {() => void} */ listener) => listen(listeners, listener)
-    const waiting = new Set(/** @type {(() => void)[]} */ ([]))
+    /** @type {Pick<View, 'value' | 'status' | 'shownError'>} */
+    let shown = view
+    /** The functions that end this handle's subscriptions. @type {Set<() => void>} */
+    const subscriptions = new Set()
+    const subscribe = (/** @type {() => void} */ listener) => {
+      const end = view.listeners.add(listener)
+      if (shown === view) subscriptions.add(end)
+      else end()
+      return () => {
+        subscriptions.delete(end)
+        end()
+      }
+    }
+    const waiting = new Listeners()
     const ready = async () => {
       // Closing the handle or the client ends the wait, although the view's listeners may not run then.
       const watch = (/** @type {() => void} */ check) => {
-        const ends = [listeners, waiting, this.#listeners].map((set) => listen(set, check))
+        const ends = [subscribe(check), waiting.add(check), this.#listeners.add(check)]
         return () => ends.forEach((end) => end())
       }
-      await until(watch, () => snapshot().error ?? this.#stopped ?? snapshot().status === 'ready')
-      return snapshot().value
+      await until(watch, () => shown.shownError ?? this.#stopped ?? shown.status === 'ready')
+      return shown.value
     }
     const close = () => {
-      if (closed !== null) return
-      closed = { value: undefined, status: 'refused', error: new ConfluxError(`the view ${name} is closed`, 'closed') }
-      unsubscribe()
-      this.#notify(waiting)
+      if (shown !== view) return
+      shown = { value: undefined, status: 'refused', shownError: new ConfluxError(`the view ${name} is closed`, 'closed') }
+      for (const end of subscriptions) end()
+      waiting.notify(this.#report)
       view.handles -= 1
       // A view that is opened again in the same task keeps its value. React does that when it replaces a component.
       queueMicrotask(() => this.#closeUnusedViews())
     }
-    return { get: () => snapshot().value, status: () => snapshot().status, error: () => snapshot().error, subscribe, ready, close }
+    return { get: () => shown.value, status: () => shown.status, error: () => shown.shownError, subscribe, ready, close }
   }
 
   /**
@@ -284,15 +344,10 @@ class Client {
   /** Returns `view` and `perform` for one room. This sends nothing. @param {string} room */
   room = (room) => {
     checkedRoom(room)
-    const inRoom = (/** @type {string} */ action, /** @type {object} */ options, /** @type {string[]} */ names) => {
-      checkOptions(action, options, names)
-      return { ...options, room }
-    }
     return {
       name: room,
       view: (/** @type {string} */ name, /** @type {any[]} */ args = []) => this.view(name, args, { room }),
-      perform: async (/** @type {string} */ method, /** @type {any[]} */ args = [], options = {}) =>
-        this.perform(method, args, inRoom("a room's perform", options, ['predict', 'timeout'])),
+      perform: (/** @type {string} */ method, /** @type {any[]} */ args = [], options = NO_OPTIONS) => this.#perform(method, args, options, room),
     }
   }
 
@@ -304,15 +359,24 @@ class Client {
    * @param {{ room?: string, predict?: Predict, timeout?: number }} [options]
    * @returns {Promise<void>}
    */
-  perform = (method, args = [], options = {}) => new Promise((resolve, reject) => {
+  perform = (method, args = [], options = NO_OPTIONS) => this.#perform(method, args, options, undefined)
+
+  /**
+   * @param {string} method
+   * @param {any[]} args
+   * @param {{ room?: string, predict?: Predict, timeout?: number }} options
+   * @param {string | undefined} fixedRoom the room of a handle from `room`
+   * @returns {Promise<void>}
+   */
+  #perform = (method, args, options, fixedRoom) => new Promise((resolve, reject) => {
     args = checkedArguments('perform', method, args)
-    checkOptions('perform', options, ['room', 'predict', 'timeout'])
-    const room = roomOf(options)
-    const { predict = {}, timeout = this.#timeout } = options
-    if (!isObject(predict) || Object.values(predict).some((run) => run !== undefined && typeof run !== 'function')) {
-      throw invalid('the option predict must have a function for each view, as in { predict: { mine: (seats) => [...seats, 12] } }')
+    if (options !== NO_OPTIONS) {
+      if (fixedRoom === undefined) checkOptions('perform', options, ['room', 'predict', 'timeout'])
+      else checkOptions("a room's perform", options, ['predict', 'timeout'])
     }
-    checkedTimeout(timeout)
+    const room = fixedRoom ?? roomOf(options)
+    const predict = options.predict === undefined ? null : checkedPredict(options.predict)
+    const timeout = options.timeout === undefined ? this.#timeout : checkedTimeout(options.timeout)
     if (this.#stopped !== null) throw this.#stopped
     this.#start()
     const timer = setTimeout(() => this.#giveUp(call, timeout), timeout)
@@ -320,16 +384,15 @@ class Client {
     const settle = (error) => {
       clearTimeout(timer)
       this.#connection.remove(call)
-      this.#predicting.delete(call)
+      if (predict !== null) this.#predicting.delete(call)
       if (error) reject(error)
       else resolve()
     }
     /** @type {Call} */
-    const call = { method, room, body: JSON.stringify({ room, method, args }), number: 0, since: '', isDue: false, predict: { ...predict }, runs: null, settle }
-    const isPredicted = Object.keys(predict).length > 0
-    if (isPredicted) this.#predicting.add(call)
+    const call = { method, room, body: JSON.stringify({ room, method, args }), number: 0, since: '', isDue: false, predict, runs: null, settle }
+    if (predict !== null) this.#predicting.add(call)
     this.#connection.add(call)
-    if (isPredicted) this.#show()
+    if (predict !== null) this.#show()
   })
 
   #start() {
@@ -387,7 +450,7 @@ class Client {
       const error = this.#excessOf(view)
       if (error !== null) Object.assign(view, { committed: undefined, error })
       else this.#sendView(view)
-      if (view.committed !== undefined) this.#stale.add(view.id)
+      if (view.committed !== undefined) (this.#held ??= { stale: new Set(), updates: [] }).stale.add(view.id)
     }
     return true
   }
@@ -480,8 +543,7 @@ class Client {
   #forgetSocket() {
     for (const view of this.#views.values()) view.isLive = false
     this.#viewsById.clear()
-    this.#stale.clear()
-    this.#held = []
+    this.#held = null
   }
 
   /** Ends a call that is too large for the node. @param {Call} call */
@@ -512,25 +574,40 @@ class Client {
     for (const call of queued) call.settle(unsent)
   }
 
-  /** @param {{ views?: { id: number }[] }} update */
+  /** @param {Update} update */
   #update(update) {
-    this.#held.push(update)
-    if (this.#stale.size > 0) for (const { id } of update.views ?? []) this.#stale.delete(id)
-    this.#applyUpdates()
+    if (this.#held === null) return this.#apply([update])
+    this.#held.updates.push(update)
+    for (const { id } of update.views ?? []) this.#held.stale.delete(id)
+    this.#releaseUpdates()
   }
 
-  #applyUpdates() {
-    if (this.#stale.size > 0 || this.#held.length === 0) return
-    for (const { views = [], answers = [], last = 0 } of this.#held.splice(0)) {
-      for (const item of views) this.#viewsById.get(item.id)?.receive(item)
-      for (const call of this.#predicting) if (call.number > 0 && call.number <= last) this.#predicting.delete(call)
+  #releaseUpdates() {
+    if (this.#held === null || this.#held.stale.size > 0) return
+    const { updates } = this.#held
+    this.#held = null
+    this.#apply(updates)
+  }
+
+  /** @param {Update[]} updates */
+  #apply(updates) {
+    /** Predictions can change any view. @type {View[] | undefined} */
+    const received = this.#predicting.size > 0 ? undefined : []
+    for (const { views = [], answers = [], last = 0 } of updates) {
+      for (const item of views) {
+        const view = this.#viewsById.get(item.id)
+        if (view === undefined) continue
+        view.receive(item)
+        received?.push(view)
+      }
+      if (last > 0) for (const call of this.#predicting) if (call.number > 0 && call.number <= last) this.#predicting.delete(call)
       for (const answer of answers) {
         const call = this.#connection.endedBy(answer)
         call?.settle(answer.outcome === 'done' ? undefined : refusalOf(`the method ${call.method}`, answer.outcome, answer))
       }
     }
     this.#connection.sendCalls()
-    this.#show()
+    this.#show(received)
   }
 
   /** @param {string | undefined} room @param {string} name @param {any[]} args */
@@ -579,20 +656,21 @@ class Client {
       if (handles > 0) continue
       this.#views.delete(key)
       if (this.#viewsById.delete(id)) this.#connection.send({ type: 'close', id })
-      this.#stale.delete(id)
+      this.#held?.stale.delete(id)
     }
-    this.#applyUpdates()
+    this.#releaseUpdates()
   }
 
-  /** Brings all views up to date, and only then runs the listeners. */
-  #show() {
+  /** Brings the views up to date, and only then runs the listeners. @param {Iterable<View>} [views] those that may have changed */
+  #show(views = this.#views.values()) {
     const changed = []
-    for (const view of this.#views.values()) if (this.#refresh(view)) changed.push(view)
-    if (this.#announced[0] !== this.#status || this.#announced[1] !== this.#caller) {
-      this.#announced = [this.#status, this.#caller]
-      this.#notify(this.#listeners)
+    for (const view of views) if (this.#refresh(view)) changed.push(view)
+    if (this.#announcedStatus !== this.#status || this.#announcedCaller !== this.#caller) {
+      this.#announcedStatus = this.#status
+      this.#announcedCaller = this.#caller
+      this.#listeners.notify(this.#report)
     }
-    for (const view of changed) this.#notify(view.listeners)
+    for (const view of changed) view.listeners.notify(this.#report)
   }
 
   /** Returns whether the view's snapshot has changed. @param {View} view */
@@ -605,7 +683,7 @@ class Client {
 
   /** Returns a view's value after a call, or the same value if the prediction fails. @param {Call} call @param {View} view @param {any} before */
   #predicted(call, view, before) {
-    const run = call.room === view.room && Object.hasOwn(call.predict, view.name) ? call.predict[view.name] : undefined
+    const run = call.room === view.room && call.predict !== null && Object.hasOwn(call.predict, view.name) ? call.predict[view.name] : undefined
     if (run === undefined) return before
     const runs = call.runs ??= new Map()
     const last = runs.get(view)
@@ -622,19 +700,8 @@ class Client {
     }
   }
 
-  /** @param {Set<() => void>} listeners */
-  #notify(listeners) {
-    for (const listener of Array.from(listeners)) {
-      try {
-        if (listeners.has(listener)) listener()
-      } catch (error) {
-        this.#report(error)
-      }
-    }
-  }
-
   /** Calls `onError` later, so that it finds the client in a consistent state. @param {any} error */
-  #report(error) {
+  #report = (error) => {
     Promise.resolve().then(() => this.#onError(error)).catch(console.error)
   }
 }
@@ -692,6 +759,14 @@ function checkOptions(action, options, names) {
   if (unknown !== undefined) throw invalid(`"${unknown}" is not an option of ${action}; the options are ${names.join(', ')}`)
 }
 
+/** Returns a copy of the option `predict`, or `null` if it is empty. @param {Predict} predict */
+function checkedPredict(predict) {
+  if (!isObject(predict) || Object.values(predict).some((run) => run !== undefined && typeof run !== 'function')) {
+    throw invalid('the option predict must have a function for each view, as in { predict: { mine: (seats) => [...seats, 12] } }')
+  }
+  return Object.keys(predict).length > 0 ? { ...predict } : null
+}
+
 /** @param {number} timeout */
 function checkedTimeout(timeout) {
   if (typeof timeout === 'number' && timeout >= 1 && timeout < 2 ** 31) return timeout
@@ -722,14 +797,6 @@ function refusalOf(subject, code, { message = '', data }) {
   if (code === 'rejected') return new ConfluxError(message, code, data === undefined ? {} : { data })
   if (code === 'failed') return new ConfluxError(`${subject} failed or does not exist; the node's log has the reason`, code)
   return new ConfluxError(`${subject} may have taken effect; the cluster no longer knows`, 'unknown')
-}
-
-/** @param {Set<() => void>} listeners @param {() => void} listener @returns {() => void} unsubscribes */
-function listen(listeners, listener) {
-  if (typeof listener !== 'function') throw invalid(`a listener must be a function, got ${kindOf(listener)}`)
-  const own = () => listener()
-  listeners.add(own)
-  return () => { listeners.delete(own) }
 }
 
 /**
