@@ -4,7 +4,7 @@
 use std::array;
 use std::process::ExitCode;
 
-use conflux_core::{Caller, Container, Context, EffectOutcome, Effects, Reject, Rooms, Users, Wake};
+use conflux_core::{Caller, Container, Context, EffectOutcome, Effects, Presence, Reject, Rooms, Users, Wake};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -80,6 +80,8 @@ struct TableState {
     chat: Vec<Line>,
     due: Option<u64>,
     outbox: Vec<String>,
+    /// The present users, once `Track` has been called. Only the conformance suite does that.
+    here: Option<Vec<String>>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -106,6 +108,7 @@ enum Method {
     Ring,
     Send,
     Sent(String, EffectOutcome),
+    Track(Vec<String>, Vec<String>),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -118,6 +121,7 @@ enum Action {
     Rang,
     Queued(String),
     Sent(String),
+    Tracked(Vec<String>, Vec<String>),
 }
 
 impl Container for Table {
@@ -146,6 +150,7 @@ impl Container for Table {
             Method::Ring => Action::Rang,
             Method::Send => Action::Queued(context.uuid()),
             Method::Sent(id, _) => Action::Sent(id),
+            Method::Track(arrived, left) => Action::Tracked(arrived, left),
         }))
     }
 
@@ -164,6 +169,11 @@ impl Container for Table {
             Action::Rang => state.due = None,
             Action::Queued(id) => state.outbox.push(id.clone()),
             Action::Sent(id) => state.outbox.retain(|open| open != id),
+            Action::Tracked(arrived, left) => {
+                let here = state.here.get_or_insert_default();
+                here.retain(|user| !left.contains(user));
+                here.extend_from_slice(arrived);
+            }
         }
         state.counter +=
             usize::from(matches!(action, Action::Moved(..) | Action::Counted | Action::Rang | Action::Sent(_)));
@@ -179,8 +189,14 @@ impl Container for Table {
         }
     }
 
+    fn presence(&self, state: &TableState) -> Option<Presence<Method>> {
+        state.here.as_ref().map(|here| Presence::new(here, Method::Track))
+    }
+
     fn users(&self) -> Users<TableState, Method> {
-        let users = Users::<TableState, Method>::new(|method| !matches!(method, Method::Ring | Method::Sent(..)));
+        let users = Users::<TableState, Method>::new(|method| {
+            !matches!(method, Method::Ring | Method::Sent(..) | Method::Track(..))
+        });
         users.view("table", |state, viewer, (): ()| {
             let caller = Some(viewer.caller().id());
             let seat = state.seats.iter().position(|player| player.as_deref() == caller).ok_or("you have no seat")?;

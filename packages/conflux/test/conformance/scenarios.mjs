@@ -191,16 +191,29 @@ const ROOT = path.join(PACKAGE, '../..')
 
 const BENCH_SERVER = path.resolve(ROOT, process.env.CARGO_TARGET_DIR ?? 'target', 'debug/examples/bench_server')
 
-/** The benchmark's table in Rust, and its counterparts in JavaScript. Their actions differ, and their states have only `keys` in common. */
-const benchmark = (name, keys, steps) => ({
+/** The benchmark's table with presence. The Rust table tracks it from the first call of `track` on. */
+const TRACKED_TABLE = `
+  import * as table from './table.js'
+  export const { rooms, methods, views } = table
+  export const initialState = { ...table.initialState, here: [] }
+  const track = (_, arrived, left) => ({ arrived, left })
+  export const internal = { track, presence: track }
+  export const present = ({ here }) => here
+  export function reduce(state, action) {
+    if (action.left) state.here = [...state.here.filter((user) => !action.left.includes(user)), ...action.arrived]
+    else table.reduce(state, action)
+  }`
+
+/** The benchmark's table in Rust, and a counterpart in JavaScript. Their actions differ, and their states have only `keys` in common. */
+const benchmark = (contents, keys, steps) => ({
   skip: !fs.existsSync(BENCH_SERVER) && 'it needs `cargo build --workspace --examples`',
   titles: IN.rust,
   program: ['env', 'BENCH_CONTAINER=table', BENCH_SERVER],
-  source: buildSync({ entryPoints: [path.join(ROOT, 'bench/tables/containers', name)], bundle: true, format: 'esm', write: false }).outputFiles[0].text,
+  source: buildSync({ stdin: { contents, resolveDir: path.join(ROOT, 'bench/tables/containers') }, bundle: true, format: 'esm', write: false }).outputFiles[0].text,
   common: ({ outcome: { code, message, action }, state, ...rest }, { view }) => ({
     ...rest,
     outcome: { code, message, action: view && action },
-    state: Object.fromEntries(Object.entries(state).map(([room, own]) => [room, keys.map((key) => own[key])])),
+    state: Object.fromEntries(Object.entries(state).map(([room, own]) => [room, Object.fromEntries(keys.map((key) => [key, own[key]]))])),
   }),
   steps,
 })
@@ -222,16 +235,27 @@ export const SCENARIOS = {
       set({ wrong: null }, { until: (_, { notice }) => !/room "a"/.test(notice) }),
     ])),
   },
-  'Rust: rooms and views': benchmark('table.js', ['counter', 'top', 'seats', 'hands'], [
+  'Rust: rooms and views': benchmark("export * from './table.js'", ['counter', 'top', 'seats', 'hands'], [
     { room: 'a', user: 'anna', method: 'move', args: [0, 1], code: 'rejected', lists: [] },
     { room: 'a', user: 'anna', view: 'table', code: 'rejected', lists: [] },
     ...['', undefined].map((room) => ({ room, method: 'sit', args: [0], code: 'invalid' })),
     ...NAMES.flatMap((room, n) => inRoom(room, [{ user: 'anna', method: 'sit', args: [0] }, { user: 'anna', method: 'move', args: [n, 51] }])),
     ...inRoom('__proto__', [{ user: 'anna', view: 'table' }, { user: 'ben', method: 'sit', args: [0], code: 'rejected', lists: NAMES }]),
   ]),
+  'Rust: presence': benchmark(TRACKED_TABLE, ['seats', 'here'], inRoom('a', [
+    { method: 'track', args: [[], []] },
+    { user: 'anna', method: 'track', args: [['login:cy'], []], code: 'failed' },
+    { user: 'ben', view: 'table', stays: true, code: 'rejected' },
+    { user: 'anna', method: 'sit', args: [0] },
+    { user: 'anna', view: 'table', stays: true, until: ({ here }) => here.length > 0, has: { here: ['login:anna'] } },
+    // A refused view makes its user present once it gets a value.
+    { user: 'ben', method: 'sit', args: [1], until: ({ here }) => here.length > 1, has: { here: ['login:anna', 'login:ben'] } },
+    // A recorded user without a view leaves.
+    { method: 'track', args: [['login:cy'], []], until: ({ here }) => here.length < 3, has: { here: ['login:anna', 'login:ben'] } },
+  ])),
   'Rust: timers and effects': {
     kinds: ['hook'],
-    ...benchmark('limits.js', ['counter', 'due'], [
+    ...benchmark("export * from './limits.js'", ['counter', 'due'], [
       { room: 'later', method: 'arm', args: [Date.now() + 86_400_000] },
       ...inRoom('12', [
         { user: 'anna', method: 'ring', code: 'failed', lists: ['later'] },
