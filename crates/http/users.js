@@ -101,7 +101,8 @@ class Listeners {
 
   /** @param {(error: unknown) => void} onError */
   notify(onError) {
-    for (const { run } of this.#list ??= [...this.#entries]) {
+    this.#list ??= [...this.#entries]
+    for (const { run } of this.#list) {
       try {
         run?.()
       } catch (error) {
