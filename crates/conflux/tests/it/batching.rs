@@ -45,7 +45,9 @@ async fn calls_are_gathered_after_a_batch_of_many_users() {
     }
     let alone = call(leader, 0, 50).await;
 
-    assert_eq!(after_a_burst(leader, 1, 1).await, (3, alone), "one user's calls delay nothing");
+    for users in [1, 2, 7] {
+        assert_eq!(after_a_burst(leader, users, 1).await, (3, alone), "the calls of {users} users delay nothing");
+    }
     let (batches, slowest) = after_a_burst(leader, 8, 1).await;
     assert_eq!(batches, 1);
     assert!(slowest > alone && slowest <= alone + Duration::from_millis(5), "{slowest:?}");

@@ -44,9 +44,9 @@ const IN_FLIGHT_MAX: usize = 4;
 /// one of them completes. This avoids small batches, which cost nearly as much as large ones.
 const WORTH_WHILE: usize = 4;
 
-/// After a batch with calls from this many users, the next one waits for the time of `GATHER_COMMITS` commits, but at
-/// most `GATHER_MAX`, or until it has `GATHERED_CALLS` calls. Users call independently of each other, so their calls
-/// would otherwise be spread over many small batches.
+/// After a batch with calls from this many users, the next one waits `GATHER_COMMITS` times the average commit time,
+/// but at most `GATHER_MAX`, or until it has `GATHERED_CALLS` calls. Users call independently of each other, so their
+/// calls would otherwise be spread over many small batches.
 const BUSY_USERS: usize = 8;
 const GATHER_COMMITS: u32 = 3;
 const GATHER_MAX: Duration = Duration::from_millis(5);
@@ -218,7 +218,7 @@ impl<C: Container> Leadership<'_, C> {
                 }
             }
             let until_due = self.until_due().map_or(tick, |until| until.clamp(OWN_CALLS_PAUSE, tick));
-            let pause = held.unwrap_or(if self.parked { heartbeat } else { until_due });
+            let pause = held.map_or(if self.parked { heartbeat } else { until_due }, |held| held.min(until_due));
             tokio::select! {
                 biased;
                 Some(proposed) = self.in_flight.next(), if !self.in_flight.is_empty() => {
@@ -295,10 +295,10 @@ impl<C: Container> Leadership<'_, C> {
     /// Returns how long the batch after the current one may gather calls.
     fn time_to_gather(&self) -> Duration {
         let time = (self.commit_time * GATHER_COMMITS).min(GATHER_MAX);
-        // One user's calls are mostly adjacent. They must not count, because that user may be waiting for all of them.
-        let mut last = None;
+        // Each user counts once. A few users with many calls may make no more until those are answered.
+        let mut seen = BTreeSet::new();
         let callers = self.user_calls.values().filter_map(|user| user.requester.caller());
-        let mut users = callers.filter(|caller| last.replace(caller.id()) != Some(caller.id()));
+        let mut users = callers.filter(|caller| seen.insert(caller.id()));
         // Timers are too coarse for a shorter wait.
         if time >= QUICK_COMMIT && users.nth(BUSY_USERS - 1).is_some() { time } else { Duration::ZERO }
     }
