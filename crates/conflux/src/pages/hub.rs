@@ -289,7 +289,7 @@ impl Hub {
         // The pages of an address in debt take turns.
         plans.sort_by_key(|(served_at, ..)| *served_at);
         let mut round = Round::new(state, users);
-        let (mut plans, mut items, mut now) = (plans.into_iter(), String::new(), Instant::now());
+        let (mut plans, mut items) = (plans.into_iter(), String::new());
         for (_, id, last) in plans.by_ref() {
             let tab = self.tabs.get_mut(&id).expect("a planned page is open");
             if let Some(until) = tab.link.account.charge_views(Duration::ZERO) {
@@ -297,10 +297,10 @@ impl Hub {
                 self.postponed.insert((until, id));
                 continue;
             }
-            tab.served_at = now;
+            tab.served_at = Instant::now();
             items.clear();
-            round.write_changes(&mut items, tab.caller.as_ref(), &mut tab.views, &*tab.link.account, now);
-            now = Instant::now();
+            round.write_changes(&mut items, tab.caller.as_ref(), &mut tab.views, &*tab.link.account, tab.served_at);
+            let now = Instant::now();
             tab.link.account.charge_views(now - tab.served_at);
             if !items.is_empty() || !tab.answers.is_empty() {
                 tab.last = last.unwrap_or(tab.last);
