@@ -80,7 +80,8 @@ impl Endpoint {
             let basic = HeaderValue::from_str(&format!("Basic {}", BASE64_STANDARD.encode(pair)));
             headers.insert(header::AUTHORIZATION, basic.expect("base64 is valid in a header"));
         }
-        let tls = is_secure.then(|| (connector(), name));
+        let tls =
+            is_secure.then(|| (connector(RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() }), name));
         Ok(Endpoint { host, port, tls, target, headers, idle: Mutex::default() })
     }
 
@@ -160,11 +161,67 @@ async fn handshake(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static)
 }
 
 #[expect(deprecated, reason = "the other provider of rustls needs cmake")]
-fn connector() -> TlsConnector {
+fn connector(roots: RootCertStore) -> TlsConnector {
     let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
         .with_safe_default_protocol_versions()
         .expect("the provider has what TLS needs")
-        .with_root_certificates(RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() })
+        .with_root_certificates(roots)
         .with_no_client_auth();
     TlsConnector::from(Arc::new(config))
+}
+
+#[cfg(test)]
+mod tests {
+    use rustls::ServerConfig;
+    use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+    use tokio::net::TcpListener;
+    use tokio_rustls::TlsAcceptor;
+
+    use super::*;
+
+    /// Starts an HTTPS receiver that echoes each body. Returns its URL, and its self-signed certificate for `name`.
+    #[expect(deprecated, reason = "the other provider of rustls needs cmake")]
+    async fn receiver(name: &str) -> (String, CertificateDer<'static>) {
+        let rcgen::CertifiedKey { cert, signing_key } = rcgen::generate_simple_self_signed([name.to_owned()]).unwrap();
+        let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_no_client_auth()
+            .with_single_cert(vec![cert.der().clone()], PrivateKeyDer::Pkcs8(signing_key.serialize_der().into()));
+        let acceptor = TlsAcceptor::from(Arc::new(config.unwrap()));
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("https://{}/hook", listener.local_addr().unwrap());
+        let echo = hyper::service::service_fn(async |request: Request<hyper::body::Incoming>| {
+            Ok::<_, std::convert::Infallible>(axum::http::Response::new(request.into_body()))
+        });
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                let Ok(stream) = acceptor.accept(stream).await else { continue };
+                tokio::spawn(hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), echo));
+            }
+        });
+        (url, cert.der().clone())
+    }
+
+    async fn post(url: &str, trusted: Option<CertificateDer<'static>>) -> Result<Option<Vec<u8>>, String> {
+        let mut endpoint = Endpoint::parse(url).unwrap();
+        if let Some(certificate) = trusted {
+            let mut roots = RootCertStore::empty();
+            roots.add(certificate).unwrap();
+            endpoint.tls.as_mut().unwrap().0 = connector(roots);
+        }
+        endpoint.post(&[], "hello".into()).await.map(|(_, body)| body)
+    }
+
+    #[tokio::test]
+    async fn https_needs_a_trusted_certificate_for_the_host() {
+        let (url, certificate) = receiver("127.0.0.1").await;
+        assert_eq!(post(&url, Some(certificate)).await, Ok(Some(b"hello".to_vec())));
+        let untrusted = post(&url, None).await.unwrap_err();
+        assert!(untrusted.contains("UnknownIssuer"), "{untrusted}");
+
+        let (url, certificate) = receiver("other.example").await;
+        let misnamed = post(&url, Some(certificate)).await.unwrap_err();
+        assert!(misnamed.contains("not valid for name"), "{misnamed}");
+    }
 }
