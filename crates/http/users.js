@@ -123,7 +123,7 @@ class View {
   /** The number of open handles. */
   handles = 0
   listeners = new Listeners()
-  /** The value that shows, with predictions. @type {any} */
+  /** The displayed value, including predictions. @type {any} */
   value = undefined
   /** @type {Snapshot['status']} */
   status = 'loading'
@@ -155,7 +155,7 @@ class View {
     this.isLive = true
   }
 
-  /** Updates what the view shows, and returns whether that has changed. @param {any} value with predictions @param {boolean} isOffline */
+  /** Updates the displayed value, status and error, and returns whether any has changed. @param {any} value with predictions @param {boolean} isOffline */
   show(value, isOffline) {
     const { error } = this
     const isPredicted = value !== this.committed
@@ -186,7 +186,7 @@ class Client {
   #status = 'loading'
   /** @type {string | null} */
   #caller = null
-  /** The status that listeners know. @type {Status} */
+  /** The status that was last reported to listeners. @type {Status} */
   #announcedStatus = 'loading'
   /** @type {string | null} */
   #announcedCaller = null

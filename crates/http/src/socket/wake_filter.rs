@@ -28,7 +28,7 @@ impl Wake for Signal {
 }
 
 impl WakeFilter {
-    /// Calls `poll`, unless it returned `Pending` the last time and has not used its waker since.
+    /// Calls `poll`, unless it returned `Pending` the last time and has not woken the task since.
     pub(super) fn poll<T>(&mut self, context: &Context<'_>, poll: impl FnOnce(&mut Context<'_>) -> Poll<T>) -> Poll<T> {
         self.0.take_if(|signal| !signal.task.will_wake(context.waker()));
         let new = || Arc::new(Signal { is_woken: AtomicBool::new(true), task: context.waker().clone() });
