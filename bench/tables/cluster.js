@@ -1,4 +1,4 @@
-/** Synced conflux nodes, and users who connect to them with the real client. */
+/** Conflux nodes, and users who connect to them with the real client. */
 import { randomBytes } from 'node:crypto'
 import { fileURLToPath } from 'node:url'
 import { WebSocket } from 'ws'
@@ -25,14 +25,14 @@ class SpreadWebSocket extends WebSocket {
 export async function startCluster({ subject, conflux, server }, script, flags = [], ids = ['n0', 'n1', 'n2']) {
   const addresses = (await freePorts(3 * ids.length)).map((port) => `127.0.0.1:${port}`)
   const peers = ids.map((id, nth) => `${id}=${addresses[3 * nth]}`).join()
-  const container = subject === 'rust' ? [] : [fileURLToPath(new URL(`containers/${script}`, import.meta.url))]
+  const container = subject !== 'script' ? [] : [fileURLToPath(new URL(`containers/${script}`, import.meta.url))]
   const variables = { BENCH_CONTAINER: 'table', ...flags.includes('--effect') && { CONFLUX_EFFECT_SECRET: `whsec_${randomBytes(32).toString('base64')}` } }
   /** @type {{ id: string, pid: number, http: string, users: string }[]} */
   const nodes = []
   for (const [nth, id] of ids.entries()) {
     const [http, users] = addresses.slice(3 * nth + 1)
-    const own = `--id ${id} --data ${id} --peers ${peers} --http ${http} --users ${users} --guests --user-rate 1000000 --address-rate 1000000`
-    const pid = await start(subject === 'rust' ? server : conflux, ['node', ...container, ...own.split(' '), ...flags], variables)
+    const own = `--id ${id} ${subject === 'single' ? '--cluster-size 1' : `--data ${id}`} --peers ${peers} --http ${http} --users ${users} --guests --user-rate 1000000 --address-rate 1000000`
+    const pid = await start(subject === 'script' ? conflux : server, ['node', ...container, ...own.split(' '), ...flags], variables)
     nodes.push({ id, pid, http, users })
   }
   for (const { id, http } of nodes) await until(`node ${id}`, () => fetch(`http://${http}/readyz`).then(({ ok }) => ok, () => false))

@@ -33,7 +33,7 @@ const { jobs, isFull, isCheck, isHelp } = checkedOptions()
 if (isHelp) console.log(HELP)
 if (isHelp || isCheck) process.exit()
 for (const { subject, conflux, server } of jobs) {
-  const program = { rust: server, script: conflux }[subject]
+  const program = { rust: server, script: conflux, single: server }[subject]
   if (program && !existsSync(program)) refuse(`${program} does not exist; \`cargo xtask bench tables\` builds it`)
 }
 

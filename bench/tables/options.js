@@ -18,13 +18,13 @@ import { parseArgs } from 'node:util'
  */
 
 const SECTIONS = ['load', 'quiet', 'cost', 'size', 'failover', 'timers', 'webhooks']
-const SUBJECTS = ['ws', 'colyseus', 'rust', 'script']
+const SUBJECTS = ['ws', 'colyseus', 'rust', 'script', 'single']
 
 export const HELP = `Usage: node bench/tables/main.js [OPTIONS]
 
   --only SECTION,...    any of ${SECTIONS.join(', ')}
   --subjects NAME,...   any of ${SUBJECTS.join(', ')}
-  --rounds N            the number of measurements per row (default: 3 for load and quiet, 1 for the other sections)
+  --rounds N            the number of measurements per row (default: 5 for load and quiet, 1 for the other sections)
   --seconds S           the duration of a measurement of load; quiet and cost take half (default: 5)
   --connections N,...   the numbers of players; N:ACTIVE also sets the number of active rooms (default: 3000:100,10000:500)
   --rooms N             the number of rooms for cost, size and failover; timers and webhooks use a tenth (default: 100000)
@@ -82,7 +82,7 @@ export function parseOptions() {
     if (!parts.some((part) => sections.includes(part))) return
     const hasPeers = kind === 'load' || kind === 'quiet'
     const turns = subjects.filter((subject) => hasPeers || subject === 'rust' || subject === 'script')
-    for (let round = 0; round < (rounds ?? (hasPeers ? 3 : 1)); round++) {
+    for (let round = 0; round < (rounds ?? (hasPeers ? 5 : 1)); round++) {
       for (const subject of turns) jobs.push({ kind, subject, round, seconds, connections: 0, active: 0, rooms, sections, conflux, server, ...settings })
     }
   }

@@ -6,7 +6,7 @@ import { availableParallelism, cpus, release } from 'node:os'
 /** @typedef {[figure: string, title: string, unit?: string][]} Columns */
 
 /** @type {Record<string, string>} */
-const TITLES = { ws: 'plain `ws`', colyseus: 'Colyseus', rust: 'conflux in Rust', script: 'conflux as a script' }
+const TITLES = { ws: 'plain `ws`', colyseus: 'Colyseus', rust: 'conflux in Rust', script: 'conflux as a script', single: 'one node in memory' }
 
 /** @type {Columns} */
 const PLAY = [
@@ -46,7 +46,7 @@ function bySubject(results, columns) {
 /** Shows the ratios of conflux to its peers within each round. @param {Result[]} results */
 function ratios(results) {
   const rows = []
-  for (const [subject, peer] of [['rust', 'colyseus'], ['script', 'colyseus'], ['rust', 'ws'], ['script', 'ws']]) {
+  for (const [subject, peer] of [['rust', 'colyseus'], ['script', 'colyseus'], ['single', 'colyseus'], ['rust', 'ws'], ['script', 'ws']]) {
     const pairs = results.flatMap(({ job, figures }) => {
       const other = results.find((result) => result.job.subject === peer && result.job.round === job.round)?.figures
       return job.subject === subject && figures && other ? [[figures, other]] : []
@@ -69,6 +69,7 @@ second: compare the server CPU, too.
 - **conflux**: three processes; a quorum syncs each move before a player sees it. The container is [in Rust](../crates/cli/examples/bench_server.rs) or
   [a script](tables/containers/table.js). Players are guests who use \`users.js\`, spread evenly over the nodes. Each has a loopback address of its own, and
   the limits on messages a second are raised. CPU and memory are the sums of the three nodes.
+- **one node in memory**: the Rust container and the same players, without replication or a disk. It shows what those two cost.
 
 Every update is checked for its order and its top card. At the end, every player must have the last move, and see exactly their own cards. conflux sends
 a player the newest view, which may contain several moves: *merged* is the share of moves that reached a player only as part of a later one.

@@ -20,7 +20,7 @@ function move(table) {
 export async function play(job) {
   const { subject, connections, active, seconds } = job
   // A conflux node sends the newest view, so one update may contain several moves. The peers send each move.
-  const mayMerge = subject === 'rust' || subject === 'script'
+  const mayMerge = subject !== 'ws' && subject !== 'colyseus'
   /** @type {Table[]} */
   const tables = Array.from({ length: connections / 4 }, () => ({ players: [], seen: [0, 0, 0, 0], moves: 0, movedAt: 0 }))
   /** @type {number[]} */

@@ -59,7 +59,7 @@ async function colyseus() {
 
 /** @param {import('./options.js').Job} job @returns {Promise<Join>} */
 async function conflux(job) {
-  const cluster = await startCluster(job, 'table.js')
+  const cluster = await startCluster(job, 'table.js', [], job.subject === 'single' ? ['n0'] : undefined)
   return async (room, seat, see) => {
     const client = await cluster.signIn()
     client.subscribe(() => fail(`a player's client became ${client.status()}`))
@@ -76,4 +76,4 @@ async function conflux(job) {
 }
 
 /** @type {Record<string, (job: import('./options.js').Job) => Promise<Join>>} */
-export const subjects = { ws, colyseus, rust: conflux, script: conflux }
+export const subjects = { ws, colyseus, rust: conflux, script: conflux, single: conflux }
