@@ -20,10 +20,13 @@ import { parseArgs } from 'node:util'
 const SECTIONS = ['load', 'quiet', 'cost', 'size', 'failover', 'timers', 'webhooks']
 const SUBJECTS = ['ws', 'colyseus', 'rust', 'script', 'single']
 
+/** One node admits only 3/8 of its open file limit as sockets. */
+const SINGLE_CONNECTIONS_MAX = 5000
+
 export const HELP = `Usage: node bench/tables/main.js [OPTIONS]
 
   --only SECTION,...    any of ${SECTIONS.join(', ')}
-  --subjects NAME,...   any of ${SUBJECTS.join(', ')}
+  --subjects NAME,...   any of ${SUBJECTS.join(', ')}; single runs with at most ${SINGLE_CONNECTIONS_MAX} connections
   --rounds N            the number of measurements per row (default: 5 for load and quiet, 1 for the other sections)
   --seconds S           the duration of a measurement of load; quiet and cost take half (default: 5)
   --connections N,...   the numbers of players; N:ACTIVE also sets the number of active rooms (default: 3000:100,10000:500)
@@ -82,6 +85,7 @@ export function parseOptions() {
     if (!parts.some((part) => sections.includes(part))) return
     const hasPeers = kind === 'load' || kind === 'quiet'
     const turns = subjects.filter((subject) => hasPeers || subject === 'rust' || subject === 'script')
+      .filter((subject) => subject !== 'single' || (settings?.connections ?? 0) <= SINGLE_CONNECTIONS_MAX)
     for (let round = 0; round < (rounds ?? (hasPeers ? 5 : 1)); round++) {
       for (const subject of turns) jobs.push({ kind, subject, round, seconds, connections: 0, active: 0, rooms, sections, conflux, server, ...settings })
     }
@@ -91,6 +95,7 @@ export function parseOptions() {
   add('manyRooms', ['cost', 'size', 'failover'])
   add('timers', ['timers'])
   add('webhooks', ['webhooks'])
+  if (jobs.length === 0 && subjects.includes('single') && sections.includes('load')) throw new Error(`single runs with at most ${SINGLE_CONNECTIONS_MAX} connections; lower --connections`)
   if (jobs.length === 0) throw new Error(`${sections.join(', ')} can measure only conflux; add rust or script to --subjects`)
   const isFull = [values.only, values.subjects, values.connections, values.rooms].every((value) => value === undefined)
   return { jobs, isFull, isCheck: values.check, isHelp: values.help }
