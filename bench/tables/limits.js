@@ -14,15 +14,18 @@ const WINDOW = 16
 /** The number of rooms that the cost of an action is compared with. */
 const FEW = 100
 
+/** Two clusters take this many turns, because the speed of a machine can change by half within seconds. */
+const TURNS = 10
+
 /** Nodes compare their states after two idle seconds. */
 const IDLE_MS = 2500
 
 /** @param {number} nth */
 const nameOf = (nth) => `room-${nth}`
 
-/** Starts a cluster, and connects the users who call it. @param {Job} job @param {string[]} [flags] */
-async function prepare(job, flags = []) {
-  const cluster = await startCluster(job, 'limits.js', ['--rooms-max', `${job.rooms * 2}`, ...flags])
+/** Starts a cluster, and connects the users who call it. @param {Job} job @param {string[]} [flags] @param {string[]} [ids] */
+async function prepare(job, flags = [], ids) {
+  const cluster = await startCluster(job, 'limits.js', ['--rooms-max', `${job.rooms * 2}`, ...flags], ids)
   const clients = await Promise.all(Array.from({ length: SOCKETS }, () => cluster.signIn()))
 
   /**
@@ -41,6 +44,12 @@ async function prepare(job, flags = []) {
     return count
   }
 
+  /** Creates rooms of 2 KB. @param {number} from @param {number} to */
+  const fill = (from, to) => perform((nth) => from + nth < to, (nth) => [from + nth, 'fill', from + nth])
+
+  /** Returns the CPU time of the nodes in microseconds. */
+  const cpu = () => cluster.nodes.reduce((sum, { pid }) => sum + cpuOf(pid), 0)
+
   /** Returns the number of committed actions. @returns {Promise<number>} */
   const index = async () => (await cluster.ask('/status')).index
 
@@ -51,41 +60,22 @@ async function prepare(job, flags = []) {
     if (sum !== expected) fail(`the rooms counted ${sum} calls instead of ${expected}`)
   }
 
-  return { ...cluster, clients, perform, index, checkCounters }
+  return { ...cluster, clients, perform, fill, cpu, index, checkCounters }
 }
+
+/** @typedef {Awaited<ReturnType<typeof prepare>>} Cluster */
 
 /** Measures those of the sections cost, size and failover that the job selects. They share one full cluster. @param {Job} job */
 export async function manyRooms(job) {
-  const { rooms, sections, seconds } = job
+  const { rooms, sections } = job
   const cluster = await prepare(job)
   /** @type {Record<string, number>} */
   const figures = {}
-
-  /** @param {number} from @param {number} to */
-  const fill = (from, to) => cluster.perform((nth) => from + nth < to, (nth) => [from + nth, 'fill', from + nth])
-
-  /** @param {string} name @param {number} used the number of rooms that get calls */
-  async function cost(name, used) {
-    // A snapshot of many rooms takes about as long as the measurement, so it would count several times too much or not at all.
-    for (const node of cluster.nodes) await cluster.ask('/snapshot', {}, node)
-    await until('the nodes to be idle', async () => {
-      const cpu = ofServers(cpuOf)
-      await sleep(IDLE_MS)
-      return ofServers(cpuOf) - cpu < IDLE_MS * 1000 / 20
-    })
-    const [begun, cpu] = [performance.now(), ofServers(cpuOf)]
-    // The prime stride spreads a short run over all rooms.
-    const count = await cluster.perform(() => performance.now() < begun + seconds * 500, (nth) => [nth * 7919 % used, 'count'])
-    figures[`${name}Rate`] = count / (performance.now() - begun) * 1000
-    figures[`${name}Cpu`] = (ofServers(cpuOf) - cpu) / count
-  }
-
-  await fill(0, FEW)
+  await cluster.fill(0, FEW)
   await cluster.perform((nth) => nth < rooms / 10, (nth) => [nth % FEW, 'count'])
-  if (sections.includes('cost')) await cost('few', FEW)
   const { leader, follower } = await cluster.roles()
   const before = [leader, follower].map(({ pid }) => memoryOf(pid))
-  await fill(FEW, rooms)
+  await cluster.fill(FEW, rooms)
   console.log(`  ${rooms} rooms exist`)
   if (sections.includes('size')) {
     const { state } = await cluster.ask(`/state?linearizable=true&room=${nameOf(rooms - 1)}`, undefined, follower)
@@ -93,11 +83,7 @@ export async function manyRooms(job) {
     const { bytes, took_ms: snapshotMs } = await cluster.ask('/snapshot', {}, follower)
     Object.assign(figures, { jsonBytes: JSON.stringify(state).length / 1000, leaderBytes, followerBytes, snapshotMs, snapshotBytes: bytes / 1e6 })
   }
-  if (sections.includes('cost')) {
-    await cost('idle', FEW)
-    await cost('all', rooms)
-    Object.assign(figures, { idleRatio: figures.idleCpu / figures.fewCpu, allRatio: figures.allCpu / figures.fewCpu })
-  }
+  if (sections.includes('cost')) Object.assign(figures, await costs(job, cluster))
   if (sections.includes('failover')) {
     for (const client of cluster.clients) client.close()
     Object.assign(figures, await failover(cluster, rooms))
@@ -105,7 +91,41 @@ export async function manyRooms(job) {
   return figures
 }
 
-/** @param {Awaited<ReturnType<typeof prepare>>} cluster @param {number} rooms */
+/** Compares the CPU for an action with that in a second cluster of few rooms. @param {Job} job @param {Cluster} full */
+async function costs(job, full) {
+  const small = await prepare(job, [], ['s0', 's1', 's2'])
+  await small.fill(0, FEW)
+  await small.perform((nth) => nth < job.rooms / 10, (nth) => [nth % FEW, 'count'])
+
+  /** Returns the figures of the small and of the full cluster. @param {number} used the number of the full cluster's rooms that get calls */
+  async function inTurns(used) {
+    // A snapshot of many rooms takes about as long as the measurement, so it would count several times too much or not at all.
+    for (const { nodes, ask } of [small, full]) for (const node of nodes) await ask('/snapshot', {}, node)
+    await until('the nodes to be idle', async () => {
+      const cpu = ofServers(cpuOf)
+      await sleep(IDLE_MS)
+      return ofServers(cpuOf) - cpu < IDLE_MS * 1000 / 10
+    })
+    const sides = [small, full].map((cluster) => ({ cluster, rooms: cluster === full ? used : FEW, cpu: cluster.cpu(), count: 0, ms: 0 }))
+    for (let turn = 0; turn < TURNS; turn++) {
+      for (const side of sides) {
+        const begun = performance.now()
+        // The prime stride spreads a short run over all rooms.
+        await side.cluster.perform(() => performance.now() < begun + job.seconds * 500 / TURNS, () => [side.count++ * 7919 % side.rooms, 'count'])
+        side.ms += performance.now() - begun
+      }
+    }
+    return sides.map(({ cluster, cpu, count, ms }) => ({ cpu: (cluster.cpu() - cpu) / count, rate: count / ms * 1000 }))
+  }
+
+  const [few, idle] = await inTurns(FEW)
+  const [fewAgain, all] = await inTurns(job.rooms)
+  for (const client of small.clients) client.close()
+  for (const { pid } of small.nodes) kill(pid)
+  return { fewCpu: few.cpu, idleCpu: idle.cpu, idleRatio: idle.cpu / few.cpu, allCpu: all.cpu, allRatio: all.cpu / fewAgain.cpu, allRate: all.rate }
+}
+
+/** @param {Cluster} cluster @param {number} rooms */
 async function failover(cluster, rooms) {
   const { leader, follower } = await cluster.roles()
   const client = await cluster.signIn(follower)
