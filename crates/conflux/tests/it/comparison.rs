@@ -1,12 +1,14 @@
 //! Tests divergence detection and repair, with a reducer that behaves differently on one replica.
 
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use conflux::{Container, Event, Index, Node, NodeBuilder, Status};
-use tokio::time::timeout;
+use conflux::{Container, Event, Index, MemoryChannel, Node, NodeBuilder, Status};
+use serde::{Deserialize, Serialize, Serializer};
+use tokio::time::{Instant, timeout};
 
 use crate::common::containers::{Numbers, Program};
 use crate::common::log::Log;
@@ -242,4 +244,47 @@ async fn a_reducer_that_remembers_something_is_found_though_leaders_reduce_once(
             break;
         }
     }
+}
+
+const SLOW_WRITE: Duration = Duration::from_millis(500);
+
+/// The counts that have been serialized. One digest serializes its state more than once.
+static DIGESTED: Mutex<BTreeSet<u64>> = Mutex::new(BTreeSet::new());
+
+/// A state that is slow to serialize once it is not zero.
+#[derive(Clone, Deserialize)]
+struct SlowCount(u64);
+
+impl Serialize for SlowCount {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        if self.0 > 0 {
+            tokio::task::block_in_place(|| std::thread::sleep(SLOW_WRITE));
+            DIGESTED.lock().unwrap().insert(self.0);
+        }
+        serializer.serialize_newtype_struct("SlowCount", &self.0)
+    }
+}
+
+/// The pause after this comparison lasts minutes.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_slow_comparison_delays_the_next_one_from_its_start() {
+    let counter = Program::new(SlowCount(0), |count, number: &u64| count.0 += number);
+    let node = Node::builder(counter, "a")
+        .cluster_size(1)
+        .channel(MemoryChannel::new())
+        .digest_every(10)
+        .open()
+        .await
+        .unwrap();
+    while DIGESTED.lock().unwrap().is_empty() {
+        node.perform(1).await.unwrap();
+        pass_ms(5).await;
+    }
+    let end = Instant::now() + SLOW_WRITE * 4;
+    while Instant::now() < end {
+        node.perform(1).await.unwrap();
+        pass_ms(5).await;
+    }
+    assert_eq!(DIGESTED.lock().unwrap().len(), 1);
+    node.close().await;
 }

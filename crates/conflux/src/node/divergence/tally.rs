@@ -84,9 +84,11 @@ pub(crate) enum Finding {
 }
 
 impl Comparison {
-    /// Returns the minimum time between two comparisons.
-    pub(crate) fn pause(&self) -> Duration {
-        (self.lock().cost * SHARE).max(PAUSE_MIN)
+    /// Returns whether the pause after the comparison of the state at `index` is over. The pause depends on the cost of
+    /// this replica's digest, so it lasts at least until that is computed.
+    pub(crate) fn has_rested(&self, index: Index, begun: Instant) -> bool {
+        let known = self.lock();
+        known.last >= Some(index) && begun.elapsed() >= (known.cost * SHARE).max(PAUSE_MIN)
     }
 
     /// Asks the leader to have all replicas compare their state digests at an upcoming batch. Takes effect only on the

@@ -12,8 +12,8 @@ use bytes::Bytes;
 use conflux_core::bugs::{self, Bug};
 use conflux_core::fork::UserCalls;
 use conflux_core::{
-    Addendum, Batch, CallNumber, Container, FORMAT_LEVEL, FirstTries, Fork, Record, Request, Requester, SessionId,
-    SessionKey, Stamps, Verdict, audit,
+    Addendum, Batch, CallNumber, Container, FORMAT_LEVEL, FirstTries, Fork, Index, Record, Request, Requester,
+    SessionId, SessionKey, Stamps, Verdict, audit,
 };
 use futures_util::stream::FuturesOrdered;
 use tokio::sync::oneshot;
@@ -58,8 +58,8 @@ pub(crate) struct Leadership<'a, C: Container> {
     pub(crate) in_flight: FuturesOrdered<Ticket>,
     /// The number of actions left before the replicas next compare their state digests.
     compare_after: u64,
-    /// When the last comparison on `fork` began.
-    compared_at: Option<Instant>,
+    /// The index of the state in the last comparison on `fork`, and when that comparison began.
+    compared: Option<(Index, Instant)>,
     /// The last time at which a batch was in flight, or a member was lagging or silent.
     pub(crate) quiet_since: Instant,
     /// The calls in the current batch whose callers want the leader's decision before the commit.
@@ -119,7 +119,7 @@ impl<'a, C: Container> Leadership<'a, C> {
             wake_time: Duration::ZERO,
             in_flight: FuturesOrdered::new(),
             compare_after,
-            compared_at: None,
+            compared: None,
             quiet_since: Instant::now(),
             wanted: Vec::new(),
             user_calls: UserCalls::new(),
@@ -169,9 +169,8 @@ impl<'a, C: Container> Leadership<'a, C> {
     pub(crate) async fn propose_at(&mut self, mut requests: Vec<Request<C>>, stamps: Stamps) -> Result<(), Stop> {
         let proposer = self.proposer;
         let comparison = &proposer.divergence.comparison;
-        // The pause depends on the cost of the last comparison, which is known only after it has ended.
         let compare = (self.compare_after == 0 || comparison.is_wanted())
-            && self.compared_at.is_none_or(|at| at.elapsed() >= comparison.pause());
+            && self.compared.is_none_or(|(index, begun)| comparison.has_rested(index, begun));
         let (counter, seed) = proposer.node.next_batch();
         self.attach(Mark::default());
         let asked = asked(&requests);
@@ -191,7 +190,8 @@ impl<'a, C: Container> Leadership<'a, C> {
         self.touch_rooms(&batch);
         if compare {
             comparison.begin();
-            (self.compare_after, self.compared_at) = (proposer.node.options.digest_every, Some(Instant::now()));
+            self.compare_after = proposer.node.options.digest_every;
+            self.compared = Some((batch.header.base, Instant::now()));
         } else {
             self.compare_after = self.compare_after.saturating_sub(batch.actions());
         }
