@@ -13,20 +13,20 @@ use crate::common::{close, leading};
 const ONE_WAY: Duration = Duration::from_millis(1);
 
 /// Returns the time that a user's call takes, if it is made after `delay_ms`.
-async fn call(leader: &Tables, user: usize, delay_ms: u64) -> Duration {
+async fn call(node: &Tables, user: usize, delay_ms: u64) -> Duration {
     sleep(Duration::from_millis(delay_ms)).await;
     let (begun, caller) = (Instant::now(), Caller::new(&format!("user {user}")).unwrap());
-    leader.perform(InRoom::new(&room("a"), say("hello"))).caller(caller).await.unwrap();
+    node.perform(InRoom::new(&room("a"), say("hello"))).caller(caller).await.unwrap();
     begun.elapsed()
 }
 
-/// Makes 8 calls of `users` users at once, and then `later` calls after each of the next three milliseconds. Returns the
-/// number of batches for the later calls, and the longest time of one.
-async fn after_a_burst(leader: &Tables, users: usize, later: usize) -> (u64, Duration) {
+/// At `origin`, makes 8 calls of `users` users at once, and then `later` calls after each of the next three milliseconds.
+/// Returns the number of batches for the later calls, and the longest time of one.
+async fn after_a_burst((leader, origin): (&Tables, &Tables), users: usize, later: usize) -> (u64, Duration) {
     sleep(Duration::from_millis(50)).await;
     let before = leader.metrics().batch_calls.count();
-    let burst = (0..8).map(|nth| call(leader, nth % users, 0));
-    let times = join_all(burst.chain((0..3 * later).map(|nth| call(leader, 0, 1 + (nth / later) as u64)))).await;
+    let burst = (0..8).map(|nth| call(origin, nth % users, 0));
+    let times = join_all(burst.chain((0..3 * later).map(|nth| call(origin, 0, 1 + (nth / later) as u64)))).await;
     (leader.metrics().batch_calls.count() - before - 1, times[8..].iter().copied().max().unwrap())
 }
 
@@ -43,14 +43,17 @@ async fn calls_are_gathered_after_a_batch_of_many_users() {
     for _ in 0..30 {
         join_all((0..100).map(|_| call(leader, 0, 0))).await;
     }
-    let alone = call(leader, 0, 50).await;
-
-    for users in [1, 2, 7] {
-        assert_eq!(after_a_burst(leader, users, 1).await, (3, alone), "the calls of {users} users delay nothing");
+    for origin in &nodes {
+        // The first call opens the node's session.
+        call(origin, 0, 0).await;
+        let (alone, ends) = (call(origin, 0, 50).await, (leader, origin));
+        for users in [1, 2, 7] {
+            assert_eq!(after_a_burst(ends, users, 1).await, (3, alone), "the calls of {users} users delay nothing");
+        }
+        let (batches, slowest) = after_a_burst(ends, 8, 1).await;
+        assert_eq!(batches, 1);
+        assert!(slowest > alone && slowest <= alone + Duration::from_millis(5), "{slowest:?}");
+        assert_eq!(after_a_burst(ends, 8, 64).await, (3, alone), "a large batch does not wait");
     }
-    let (batches, slowest) = after_a_burst(leader, 8, 1).await;
-    assert_eq!(batches, 1);
-    assert!(slowest > alone && slowest <= alone + Duration::from_millis(5), "{slowest:?}");
-    assert_eq!(after_a_burst(leader, 8, 64).await, (3, alone), "a large batch does not wait");
     close(&nodes).await;
 }
