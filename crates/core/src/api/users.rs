@@ -134,12 +134,7 @@ impl<S: 'static, M: 'static> Users<S, M> {
         view: impl Fn(&S, &Viewer<'_>, A) -> Result<V, Reject> + Send + Sync + 'static,
     ) -> Self {
         self.json_view(name, move |state, viewer, arguments| {
-            // `()` is read from `null`. Trying an array first would format an error for each run.
-            let parsed =
-                if size_of::<A>() == 0 && arguments.is_empty() { A::deserialize(Value::Null).ok() } else { None };
-            let parsed = parsed
-                .map_or_else(|| serde_json::from_value(Value::Array(arguments.to_vec())), Ok)
-                .or_else(|error| if arguments.is_empty() { A::deserialize(Value::Null) } else { Err(error) })
+            let parsed = parse_arguments(arguments)
                 .map_err(|error| ViewError::failed(format!("wrong arguments for the view: {error}")))?;
             let value = view(state, viewer, parsed).map_err(ViewError::Rejected)?;
             serde_json::to_string(&value).map_err(|error| ViewError::failed(format!("the view is not JSON: {error}")))
@@ -279,5 +274,16 @@ impl<S: 'static, M: 'static> Users<S, M> {
             disguise: self.disguise.map(disguise),
             is_revealing: self.is_revealing.map(predicate),
         }
+    }
+}
+
+/// Reads a view's arguments. Without any, `A` may be a type that is read from `null`, such as `()` or an `Option`.
+fn parse_arguments<A: DeserializeOwned>(arguments: &[Value]) -> serde_json::Result<A> {
+    let (from_array, from_null) = (|| A::deserialize(Value::from(arguments)), || A::deserialize(Value::Null));
+    match arguments {
+        // Trying an array first would format an error for each run of a view that takes `()`.
+        [] if size_of::<A>() == 0 => from_null().or_else(|_| from_array()),
+        [] => from_array().or_else(|_| from_null()),
+        _ => from_array(),
     }
 }
