@@ -7,6 +7,9 @@ import { fail, freePorts, start, until } from './processes.js'
 
 let sockets = 0
 
+/** Ends the measurement. The client would catch an error that is thrown directly. @param {Error} error */
+const onError = (error) => queueMicrotask(() => fail(error))
+
 /** Connects from a loopback address of its own, because nodes limit each address. */
 class SpreadWebSocket extends WebSocket {
   /** @param {string} url */
@@ -54,7 +57,7 @@ export async function startCluster({ subject, conflux, server }, script, flags =
 
   /** Signs in a new guest. By default, guests are spread evenly over the nodes. */
   async function signIn(node = nodes[users++ % nodes.length]) {
-    const client = connect(`http://${node.users}`, { WebSocket: SpreadWebSocket, guest: randomBytes(16).toString('hex'), onError: fail })
+    const client = connect(`http://${node.users}`, { WebSocket: SpreadWebSocket, guest: randomBytes(16).toString('hex'), onError })
     await client.ready()
     return client
   }

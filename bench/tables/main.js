@@ -29,7 +29,7 @@ async function measure(job) {
   return { job, ...result ?? { error: `the generator ended with ${code ?? signal}` } }
 }
 
-const { jobs, isFull, isCheck, isHelp } = checkedOptions()
+const { jobs, skipped, isFull, isCheck, isHelp } = checkedOptions()
 if (isHelp) console.log(HELP)
 if (isHelp || isCheck) process.exit()
 for (const { subject, conflux, server } of jobs) {
@@ -37,6 +37,7 @@ for (const { subject, conflux, server } of jobs) {
   if (program && !existsSync(program)) refuse(`${program} does not exist; \`cargo xtask bench tables\` builds it`)
 }
 
+for (const note of skipped) console.log(note)
 const results = []
 for (const [nth, job] of jobs.entries()) {
   const size = job.kind === 'load' ? `, ${job.connections} connections` : ''

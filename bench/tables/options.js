@@ -80,12 +80,15 @@ export function parseOptions() {
 
   /** @type {Job[]} */
   const jobs = []
+  /** @type {string[]} */
+  const skipped = []
   /** @param {Job['kind']} kind @param {string[]} parts the sections that it measures @param {Partial<Job>} [settings] */
   const add = (kind, parts, settings) => {
     if (!parts.some((part) => sections.includes(part))) return
     const hasPeers = kind === 'load' || kind === 'quiet'
-    const turns = subjects.filter((subject) => hasPeers || subject === 'rust' || subject === 'script')
-      .filter((subject) => subject !== 'single' || (settings?.connections ?? 0) <= SINGLE_CONNECTIONS_MAX)
+    const skipsSingle = subjects.includes('single') && (settings?.connections ?? 0) > SINGLE_CONNECTIONS_MAX
+    if (skipsSingle) skipped.push(`single is not run with ${settings?.connections} connections, because it admits at most ${SINGLE_CONNECTIONS_MAX}`)
+    const turns = subjects.filter((subject) => subject === 'rust' || subject === 'script' || (hasPeers && !(subject === 'single' && skipsSingle)))
     for (let round = 0; round < (rounds ?? (hasPeers ? 5 : 1)); round++) {
       for (const subject of turns) jobs.push({ kind, subject, round, seconds, connections: 0, active: 0, rooms, sections, conflux, server, ...settings })
     }
@@ -95,8 +98,8 @@ export function parseOptions() {
   add('manyRooms', ['cost', 'size', 'failover'])
   add('timers', ['timers'])
   add('webhooks', ['webhooks'])
-  if (jobs.length === 0 && subjects.includes('single') && sections.includes('load')) throw new Error(`single runs with at most ${SINGLE_CONNECTIONS_MAX} connections; lower --connections`)
+  if (jobs.length === 0 && skipped.length > 0) throw new Error(`${skipped[0]}; lower --connections`)
   if (jobs.length === 0) throw new Error(`${sections.join(', ')} can measure only conflux; add rust or script to --subjects`)
   const isFull = [values.only, values.subjects, values.connections, values.rooms].every((value) => value === undefined)
-  return { jobs, isFull, isCheck: values.check, isHelp: values.help }
+  return { jobs, skipped, isFull, isCheck: values.check, isHelp: values.help }
 }
