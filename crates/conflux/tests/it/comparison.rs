@@ -256,6 +256,7 @@ static DIGESTED: Mutex<BTreeSet<u64>> = Mutex::new(BTreeSet::new());
 struct SlowCount(u64);
 
 impl Serialize for SlowCount {
+    #[expect(clippy::disallowed_methods, reason = "serializing is synchronous, and the node must run meanwhile")]
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if self.0 > 0 {
             tokio::task::block_in_place(|| std::thread::sleep(SLOW_WRITE));
