@@ -6,8 +6,8 @@
 
 use std::time::Duration;
 
-use conflux::Rooms;
 use conflux::bugs::{Bug, plant};
+use conflux::{Caller, Rooms};
 
 use super::ledger::seeds_of_the_environment;
 use super::seeds::go_on;
@@ -94,6 +94,14 @@ fn in_which_everything_happens() {
     for what in wanted {
         assert!(passed.tally.get(what) > 0, "{what} never happened:\n{passed}");
     }
+}
+
+/// The leader gathers calls only after a batch with calls from many users.
+#[test]
+fn many_users_call_at_once() {
+    let users = (4..=40).map(|nth| Caller::new(&format!("u{nth}")).expect("it is a valid id"));
+    let simulation = users.fold(tables(false), Simulation::user);
+    simulation.seeds(0..6).try_run().unwrap_or_else(|failed| panic!("{failed}"));
 }
 
 /// In about one run of thirty, a founder is unreachable when the first leader chooses the format level.
