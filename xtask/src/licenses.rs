@@ -43,17 +43,29 @@ pub(crate) fn text(root: &Path, packages: &[&str]) -> Result<String, Failure> {
     Ok(said)
 }
 
-/// Returns the license files in a crate's source directory.
+/// Returns the license files in a crate's source directory and its subdirectories, which hold bundled C libraries.
 fn texts_of(name: &str) -> Vec<String> {
     let home = std::env::var_os("CARGO_HOME").map(PathBuf::from);
     let home = home.or_else(|| std::env::home_dir().map(|home| home.join(".cargo"))).unwrap_or_default();
-    let registries = fs::read_dir(home.join("registry/src")).into_iter().flatten().flatten();
-    let files = registries.filter_map(|registry| fs::read_dir(registry.path().join(name)).ok()).flatten().flatten();
+    let entries = |directory: &Path| fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
+    let top = entries(&home.join("registry/src")).flat_map(|registry| entries(&registry.join(name)));
+    let files = top.flat_map(|path| entries(&path).chain([path]));
     let is_license = |path: &Path| {
         let name = path.file_name().map(|name| name.to_string_lossy().to_uppercase()).unwrap_or_default();
         ["LICENSE", "LICENCE", "COPYING", "NOTICE", "COPYRIGHT"].iter().any(|begins| name.starts_with(begins))
     };
-    let mut paths: Vec<PathBuf> = files.map(|file| file.path()).filter(|path| is_license(path)).collect();
+    let mut paths: Vec<PathBuf> = files.filter(|path| is_license(path)).collect();
     paths.sort();
     paths.iter().filter_map(|path| fs::read_to_string(path).ok()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn includes_the_licenses_of_bundled_libraries() {
+        let text = text(&Path::new(env!("CARGO_MANIFEST_DIR")).join(".."), &["conflux-script"]).unwrap();
+        assert!(text.contains("Fabrice Bellard"), "the license of QuickJS is missing");
+    }
 }
