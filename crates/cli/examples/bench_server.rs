@@ -8,6 +8,10 @@ use conflux_core::{Caller, Container, Context, EffectOutcome, Effects, Presence,
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+#[cfg(all(feature = "mimalloc", target_os = "linux"))]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> ExitCode {
     match std::env::var("BENCH_CONTAINER").unwrap_or_default().as_str() {
         "bank" => conflux_cli::main(Bank),

@@ -112,6 +112,16 @@ fn a_limit_of_file_sizes_is_as_a_full_disk() {
     assert_eq!(limited.end(), Some(2));
 }
 
+/// Reserved memory counts towards `ulimit -d`, and a node warns when it is close to that limit.
+#[test]
+fn an_idle_node_reserves_little_memory() {
+    let node = Said::start(&mut node(&["env", "TOKIO_WORKER_THREADS=2"], &[]));
+    node.says("leader");
+    let status = std::fs::read_to_string(format!("/proc/{}/status", node.process.0.id())).expect("it runs");
+    let data = status.lines().find_map(|line| line.strip_prefix("VmData:")?.strip_suffix("kB")).expect("Linux has it");
+    assert!(data.trim().parse::<u64>().expect("it is a number") < 256 << 10, "{data} kB");
+}
+
 #[test]
 fn a_node_whose_terminal_is_gone_ends_and_frees_its_port() {
     let (mut node, terminal) = on_a_terminal(&[]);
