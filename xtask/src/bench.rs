@@ -30,12 +30,12 @@ Usage: cargo xtask bench [OPTIONS]
 
 Options:
   --seconds S            the duration of each measurement (default: 2; alone: 1; users: 4; tables: 5)
-  --rounds N             the number of measurements per row; ratios are medians over rounds (default: 5; users, tables and devtools: 3)
+  --rounds N             the number of measurements per row; ratios are medians over rounds (default: 5; users and devtools: 3)
   --callers N,...        the numbers of concurrent callers, one row each (default: 1,16,64,256,1024,4096; transfer: 1,16,64,256)
   --accounts N           the number of accounts (default: 100000)
   --only SECTION         users: sockets or transfers; tables: any of load, quiet, cost, size, failover, timers and webhooks;
                          devtools: any of load, audit, history, past and large
-  --subjects NAME,...    users: rust, script, postgres; tables: ws, colyseus, rust, script. A partial run writes no page
+  --subjects NAME,...    users: rust, script, postgres; tables: ws, colyseus, rust, script, single. A partial run writes no page
   --sockets N            the number of sockets with a shared view (default: 10000)
   --connections N,...    the numbers of players; N:ACTIVE also sets the number of active rooms (default: 3000:100,10000:500)
   --rooms N              the number of rooms for cost, size and failover; timers and webhooks use a tenth (default: 100000)
