@@ -68,7 +68,7 @@ second: compare the server CPU, too.
 - **Colyseus** 0.16: [one process](tables/servers/colyseus.js), in memory, with a patch after each move and a \`StateView\` for each hand. Players use \`colyseus.js\`.
 - **conflux**: three processes; a quorum syncs each move before a player sees it. The container is [in Rust](../crates/cli/examples/bench_server.rs) or
   [a script](tables/containers/table.js). Players are guests who use \`users.js\`, spread evenly over the nodes. Each has a loopback address of its own, and
-  the limits on messages a second are raised. CPU and memory are the sums of the three nodes.
+  the limits on messages a second are raised. CPU and memory are the sums of the three nodes. Both programs use mimalloc.
 - **one node in memory**: the Rust container and the same players, without replication or a disk. It shows what those two cost.
 
 Every update is checked for its order and its top card. At the end, every player must have the last move, and see exactly their own cards. conflux sends
@@ -93,7 +93,8 @@ export function sections(results) {
     ['A quiet cluster', 'One table plays, and no other player is connected.', bySubject(of('quiet'), PLAY)],
     [
       'The cost of one action',
-      `Users increment a counter in rooms of 2 KB that no page views. The figures are the nodes' CPU for each action, between snapshots.`,
+      `Users increment a counter in rooms of 2 KB that no page views. The figures are the nodes' CPU for each action, between snapshots.
+A cluster with 100 rooms and a full one take turns, so that changes in the machine's speed affect both alike.`,
       bySubject(of('manyRooms'), [
         ['fewCpu', '100 rooms', 'us'], ['idleCpu', `${rooms} rooms, 100 in use`, 'us'], ['idleRatio', 'ratio'],
         ['allCpu', `${rooms} rooms, all in use`, 'us'], ['allRatio', 'ratio'], ['allRate', 'actions a second, all in use'],
