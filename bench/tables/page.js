@@ -94,7 +94,7 @@ export function sections(results) {
     [
       'The cost of one action',
       `Users increment a counter in rooms of 2 KB that no page views. The figures are the nodes' CPU for each action, between snapshots.
-A cluster with 100 rooms and a full one take turns, so that changes in the machine's speed affect both alike.`,
+A cluster with 100 rooms and a full one take turns, so that changes in the machine's speed affect both alike. The small cluster is measured again for the second ratio.`,
       bySubject(of('manyRooms'), [
         ['fewCpu', '100 rooms', 'us'], ['idleCpu', `${rooms} rooms, 100 in use`, 'us'], ['idleRatio', 'ratio'],
         ['allCpu', `${rooms} rooms, all in use`, 'us'], ['allRatio', 'ratio'], ['allRate', 'actions a second, all in use'],
