@@ -11,7 +11,7 @@ pub(super) fn step(step: &Step<'_>) -> Checked {
         return Ok(());
     }
     let first = step.log.first();
-    for line in step.logs.committed.iter().filter(|line| line.id.index >= first && line.id.term < vote.term) {
+    for line in step.logs.committed_before(vote.term).iter().filter(|line| line.id.index >= first) {
         let (member, term) = (&step.member.0, vote.term);
         hold!(
             LeaderCompleteness,

@@ -56,7 +56,13 @@ fn logs<const N: usize>(logs: [(&str, Vec<Line>); N], committed: Vec<Line>) -> L
         let log = Log { lines: lines.into(), ..Log::default() };
         Shelf { member: Some(member(name)), present: log.clone(), durable: log, ..Shelf::default() }
     });
-    Logs { shelves: shelves.collect(), committed }
+    let mut logs = Logs::default();
+    logs.shelves.extend(shelves);
+    for line in committed {
+        let term = line.id.term;
+        logs.commit(line, term);
+    }
+    logs
 }
 
 /// Applies the members' changes in order and returns the first broken promise.
@@ -148,6 +154,15 @@ fn a_leader_without_what_is_committed() {
     let mut all = logs([("a", three()), ("b", committed.clone())], committed);
     assert_eq!(check(&mut all, &[("b", vote(2, "b", true))]), Ok(()));
     assert_eq!(check(&mut all, &[("a", vote(3, "a", true))]), Err(Promise::LeaderCompleteness));
+}
+
+/// A node that was paused can learn that it has won an election after a later leader has committed an older entry.
+#[test]
+fn a_leader_needs_no_entry_that_was_committed_after_its_term() {
+    let mut all = logs([("a", three())], three());
+    all.commit(line(1, 1), 3);
+    assert_eq!(check(&mut all, &[("a", vote(2, "a", true))]), Ok(()));
+    assert_eq!(check(&mut all, &[("a", vote(4, "a", true))]), Err(Promise::LeaderCompleteness));
 }
 
 #[test]

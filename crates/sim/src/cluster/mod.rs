@@ -562,12 +562,13 @@ impl<C: Container> Known<C> {
         if let Noted::Committed(id) = noted {
             let from = self.logs.committed.len() as u64;
             let log = &self.logs.shelves[disk].present;
+            let term = log.vote.as_ref().map_or(id.term, |vote| vote.term);
             // Stop at a gap. A node that has those entries will report them.
             let lines: Vec<_> = (from..=id.index).map_while(|index| log.at(index).cloned()).collect();
             for line in lines {
                 let (tried, tries) = (&self.tried, &self.tries);
                 self.history.follow(&line, |tag| Self::order(tried, tries, tag))?;
-                self.logs.committed.push(line);
+                self.logs.commit(line, term);
             }
         }
         Ok(())

@@ -194,9 +194,23 @@ pub(crate) struct Logs {
     pub(crate) shelves: Vec<Shelf>,
     /// All entries committed on any node, in order.
     pub(crate) committed: Vec<Line>,
+    /// For each term, the length of `committed` after the last entry that was committed in that term.
+    committed_by_term: BTreeMap<u64, usize>,
 }
 
 impl Logs {
+    /// Records that the next entry was committed in `term`, which may be later than the entry's own.
+    pub(crate) fn commit(&mut self, line: Line, term: u64) {
+        self.committed.push(line);
+        self.committed_by_term.insert(term, self.committed.len());
+    }
+
+    /// Returns the entries that were committed in the terms before `term`.
+    pub(crate) fn committed_before(&self, term: u64) -> &[Line] {
+        let length = self.committed_by_term.range(..term).map(|(_, length)| *length).max();
+        &self.committed[..length.unwrap_or(0)]
+    }
+
     /// Returns the entry at `index` if it is known to be committed.
     pub(crate) fn committed_at(&self, index: u64) -> Option<&Line> {
         self.committed.get(usize::try_from(index).ok()?)
