@@ -322,8 +322,9 @@ impl<V: Clone + Default> Node<V> {
                 // Names with the same hash stay in one leaf.
                 let hash = |nth: usize| names[nth].0.hash;
                 let middle = names.len() / 2;
-                let cut = (middle..names.len()).chain((1..middle).rev()).find(|at| hash(at - 1) != hash(*at));
-                match cut.filter(|_| names.len() > LEAF_MAX) {
+                let mut cuts = (middle..names.len()).chain((1..middle).rev());
+                let cut = if names.len() > LEAF_MAX { cuts.find(|at| hash(at - 1) != hash(*at)) } else { None };
+                match cut {
                     None => {
                         *slots = slots.resized(Keys::new(&names), nth, Some(value));
                         None

@@ -47,6 +47,16 @@ fn the_last_of_two_with_one_name_counts() {
     assert_eq!(shown(&read(&format!("{{{}}}", many.trim_end_matches(',')))), format!("{{{}}}", expected.join(",")));
 }
 
+#[test]
+fn an_emptied_large_object_takes_a_new_key() {
+    let names: Vec<_> = (0..17).map(|nth| format!("k{nth}")).collect();
+    let mut tree = read("{}");
+    names.iter().for_each(|name| tree.put(Name::new(name.as_bytes()), Tree::Null));
+    names.iter().for_each(|name| tree.remove(Name::new(name.as_bytes())));
+    tree.put(Name::new(b"next"), Tree::Bool(true));
+    assert_eq!(shown(&tree), r#"{"next":true}"#);
+}
+
 /// A list of properties in JavaScript's order.
 #[derive(Clone, Default)]
 struct Plain(Vec<(String, u32)>);
