@@ -7,7 +7,7 @@ use std::process::Command;
 use crate::steps::{Failure, typed};
 
 /// The version in `package.json`.
-pub(crate) const VERSION: &str = "2.0.0";
+pub(crate) const VERSION: &str = "2.1.0";
 
 /// Runs `npm pack` in a directory and returns the archive.
 pub(crate) fn pack_at(package: &Path, into: &Path) -> Result<PathBuf, Failure> {

@@ -36,7 +36,7 @@ const REACT_FILES: [(&str, &str); 12] = react_files!(
 );
 
 /// The version of the npm package in the template's `package.json`.
-const DEPENDENCY: &str = r#""conflux": "^2.0.0""#;
+const DEPENDENCY: &str = r#""conflux": "^2.1.0""#;
 
 /// Returns the command that runs this program. If npm installed it, only `npx` finds it.
 fn command() -> &'static str {
