@@ -1,4 +1,5 @@
 /** The command line, and the jobs that it selects. */
+import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { parseArgs } from 'node:util'
@@ -102,4 +103,32 @@ export function parseOptions() {
   if (jobs.length === 0) throw new Error(`${sections.join(', ')} can measure only conflux; add rust or script to --subjects`)
   const isFull = [values.only, values.subjects, values.connections, values.rooms].every((value) => value === undefined)
   return { jobs, skipped, isFull, isCheck: values.check, isHelp: values.help }
+}
+
+/** @typedef {{ conflux: string, rounds: number, scale: number }} Run the settings of a benchmark that measures only conflux */
+
+/**
+ * Parses the command line of such a benchmark. Exits if it is invalid, or has `--check`.
+ *
+ * @template {string} Section
+ * @param {string} benchmark @param {readonly Section[]} sections @returns {Run & { chosen: Section[] }}
+ */
+export function parseRun(benchmark, sections) {
+  try {
+    const text = /** @type {const} */ ({ type: 'string' })
+    const { values } = parseArgs({ options: { conflux: text, rounds: text, only: text, scale: text, check: { type: 'boolean' } } })
+    const rounds = integer('--rounds', values.rounds ?? '3', 1, 1000)
+    const scale = Number(values.scale ?? 1)
+    if (!(scale >= 0.01 && scale <= 10)) throw new Error(`--scale must be from 0.01 to 10, got "${values.scale}"`)
+    const chosen = /** @type {Section[]} */ (names('--only', values.only, [...sections]))
+    if (values.check) process.exit()
+    const conflux = resolve(values.conflux ?? built('conflux'))
+    if (!existsSync(conflux)) throw new Error(`${conflux} does not exist; build it, or pass --conflux PATH`)
+    // Exiting ends the servers; the default action of a signal would leave them running.
+    for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => process.exit(1))
+    return { conflux, rounds, scale, chosen }
+  } catch (error) {
+    console.error(`bench ${benchmark}: ${/** @type {Error} */ (error).message} (see \`cargo xtask bench --help\`)`)
+    return process.exit(2)
+  }
 }

@@ -17,18 +17,23 @@ const PLAY = [
 /** @param {number} value */
 export const shown = (value) => value.toLocaleString('en-US', Math.abs(value) >= 100 ? { maximumFractionDigits: 0 } : { maximumSignificantDigits: 3 })
 
-/** Shows the median, and the range if the values differ. @param {number[]} values */
-function spread(values, unit = '') {
-  if (values.length === 0) return '-'
+/** @param {number[]} values */
+export function median(values) {
   const sorted = values.toSorted((one, other) => one - other)
   const middle = (sorted.length - 1) / 2
-  const median = `${shown((sorted[Math.floor(middle)] + sorted[Math.ceil(middle)]) / 2)} ${unit}`.trim()
+  return (sorted[Math.floor(middle)] + sorted[Math.ceil(middle)]) / 2
+}
+
+/** Shows the median, and the range if the values differ. @param {number[]} values */
+export function spread(values, unit = '') {
+  if (values.length === 0) return '-'
+  const middle = `${shown(median(values))} ${unit}`.trim()
   const [least, greatest] = [Math.min(...values), Math.max(...values)].map(shown)
-  return least === greatest ? median : `${median} (${least} to ${greatest})`
+  return least === greatest ? middle : `${middle} (${least} to ${greatest})`
 }
 
 /** @param {string[]} head @param {string[][]} rows */
-function table(head, rows) {
+export function table(head, rows) {
   if (rows.length === 0) return ''
   const [first, ...rest] = [head, ...rows].map((cells) => `| ${cells.join(' | ')} |\n`)
   return `\n${first}|${'-|'.repeat(head.length)}\n${rest.join('')}`

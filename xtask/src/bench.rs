@@ -8,13 +8,15 @@ use crate::steps::{Failure, run};
 use crate::tools::{on_path, package};
 
 pub(crate) const HELP: &str = "\
-Benchmarks conflux on this machine. Without a command, it runs all benchmarks except `tables`, `devtools` and `npm`.
+Benchmarks conflux on this machine. Without a command, it runs all benchmarks except `tables`, `neighbours`, `devtools` and `npm`.
 
 Commands:
   compare   against plain openraft, etcd and hiqlite; writes bench/RESULTS.md and its plot
   transfer  money transfers, against PostgreSQL and SQLite; writes bench/TRANSFER.md and its plot
   users     10,000 users' sockets, and transfers over sockets against PostgreSQL; writes bench/USERS.md
   tables    a card game in many rooms, against Colyseus and plain ws, and the limits of rooms; writes bench/TABLES.md
+  neighbours
+            how much one room that saturates methods, views or effects delays another, and a backlog of effects; prints tables
   devtools  the devtools page in Chromium under load, with a long history and with large states; prints a table
   npm       the npm package against conflux 1.1.8; writes bench/NPM.md
   alone     histories, states, clusters, actions, reads, subscribers, failover, catch-up, scripts and memory; writes bench/ALONE.md
@@ -24,23 +26,24 @@ Usage: cargo xtask bench [OPTIONS]
        cargo xtask bench transfer [--rounds N] [--seconds S] [--callers N,...] [--accounts N]
        cargo xtask bench users [--rounds N] [--seconds S] [--only SECTION] [--subjects NAME,...] [--sockets N]
        cargo xtask bench tables [--rounds N] [--seconds S] [--only SECTION,...] [--subjects NAME,...] [--connections N,...] [--rooms N]
+       cargo xtask bench neighbours [--rounds N] [--only SECTION,...] [--scale FACTOR] [--conflux PATH]
        cargo xtask bench devtools [--rounds N] [--only SECTION,...] [--scale FACTOR] [--conflux PATH]
        cargo xtask bench npm [--rounds N] [--seconds S]
        cargo xtask bench alone [--seconds S] [--kills N] [--state-max BYTES] [--history-max ACTIONS]
 
 Options:
   --seconds S            the duration of each measurement (default: 2; alone: 1; users: 4; tables: 5)
-  --rounds N             the number of measurements per row; ratios are medians over rounds (default: 5; users and devtools: 3)
+  --rounds N             the number of measurements per row; ratios are medians over rounds (default: 5; users, neighbours and devtools: 3)
   --callers N,...        the numbers of concurrent callers, one row each (default: 1,16,64,256,1024,4096; transfer: 1,16,64,256)
   --accounts N           the number of accounts (default: 100000)
   --only SECTION         users: sockets or transfers; tables: any of load, quiet, cost, size, failover, timers and webhooks;
-                         devtools: any of load, audit, history, past and large
+                         neighbours: any of methods, views, effects and backlog; devtools: any of load, audit, history, past and large
   --subjects NAME,...    users: rust, script, postgres; tables: ws, colyseus, rust, script, single. A partial run writes no page
   --sockets N            the number of sockets with a shared view (default: 10000)
   --connections N,...    the numbers of players; N:ACTIVE also sets the number of active rooms (default: 3000:100,10000:500)
   --rooms N              the number of rooms for cost, size and failover; timers and webhooks use a tenth (default: 100000)
-  --scale FACTOR         multiplies the rates, sizes and durations of devtools (default: 1)
-  --conflux PATH         the program that devtools measures (default: target/dist/conflux, which is built first)
+  --scale FACTOR         multiplies the rates, sizes and durations of neighbours and devtools (default: 1)
+  --conflux PATH         the program that neighbours and devtools measure (default: target/dist/conflux, which is built first)
   --kills N              the number of leader kills (default: 100)
   --state-max BYTES      the largest state; five copies must fit in memory (default: 1000000000)
   --history-max ACTIONS  the longest history (default: 10000000)
@@ -109,8 +112,11 @@ pub(crate) fn bench(root: &Path, words: &[&str]) -> Result<(), Failure> {
     if let ["tables", rest @ ..] = words {
         return tables(root, rest);
     }
+    if let ["neighbours", rest @ ..] = words {
+        return of_scripts(root, "neighbours", rest, || Ok(()));
+    }
     if let ["devtools", rest @ ..] = words {
-        return devtools(root, rest);
+        return of_scripts(root, "devtools", rest, || install_browser(root));
     }
     let (parts, words) = match words {
         [part, rest @ ..] if !part.starts_with('-') => {
@@ -167,21 +173,32 @@ fn tables(root: &Path, words: &[&str]) -> Result<(), Failure> {
     run(root, line("").trim_end(), &[])
 }
 
-/// Benchmarks the devtools page, and its cost to a node.
-fn devtools(root: &Path, words: &[&str]) -> Result<(), Failure> {
-    let line = |more: &str| format!("node bench/devtools/main.js {more}{}", words.join(" "));
+/// Runs the benchmark `bench/NAME`, which measures scripts in the program `conflux`. `install` adds its own dependencies.
+fn of_scripts(
+    root: &Path,
+    name: &str,
+    words: &[&str],
+    install: impl FnOnce() -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let line = |more: &str| format!("node bench/{name}/main.js {more}{}", words.join(" "));
     // Report invalid options before the long build.
     run(root, line("--check ").trim_end(), &[])?;
-    let chromium = std::env::var_os("CONFLUX_CHROMIUM").is_some() || on_path("chromium");
-    package(root, "chromium", chromium, "the page runs in it: `sudo apt-get install chromium`")?;
-    if !root.join("packages/conflux/node_modules/puppeteer-core").exists() {
-        run(&root.join("packages/conflux"), "npm ci --no-audit --no-fund", &[])?;
-    }
+    install()?;
     run(root, "npm install --no-package-lock --prefix bench/tables", &[])?;
     if !words.iter().any(|word| word.starts_with("--conflux")) {
         run(root, "cargo build --profile dist -p conflux-cli --bin conflux", &[])?;
     }
     run(root, line("").trim_end(), &[])
+}
+
+/// Installs Chromium and its driver, in which the devtools page runs.
+fn install_browser(root: &Path) -> Result<(), Failure> {
+    let chromium = std::env::var_os("CONFLUX_CHROMIUM").is_some() || on_path("chromium");
+    package(root, "chromium", chromium, "the page runs in it: `sudo apt-get install chromium`")?;
+    if !root.join("packages/conflux/node_modules/puppeteer-core").exists() {
+        run(&root.join("packages/conflux"), "npm ci --no-audit --no-fund", &[])?;
+    }
+    Ok(())
 }
 
 /// Benchmarks the npm package against conflux 1.

@@ -1,0 +1,37 @@
+// The container of bench/neighbours: a counter, a slow method, a chat with a slow view, and the outbox of the effects guide.
+export const rooms = true
+
+export const initialState = { counter: 0, messages: [], outbox: {}, welcomed: [] }
+
+export const methods = {
+  count: () => ({ type: 'COUNTED' }),
+  work(context, steps) {
+    let sum = 0
+    for (let step = 0; step < steps; step++) sum = (sum + step) % 1009
+    return { type: 'COUNTED', sum }
+  },
+  say: ({ caller }, count) => ({ type: 'SAID', from: caller, count }),
+  signUp: ({ elapsed }, address, count) => ({ type: 'SIGNED_UP', address, count, until: elapsed + 86_400_000 }),
+  cancel: () => ({ type: 'CANCELLED' }),
+}
+
+export const internal = { sent: (context, id) => ({ type: 'SENT', id }) }
+
+export const views = {
+  counter: ({ state }) => state.counter,
+  unread: ({ state, caller }) => state.messages.filter(({ from }) => from !== caller).length,
+  welcomed: ({ state }) => state.welcomed.length,
+}
+
+export const effects = ({ outbox }) => outbox
+
+export function reduce(state, { type, from, count, address, until, id }, { uuid }) {
+  if (type === 'COUNTED') state.counter += 1
+  if (type === 'SAID') for (let nth = 0; nth < count; nth++) state.messages.push({ from, text: 'See you at the table at eight.' })
+  if (type === 'SIGNED_UP') for (let nth = 0; nth < count; nth++) state.outbox[uuid()] = { run: 'mail', args: { to: address }, method: 'sent', until }
+  if (type === 'CANCELLED') state.outbox = {}
+  if (type === 'SENT') {
+    state.welcomed.push(state.outbox[id].args.to)
+    delete state.outbox[id]
+  }
+}
