@@ -1,6 +1,6 @@
 // The seven steps of the tour: their prose, their tasks, and how the page notices that a task is done.
 
-import { control } from './api.js'
+import { control, get } from './api.js'
 import { app, travel } from './app.js'
 import { leader, peers } from './cluster.js'
 import { code, h } from './dom.js'
@@ -12,6 +12,7 @@ import { askAgain, isOpen, perform, performs, sendAgain, stageOf } from './perfo
  * @typedef {object} Visit The facts of one visit to a step.
  * @property {import('./performs.js').Draft | null} draft The call that the button performs.
  * @property {() => Perform[]} calls The performs since the current task began, newest first.
+ * @property {() => boolean} isShown Whether the tour is still at this visit.
  * @property {Perform} [call] The perform whose stages the step shows.
  * @property {string} [node] The node that was cut off or killed.
  */
@@ -50,17 +51,45 @@ const nodeWith = (test) => peers().find(test)?.name
 
 const needsThree = () => peers().length < 3 && 'This step needs three nodes, so that two remain as a majority. Start conflux dev with --nodes 3.'
 
-/** @param {string} label @param {(call: Perform, visit: Visit) => unknown} test @param {(visit: Visit) => string | null | undefined} [node] @param {number} [timeout] @returns {Task} */
-const performing = (label, test, node = leader, timeout = 10_000) => ({
+/** @param {string} label @param {(call: Perform, visit: Visit) => unknown} test @returns {Task} */
+const performing = (label, test) => ({
   label,
   performs: true,
-  run: (visit) => visit.draft && perform(visit.draft, node(visit) ?? app.node, timeout),
+  run: (visit) => visit.draft && perform(visit.draft, leader() ?? app.node, 10_000),
   isDone(visit) {
     const found = visit.calls().find((call) => test(call, visit))
     visit.call = found ?? visit.calls()[0]
     return found
   },
 })
+
+/**
+ * Performs at the leader that is cut off. That node stops deciding calls once it has failed to append a batch, even
+ * one of its own, and the call is then not performed. In that case, cuts off the next leader and performs at once.
+ *
+ * @param {Visit} visit
+ */
+async function performCutOff(visit) {
+  if (!visit.draft) return
+  await perform(visit.draft, visit.node ?? app.node, 2500)
+  if (stageOf(performs[0]) !== 'not performed' || !visit.isShown()) return
+  const node = await settledLeader()
+  if (!visit.isShown()) return
+  await control({ op: 'cut', node })
+  visit.node = node
+  await (visit.isShown() ? perform(visit.draft, node, 2500) : control({ op: 'heal' }))
+}
+
+/** Heals the network, and returns the leader once all nodes follow it. @returns {Promise<string>} */
+async function settledLeader() {
+  await control({ op: 'heal' })
+  for (const deadline = performance.now() + 30_000; performance.now() < deadline;) {
+    const all = await Promise.all(peers().map(({ name }) => get('/status', { node: name }).catch(() => ({}))))
+    if (all.every((status) => status.quorum && status.leader && status.leader === all[0].leader)) return all[0].leader
+    await new Promise((resolve) => setTimeout(resolve, 100))
+  }
+  throw new Error('The nodes do not agree on a leader. Repair them in the Nodes tab, and try again.')
+}
 
 /** Returns the last perform that was unknown at some time. */
 const lost = () => performs.find((call) => passed(call, 'unknown'))
@@ -122,7 +151,7 @@ export const STEPS = [
         },
         isDone: (visit) => (visit.node = nodeWith((peer) => peer.cut && peer.role === 'leader')),
       },
-      performing('Perform at the old leader', (call) => passed(call, 'unknown'), (visit) => visit.node, 2500),
+      { ...performing('Perform at the old leader', (call) => passed(call, 'unknown')), run: performCutOff },
       { label: 'The others elect a new leader', isDone: (visit) => leader() !== null && leader() !== visit.node },
     ],
     lesson: ({ node }) => `The caller got no outcome from node ${node}, and cannot tell a lost call from a lost reply. So it must not treat unknown as a failure.`,

@@ -84,7 +84,8 @@ async function attempt(own, work) {
 function enter(position) {
   const step = STEPS[position]
   /** @type {Progress} */
-  const own = { position, done: 0, draft: null, busy: false, ready: false, seen: new Set(performs), calls: () => performs.filter((call) => !own.seen.has(call)) }
+  const own = { position, done: 0, draft: null, busy: false, ready: false, seen: new Set(performs), isShown: () => visit === own,
+    calls: () => performs.filter((call) => !own.seen.has(call)) }
   visit = own
   attempt(own, async () => {
     update({ tab: step.tab, index: null, edits: [] })
