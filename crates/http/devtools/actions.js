@@ -5,7 +5,7 @@ import { poll } from './api.js'
 import { app, hasRooms, subscribe, update } from './app.js'
 import { arrange, button, code, debounce, empty, fill, h, icon, input, movedTo, render } from './dom.js'
 import { advances, callerOf, result, signature } from './log-entry.js'
-import { clock, count, dateTime, plural } from './values.js'
+import { clock, count, dateTime, plural, shortIds } from './values.js'
 
 /** @typedef {import('./app.js').Call} Call */
 
@@ -26,7 +26,7 @@ const rowOf = (call) => h('div', { role: 'row', class: `call ${call.outcome}`, t
   call.room,
   signature(call),
   result(call),
-  h('span', { class: call.caller === null ? 'muted' : null }, callerOf(call)),
+  h('span', { class: call.caller === null ? 'muted' : null, title: call.caller }, shortIds(callerOf(call))),
   call.node,
 ]))
 

@@ -1,7 +1,7 @@
 // Shows the parts of a logged call.
 
 import { badge, h } from './dom.js'
-import { callCode, clip, json } from './values.js'
+import { callCode, clip, json, shortIds } from './values.js'
 
 /** @typedef {import('./app.js').Call} Call */
 
@@ -22,7 +22,7 @@ export const outcomeBadge = (call) => badge(...(OUTCOMES[call.outcome] ?? [call.
 
 /** Shows the action with its type first, or the reason that there is none. @param {Call} call */
 export function result(call) {
-  if (call.outcome !== 'action') return [outcomeBadge(call), ' ', clip(call.reason ?? '', 200)]
+  if (call.outcome !== 'action') return [outcomeBadge(call), ' ', clip(shortIds(call.reason ?? ''), 200)]
   const { type, ...rest } = /** @type {any} */ (call.action ?? {})
   if (typeof type !== 'string') return json(call.action, 120)
   return [h('code', { class: 'type' }, clip(type, 60)), ' ', Object.keys(rest).length > 0 && json(rest, 120)]

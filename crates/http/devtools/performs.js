@@ -3,7 +3,7 @@
 import { request } from './api.js'
 import { app, showAction } from './app.js'
 import { h, link, muted } from './dom.js'
-import { callCode, count, duration, json, oneLine } from './values.js'
+import { callCode, count, duration, json, oneLine, shortIds } from './values.js'
 
 /** @typedef {{method: string, args: unknown[], room: string | null, caller: string | null, claims: object}} Draft */
 /** @typedef {'sent' | 'provisional' | 'committed' | 'rejected' | 'failed' | 'unknown' | 'undecided' | 'forgotten' | 'not performed'} Kind */
@@ -121,7 +121,7 @@ export async function sendAgain(call, node) {
 
 /** Shows a call with its room and caller. @param {Draft} draft */
 export const draftLine = (draft, length = 200) =>
-  h('span', { class: 'draft' }, callCode(draft, length), h('span', { class: 'muted' }, draft.room !== null && ` in ${draft.room}`, draft.caller !== null && ` as ${draft.caller}`))
+  h('span', { class: 'draft' }, callCode(draft, length), h('span', { class: 'muted' }, draft.room !== null && ` in ${draft.room}`, draft.caller !== null && ` as ${shortIds(draft.caller)}`))
 
 /** Whether the provisional stage already shows this committed action. @param {Perform} call @param {Kind} kind @param {unknown} action */
 const isPredicted = ({ stages }, kind, action) => kind === 'committed' && stages.length === 3 && oneLine(stages[1].value) === oneLine(action)

@@ -4,7 +4,7 @@ import { poll } from './api.js'
 import { MOMENT, app, isLive, moment, subscribe, update } from './app.js'
 import { leader, watchCluster } from './cluster.js'
 import { badge, button, card, code, empty, h, icon, input, link, muted, notice, patch } from './dom.js'
-import { callCode, clip, count, duration, json, plural } from './values.js'
+import { callCode, clip, count, duration, json, plural, shortIds } from './values.js'
 
 /**
  * @typedef {{id: string, kind: string, args: unknown, attempts: number | null, problem: string | null}} Effect
@@ -25,7 +25,7 @@ function due(exact) {
 }
 
 /** @param {string[]} names @param {number} all */
-const users = (names, all) => h('div', { class: 'row users' }, names.map((name) => badge(clip(name, 60), 'ok')), all > names.length && `and ${count(all - names.length)} more`)
+const users = (names, all) => h('div', { class: 'row users' }, names.map((name) => badge(clip(shortIds(name), 60), 'ok')), all > names.length && `and ${count(all - names.length)} more`)
 
 /** Each cell knows its column, so that a narrow screen can stack them. @param {string} label @param {string[]} columns @param {import('./dom.js').Child[][]} rows */
 const table = (label, columns, rows) =>

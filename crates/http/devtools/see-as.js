@@ -4,7 +4,7 @@ import { poll } from './api.js'
 import { MOMENT, app, hasRooms, moment, subscribe } from './app.js'
 import { badge, button, card, code, debounce, empty, field, form, h, input, notice, offer, render } from './dom.js'
 import { roomInput } from './room-input.js'
-import { callCode, claimsText, clip, jsonBlock, parseArguments, parseClaims } from './values.js'
+import { callCode, claimsText, clip, jsonBlock, parseArguments, parseClaims, shortIds } from './values.js'
 
 /** @param {HTMLElement} root */
 export function mount(root) {
@@ -33,7 +33,7 @@ export function mount(root) {
     const listed = [...users].slice(-8).toSorted(([a], [b]) => a.localeCompare(b))
     render(recent, listed, () => listed.length > 0 && [
       h('span', { class: 'muted' }, 'Recent:'),
-      listed.map(([name, theirs]) => button(clip(name, 24), () => {
+      listed.map(([name, theirs]) => button(clip(shortIds(name), 24), () => {
         caller.value = name
         claims.value = claimsText(theirs)
         refresh()
@@ -57,7 +57,7 @@ export function mount(root) {
     const query = { view: view.value, caller: caller.value, args: parseArguments(args.value), claims: parseClaims(claims.value) }
     const { index, outcome, value, reason } = await api.post('/inspect/view', { at, ...query })
     render(result, [query, at, index, outcome, value, reason], () => [
-      h('h2', { class: 'row' }, h('span', null, `${query.caller} sees `, callCode({ method: query.view, args: query.args }, 60), at.room !== null && ` in ${at.room}`),
+      h('h2', { class: 'row' }, h('span', null, `${shortIds(query.caller)} sees `, callCode({ method: query.view, args: query.args }, 60), at.room !== null && ` in ${at.room}`),
         badge(`${at.what_if.length > 0 ? 'what-if at ' : ''}index ${index}`, at.what_if.length > 0 ? 'what-if' : at.index === null ? 'plain' : 'warn')),
       outcome === 'value' ? jsonBlock(value)
         : notice(outcome === 'rejected' ? 'warn' : 'bad', h('strong', null, outcome === 'rejected' ? 'The view rejects this user. ' : 'The view failed. '), reason),

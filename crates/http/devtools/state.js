@@ -4,7 +4,7 @@ import { poll } from './api.js'
 import { MOMENT, app, moment, subscribe } from './app.js'
 import { announce, badge, button, code, debounce, empty, form, h, icon, input, link, muted, render } from './dom.js'
 import { PAGE, createTree, pathText, preview } from './tree.js'
-import { bytes, clip, count, jsonText, plural, spaced } from './values.js'
+import { bytes, clip, count, jsonText, plural, shortIds, spaced } from './values.js'
 import { mountWatches } from './watch.js'
 
 /** @typedef {import('./tree.js').Outline} Outline */
@@ -74,7 +74,7 @@ export function mount(root) {
   function showValue(path, { value: outline, count: children }) {
     const name = pathText(path)
     const isCollection = outline?.kind === 'object' || outline?.kind === 'array'
-    render(title, name, () => code(name))
+    render(title, name, () => code(shortIds(name)))
     render(tools, [name, outline], () => [
       button([icon('eye'), 'Watch'], () => watching.add(path), { 'data-key': 'watch' }),
       button([icon('copy'), 'Copy path'], () => copy(name, 'path'), { 'data-key': 'path' }),
@@ -93,7 +93,7 @@ export function mount(root) {
   function showMatches(text, answer) {
     render(matches, [text, answer.matches, answer.more], () => answer.matches.length === 0 ? empty('No match', `No key or value contains “${text}”.`) : [
       muted(answer.more ? `The first ${count(answer.matches.length)} matches` : `${count(answer.matches.length)} found`),
-      answer.matches.map(({ path, value: outline }) => button([code(pathText(path)), ' ', preview(outline)], () => {
+      answer.matches.map(({ path, value: outline }) => button([code(shortIds(pathText(path))), ' ', preview(outline)], () => {
         search.value = ''
         tree.reveal(path)
       }, { class: 'quiet', 'data-key': pathText(path) })),

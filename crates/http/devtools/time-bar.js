@@ -1,6 +1,6 @@
 // The time-travel bar, which chooses the index and the room for the whole page.
 
-import { poll } from './api.js'
+import { get, poll } from './api.js'
 import { app, gapAt, hasRooms, outsideGaps, subscribe, travel } from './app.js'
 import { announce, button, code, form, h, iconButton, input, render } from './dom.js'
 import { advances } from './log-entry.js'
@@ -16,6 +16,43 @@ function seek(index, direction) {
 }
 
 const shownIndex = () => app.index ?? app.reach?.last ?? 0
+
+/** Returns the indexes of the first `wanted` actions that a search of the log finds. @param {import('./api.js').Options['query']} query @param {number} wanted */
+async function actionIndexes(query, wanted) {
+  /** @type {number[]} */
+  const found = []
+  for (let rest = query; ;) {
+    /** @type {{calls: import('./app.js').Call[], more: boolean, next: string}} */
+    const { calls, more, next } = await get('/inspect/log', { query: { ...rest, limit: 20 } })
+    found.push(...(query?.oldest ? calls : calls.toReversed()).filter(advances).map((call) => call.index))
+    if (!more || found.length >= wanted) return found.slice(0, wanted)
+    rest = { ...query, [query?.oldest ? 'after' : 'before']: next }
+  }
+}
+
+/** Returns the index that is one action of `room` away from `index`. @param {string} room @param {number} index @param {number} direction */
+async function neighbour(room, index, direction) {
+  if (direction < 0) {
+    const [latest, earlier] = await actionIndexes({ room, index }, 2)
+    return earlier ?? (latest ?? 0) - 1
+  }
+  const { calls } = await get('/inspect/log', { query: { index, limit: 1 } })
+  const [next] = await actionIndexes({ room, oldest: true, after: calls[0]?.id }, 1)
+  return next ?? Infinity
+}
+
+/** Quick clicks take their steps one after the other. */
+let stepping = Promise.resolve()
+
+/** Travels by one action of the chosen room, or of all rooms. @param {number} direction */
+function step(direction) {
+  stepping = stepping.then(async () => {
+    const { room, index, epoch } = app
+    const from = Math.min(shownIndex(), app.reach?.last ?? 0)
+    const to = room === null ? from + direction : await neighbour(room, from, direction)
+    return room === app.room && index === app.index && epoch === app.epoch ? seek(to, direction) : undefined
+  }).catch((error) => announce(`Cannot find the room’s actions: ${error.message}`))
+}
 
 /** @param {number} index */
 const isHeld = (index) => !!app.reach && index >= app.reach.first && index <= app.reach.last && !gapAt(index)
@@ -36,8 +73,8 @@ export function mount(root) {
   let isDragging = false
 
   const mode = h('span', { class: 'mode' })
-  const back = iconButton('back', 'One action back', () => seek(Math.min(shownIndex(), app.reach?.last ?? 0) - 1, -1))
-  const forward = iconButton('forward', 'One action forward', () => seek(shownIndex() + 1, 1))
+  const back = iconButton('back', 'One action back', () => step(-1))
+  const forward = iconButton('forward', 'One action forward', () => step(1))
   const toLive = button('Back to live', () => travel(null))
   /** @type {HTMLInputElement} */
   const slider = h('input', {
@@ -95,7 +132,7 @@ export function mount(root) {
     render(extent, reachText, () => reachText)
     render(hint, reach.on_disk, () => [code('--history'), reach.on_disk ? ' sets the limit.' : ' keeps more, on disk.'])
     const where = index === null ? '' : !isHeld(index) ? `Index ${index} is not retained on this node`
-      : `${plural(reach.last - index, 'action')} ago${time?.index === index ? ` · ${dateTime(time.ms)}` : ''}`
+      : `${plural(reach.last - index, 'action')} ago${app.room === null ? '' : ', in all rooms'}${time?.index === index ? ` · ${dateTime(time.ms)}` : ''}`
     render(position, where, () => h('strong', { class: 'toned' }, where))
   }
 

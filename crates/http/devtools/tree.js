@@ -2,7 +2,7 @@
 
 import { app } from './app.js'
 import { arrange, fill, h, icon, movedTo } from './dom.js'
-import { bytes, count, jsonText, spaced } from './values.js'
+import { bytes, count, jsonText, shortIds, spaced } from './values.js'
 
 /** @typedef {{key: string, kind: string, bytes: number, text: string, whole: boolean}} Outline */
 /** @typedef {{value: Outline | null, count: number, children: Outline[], offset: number}} Branch */
@@ -33,7 +33,7 @@ const step = (key) => (/^[A-Za-z_$][\w$]*$/.test(key) ? `.${key}` : /^(0|[1-9]\d
 export const pathText = (path) => `state${path.map(step).join('')}`
 
 /** @param {Outline} value */
-export const preview = (value) => jsonText(spaced(value.text.slice(0, 200)) + (value.whole && value.text.length <= 200 ? '' : '…'))
+export const preview = (value) => jsonText(shortIds(spaced(value.text.slice(0, 200))) + (value.whole && value.text.length <= 200 ? '' : '…'))
 
 /** @param {Item} item */
 function contents({ value, branch, page, path }) {
@@ -41,7 +41,7 @@ function contents({ value, branch, page, path }) {
   const size = branch && (value.kind === 'array' ? `[${count(branch.count)}]` : `{${count(branch.count)}}`)
   return [
     h('span', { class: 'twisty' }, canOpen(value) && icon('forward')),
-    h('code', { class: 'key' }, path.length === 0 ? 'state' : path.at(-1) || '""'),
+    h('code', { class: 'key', title: path.at(-1) }, path.length === 0 ? 'state' : shortIds(path.at(-1) || '""')),
     ' ',
     h('span', { class: 'value' }, size ? h('code', { class: 'muted' }, size) : preview(value)),
     ' ',

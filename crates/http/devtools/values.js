@@ -31,6 +31,9 @@ export const dateTime = (ms) => `${new Date(ms).toLocaleDateString('sv-SE')} ${c
 /** @param {string} text @param {number} length */
 export const clip = (text, length) => (text.length > length ? `${text.slice(0, length)}…` : text)
 
+/** Shortens the ids of guests, which have 70 characters. Blocks of JSON only clip them, so that they can be copied. @param {string} text */
+export const shortIds = (text) => text.replace(/\b(guest:[0-9a-f]{8})[0-9a-f]{8,56}/g, '$1…')
+
 /**
  * Parses JSON. An integer above 2^53 becomes a raw value, which `JSON.stringify` and {@link json} write exactly.
  *
@@ -96,7 +99,7 @@ export function jsonText(text) {
   for (const match of text.slice(0, COLOURED_MAX).matchAll(TOKEN)) {
     const kind = match[2] ? 'key' : match[1] ? 'string' : match[3] ? 'number' : 'word'
     const token = match[1] ?? match[0]
-    element.append(text.slice(end, match.index), h('span', { class: `j-${kind}` }, token))
+    element.append(text.slice(end, match.index), h('span', { class: `j-${kind}` }, /^"guest:[0-9a-f]{64}"$/.test(token) ? ['"', h('span', { class: 'j-guest', title: token }, token.slice(1, -1)), '"'] : token))
     end = match.index + token.length
   }
   element.append(text.slice(end))
@@ -110,11 +113,11 @@ export const oneLine = (value) => spaced(JSON.stringify(value) ?? '')
 export const spaced = (text) => text.replace(/"(?:[^"\\]|\\.)*"?|[,:]/g, (token) => (token[0] === '"' ? token : `${token} `))
 
 /** Shows a value on one line, cut at `length`. @param {unknown} value */
-export const json = (value, length = 200) => jsonText(clip(oneLine(value), length))
+export const json = (value, length = 200) => jsonText(clip(shortIds(oneLine(value)), length))
 
 /** Shows a call as in source code. @param {{method: string | null, args: unknown[] | null}} call */
 export const callCode = ({ method, args }, length = 200) =>
-  code([h('strong', null, method), '(', args ? jsonText(clip(oneLine(args).slice(1, -1), length)) : '…', ')'])
+  code([h('strong', null, method), '(', args ? jsonText(clip(shortIds(oneLine(args)).slice(1, -1), length)) : '…', ')'])
 
 /** Indents a value, and keeps short parts on one line. @param {any} value @returns {string} */
 export function pretty(value, indent = '') {
@@ -141,9 +144,12 @@ function abridged(a, b) {
   return [a, b].map((text) => `${head > 40 ? '…' : ''}${text.slice(head > 40 ? head - 24 : 0, tail > 40 ? 16 - tail : undefined)}${tail > 40 ? '…' : ''}`)
 }
 
+/** A text whose start the node has cut may begin inside a string, so it gets no spaces. @param {string} text */
+const changedText = (text) => shortIds(text.startsWith('…') ? text : spaced(text))
+
 /** Shows the old and the new value of one change. @param {{before: string | null, after: string | null}} change */
 export function beforeAfter({ before, after }) {
-  const [old, now] = abridged(spaced(before ?? ''), spaced(after ?? ''))
+  const [old, now] = abridged(changedText(before ?? ''), changedText(after ?? ''))
   return h('div', { class: 'values' },
     before !== null && h('div', { class: 'removed' }, h('span', { class: 'sr-only' }, 'before: '), code(old)),
     after !== null && h('div', { class: 'added' }, h('span', { class: 'sr-only' }, 'after: '), code(now)))
@@ -154,5 +160,5 @@ export const differences = (changes, more = false) =>
   changes.length === 0
     ? muted(more ? 'The comparison ended early, before it found a difference.' : 'No difference.')
     : h('ul', { class: 'diff' },
-        changes.map((change) => h('li', null, h('code', { class: 'path' }, `state${change.path}`), beforeAfter(change))),
+        changes.map((change) => h('li', null, h('code', { class: 'path', title: `state${change.path}` }, `state${shortIds(change.path)}`), beforeAfter(change))),
         more && h('li', { class: 'muted' }, 'There may be more differences.'))

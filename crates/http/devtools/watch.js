@@ -4,7 +4,7 @@ import { ApiError } from './api.js'
 import { app, gapAt, outsideGaps, showAction, subscribe, travel } from './app.js'
 import { badge, code, failure, h, iconButton, link, muted, render } from './dom.js'
 import { pathText } from './tree.js'
-import { beforeAfter, clip, plural } from './values.js'
+import { beforeAfter, clip, plural, shortIds } from './values.js'
 
 /**
  * @typedef {object} Watch
@@ -82,7 +82,7 @@ export function mountWatches(root, reload) {
   /** @param {Watch} watch */
   function view(watch) {
     const { path, room, from, until, changes, total } = watch
-    const name = pathText(path) + (room === null ? '' : ` in ${room}`)
+    const name = shortIds(pathText(path)) + (room === null ? '' : ` in ${room}`)
     return h('div', { class: 'watch' },
       h('div', { class: 'row' }, h('h3', { class: 'grow' }, code(name)), iconButton('close', `Stop watching ${name}`, () => {
         set(watches.filter((one) => one !== watch))

@@ -137,6 +137,40 @@ test('the tour makes each outcome happen, by keyboard alone', async (t) => {
   assertNoExceptions(errors)
 })
 
+test('the tour reaches Unknown after the old leader has stopped deciding', async (t) => {
+  const { page, errors, read, url } = await open(t, WORDS)
+  await click(page, 'Tour')
+  await click(page, 'Step 4')
+  await click(page, 'Cut the leader off', GO)
+  await shows(page, '#tour .is-done', 'The others elect a new leader')
+  const [old] = (await read('/dev/cluster')).groups.find((group) => group.length === 1)
+  const request = { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify({ method: 'add', args: ['x'], timeout_ms: 300 }) }
+  await until('a refusal', async () => (await (await fetch(new URL(`../nodes/${old}/perform`, url), request)).json()).error.code === 'never_proposed')
+  await click(page, 'Perform at the old leader', GO)
+  await shows(page, '.tour-evidence', 'Unknown')
+  await shows(page, GO, 'Next step')
+  assertNoExceptions(errors)
+})
+
+test('steps stay in the chosen room, and the ids of guests are short', async (t) => {
+  const { page, errors, perform } = await open(t, `export const rooms = true${WORDS}`)
+  const caller = `guest:${'0123456789abcdef'.repeat(4)}`
+  for (const [word, room] of [...'abbabba'].entries()) await perform({ method: 'add', args: [word + 1], room, caller })
+  await perform({ method: 'add', args: [0], room: 'a' })
+  await perform({ method: 'add', args: [8], room: 'b' })
+  await shows(page, '.call', /"word": 8[^]*"caller": "guest:01234567…"/)
+  assert.doesNotMatch(await textOf(page, 'main'), /89abcdef/)
+  await type(page, 'Room', 'a')
+  await page.keyboard.press('Enter')
+  await until('the room', () => page.url().includes('room=a'))
+  for (const [label, index] of [['back', 4], ['back', 1], ['back', 0], ['forward', 1], ['forward', 4], ['forward', 7], ['forward', 8]]) {
+    await click(page, `One action ${label}`)
+    await until(`index ${index}`, () => page.$eval('#time .jump input', (input, wanted) => input.value === wanted, String(index)))
+  }
+  await shows(page, '#time .mode', 'Live')
+  assertNoExceptions(errors)
+})
+
 test('the tour learns a call that it cannot guess, and heals when closed early', async (t) => {
   const { page, errors, read } = await open(t, SAFE)
   await click(page, 'Tour')
