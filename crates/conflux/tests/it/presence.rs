@@ -65,6 +65,28 @@ async fn the_users_of_a_dead_leader_leave() {
     close(&nodes).await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn users_stay_while_their_pages_move_off_a_silent_node() {
+    for was_leader in [false, true] {
+        let channel = MemoryChannel::new();
+        let nodes = three(&channel, |builder| builder).await;
+        perform(&nodes[0], "a", say("hello")).await.unwrap();
+        let lost = (leading(&nodes) + usize::from(!was_leader)) % 3;
+        let other = &nodes[(lost + 1) % 3];
+        let _pages = [visit(&nodes[lost], "anna", "a").await, visit(&nodes[lost], "bob", "a").await];
+        present(other, &["anna", "bob"]).await;
+        let [cut, one, two] = [0, 1, 2].map(|nth| ["a", "b", "c"][(lost + nth) % 3]);
+        channel.partition(&[&[cut], &[one, two]]);
+        // A page notices after 15 s, and may first try the same machine again.
+        sleep(Duration::from_secs(25)).await;
+        assert_eq!(other.state().get("a").unwrap().departures, 0, "{was_leader}");
+        let _moved = visit(other, "anna", "a").await;
+        present(other, &["anna"]).await;
+        assert_eq!(other.state().get("a").unwrap().departures, 1, "only bob left");
+        close(&nodes).await;
+    }
+}
+
 async fn open_on(disks: &[MemoryDisk; 3]) -> Vec<Tables> {
     let channel = MemoryChannel::new();
     let builder = |name: &str| {

@@ -19,6 +19,7 @@ use crate::message::Message;
 use crate::node::handle::Handle;
 use crate::node::presence::report::{PresenceReport, Visit};
 use crate::node::presence::roll::Roll;
+use crate::raft::View;
 use crate::wire::kind;
 
 pub(crate) use roll::GRACE;
@@ -74,7 +75,7 @@ impl Attendance {
 
     /// Forgets all reports, at the start or end of a term as the leader.
     pub(crate) fn reset(&self, leads: bool) {
-        *lock(&self.roll) = leads.then(Roll::default);
+        *lock(&self.roll) = leads.then(|| Roll::new(Instant::now()));
     }
 
     /// Returns the rooms whose users have changed since the last call.
@@ -85,11 +86,26 @@ impl Attendance {
     /// Returns the users who are present in a room but not in `recorded`, and those for whom the opposite holds.
     pub(crate) fn differences(&self, room: &Option<RoomName>, recorded: &[String]) -> (Vec<String>, Vec<String>) {
         let mut left: BTreeSet<&str> = recorded.iter().map(String::as_str).collect();
-        let roll = lock(&self.roll);
+        let mut roll = lock(&self.roll);
         // The grace period only keeps a recorded user. It may be left over from a removed room with the same name.
         let present = roll.iter().flat_map(|roll| roll.users(room));
         let arrived = present.filter(|(user, is_listed)| !left.remove(&***user) && *is_listed);
-        (arrived.map(|(user, _)| user.to_string()).collect(), left.into_iter().map(str::to_owned).collect())
+        let arrived = arrived.map(|(user, _)| user.to_string()).collect();
+        if let Some(roll) = roll.as_mut().filter(|_| !left.is_empty())
+            && !roll.may_leave(Instant::now(), || self.has_silent_member())
+        {
+            left.clear();
+            if roll.is_empty() {
+                self.changed.notify_one();
+            }
+            roll.waiting.insert(room.clone());
+        }
+        (arrived, left.into_iter().map(str::to_owned).collect())
+    }
+
+    fn has_silent_member(&self) -> bool {
+        let View { voters, learners, .. } = self.node.engine.view();
+        !voters.iter().chain(&learners).all(|member| self.node.is_heard(member))
     }
 
     pub(crate) fn hear_report(&self, from: &NodeName, report: PresenceReport) {
@@ -131,6 +147,7 @@ impl Attendance {
             }
             if let Some(roll) = &mut *lock(&self.roll) {
                 roll.expire(Instant::now());
+                roll.may_leave(Instant::now(), || self.has_silent_member());
                 if !roll.changed.is_empty() {
                     self.node.wake.notify_one();
                 }

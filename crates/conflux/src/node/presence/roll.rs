@@ -10,9 +10,23 @@ use tokio::time::Instant;
 
 use crate::node::presence::report::{PresenceReport, Visit};
 
-/// A user stays present for this long after their last view closed, or after the last report of their node. A new
-/// leader lets no user leave for this long.
+/// A user stays present for this long after their last view closed. A new leader lets no user leave for this long.
 pub(crate) const GRACE: Duration = Duration::from_secs(10);
+
+/// The users of a silent node stay present for this long, so that their pages can move. A page gives up a frozen node
+/// after 15 s (`SILENCE_MS` in `connection.js`), and may lose more time on a second attempt and on signing in.
+const SILENT_GRACE: Duration = Duration::from_secs(30);
+
+/// How far a new leader is in waiting for reports, before it lets users leave.
+#[derive(Clone, Copy, Default)]
+enum Wait {
+    /// It began to lead at this time.
+    Since(Instant),
+    /// A member is silent, and its pages may move until this time.
+    Until(Instant),
+    #[default]
+    Over,
+}
 
 /// The users at one node, as of its last report.
 struct NodeList {
@@ -36,11 +50,39 @@ pub(super) struct Roll {
     leaving: BTreeSet<(Instant, Visit)>,
     /// The rooms whose users have changed.
     pub(super) changed: BTreeSet<Option<RoomName>>,
+    wait: Wait,
+    /// The rooms with users who leave when the wait is over, unless a node reports them.
+    pub(super) waiting: BTreeSet<Option<RoomName>>,
 }
 
 impl Roll {
+    /// Creates the record of a leader whose term begins `now`.
+    pub(super) fn new(now: Instant) -> Roll {
+        let wait = if bugs::is(Bug::PresenceWithoutGrace) { Wait::Over } else { Wait::Since(now) };
+        Roll { wait, ..Roll::default() }
+    }
+
     pub(super) fn is_empty(&self) -> bool {
-        self.nodes.is_empty() && self.rooms.is_empty()
+        self.nodes.is_empty() && self.rooms.is_empty() && self.waiting.is_empty()
+    }
+
+    /// Returns whether users may leave. A new leader does not know the users of a silent member, such as the frozen
+    /// leader before it, so all users stay until those have had time to move.
+    pub(super) fn may_leave(&mut self, now: Instant, has_silent_member: impl FnOnce() -> bool) -> bool {
+        if let Wait::Since(since) = self.wait
+            && now >= since + GRACE
+        {
+            self.wait = if has_silent_member() { Wait::Until(since + SILENT_GRACE) } else { Wait::Over };
+        }
+        let may_leave = match self.wait {
+            Wait::Since(_) => false,
+            Wait::Until(until) => now >= until,
+            Wait::Over => true,
+        };
+        if may_leave {
+            self.changed.append(&mut self.waiting);
+        }
+        may_leave
     }
 
     /// Returns the present users of a room, each with whether a node lists them now. The others are in their grace period.
@@ -92,7 +134,7 @@ impl Roll {
 
     /// Removes the users of silent nodes, and the users whose grace period is over.
     pub(super) fn expire(&mut self, now: Instant) {
-        let silent: Vec<_> = self.nodes.extract_if(.., |_, list| list.heard + GRACE <= now).collect();
+        let silent: Vec<_> = self.nodes.extract_if(.., |_, list| list.heard + SILENT_GRACE <= now).collect();
         for visit in silent.into_iter().flat_map(|(_, list)| list.visits) {
             self.subtract(visit, now);
         }
@@ -135,7 +177,8 @@ mod tests {
         assert!(roll.hear(&node, report(6, false, &[], &[]), now + GRACE / 2));
         assert_eq!(users(&mut roll, now + GRACE / 2), "anna bob");
         assert_eq!(users(&mut roll, now + GRACE), "bob");
-        assert_eq!(users(&mut roll, now + GRACE * 2), "");
+        assert_eq!(users(&mut roll, now + SILENT_GRACE), "bob");
+        assert_eq!(users(&mut roll, now + GRACE / 2 + SILENT_GRACE), "");
         assert!(roll.is_empty());
     }
 
