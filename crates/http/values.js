@@ -168,17 +168,18 @@ export function checkName(name, path) {
  * @param {any} value
  * @param {string} path how errors call the value
  * @param {number} [depth]
+ * @param {boolean} [isLossy] whether a lone surrogate becomes U+FFFD, in strings and in keys
  * @returns {any}
  */
-export function copied(value, path, depth = 0) {
-  if (!isObject(value)) return scalar(value, path)
+export function copied(value, path, depth = 0, isLossy = false) {
+  if (!isObject(value)) return isLossy && typeof value === 'string' ? value.toWellFormed() : scalar(value, path)
   if (depth >= DEPTH_MAX) tooDeep(path)
   if (Array.isArray(value)) {
     const items = []
     for (let i = 0; i < value.length; i++) {
       const item = value[i]
       if (item === undefined && !(i in value)) throw new Unfit(`a hole in an array (use null) at ${path}[${i}]`)
-      items.push(isSimple(item) ? item : copied(item, `${path}[${i}]`, depth + 1))
+      items.push(isSimple(item) ? item : copied(item, `${path}[${i}]`, depth + 1, isLossy))
     }
     return items
   }
@@ -186,9 +187,10 @@ export function copied(value, path, depth = 0) {
   /** @type {Record<string, any>} */
   const copy = {}
   for (const name of Object.keys(value)) {
-    checkName(name, path)
+    const key = isLossy ? name.toWellFormed() : name
+    checkName(key, path)
     const property = value[name]
-    if (property !== undefined) copy[name] = isSimple(property) ? property : copied(property, inside(path, name), depth + 1)
+    if (property !== undefined) copy[key] = isSimple(property) ? property : copied(property, inside(path, key), depth + 1, isLossy)
   }
   return copy
 }

@@ -328,7 +328,7 @@ class Container {
         value.catch(() => {})
         throw new Unfit('a Promise; a view is synchronous')
       }
-      line = `V${JSON.stringify(copied(value, 'view'))}`
+      line = `V${JSON.stringify(copied(value, 'view', 0, true))}`
     } catch (error) {
       line = (error instanceof Unfit ? failed(`the view ${name} returned ${error.message}`) : this.#refused(`the view ${name}`, error)).line
     }

@@ -152,3 +152,11 @@ test('a server with a relay answers other upgrades as before', async () => {
   assert.match(said, /^HTTP\/1\.1 200 OK[^]*hello/)
   server.close()
 })
+
+test('half a character in a view becomes U+FFFD', async () => {
+  const [high, low] = '😀'.split('')
+  const views = { cut: () => ({ [high]: 1, list: [`a${low}`, '😀'], [low]: { [high]: high } }), wrong: () => [high, NaN] }
+  const [node] = cluster({ ...counter, views }, ['a'])
+  assert.deepEqual(await node.view('cut', [], { caller: 'anna' }), { '\uFFFD': { '\uFFFD': '\uFFFD' }, list: ['a\uFFFD', '😀'] })
+  await assert.rejects(node.view('wrong', [], { caller: 'anna' }), /NaN at view\[1\]/)
+})

@@ -57,6 +57,8 @@ pub(super) struct Settling<'a> {
     pub(super) engine: Engine<'a>,
     pub(super) drafts: &'a Drafts,
     is_limited: bool,
+    /// Whether lone surrogates pass, because the caller replaces them.
+    pub(super) keeps_surrogates: bool,
     /// Number of values visited.
     pub(super) steps: usize,
     /// Approximate size of the tree so far, in bytes.
@@ -70,7 +72,7 @@ pub(super) struct Settling<'a> {
 
 impl<'a> Settling<'a> {
     pub(super) fn new(engine: Engine<'a>, drafts: &'a Drafts, is_limited: bool) -> Settling<'a> {
-        Settling { engine, drafts, is_limited, steps: 0, bytes: 0, path: None, seen: 0 }
+        Settling { engine, drafts, is_limited, keeps_surrogates: false, steps: 0, bytes: 0, path: None, seen: 0 }
     }
 
     /// Computes the next state from the reducer's return value `said`, or from `draft`, its writable state argument, if
@@ -135,12 +137,15 @@ impl<'a> Settling<'a> {
     }
 
     fn text(&mut self, text: &OwnedValue) -> Result<Tree, Refused> {
-        let (tree, length) = self.engine.with_text(text, |text| {
-            // A lone surrogate is not valid UTF-8.
-            (std::str::from_utf8(text).map(|_| Tree::text(text)), text.len())
-        })?;
+        let (tree, length) =
+            self.engine.with_text(text, |text| (self.accepts(text).then(|| Tree::text(text)), text.len()))?;
         self.takes(length)?;
-        tree.map_err(|_| Refused::NotJson)
+        tree.ok_or(Refused::NotJson)
+    }
+
+    /// Returns whether a string or key may be stored. A lone surrogate is not valid UTF-8.
+    pub(super) fn accepts(&self, text: &[u8]) -> bool {
+        self.keeps_surrogates || std::str::from_utf8(text).is_ok()
     }
 
     fn view(&mut self, view: &View, depth: usize) -> Result<Tree, Refused> {
@@ -239,7 +244,7 @@ impl<'a> Settling<'a> {
         self.engine.with_key(name, |key| {
             match key {
                 Key::Index(index) => see(itoa::Buffer::new().format(index).as_bytes()),
-                Key::Name(name) if std::str::from_utf8(name).is_ok() => see(name),
+                Key::Name(name) if self.accepts(name) => see(name),
                 Key::Name(_) | Key::Symbol => return Err(Refused::NotJson),
             }
             Ok(())
@@ -262,7 +267,11 @@ impl<'a> Settling<'a> {
             self.seen += u64::from(std::mem::take(&mut inner.is_changed));
             (inner.tree.clone(), inner.before.is_some(), inner.values.iter().collect())
         };
-        let changes = self.changes_of(tree.is_list(), &entries, depth);
+        // Earlier releases committed keys with lone surrogates, so only the leader refuses them.
+        let has_new_keys = self.is_limited && !tree.is_list() && (has_other_names || view.lent() == Lent::Copy);
+        let mut written = entries.iter().filter(|entry| entry.is_written && entry.value.kind() != Kind::Undefined);
+        let keys = if has_new_keys { written.try_for_each(|entry| self.named(&entry.name, |_| ())) } else { Ok(()) };
+        let changes = keys.and_then(|()| self.changes_of(tree.is_list(), &entries, depth));
         view.inner.borrow_mut().is_busy = false;
         Ok(Changed { tree, has_other_names, changes: changes? })
     }

@@ -317,7 +317,17 @@ impl Drafts {
         let engine = Engine::of(value.ctx());
         let mut text = Vec::with_capacity(128);
         Settling::new(engine, self, true).write(&engine.hold_value(value), 0, &mut text)?;
-        Ok(String::from_utf8(text).expect("only UTF-8 was written"))
+        String::from_utf8(text).map_err(|_| Refused::NotJson)
+    }
+
+    /// Like [`json`](Self::json), but replaces each lone surrogate with U+FFFD, in strings and in keys.
+    pub(crate) fn lossy_json(&self, value: &Value<'_>) -> Result<String, Refused> {
+        let engine = Engine::of(value.ctx());
+        let mut text = Vec::with_capacity(128);
+        let mut settling = Settling::new(engine, self, true);
+        settling.keeps_surrogates = true;
+        settling.write(&engine.hold_value(value), 0, &mut text)?;
+        String::from_utf8(text).or_else(|error| to_json::well_formed(error.into_bytes()))
     }
 
     /// Parses a JSON array of arguments. Returns `None` if the engine's parser has to be used instead.

@@ -3,7 +3,7 @@
 
 use crate::draft::ffi::{Kind, OwnedValue};
 use crate::draft::finalize::{DEPTH_MAX, Refused, Settling};
-use crate::tree::{push_number, push_quoted};
+use crate::tree::{self, push_number, push_quoted};
 
 impl Settling<'_> {
     /// Appends the JSON of `value`, which is nested `depth` levels deep.
@@ -17,7 +17,7 @@ impl Settling<'_> {
                 let length = text.len();
                 let is_whole = self.engine.with_text(value, |string| {
                     push_quoted(text, string);
-                    std::str::from_utf8(string).is_ok()
+                    self.accepts(string)
                 })?;
                 self.takes(text.len() - length)?;
                 return if is_whole { Ok(()) } else { Err(Refused::NotJson) };
@@ -51,4 +51,16 @@ impl Settling<'_> {
         }
         Ok(())
     }
+}
+
+/// Replaces the lone surrogates in JSON text with U+FFFD. Of keys that become equal, the last one wins.
+pub(super) fn well_formed(mut json: Vec<u8>) -> Result<String, Refused> {
+    for at in 0..json.len() {
+        // The engine writes a lone surrogate as three bytes, as UTF-8 would if it allowed them.
+        if let [0xED, 0xA0..=0xBF, _, ..] = json[at..] {
+            json[at..at + 3].copy_from_slice("\u{FFFD}".as_bytes());
+        }
+    }
+    let tree = std::str::from_utf8(&json).ok().and_then(|json| tree::read(json).ok());
+    tree.and_then(|tree| String::from_utf8(tree.to_json()).ok()).ok_or(Refused::NotJson)
 }

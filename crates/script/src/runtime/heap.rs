@@ -285,7 +285,7 @@ fn run_view<'js>(
         function(ctx, "viewThrew")?.call((nth, error))
     };
     let json = match said {
-        Ok(value) => match drafts.json(&value) {
+        Ok(value) => match drafts.lossy_json(&value) {
             Ok(json) => Ok(json),
             Err(Refused::Thrown) => Err(threw(rquickjs::Error::Exception)?),
             Err(_) => Err(function(ctx, "viewReturned")?.call::<_, String>((nth, value))?),

@@ -4,12 +4,13 @@ const FOREIGN = freeze({
   __proto__: null, bigint: 'a BigInt (use a number or a string)', undefined: 'undefined (use null)', function: 'a function', symbol: 'a symbol',
 });
 function complaint(value, root) {
-  const above = [];
+  // In a view, a lone surrogate is replaced.
+  const above = [], isWhole = (text) => root === 'view' || text.isWellFormed();
   const key = (name) => (matches(/^[A-Za-z_$][\w$]*$/, name) ? '.' + name : '[' + stringify(name) + ']');
   const find = (value, path) => {
     const foreign = FOREIGN[typeof value];
     if (foreign !== undefined) return [foreign, path];
-    if (typeof value === 'string') return value.isWellFormed() ? null : ['a string with a lone surrogate (half of a character)', path];
+    if (typeof value === 'string') return isWhole(value) ? null : ['a string with a lone surrogate (half of a character)', path];
     if (typeof value === 'number') return value - value === 0 ? null : [String(value), path];
     if (typeof value === 'boolean' || value === null) return null;
     for (let i = 0; i < above.length; i++) if (above[i] === value) return ['a cycle', path];
@@ -28,7 +29,7 @@ function complaint(value, root) {
       const name = names[i];
       if (typeof name === 'symbol') return ['a property with a symbol as its key', path];
       if (isArray(value) && name === 'length') continue;
-      if (!name.isWellFormed()) return ['a key with a lone surrogate (half of a character)', path];
+      if (!isWhole(name)) return ['a key with a lone surrogate (half of a character)', path];
       const isIndex = isArray(value) && matches(/^(0|[1-9][0-9]*)$/, name);
       const inside = isIndex ? path + '[' + name + ']' : path + key(name);
       if (isArray(value) && !isIndex) return ['an array with a named property', inside];

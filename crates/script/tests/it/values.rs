@@ -452,3 +452,11 @@ fn a_state_looked_at_closely_comes_to_the_same() {
         assert_eq!(said[0], said[1], "{value}");
     }
 }
+
+#[test]
+fn a_reducer_cannot_add_a_key_with_half_a_character() {
+    for reduce in ["(state) => { state['😀'[0]] = 1 }", "(state) => { state.n = {}; state['😀'[1]] = {} }"] {
+        let message = failure(go(&script("() => ({})", reduce))).message;
+        assert!(message.contains("a key with a lone surrogate"), "{message}");
+    }
+}
