@@ -92,13 +92,15 @@ impl Page {
         }
     }
 
-    /// Returns the final outcome of a call. No view may be open.
     fn book(&mut self, seat: u32) -> Value {
+        self.perform(json!({"method": "book", "args": [seat]}))
+    }
+
+    /// Returns the final outcome of a call. No view may be open.
+    fn perform(&mut self, mut call: Value) -> Value {
         self.calls += 1;
-        let mut call = json!({
-            "type": "call", "number": self.calls, "oldest": self.calls, "since": self.time,
-            "method": "book", "args": [seat]
-        });
+        (call["type"], call["since"]) = ("call".into(), self.time.clone());
+        (call["number"], call["oldest"]) = (self.calls.into(), self.calls.into());
         within(|| {
             self.send(call.clone());
             call["again"] = true.into();
@@ -289,4 +291,29 @@ fn a_node_serves_users_across_a_restart_and_an_upgrade() {
     assert_eq!(Page::open(&users, "third").book(3), "failed");
     conflux(&["perform", "book", "3", "--at", &http], "").ended_with(0);
     assert_eq!(Page::open(&users, "fourth").mine(), json!(["1", "2"]));
+}
+
+#[test]
+fn dev_logs_and_lists_each_invalid_call_of_a_page() {
+    let place = TestDir::new("users-invalid");
+    let app = place.write("seats.js", format!("{SEATS}export const rooms = true"));
+    let mut dev = Program::start(&["dev", &app, "--nodes", "1", "--users", "127.0.0.1:0", "--http", "127.0.0.1:0"]);
+    let at = dev.logged_after("serves http://");
+    let mut page = Page::open(&dev.logged_after("serves users at http://"), "old");
+    let calls = [
+        ("typing", json!("r"), "there is no method \"typing\""),
+        ("book", Value::Null, "room"),
+        ("clear", json!("r"), "is internal"),
+    ];
+    for (method, room, reason) in &calls {
+        assert_eq!(page.perform(json!({"method": method, "room": room})), "failed");
+        let logged = dev.logged_after("a user's call failed: ");
+        assert!(logged.contains(reason), "{logged}");
+    }
+    let listed = conflux(&["log", "--at", &at], "").ended_with(0).answers();
+    assert_eq!(listed.len(), calls.len(), "{listed:?}");
+    for (call, (method, room, reason)) in listed.iter().zip(&calls) {
+        assert_eq!((&call["method"], &call["room"], &call["outcome"]), (&json!(method), room, &json!("failed")));
+        assert!(call["reason"].as_str().is_some_and(|text| text.contains(reason)), "{call}");
+    }
 }

@@ -14,7 +14,7 @@ use serde_json::Value;
 use crate::api::json::{JsonOutcome, JsonState, JsonUsers, JsonViews, OnChanges, PageOrder, StateVersion};
 use crate::api::json_node::{comparable, heard};
 use crate::api::node::Node;
-use crate::replica::rooms::{check_room, method_in};
+use crate::replica::rooms::{check_room, invalid_method, method_in};
 
 struct Views<C: Container> {
     container: Arc<C>,
@@ -60,8 +60,13 @@ impl<C: Container> JsonUsers for Node<C> {
         wants_action: bool,
     ) -> Result<BoxFuture<'static, JsonOutcome>, CallError> {
         let container = self.container();
-        let method = method_in(&*container, room, name, arguments)?;
-        if caller.is_some() {
+        // With audit, the leader refuses the invalid call of a user's page, so that it appears in the log of calls.
+        let is_audited = caller.is_some() && order.is_some() && self.core().node.options.audit;
+        let copy = is_audited.then(|| arguments.clone());
+        let method = method_in(&*container, room, name, arguments).or_else(|error| {
+            copy.and_then(|arguments| invalid_method(&*container, room, name, arguments)).ok_or(error)
+        })?;
+        if caller.is_some() && !is_audited {
             // The leader checks again. Refusing here as well makes an internal method look like one that does not exist.
             let refused = |failure: Failure| CallError::Arguments { name: name.into(), message: failure.message };
             container.users().allows(&method).map_err(refused)?;

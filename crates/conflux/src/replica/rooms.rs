@@ -28,6 +28,25 @@ pub(crate) fn method_in<C: Container>(
     })
 }
 
+/// Builds a user's call that [`method_in`] has refused because its method is unknown or its room is missing. Returns
+/// `None` unless the container's type of methods can express it, and the leader is certain to fail it.
+pub(crate) fn invalid_method<C: Container>(
+    container: &C,
+    room: Option<&RoomName>,
+    name: &str,
+    arguments: Vec<Value>,
+) -> Option<C::Method> {
+    let is_refused = |method: &C::Method| container.users().allows(method).is_err();
+    let method = match container.method(name, arguments.clone()) {
+        Err(CallError::UnknownMethod { .. }) => C::Method::from_call(name, arguments).ok().filter(is_refused)?,
+        known => known.ok()?,
+    };
+    match room {
+        Some(room) => Some(container.rooms()?.in_room(room, method)),
+        None => Some(method),
+    }
+}
+
 /// Returns the JSON text of one room's state, or of the whole state if no room is named.
 pub(crate) fn state_text<C: Container>(
     container: &C,

@@ -23,9 +23,11 @@ use crate::log::batch::{Audit, Batch, ChosenId, ELAPSED_MAX, Header, Record, Ver
 use crate::log::level::{Addendum, USERS_NEED_LEVEL};
 use crate::log::roster::{Roster, RosterChange};
 use crate::log::shared_action::{SharedAction, Together};
+use crate::reflect::call::CallError;
 use crate::state::request_ids::is_same_call;
 use crate::state::session::{Found, Session};
 use crate::state::store::{Halt, Store};
+use crate::value::payload::Payload;
 use crate::value::stack::deep;
 
 /// A request from a node to the leader.
@@ -500,7 +502,17 @@ impl<C: Container> Fork<C> {
         if bugs::is(Bug::LeaderAdmitsInternal) {
             Ok(())
         } else {
-            users.as_ref().map_err(Failure::clone)?.allows(method)
+            users.as_ref().map_err(Failure::clone)?.allows(method).map_err(|refused| {
+                // A method that does not exist is not public either.
+                let rebuild =
+                    || method.to_call().map(|(name, arguments)| self.store.container.method(&name, arguments));
+                match panics::caught("writing it", rebuild) {
+                    Ok(Ok(Err(error @ CallError::UnknownMethod { .. }))) => {
+                        Failure { message: error.to_string(), at: None }
+                    }
+                    _ => refused,
+                }
+            })
         }
     }
 
