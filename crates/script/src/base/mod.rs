@@ -10,3 +10,4 @@ pub(crate) mod json;
 pub(crate) mod line_table;
 pub(crate) mod options;
 pub(crate) mod source_location;
+pub(crate) mod stopwatch;

@@ -6,10 +6,10 @@ use std::time::Duration;
 /// actions are applied without them, because nodes behave differently near a limit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// Time limit for one call, including its reducer. Defaults to 500 ms. A batch of calls runs for at most 1.25 times
-    /// this limit, and leaves its remaining calls to the next batch.
+    /// Limit of CPU time for one call, including its reducer. Defaults to 500 ms. A batch of calls runs for at most 1.25
+    /// times this limit, and leaves its remaining calls to the next batch.
     pub method_time: Duration,
-    /// Time limit for loading the script. Defaults to 5 s.
+    /// Limit of CPU time for loading the script. Defaults to 5 s.
     pub load_time: Duration,
     /// Number of bytes that a call, or loading the script, may add to the JavaScript heap. Defaults to 256 MiB.
     pub memory_bytes: usize,
@@ -23,7 +23,7 @@ pub struct Options {
     /// fails. A difference found while applying actions is only [reported](crate::ScriptContainer::reports).
     pub check: bool,
     /// Measures a call's time in interpreter steps instead of by the clock; a few thousand steps count as 20 µs. For
-    /// simulations, whose outcomes must not depend on the machine's speed. A call is still stopped after 20 s of real
+    /// simulations, whose outcomes must not depend on the machine's speed. A call is still stopped after 20 s of CPU
     /// time. Off by default.
     pub count_steps: bool,
 }

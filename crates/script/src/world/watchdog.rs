@@ -1,12 +1,11 @@
 //! Monitors running code: records which limit it hit and stops it, or only reports that it is slow.
 
-#![expect(clippy::disallowed_methods, reason = "a call has a limit of real time")]
-
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use conflux_core::long;
 
+use crate::base::stopwatch::Stopwatch;
 use crate::world::memory::Memory;
 
 /// How long applying one batch may take before a warning is logged.
@@ -20,8 +19,8 @@ const LONG: Duration = Duration::from_millis(1);
 /// never stops code that the clock would allow.
 const COUNTED: Duration = Duration::from_micros(20);
 
-/// The real-time limit that still applies when steps are counted, because some steps are slow.
-const COUNTED_REAL_MAX: Duration = Duration::from_secs(20);
+/// The limit of CPU time that still applies when steps are counted, because some steps are slow.
+const COUNTED_CPU_MAX: Duration = Duration::from_secs(20);
 
 /// Enforces the resource limits on running script code. QuickJS consults it from its error hook, and from its interrupt
 /// handler every few thousand steps.
@@ -39,7 +38,7 @@ pub(crate) struct Watch {
 /// One run of script code.
 #[derive(Clone, Copy, Debug)]
 struct Task {
-    started: Instant,
+    started: Stopwatch,
     /// The duration after which the run next reports that it is blocking the thread.
     long_after: Duration,
     /// The time limit. `None` for committed actions, which must not be stopped, or nodes would diverge.
@@ -94,7 +93,7 @@ pub(crate) struct Hit {
 
 impl Task {
     fn new(limit: Option<Duration>) -> Task {
-        let (started, long_after) = (Instant::now(), LONG);
+        let (started, long_after) = (Stopwatch::start(), LONG);
         Task { started, long_after, limit, is_reported: false, asked: 0, stops: 0, is_late: false, stack: None }
     }
 }
@@ -123,7 +122,8 @@ impl Watch {
             task.is_reported = true;
             tracing::warn!("a script has been applying one batch for {APPLY_REPORT:?}; it is still running");
         }
-        task.is_late = self.is_late(&task) || task.limit.is_some() && self.counts && runs >= COUNTED_REAL_MAX;
+        task.is_late =
+            self.is_late(&task) || task.limit.is_some() && self.counts && task.started.has_worked(COUNTED_CPU_MAX);
         let stops = task.limit.is_some() && (task.is_late || self.memory.was_hit() || task.stack.is_some());
         task.stops += u32::from(stops);
         *self.task() = task;
@@ -137,8 +137,10 @@ impl Watch {
     }
 
     fn is_late(&self, task: &Task) -> bool {
-        let ran = if self.counts { COUNTED.saturating_mul(task.asked) } else { task.started.elapsed() };
-        task.limit.is_some_and(|limit| ran >= limit)
+        task.limit.is_some_and(|limit| match self.counts {
+            true => COUNTED.saturating_mul(task.asked) >= limit,
+            false => task.started.has_worked(limit),
+        })
     }
 
     /// Returns the duration of the run, estimated from the number of interpreter steps instead of the clock.

@@ -105,3 +105,39 @@ fn a_compiled_module_with_views_gets_its_context() {
     let action = script.decide(&script.initial(), call, &Context::for_tests().with_caller(&anna)).unwrap().unwrap();
     assert_eq!(action.json(), r#"{"caller":"anna","seat":12}"#);
 }
+
+#[test]
+fn half_a_character_in_a_view_becomes_a_replacement_character() {
+    let shown = |value: &str| {
+        let text = format!(
+            "export const initialState = {{ name: '😀', all: Object.fromEntries([...Array(99).keys()].map((n) => ['k' + n, n])) }}
+            export const methods = {{ go: () => null }}
+            export const reduce = (state) => state
+            export const views = {{ v({{ state }}) {{ const [high, low] = state.name.split(''); return {value} }} }}"
+        );
+        let script = ScriptContainer::from_source("t.js", &text).unwrap();
+        script.users().run("v", &script.initial(), &anna(), &[]).value.map_err(|error| error.to_string())
+    };
+    assert_eq!(shown("[high, low + high, state.name, '한']").unwrap(), r#"["�","��","😀","한"]"#);
+    assert_eq!(shown("{ [high]: 1, a: 2, [low]: 3 }").unwrap(), r#"{"�":3,"a":2}"#);
+    assert!(shown("{ ...state.all, [high]: [{ [low]: low }] }").unwrap().ends_with(r#""k98":98,"�":[{"�":"�"}]}"#));
+    assert!(shown("[high, NaN]").unwrap_err().contains("NaN at view[1]"));
+}
+
+#[cfg(unix)]
+#[test]
+fn a_stalled_thread_does_not_use_up_a_time_limit() {
+    use std::time::Duration;
+
+    const LIMIT: Duration = Duration::from_millis(100);
+    let text = "export const initialState = 0
+        export const methods = { go: () => null }
+        export const reduce = (state) => state
+        export const views = { v() { for (let i = 0; i < 1e5; i++); return 1 }, endless() { for (;;); } }";
+    let options = conflux_script::Options { method_time: LIMIT, ..Default::default() };
+    let script = ScriptContainer::from_sources("t.js", [("t.js", text)], options).unwrap();
+    let run = |name| script.users().run(name, &script.initial(), &anna(), &[]).value.map_err(|error| error.to_string());
+    assert!(run("endless").unwrap_err().contains("ran longer than 100ms"));
+    // The script calls this hook once it has run for a millisecond.
+    assert_eq!(conflux_core::long::watched(|| std::thread::sleep(2 * LIMIT), || run("v")), Ok("1".into()));
+}
