@@ -33,6 +33,10 @@
 //! JSON only on demand. A node's heap runs one thing at a time, so a slow method blocks the node from applying
 //! actions for as long as it runs.
 //!
+//! # Panics
+//! A panic in this crate fails the call, view or hook that was running, even if the script catches errors. The script is
+//! then loaded into a new heap. This needs `panic = "unwind"`, the default of every Cargo profile.
+//!
 //! # Determinism
 //! Scripts have no access to the machine's clock, randomness or time zone. Dates are in UTC, and a date string is
 //! parsed only if it is ISO 8601 or names its time zone.
@@ -48,6 +52,8 @@ mod base;
 mod check;
 mod container;
 mod draft;
+#[cfg(test)]
+mod panic_tests;
 mod room_access;
 mod runtime;
 mod source;

@@ -1,7 +1,8 @@
 //! The two QuickJS classes through which a script sees its state: one for objects, one for lists. Their instances are
 //! called views.
 //!
-//! The engine calls the callbacks below. They only unpack their arguments; the logic is in `view.rs`.
+//! The engine calls the callbacks below. They only unpack their arguments; the logic is in `view.rs`. None of
+//! them may unwind: see [`barrier`].
 #![expect(unsafe_code, reason = "the engine is told of classes by pointers to functions; see also engine.rs")]
 
 use std::ffi::c_int;
@@ -10,6 +11,7 @@ use rquickjs::qjs::{
     self, JSAtom, JSClassDef, JSClassExoticMethods, JSContext, JSPropertyDescriptor, JSPropertyEnum, JSRuntime, JSValue,
 };
 
+use crate::base::barrier::{self, Callback};
 use crate::draft::ffi::{Engine, OwnedValue, Thrown};
 use crate::draft::types::{Classes, View};
 
@@ -101,17 +103,19 @@ unsafe extern "C" fn finalize(_: *mut JSRuntime, object: JSValue) {
     unsafe {
         let view = qjs::JS_GetAnyOpaque(object, &raw mut class).cast::<View>();
         if !view.is_null() {
-            drop(Box::from_raw(view));
+            let view = Box::from_raw(view);
+            barrier::contain(Callback::Finalize, || drop(view));
         }
     }
 }
 
 unsafe extern "C" fn mark(runtime: *mut JSRuntime, object: JSValue, mark: qjs::JS_MarkFunc) {
     let mut class = 0;
-    // SAFETY: as in `finalize`. The garbage collector must see each reference that the object holds.
+    // SAFETY: as in `finalize`. The garbage collector must see each reference that the object holds. Its passes
+    // must see the same ones, and they do even after a panic, because a view does not change between them.
     unsafe {
         if let Some(view) = qjs::JS_GetAnyOpaque(object, &raw mut class).cast::<View>().as_ref() {
-            view.each_held(|held| qjs::JS_MarkValue(runtime, held.raw(), mark));
+            barrier::contain(Callback::Mark, || view.each_held(|held| qjs::JS_MarkValue(runtime, held.raw(), mark)));
         }
     }
 }
@@ -124,20 +128,26 @@ unsafe extern "C" fn get_own_property(
 ) -> c_int {
     // SAFETY: the arguments are valid during the call. The engine takes ownership of the values written to `found`.
     unsafe {
-        let engine = Engine::new(context);
-        let (object, view, name) = (engine.hold(object), view_of(object), engine.atom(name));
-        if found.is_null() {
-            return answer(view.has(engine, &name));
-        }
-        match view.get(engine, &object, &name) {
-            Ok(Some((value, flags))) => {
-                let [getter, setter] = [qjs::JS_UNDEFINED; 2];
-                found.write(JSPropertyDescriptor { flags: flags as c_int, value: value.into_raw(), getter, setter });
-                1
+        exotic(context, Callback::Get, |engine| {
+            let (object, view, name) = (engine.hold(object), view_of(object), engine.atom(name));
+            if found.is_null() {
+                return answer(view.has(engine, &name));
             }
-            Ok(None) => 0,
-            Err(Thrown) => -1,
-        }
+            match view.get(engine, &object, &name) {
+                Ok(Some((value, flags))) => {
+                    let [getter, setter] = [qjs::JS_UNDEFINED; 2];
+                    found.write(JSPropertyDescriptor {
+                        flags: flags as c_int,
+                        value: value.into_raw(),
+                        getter,
+                        setter,
+                    });
+                    1
+                }
+                Ok(None) => 0,
+                Err(Thrown) => -1,
+            }
+        })
     }
 }
 
@@ -149,24 +159,22 @@ unsafe extern "C" fn get_own_property_names(
 ) -> c_int {
     // SAFETY: as above. The engine takes ownership of the table.
     unsafe {
-        let engine = Engine::new(context);
-        match view_of(object).names(engine).and_then(|names| engine.table(names)) {
-            Ok((names, length)) => {
-                table.write(names);
-                count.write(length);
-                0
+        exotic(context, Callback::Names, |engine| {
+            match view_of(object).names(engine).and_then(|names| engine.table(names)) {
+                Ok((names, length)) => {
+                    table.write(names);
+                    count.write(length);
+                    0
+                }
+                Err(Thrown) => -1,
             }
-            Err(Thrown) => -1,
-        }
+        })
     }
 }
 
 unsafe extern "C" fn delete_property(context: *mut JSContext, object: JSValue, name: JSAtom) -> c_int {
     // SAFETY: as above.
-    unsafe {
-        let engine = Engine::new(context);
-        answer(view_of(object).delete(engine, &engine.atom(name)))
-    }
+    unsafe { exotic(context, Callback::Delete, |engine| answer(view_of(object).delete(engine, &engine.atom(name)))) }
 }
 
 unsafe extern "C" fn define_own_property(
@@ -180,9 +188,10 @@ unsafe extern "C" fn define_own_property(
 ) -> c_int {
     // SAFETY: as above.
     unsafe {
-        let engine = Engine::new(context);
-        let (object, value, name) = (engine.hold(object), engine.hold(value), engine.atom(name));
-        answer(view_of(object.raw()).define(engine, &object, &name, &value, flags.cast_unsigned()))
+        exotic(context, Callback::Define, |engine| {
+            let (object, value, name) = (engine.hold(object), engine.hold(value), engine.atom(name));
+            answer(view_of(object.raw()).define(engine, &object, &name, &value, flags.cast_unsigned()))
+        })
     }
 }
 
@@ -196,16 +205,27 @@ unsafe extern "C" fn set_property(
 ) -> c_int {
     // SAFETY: as above.
     unsafe {
-        let engine = Engine::new(context);
-        let (object, value, receiver) = (engine.hold(object), engine.hold(value), engine.hold(receiver));
-        let name = engine.atom(name);
-        let done = match object.is(&receiver) {
-            true => view_of(object.raw()).set(engine, &object, &name, &value, flags.cast_unsigned()),
-            // The view is only a prototype of the receiver.
-            false => engine.define(&receiver, &name, &value, qjs::JS_PROP_C_W_E | qjs::JS_PROP_THROW),
-        };
-        answer(done)
+        exotic(context, Callback::Set, |engine| {
+            let (object, value, receiver) = (engine.hold(object), engine.hold(value), engine.hold(receiver));
+            let name = engine.atom(name);
+            let done = match object.is(&receiver) {
+                true => view_of(object.raw()).set(engine, &object, &name, &value, flags.cast_unsigned()),
+                // The view is only a prototype of the receiver.
+                false => engine.define(&receiver, &name, &value, qjs::JS_PROP_C_W_E | qjs::JS_PROP_THROW),
+            };
+            answer(done)
+        })
     }
+}
+
+/// Runs the body of a property access. A panic stops the script.
+///
+/// # Safety
+/// `context` must be the one that the engine passed to the running callback.
+unsafe fn exotic(context: *mut JSContext, callback: Callback, body: impl FnOnce(Engine<'_>) -> c_int) -> c_int {
+    // SAFETY: guaranteed by the caller.
+    let engine = unsafe { Engine::new(context) };
+    barrier::contain(callback, || body(engine)).unwrap_or_else(|| answer(Err(engine.throw_interrupted())))
 }
 
 fn answer(done: Result<bool, Thrown>) -> c_int {

@@ -191,6 +191,10 @@ impl Drafts {
         self.advice.watch();
     }
 
+    pub(crate) fn watches_copies(&self) -> bool {
+        self.advice.is_watched()
+    }
+
     pub(crate) fn advice(&self) -> Vec<String> {
         self.advice.said()
     }

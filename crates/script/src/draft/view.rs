@@ -83,7 +83,9 @@ impl View {
 
     /// Calls `see` with each engine value that the view holds a reference to.
     pub(super) fn each_held(&self, mut see: impl FnMut(&OwnedValue)) {
-        let inner = self.inner.borrow();
+        // An allocation can start the garbage collector while this view is being changed. Values that it is not shown
+        // count as referenced from outside, and stay alive.
+        let Ok(inner) = self.inner.try_borrow() else { return };
         inner.values.each_held(&mut see);
         inner.origins.each_held(&mut see);
         inner.since.iter().for_each(|since| since.each_held(&mut see));

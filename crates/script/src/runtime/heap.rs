@@ -6,6 +6,7 @@ use std::time::Duration;
 use conflux_core::{BatchContext, Call, Caller, Decision, Failure, Index, Reduction, Stamps, Viewer};
 use rquickjs::{CatchResultExt, CaughtError, Context, Ctx, Function, Runtime, Value};
 
+use crate::base::barrier::{self, Callback, Panic};
 use crate::base::call::{Action, Method};
 use crate::base::error::ScriptError;
 use crate::base::error_hints::explain;
@@ -25,8 +26,7 @@ use crate::world::watchdog::{Hit, Turn, Watch};
 /// A QuickJS runtime and its single context, with a script loaded. States are stored outside the heap, and no pointer
 /// into it ever escapes.
 pub(crate) struct Heap {
-    context: Context,
-    runtime: Runtime,
+    quickjs: QuickJs,
     options: Options,
     watch: Arc<Watch>,
     pub(crate) memory: Arc<Memory>,
@@ -38,13 +38,47 @@ pub(crate) struct Heap {
     pub(crate) counted: Duration,
 }
 
+/// The handles of QuickJS, which are only used behind the barrier against panics.
+struct QuickJs {
+    /// `None` after a panic, which may have left the heap's objects half changed and its lock poisoned.
+    context: Option<Context>,
+}
+
+impl QuickJs {
+    fn with<T>(&mut self, work: impl FnOnce(&Context) -> T) -> Result<T, Failure> {
+        let Some(context) = &self.context else {
+            let message = "the script could not be loaded again after an internal error; see the node's log".into();
+            return Err(Failure { message, at: None });
+        };
+        barrier::enter(|| work(context)).map_err(|Panic { failure, callback }| {
+            // The garbage collector may have missed references, and QuickJS aborts if it cannot free every object.
+            if callback == Some(Callback::Mark) {
+                std::mem::forget(self.context.take());
+            }
+            self.free();
+            failure
+        })
+    }
+
+    fn free(&mut self) {
+        // Finalizers run here. Their panic is logged, and no call is left to fail.
+        let _ = barrier::enter(|| drop(self.context.take()));
+    }
+}
+
+impl Drop for QuickJs {
+    fn drop(&mut self) {
+        self.free();
+    }
+}
+
 /// How a batch ended.
 pub(crate) enum Ended {
     /// All calls were decided, or as many as fit into a batch.
     Whole(Outcomes),
     /// A call was stopped. The state is as the earlier calls left it.
     Short { outcomes: Outcomes, cut: Cut, turn: Turn },
-    /// One of the calls hit a resource limit but kept running, and it is not known which. No result can be trusted, so
+    /// One of the calls hit a resource limit but kept running, or panicked, and it is not known which. No result can be trusted, so
     /// the state was reset to before the calls. Never returned for a single call.
     Unsure,
 }
@@ -69,35 +103,49 @@ impl Heap {
             message: format!("cannot create a JavaScript heap: {error}"),
         };
         let memory = Arc::<Memory>::default();
-        let runtime = Runtime::new_with_alloc(Counting(memory.clone())).map_err(engine)?;
-        runtime.set_max_stack_size(options.stack_bytes);
-        runtime.set_loader(Files(sources.clone()), Files(sources.clone()));
         let watch = Arc::new(Watch::new(memory.clone(), options.count_steps));
-        let watching = watch.clone();
-        runtime.set_interrupt_handler(Some(Box::new(move || watching.stops())));
-        let context = Context::full(&runtime).map_err(engine)?;
+        let panicked =
+            |failure: Failure| ScriptError::Threw { at: shown(sources.entry()), message: failure.to_string() };
+        let context = barrier::enter(|| {
+            let runtime = Runtime::new_with_alloc(Counting(memory.clone()))?;
+            runtime.set_max_stack_size(options.stack_bytes);
+            runtime.set_loader(Files(sources.clone()), Files(sources.clone()));
+            let watch = watch.clone();
+            let stops = move || barrier::contain(Callback::Interrupt, || watch.stops()).unwrap_or(true);
+            runtime.set_interrupt_handler(Some(Box::new(stops)));
+            Context::full(&runtime)
+        });
+        let context = context.map_err(|panic| panicked(panic.failure))?.map_err(engine)?;
+        let mut quickjs = QuickJs { context: Some(context) };
         let chance = Arc::<Chance>::default();
 
         // The file is untrusted from its first line on.
         memory.allow(options.memory_bytes);
         watch.start(Some(options.load_time));
-        let loaded = context.with(|ctx| {
-            let drafts = Drafts::install(&ctx, (&memory, &watch)).map_err(engine)?;
-            let script = load_script(&ctx, options, sources, (&chance, &watch, &drafts), (shown, purpose))?;
-            Ok((drafts, script))
+        let loaded = quickjs.with(|context| {
+            context.with(|ctx| {
+                let drafts = Drafts::install(&ctx, (&memory, &watch)).map_err(engine)?;
+                let script = load_script(&ctx, options, sources, (&chance, &watch, &drafts), (shown, purpose))?;
+                Ok((drafts, script))
+            })
         });
         let hit = watch.hit();
         watch.start(None);
         memory.allow(usize::MAX);
-        let (drafts, script) = loaded?;
+        let (drafts, script) = loaded.map_err(panicked)??;
         // The script caught the limit's exception, so it could behave differently on another machine.
         if let Some(hit) = hit {
             return Err(ScriptError::Limit { at: shown(sources.entry()), message: went_on(hit.limit, options) });
         }
-        runtime.set_max_stack_size(options.stack_bytes * 2);
+        quickjs.with(|context| context.runtime().set_max_stack_size(options.stack_bytes * 2)).map_err(panicked)?;
         let options = options.clone();
         let (is_limited, counted) = (false, Duration::ZERO);
-        Ok(Heap { context, runtime, options, watch, memory, chance, drafts, script, is_limited, counted })
+        Ok(Heap { quickjs, options, watch, memory, chance, drafts, script, is_limited, counted })
+    }
+
+    /// Returns whether a panic has ended this heap. All work in it then fails.
+    pub(crate) fn is_broken(&self) -> bool {
+        self.quickjs.context.is_none()
     }
 
     /// Decides calls in order, each on the state that the previous one left, and stops after `time`. `first` is the
@@ -115,15 +163,20 @@ impl Heap {
         let limits = (reduces, self.options.action_length_max);
         let mut outcomes = Outcomes::default();
         let before = state.clone();
-        let (done, hit, turn) = self.run(state, batch, true, |running| {
-            running.decide(calls, (base, first), limits, || self.watch.is_over(), &mut outcomes)
-        });
+        let watch = self.watch.clone();
+        let is_over = || watch.is_over() || barrier::has_panicked();
+        let (done, hit, turn) = self
+            .run(state, batch, true, |running| running.decide(calls, (base, first), limits, is_over, &mut outcomes));
         self.counted = self.watch.counted();
         if done.is_err() {
             self.swept();
         }
         let is_one = calls.len() == 1;
         match (done, hit) {
+            (Err(cut), _) if self.is_broken() => {
+                *state = before;
+                if is_one { Ended::Short { outcomes: Outcomes::default(), cut, turn } } else { Ended::Unsure }
+            }
             (Ok(()), None) => Ended::Whole(outcomes),
             // The call failed because of the limit, and its failure has the location.
             (Ok(()), Some(_)) if is_one && matches!(outcomes.decisions[..], [Decision::Failed(_)]) => {
@@ -146,7 +199,8 @@ impl Heap {
     }
 
     /// Applies actions. Committed actions run without limits, because nodes behave differently near a limit. If an
-    /// action fails, the state is as the earlier actions left it.
+    /// action fails, the state is as the earlier actions left it. After a panic with committed actions, it must be
+    /// discarded.
     pub(crate) fn reduce(
         &mut self,
         state: &mut Tree,
@@ -155,7 +209,11 @@ impl Heap {
         is_limited: bool,
     ) -> Result<(), Cut> {
         self.enter(is_limited.then_some(self.options.method_time));
+        let before = is_limited.then(|| state.clone());
         let (said, hit, _) = self.run(state, batch, is_limited, |running| running.apply(actions));
+        if let Some(before) = before.filter(|_| self.is_broken()) {
+            *state = before;
+        }
         // Memory and stack can run out even without limits.
         unless_hit(said, hit)?.map_err(Cut::Other)
     }
@@ -163,26 +221,24 @@ impl Heap {
     /// Runs calls or actions on a state. Also returns the limit that was hit and the kind of function that ran
     /// last.
     fn run<'a, T>(
-        &'a self,
+        &'a mut self,
         state: &mut Tree,
         batch: &BatchContext,
         is_limited: bool,
         run: impl for<'js> FnOnce(&mut Running<'js, 'a>) -> rquickjs::Result<T>,
     ) -> (Result<T, Cut>, Option<Hit>, Turn) {
-        let done = self.context.with(|ctx| {
-            let run = || {
-                let lent = (&*self.chance, &self.drafts);
-                let mut running = Running::new(&ctx, &self.script, lent, is_limited, batch)?;
-                running.state = std::mem::take(state);
-                let done = run(&mut running);
-                *state = running.state;
-                done
-            };
-            run().catch(&ctx).map_err(|error| cut(&error))
+        let Heap { quickjs, watch, chance, drafts, script, .. } = self;
+        let (chance, drafts, script): (&'a Chance, &'a Arc<Drafts>, &'a Script) = (chance, drafts, script);
+        let (done, hit) = watched(quickjs, watch, |ctx| {
+            let mut running = Running::new(ctx, script, (chance, drafts), is_limited, batch)?;
+            running.state = std::mem::take(state);
+            let done = run(&mut running);
+            *state = running.state;
+            done
         });
-        let turn = self.chance.turn();
-        self.chance.begin(Turn::Unknown, 0);
-        (done, self.watch.hit(), turn)
+        let turn = chance.turn();
+        chance.begin(Turn::Unknown, 0);
+        (done, hit, turn)
     }
 
     /// Calls the script's invariant. Returns its violation message, or an empty string if it holds.
@@ -244,8 +300,7 @@ impl Heap {
     /// Runs script code that is not part of a call, such as the invariant, within the resource limits of a call.
     fn ask<T>(&mut self, run: impl FnOnce(&Ctx<'_>) -> rquickjs::Result<T>) -> Result<T, Cut> {
         self.enter(Some(self.options.method_time));
-        let said = self.context.with(|ctx| run(&ctx).catch(&ctx).map_err(|error| cut(&error)));
-        let hit = self.watch.hit();
+        let (said, hit) = watched(&mut self.quickjs, &self.watch, run);
         self.enter(None);
         unless_hit(said, hit)
     }
@@ -253,7 +308,8 @@ impl Heap {
     /// Collects garbage and returns the number of bytes in use.
     pub(crate) fn swept(&mut self) -> usize {
         self.enter(None);
-        self.runtime.run_gc();
+        // A panic here breaks the heap, but is not the fault of a call.
+        let _ = self.quickjs.with(|context| context.runtime().run_gc());
         self.memory.used()
     }
 
@@ -264,8 +320,22 @@ impl Heap {
         self.watch.start(time);
         if self.is_limited != time.is_some() {
             self.is_limited = time.is_some();
-            self.runtime.set_max_stack_size(self.options.stack_bytes * if self.is_limited { 1 } else { 2 });
+            let bytes = self.options.stack_bytes * if self.is_limited { 1 } else { 2 };
+            // The run itself reports a broken heap.
+            let _ = self.quickjs.with(|context| context.runtime().set_max_stack_size(bytes));
         }
+    }
+}
+
+/// Runs `work` in a heap. Also returns the limit that it hit, unless a panic stopped it.
+fn watched<T>(
+    quickjs: &mut QuickJs,
+    watch: &Watch,
+    work: impl FnOnce(&Ctx<'_>) -> rquickjs::Result<T>,
+) -> (Result<T, Cut>, Option<Hit>) {
+    match quickjs.with(|context| context.with(|ctx| work(&ctx).catch(&ctx).map_err(|error| cut(&error)))) {
+        Ok(done) => (done, watch.hit()),
+        Err(failure) => (Err(Cut::Other(failure)), None),
     }
 }
 

@@ -5,8 +5,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use conflux_core::{BatchContext, CallNumber, Incarnation, Index, Origin, Random, SessionId};
 use rquickjs::context::EvalOptions;
 use rquickjs::function::{Opt, Rest};
-use rquickjs::{Ctx, Exception, Function, Object, Result, Value};
+use rquickjs::{Ctx, Exception, Object, Result, Value};
 
+use crate::base::barrier;
 use crate::base::error_hints::{self};
 use crate::base::json;
 use crate::base::source_location;
@@ -101,42 +102,42 @@ pub(crate) fn object<'js>(
     host.set("lengthMax", length_max)?;
     let known = drafts.clone();
     let is_array = move |value: Opt<Value<'js>>| value.0.is_some_and(|value| known.is_array(&value));
-    host.set("isArray", Function::new(ctx.clone(), is_array)?.with_name("isArray")?.with_length(1)?)?;
+    host.set("isArray", barrier::function(ctx, is_array)?.with_name("isArray")?.with_length(1)?)?;
     for (name, is_list) in [("copy", false), ("copyList", true)] {
         let known = drafts.clone();
-        host.set(name, Function::new(ctx.clone(), move |value: Value<'js>| known.copy(&value, is_list))?)?;
+        host.set(name, barrier::function(ctx, move |value: Value<'js>| known.copy(&value, is_list))?)?;
     }
     let known = drafts.clone();
-    host.set("initial", Function::new(ctx.clone(), move |value: Value<'js>| known.initial(&value))?)?;
+    host.set("initial", barrier::function(ctx, move |value: Value<'js>| known.initial(&value))?)?;
     let known = drafts.clone();
-    host.set("text", Function::new(ctx.clone(), move |value: Value<'js>| known.text(&value))?)?;
-    host.set("placeOf", Function::new(ctx.clone(), |stack: String| source_location::of_stack(&stack))?)?;
+    host.set("text", barrier::function(ctx, move |value: Value<'js>| known.text(&value))?)?;
+    host.set("placeOf", barrier::function(ctx, |stack: String| source_location::of_stack(&stack))?)?;
     let known = drafts.clone();
-    host.set("lookClosely", Function::new(ctx.clone(), move || known.look_closely())?)?;
+    host.set("lookClosely", barrier::function(ctx, move || known.look_closely())?)?;
     let known = drafts.clone();
-    host.set("slice", Function::new(ctx.clone(), move |list: Value<'js>, from, to| known.slice(&list, from, to))?)?;
+    host.set("slice", barrier::function(ctx, move |list: Value<'js>, from, to| known.slice(&list, from, to))?)?;
     let known = drafts.clone();
     let append = move |copy: Value<'js>, other: Value<'js>| known.append(&copy, &other);
-    host.set("append", Function::new(ctx.clone(), append)?)?;
+    host.set("append", barrier::function(ctx, append)?)?;
     let known = drafts.clone();
     let replace = move |list: Value<'js>, at: usize, removed: usize, items: Rest<Value<'js>>| {
         known.replace(&list, at, removed, &items)
     };
-    host.set("replace", Function::new(ctx.clone(), replace)?)?;
+    host.set("replace", barrier::function(ctx, replace)?)?;
     let known = drafts.clone();
-    host.set("original", Function::new(ctx.clone(), move |value: Value<'js>| known.original(value))?)?;
+    host.set("original", barrier::function(ctx, move |value: Value<'js>| known.original(value))?)?;
     let known = drafts.clone();
-    host.set("isFrozen", Function::new(ctx.clone(), move |value: Value<'js>| known.is_frozen(&value))?)?;
+    host.set("isFrozen", barrier::function(ctx, move |value: Value<'js>| known.is_frozen(&value))?)?;
     let known = drafts.clone();
-    host.set("freeze", Function::new(ctx.clone(), move |value: Value<'js>| known.freeze(&value))?)?;
+    host.set("freeze", barrier::function(ctx, move |value: Value<'js>| known.freeze(&value))?)?;
     let begun = chance.clone();
-    host.set("begin", Function::new(ctx.clone(), move |turn: u8| begun.begin(Turn::of(turn), 0))?)?;
+    host.set("begin", barrier::function(ctx, move |turn: u8| begun.begin(Turn::of(turn), 0))?)?;
     let running = chance.clone();
-    host.set("turn", Function::new(ctx.clone(), move || running.turn() as u8)?)?;
+    host.set("turn", barrier::function(ctx, move || running.turn() as u8)?)?;
     let drawn = chance.clone();
-    host.set("random", Function::new(ctx.clone(), move || drawn.draw(Random::unit))?)?;
+    host.set("random", barrier::function(ctx, move || drawn.draw(Random::unit))?)?;
     let drawn = chance.clone();
-    host.set("uuid", Function::new(ctx.clone(), move || drawn.draw(Random::uuid))?)?;
+    host.set("uuid", barrier::function(ctx, move || drawn.draw(Random::uuid))?)?;
     let (watching, running, files) = (watch.clone(), chance.clone(), sources.clone());
     let prepare = move |ctx: Ctx<'js>, error: Value<'js>, sites: Value<'js>| {
         let stack = prepare_stack(&ctx, &error, sites, (&watching, running.turn()))?;
@@ -145,23 +146,23 @@ pub(crate) fn object<'js>(
             None => Ok(stack),
         }
     };
-    host.set("prepareStack", Function::new(ctx.clone(), prepare)?)?;
+    host.set("prepareStack", barrier::function(ctx, prepare)?)?;
     let silent = purpose == Purpose::Comparison;
     let log = move |level, text, stack| {
         if !silent {
             log(level, text, stack)
         }
     };
-    host.set("log", Function::new(ctx.clone(), log)?)?;
+    host.set("log", barrier::function(ctx, log)?)?;
 
     let resolving = sources.clone();
     let resolve = move |ctx: Ctx<'js>, base: String, specifier: String| {
         resolving.resolve(&base, &specifier).map_err(|why| Exception::throw_message(&ctx, &why))
     };
-    host.set("resolve", Function::new(ctx.clone(), resolve)?)?;
+    host.set("resolve", barrier::function(ctx, resolve)?)?;
     let reading = sources.clone();
     let parsed = move |ctx: Ctx<'js>, name: String| json(&ctx, &reading, &name);
-    host.set("json", Function::new(ctx.clone(), parsed)?)?;
+    host.set("json", barrier::function(ctx, parsed)?)?;
     let compiling = sources.clone();
     let compile = move |ctx: Ctx<'js>, name: String| {
         let text = read(&ctx, &compiling, &name)?;
@@ -180,9 +181,9 @@ pub(crate) fn object<'js>(
         })
     };
     let written = sources.clone();
-    host.set("written", Function::new(ctx.clone(), move |text: String| written.rewritten.written(&text))?)?;
+    host.set("written", barrier::function(ctx, move |text: String| written.rewritten.written(&text))?)?;
     host.set("spread", spread::GLOBAL)?;
-    host.set("compile", Function::new(ctx.clone(), compile)?)?;
+    host.set("compile", barrier::function(ctx, compile)?)?;
     Ok(host)
 }
 

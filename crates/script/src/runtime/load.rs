@@ -9,6 +9,7 @@ use rquickjs::module::Declared;
 use rquickjs::promise::PromiseState;
 use rquickjs::{CatchResultExt, CaughtError, Ctx, Exception, Function, Module, Object, Value};
 
+use crate::base::barrier::{self, Callback};
 use crate::base::error::ScriptError;
 use crate::base::error_hints::explain;
 use crate::base::json::quoted;
@@ -244,7 +245,9 @@ impl Resolver for Files {
         name: &str,
         _: Option<ImportAttributes<'js>>,
     ) -> rquickjs::Result<String> {
-        self.0.resolve(base, name).map_err(|why| Exception::throw_message(ctx, &why))
+        barrier::throwing(Callback::Resolve, || {
+            self.0.resolve(base, name).map_err(|why| Exception::throw_message(ctx, &why))
+        })
     }
 }
 
@@ -255,6 +258,12 @@ impl Loader for Files {
         name: &str,
         _: Option<ImportAttributes<'js>>,
     ) -> rquickjs::Result<Module<'js, Declared>> {
+        barrier::throwing(Callback::Load, || self.declare(ctx, name))
+    }
+}
+
+impl Files {
+    fn declare<'js>(&self, ctx: &Ctx<'js>, name: &str) -> rquickjs::Result<Module<'js, Declared>> {
         let text = host::read(ctx, &self.0, name)?;
         if name.ends_with(".json") {
             let made = Object::new(ctx.clone())?;

@@ -49,6 +49,7 @@ impl Pace {
 /// A loaded script that threads can share: its JavaScript heap behind a lock, and its metadata.
 pub(crate) struct Engine {
     heap: Mutex<Heap>,
+    sources: Arc<Sources>,
     pub(super) options: Options,
     pub(crate) script: Script,
     purpose: Purpose,
@@ -63,7 +64,7 @@ impl Engine {
     ) -> Result<Engine, ScriptError> {
         let heap = Heap::load(sources, options, shown, purpose)?;
         let script = heap.script.clone();
-        Ok(Engine { heap: Mutex::new(heap), options: options.clone(), script, purpose })
+        Ok(Engine { heap: Mutex::new(heap), sources: sources.clone(), options: options.clone(), script, purpose })
     }
 
     /// Runs the methods of at least one call, in order, and applies their actions. Stops early when the time is used up
@@ -79,12 +80,11 @@ impl Engine {
     ) -> Judged {
         let (started, mut counted) = (Instant::now(), Duration::ZERO);
         let mut heap = self.enter();
-        heap.chance.set(Streams::Batch(*batch));
         let mut decisions: Vec<ScriptDecision> = Vec::with_capacity(calls.len());
         let mut place = base;
         let (mut late, mut was_cut, mut written) = (false, false, 0);
         // Calls run one at a time if the current one was stopped after others (`is_retried`), or if an unknown one
-        // hit a limit and continued (`singly`).
+        // hit a limit and continued, or panicked (`singly`).
         let (mut is_retried, mut singly) = (false, false);
         let mut is_swept = false;
         while decisions.len() < calls.len() && !late {
@@ -96,6 +96,8 @@ impl Engine {
             }
             let alone = is_retried || singly || calls.len() - done == 1;
             let taken = if alone { &calls[done..=done] } else { &calls[done..] };
+            self.replace_broken(&mut heap);
+            heap.chance.set(Streams::Batch(*batch));
             let used = heap.memory.used();
             let time = if alone { pace.alone } else { left };
             let ended = heap.decide(state, batch, (place, first + done), taken, true, time);
@@ -259,8 +261,8 @@ impl Engine {
     }
 
     pub(crate) fn enter(&self) -> MutexGuard<'_, Heap> {
-        // Poisoning would be a bug in this crate. The heap is consistent between calls into it.
-        match self.heap.try_lock() {
+        // Poisoning does no harm: a panic inside the heap marks it as broken, and any other leaves it consistent.
+        let mut heap = match self.heap.try_lock() {
             Ok(heap) => heap,
             Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
             Err(TryLockError::WouldBlock) => {
@@ -268,6 +270,27 @@ impl Engine {
                 long::goes_on();
                 self.heap.lock().unwrap_or_else(PoisonError::into_inner)
             }
+        };
+        self.replace_broken(&mut heap);
+        heap
+    }
+
+    /// Loads the script again if a panic has ended its heap. If that fails, the next run fails and loads it again.
+    fn replace_broken(&self, heap: &mut Heap) {
+        if !heap.is_broken() {
+            return;
+        }
+        long::goes_on();
+        // The script has loaded before, and a committed action must not fail because of a time limit.
+        let options = Options { load_time: Duration::MAX, ..self.options.clone() };
+        match Heap::load(&Arc::new(self.sources.copy()), &options, &str::to_owned, self.purpose) {
+            Ok(fresh) => {
+                if heap.drafts.watches_copies() {
+                    fresh.drafts.watch_copies();
+                }
+                *heap = fresh;
+            }
+            Err(error) => tracing::error!("the script cannot be loaded again after an internal error: {error}"),
         }
     }
 }

@@ -2,7 +2,9 @@
 //!
 //! The `**` operator is not covered. See [`pow_lint`](crate::source::pow_lint).
 
-use rquickjs::{Ctx, Function, Object, Result};
+use rquickjs::{Ctx, Object, Result};
+
+use crate::base::barrier;
 
 type One = fn(f64) -> f64;
 type Two = fn(f64, f64) -> f64;
@@ -33,11 +35,11 @@ pub(crate) fn object<'js>(ctx: &Ctx<'js>) -> Result<Object<'js>> {
         ("tanh", libm::tanh),
     ];
     for (name, function) in one {
-        object.set(name, Function::new(ctx.clone(), function)?)?;
+        object.set(name, barrier::function(ctx, function)?)?;
     }
     let two: [(&str, Two); 3] = [("atan2", libm::atan2), ("hypot", libm::hypot), ("pow", libm::pow)];
     for (name, function) in two {
-        object.set(name, Function::new(ctx.clone(), function)?)?;
+        object.set(name, barrier::function(ctx, function)?)?;
     }
     Ok(object)
 }

@@ -6,6 +6,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 use rquickjs::allocator::{Allocator, RustAllocator};
 
+use crate::base::barrier::{self, Callback};
+
 /// The memory accounting of a heap.
 ///
 /// The engine has its own limit, but exceeding that only throws an exception, which a script can catch. This type
@@ -92,11 +94,9 @@ pub(crate) struct Counting(pub(crate) Arc<Memory>);
 impl Counting {
     /// Calls `allocate` if `bytes` more are granted. Returns null if they are not, or if `allocate` does.
     fn allocate(&self, bytes: usize, allocate: impl FnOnce() -> *mut u8) -> *mut u8 {
-        if bytes > BYTES_MAX || !self.0.grants(bytes) {
-            self.0.was_hit.store(true, Relaxed);
-            return std::ptr::null_mut();
-        }
-        let at = allocate();
+        // The counting below cannot panic. It stays outside, because a block that has moved must be returned.
+        let granted = || (bytes <= BYTES_MAX && self.0.grants(bytes)).then(allocate);
+        let at = barrier::contain(Callback::Allocate, granted).flatten().unwrap_or(std::ptr::null_mut());
         if at.is_null() {
             self.0.was_hit.store(true, Relaxed);
         } else {
@@ -106,6 +106,7 @@ impl Counting {
     }
 }
 
+/// Reads the size from the header of a block, which cannot panic.
 #[expect(unsafe_code, reason = "it is asked only about what the allocator gave")]
 fn usable(at: *mut u8) -> usize {
     // SAFETY: all memory of a heap comes from `RustAllocator`, through `Counting`.
@@ -126,9 +127,11 @@ unsafe impl Allocator for Counting {
     }
 
     unsafe fn dealloc(&mut self, at: *mut u8) {
-        self.0.give_back(usable(at));
-        // SAFETY: guaranteed by the caller.
-        unsafe { RustAllocator.dealloc(at) }
+        barrier::contain(Callback::Free, || {
+            self.0.give_back(usable(at));
+            // SAFETY: guaranteed by the caller.
+            unsafe { RustAllocator.dealloc(at) }
+        });
     }
 
     unsafe fn realloc(&mut self, at: *mut u8, size: usize) -> *mut u8 {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use conflux_core::long;
 
+use crate::base::barrier;
 use crate::base::stopwatch::Stopwatch;
 use crate::world::memory::Memory;
 
@@ -127,7 +128,7 @@ impl Watch {
         let stops = task.limit.is_some() && (task.is_late || self.memory.was_hit() || task.stack.is_some());
         task.stops += u32::from(stops);
         *self.task() = task;
-        stops
+        stops || barrier::has_panicked()
     }
 
     /// Returns whether the time limit has passed. Native code may go long without an interrupt check, so this is
