@@ -58,7 +58,7 @@ impl Nesting {
         }
     }
 
-    /// Limits the next batch to one call, to isolate a call that nests the state too deeply. The limit then doubles
+    /// Limits the next batch to one call, to isolate a call that damages the state. The limit then doubles
     /// with each batch.
     pub(crate) fn find_out(&mut self) {
         self.calls_max = 1;
@@ -76,6 +76,7 @@ impl Nesting {
         state: &C::State,
         decisions: &[Decision<C::Action, C::Rejection>],
     ) -> bool {
+        self.calls_max = self.calls_max.saturating_mul(2);
         self.is_endless && self.look(container, state, decisions)
     }
 
@@ -109,7 +110,6 @@ impl Nesting {
             }
             (self.levels, self.values, self.added) = (levels, values, 0);
         }
-        self.calls_max = self.calls_max.saturating_mul(2);
         false
     }
 }

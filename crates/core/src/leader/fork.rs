@@ -174,8 +174,8 @@ impl<C: Container> Fork<C> {
         self.store = store;
     }
 
-    /// Makes the next batches start with one call and then double in size, to isolate any call that nests the state too
-    /// deeply. Call this on a working copy that replaces a [damaged](Self::is_damaged) one.
+    /// Makes the next batches start with one call and then double in size, to isolate any call that damages the
+    /// state. Call this on a working copy that replaces a [damaged](Self::is_damaged) one.
     pub fn find_out(&mut self) {
         self.nesting.find_out();
     }
@@ -350,30 +350,35 @@ impl<C: Container> Fork<C> {
         let is_one = calls.len() == 1;
         let state = Arc::make_mut(&mut self.store.state);
         let requesters = requesters.get(..calls.len()).filter(|all| all.iter().any(|it| *it != Requester::Operator));
-        let mut decided = match requesters {
-            Some(requesters) => C::decide_for(&self.store.container, state, context, calls, requesters),
-            None => C::decide_batch(&self.store.container, state, context, calls),
-        };
-        if !decided.damaged && self.nesting.is_too_deep(&*self.store.container, state, &decided.decisions) {
-            decided = self.give_up_state(is_one);
-        }
+        // A panic that the container does not catch would stop this leader, and the call's retry the next one.
+        let decided = panics::caught("deciding the call", || {
+            let decided = match requesters {
+                Some(requesters) => C::decide_for(&self.store.container, state, context, calls, requesters),
+                None => C::decide_batch(&self.store.container, state, context, calls),
+            };
+            if !decided.damaged && self.nesting.is_too_deep(&*self.store.container, state, &decided.decisions) {
+                let message = format!("the state would nest deeper than {LEVELS_MAX} levels");
+                return Err(Failure { message, at: None });
+            }
+            Ok(decided)
+        });
+        let decided = decided.flatten().unwrap_or_else(|failure| self.give_up_state(is_one, failure));
         self.damaged = decided.damaged;
         decided
     }
 
-    /// Discards a state that the batch nested too deeply, because the change cannot be undone. If the batch has one
+    /// Discards a state that the batch damaged, because the change cannot be undone. If the batch has one
     /// call (`is_one`), that call fails. Otherwise none is decided, and the next `Fork` [isolates](Self::find_out) the
     /// call at fault.
     #[cold]
-    fn give_up_state(&mut self, is_one: bool) -> Decided<C> {
+    fn give_up_state(&mut self, is_one: bool, failure: Failure) -> Decided<C> {
         let initial = Arc::new(self.store.container.initial());
         let state = std::mem::replace(&mut self.store.state, initial);
         // Dropping it on the normal stack could overflow.
         deep(|| drop(state));
         let mut decided = Decided { decisions: Vec::new(), damaged: true };
         if is_one {
-            let message = format!("the state would nest deeper than {LEVELS_MAX} levels");
-            decided.decisions.push(Decision::Failed(Failure { message, at: None }));
+            decided.decisions.push(Decision::Failed(failure));
         }
         decided
     }
