@@ -1,5 +1,7 @@
 //! The errors that stop a node.
 
+use std::path::Path;
+
 use conflux_core::{BatchError, Halt, PayloadError, RestoreError};
 
 use crate::disk::DiskError;
@@ -43,10 +45,36 @@ impl Stop {
         !matches!(self, Stop::Removed | Stop::Disk(_))
     }
 
+    /// Returns whether the node failed on a committed entry, and will most likely fail on it again after a restart.
+    pub(crate) fn is_at_entry(&self) -> bool {
+        matches!(self, Stop::Batch(_) | Stop::Halt(Halt::Reducer { .. } | Halt::Corrupt(_)))
+    }
+
+    /// Describes the stop for the operator, with the incident `file` if one was written, and the next step.
+    pub(crate) fn explained(&self, file: Option<&Path>) -> String {
+        format!("{self}{}", next_steps(file, self.is_at_entry()))
+    }
+
     /// Returns whether the node's data were written by a different version or different code of the container.
     /// [`Recovery::changed`](crate::Recovery::changed) continues with the current container.
     #[must_use]
     pub fn is_other_code(&self) -> bool {
         matches!(self, Stop::Halt(halt) | Stop::Restore(RestoreError::Halt(halt)) if halt.is_other_code())
     }
+}
+
+/// Returns the text that follows the reason for a stop: the incident `file`, and how to get past a failed entry.
+pub(crate) fn next_steps(file: Option<&Path>, is_at_entry: bool) -> String {
+    let mut text = String::new();
+    if let Some(file) = file.map(Path::display) {
+        text += &format!(
+            "; its data were recorded in {file}: inspect them with `conflux replay {file} APP.js`, or with `replay \
+             {file}` of a program with its own container"
+        );
+    }
+    if is_at_entry {
+        text += ". To continue: if the other nodes serve, run `conflux snapshot` on each, then start this node with \
+                 an empty data directory. If not, see \"A node cannot apply an entry\" in docs/operating/incidents.md";
+    }
+    text
 }

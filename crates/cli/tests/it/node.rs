@@ -16,6 +16,7 @@ const NAMES: [&str; 3] = ["a", "b", "c"];
 /// Three processes on this machine.
 struct Cluster {
     place: TestDir,
+    app: String,
     /// How the nodes find each other, as flags.
     medium: Vec<String>,
     http: [String; 3],
@@ -30,8 +31,25 @@ impl Cluster {
 
     /// In a directory, by whatever these flags say.
     fn over(place: TestDir, medium: &[&str]) -> Cluster {
+        Cluster::running(container("words.js"), place, medium)
+    }
+
+    /// A cluster with the words' container, whose reducer first runs `statement`. `isLeader` and `reduced` are hidden
+    /// state.
+    fn failing(name: &str, statement: &str) -> Cluster {
+        let (place, [a, b, c]) = (TestDir::new(name), free());
+        let app = format!(
+            "let isLeader = false, reduced = 0
+            export const initialState = []
+            export const methods = {{ append(_, word) {{ isLeader = true; return {{ type: 'APPEND', word }} }} }}
+            export function reduce(state, {{ word }}) {{ {statement}; reduced += 1; return [...state, word] }}"
+        );
+        Cluster::running(place.write("app.js", app), place, &["--peers", &format!("a={a},b={b},c={c}")])
+    }
+
+    fn running(app: String, place: TestDir, medium: &[&str]) -> Cluster {
         let medium = medium.iter().map(|&flag| flag.to_owned()).collect();
-        let mut cluster = Cluster { place, medium, http: free(), nodes: [None, None, None] };
+        let mut cluster = Cluster { place, app, medium, http: free(), nodes: [None, None, None] };
         (0..3).for_each(|at| cluster.start(at));
         cluster
     }
@@ -39,8 +57,8 @@ impl Cluster {
     fn start(&mut self, at: usize) {
         let name = NAMES[at];
         let log = File::options().create(true).append(true).open(self.place.path(&format!("{name}.log")));
-        let (app, data) = (container("words.js"), self.place.path(name));
-        let mut node = program(&["node", &app, "--id", name, "--data", &data, "--http", &self.http[at]]);
+        let data = self.place.path(name);
+        let mut node = program(&["node", &self.app, "--id", name, "--data", &data, "--http", &self.http[at]]);
         node.args(&self.medium).current_dir(&self.place.0).stdin(Stdio::null()).stdout(Stdio::null());
         self.nodes[at] = Some(Running::start(node.stderr(log.expect("the directory is there"))));
     }
@@ -48,6 +66,42 @@ impl Cluster {
     /// SIGKILL: nothing is written or said any more.
     fn kill(&mut self, at: usize) {
         self.nodes[at] = None;
+    }
+
+    fn snapshot(&self, at: usize) {
+        conflux(&["snapshot", "--at", &self.http[at]], "").ended_with(0);
+    }
+
+    /// Waits until a node has ended because of an entry, and checks its incident and its advice.
+    fn assert_stopped_at_entry(&mut self, at: usize) {
+        assert_ne!(self.nodes[at].take().expect("it was started").end(), Some(0));
+        let (name, log) = (NAMES[at], self.place.read(&format!("{}.log", NAMES[at])));
+        let file = self.place.names(name).into_iter().filter(|file| file.starts_with("incident-")).max();
+        let file = self.place.path(&format!("{name}/{}", file.expect("it wrote an incident")));
+        assert!(log.contains(&file) && log.contains("To continue: "), "{log}");
+        conflux(&["replay", &file, &self.app], "").ended_with(1).says(&["planted"]);
+    }
+
+    fn start_empty(&mut self, at: usize) {
+        self.kill(at);
+        std::fs::rename(self.place.path(NAMES[at]), self.place.path(&format!("old-{at}"))).expect("it has data");
+        self.start(at);
+    }
+
+    /// Recovers the cluster from one node's data, and starts the others empty.
+    fn recover(&mut self, from: usize, options: &[&str]) {
+        (0..3).for_each(|at| self.kill(at));
+        let data = self.place.path(NAMES[from]);
+        let recover = ["recover", &self.app, "--id", NAMES[from], "--data", &data, "--yes"];
+        conflux(&[&recover, options].concat(), "").ended_with(0);
+        self.start(from);
+        (0..3).filter(|at| *at != from).for_each(|at| self.start_empty(at));
+    }
+
+    /// Checks that the cluster serves, and has lost no word.
+    fn assert_continues(&self) {
+        append(&self.client(0), "next");
+        (0..3).for_each(|at| assert_eq!(self.words(at), ["one", "last", "next"]));
     }
 
     /// A client of all nodes, beginning with one.
@@ -315,4 +369,68 @@ fn a_node_that_is_told_to_end_before_it_is_open_ends() {
     node.signal("-TERM");
     assert_eq!(node.end(), Some(0));
     assert!(begun.elapsed() < Duration::from_secs(5), "{:?}", begun.elapsed());
+}
+
+// The three procedures of "A node cannot apply an entry" in docs/operating/incidents.md.
+
+#[test]
+fn a_node_that_cannot_apply_an_entry_rejoins_empty() {
+    let mut cluster = Cluster::failing("unapplied-one", "if (word === 'last' && reduced === 0) throw Error('planted')");
+    append(&cluster.client(0), "one");
+    (0..3).for_each(|at| assert_eq!(cluster.words(at), ["one"]));
+    cluster.snapshot(2);
+    cluster.kill(2);
+    append(&cluster.client(0), "last");
+    // The second start fails on the entry in its own log.
+    for _ in 0..2 {
+        cluster.start(2);
+        cluster.assert_stopped_at_entry(2);
+    }
+    for at in 0..2 {
+        assert_eq!(cluster.words(at), ["one", "last"]);
+        cluster.snapshot(at);
+    }
+    cluster.start_empty(2);
+    cluster.assert_continues();
+}
+
+#[test]
+fn a_majority_that_cannot_apply_an_entry_recovers_from_the_survivor() {
+    let mut cluster = Cluster::failing("unapplied-most", "if (word === 'last' && !isLeader) throw Error('planted')");
+    append(&cluster.client(0), "one");
+    (0..3).for_each(|at| assert_eq!(cluster.words(at), ["one"]));
+    // Only the next leader runs a method after this restart.
+    (0..3).for_each(|at| cluster.kill(at));
+    (0..3).for_each(|at| cluster.start(at));
+    (0..3).for_each(|at| assert_eq!(cluster.words(at), ["one"]));
+    conflux(&["perform", "append", "\"last\"", "--at", &cluster.http[0]], "");
+    let has_applied = |at: &usize| {
+        let client = Client::new([&*cluster.http[*at]]).expect("the address is good");
+        client.state(false).is_ok_and(|read| read.state == json!(["one", "last"]))
+    };
+    let survivor = within(|| (0..3).find(has_applied).ok_or("no node has applied the entry"));
+    (0..3).filter(|at| *at != survivor).for_each(|at| cluster.assert_stopped_at_entry(at));
+    cluster.snapshot(survivor);
+    cluster.recover(survivor, &[]);
+    cluster.assert_continues();
+}
+
+#[test]
+fn an_entry_that_no_node_can_apply_is_recovered_with_a_corrected_reducer() {
+    let mut cluster = Cluster::failing("unapplied-all", "if (word === 'last' && reduced === 0) throw Error('planted')");
+    append(&cluster.client(0), "one");
+    for at in 0..3 {
+        assert_eq!(cluster.words(at), ["one"]);
+        cluster.snapshot(at);
+    }
+    append(&cluster.client(0), "last");
+    // A later entry makes every node store that `last` is committed.
+    append(&cluster.client(0), "next");
+    (0..3).for_each(|at| assert_eq!(cluster.words(at), ["one", "last", "next"]));
+    (0..3).for_each(|at| cluster.kill(at));
+    (0..3).for_each(|at| cluster.start(at));
+    (0..3).for_each(|at| cluster.assert_stopped_at_entry(at));
+    cluster.app = container("words.js");
+    cluster.recover(0, &["--changed"]);
+    cluster.assert_continues();
 }

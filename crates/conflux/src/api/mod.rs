@@ -1,6 +1,7 @@
 //! The public API for applications.
 
 pub(crate) mod builder;
+mod incident;
 pub mod json;
 pub(crate) mod json_node;
 mod json_users;

@@ -1,21 +1,23 @@
 //! Taking backups, snapshots and incidents (captures of snapshot, log and status for replay) of a running node.
 
 use std::path::PathBuf;
-use std::sync::PoisonError;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use conflux_core::{Halt, Index, NodeName};
+use conflux_core::{Container, Halt, Index, NodeName, Store};
 use serde_json::json;
 use tokio::time::Instant;
 
 use crate::Backup;
 use crate::Incident;
-use crate::disk::DiskError;
+use crate::disk::{Contents, DiskError, Journal};
 use crate::incident::{IncidentSnapshot, RecordError};
+use crate::member::Member;
 use crate::node::core::Core;
 use crate::node::read::ReadError;
 use crate::raft::{Recorded, off_task};
+use crate::stop::Stop;
 
 /// Maximum size of the incident file, a capture of snapshot and log, that a node writes when an error stops it.
 const LEFT_BYTES_MAX: u64 = 512 * 1024 * 1024;
@@ -155,6 +157,54 @@ impl Core {
             Err(error) => Err(RecordError::Broken(error.to_string())),
         }
     }
+}
+
+/// Writes the incident of a node that failed on an entry of its own log while it opened, and logs how to continue.
+/// `contents` is what it read from its disk, and `store` is how far it got.
+pub(super) async fn leave_incident_of_start<C: Container>(
+    stop: &Stop,
+    (me, cluster): (Member, u64),
+    (contents, journal): (Contents, Arc<dyn Journal>),
+    store: Store<C>,
+    taken_ms: u64,
+) {
+    let Contents { committed, purged, entries, snapshot, .. } = contents;
+    let mut incident = Incident {
+        taken_ms,
+        program: env!("CARGO_PKG_VERSION").into(),
+        status: format!("{:#}", json!({"id": &*me.name, "stopped": stop.to_string()})),
+        node: me.name.clone(),
+        incarnation: me.incarnation,
+        cluster,
+        generation: store.generation(),
+        container_version: store.container().version(),
+        code: store.code(),
+        index: store.index(),
+        // The engine did not report the last entry that it applied, so there is no state to compare a replay with.
+        digest: None,
+        applied: snapshot.as_ref().and_then(|kept| kept.head.last),
+        committed,
+        purged,
+        snapshot: None,
+        entries,
+    };
+    let disk = journal.clone();
+    let keep = move || -> Result<Option<PathBuf>, DiskError> {
+        let of_log: u64 = incident.entries.iter().map(|entry| entry.bytes.len() as u64).sum();
+        let bytes = of_log.saturating_add(snapshot.as_ref().map_or(0, |kept| kept.bytes.length()));
+        let Some(incidents) = disk.incidents().filter(|_| bytes <= LEFT_BYTES_MAX) else { return Ok(None) };
+        if let Some(kept) = snapshot {
+            let store = kept.bytes.read_all()?;
+            incident.snapshot = Some(IncidentSnapshot { last: kept.head.last, meta: kept.head.meta, store });
+        }
+        incidents.keep(taken_ms, &incident.pieces()).map(Some)
+    };
+    let kept = off_task(&journal, keep).await.map_err(|error| error.to_string());
+    let file = kept.and_then(|kept| kept.map_err(|error| error.to_string())).unwrap_or_else(|why| {
+        tracing::error!("the incident of {me} could not be recorded: {why}");
+        None
+    });
+    tracing::error!("{me} cannot start: {}", stop.explained(file.as_deref()));
 }
 
 fn names(names: &[NodeName]) -> Vec<&str> {

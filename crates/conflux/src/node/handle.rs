@@ -151,7 +151,7 @@ impl Handle {
     /// Stops serving because of a fatal error.
     pub(crate) fn halt(&self, stop: &Stop) {
         if self.begin_halt(stop) {
-            self.say_stopped(stop.to_string());
+            self.say_stopped(stop.explained(None));
         }
     }
 

@@ -10,12 +10,13 @@ use tokio::sync::Notify;
 use crate::base::{process, watch};
 use crate::calls::call_queue::CallQueue;
 use crate::channel::Attachment;
-use crate::disk::Opened;
+use crate::disk::{Contents, Opened};
 use crate::identity::Keeper;
 use crate::member::Member;
 use crate::node::core::Core;
 use crate::node::discovery::peers::Founders;
 use crate::node::discovery::schema::Shapes;
+use crate::node::export::leave_incident_of_start;
 use crate::node::handle::{Handle, Options};
 use crate::node::program::Program;
 use crate::node::propose::sequencer::Sequencer;
@@ -77,8 +78,11 @@ impl<C: Container> Instance<C> {
         wire.set_group(shapes.of_version(local.published.running().source.version).mark);
         // On its first start, a node has no earlier promises to verify.
         let resumes = identity.cluster != 0 && identity.starts > 1;
+        let (entries, snapshot) = (contents.entries.clone(), contents.snapshot.clone());
+        let (committed, purged) = (contents.committed, contents.purged);
+        let for_incident = (Contents { committed, purged, entries, snapshot, ..Contents::default() }, journal.clone());
         let engine = Engine::open(
-            (me, resumes),
+            (me.clone(), resumes),
             &options.timing,
             options.compaction,
             (contents, journal),
@@ -88,7 +92,12 @@ impl<C: Container> Instance<C> {
         )
         .await
         // Prefer the replica's original error to the engine's description of it.
-        .map_err(|stop| local.published.stopped().unwrap_or(stop))?;
+        .map_err(|stop| local.published.stopped().unwrap_or(stop));
+        if let Some(stop) = engine.as_ref().err().filter(|stop| stop.is_at_entry()) {
+            let (store, now) = (local.store().clone(), options.wall_clock.now_ms());
+            leave_incident_of_start(stop, (me, identity.cluster), for_incident, store, now).await;
+        }
+        let engine = engine?;
         #[cfg(feature = "bugs")]
         if bugs::is(Bug::DoubleApplyAfterRestart) {
             local.apply_again();

@@ -20,24 +20,14 @@ impl Core {
             return self.node.halt(stop);
         }
         if self.node.begin_halt(stop) {
-            let (core, stop) = (self.clone(), stop.to_string());
+            let (core, stop) = (self.clone(), stop.clone());
             // Closing waits for this task instead of aborting it.
             process::spawn(async move {
-                let recorded = AssertUnwindSafe(core.leave_incident(&stop)).catch_unwind().await;
-                let reason = match recorded.unwrap_or_else(|_| Err("the recording panicked".into())) {
-                    Ok(file) => {
-                        let file = file.display();
-                        format!(
-                            "{stop}; its data were recorded in {file}: inspect them with `conflux replay {file} \
-                             APP.js`, or with `replay {file}` of a program with its own container"
-                        )
-                    }
-                    Err(why) => {
-                        tracing::error!("the incident of {} could not be recorded: {why}", core.node.me());
-                        stop
-                    }
-                };
-                core.node.say_stopped(reason);
+                let recorded = AssertUnwindSafe(core.leave_incident(&stop.to_string())).catch_unwind().await;
+                let file = recorded.unwrap_or_else(|_| Err("the recording panicked".into())).inspect_err(|why| {
+                    tracing::error!("the incident of {} could not be recorded: {why}", core.node.me());
+                });
+                core.node.say_stopped(stop.explained(file.ok().as_deref()));
             });
         }
     }

@@ -12,7 +12,7 @@ use conflux_core::level::SettledFiles;
 use conflux_core::payload::digest_foreign;
 use conflux_core::snapshot::carries_code;
 use conflux_core::{Applied, Batch, BatchId, Code, Committed, Container, Halt, History, Index, Owed, Store};
-use conflux_core::{Digest, Payload, PayloadError, Upgrade, check_agendas};
+use conflux_core::{Digest, Payload, PayloadError, Upgrade, check_agendas, panics};
 use tokio::time::Instant;
 
 use crate::base::offload::Offload;
@@ -259,7 +259,13 @@ fn batch<C: Container>(
 impl<C: Container> Replica for Local<C> {
     fn apply(&self, proposals: &[Proposal]) -> Result<Vec<Verdict>, Stop> {
         let container = self.store().container().clone();
-        self.applying.run_of(&container, || self.try_apply(proposals)).inspect_err(|stop| self.say(stop))
+        let apply = || panics::caught("applying a committed entry", || self.try_apply(proposals));
+        let applied = self.applying.run_of(&container, apply).unwrap_or_else(|failure| {
+            let mut store = self.store.write().unwrap_or_else(PoisonError::into_inner);
+            self.put_back(&mut store);
+            Err(Halt::Reducer { index: store.index(), failure }.into())
+        });
+        applied.inspect_err(|stop| self.say(stop))
     }
 
     fn can_run(&self, first: &Proposal) -> bool {
@@ -452,8 +458,8 @@ impl<C: Container> Local<C> {
         let history = self.history.lock().unwrap_or_else(PoisonError::into_inner);
         let last = history.last();
         let Some((mut state, path)) = history.path_to(last) else { return };
-        let whole = path.iter().all(|change| change.reduce(store.container(), Arc::make_mut(&mut state)).is_ok());
-        if whole {
+        let replay = || path.iter().all(|change| change.reduce(store.container(), Arc::make_mut(&mut state)).is_ok());
+        if panics::caught("the reducer", replay) == Ok(true) {
             store.put_back(last, state);
         }
     }

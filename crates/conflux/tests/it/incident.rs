@@ -192,3 +192,77 @@ async fn a_node_that_parts_from_the_others_leaves_what_it_held_beside_its_data()
             .any(|entry| { entry.expect("it is there").file_name().to_string_lossy().contains("incident") })
     );
 }
+
+/// Numbers whose batch functions, which stand for a script runtime, panic on 13 and, with `is_faulty`, on applying 7.
+struct Runtime {
+    is_faulty: bool,
+    numbers: Numbers,
+}
+
+impl conflux::Container for Runtime {
+    type State = Vec<u64>;
+    type Method = u64;
+    type Action = u64;
+    type Rejection = conflux::Never;
+
+    fn initial(&self) -> Vec<u64> {
+        Vec::new()
+    }
+
+    fn decide(&self, _: &Vec<u64>, number: u64, _: &conflux::Context<'_>) -> Result<Option<u64>, conflux::Never> {
+        Ok(Some(number))
+    }
+
+    fn reduce(&self, numbers: &mut Vec<u64>, number: &u64, _: &conflux::Context<'_>) {
+        numbers.push(*number);
+    }
+
+    fn decide_batch(
+        &self,
+        numbers: &mut Vec<u64>,
+        batch: &conflux::BatchContext,
+        calls: Vec<conflux::Call<u64>>,
+    ) -> conflux::Decided<Self> {
+        let decisions = self.numbers.decide_batch(numbers, batch, calls).decisions;
+        assert!(!numbers.contains(&13), "planted in deciding");
+        conflux::Decided { decisions, damaged: false }
+    }
+
+    fn reduce_batch(
+        &self,
+        numbers: &mut Vec<u64>,
+        batch: &conflux::BatchContext,
+        actions: &[conflux::Reduction<'_, u64>],
+    ) -> Result<(), conflux::Failure> {
+        self.numbers.reduce_batch(numbers, batch, actions)?;
+        assert!(!self.is_faulty || !numbers.contains(&7), "planted in applying");
+        Ok(())
+    }
+}
+
+#[tokio::test]
+async fn a_panic_of_a_runtime_fails_one_call_or_stops_one_node() {
+    let place = tempfile::tempdir().expect("there is a place for temporary files");
+    let channel = MemoryChannel::new();
+    let builder = |id: &str| {
+        let runtime = Runtime { is_faulty: id == "b", numbers: Numbers::new(|number, _| number) };
+        Node::builder(runtime, id).cluster_size(3).channel(channel.clone()).disk(FileDisk::new(place.path().join(id)))
+    };
+    let nodes = open_each(&["a", "b", "c"], builder).await;
+    nodes[1].linearizable_state().await.expect("they serve");
+    nodes[0].transfer_leadership(Some("a")).await.expect("it has caught up");
+    let [first, planted, last] = [1, 13, 2].map(|number| nodes[0].perform(number).start());
+    let failed = planted.await.expect_err("it panics").to_string();
+    assert!(failed.contains("deciding the call panicked: planted in deciding"), "{failed}");
+    assert!(first.await.is_ok() && last.await.is_ok());
+    assert_eq!(*nodes[1].linearizable_state().await.expect("they serve"), [1, 2]);
+
+    nodes[0].perform(7).await.expect("two of three continue");
+    let why = nodes[1].stopped().await;
+    for part in ["planted in applying", "its data were recorded in ", "To continue: "] {
+        assert!(why.contains(part), "{why}");
+    }
+    assert_eq!(*nodes[1].state(), [1, 2], "readers must not see a partly applied batch");
+    nodes[0].perform(3).await.expect("two of three continue");
+    close(nodes).await;
+}

@@ -134,7 +134,7 @@ pub enum Halt {
     /// The reducer failed on an action that succeeded on the leader.
     #[error(
         "the reducer failed after index {index} on actions that it applied successfully on the leader, so it is not \
-         deterministic: {failure}"
+         deterministic, or conflux has a bug: {failure}"
     )]
     Reducer {
         /// The index before the batch.
