@@ -4,14 +4,15 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conflux::{Node, Payload, Perform, PerformError, Performed, RoomName};
+use conflux::{Node, Payload, Perform, PerformError, RoomName};
 use conflux_script::Method;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use serde::Deserialize;
 use tokio::sync::mpsc::UnboundedReceiver;
 
-use crate::container::JsContainer;
+use crate::barrier::{contain, contain_async};
+use crate::container::{JsContainer, quoted};
 use crate::notifier::Teller;
 use crate::outcome;
 use crate::users::User;
@@ -39,12 +40,11 @@ pub(crate) async fn perform(node: Node<JsContainer>, mut written: UnboundedRecei
                 Some(calls) => performs.extend(begun(&node, &calls)),
                 None => is_open = false,
             },
-            Some((call, performed)) = performs.next(), if !performs.is_empty() => {
-                let mut answers = String::new();
-                outcome::write(&mut answers, call, &performed);
+            Some(mut answers) = performs.next(), if !performs.is_empty() => {
                 for _ in 1..ANSWERS_MAX {
-                    let Some(Some((call, performed))) = performs.next().now_or_never() else { break };
-                    outcome::write(&mut answers, call, &performed);
+                    let Some(Some(answer)) = performs.next().now_or_never() else { break };
+                    answers.push(',');
+                    answers.push_str(&answer);
                 }
                 teller.answer(&node.state(), &answers);
             }
@@ -54,22 +54,28 @@ pub(crate) async fn perform(node: Node<JsContainer>, mut written: UnboundedRecei
 
 /// Parses and starts calls. Each call has two lines. The first has its number, its timeout in milliseconds (0 for the
 /// default) and optional [`CallOptions`] as JSON. The second has its name and arguments as a JSON array.
-fn begun(
-    node: &Node<JsContainer>,
-    written: &str,
-) -> impl Iterator<Item = impl Future<Output = (u32, Performed<JsContainer>)> + use<>> {
+/// Each future returns its call's [`outcome`].
+fn begun(node: &Node<JsContainer>, written: &str) -> impl Iterator<Item = impl Future<Output = String> + use<>> {
     let mut lines = written.lines();
     std::iter::from_fn(move || Some((lines.next()?, lines.next()?)))
         .map(move |(head, call)| {
             let mut parts = head.splitn(3, ' ');
             let mut number = || parts.next().and_then(|part| part.parse::<u32>().ok()).unwrap_or_default();
             let (number, timeout) = (number(), number());
-            let started = describe(node, call, timeout, parts.next()).map(Perform::start);
+            let started = contain("starting", || describe(node, call, timeout, parts.next()).map(Perform::start));
             async move {
-                match started {
-                    Ok(started) => (number, started.await),
-                    Err(reason) => (number, Err(PerformError::NeverProposed { reason })),
-                }
+                let answer = async {
+                    let performed = match started? {
+                        Ok(started) => started.await,
+                        Err(reason) => Err(PerformError::NeverProposed { reason }),
+                    };
+                    let mut answer = String::new();
+                    outcome::write(&mut answer, number, &performed);
+                    Ok(answer)
+                };
+                // The call may have been sent before the panic.
+                let unknown = |why: String| format!(r#"{number},{{"code":"unknown","message":{}}},null"#, quoted(&why));
+                contain_async("awaiting", answer).await.flatten().unwrap_or_else(unknown)
             }
         })
         .collect::<Vec<_>>()

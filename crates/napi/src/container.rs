@@ -17,6 +17,7 @@ use imbl::OrdSet;
 use serde_json::Value;
 
 use crate::answers::{agenda, decision, failure};
+use crate::barrier;
 use crate::job_queue::Ended;
 use crate::program::{Edition, Program};
 use crate::rooms::JsRooms;
@@ -82,6 +83,7 @@ impl JsContainer {
 
     /// Runs a view. The answer is 1 or 0 for whether the view read the user, then one letter for the kind, then JSON.
     fn view(&self, name: &str, state: &JsState, viewer: &Viewer<'_>, arguments: &[Value]) -> Result<String, ViewError> {
+        barrier::trigger("viewing");
         let call = Method::from_call(name, arguments.to_vec()).map_err(|error| ViewError::failed(error.to_string()))?;
         let (room, name, user) = (room_json(viewer.room()), quoted(name), user_json(viewer.peek()));
         let answer = self.ask("view", format_args!("{},{room},{name},{},{user}", state.number(), call.arguments()));
@@ -356,6 +358,7 @@ impl Container for JsContainer {
             std::thread::sleep(PAUSE);
             return Decided { decisions: Vec::new(), damaged: true };
         };
+        barrier::trigger("deciding");
         let (mut decided, mut lines) = (Decided::with_capacity(calls.len()), said.lines());
         decided.damaged = lines.next() != Some("whole");
         for (line, Call { method, .. }) in lines.zip(&calls) {
@@ -377,6 +380,7 @@ impl Container for JsContainer {
         batch: &BatchContext,
         actions: &[Reduction<'_, Action>],
     ) -> Result<(), Failure> {
+        barrier::trigger("applying");
         if let Some(failure) = self.program.failed.get() {
             return Err(failure);
         }

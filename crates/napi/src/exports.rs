@@ -7,13 +7,14 @@ use std::time::Duration;
 use conflux::channel::websocket::{Relay, RelayOptions};
 use conflux::{Failure, Node};
 use futures_util::future::join_all;
-use napi::bindgen_prelude::{Env, Function};
+use napi::bindgen_prelude::{Env, Function, ObjectFinalize};
 use napi_derive::napi;
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::task::{AbortHandle, JoinHandle};
 use tokio::time::{sleep, timeout};
 
+use crate::barrier::{self, contain, contain_async};
 use crate::container::{JsContainer, quoted};
 use crate::job_queue::Queue;
 use crate::notifier::Teller;
@@ -68,7 +69,7 @@ impl Opened {
 }
 
 /// The nodes of one JavaScript thread.
-#[napi]
+#[napi(custom_finalize)]
 pub struct Realm {
     queue: Arc<Queue>,
     nodes: Arc<Mutex<HashMap<u32, Opened>>>,
@@ -77,12 +78,27 @@ pub struct Realm {
     relays: Arc<Mutex<HashMap<u16, Relay>>>,
 }
 
+impl ObjectFinalize for Realm {
+    fn finalize(self, _: Env) -> napi::Result<()> {
+        // The panic hook has printed a panic, and there is no caller to throw it to.
+        let _ = contain("finalize", || drop(self));
+        Ok(())
+    }
+}
+
+/// Plants a panic for the package's tests. It is not part of the public interface.
+#[napi(catch_unwind)]
+#[cfg_attr(test, expect(dead_code, reason = "only Node calls it"))]
+pub fn plant_panic(place: String) {
+    barrier::plant(place);
+}
+
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 async fn close(queue: Arc<Queue>, node: u32, opened: Opened) {
-    opened.close().await;
+    let _ = contain_async("closing", opened.close()).await;
     queue.post(|jobs| jobs.push_str(&format!("[\"closed\",{node}]")));
 }
 
@@ -102,6 +118,13 @@ async fn tell_stop(queue: Arc<Queue>, number: u32, node: Node<JsContainer>) {
     queue.post(|jobs| jobs.push_str(&format!("[\"stopped\",{number},{}]", quoted(&why))));
 }
 
+/// Performs a node's calls. After a panic between calls none would be answered, so the node is closed.
+async fn perform_calls(queue: Arc<Queue>, number: u32, performing: impl Future<Output = ()>) {
+    if let Err(why) = contain_async("performing", performing).await {
+        queue.post(|jobs| jobs.push_str(&format!("[\"broken\",{number},{}]", quoted(&why))));
+    }
+}
+
 #[napi]
 impl Realm {
     /// Creates the job queue and node table for the calling JavaScript thread. `wake` is called whenever there are jobs
@@ -109,42 +132,45 @@ impl Realm {
     ///
     /// # Errors
     /// Fails if Node.js cannot create the thread-safe callback or register the cleanup hook.
-    #[napi(constructor)]
+    #[napi(constructor, catch_unwind)]
     pub fn new(env: Env, wake: Function<'_, (), ()>) -> napi::Result<Realm> {
+        barrier::trigger("new");
         let queue = Arc::new(Queue::new(wake.build_threadsafe_function().weak::<true>().build()?));
         let ending = queue.clone();
         let nodes: Arc<Mutex<HashMap<u32, Opened>>> = Arc::default();
         let open = nodes.clone();
         env.add_env_cleanup_hook((), move |()| {
-            ending.end();
-            // No caller is left to answer. Waiting here frees the disks before the next thread can open them.
-            let closing: Vec<_> = lock(&open).drain().map(|(_, opened)| opened.asked).collect();
-            let closed = join_all(closing.iter().map(|asked| asked.close()));
-            let _ = RUNTIME.block_on(async { timeout(ANSWER_MAX, closed).await });
+            let _ = contain("cleanup", || {
+                ending.end();
+                // No caller is left to answer. Waiting here frees the disks before the next thread can open them.
+                let closing: Vec<_> = lock(&open).drain().map(|(_, opened)| opened.asked).collect();
+                let closed = join_all(closing.iter().map(|asked| asked.close()));
+                let _ = RUNTIME.block_on(async { timeout(ANSWER_MAX, closed).await });
+            });
         })?;
         Ok(Realm { queue, nodes, failed: Arc::default(), relays: Arc::default() })
     }
 
     /// Takes the queued jobs as a JSON array.
-    #[napi]
+    #[napi(catch_unwind)]
     pub fn take(&self) -> Option<String> {
         self.queue.take()
     }
 
     /// Like [`take`](Realm::take), but waits up to 10 seconds for a job.
-    #[napi]
+    #[napi(catch_unwind)]
     pub fn wait(&self) -> Option<String> {
         self.queue.wait(PATIENCE)
     }
 
     /// Delivers JavaScript's result for the job with this `ticket` to the Rust thread that waits for it.
-    #[napi]
+    #[napi(catch_unwind)]
     pub fn answer(&self, ticket: u32, answer: String) {
         self.queue.answer(ticket, answer);
     }
 
     /// Reports that the reducer failed on an action that succeeded on the leader, so the node must stop.
-    #[napi]
+    #[napi(catch_unwind)]
     pub fn fail(&self, node: u32, message: String) {
         if let Some(failed) = lock(&self.failed).get(&node) {
             failed.set(Failure { message, at: None });
@@ -153,7 +179,7 @@ impl Realm {
 
     /// Opens a node with the options in `description` (JSON), under the number `node`. The job `opened` reports the
     /// result.
-    #[napi]
+    #[napi(catch_unwind)]
     pub fn open(&self, node: u32, description: String) {
         let (queue, nodes) = (self.queue.clone(), self.nodes.clone());
         let failed = Arc::new(Failed::default());
@@ -161,7 +187,10 @@ impl Realm {
         lock(&wanted).insert(node, failed.clone());
         RUNTIME.spawn(async move {
             let opened = loop {
-                match options::open((&queue, node), &description, failed.clone()).await {
+                match contain_async("opening", options::open((&queue, node), &description, failed.clone()))
+                    .await
+                    .unwrap_or_else(|why| Err(NotOpened::Wrong(why)))
+                {
                     Ok(opened) => break opened,
                     Err(NotOpened::Unreachable(why)) => {
                         queue.post(|jobs| jobs.push_str(&format!("[\"waits\",{node},{}]", quoted(&why))));
@@ -181,7 +210,8 @@ impl Realm {
             let teller = Arc::new(Teller::new(queue.clone(), node));
             // Send the state before `opened`, so that subscribers see only new changes and not those loaded from disk.
             teller.tell(&opened.state());
-            let performing = RUNTIME.spawn(calls::perform(opened.clone(), written, teller.clone()));
+            let performing = calls::perform(opened.clone(), written, teller.clone());
+            let performing = RUNTIME.spawn(perform_calls(queue.clone(), node, performing));
             let telling = RUNTIME.spawn(tell_stop(queue.clone(), node, opened.clone())).abort_handle();
             let asked = Arc::new(OpenNode::new(opened, teller.clone()));
             let opened = Opened { asked, calls, performing, telling };
@@ -206,26 +236,28 @@ impl Realm {
 
     /// Performs calls in the format that [`perform`](crate::calls) reads. The job `answers` reports their outcomes.
     /// Returns `false` if there is no such node.
-    #[napi]
+    #[napi(catch_unwind)]
     pub fn perform(&self, node: u32, calls: String) -> bool {
+        barrier::trigger("perform");
         lock(&self.nodes).get(&node).is_some_and(|opened| opened.calls.send(calls).is_ok())
     }
 
     /// Requests the node's state including uncommitted actions. The job `provisional` delivers it with this `ticket`.
-    #[napi]
+    #[napi(catch_unwind)]
     pub fn provisional(&self, node: u32, ticket: u32) {
         let queue = self.queue.clone();
         let opened = self.asked(node);
         // This must not run on the JavaScript thread, because the lock holder may be waiting for that thread.
         RUNTIME.spawn(async move {
-            let state = opened.map(|opened| opened.node.provisional_state());
+            // Without a state, JavaScript shows the committed one.
+            let state = opened.and_then(|opened| contain("provisional", || opened.node.provisional_state()).ok());
             let number = state.as_ref().map_or(0, |state| state.number());
             queue.post(|jobs| jobs.push_str(&format!("[\"provisional\",{ticket},{number}]")));
         });
     }
 
     /// Closes a node. The job `closed` reports completion.
-    #[napi]
+    #[napi(catch_unwind)]
     pub fn close(&self, node: u32) {
         lock(&self.failed).remove(&node);
         if let Some(opened) = lock(&self.nodes).remove(&node) {
@@ -237,14 +269,15 @@ impl Realm {
     ///
     /// # Errors
     /// Fails if the request cannot be parsed.
-    #[napi]
+    #[napi(catch_unwind)]
     pub fn ask(&self, node: u32, ticket: u32, question: String) -> napi::Result<()> {
+        barrier::trigger("ask");
         let question: Question =
             serde_json::from_str(&question).map_err(|error| napi::Error::from_reason(error.to_string()))?;
         let (queue, asked) = (self.queue.clone(), self.asked(node));
         RUNTIME.spawn(async move {
             let answer = match asked {
-                Some(asked) => asked.answer(question).await,
+                Some(asked) => contain_async("answering", asked.answer(question)).await.flatten(),
                 None => Err("the node is not open".into()),
             };
             post_answer(&queue, ticket, answer.as_ref().map(|(json, _)| json));
@@ -253,35 +286,37 @@ impl Realm {
     }
 
     /// Creates a new cluster from a backup or a disk. The job `told` delivers the result.
-    #[napi]
+    #[napi(catch_unwind)]
     pub fn recover(&self, node: u32, ticket: u32, request: String) {
         let queue = self.queue.clone();
-        RUNTIME.spawn_blocking(move || post_answer(&queue, ticket, recovery::run((&queue, node), &request).as_ref()));
+        RUNTIME.spawn_blocking(move || {
+            let answer = contain("recovering", || recovery::run((&queue, node), &request)).flatten();
+            post_answer(&queue, ticket, answer.as_ref());
+        });
     }
 
     /// Starts a WebSocket relay for messages between nodes, on a loopback port to which a server in this process
     /// forwards connections. The job `told` delivers the port. `rooms` maps each room to its token; if it is empty, all
     /// rooms are open.
-    #[napi]
+    #[napi(catch_unwind)]
     pub fn relay(&self, ticket: u32, rooms: HashMap<String, String>) {
         let (queue, relays) = (self.queue.clone(), self.relays.clone());
         let new = RelayOptions::new("127.0.0.1:0");
         let options = rooms.into_iter().fold(new, |options, (room, token)| options.room(room, token));
         RUNTIME.spawn(async move {
-            let answer = match Relay::bind(options).await {
-                Ok(relay) => {
-                    let port = relay.local_address().port();
-                    lock(&relays).insert(port, relay);
-                    Ok(port.to_string())
-                }
-                Err(error) => Err(error.to_string()),
+            let bind = async {
+                let relay = Relay::bind(options).await.map_err(|error| error.to_string())?;
+                let port = relay.local_address().port();
+                lock(&relays).insert(port, relay);
+                Ok(port.to_string())
             };
+            let answer = contain_async("relaying", bind).await.flatten();
             post_answer(&queue, ticket, answer.as_ref());
         });
     }
 
     /// Stops the relay on a port.
-    #[napi]
+    #[napi(catch_unwind)]
     pub fn end_relay(&self, port: u16) {
         if let Some(relay) = lock(&self.relays).remove(&port) {
             RUNTIME.spawn(relay.close());

@@ -8,6 +8,7 @@
 //!
 //! | module | purpose |
 //! |-|-|
+//! | `barrier` | keeps panics out of Node |
 //! | `job_queue` | the ordered jobs for the JavaScript thread |
 //! | `state` | numbered handles to states that JavaScript holds |
 //! | `program` | the versions of the container's code that a node can run |
@@ -26,6 +27,7 @@
 //! | `exports` | the functions that JavaScript calls |
 
 mod answers;
+mod barrier;
 mod calls;
 mod container;
 mod effects;

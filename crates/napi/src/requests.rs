@@ -39,6 +39,8 @@ pub(crate) enum Question {
     /// Writes a backup to this file.
     Backup(String),
     Compact,
+    /// Writes an incident, because the reducer failed for this reason. The answer adds the next steps to it.
+    FailedEntry(String),
     RaiseFormatLevel,
     AddMember(String),
     DemoteMember(String),
@@ -170,6 +172,7 @@ impl OpenNode {
                 spawn_blocking(move || write_backup(&backup, &file)).await.map_err(|error| error.to_string())??;
                 Ok(format!("{{\"index\":{index}}}"))
             }
+            Question::FailedEntry(why) => json(&node.record_failed_entry(&why).await),
             Question::Compact => node.compact().await.map(|_| "null".into()).map_err(|error| error.to_string()),
             Question::AddMember(name) => done(node.add_member(&name).await),
             Question::DemoteMember(name) => done(node.demote_member(&name).await),

@@ -196,9 +196,14 @@ class ConfluxNode {
   #send() {
     const calls = this.#written
     this.#written = ''
-    if (calls === '' || realm.native.perform(this.#number, calls)) return
+    let [code, message] = ['closed', 'the node is closed']
+    try {
+      if (calls === '' || realm.native.perform(this.#number, calls)) return
+    } catch (panic) {
+      [code, message] = ['unknown', `internal error: ${panic}`]
+    }
     for (const [head] of calls.matchAll(/^\d+(?= \d)/gm)) {
-      this.#calls.get(Number(head))?.reject(failure('closed', 'the node is closed'))
+      this.#calls.get(Number(head))?.reject(failure(code, message))
       this.#calls.delete(Number(head))
     }
   }
@@ -533,8 +538,14 @@ class ConfluxNode {
     if (this.#phase === 'opening') {
       if (!this.#isAwaited && this.#calls.size === 0) report(`conflux: node ${this.id} cannot open: ${why}`)
       this.#stopping.resolve(why)
-    } else this.stoppedBy(why)
-    this.close()
+      this.close()
+      return
+    }
+    // The application may exit as soon as it hears of the stop, so the incident is written first.
+    this.#ask({ failedEntry: why.toWellFormed() }).catch(() => why).then((explained) => {
+      this.stoppedBy(explained)
+      this.close()
+    })
   }
 
   /**

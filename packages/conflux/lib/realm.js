@@ -376,6 +376,12 @@ class Realm {
     /** @param {number} node @param {string} why */
     stopped: (node, why) => this.#nodes.get(node)?.stoppedBy(why),
 
+    /** The node can no longer perform calls. @param {number} node @param {string} why */
+    broken: (node, why) => {
+      this.#nodes.get(node)?.stoppedBy(why)
+      this.#nodes.get(node)?.close()
+    },
+
     /** @param {number} node */
     closed: (node) => {
       const closed = this.#nodes.get(node)
