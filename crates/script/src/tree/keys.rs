@@ -15,8 +15,9 @@ pub(crate) struct Name<'a> {
 
 impl<'a> Name<'a> {
     pub(crate) fn new(text: &'a [u8]) -> Name<'a> {
+        let (seed, mask) = hashing();
         #[expect(clippy::cast_possible_truncation, reason = "any 32 bits of a hash are a hash")]
-        Name { text, hash: xxh3_64_with_seed(text, seed()) as u32 }
+        Name { text, hash: xxh3_64_with_seed(text, seed) as u32 & mask }
     }
 
     pub(crate) fn text(self) -> &'a [u8] {
@@ -30,15 +31,26 @@ impl<'a> Name<'a> {
     }
 }
 
-/// Returns a per-process hash seed, so that an attacker cannot choose colliding names. It affects only the memory
-/// layout.
-fn seed() -> u64 {
+#[cfg(test)]
+thread_local! {
+    /// Overrides [`hashing`], so that a test can repeat a layout and make names collide.
+    pub(super) static HASHING: std::cell::Cell<Option<(u64, u32)>> = const { std::cell::Cell::new(None) };
+}
+
+/// Returns the seed of the hash, and a mask of the bits that count. Each process has its own seed, so that an attacker
+/// cannot choose colliding names. It affects only the memory layout.
+fn hashing() -> (u64, u32) {
     static SEED: OnceLock<u64> = OnceLock::new();
+    #[cfg(test)]
+    if let Some(hashing) = HASHING.get() {
+        return hashing;
+    }
     #[expect(clippy::disallowed_types, reason = "no order and no result follows from it")]
-    *SEED.get_or_init(|| {
+    let seed = SEED.get_or_init(|| {
         use std::hash::{BuildHasher, RandomState};
         RandomState::new().hash_one(0)
-    })
+    });
+    (*seed, u32::MAX)
 }
 
 /// Parses an integer from 0 to 2^32 - 2 in JavaScript's canonical form.

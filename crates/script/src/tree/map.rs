@@ -3,6 +3,9 @@
 //! Finding or changing a value takes one descent. Each name is stored with its insertion order, which is needed
 //! only to iterate over all properties.
 
+#[cfg(test)]
+mod inspect;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use smallvec::SmallVec;
@@ -211,12 +214,6 @@ impl<V: Clone + Default> Map<V> {
     pub(super) fn any(&self, is_it: &mut impl FnMut(&V) -> bool) -> bool {
         self.root.any(is_it)
     }
-
-    /// Returns the memory used in bytes, excluding what the values point to.
-    #[cfg(test)]
-    pub(super) fn bytes(&self) -> usize {
-        self.root.bytes()
-    }
 }
 
 /// The change of one property between two maps.
@@ -399,17 +396,6 @@ impl<V: Clone + Default> Node<V> {
         match self {
             Node::Leaf(slots) => slots.values().iter().any(is_it),
             Node::Branch(branch) => branch.nodes.iter().any(|node| node.any(is_it)),
-        }
-    }
-
-    #[cfg(test)]
-    fn bytes(&self) -> usize {
-        match self {
-            Node::Leaf(slots) => 24 + 8 + slots.keys().bytes() + size_of_val(slots.values()),
-            Node::Branch(branch) => {
-                let nodes = branch.nodes.iter().map(Node::bytes).sum::<usize>();
-                nodes + size_of::<Branch<V>>() + 8
-            }
         }
     }
 }
