@@ -9,6 +9,7 @@ mod drafts_more;
 mod forms;
 mod limits;
 mod load;
+mod operations;
 mod plain;
 mod redux;
 mod rooms;
