@@ -81,14 +81,14 @@ pub(crate) fn check(root: &Path) -> Result<(), Failure> {
     })
 }
 
-/// Runs the slow tests of the package: generated reducers from `first_seed` on, and tools that take long to build.
+/// Runs the slow tests of the package: generated programs from `first_seed` on, and tools that take long to build.
 pub(crate) fn soak(root: &Path, first_seed: u32) -> Result<(), Failure> {
     let package = root.join(PACKAGE);
     place_built(root, "debug")?;
     let seeds = format!("{first_seed}..{}", u64::from(first_seed) + 50);
     run(
         &package,
-        "node --test --test-name-pattern=generated test/conformance.test.mjs",
+        "node --test --test-name-pattern=generated test/conformance.test.mjs test/generated.test.mjs",
         &[("CONFORMANCE_SEEDS", &seeds)],
     )?;
     with_package(root, |elsewhere, file| test_project(&package.join("tools/slow"), elsewhere, file))

@@ -5,13 +5,13 @@ import os from 'node:os'
 import path from 'node:path'
 import { describe, test } from 'node:test'
 import { FAILING, METHODS, SUCCEEDING, TOOLKIT, TOOLKIT_IMPORTS, USER_METHODS, VIEWS } from './conformance/cases.mjs'
-import { conform } from './conformance/conform.mjs'
+import { assertSame, conform } from './conformance/conform.mjs'
 import { documents } from './conformance/documents.mjs'
-import { generate } from './conformance/generated.mjs'
+import { SEEDS, generate, generateOperations, onPlainValues } from './conformance/generated.mjs'
 import { GUIDES, SESSIONS } from './conformance/guides.mjs'
 import { packed } from './conformance/reducers.mjs'
 import { SCENARIOS, WRONG_EXPORTS, conformScenario } from './conformance/scenarios.mjs'
-import { PACKAGE, productAt } from './conformance/subjects.mjs'
+import { PACKAGE, productAt, restarting } from './conformance/subjects.mjs'
 import { conformUsers } from './conformance/users.mjs'
 
 const codesOf = (steps) => steps.map(({ outcome }) => outcome.code ?? 'action')
@@ -86,12 +86,24 @@ for (const container of documents.filter(({ source }) => Object.values(GUIDES).e
   })
 }
 
-const [firstSeed, endSeed] = (process.env.CONFORMANCE_SEEDS ?? '0..4').split('..').map(Number)
-
-for (let seed = firstSeed; seed < endSeed; seed++) {
+for (const seed of SEEDS) {
   test(`generated reducers, seed ${seed}`, async () => {
     const codes = codesOf(await conform(packed(generate(seed, 150), { period: 10, size: seed % 2 * 300 })))
     assert.ok(codes.filter((code) => code === 'failed').length < codes.length / 2, 'most of them fail, which tests little')
+  })
+}
+
+for (const seed of SEEDS.filter((_, n) => n % 2 === 0)) {
+  test(`generated operations on large collections, seed ${seed}`, async () => {
+    // This limit of sizes keeps a call far below the time limit of scripts.
+    const calls = generateOperations(seed, 80).map(([style, bytes]) => [style, bytes, 700])
+    const source = fs.readFileSync(new URL('conformance/operations.mjs', import.meta.url), 'utf8')
+    const steps = await conform({ source, calls: calls.map((args) => ['run', ...args]), more: { 'a script that restarts': restarting } })
+    for (const [n, { outcome, state }] of steps.entries()) {
+      const plain = onPlainValues(calls[n], steps[n - 1]?.state)
+      if (outcome.code === 'failed') assert.match(plain.action.style, /mixed|throws/, `call ${n} failed`)
+      else assertSame({ ...outcome, state }, plain, `call ${n} differs from V8 on plain values`)
+    }
   })
 }
 

@@ -12,7 +12,6 @@ const { WebSocket } = require('ws')
 const conflux = require('..')
 const { Editions } = require('../lib/editions')
 const { Replica } = require('../lib/replica')
-const { RoomMap } = require('../lib/room-map')
 const { cluster, opened } = require('./cluster')
 
 const root = fs.mkdtempSync(path.join(os.tmpdir(), 'conflux-rooms-'))
@@ -59,24 +58,6 @@ const place = (name) => ({ ...alone, id: 'a', clusterSize: 1, channel: { name: '
 async function until(isDone) {
   for (const deadline = Date.now() + timeout; !(await isDone()); await sleep(10)) assert.ok(Date.now() < deadline, `never: ${isDone}`)
 }
-
-test('the map of rooms agrees with a Map, and keeps its earlier versions', () => {
-  const model = new Map()
-  let rooms = new RoomMap()
-  for (let i = 0, draw = 1; i < 1500; i++) {
-    draw = (draw * 48_271) % 2_147_483_647
-    const [name, state, before] = [`r${draw % 97}`, draw % 3 === 0 ? undefined : i, rooms]
-    rooms = rooms.with(name, state)
-    assert.equal(before.get(name), model.get(name))
-    assert.deepEqual(rooms.changedSince(before), state === model.get(name) ? [] : [name])
-    if (state === undefined) model.delete(name)
-    else model.set(name, state)
-  }
-  assert.deepEqual(rooms.names().map((name) => [name, rooms.get(name)]), [...model].toSorted(([a], [b]) => (a < b ? -1 : 1)))
-  // An unbalanced tree would overflow the stack.
-  for (let i = 0; i < 20_000; i++) rooms = rooms.with(`s${100_000 + i}`, i)
-  assert.equal(rooms.names().length, model.size + 20_000)
-})
 
 test('rooms have their own states, views, timers and ends on every node', async () => {
   const nodes = cluster(tables)

@@ -42,15 +42,15 @@ export const outcomeOf = (performed) => performed.then(
 
 /**
  * `calls` is a list of `[name, ...args]`, or a function that makes one from the container. Returns the reference's outcomes and states.
- * `describe` names a call in errors.
+ * `describe` names a call in errors, and `more` has further subjects.
  */
-export async function conform({ source, name = 'app.mjs', calls, describe = JSON.stringify }, product = productAt(PACKAGE)) {
+export async function conform({ source, name = 'app.mjs', calls, describe = JSON.stringify, more = {} }, product = productAt(PACKAGE)) {
   const directory = fs.mkdtempSync(path.join(os.tmpdir(), 'conflux-conformance-'))
   const file = path.join(directory, name)
   fs.symlinkSync(path.join(PACKAGE, 'node_modules'), path.join(directory, 'node_modules'))
   fs.writeFileSync(file, source)
-  const names = Object.keys(SUBJECTS)
-  const opened = await Promise.allSettled(Object.values(SUBJECTS).map((open) => open(product, file)))
+  const names = Object.keys({ ...SUBJECTS, ...more })
+  const opened = await Promise.allSettled(Object.values({ ...SUBJECTS, ...more }).map((open) => open(product, file)))
   try {
     const subjects = opened.map(({ value, reason }) => value ?? assert.ifError(reason))
     const steps = []

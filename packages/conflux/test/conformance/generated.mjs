@@ -1,17 +1,42 @@
-// Generates bodies of reducers from a seed. They keep the shape of the state, so that most of them succeed in a row.
+// Generates programs from seeds: bodies of reducers, and calls of `operations.mjs`.
+import { initialState, methods, reduce } from './operations.mjs'
 
 const OBJECTS = ['map', 'wide', 'deep.inner']
 const LISTS = ['list', 'rows', 'deep.items']
 const KEYS = ['a', 'b', 'n', 'k39', 'z', '2', '7', '100', 'a/b~c', '']
 
-export function generate(seed, count) {
+const [firstSeed, endSeed] = (process.env.CONFORMANCE_SEEDS ?? '0..4').split('..').map(Number)
+
+export const SEEDS = Array.from({ length: endSeed - firstSeed }, (_, i) => firstSeed + i)
+
+/** Returns a function that draws integers below its argument. */
+export function drawing(seed) {
   let bits = Math.imul(seed + 1, 0x9e37_79b9) | 1
-  const below = (limit) => {
+  return (limit) => {
     bits ^= bits << 13
     bits ^= bits >>> 17
     bits ^= bits << 5
     return (bits >>> 0) % limit
   }
+}
+
+/** Returns the arguments of `count` calls of the method `run` in `operations.mjs`. */
+export function generateOperations(seed, count) {
+  const below = drawing(seed)
+  return Array.from({ length: count }, () => [below(256), Array.from({ length: 6 * (1 + below(1 + below(12))) }, () => below(256))])
+}
+
+const copied = (value) => JSON.parse(JSON.stringify(value))
+
+/** Returns the action of such a call, and the state that it leads to on plain values. The state is `undefined` if the reducer throws on purpose. */
+export function onPlainValues(args, state = initialState) {
+  const action = copied(methods.run({ state: copied(state) }, ...args))
+  return { action, state: action.style === 'throws' ? undefined : copied(reduce(copied(state), action)) }
+}
+
+/** Returns bodies of reducers. They keep the shape of the state, so that most of them succeed in a row. */
+export function generate(seed, count) {
+  const below = drawing(seed)
   const pick = (items) => items[below(items.length)]
   const choose = (...makers) => pick(makers)()
   const key = () => `'${pick(KEYS)}'`

@@ -38,8 +38,7 @@ export function containerOf(file) {
 }
 
 /** `command` can name a Rust program, which has its own container. */
-async function scriptCluster(file, more = [], command = [process.execPath, PROGRAM, 'node', file]) {
-  const data = `${file}.data-${clusters += 1}`
+async function scriptCluster(file, more = [], command = [process.execPath, PROGRAM, 'node', file], data = `${file}.data-${clusters += 1}`) {
   const flags = ['--id', 'a', '--cluster-size', '1', '--data', data, '--listen', '127.0.0.1:0', '--http', '127.0.0.1:0']
   const child = spawn(command[0], [...command.slice(1), ...flags, ...more], { stdio: ['ignore', 'ignore', 'pipe'] })
   const ended = once(child, 'exit')
@@ -69,8 +68,8 @@ const jsonAt = async (url) => (await fetch(url)).json()
 const stateAt = async (url) => (await jsonAt(`${url}/state`)).state
 
 /** The reference: a script, through nothing but its HTTP routes. */
-export async function script(file, flags, command) {
-  const { url, usersUrl, lines, close } = await scriptCluster(file, flags, command)
+export async function script(file, flags, command, data) {
+  const { url, usersUrl, lines, close } = await scriptCluster(file, flags, command, data)
   async function perform(method, args, room) {
     const request = { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify({ method, args, room }) }
     const { action, error } = await (await fetch(`${url}/perform`, request)).json()
@@ -80,12 +79,28 @@ export async function script(file, flags, command) {
     return action.action
   }
   return {
-    perform, usersUrl, close,
+    perform, url, usersUrl, close,
     state: () => stateAt(url),
     rooms: async () => (await jsonAt(`${url}/rooms`)).rooms,
     status: () => jsonAt(`${url}/status`),
     log: () => lines,
   }
+}
+
+/** A script that takes a snapshot and restarts before every 25th call. */
+export async function restarting(_, file) {
+  const open = () => script(file, undefined, undefined, `${file}.data-restarting`)
+  let [node, calls] = [await open(), 0]
+  async function perform(method, args) {
+    if ((calls += 1) % 25 === 0) {
+      const answer = await fetch(`${node.url}/snapshot`, { method: 'POST', headers: { 'content-type': 'application/json' }, body: '{}' })
+      assert.ok(answer.ok, await answer.text())
+      await node.close()
+      node = await open()
+    }
+    return node.perform(method, args)
+  }
+  return { perform, state: () => node.state(), close: () => node.close() }
 }
 
 /** A node inside Node. At the end, its log must lead to the same state in a script, and after a restart. */
