@@ -24,13 +24,17 @@ impl Diff for Tree {
             && let Some(changes) = old.changes(new)
         {
             return changes.into_iter().try_for_each(|(name, change)| match change {
-                Change::Kept(old, new) => patch.at(text(name), |patch| old.diff(new, patch)),
-                Change::Removed => patch.remove(text(name)),
-                Change::Appended(value) => patch.add(text(name), value),
+                Change::Kept(old, new) => patch.at(text(name)?, |patch| old.diff(new, patch)),
+                Change::Removed => patch.remove(text(name)?),
+                Change::Appended(value) => patch.add(text(name)?, value),
             });
         }
         if self.is_object() && after.is_object() {
-            return patch.entries(&self.entries(), &after.entries(), after);
+            let [old, new] = [self, after].map(|tree| {
+                let entries = tree.entries().into_iter().map(|(name, value)| Ok((text(name)?, value)));
+                entries.collect::<Result<Vec<_>, _>>()
+            });
+            return patch.entries(&old?, &new?, after);
         }
         patch.replace(self, after)
     }
@@ -81,13 +85,14 @@ impl Tree {
         }
     }
 
-    fn entries(&self) -> Vec<(&str, &Tree)> {
+    fn entries(&self) -> Vec<(Name<'_>, &Tree)> {
         let mut entries = Vec::with_capacity(self.len());
-        self.each_property(|name, value| entries.push((text(name), value)));
+        self.each_property(|name, value| entries.push((name, value)));
         entries
     }
 }
 
-fn text(name: Name<'_>) -> &str {
-    std::str::from_utf8(name.text()).expect("keys are checked when they enter a tree")
+/// Fails for a key with a lone surrogate, which a log of an earlier release can leave in a state. No patch can name it.
+fn text(name: Name<'_>) -> Result<&str, TooLarge> {
+    std::str::from_utf8(name.text()).map_err(|_| TooLarge)
 }

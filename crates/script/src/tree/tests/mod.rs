@@ -9,7 +9,7 @@ use conflux_core::Random;
 use conflux_core::json_patch::{Diff, patch_between};
 use serde_json::Value;
 
-use super::{Tree, json};
+use super::{Name, Tree, json};
 
 /// A plain collection of numbers that a tree is compared with.
 trait Model: Clone {
@@ -141,6 +141,20 @@ fn the_last_of_two_with_one_name_counts() {
     let expected: Vec<_> =
         (0..60).map(|nth| format!(r#""k{nth}":{}"#, if nth < 40 { nth + 60 } else { nth })).collect();
     assert_eq!(shown(&read(&format!("{{{}}}", many.trim_end_matches(',')))), format!("{{{}}}", expected.join(",")));
+}
+
+#[test]
+fn a_key_that_is_not_utf8_has_no_patch() {
+    for size in [1, 40] {
+        let mut before = read("{}");
+        (0..size).for_each(|nth| before.put(Name::new(format!("k{nth}").as_bytes()), number(nth)));
+        let [one, other] = [(); 2].map(|()| {
+            let mut after = before.clone();
+            after.put(Name::new(b"\xed\xa0\x80"), Tree::Null);
+            after
+        });
+        assert!(patch_between(&before, &one).is_none() && one.has_same_json(&other));
+    }
 }
 
 #[test]
