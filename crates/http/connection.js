@@ -308,7 +308,7 @@ export const socketUrlOf = (url) => `${url.protocol.replace('http', 'ws')}//${ur
 /** Returns why a value is not the name of a room, or `null` if it is one. @param {unknown} room */
 export function roomProblem(room) {
   const isText = typeof room === 'string'
-  if (isText && room.isWellFormed() && /^\P{Cc}+$/u.test(room) && fits(room, ROOM_BYTES_MAX) && !room.includes('$serde_json::')) return null
+  if (isText && room.isWellFormed() && /^\P{Cc}+$/u.test(room) && fits(room, ROOM_BYTES_MAX) && !room.startsWith('$serde_json::')) return null
   const got = isText ? JSON.stringify(room.slice(0, 140)) : room === null ? 'null' : typeof room
   return `a room's name must be text of 1 to ${ROOM_BYTES_MAX} bytes without control characters, got ${got}`
 }

@@ -198,7 +198,7 @@ export class SocketTransport {
 
   /** The socket has no request ids. And a call that a node cannot read would close it, whereas HTTP refuses that call alone. @param {Entry} entry */
   #needsHttp({ call: { name, args, requestId }, body }) {
-    if (requestId !== '' || !fits(name, NAME_BYTES_MAX) || body.includes('$serde_json::private::')) return true
+    if (requestId !== '' || !fits(name, NAME_BYTES_MAX)) return true
     try {
       copied([name, args], '')
     } catch {

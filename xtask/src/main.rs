@@ -11,6 +11,8 @@ mod documents;
 mod examples;
 mod imports;
 mod instructions;
+#[cfg(test)]
+mod json_readers;
 mod licenses;
 mod npm;
 mod npm_parts;

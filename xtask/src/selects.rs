@@ -13,7 +13,10 @@ const FOLDERS: [&str; 4] = ["crates/core", "crates/conflux", "crates/script", "c
 pub(crate) fn check(root: &Path) -> Result<(), Failure> {
     let (mut count, mut found) = (0, Vec::new());
     for folder in FOLDERS {
-        look(root, &root.join(folder), &mut count, &mut found)?;
+        each_source(root, &root.join(folder), &mut |name, text| {
+            count += text.matches(SELECT).count();
+            found.extend(unbiased(text).into_iter().map(|line| format!("  {name}:{line}")));
+        })?;
     }
     if !found.is_empty() {
         return Err(format!(
@@ -25,7 +28,8 @@ pub(crate) fn check(root: &Path) -> Result<(), Failure> {
     Ok(())
 }
 
-fn look(root: &Path, folder: &Path, count: &mut usize, found: &mut Vec<String>) -> Result<(), Failure> {
+/// Calls `look` with the relative path and the text of each Rust file below `folder`.
+pub(crate) fn each_source(root: &Path, folder: &Path, look: &mut dyn FnMut(&str, &str)) -> Result<(), Failure> {
     let failed = |error: std::io::Error| format!("{}: {error}", folder.display());
     let mut paths = Vec::new();
     for entry in fs::read_dir(folder).map_err(failed)? {
@@ -34,12 +38,9 @@ fn look(root: &Path, folder: &Path, count: &mut usize, found: &mut Vec<String>) 
     paths.sort();
     for path in paths {
         if path.is_dir() {
-            look(root, &path, count, found)?;
+            each_source(root, &path, look)?;
         } else if path.extension().is_some_and(|extension| extension == "rs") {
-            let text = read(&path)?;
-            *count += text.matches(SELECT).count();
-            let name = path.strip_prefix(root).unwrap_or(&path).display().to_string();
-            found.extend(unbiased(&text).into_iter().map(|line| format!("  {name}:{line}")));
+            look(&path.strip_prefix(root).unwrap_or(&path).display().to_string(), &read(&path)?);
         }
     }
     Ok(())

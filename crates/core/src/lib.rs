@@ -68,6 +68,7 @@ pub use base::long;
 #[doc(hidden)]
 pub use base::on_copy;
 pub use base::panics;
+pub use base::plain_json;
 pub use base::text;
 pub use leader::fork;
 #[doc(hidden)]

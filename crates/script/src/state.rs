@@ -103,7 +103,7 @@ impl Payload for ScriptState {
     }
 
     fn to_json(&self) -> Result<Value, PayloadError> {
-        serde_json::from_str(&self.json()?).map_err(PayloadError::new)
+        conflux_core::plain_json::from_str(&self.json()?).map_err(PayloadError::new)
     }
 
     fn write_json(&self, text: &mut Vec<u8>) -> Result<(), PayloadError> {

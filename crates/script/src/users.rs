@@ -75,7 +75,7 @@ impl ViewHeap {
         }
         let failed = |failure| ViewError::Failed(placed(failure, place));
         let viewed = result.map_err(|cut| failed(cut.into_failure(&format!("the view {name}"), &self.options)))?;
-        viewed.json.map_err(|line| match line.strip_prefix('R').map(serde_json::from_str) {
+        viewed.json.map_err(|line| match line.strip_prefix('R').map(conflux_core::plain_json::from_str) {
             Some(Ok(rejection)) => ViewError::Rejected(rejection),
             _ => failed(failure(&line)),
         })

@@ -28,7 +28,7 @@ impl Bundle {
             Ok(output) if !output.status.success() => {
                 Err(failed(String::from_utf8_lossy(&output.stderr).trim().into()))
             }
-            Ok(output) => serde_json::from_slice(&output.stdout).map_err(|error| failed(error.to_string())),
+            Ok(output) => conflux::plain_json::from_slice(&output.stdout).map_err(|error| failed(error.to_string())),
         })
     }
 }

@@ -158,7 +158,7 @@ pub(crate) fn describe(path: &Path, incident: &Incident) {
     };
     let (taken, program) = (utc(incident.taken_ms), &incident.program);
     tell!("{}: node {:?} of {cluster}, taken {taken} by conflux {program}", path.display(), &*incident.node);
-    let status: Value = serde_json::from_str(&incident.status).unwrap_or_default();
+    let status: Value = conflux::plain_json::from_str(&incident.status).unwrap_or_default();
     if let Some(why) = status["stopped"].as_str() {
         tell!("  it stopped: {}", shown(why));
     }
@@ -527,7 +527,7 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
         };
         let mut text = Vec::new();
         rooms.write_room(state, room, &mut text).map_err(|error| error.to_string())?;
-        serde_json::from_slice(&text).map_err(|error| error.to_string())
+        conflux::plain_json::from_slice(&text).map_err(|error| error.to_string())
     }
 
     fn not_reached(&self, to: u64, reached: Index) -> Refusal {

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use conflux::digits::too_long;
+use conflux::plain_json::Literal;
 use conflux::text::NotText;
 use conflux_core::room_access::NEEDS_ROOM;
 use conflux_core::{CallError, Caller};
@@ -208,14 +209,14 @@ impl Request {
         }
         let mut arguments = Vec::new();
         let values = json::arguments(rest, 0).map_err(|error| LineError::Deep { method: method.into(), error })?;
-        let mut values = values.into_iter::<Value>();
+        let mut values = values.into_iter::<Literal<Value>>();
         loop {
             let before = values.byte_offset();
             let value = values.next();
             let nth = arguments.len() + 1;
             match value {
                 None => return Ok(Request { method: method.into(), arguments }),
-                Some(Ok(value)) => {
+                Some(Ok(Literal(value))) => {
                     let end = values.byte_offset();
                     match rest[end..].chars().next() {
                         Some(',') => return Err(LineError::Comma { method: method.into(), nth, column: column(end) }),

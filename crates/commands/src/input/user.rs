@@ -37,7 +37,7 @@ pub(super) fn split_user(text: &str) -> Result<(Caller, &str), String> {
 
 /// Parses the JSON value at the start of `text`, and returns it and the rest.
 pub(super) fn split_json<T: DeserializeOwned>(text: &str) -> Result<(T, &str), String> {
-    let mut values = serde_json::Deserializer::from_str(text).into_iter::<T>();
+    let mut values = serde_json::Deserializer::from_str(text).into_iter::<conflux::plain_json::Literal<T>>();
     let value = values.next().ok_or("it is missing")?.map_err(|error| {
         // The parser's position is not a column of the line.
         let reason = error.to_string();
@@ -46,6 +46,6 @@ pub(super) fn split_json<T: DeserializeOwned>(text: &str) -> Result<(T, &str), S
     let (json, rest) = text.split_at(values.byte_offset());
     match too_long(json) {
         Some(number) => Err(format!("JSON readers lose the last digits of {}: quote it", shortened(number, 60))),
-        None => Ok((value, rest)),
+        None => Ok((value.0, rest)),
     }
 }

@@ -208,7 +208,7 @@ fn has_json_type(request: &Request) -> bool {
 }
 
 fn parse_control(body: &[u8]) -> Result<Control, String> {
-    match serde_json::from_slice::<Control>(body) {
+    match conflux::plain_json::from_slice::<Control>(body) {
         Ok(Control::Delay { ms }) => check_delay(ms).map(|ms| Control::Delay { ms }),
         Ok(control) => Ok(control),
         Err(error) => Err(format!("the body is invalid: {error}; expected {CONTROL_FORMS}")),

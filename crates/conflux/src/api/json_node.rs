@@ -136,7 +136,10 @@ impl<C: Container> Node<C> {
     fn shown(&self, state: &Snapshot<C::State>) -> (Index, Value) {
         let text = self.room.as_ref().and_then(|room| room_text(&*self.container(), state, Some(room)));
         let unprintable = |error: serde_json::Error| serde_json::json!({ "unprintable": error.to_string() });
-        let value = text.map_or_else(|| json(&**state), |text| serde_json::from_str(&text).unwrap_or_else(unprintable));
+        let value = text.map_or_else(
+            || json(&**state),
+            |text| conflux_core::plain_json::from_str(&text).unwrap_or_else(unprintable),
+        );
         (state.index(), value)
     }
 

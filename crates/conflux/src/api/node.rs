@@ -164,7 +164,8 @@ impl<C: Container> Node<C> {
         let present = self.local().present();
         check_room(&*present.container, room).map_err(ViewError::failed)?;
         let json = present.container.users().run_in(room, name, &present.state, caller, arguments).value?;
-        serde_json::from_str(&json).map_err(|error| ViewError::failed(format!("the view cannot be read: {error}")))
+        conflux_core::plain_json::from_str(&json)
+            .map_err(|error| ViewError::failed(format!("the view cannot be read: {error}")))
     }
 
     /// Looks up the outcome of a call by its request id. The call may have been made on any node.

@@ -301,7 +301,8 @@ impl Regression {
         // Editors leave empty lines at the end.
         let mut lines = text.trim_end().lines().enumerate().map(|(nth, line)| {
             let of_line = |error| RegressionError::Line { path: path.to_owned(), line: nth + 1, error };
-            let object: Map<String, Value> = serde_json::from_str(line).map_err(|error| of_line(error.to_string()))?;
+            let object: Map<String, Value> =
+                conflux_core::plain_json::from_str(line).map_err(|error| of_line(error.to_string()))?;
             let expected = Expected::parse(&object).map_err(of_line)?;
             Ok::<_, RegressionError>((object.get("replay").and_then(Value::as_str).map(str::to_owned), expected))
         });

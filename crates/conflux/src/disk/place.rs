@@ -109,7 +109,8 @@ impl DiskIdentity {
         if format!("{:08x}\n", crc32fast::hash(line.as_bytes())) != checksum {
             return Err(damaged("its checksum does not match"));
         }
-        let value: Value = serde_json::from_str(line).map_err(|_| damaged("its first line is not valid JSON"))?;
+        let value: Value =
+            conflux_core::plain_json::from_str(line).map_err(|_| damaged("its first line is not valid JSON"))?;
         match value["format"].as_u64() {
             Some(format) if format == u64::from(VERSION) => {}
             Some(format) => {

@@ -69,7 +69,8 @@ impl EffectCall {
     /// # Errors
     /// Fails if they are not a `T`. The attempt is then retried, so that a corrected program can still run the effect.
     pub fn arguments<T: DeserializeOwned>(&self) -> Result<T, EffectError> {
-        serde_json::from_str(&self.arguments).map_err(|error| EffectError::retry(format!("wrong arguments: {error}")))
+        conflux_core::plain_json::from_str(&self.arguments)
+            .map_err(|error| EffectError::retry(format!("wrong arguments: {error}")))
     }
 
     /// Returns the effect's arguments as JSON text.

@@ -150,7 +150,9 @@ impl<'a> Round<'a> {
         let (room, name, arguments) = &*key.0;
         let (rendered, is_shared) = match caller {
             Some(caller) => {
-                let Ok(arguments) = serde_json::from_str::<Vec<Value>>(arguments) else { return (failed(), false) };
+                let Ok(arguments) = conflux_core::plain_json::from_str::<Vec<Value>>(arguments) else {
+                    return (failed(), false);
+                };
                 let run = self.state.run(room.as_ref(), name, caller, &arguments);
                 (render(name, run.value, account), run.is_shared)
             }

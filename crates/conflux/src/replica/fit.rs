@@ -28,7 +28,7 @@ pub(crate) fn missing_fields<C: Container>(store: &Store<C>, new: &C, converted:
     // A room that does not exist has the initial state.
     let any_room = RoomName::new("any").expect("the name is valid");
     let [earlier, initial] = [&**store.container(), new].map(|it| match of_room(it, &it.initial(), &any_room) {
-        Some(text) => serde_json::from_str(&text).unwrap_or_default(),
+        Some(text) => conflux_core::plain_json::from_str(&text).unwrap_or_default(),
         None => it.initial().to_json().unwrap_or_default(),
     });
     if earlier == initial || store.goes_back_to(new) {

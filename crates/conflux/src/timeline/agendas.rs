@@ -66,7 +66,8 @@ fn describe<M: Payload + 'static>(
     effects.sort_by_cached_key(|effect| progress_of(effect).is_none_or(|(_, problem)| problem.is_none()));
     let effect = |effect: &Effect<M>| {
         let (attempts, problem) = progress_of(effect).cloned().unzip();
-        let args = serde_json::from_str(&effect.arguments).unwrap_or_else(|_| effect.arguments.as_str().into());
+        let args =
+            conflux_core::plain_json::from_str(&effect.arguments).unwrap_or_else(|_| effect.arguments.as_str().into());
         OpenEffect {
             id: effect.id.to_string(),
             kind: effect.kind.to_string(),

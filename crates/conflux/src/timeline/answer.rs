@@ -54,10 +54,12 @@ pub struct CallResult {
     /// The kind of result.
     pub outcome: CallOutcome,
     /// The action, without its room. The removal of a room is `{"removed": true}`.
+    #[serde(default, deserialize_with = "conflux_core::plain_json::deserialize")]
     pub action: Option<Value>,
     /// The reason for a rejection or failure, or the note of an upgrade.
     pub reason: Option<String>,
     /// The rejection as JSON.
+    #[serde(default, deserialize_with = "conflux_core::plain_json::deserialize")]
     pub rejection: Option<Value>,
 }
 

@@ -208,7 +208,7 @@ impl<C: Container> Past<C> {
         let run = container.users().run_in(room.as_ref(), &query.view, &state, &caller, &query.args);
         let (outcome, value, reason) = match run
             .value
-            .and_then(|json| serde_json::from_str(&json).map_err(|it| ViewError::failed(it.to_string())))
+            .and_then(|json| conflux_core::plain_json::from_str(&json).map_err(|it| ViewError::failed(it.to_string())))
         {
             Ok(value) => ("value", value, None),
             Err(ViewError::Rejected(rejection)) => ("rejected", Value::Null, Some(rejection.to_string())),

@@ -279,7 +279,8 @@ impl<S: 'static, M: 'static> Users<S, M> {
 
 /// Reads a view's arguments. Without any, `A` may be a type that is read from `null`, such as `()` or an `Option`.
 fn parse_arguments<A: DeserializeOwned>(arguments: &[Value]) -> serde_json::Result<A> {
-    let (from_array, from_null) = (|| A::deserialize(Value::from(arguments)), || A::deserialize(Value::Null));
+    let (from_array, from_null) =
+        (|| crate::base::plain_json::from_value(arguments.into()), || A::deserialize(Value::Null));
     match arguments {
         // Trying an array first would format an error for each run of a view that takes `()`.
         [] if size_of::<A>() == 0 => from_null().or_else(|_| from_array()),

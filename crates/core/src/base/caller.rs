@@ -57,7 +57,7 @@ impl Caller {
             return Err(CallerError(format!("the claims have {bytes} bytes; at most {CLAIMS_BYTES_MAX} are allowed")));
         }
         // Check what the leader will check, because it drops a whole message that it cannot decode.
-        serde_json::from_str::<Map<String, Value>>(&json)
+        crate::base::plain_json::from_str::<Map<String, Value>>(&json)
             .map_err(|error| CallerError(format!("the claims cannot be read back: {error}")))?;
         Ok(Caller::of(self.id(), &json))
     }
@@ -75,7 +75,7 @@ impl Caller {
     /// Returns the user's claims. For a JSON Web Token, they are its payload.
     #[must_use]
     pub fn claims(&self) -> &Map<String, Value> {
-        self.0.claims.get_or_init(|| serde_json::from_str(&self.0.claims_json).unwrap_or_default())
+        self.0.claims.get_or_init(|| crate::base::plain_json::from_str(&self.0.claims_json).unwrap_or_default())
     }
 
     /// Returns the claims as the text of a JSON object.
@@ -181,7 +181,10 @@ impl UserCall {
 pub(crate) fn decode_caller(reader: &mut Reader<'_>) -> Result<Caller, CodecError> {
     let id = reader.text("a caller", ID_BYTES_MAX)?;
     let claims = reader.text("a caller's claims", CLAIMS_BYTES_MAX)?;
-    if id.is_empty() || !claims.starts_with('{') || serde_json::from_str::<serde::de::IgnoredAny>(claims).is_err() {
+    if id.is_empty()
+        || !claims.starts_with('{')
+        || crate::base::plain_json::from_str::<serde::de::IgnoredAny>(claims).is_err()
+    {
         return Err(CodecError::invalid("a caller", "an empty id, or claims that are not a JSON object"));
     }
     Ok(Caller::of(id, claims))

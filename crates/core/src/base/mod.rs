@@ -1,5 +1,6 @@
 //! Identifiers, codecs and text helpers that all other folders use.
 
+pub(crate) mod adapter;
 #[doc(hidden)]
 pub mod bugs;
 pub(crate) mod caller;
@@ -13,6 +14,8 @@ pub mod long;
 pub mod on_copy;
 pub mod panics;
 pub(crate) mod payload_error;
+pub mod plain_json;
 pub(crate) mod random;
+pub(crate) mod reserved_keys;
 pub(crate) mod room;
 pub mod text;

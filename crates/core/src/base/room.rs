@@ -34,7 +34,7 @@ impl RoomName {
             let bytes = name.len();
             return Err(RoomNameError(format!("a room's name must have 1 to {NAME_BYTES_MAX} bytes, got {bytes}")));
         }
-        // Names are keys in the state's JSON, and serde_json misreads an object with one of its private keys.
+        // A node of an earlier release cannot decode an action whose room has this prefix, and would stop.
         if name.contains(char::is_control) || name.starts_with("$serde_json::") {
             return Err(RoomNameError(format!(
                 "the room's name {name:?} has a control character or a reserved prefix"

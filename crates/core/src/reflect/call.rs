@@ -6,6 +6,7 @@ use serde::de::{
 };
 use serde_json::Value;
 
+use crate::base::plain_json;
 use crate::base::text::shortened;
 
 /// The name of a type, field or variant, as serde provides it.
@@ -158,7 +159,7 @@ impl<'de> VariantAccess<'de> for Call<'_> {
     fn newtype_variant_seed<T: DeserializeSeed<'de>>(mut self, seed: T) -> Result<T::Value, Error> {
         self.expect(1)?;
         let argument = self.arguments.pop().expect("one argument was counted");
-        seed.deserialize(argument).map_err(de::Error::custom)
+        plain_json::with_seed(seed, argument).map_err(de::Error::custom)
     }
 
     fn tuple_variant<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value, Error> {
@@ -192,7 +193,7 @@ impl<'de> SeqAccess<'de> for Positional {
         let Some(value) = self.arguments.next() else { return Ok(None) };
         self.nth += 1;
         let named = |error| de::Error::custom(format!("argument {}: {error}", self.nth));
-        seed.deserialize(value).map(Some).map_err(named)
+        plain_json::with_seed(seed, value).map(Some).map_err(named)
     }
 
     fn size_hint(&self) -> Option<usize> {
@@ -218,7 +219,7 @@ impl<'de> MapAccess<'de> for Named {
 
     fn next_value_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<T::Value, Error> {
         let (name, value) = self.value.take().expect("a value is asked for after its key");
-        seed.deserialize(value).map_err(|error| de::Error::custom(format!("argument `{name}`: {error}")))
+        plain_json::with_seed(seed, value).map_err(|error| de::Error::custom(format!("argument `{name}`: {error}")))
     }
 }
 

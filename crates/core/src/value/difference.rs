@@ -4,11 +4,10 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use serde::Deserialize;
-use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::Value;
-use serde_json::value::RawValue;
 
+#[doc(hidden)]
+pub use crate::base::plain_json::{entries, items};
 use crate::base::text::shortened;
 use crate::value::stack::deep;
 
@@ -68,7 +67,7 @@ pub fn paths_that_differ(a: &Value, b: &Value) -> Vec<Difference> {
 #[must_use]
 pub fn paths_in_texts(a: &str, b: &str) -> Vec<Difference> {
     let value = |text: Cow<'_, str>| {
-        let parsed = (text.len() <= PARSED_BYTES_MAX).then(|| serde_json::from_str(&text).ok()).flatten();
+        let parsed = (text.len() <= PARSED_BYTES_MAX).then(|| crate::base::plain_json::from_str(&text).ok()).flatten();
         parsed.unwrap_or_else(|| shortened(&text, SHOWN_CHARS).into())
     };
     let parse =
@@ -146,35 +145,6 @@ fn find_missing(path: &str, earlier: &Value, initial: &Value, state: &str, found
             (None, _) => {}
         }
     }
-}
-
-/// Splits a JSON array into the texts of its items.
-#[doc(hidden)]
-#[must_use]
-pub fn items(text: &str) -> Option<Vec<&str>> {
-    Some(serde_json::from_str::<Vec<&RawValue>>(text).ok()?.into_iter().map(RawValue::get).collect())
-}
-
-/// Splits the text of an object into its keys and the texts of their values.
-#[doc(hidden)]
-#[must_use]
-pub fn entries(text: &str) -> Option<Vec<(Cow<'_, str>, &str)>> {
-    #[derive(Deserialize)]
-    struct Key<'a>(#[serde(borrow)] Cow<'a, str>);
-    struct Entries;
-    impl<'a> Visitor<'a> for Entries {
-        type Value = Vec<(Cow<'a, str>, &'a str)>;
-
-        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            f.write_str("an object")
-        }
-
-        fn visit_map<M: MapAccess<'a>>(self, mut map: M) -> Result<Self::Value, M::Error> {
-            let entries = std::iter::from_fn(|| map.next_entry::<Key<'a>, &RawValue>().transpose());
-            entries.map(|entry| entry.map(|(Key(key), text)| (key, text.get()))).collect()
-        }
-    }
-    serde_json::Deserializer::from_str(text).deserialize_map(Entries).ok()
 }
 
 fn compare(path: &mut String, a: &Value, b: &Value, found: &mut Vec<Difference>) {

@@ -11,12 +11,12 @@ use std::fmt;
 
 use rmp_serde::MSGPACK_EXT_STRUCT_NAME;
 use serde::de::value::{BytesDeserializer, SeqAccessDeserializer};
-use serde::de::{
-    self, DeserializeSeed, Deserializer, EnumAccess, IntoDeserializer, MapAccess, SeqAccess, VariantAccess, Visitor,
-};
+use serde::de::{self, DeserializeSeed, Deserializer, IntoDeserializer, SeqAccess, Visitor};
 use serde::{Deserialize, Serialize, Serializer, ser};
 
-use crate::reflect::call::{Name, Names};
+use crate::base::adapter::{Format, Through};
+use crate::base::reserved_keys;
+use crate::reflect::call::Name;
 
 /// The extension type, ASCII "N". Non-negative types are reserved for applications.
 const ABSENT: i8 = 0x4e;
@@ -40,18 +40,20 @@ pub(crate) struct Written<'a, T: ?Sized> {
     value: &'a T,
     /// The number of directly enclosing options.
     around: u8,
+    /// Whether the value is a key of a map.
+    is_key: bool,
 }
 
 impl<'a, T: ?Sized> Written<'a, T> {
     pub(crate) fn new(value: &'a T) -> Self {
-        Written { value, around: 0 }
+        Written { value, around: 0, is_key: false }
     }
 }
 
 impl<T: Serialize + ?Sized> Serialize for Written<'_, T> {
     #[inline]
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        self.value.serialize(Writer { serializer, around: self.around })
+        self.value.serialize(Writer { serializer, around: self.around, is_key: self.is_key })
     }
 }
 
@@ -86,6 +88,7 @@ impl<'de> Deserialize<'de> for Bytes<Vec<u8>> {
 struct Writer<S> {
     serializer: S,
     around: u8,
+    is_key: bool,
 }
 
 impl<S: Serializer> Writer<S> {
@@ -135,7 +138,15 @@ impl<S: Serializer> Serializer for Writer<S> {
     write_scalars! {
         serialize_bool bool, serialize_i8 i8, serialize_i16 i16, serialize_i32 i32, serialize_i64 i64, serialize_i128 i128,
         serialize_u8 u8, serialize_u16 u16, serialize_u32 u32, serialize_u64 u64, serialize_u128 u128, serialize_f32 f32,
-        serialize_f64 f64, serialize_char char, serialize_str &str, serialize_bytes &[u8], serialize_unit_struct &'static str,
+        serialize_f64 f64, serialize_char char, serialize_bytes &[u8], serialize_unit_struct &'static str,
+    }
+
+    #[inline]
+    fn serialize_str(self, text: &str) -> Result<S::Ok, S::Error> {
+        if self.is_key && reserved_keys::marks_numbers(text) {
+            return self.serializer.serialize_bytes(text.as_bytes());
+        }
+        self.serializer.serialize_str(text)
     }
 
     #[inline]
@@ -153,7 +164,7 @@ impl<S: Serializer> Serializer for Writer<S> {
         if self.around == AROUND_MAX {
             return Err(ser::Error::custom(format!("there are more than {AROUND_MAX} options around each other")));
         }
-        self.serializer.serialize_some(&Written { value, around: self.around + 1 })
+        self.serializer.serialize_some(&Written { value, around: self.around + 1, is_key: false })
     }
 
     #[inline]
@@ -164,7 +175,7 @@ impl<S: Serializer> Serializer for Writer<S> {
     #[inline]
     fn serialize_newtype_struct<T: Serialize + ?Sized>(self, name: Name, value: &T) -> Result<S::Ok, S::Error> {
         // A newtype is encoded as its contents, so the option count carries over.
-        self.serializer.serialize_newtype_struct(name, &Written { value, around: self.around })
+        self.serializer.serialize_newtype_struct(name, &Written { value, around: self.around, is_key: self.is_key })
     }
 
     #[inline]
@@ -221,7 +232,27 @@ macro_rules! write_parts {
 write_parts! {
     SerializeSeq serialize_element(), SerializeTuple serialize_element(), SerializeTupleStruct serialize_field(),
     SerializeTupleVariant serialize_field(), SerializeStruct serialize_field(name),
-    SerializeStructVariant serialize_field(name), SerializeMap serialize_key() serialize_value(),
+    SerializeStructVariant serialize_field(name),
+}
+
+impl<S: ser::SerializeMap> ser::SerializeMap for Parts<S> {
+    type Ok = S::Ok;
+    type Error = S::Error;
+
+    #[inline]
+    fn serialize_key<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), S::Error> {
+        self.0.serialize_key(&Written { value, around: 0, is_key: true })
+    }
+
+    #[inline]
+    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), S::Error> {
+        self.0.serialize_value(&Written::new(value))
+    }
+
+    #[inline]
+    fn end(self) -> Result<S::Ok, S::Error> {
+        self.0.end()
+    }
 }
 
 /// Deserializes a value, restoring nested options such as `Some(None)`. The input reader must keep `last` set to the
@@ -230,179 +261,25 @@ pub(crate) fn read<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
     deserializer: D,
     last: &Cell<u8>,
 ) -> Result<T, D::Error> {
-    T::deserialize(Through { it: deserializer, last })
+    T::deserialize(Through { it: deserializer, format: last })
 }
 
-/// Wraps a serde deserializer, accessor or seed, so that nested options are restored at every depth.
-struct Through<'l, T> {
-    it: T,
-    last: &'l Cell<u8>,
-}
-
-macro_rules! read_by {
-    ($($method:ident($($name:ident: $type:ty),*)),* $(,)?) => {
-        $(fn $method<V: Visitor<'de>>(self, $($name: $type,)* visitor: V) -> Result<V::Value, D::Error> {
-            self.it.$method($($name,)* Visiting { visitor, last: self.last, is_any: false })
-        })*
-    };
-}
-
-impl<'de, D: Deserializer<'de>> Deserializer<'de> for Through<'_, D> {
-    type Error = D::Error;
-
-    read_by! {
-        deserialize_bool(), deserialize_i8(), deserialize_i16(), deserialize_i32(), deserialize_i64(), deserialize_i128(),
-        deserialize_u8(), deserialize_u16(), deserialize_u32(), deserialize_u64(), deserialize_u128(), deserialize_f32(),
-        deserialize_f64(), deserialize_char(), deserialize_str(), deserialize_string(), deserialize_bytes(),
-        deserialize_byte_buf(), deserialize_option(), deserialize_unit(), deserialize_unit_struct(name: Name),
-        deserialize_newtype_struct(name: Name), deserialize_seq(), deserialize_tuple(length: usize),
-        deserialize_tuple_struct(name: Name, length: usize), deserialize_map(),
-        deserialize_struct(name: Name, fields: Names),
-        deserialize_enum(name: Name, variants: Names), deserialize_identifier(),
-    }
-
-    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
-        self.it.deserialize_any(Visiting { visitor, last: self.last, is_any: true })
-    }
-
-    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, D::Error> {
-        self.it.deserialize_ignored_any(visitor)
-    }
-
-    fn is_human_readable(&self) -> bool {
-        self.it.is_human_readable()
-    }
-}
-
-struct Visiting<'l, V> {
-    visitor: V,
-    last: &'l Cell<u8>,
-    /// Whether the type called `deserialize_any`, in which case an extension arrives as a newtype.
-    is_any: bool,
-}
-
-macro_rules! visit_scalars {
-    ($($method:ident $type:ty),* $(,)?) => {
-        $(fn $method<E: de::Error>(self, value: $type) -> Result<V::Value, E> {
-            self.visitor.$method(value)
-        })*
-    };
-}
-
-impl<'de, V: Visitor<'de>> Visitor<'de> for Visiting<'_, V> {
-    type Value = V::Value;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.visitor.expecting(f)
-    }
-
-    visit_scalars! {
-        visit_bool bool, visit_i8 i8, visit_i16 i16, visit_i32 i32, visit_i64 i64, visit_i128 i128, visit_u8 u8, visit_u16 u16,
-        visit_u32 u32, visit_u64 u64, visit_u128 u128, visit_f32 f32, visit_f64 f64, visit_char char, visit_str &str,
-        visit_borrowed_str &'de str, visit_string String, visit_bytes &[u8], visit_borrowed_bytes &'de [u8],
-        visit_byte_buf Vec<u8>,
-    }
-
-    fn visit_none<E: de::Error>(self) -> Result<V::Value, E> {
-        self.visitor.visit_none()
-    }
-
-    fn visit_unit<E: de::Error>(self) -> Result<V::Value, E> {
-        self.visitor.visit_unit()
-    }
-
-    fn visit_some<D: Deserializer<'de>>(self, deserializer: D) -> Result<V::Value, D::Error> {
-        if self.last.get() != FIX_EXT_8 {
-            return self.visitor.visit_some(Through { it: deserializer, last: self.last });
+/// MessagePack, with the last byte that was read.
+impl Format for &Cell<u8> {
+    fn visit_some<'de, V: Visitor<'de>, D: Deserializer<'de>>(self, visitor: V, it: D) -> Result<V::Value, D::Error> {
+        if self.get() != FIX_EXT_8 {
+            return visitor.visit_some(Through { it, format: self });
         }
-        let extension = deserializer.deserialize_any(ReadExtension)?;
-        self.visitor.visit_some(extension.inside()).map_err(de::Error::custom)
+        visitor.visit_some(it.deserialize_any(ReadExtension)?.inside()).map_err(de::Error::custom)
     }
 
-    fn visit_newtype_struct<D: Deserializer<'de>>(self, deserializer: D) -> Result<V::Value, D::Error> {
-        if !self.is_any {
-            return self.visitor.visit_newtype_struct(Through { it: deserializer, last: self.last });
-        }
-        let extension = deserializer.deserialize_any(ReadExtension)?;
-        extension.deserialize_any(self.visitor).map_err(de::Error::custom)
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, seq: A) -> Result<V::Value, A::Error> {
-        self.visitor.visit_seq(Through { it: seq, last: self.last })
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<V::Value, A::Error> {
-        self.visitor.visit_map(Through { it: map, last: self.last })
-    }
-
-    fn visit_enum<A: EnumAccess<'de>>(self, of: A) -> Result<V::Value, A::Error> {
-        self.visitor.visit_enum(Through { it: of, last: self.last })
-    }
-}
-
-impl<'de, T: DeserializeSeed<'de>> DeserializeSeed<'de> for Through<'_, T> {
-    type Value = T::Value;
-
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<T::Value, D::Error> {
-        self.it.deserialize(Through { it: deserializer, last: self.last })
-    }
-}
-
-impl<'de, A: SeqAccess<'de>> SeqAccess<'de> for Through<'_, A> {
-    type Error = A::Error;
-
-    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, A::Error> {
-        self.it.next_element_seed(Through { it: seed, last: self.last })
-    }
-
-    fn size_hint(&self) -> Option<usize> {
-        self.it.size_hint()
-    }
-}
-
-impl<'de, A: MapAccess<'de>> MapAccess<'de> for Through<'_, A> {
-    type Error = A::Error;
-
-    fn next_key_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, A::Error> {
-        self.it.next_key_seed(Through { it: seed, last: self.last })
-    }
-
-    fn next_value_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<T::Value, A::Error> {
-        self.it.next_value_seed(Through { it: seed, last: self.last })
-    }
-
-    fn size_hint(&self) -> Option<usize> {
-        self.it.size_hint()
-    }
-}
-
-impl<'de, 'l, A: EnumAccess<'de>> EnumAccess<'de> for Through<'l, A> {
-    type Error = A::Error;
-    type Variant = Through<'l, A::Variant>;
-
-    fn variant_seed<T: DeserializeSeed<'de>>(self, seed: T) -> Result<(T::Value, Self::Variant), A::Error> {
-        let (value, variant) = self.it.variant_seed(Through { it: seed, last: self.last })?;
-        Ok((value, Through { it: variant, last: self.last }))
-    }
-}
-
-impl<'de, A: VariantAccess<'de>> VariantAccess<'de> for Through<'_, A> {
-    type Error = A::Error;
-
-    fn unit_variant(self) -> Result<(), A::Error> {
-        self.it.unit_variant()
-    }
-
-    fn newtype_variant_seed<T: DeserializeSeed<'de>>(self, seed: T) -> Result<T::Value, A::Error> {
-        self.it.newtype_variant_seed(Through { it: seed, last: self.last })
-    }
-
-    fn tuple_variant<V: Visitor<'de>>(self, length: usize, visitor: V) -> Result<V::Value, A::Error> {
-        self.it.tuple_variant(length, Visiting { visitor, last: self.last, is_any: false })
-    }
-
-    fn struct_variant<V: Visitor<'de>>(self, fields: Names, visitor: V) -> Result<V::Value, A::Error> {
-        self.it.struct_variant(fields, Visiting { visitor, last: self.last, is_any: false })
+    /// An extension arrives as a newtype.
+    fn visit_unexpected_newtype<'de, V: Visitor<'de>, D: Deserializer<'de>>(
+        self,
+        visitor: V,
+        it: D,
+    ) -> Result<V::Value, D::Error> {
+        it.deserialize_any(ReadExtension)?.deserialize_any(visitor).map_err(de::Error::custom)
     }
 }
 

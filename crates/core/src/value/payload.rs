@@ -254,6 +254,9 @@ where
 
     fn decode(bytes: &[u8]) -> Result<Self, PayloadError> {
         check_nesting(bytes)?;
+        if crate::base::reserved_keys::may_be_in(bytes) {
+            return Self::read(&mut &*bytes);
+        }
         // Decoding in place is twice as fast as streaming.
         let mut deserializer = rmp_serde::Deserializer::from_read_ref(bytes);
         deserializer.set_max_depth(DEPTH_MAX);
@@ -305,7 +308,7 @@ where
     }
 
     fn with_json(&self, json: Value) -> Result<Self, PayloadError> {
-        serde_json::from_value(json).map_err(PayloadError::new)
+        crate::base::plain_json::from_value(json).map_err(PayloadError::new)
     }
 
     fn sample(random: &mut Random) -> Result<Self, PayloadError> {

@@ -15,6 +15,7 @@ mod levels;
 mod model;
 mod nesting;
 mod panics;
+mod reserved_keys;
 mod sample;
 mod shape;
 mod upgrades;

@@ -42,7 +42,7 @@ fn read_within<T: DeserializeOwned>(bytes: &[u8], nesting_max: usize) -> Result<
 /// # Errors
 /// Fails if an argument nests too deeply.
 pub fn arguments(text: &str, around: usize) -> Result<Deserializer<StrRead<'_>>, TooDeep> {
-    if nesting(text.as_bytes()) > ARGUMENT_NESTING_MAX + around || reserved_strings(text).any(|is_key| is_key) {
+    if nesting(text.as_bytes()) > ARGUMENT_NESTING_MAX + around {
         return Err(TooDeep);
     }
     let mut reader = Deserializer::from_str(text);
@@ -56,24 +56,7 @@ pub fn arguments(text: &str, around: usize) -> Result<Deserializer<StrRead<'_>>,
 /// Fails if the input is not JSON or not a `T`.
 pub fn whole<'a, T: DeserializeOwned>(mut reader: Deserializer<impl Read<'a>>) -> serde_json::Result<T> {
     reader.disable_recursion_limit();
-    T::deserialize(&mut reader).and_then(|value| reader.end().map(|()| value))
-}
-
-/// Finds the strings in `text` that `serde_json` reserves, and yields for each whether it is a key.
-///
-/// When it builds a `Value`, it parses the string under such a key as JSON again, with a new depth limit. A short text
-/// could therefore nest deep enough to overflow the stack.
-pub(crate) fn reserved_strings(mut text: &str) -> impl Iterator<Item = bool> {
-    let strings = std::iter::from_fn(move || {
-        let rest = &text[text.find('"')?..];
-        let mut reader = Deserializer::from_str(rest).into_iter::<String>();
-        let string = reader.next()?.ok()?;
-        text = &rest[reader.byte_offset()..];
-        Some((string, text.trim_start().starts_with(':')))
-    });
-    let may_have_one = text.contains("$serde_json") || text.contains("\\u00");
-    let strings = may_have_one.then_some(strings).into_iter().flatten();
-    strings.filter(|(string, _)| string.contains("$serde_json::private::")).map(|(_, is_key)| is_key)
+    conflux::plain_json::deserialize(&mut reader).and_then(|value| reader.end().map(|()| value))
 }
 
 /// Returns the nesting depth, assuming valid JSON.
@@ -102,14 +85,6 @@ mod tests {
     use serde_json::Value;
 
     use super::*;
-
-    #[test]
-    fn a_key_that_embeds_json_is_refused() {
-        for key in ["$serde_json::private::RawValue", r"\u0024serde_json::private::RawValue"] {
-            assert!(arguments(&format!(r#"["a\"", {{"{key}" : "[[1]]"}}]"#), 1).is_err(), "{key}");
-            assert!(arguments(&format!(r#"[{{"text": "{key}"}}]"#), 1).is_ok(), "{key}");
-        }
-    }
 
     fn nested(levels: usize) -> String {
         format!("{}{}", "[".repeat(levels), "]".repeat(levels))

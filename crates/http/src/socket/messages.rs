@@ -8,11 +8,9 @@ use std::str::FromStr;
 use conflux::ids::PageCall;
 use conflux::pages::Call;
 use conflux::{ClusterTime, RoomName};
-use serde::de::{self, IgnoredAny, Visitor};
+use serde::de::{self, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
-
-use crate::protocol::json;
 
 /// JavaScript's largest exact integer.
 const NUMBER_MAX: u64 = (1 << 53) - 1;
@@ -70,10 +68,6 @@ struct Fields {
     #[serde(default)]
     again: bool,
     method: Option<String>,
-    /// Makes serde parse unknown fields. Skipping them would accept an invalid string, at which
-    /// [`json::reserved_strings`] stops searching.
-    #[serde(flatten)]
-    _unknown: IgnoredAny,
 }
 
 /// A value that is parsed from a JSON string, without a copy of the string.
@@ -126,12 +120,8 @@ fn required<T>(value: Option<T>, name: &str) -> Result<T, End> {
 
 /// Parses a message and checks its values. The parser limits the nesting to 128 levels.
 pub(crate) fn parse(text: &str) -> Result<FromPage, End> {
-    // Values are refused as well as keys, because a method may turn one into the other.
-    if json::reserved_strings(text).next().is_some() {
-        return Err(End::bad_message("a string contains the reserved text `$serde_json::private::`"));
-    }
-    let Fields { kind, page, token, guest, sent, id, name, room, args, number, oldest, since, again, method, .. } =
-        serde_json::from_str(text)
+    let Fields { kind, page, token, guest, sent, id, name, room, args, number, oldest, since, again, method } =
+        conflux::plain_json::from_str(text)
             .map_err(|error| End::bad_message(error.to_string().chars().take(200).collect::<String>()))?;
     let room = room.map(|room| room.0);
     let message = match kind {

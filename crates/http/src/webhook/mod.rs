@@ -24,7 +24,7 @@ use conflux::{EffectCall, EffectError};
 use futures_core::future::BoxFuture;
 use serde_json::{Value, json};
 
-use crate::protocol::json::{nesting, reserved_strings};
+use crate::protocol::json::nesting;
 use crate::webhook::endpoint::Endpoint;
 
 pub use error::WebhookError;
@@ -117,17 +117,12 @@ fn result_of(body: Option<&[u8]>) -> Result<Value, &'static str> {
     if nesting(text.as_bytes()) > RESULT_NESTING_MAX {
         return Err("nests more than 32 levels deep");
     }
-    // Values are refused as well as keys, because a method may turn one into the other.
-    if reserved_strings(text).next().is_some() {
-        return Err("contains the reserved text `$serde_json::private::`");
-    }
-    Ok(serde_json::from_str(text).unwrap_or_default())
+    Ok(conflux::plain_json::from_str(text).unwrap_or_default())
 }
 
 /// Appends the start of a response's body to `message`, on one line.
 fn with_excerpt(message: String, body: &[u8]) -> String {
-    // The error becomes an argument of a method, so it must not contain the reserved text.
-    let text = String::from_utf8_lossy(body).replace("$serde_json::", "$ serde_json::");
+    let text = String::from_utf8_lossy(body);
     let words = text.split(|it: char| it.is_whitespace() || it.is_control()).filter(|word| !word.is_empty());
     let excerpt: String = words.collect::<Vec<_>>().join(" ").chars().take(EXCERPT_CHARS_MAX).collect();
     if excerpt.is_empty() { message } else { format!("{message}: {excerpt}") }

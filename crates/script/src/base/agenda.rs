@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use conflux_core::plain_json::{entries, items};
 use conflux_core::{Effect, EffectOutcome, Failure, Payload, Presence, RoomName};
-use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
 use crate::base::call::Method;
@@ -15,7 +15,6 @@ use crate::base::call::Method;
 struct Listed {
     id: String,
     run: String,
-    args: Option<Box<RawValue>>,
     method: String,
     /// Milliseconds of `elapsed`.
     until: Option<f64>,
@@ -26,22 +25,25 @@ struct Listed {
 /// # Errors
 /// Fails if `json` is not such an array.
 pub fn parse_effects(json: &str, room: Option<&RoomName>) -> Result<Vec<Effect<Method>>, Failure> {
-    let listed: Vec<Listed> = serde_json::from_str(json).map_err(|error| Failure {
+    let unreadable = |error: &dyn std::fmt::Display| Failure {
         message: format!("effects returned a value that cannot be read: {error}"),
         at: None,
-    })?;
-    let effect = |Listed { id, run, args, method, until }: Listed| {
+    };
+    let effect = |text: &str| {
+        let Listed { id, run, method, until } =
+            conflux_core::plain_json::from_str(text).map_err(|error| unreadable(&error))?;
+        let args = entries(text).into_iter().flatten().find(|(key, _)| key == "args");
         let id: Arc<str> = id.into();
         let room = room.cloned();
-        Effect {
+        Ok(Effect {
             id: id.clone(),
             kind: run.into(),
-            arguments: args.as_deref().map_or("null", RawValue::get).to_owned(),
+            arguments: args.map_or("null", |(_, text)| text).to_owned(),
             until: until.map(|ms| Duration::try_from_secs_f64(ms.max(0.0) / 1_000.0).unwrap_or(Duration::MAX)),
             method: Box::new(move |outcome| recording(&method, &id, outcome).with_room(room.as_ref())),
-        }
+        })
     };
-    Ok(listed.into_iter().map(effect).collect())
+    items(json).ok_or_else(|| unreadable(&"it is not an array"))?.into_iter().map(effect).collect()
 }
 
 /// Returns the call `name(id, outcome)`. A result that JavaScript cannot receive unchanged becomes null: the effect has

@@ -154,7 +154,8 @@ impl Payload for Method {
         if self.is_removal() {
             return Ok((REMOVAL.into(), Vec::new()));
         }
-        let arguments = serde_json::from_value(json::value(self.arguments.as_bytes())?).map_err(PayloadError::new)?;
+        let arguments =
+            conflux_core::plain_json::from_value(json::value(self.arguments.as_bytes())?).map_err(PayloadError::new)?;
         Ok((self.name.to_string(), arguments))
     }
 
@@ -241,7 +242,7 @@ impl Payload for Action {
         if self.is_removal() {
             return Ok(serde_json::json!({ "room": self.room.as_deref(), "removed": true }));
         }
-        let action: Value = serde_json::from_str(&self.json).map_err(PayloadError::new)?;
+        let action: Value = conflux_core::plain_json::from_str(&self.json).map_err(PayloadError::new)?;
         Ok(match self.room.as_deref() {
             Some(room) => serde_json::json!({ "room": room, "action": action }),
             None => action,

@@ -4,7 +4,7 @@ use std::fmt;
 
 use conflux_core::PayloadError;
 use conflux_core::digits::whole_numbers;
-use serde::Deserialize as _;
+use conflux_core::plain_json::FirstKey;
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 use serde_json::Value;
 
@@ -35,7 +35,7 @@ pub(crate) fn read<M: Maker>(text: &str, maker: &mut M) -> Result<M::Value, serd
 pub(crate) fn value(text: &[u8]) -> Result<Value, PayloadError> {
     let mut input = serde_json::Deserializer::from_slice(text);
     input.disable_recursion_limit();
-    Value::deserialize(&mut input).map_err(PayloadError::new)
+    conflux_core::plain_json::deserialize(&mut input).map_err(PayloadError::new)
 }
 
 /// Returns the bytes as a string, if they are valid JSON.
@@ -165,9 +165,24 @@ impl<'de, M: Maker> Visitor<'de> for Walk<'_, M> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut properties: A) -> Result<M::Value, A::Error> {
+        let mut first = None;
+        if FirstKey::is_needed() {
+            match properties.next_key::<FirstKey>()? {
+                Some(key) if key.may_mark_number => {
+                    let number = properties.next_value::<String>()?.parse().ok().filter(|it: &f64| it.is_finite());
+                    return self.visit_f64(number.ok_or_else(|| A::Error::custom("number out of range"))?);
+                }
+                key => first = key,
+            }
+        }
         let levels = self.inner()?;
         let maker = self.maker;
         let mut object = maker.begin().map_err(A::Error::custom)?;
+        if let Some(key) = first {
+            let name = maker.name(&mut object, &key.text).map_err(A::Error::custom)?;
+            let value = properties.next_value_seed(Walk { maker: &mut *maker, levels })?;
+            maker.add(&mut object, name, value).map_err(A::Error::custom)?;
+        }
         while let Some(name) = properties.next_key_seed(NameOf(&mut *maker, &mut object))? {
             let value = properties.next_value_seed(Walk { maker: &mut *maker, levels })?;
             maker.add(&mut object, name, value).map_err(A::Error::custom)?;
@@ -260,6 +275,7 @@ mod tests {
             check(&nested(DEPTH_MAX + 2)).unwrap_err().to_string().starts_with("it nests more than 500 levels deep")
         );
     }
+
     #[test]
     fn a_file_names_the_number_that_javascript_changes() {
         for good in ["{}", "[9007199254740991, 1e300, \"1097452337651531801\"]"] {

@@ -18,7 +18,7 @@ pub(crate) struct LineTable {
 impl LineTable {
     /// Reads the table in the last line of a file, if there is a valid one.
     pub(crate) fn of(text: &str) -> Option<LineTable> {
-        serde_json::from_str(text.trim_end().rsplit('\n').next()?.strip_prefix(PREFIX)?).ok()
+        conflux_core::plain_json::from_str(text.trim_end().rsplit('\n').next()?.strip_prefix(PREFIX)?).ok()
     }
 
     /// Replaces each `BUNDLE:LINE` in a text by the original file and line.

@@ -482,7 +482,7 @@ fn differing_states(a: &Tree, b: &Tree) -> Vec<Difference> {
 
 fn differing_decisions(a: &ScriptDecision, b: &ScriptDecision) -> Vec<Difference> {
     let shown = |decision: &ScriptDecision| match decision {
-        Decision::Action(action) => ("action", serde_json::from_str(action.json()).unwrap_or_default()),
+        Decision::Action(action) => ("action", conflux_core::plain_json::from_str(action.json()).unwrap_or_default()),
         Decision::Nothing => ("outcome", "nothing".into()),
         Decision::Rejected(rejection) => ("outcome", format!("rejected: {rejection}").into()),
         Decision::Failed(failure) => ("outcome", format!("failed: {failure}").into()),

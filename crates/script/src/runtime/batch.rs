@@ -477,7 +477,7 @@ fn milliseconds(batch: &BatchContext) -> f64 {
 
 /// Parses a rejection or failure from this crate's JavaScript: the letter `R` or `F`, followed by JSON.
 fn decision(line: &str) -> ScriptDecision {
-    match line.strip_prefix('R').map(serde_json::from_str) {
+    match line.strip_prefix('R').map(conflux_core::plain_json::from_str) {
         Some(Ok(rejection)) => Decision::Rejected(rejection),
         Some(Err(error)) => {
             Decision::Failed(Failure { message: format!("a rejection cannot be read: {error}"), at: None })

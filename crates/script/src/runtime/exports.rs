@@ -108,7 +108,7 @@ pub(crate) fn failure(line: &str) -> Failure {
         message: String,
         at: Option<String>,
     }
-    match serde_json::from_str::<Written>(line.trim_start_matches('F')) {
+    match conflux_core::plain_json::from_str::<Written>(line.trim_start_matches('F')) {
         Ok(Written { message, at }) => Failure { message: explain(&message), at },
         Err(_) => Failure { message: line.to_owned(), at: None },
     }

@@ -87,7 +87,7 @@ impl Engine {
 }
 
 fn parse<T: DeserializeOwned>(hook: Hook, json: &str) -> Result<T, Failure> {
-    serde_json::from_str(json).map_err(|error| Failure {
+    conflux_core::plain_json::from_str(json).map_err(|error| Failure {
         message: format!("{} returned a value that cannot be read: {error}", hook.name()),
         at: None,
     })

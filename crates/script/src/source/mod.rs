@@ -172,7 +172,7 @@ impl Sources {
 
     /// Reads what [`to_edition`](Self::to_edition) wrote.
     pub(crate) fn of_edition(edition: &[u8]) -> Result<Sources, String> {
-        let Edition { entry, files, rules } = serde_json::from_slice::<Edition<String>>(edition)
+        let Edition { entry, files, rules } = conflux_core::plain_json::from_slice::<Edition<String>>(edition)
             .map_err(|error| format!("it is not a valid edition: {error}"))?;
         if !files.contains_key(&entry) {
             return Err(format!("it is not a valid edition: the file {entry:?} is missing"));

@@ -152,3 +152,15 @@ impl Maker for Trees {
         Ok(object.build())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn reserved_keys_and_fractions_are_read_unchanged() {
+        let text = r#"[{"$serde_json::private::Number":"1"},{"$serde_json::private::RawValue":"[]"},0.5,{},{"a":1}]"#;
+        let mut written = Vec::new();
+        super::read(text).unwrap().write_json(&mut written).unwrap();
+        assert_eq!(String::from_utf8(written).unwrap(), text);
+        assert_eq!(super::json::value(text.as_bytes()).unwrap().to_string(), text);
+    }
+}

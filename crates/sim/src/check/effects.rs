@@ -40,7 +40,7 @@ impl EffectChecks {
     pub(crate) fn sent(&self, call: &EffectCall) -> Checked {
         let (id, sent) = (call.id(), call.arguments_json());
         // A hash map's keys have another order on each node.
-        let parsed = |text: &str| serde_json::from_str::<Value>(text).ok();
+        let parsed = |text: &str| conflux::plain_json::from_str::<Value>(text).ok();
         let key: Key = (call.room().cloned(), id.into());
         let mut listed = self.listed.get(&key).into_iter().flatten();
         hold!(

@@ -122,7 +122,7 @@ impl<'a, C: Container> History<'a, C> {
 
     /// Performs the call that the effect `room` describes. Returns `None` unless the call is valid and accepted.
     fn run_room_effect(&mut self, effect: &Effect<C::Method>, seed: u64) -> Option<()> {
-        let call: Value = serde_json::from_str(&effect.arguments).ok()?;
+        let call: Value = conflux::plain_json::from_str(&effect.arguments).ok()?;
         let arguments = call["args"].as_array().cloned().unwrap_or_default();
         let method = self.container.method(call["method"].as_str()?, arguments).ok()?;
         let method = self.container.rooms()?.in_room(&RoomName::new(call["room"].as_str()?).ok()?, method);

@@ -296,7 +296,8 @@ fn users_of(node: &dyn JsonNode) -> Result<&dyn JsonUsers, Refusal> {
 
 fn view(views: &dyn JsonViews, room: Option<&RoomName>, name: String, caller: &Caller, arguments: &[Value]) -> Answer {
     let value = views.run(room, &name, caller, arguments).value.and_then(|json| {
-        serde_json::from_str(&json).map_err(|error| ViewError::failed(format!("the view cannot be read: {error}")))
+        conflux::plain_json::from_str(&json)
+            .map_err(|error| ViewError::failed(format!("the view cannot be read: {error}")))
     });
     Answer::Viewed { name, index: views.version().0, value }
 }

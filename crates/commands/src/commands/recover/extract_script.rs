@@ -18,7 +18,7 @@ pub(crate) struct CarriedScript {
 
 impl CarriedScript {
     pub(crate) fn of_edition(edition: &[u8]) -> Result<CarriedScript, Refusal> {
-        let script: CarriedScript = serde_json::from_slice(edition)
+        let script: CarriedScript = conflux::plain_json::from_slice(edition)
             .map_err(|error| Refusal::new(format!("cannot read the script in the backup: {error}")))?;
         let is_inside = |name: &str| Path::new(name).components().all(|part| matches!(part, Component::Normal(_)));
         match script.files.keys().find(|name| !is_inside(name)) {

@@ -64,7 +64,8 @@ fn claims(text: &str) -> Result<Map<String, Value>, String> {
     if let Some(number) = too_long(text) {
         return Err(format!("JSON readers lose the last digits of {}: quote it", shortened(number, 60)));
     }
-    serde_json::from_str(text).map_err(|_| r#"claims must be a JSON object, as in '{"role": "admin"}'"#.to_owned())
+    conflux::plain_json::from_str(text)
+        .map_err(|_| r#"claims must be a JSON object, as in '{"role": "admin"}'"#.to_owned())
 }
 
 fn timeout(text: &str) -> Result<Duration, String> {

@@ -128,7 +128,7 @@ fn ask(flags: &UpgradeFlags, script: Option<&NewScript>, is_back: bool, tested_o
     }
     let edition = script.and_then(|script| script.edition.clone());
     let upgrade = Upgrade {
-        edition: edition.map(|edition| serde_json::from_slice::<Value>(&edition).expect("an edition is JSON")),
+        edition: edition.map(|edition| conflux::plain_json::from_slice::<Value>(&edition).expect("an edition is JSON")),
         back: is_back,
         tested_on: Some(present.code.clone()),
         since: Some(present.index),

@@ -132,13 +132,14 @@ fn nodes(text: &str) -> Result<usize, String> {
 }
 
 fn claims(text: &str) -> Result<Claims, String> {
-    serde_json::from_str(text)
+    conflux::plain_json::from_str(text)
         .map_err(|error| format!(r#"the claims must be a JSON object, such as '{{"role":"admin"}}': {error}"#))
 }
 
 fn effect_result(text: &str) -> Result<(String, Value), String> {
     let (kind, json) = text.split_once('=').ok_or(r#"expected KIND=JSON, such as 'charge={"paid":true}'"#)?;
-    let result = serde_json::from_str(json).map_err(|error| format!("the result {json:?} is not JSON: {error}"))?;
+    let result =
+        conflux::plain_json::from_str(json).map_err(|error| format!("the result {json:?} is not JSON: {error}"))?;
     Ok((kind.to_owned(), result))
 }
 

@@ -195,7 +195,7 @@ impl Shared {
             return Err(failed(&format!("the response is larger than {DOCUMENT_BYTES_MAX} bytes")));
         }
         let json = conflux::text::decode(&body).map_err(|error| failed(&error.to_string()))?;
-        serde_json::from_str(&json).map_err(|error| failed(&format!("the response is not JSON: {error}")))
+        conflux::plain_json::from_str(&json).map_err(|error| failed(&format!("the response is not JSON: {error}")))
     }
 
     /// Checks that a URL may be requested. A remote issuer must not direct plain requests to this machine's ports.

@@ -51,7 +51,7 @@ pub(super) fn parse(text: &str) -> Result<Vec<Key>, String> {
 }
 
 fn from_json(text: &str) -> Result<Vec<Key>, String> {
-    let json: Value = serde_json::from_str(text)
+    let json: Value = conflux::plain_json::from_str(text)
         .map_err(|error| format!("it starts with {{ like a JWK, but is not valid JSON: {error}"))?;
     let set = json["keys"].as_array().map_or(std::slice::from_ref(&json), Vec::as_slice);
     if set.iter().any(|jwk| jwk.get("d").is_some()) {

@@ -16,9 +16,6 @@ const EXPIRY_SECONDS_MAX: f64 = 253_402_300_799.0;
 
 const SHOWN_CHARS_MAX: usize = 200;
 
-/// The prefix of the keys whose values `serde_json` parses as JSON again, with a new limit on nesting each time.
-const RESERVED_KEY: &str = "$serde_json::private::";
-
 /// A token whose signature has not been checked.
 pub(super) struct Token<'a> {
     pub(super) algorithm: String,
@@ -81,12 +78,8 @@ impl<'a> Token<'a> {
 
     /// Checks the claims. The caller must have checked the signature.
     pub(super) fn claims(&self, audience: &str, now: SystemTime) -> Result<Claims, String> {
-        // Users can often store data that the issuer copies into claims, and it could overflow the stack.
-        if crate::protocol::json::reserved_strings(&self.payload).next().is_some() {
-            return Err(format!("the token's payload contains {RESERVED_KEY:?}, which is reserved"));
-        }
-        let all: Map<String, Value> =
-            serde_json::from_str(&self.payload).map_err(|error| format!("the token's payload is invalid: {error}"))?;
+        let all: Map<String, Value> = conflux::plain_json::from_str(&self.payload)
+            .map_err(|error| format!("the token's payload is invalid: {error}"))?;
         let wrong = |name: &str, expected: &str| {
             let found = all.get(name).map_or_else(|| "missing".to_owned(), shown);
             format!("the token's `{name}` is {found}; expected {expected}")
@@ -116,7 +109,7 @@ impl<'a> Token<'a> {
 /// Decodes a part of a token that holds a JSON object. Also returns the JSON text.
 fn object<T: DeserializeOwned>(part: &str) -> Option<(T, String)> {
     let json = String::from_utf8(BASE64_URL_SAFE_NO_PAD.decode(part).ok()?).ok()?;
-    let fields = serde_json::from_str(&json).ok()?;
+    let fields = conflux::plain_json::from_str(&json).ok()?;
     // serde also reads a struct from an array.
     json.trim_start().starts_with('{').then_some((fields, json))
 }

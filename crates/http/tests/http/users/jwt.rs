@@ -213,7 +213,6 @@ async fn a_token_with_wrong_claims_is_refused() {
         (json!({"sub": null}), "`sub` is missing"),
         (json!({"sub": "a".repeat(600)}), "1 to 512 bytes"),
         (json!({"notes": "a".repeat(20_000)}), "at most 16384"),
-        (json!({"notes": {"$serde_json::private::RawValue": "[]"}}), "reserved"),
     ] {
         assert_refused(&jwt, signer.token(&with(claims(ISSUER), &changes)), part).await;
     }

@@ -88,6 +88,19 @@ async fn a_user_receives_no_secret_action_failure_or_index() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_page_can_send_the_private_names_of_serde_json() {
+    let cluster = Cluster::open(1, UserOptions::default()).await;
+    let mut anna = Page::of(cluster.ports[0], "anna").await;
+    let names = ["$serde_json::private::RawValue", "$serde_json::private::Number"];
+    for (number, name) in (1..).zip(names) {
+        assert_eq!(anna.perform((number, number), "note", json!([name])).await["outcome"], "done");
+    }
+    // The object is not the string that it contains.
+    assert_eq!(anna.perform((3, 3), "note", json!([{ names[0]: "\"text\"" }])).await["outcome"], "failed");
+    assert_eq!(cluster.notes("anna").await, names);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_leader_refuses_an_internal_method_from_any_node() {
     let cluster = Cluster::open(3, UserOptions::default()).await;
     let anna = Caller::new("anna").unwrap();
@@ -187,9 +200,6 @@ async fn bad_messages_and_foreign_origins_are_refused() {
         json!({"type": "state"}).to_string(),
         json!({"type": "hello", "page": "2", "token": "anna user 1"}).to_string(),
         json!({"type": "view", "id": 2, "name": "mine"}).to_string(),
-        json!({"type": "close", "id": 1, "more": {"$serde_json::private::RawValue": "[]"}}).to_string(),
-        // An invalid string must not hide a reserved one that follows it.
-        r#"{"type":"pong","more":"\ud800","args":[{"$serde_json::private::RawValue":"[]"}]}"#.into(),
         call(17, 1).to_string(),
         call(0, 0).to_string(),
         call(u64::MAX, u64::MAX).to_string(),

@@ -337,7 +337,7 @@ impl<C: Container> Tab<C> {
     }
 
     fn read(&mut self, connection: &Connection<C>, text: &str) -> ControlFlow<End> {
-        let Ok(update) = serde_json::from_str::<Value>(text) else {
+        let Ok(update) = conflux::plain_json::from_str::<Value>(text) else {
             // JavaScript reads more than serde_json does, such as half of a surrogate pair.
             self.world.count("page: update not readable in Rust");
             return ControlFlow::Break(End::Leave);

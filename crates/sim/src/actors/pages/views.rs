@@ -160,7 +160,7 @@ impl Views {
 /// Returns the value or error that a page must hold for a view's result.
 fn as_sent(result: Result<String, ViewError>) -> Result<Value, Value> {
     match result {
-        Ok(json) => Ok(serde_json::from_str(&json).unwrap_or_default()),
+        Ok(json) => Ok(conflux::plain_json::from_str(&json).unwrap_or_default()),
         Err(ViewError::Rejected(rejection)) => {
             let mut error = json!({"code": "rejected", "message": rejection.message});
             if let Some(data) = rejection.data {
