@@ -209,9 +209,11 @@ pub struct Matches {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct PathChange {
-    /// The path in JavaScript notation, such as `.jobs[3].owner`. Empty for the whole state.
+    /// The path in JavaScript notation, such as `.jobs[3].owner`. Empty for the whole state. An item of a list has its
+    /// index in the second state, or in the first if it was removed.
     pub path: String,
-    /// The first state's value as JSON text, or `None` if it has none. A long text is cut, and ends with `…`.
+    /// The first state's value as JSON text, or `None` if it has none. A long text is cut around the
+    /// first change, and `…` marks each cut.
     pub before: Option<String>,
     /// The second state's value, in the same form.
     pub after: Option<String>,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use conflux_core::difference::{entries, items, texts_that_differ};
+use conflux_core::difference::{entries, excerpts, items, texts_that_differ};
 use serde_json::Value;
 
 use crate::timeline::answer::{Match, Outline, PathChange};
@@ -137,21 +137,17 @@ pub(super) fn escaped(text: &str) -> String {
     quoted[1..quoted.len() - 1].into()
 }
 
-/// Cuts the JSON text of a changed value.
-pub(super) fn shown(text: &str) -> String {
-    match start_of(text, CHANGE_CHARS) {
-        start if start.len() == text.len() => start.into(),
-        start => format!("{start}…"),
-    }
+/// Cuts the JSON texts of a changed value.
+pub(super) fn shown(before: Option<&str>, after: Option<&str>) -> [Option<String>; 2] {
+    excerpts([before, after], CHANGE_CHARS)
 }
 
 pub(super) fn differences(before: &str, after: &str) -> Vec<PathChange> {
     let found = texts_that_differ(before, after).into_iter();
     found
-        .map(|(path, left, right)| PathChange {
-            path,
-            before: left.as_deref().map(shown),
-            after: right.as_deref().map(shown),
+        .map(|(path, left, right)| {
+            let [before, after] = shown(left.as_deref(), right.as_deref());
+            PathChange { path, before, after }
         })
         .collect()
 }

@@ -188,12 +188,9 @@ impl<C: Container> Past<C> {
             }
             let after = value_of(&point)?;
             if after != value {
-                let (before, index) = (std::mem::replace(&mut value, after), point.index);
-                changes.push(WatchedChange {
-                    index,
-                    before: before.as_deref().map(shown),
-                    after: value.as_deref().map(shown),
-                });
+                let [before, now] = shown(value.as_deref(), after.as_deref());
+                changes.push(WatchedChange { index: point.index, before, after: now });
+                value = after;
             }
         }
         let until = point.index;

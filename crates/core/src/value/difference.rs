@@ -9,6 +9,7 @@ use serde_json::Value;
 #[doc(hidden)]
 pub use crate::base::plain_json::{entries, items};
 use crate::base::text::shortened;
+use crate::value::alignment::unequal_pairs;
 use crate::value::stack::deep;
 
 /// The maximum number of differences listed. Completely diverged states would otherwise flood the output.
@@ -18,6 +19,9 @@ pub const LISTED_MAX: usize = 100;
 /// The number of characters shown of a value.
 const SHOWN_CHARS: usize = 120;
 
+/// The number of equal characters shown on each side of the part in which two long texts differ.
+const CONTEXT_CHARS: usize = 40;
+
 /// The size of the largest differing JSON value that [`paths_in_texts`] parses. Larger ones are reported as truncated
 /// text.
 const PARSED_BYTES_MAX: usize = 16 << 10;
@@ -26,7 +30,7 @@ const PARSED_BYTES_MAX: usize = 16 << 10;
 #[derive(Clone, Debug, PartialEq)]
 pub struct Difference {
     /// The path in JavaScript notation without the root, such as `.jobs[3].owner` for `state.jobs[3].owner`. Empty for
-    /// the root itself.
+    /// the root itself. An item of a list has its index on the right, or on the left if the right lacks it.
     pub path: String,
     /// The left value at this path, or `None` if it is absent.
     pub left: Option<Value>,
@@ -38,10 +42,16 @@ impl Difference {
     /// Returns both values, formatted and truncated for display.
     #[must_use]
     pub fn shown(&self) -> [String; 2] {
-        [&self.left, &self.right].map(|value| match value {
-            None => "nothing".to_owned(),
-            Some(value) => shortened(&value.to_string(), SHOWN_CHARS),
-        })
+        self.shown_within(SHOWN_CHARS)
+    }
+
+    /// Like [`shown`](Self::shown), with about `chars_max` characters of each value.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn shown_within(&self, chars_max: usize) -> [String; 2] {
+        let [left, right] = [&self.left, &self.right].map(|value| value.as_ref().map(Value::to_string));
+        excerpts([left.as_deref(), right.as_deref()], chars_max)
+            .map(|text| text.unwrap_or_else(|| "nothing".to_owned()))
     }
 }
 
@@ -53,8 +63,36 @@ impl fmt::Display for Difference {
     }
 }
 
+/// Cuts two texts to about `chars_max` characters each, around the first place at which they differ. `…` marks each cut.
+#[doc(hidden)]
+#[must_use]
+pub fn excerpts(texts: [Option<&str>; 2], chars_max: usize) -> [Option<String>; 2] {
+    let is_long = |text: &str| text.chars().nth(chars_max).is_some();
+    let (start, end) = match texts {
+        [Some(a), Some(b)] if a != b && (is_long(a) || is_long(b)) => {
+            let start = skipped_bytes(a.chars(), b.chars(), CONTEXT_CHARS);
+            // The end must not overlap the equal start.
+            let equal = skipped_bytes(a.chars(), b.chars(), 0);
+            (start, skipped_bytes(a[equal..].chars().rev(), b[equal..].chars().rev(), CONTEXT_CHARS))
+        }
+        _ => (0, 0),
+    };
+    texts.map(|text| {
+        let part = shortened(&text?[start..text?.len() - end], chars_max);
+        let mark = |is_cut: bool| if is_cut { "…" } else { "" };
+        Some(format!("{}{part}{}", mark(start > 0), mark(end > 0 && !part.ends_with('…'))))
+    })
+}
+
+/// Returns the size of the characters that two texts begin with, except for the last `kept` of them.
+fn skipped_bytes<I: Iterator<Item = char> + Clone>(a: I, b: I, kept: usize) -> usize {
+    let equal = a.clone().zip(b).take_while(|(a, b)| a == b).count();
+    a.take(equal.saturating_sub(kept)).map(char::len_utf8).sum()
+}
+
 /// Returns up to 100 paths at which two values differ, outermost first. Key order is part of a state, so objects with
-/// the same entries in a different order also differ; the result then contains both key lists.
+/// the same entries in a different order also differ; the result then contains both key lists. An item that is
+/// inserted into a list, or removed from it, is one difference.
 #[must_use]
 pub fn paths_that_differ(a: &Value, b: &Value) -> Vec<Difference> {
     let mut found = Vec::new();
@@ -63,15 +101,20 @@ pub fn paths_that_differ(a: &Value, b: &Value) -> Vec<Difference> {
 }
 
 /// Like [`paths_that_differ`] for two JSON texts, using little additional memory. Large values are represented by the
-/// start of their text.
+/// part of their text that differs.
 #[must_use]
 pub fn paths_in_texts(a: &str, b: &str) -> Vec<Difference> {
-    let value = |text: Cow<'_, str>| {
-        let parsed = (text.len() <= PARSED_BYTES_MAX).then(|| crate::base::plain_json::from_str(&text).ok()).flatten();
-        parsed.unwrap_or_else(|| shortened(&text, SHOWN_CHARS).into())
+    let parse = |(path, left, right): TextDifference<'_>| {
+        let texts = [left.as_deref(), right.as_deref()];
+        let is_large = texts.iter().flatten().any(|text| text.len() > PARSED_BYTES_MAX);
+        let parts = excerpts(texts, SHOWN_CHARS);
+        let [left, right] = [0, 1].map(|side| {
+            let (text, part) = (texts[side]?, parts[side].as_deref()?);
+            let parsed = (!is_large || part == text).then(|| crate::base::plain_json::from_str(text).ok()).flatten();
+            Some(parsed.unwrap_or_else(|| part.into()))
+        });
+        Difference { path, left, right }
     };
-    let parse =
-        |(path, left, right): TextDifference<'_>| Difference { path, left: left.map(value), right: right.map(value) };
     texts_that_differ(a, b).into_iter().map(parse).collect()
 }
 
@@ -112,9 +155,9 @@ fn compare_texts<'a>(path: &str, a: Option<&'a str>, b: Option<&'a str>, found: 
             found.push((format!("{path} (order of keys)"), keys(&left), keys(&right)));
         }
     } else if let (Some(left), Some(right)) = (a.and_then(items), b.and_then(items)) {
-        let pairs = (0..left.len().max(right.len())).map(|nth| (nth, left.get(nth).copied(), right.get(nth).copied()));
-        for (nth, a, b) in pairs.filter(|(_, a, b)| a != b).take(LISTED_MAX) {
-            compare_texts(&format!("{path}[{nth}]"), a, b, found);
+        for (i, j) in unequal_pairs(&left, &right, LISTED_MAX) {
+            let path = format!("{path}[{}]", j.or(i).unwrap_or_default());
+            compare_texts(&path, i.map(|i| left[i]), j.map(|j| right[j]), found);
         }
     } else {
         found.push((path.to_owned(), a.map(Cow::from), b.map(Cow::from)));
@@ -166,11 +209,12 @@ fn compare(path: &mut String, a: &Value, b: &Value, found: &mut Vec<Difference>)
             }
         }
         (Value::Array(left), Value::Array(right)) => {
-            for nth in 0..left.len().max(right.len()) {
-                if found.len() >= LISTED_MAX {
-                    return;
-                }
-                inside(path, &format!("[{nth}]"), left.get(nth), right.get(nth), found);
+            // `Value`'s own comparison ignores the order of keys.
+            let texts = [left, right].map(|items| items.iter().map(Value::to_string).collect::<Vec<_>>());
+            let [a, b] = texts.each_ref().map(|texts| texts.iter().map(String::as_str).collect::<Vec<_>>());
+            for (i, j) in unequal_pairs(&a, &b, LISTED_MAX) {
+                let step = format!("[{}]", j.or(i).unwrap_or_default());
+                inside(path, &step, i.map(|i| &left[i]), j.map(|j| &right[j]), found);
             }
         }
         (a, b) if a == b => {}
@@ -269,9 +313,34 @@ mod tests {
     }
 
     #[test]
+    fn an_insert_or_removal_is_one_difference() {
+        let feed = |posts: std::ops::Range<u32>| posts.rev().collect::<Vec<_>>();
+        let state = |posts, unread: u32| json!({"feed": feed(posts), "unread": unread});
+        assert_eq!(lines(&state(0..500, 0), &state(0..501, 1)), [".feed[0]: nothing | 500", ".unread: 0 | 1"]);
+        assert_eq!(lines(&state(0..500, 0), &state(1..501, 0)), [".feed[0]: nothing | 500", ".feed[499]: 0 | nothing"]);
+        assert_eq!(lines(&json!([1, 0, 0, 2]), &json!([0, 0, 0, 0])), ["[0]: 1 | 0", "[3]: 2 | 0"]);
+        let post = |text: &str, is_new: bool| json!({"text": text, "new": is_new});
+        let (before, after) =
+            (json!([post("first post", true)]), json!([post("second", true), post("first post", false)]));
+        assert_eq!(lines(&before, &after), [r#"[0]: nothing | {"text":"second","new":true}"#, "[1].new: true | false"]);
+    }
+
+    #[test]
+    fn long_texts_show_the_part_that_differs() {
+        let (around, shown) = ("ä".repeat(3000), "ä".repeat(CONTEXT_CHARS));
+        let (a, b) = (json!(format!("{around}1{around}")), json!(format!("{around}22{around}")));
+        assert_eq!(lines(&a, &b), [format!("the whole value: …{shown}1{shown}… | …{shown}22{shown}…")]);
+        let (a, b) = (json!(around), json!(format!("{around}ä")));
+        assert_eq!(lines(&a, &b), [format!("the whole value: …{shown}\" | …{shown}ä\"")]);
+        let huge = |end: &str| json!("x".repeat(PARSED_BYTES_MAX - 2) + end).to_string();
+        let found = paths_in_texts(&huge(""), &huge("END"))[0].to_string();
+        assert!(found.contains("xEND") && found.len() < 200, "{found}");
+    }
+
+    #[test]
     fn the_list_is_bounded() {
         let numbers = |from: u32| Value::from((from..from + 10_000).collect::<Vec<_>>());
-        assert_eq!(paths_that_differ(&numbers(0), &numbers(1)).len(), LISTED_MAX);
+        assert_eq!(paths_that_differ(&numbers(0), &numbers(10_000)).len(), LISTED_MAX);
         let members = |from: u32| (from..from + 80).map(|n| (format!("n{n}"), json!(n))).collect::<Value>();
         assert_eq!(paths_that_differ(&members(0), &members(80)).len(), LISTED_MAX);
     }

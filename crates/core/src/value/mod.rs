@@ -1,5 +1,6 @@
 //! Encoding, decoding and hashing of users' values.
 
+mod alignment;
 pub(crate) mod depth;
 pub mod difference;
 pub(crate) mod hashing;

@@ -11,7 +11,6 @@ use crate::commands::dev::status_table::Table;
 use crate::input::meta_command::COMMANDS;
 use crate::input::parser::AS_USAGE;
 use crate::ui::json::change_value;
-use crate::ui::text::shortened;
 
 const SHOWN_CHARS: usize = 200;
 
@@ -129,12 +128,8 @@ impl fmt::Display for Report {
             Report::Difference { differences, .. } => lines(
                 f,
                 differences.iter().map(|difference| {
-                    let show = |value: &Option<Value>| {
-                        value
-                            .as_ref()
-                            .map_or_else(|| "nothing".to_owned(), |value| shortened(&value.to_string(), SHOWN_CHARS))
-                    };
-                    format!("{}: {} -> {}", path(difference), show(&difference.left), show(&difference.right))
+                    let [before, after] = difference.shown_within(SHOWN_CHARS);
+                    format!("{}: {before} -> {after}", path(difference))
                 }),
             ),
             Report::Quit => f.write_str("the end"),
