@@ -22,25 +22,29 @@ export function reduce(state, { n = 0, id, to, sent }) {
 }
 ";
 
-const SECRET: &str = "whsec_MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=";
+pub(crate) const SECRET: &str = "whsec_MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=";
 
 /// A webhook's receiver on loopback.
-struct Receiver {
+pub(crate) struct Receiver {
     listener: TcpListener,
     /// The value of `--effect`.
-    effect: String,
+    pub(crate) effect: String,
 }
 
 impl Receiver {
     fn new() -> Receiver {
+        Receiver::of("mail")
+    }
+
+    pub(crate) fn of(kind: &str) -> Receiver {
         let listener = TcpListener::bind("127.0.0.1:0").expect("this machine has a loopback");
         listener.set_nonblocking(true).expect("it is a socket");
-        let effect = format!("mail=http://{}/hook", listener.local_addr().expect("it is bound"));
+        let effect = format!("{kind}=http://{}/hook", listener.local_addr().expect("it is bound"));
         Receiver { listener, effect }
     }
 
     /// Answers one request with the result 7. Returns its head, in lower case, and its body.
-    fn answer(&self) -> (String, Value) {
+    pub(crate) fn answer(&self) -> (String, Value) {
         let (mut stream, _) = within(|| self.listener.accept());
         stream.set_nonblocking(false).and_then(|()| stream.set_read_timeout(Some(PATIENCE))).expect("it is a socket");
         let (mut reader, mut head) = (BufReader::new(&stream), String::new());
