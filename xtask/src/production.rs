@@ -39,8 +39,7 @@ const SECONDS_MAX: u64 = 120;
 
 pub(crate) fn check(root: &Path) -> Result<(), Failure> {
     if !cfg!(target_os = "linux") {
-        println!("     skipped: this step needs Linux, for three loopback addresses, systemd units and nginx");
-        return Ok(());
+        return Err("this step needs Linux, for three loopback addresses, systemd units and nginx".to_owned());
     }
     package(
         root,

@@ -21,7 +21,6 @@ pub(crate) fn set_up(root: &Path) -> Result<(), Failure> {
     let chromium = std::env::var_os("CONFLUX_CHROMIUM").is_some() || BROWSERS.iter().any(|name| on_path(name));
     let hint = "the browser tests need it: `sudo apt-get install chromium`, or set CONFLUX_CHROMIUM to its path";
     package(root, "chromium", chromium, hint)?;
-    // Without Redis, its tests would pass without checking anything.
     let hint = "the Redis channel needs it: `sudo apt-get install redis-server`";
     package(root, "redis-server", on_path("redis-server"), hint)?;
     package(root, "nginx", on_path("nginx"), "for the recipes in the documents: `sudo apt-get install nginx`")

@@ -709,7 +709,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn hostile_bytes_are_errors(bytes: Vec<u8>) {
+        fn arbitrary_bytes_cause_no_panic(bytes: Vec<u8>) {
             let bytes = Bytes::from(bytes);
             let _ = Hello::decode(&bytes);
             let _ = TheirShape::decode(&bytes);

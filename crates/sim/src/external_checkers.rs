@@ -200,7 +200,7 @@ fn the_model_allows_what_happens() {
 /// Validates the seeds of the test with the same name in `tests/seeds.rs`, with this module's run length.
 #[test]
 fn of_the_environment() {
-    for seed in seeds_of_the_environment().into_iter().flatten() {
+    for seed in seeds_of_the_environment() {
         let seen = after(seed, |world| judge(&events(world)));
         seen.unwrap_or_else(|refusal| panic!("seed {seed}: {refusal}"));
     }

@@ -81,11 +81,10 @@ fn address(line: &str, word: &str) -> String {
 fn the_first_process_of_a_container_ends_when_told() {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
     let at = listener.local_addr().expect("it is bound").to_string();
-    let unshare = ["--user", "--map-root-user", "--pid", "--fork"];
-    if !Command::new("unshare").args(unshare).arg("true").status().is_ok_and(|status| status.success()) {
-        eprintln!("passed over: the system gives no namespaces");
-        return;
-    }
+    // Root needs no user namespace.
+    let ways: [&[&str]; 2] = [&["--user", "--map-root-user", "--pid", "--fork"], &["--pid", "--fork"]];
+    let works = |way: &&[&str]| Command::new("unshare").args(*way).arg("true").status().is_ok_and(|it| it.success());
+    let unshare = ways.into_iter().find(works).expect("this test needs `unshare`, and the right to create namespaces");
     let mut command = Command::new("unshare");
     let mut outer = Running::start(command.args(unshare).args([env!("CARGO_BIN_EXE_conflux"), "watch", "--at", &at]));
     // It has come far enough to ask.

@@ -1,7 +1,7 @@
 //! Tests of `conflux node` with clusters of real processes that get killed.
 
 use std::fs::File;
-use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -182,17 +182,14 @@ fn killed_at_any_moment_nothing_that_was_answered_is_lost_and_nothing_is_done_tw
     }
 }
 
-/// Starts a server that nodes talk by; `None` where this machine has no such program.
-fn server(command: &mut Command) -> Option<Running> {
-    match command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn() {
-        Ok(child) => Some(Running(child)),
-        Err(error) if error.kind() == ErrorKind::NotFound => None,
-        Err(error) => panic!("{command:?} does not start: {error}"),
-    }
+/// Starts the server of a channel.
+fn server(command: &mut Command) -> Running {
+    let started = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
+    Running(started.unwrap_or_else(|error| panic!("this test needs {:?}: {error}", command.get_program())))
 }
 
 /// Nodes and the server they talk by are killed, each while the others run and all at once.
-fn goes_on_whatever_is_killed(place: TestDir, url: &str, mut running: Running, start: impl Fn() -> Option<Running>) {
+fn goes_on_whatever_is_killed(place: TestDir, url: &str, mut running: Running, start: impl Fn() -> Running) {
     let key = key(&place);
     let mut cluster = Cluster::over(place, &["--channel", url, "--cluster-size", "3", "--cluster-key-file", &key]);
     append(&cluster.client(0), "first");
@@ -203,7 +200,7 @@ fn goes_on_whatever_is_killed(place: TestDir, url: &str, mut running: Running, s
     drop(running);
     let client = cluster.client(1);
     let waiting = std::thread::spawn(move || append(&client, "through"));
-    running = start().expect("it started before");
+    running = start();
     waiting.join().expect("it is answered");
     (0..3).for_each(|at| cluster.kill(at));
     drop(running);
@@ -225,8 +222,7 @@ fn key(place: &TestDir) -> String {
 fn by_a_relay_the_cluster_goes_on_whatever_is_killed() {
     let [address] = free();
     let start = || server(&mut program(&["relay", "--listen", &address]));
-    let relay = start().expect("the program was built for this test");
-    goes_on_whatever_is_killed(TestDir::new("node-relay"), &format!("ws://{address}/words"), relay, start);
+    goes_on_whatever_is_killed(TestDir::new("node-relay"), &format!("ws://{address}/words"), start(), start);
 }
 
 #[test]
@@ -238,11 +234,7 @@ fn by_a_redis_server_the_cluster_goes_on_whatever_is_killed() {
         let quiet = ["--port", port, "--bind", "127.0.0.1", "--save", "", "--appendonly", "no"];
         server(Command::new("redis-server").args(quiet).current_dir(&directory))
     };
-    let Some(redis) = start() else {
-        eprintln!("redis-server is not on the path: this is not tested");
-        return;
-    };
-    goes_on_whatever_is_killed(place, &format!("redis://{address}/?channel=words"), redis, start);
+    goes_on_whatever_is_killed(place, &format!("redis://{address}/?channel=words"), start(), start);
 }
 
 #[test]
@@ -325,7 +317,7 @@ fn by_relay(name: &str, relay: &str) -> (Running, String) {
         (container("words.js"), key(&TestDir::new(name)), format!("ws://{relay}/words"), free());
     let options = ["--id", "a", "--cluster-size", "1", "--http", &http, "--channel", &url, "--cluster-key-file", &key];
     let node = server(&mut program(&[&["node", &app], &options[..]].concat()));
-    (node.expect("the program was built for this test"), http)
+    (node, http)
 }
 
 /// The status of the answer, and what comes behind its head; once somebody listens.

@@ -156,7 +156,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn hostile_bytes_are_errors(bytes: Vec<u8>) {
+        fn arbitrary_bytes_cause_no_panic(bytes: Vec<u8>) {
             let _ = Backup::decode(&bytes);
             let _ = Backup::decode(&[BACKUP.as_slice(), &[VERSION], &bytes].concat());
         }

@@ -641,7 +641,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn hostile_bytes_are_errors(bytes: Vec<u8>, kind in 0_u8..6) {
+        fn arbitrary_bytes_cause_no_panic(bytes: Vec<u8>, kind in 0_u8..6) {
             let _ = decode(bytes.clone());
             let begin = [INCIDENT.as_slice(), &[VERSION]].concat();
             let _ = decode([begin.as_slice(), &bytes].concat());

@@ -44,7 +44,7 @@ pub async fn all(fresh: impl AsyncFn() -> Arc<dyn Channel>) {
     takes_many_senders(&fresh).await;
 }
 
-/// Defines a module with one test per check. `$fresh` returns a channel, or `None` if its server is not installed.
+/// Defines a module with one test per check. `$fresh` returns a channel.
 #[cfg(test)]
 macro_rules! test_each_check {
     ($module:ident, $fresh:ident) => {
@@ -66,9 +66,8 @@ macro_rules! test_each_check {
         mod $module {
             $(#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
             async fn $check() {
-                if let Some(channel) = super::$fresh().await {
-                    $crate::channel::contract::$check(async || channel.clone()).await;
-                }
+                let channel = super::$fresh().await;
+                $crate::channel::contract::$check(async || channel.clone()).await;
             })*
         }
     };

@@ -355,7 +355,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn hostile_bytes_are_errors(bytes: Vec<u8>) {
+        fn arbitrary_bytes_cause_no_panic(bytes: Vec<u8>) {
             let bytes = Bytes::from(bytes);
             let _ = Addressed::<AppendRequest>::decode(&bytes);
             let _ = Addressed::<VoteRequest>::decode(&bytes);

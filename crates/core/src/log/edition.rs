@@ -233,7 +233,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn hostile_bytes_are_errors(bytes: Vec<u8>) {
+        fn arbitrary_bytes_cause_no_panic(bytes: Vec<u8>) {
             let _ = Upgrade::decode(&mut Reader::new(&bytes));
             let _ = Editions::decode(&mut Reader::new(&bytes));
         }

@@ -423,7 +423,7 @@ mod tests {
         }
 
         #[test]
-        fn hostile_bytes_are_errors(bytes: Vec<u8>) {
+        fn arbitrary_bytes_cause_no_panic(bytes: Vec<u8>) {
             let _ = (digest(&bytes), measure(&bytes));
         }
     }

@@ -1,6 +1,6 @@
 //! Shows that the simulation can fail: each planted bug is detected with a known seed.
 //!
-//! `BUGS=all cargo nextest run -p conflux-sim --no-capture how_many_seeds` counts the seeds needed to find each bug.
+//! `BUGS=all cargo nextest run -p conflux-sim --no-capture each_is_found` counts the seeds needed to find each bug.
 //! `BUGS=StaleRead,NoChainCheck` selects bugs, and `BUGS_FROM=20` sets the first seed. `users.rs` has the bugs that need
 //! users, rooms or effects.
 
@@ -60,6 +60,9 @@ const FOUND: [(Bug, u64, Promise); 23] = [
 
 #[test]
 fn each_is_found() {
+    if let Ok(wanted) = std::env::var("BUGS") {
+        return count_seeds(&wanted);
+    }
     for (bug, seed, promise) in FOUND {
         let wrong = found(Some(bug), seed).map(|wrong| wrong.map(|wrong| wrong.promise));
         assert_eq!(wrong, Some(Ok(promise)), "{bug:?} by seed {seed}");
@@ -75,9 +78,10 @@ fn nothing_is_found_where_nothing_is_planted() {
     }
 }
 
-#[test]
-fn how_many_seeds() {
-    let Ok(wanted) = std::env::var("BUGS") else { return };
+/// Searches for a seed that finds each of the `wanted` bugs, and prints a table.
+fn count_seeds(wanted: &str) {
+    let is_known = |name| name == "all" || FOUND.iter().any(|(bug, ..)| format!("{bug:?}") == name);
+    assert!(wanted.split(',').all(is_known), "BUGS names a bug that this test does not plant: {wanted}");
     let from = std::env::var("BUGS_FROM").map_or(0, |from| from.parse().expect("BUGS_FROM is a number"));
     for (bug, ..) in FOUND {
         let name = format!("{bug:?}");
@@ -90,7 +94,7 @@ fn how_many_seeds() {
         });
         match by {
             Some((seed, wrong)) => println!("| `{name}` | {} | {wrong:?} |", seed + 1),
-            None => println!("| `{name}` | not in 100 | |"),
+            None => panic!("no seed from {from} to 99 finds {name}"),
         }
     }
 }

@@ -18,12 +18,12 @@ pub(crate) enum Method {
     BreakReducer(u64),
 }
 
-/// The seeds that `SIM_SEEDS=from..to` names.
-pub(crate) fn seeds_of_the_environment() -> Option<std::ops::Range<u64>> {
-    let range = std::env::var("SIM_SEEDS").ok()?;
+/// The seeds that `SIM_SEEDS=from..to` names, or else seed 0.
+pub(crate) fn seeds_of_the_environment() -> std::ops::Range<u64> {
+    let range = std::env::var("SIM_SEEDS").unwrap_or_else(|_| "0..1".to_owned());
     let (from, to) = range.split_once("..").expect("SIM_SEEDS is a range, from..to");
     let number = |text: &str| text.parse::<u64>().expect("SIM_SEEDS is a range of numbers, from..to");
-    Some(number(from)..number(to))
+    number(from)..number(to)
 }
 
 impl Method {

@@ -32,9 +32,19 @@ const THAT_FAILED: [u64; 39] = [
     5000011, 5000270, 6001214, 6007188, 6008570, 940295115,
 ];
 
+// Two tests share these seeds, so that two cores run them.
 #[test]
-fn that_failed_once() {
-    for seed in THAT_FAILED {
+fn that_failed_once_first_half() {
+    assert_pass(&THAT_FAILED[..THAT_FAILED.len() / 2]);
+}
+
+#[test]
+fn that_failed_once_second_half() {
+    assert_pass(&THAT_FAILED[THAT_FAILED.len() / 2..]);
+}
+
+fn assert_pass(seeds: &[u64]) {
+    for &seed in seeds {
         let run = ledger(0..0).run_one(seed, &Kept::default(), Looked::default()).expect("it can be run");
         assert_eq!(run.wrong, None, "seed {seed}; its end:\n{}", run.tail.join("\n"));
         assert!(run.tally.get("perform") >= PERFORMS_MIN, "seed {seed}:\n{}", run.tally);
@@ -178,7 +188,7 @@ fn of_the_environment() {
         assert_eq!(run.wrong, None);
         return;
     }
-    let Some(seeds) = seeds_of_the_environment() else { return };
+    let seeds = seeds_of_the_environment();
     let begun = std::time::Instant::now();
     if let Ok(minutes) = std::env::var("SIM_MINUTES") {
         let minutes: f64 = minutes.parse().expect("SIM_MINUTES is a number");

@@ -132,7 +132,7 @@ fn of_the_environment() {
         assert_eq!(run.expect("it can be run").wrong, None);
         return;
     }
-    let Some(seeds) = seeds_of_the_environment() else { return };
+    let seeds = seeds_of_the_environment();
     if let Ok(minutes) = std::env::var("SIM_MINUTES") {
         let minutes: f64 = minutes.parse().expect("SIM_MINUTES is a number");
         return go_on(&tables(false), seeds, std::time::Instant::now() + Duration::from_secs_f64(minutes * 60.0), 1);

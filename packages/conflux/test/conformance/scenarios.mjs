@@ -1,6 +1,5 @@
 // Containers with rooms, effects and presence, and the steps to run in them.
 import assert from 'node:assert/strict'
-import fs from 'node:fs'
 import path from 'node:path'
 import { buildSync } from 'esbuild'
 import { PACKAGE } from './subjects.mjs'
@@ -189,6 +188,7 @@ const WAKE_BY_SET = "({ due }) => (due === null ? null : { at: due, method: 'set
 
 const ROOT = path.join(PACKAGE, '../..')
 
+/** `cargo build --workspace --examples` builds it. */
 const BENCH_SERVER = path.resolve(ROOT, process.env.CARGO_TARGET_DIR ?? 'target', 'debug/examples/bench_server')
 
 /** The benchmark's table with presence. The Rust table tracks it from the first call of `track` on. */
@@ -206,7 +206,6 @@ const TRACKED_TABLE = `
 
 /** The benchmark's table in Rust, and a counterpart in JavaScript. Their actions differ, and their states have only `keys` in common. */
 const benchmark = (contents, keys, steps) => ({
-  skip: !fs.existsSync(BENCH_SERVER) && 'it needs `cargo build --workspace --examples`',
   titles: IN.rust,
   program: ['env', 'BENCH_CONTAINER=table', BENCH_SERVER],
   source: buildSync({ stdin: { contents, resolveDir: path.join(ROOT, 'bench/tables/containers') }, bundle: true, format: 'esm', write: false }).outputFiles[0].text,

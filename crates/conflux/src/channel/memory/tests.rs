@@ -3,8 +3,8 @@ use std::time::Duration;
 use super::*;
 use crate::channel::contract;
 
-async fn fresh() -> Option<Arc<dyn Channel>> {
-    Some(Arc::new(MemoryChannel::new()))
+async fn fresh() -> Arc<dyn Channel> {
+    Arc::new(MemoryChannel::new())
 }
 
 contract::test_each_check!(keeps_the_contract, fresh);

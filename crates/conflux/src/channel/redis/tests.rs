@@ -1,4 +1,4 @@
-//! Tests against a real Redis server. They are skipped unless `redis-server` is on the `PATH`.
+//! Tests against a real Redis server. They need `redis-server` on the `PATH`, so `cargo xtask check` runs them.
 
 use std::net::TcpListener;
 use std::path::Path;
@@ -22,17 +22,16 @@ struct RunningServer {
 }
 
 impl RunningServer {
-    /// Returns `None` if Redis is not installed. `cargo xtask check` installs it if it may, and reports it otherwise.
-    async fn start() -> Option<RunningServer> {
+    async fn start() -> RunningServer {
         Self::start_at(free_port()).await
     }
 
-    async fn start_at(port: u16) -> Option<RunningServer> {
+    async fn start_at(port: u16) -> RunningServer {
         Self::start_with(port, &["--port", &port.to_string()]).await
     }
 
     /// Starts a server with additional command-line options.
-    async fn start_with(port: u16, options: &[&str]) -> Option<RunningServer> {
+    async fn start_with(port: u16, options: &[&str]) -> RunningServer {
         let started = Command::new("redis-server")
             .args(["--bind", "127.0.0.1", "--save", "", "--appendonly", "no"])
             .args(options)
@@ -40,14 +39,7 @@ impl RunningServer {
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .spawn();
-        let child = match started {
-            Ok(child) => child,
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-                eprintln!("redis-server is not on the path: the Redis channel is not tested");
-                return None;
-            }
-            Err(error) => panic!("redis-server does not start: {error}"),
-        };
+        let child = started.expect("this test needs redis-server: `apt-get install redis-server`");
         let running = RunningServer { child, port };
         let up = async {
             while tokio::net::TcpStream::connect(("127.0.0.1", port)).await.is_err() {
@@ -55,7 +47,7 @@ impl RunningServer {
             }
         };
         timeout(PATIENCE, up).await.expect("the server comes up");
-        Some(running)
+        running
     }
 
     /// A channel in the given database; an empty string means database 0.
@@ -76,16 +68,16 @@ impl Drop for RunningServer {
     }
 }
 
-async fn fresh() -> Option<Arc<dyn Channel>> {
-    let server = RunningServer::start().await?;
-    Some(Arc::new(WithServer { channel: server.channel("words"), _server: server }))
+async fn fresh() -> Arc<dyn Channel> {
+    let server = RunningServer::start().await;
+    Arc::new(WithServer { channel: server.channel("words"), _server: server })
 }
 
 contract::test_each_check!(keeps_the_contract, fresh);
 
 #[tokio::test]
 async fn nodes_come_back_after_the_server_did() {
-    let Some(server) = RunningServer::start().await else { return };
+    let server = RunningServer::start().await;
     let channel = server.channel("words");
     let (mut a, mut b) = (attach(&channel, "a").await, attach(&channel, "b").await);
     reach(&a, &mut b).await;
@@ -93,14 +85,14 @@ async fn nodes_come_back_after_the_server_did() {
     drop(server);
     let is_cut = |status: &SharedStatus| !status.connected && status.trouble.is_some();
     until(|| channel.status(), |nodes| nodes.iter().all(is_cut)).await;
-    let _again = RunningServer::start_at(port).await.expect("it was there before");
+    let _again = RunningServer::start_at(port).await;
     reach(&a, &mut b).await;
     reach(&b, &mut a).await;
 }
 
 #[tokio::test]
 async fn channels_keep_apart_and_other_publishers_do_no_harm() {
-    let Some(server) = RunningServer::start().await else { return };
+    let server = RunningServer::start().await;
     let (words, games) = (server.channel("words"), server.channel("games"));
     let (a, mut b) = (attach(&words, "a").await, attach(&words, "b").await);
     let (mut other_b, c) = (attach(&games, "b").await, attach(&games, "c").await);
@@ -124,7 +116,7 @@ async fn channels_keep_apart_and_other_publishers_do_no_harm() {
 
 #[tokio::test]
 async fn clusters_in_other_databases_are_apart() {
-    let Some(server) = RunningServer::start().await else { return };
+    let server = RunningServer::start().await;
     let (production, staging) = (server.channel("words"), server.channel_in("2", "words"));
     assert_eq!(staging.address(), format!("redis://127.0.0.1:{}/2?channel=words", server.port));
     let (a, mut b) = (attach(&production, "a").await, attach(&production, "b").await);
@@ -142,7 +134,7 @@ async fn clusters_in_other_databases_are_apart() {
 /// Messages in database 0 stay compatible with nodes of earlier releases.
 #[tokio::test]
 async fn database_0_keeps_its_names_and_signatures() {
-    let Some(server) = RunningServer::start().await else { return };
+    let server = RunningServer::start().await;
     let client = Client::open(format!("redis://127.0.0.1:{}/", server.port)).expect("it is an address");
     let mut ear = client.get_async_pubsub().await.expect("it is up");
     ear.subscribe("words").await.expect("it is up");
@@ -161,11 +153,10 @@ async fn database_0_keeps_its_names_and_signatures() {
 
 #[tokio::test]
 async fn a_node_at_a_replica_says_that_others_may_not_hear_it() {
-    let Some(primary) = RunningServer::start().await else { return };
+    let primary = RunningServer::start().await;
     let port = free_port();
     let (of, own) = (primary.port.to_string(), port.to_string());
     let replica = RunningServer::start_with(port, &["--port", &own, "--replicaof", "127.0.0.1", &of]).await;
-    let replica = replica.expect("the first one was there");
     let (good, poor) = (primary.channel("words"), replica.channel("words"));
     let (a, b) = (attach(&good, "a").await, attach(&poor, "b").await);
     let statuses = || [good.status(), poor.status()].concat();
@@ -189,7 +180,7 @@ async fn a_server_with_tls_is_reached_by_its_certificate() {
         let port = free_port();
         let tls = ["--port", "0", "--tls-port", &port.to_string(), "--tls-protocols", version];
         let files = ["--tls-cert-file", &cert, "--tls-key-file", &cert_key, "--tls-ca-cert-file", &cert];
-        let Some(_server) = RunningServer::start_with(port, &[&tls[..], &files].concat()).await else { return };
+        let _server = RunningServer::start_with(port, &[&tls[..], &files].concat()).await;
         let options = || RedisOptions::new(format!("rediss://localhost:{port}/?channel=words")).key(key());
         let anonymous = RedisChannel::new(options().ca(Path::new(&cert))).expect("the options are good");
         assert!(anonymous.attach("d".into()).await.is_err(), "Redis requires a client certificate by default");

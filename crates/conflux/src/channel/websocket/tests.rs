@@ -31,10 +31,10 @@ async fn until(channel: &WebsocketChannel, wanted: impl Fn(&SharedStatus) -> boo
     status.into_iter().find(wanted).expect("it was wanted")
 }
 
-async fn fresh() -> Option<Arc<dyn Channel>> {
+async fn fresh() -> Arc<dyn Channel> {
     let relay = relay().await;
     let channel = channel(options(relay.local_address()).key(key()));
-    Some(Arc::new(WithServer { channel, _server: relay }))
+    Arc::new(WithServer { channel, _server: relay })
 }
 
 contract::test_each_check!(keeps_the_contract, fresh);

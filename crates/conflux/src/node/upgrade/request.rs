@@ -172,7 +172,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn hostile_bytes_are_errors(bytes: Vec<u8>) {
+        fn arbitrary_bytes_cause_no_panic(bytes: Vec<u8>) {
             let _ = Offer::decode(&bytes);
             let _ = DeployNews::decode(&bytes);
             let _ = UpgradeWanted::decode(&bytes);

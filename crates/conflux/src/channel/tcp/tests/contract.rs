@@ -35,18 +35,18 @@ fn network(options: impl Fn(&str) -> TcpOptions + Send + Sync + 'static) -> Arc<
     Arc::new(Network { options: Box::new(options), endpoints: Default::default() })
 }
 
-async fn plain() -> Option<Arc<dyn Channel>> {
-    Some(network(|_| loopback()))
+async fn plain() -> Arc<dyn Channel> {
+    network(|_| loopback())
 }
 
-async fn secured() -> Option<Arc<dyn Channel>> {
+async fn secured() -> Arc<dyn Channel> {
     let authority = Authority::new();
     let options = move |name: &str| {
         // An invalid node name cannot have a certificate either.
         let files = authority.files(if check_name(name).is_ok() { name } else { "nobody" });
         loopback().tls(files)
     };
-    Some(network(options))
+    network(options)
 }
 
 contract::test_each_check!(plain_keeps_the_contract, plain);
