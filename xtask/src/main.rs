@@ -40,12 +40,12 @@ Commands:
           --quick         only format, lints, imports and unit tests
           --keep-going    do not stop at the first step that fails
   check [--keep-going]
-          lints, and the tests that need browsers, servers or packages; CI runs `test`, then `check`
-  chaos [--minutes N] [--seed N] [--nodes N] [--channel tcp|redis|relay] [--faults KIND,...]
-          kill, pause, partition, wipe, add and remove real nodes under load, and check every response;
+          lints, feature sets, chaos, and the tests that need browsers, servers or packages; CI runs `test`, then `check`
+  chaos [--apps NAME,...] [--minutes N] [--seed N] [--channel tcp|redis|relay] [--faults KIND,...]
+          kill, pause, partition, wipe, upgrade and restore real nodes while clients use real applications;
           see `cargo xtask chaos --help`
-  soak [--minutes N] [--from SEED]
-          everything that is too slow for CI: many seeds, earlier releases, feature sets, long chaos
+  soak [--only PART,...] [--minutes N] [--from SEED]
+          everything that is too slow for CI: many seeds, the first releases, long chaos; see `cargo xtask soak --help`
   bench [compare|transfer|users|tables|devtools|npm|alone]
           benchmark conflux against its peers, the machine's limits and databases, and alone; see `cargo xtask bench --help`
   instructions [--bless]
@@ -122,15 +122,14 @@ fn chaos(words: &[&str]) -> ExitCode {
         println!("{}", chaos::options::HELP);
         return ExitCode::SUCCESS;
     }
-    let options = match chaos::options::Options::parse(words) {
-        Ok(options) => options,
+    let runs = match chaos::options::Options::parse(words) {
+        Ok(runs) => runs,
         Err(wrong) => {
             eprintln!("xtask: {wrong} (see `cargo xtask chaos --help`)");
             return ExitCode::from(2);
         }
     };
-    let root = root();
-    match chaos::run(&root, &examples::built(&root, "conflux"), &options) {
+    match chaos::run(&root(), &runs) {
         Ok(chaos::Ended::Good) => ExitCode::SUCCESS,
         Ok(chaos::Ended::Interrupted) => ExitCode::from(130),
         Err(failure) => {
@@ -162,6 +161,8 @@ fn soak(words: &[&str]) -> ExitCode {
 
 /// The directory of the workspace.
 fn root() -> PathBuf {
-    let here = Path::new(env!("CARGO_MANIFEST_DIR"));
+    // `cargo run` sets the variable. The compiled value is wrong if checkouts share a target directory.
+    let here = std::env::var_os("CARGO_MANIFEST_DIR").map(PathBuf::from).filter(|here| here.ends_with("xtask"));
+    let here = here.as_deref().unwrap_or(Path::new(env!("CARGO_MANIFEST_DIR")));
     here.parent().expect("xtask is inside the workspace").to_owned()
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
+use super::application::Application;
 use super::client::Client;
 use super::medium::Medium;
 use super::network::Network;
@@ -16,26 +17,18 @@ use super::plan::Who;
 use super::process::{Process, last_line, lines_with};
 use super::programs::Programs;
 use super::random::Random;
-use super::record::{Ending, Life, UPGRADER};
+use super::record::{Ending, Life, Record};
 use super::users;
 use super::world::{LOOK_EVERY, Slot, World};
 
 const NAMES: [&str; 8] = ["a", "b", "c", "d", "e", "f", "g", "h"];
 
-const LEDGER: &str = include_str!("ledger.js");
+/// The secret that signs webhooks, and its file. `players/receiver.mjs` reads it, too.
+const EFFECT_SECRET: &str = "whsec_dGhlIHNlY3JldCBvZiBhbGwgd2ViaG9va3MgaW4gY2hhb3M=\n";
+const EFFECT_SECRET_FILE: &str = "effect.secret";
 
-/// Returns the script for upgrade number `upgrades`. An upgrade takes an index, so `migrate` adds an entry. The state
-/// gains the key `edition`, which the original reducer would drop.
-pub(super) fn ledger_after(upgrades: u64) -> String {
-    let first = LEDGER.replace("export function reduce(", "function firstReduce(");
-    format!(
-        "{first}
-export const version = {upgrades} + 1
-export const reduce = (state, action) => ({{ ...firstReduce(state, action), edition: {upgrades} }})
-export const migrate = (state) => reduce(state, append(state, {UPGRADER}, {upgrades}, 0))
-"
-    )
-}
+/// All pages have one address, and call as fast as they can.
+const GUESTS: [&str; 3] = ["--guests", "--user-rate=1000000", "--address-rate=1000000"];
 
 /// How long a node may take to exit after SIGTERM. It waits up to 3 s for a new leader and 10 s for requests.
 const END_PATIENCE: Duration = Duration::from_secs(20);
@@ -45,7 +38,14 @@ const LEADER_PATIENCE: Duration = Duration::from_secs(3);
 
 pub(super) struct Cluster {
     pub(super) world: Arc<World>,
-    directory: PathBuf,
+    pub(super) directory: PathBuf,
+    pub(super) application: Application,
+    /// The script that founded the cluster.
+    pub(super) source: String,
+    /// The port at which the players receive webhooks.
+    pub(super) receiver_port: u16,
+    /// Applies to the nodes that start from now on.
+    pub(super) sending: Sending,
     pub(super) programs: Programs,
     medium: Medium,
     founders: usize,
@@ -53,6 +53,19 @@ pub(super) struct Cluster {
     pub(super) network: Network,
     server: Server,
     pub(super) endings: Vec<Ending>,
+    /// The incident files of directories that were wiped.
+    wiped_incidents: Vec<String>,
+}
+
+/// Whether the cluster may send effects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Sending {
+    /// It was never restored.
+    Original,
+    /// It was restored, and must send nothing.
+    Unreleased,
+    /// It was restored, and is released with this generation.
+    Released(u64),
 }
 
 struct Node {
@@ -60,7 +73,7 @@ struct Node {
     /// The port for connections from other nodes.
     port: u16,
     http_port: u16,
-    /// `None` in a run with released nodes, which do not serve users.
+    /// `None` if the release or the application serves no users.
     users_port: Option<u16>,
 }
 
@@ -75,6 +88,7 @@ impl Cluster {
     pub(super) fn new(
         directory: &Path,
         programs: Programs,
+        source: String,
         options: &Options,
         interrupted: Arc<AtomicBool>,
     ) -> Result<Cluster, String> {
@@ -83,14 +97,15 @@ impl Cluster {
             let file = directory.join(name);
             std::fs::write(&file, text).map_err(|error| format!("cannot write {}: {error}", file.display()))
         };
-        let (without_users, _) = LEDGER.split_once("// For users.").expect("the ledger has this comment");
-        write("ledger.js", if options.old { without_users } else { LEDGER })?;
+        let application = options.application;
+        write(application.file(), &source)?;
+        write(EFFECT_SECRET_FILE, EFFECT_SECRET)?;
         write("cluster.key", "the key of all nodes of this run\n")?;
         write(users::KEY_FILE, users::KEY)?;
         let mut ports = Ports::new();
         let mut nodes = Vec::new();
         for _ in 0..=founders {
-            let users_port = if options.old { None } else { Some(ports.next()?) };
+            let users_port = (options.has_level_3() && application.has_users()).then(|| ports.next()).transpose()?;
             nodes.push(Node { process: None, port: ports.next()?, http_port: ports.next()?, users_port });
         }
         let server = Server { process: None, port: ports.next()? };
@@ -103,6 +118,10 @@ impl Cluster {
         Ok(Cluster {
             world: Arc::new(World::new(options.seed, options.weather, slots, interrupted)),
             directory: directory.to_owned(),
+            application,
+            source,
+            receiver_port: ports.next()?,
+            sending: Sending::Original,
             programs,
             medium,
             founders,
@@ -110,6 +129,7 @@ impl Cluster {
             network,
             server,
             endings: Vec::new(),
+            wiped_incidents: Vec::new(),
         })
     }
 
@@ -188,10 +208,17 @@ impl Cluster {
     fn command(&self, at: usize, program: &Path) -> Command {
         let node = &self.nodes[at];
         let mut command = Command::new(program);
-        command.current_dir(&self.directory).args(["node", "ledger.js", "--id", NAMES[at], "--data", NAMES[at]]);
+        command.current_dir(&self.directory).args([
+            "node",
+            self.application.file(),
+            "--id",
+            NAMES[at],
+            "--data",
+            NAMES[at],
+        ]);
         command.args(["--cluster-size", &self.founders.to_string()]);
         command.args(["--http", &format!("127.0.0.1:{}", node.http_port)]);
-        command.args(node.users_port.into_iter().flat_map(users::flags));
+        command.args(self.application_flags(node));
         match self.medium {
             Medium::Tcp => {
                 // List future nodes too: a configured address takes precedence over those that other nodes announce.
@@ -212,6 +239,27 @@ impl Cluster {
             }
         }
         command
+    }
+
+    fn application_flags(&self, node: &Node) -> Vec<String> {
+        if self.application == Application::Ledger {
+            return node.users_port.into_iter().flat_map(users::flags).collect();
+        }
+        let mut flags = vec!["--history=1GB".to_owned(), "--audit".to_owned()];
+        if let Some(port) = node.users_port {
+            flags.push(format!("--users=127.0.0.1:{port}"));
+            flags.extend(GUESTS.map(str::to_owned));
+        }
+        if let Some(kind) = self.application.effect() {
+            // The receiver reports any request for the first path.
+            let path = if self.sending == Sending::Unreleased { "unreleased" } else { "hook" };
+            flags.push(format!("--effect={kind}=http://127.0.0.1:{}/{path}", self.receiver_port));
+            flags.push(format!("--effect-secret-file={EFFECT_SECRET_FILE}"));
+        }
+        if let Sending::Released(generation) = self.sending {
+            flags.push(format!("--release-effects={generation}"));
+        }
+        flags
     }
 
     /// Kills a node with SIGKILL. Returns `false` if it was already down.
@@ -261,6 +309,7 @@ impl Cluster {
 
     /// Deletes the data of a node that is down.
     pub(super) fn wipe(&mut self, at: usize) -> Result<(), String> {
+        self.wiped_incidents.extend(self.files(NAMES[at], "incident-"));
         let data = self.directory.join(NAMES[at]);
         std::fs::remove_dir_all(&data).map_err(|error| format!("cannot delete {}: {error}", data.display()))
     }
@@ -360,15 +409,26 @@ impl Cluster {
 
     /// The nodes that have a snapshot on their disk.
     pub(super) fn snapshots(&self) -> Vec<&'static str> {
-        let has = |name: &&&str| {
-            let files = std::fs::read_dir(self.directory.join(name)).into_iter().flatten().flatten();
-            files.into_iter().any(|file| file.file_name().to_string_lossy().starts_with("snapshot-"))
-        };
-        NAMES.iter().filter(has).copied().collect()
+        NAMES.into_iter().filter(|name| !self.files(name, "snapshot-").is_empty()).collect()
+    }
+
+    /// Adds the unexpected exits, panics and incidents to a record.
+    pub(super) fn record_failures(&mut self, record: &mut Record) {
+        record.endings = std::mem::take(&mut self.endings);
+        record.panics = self.panics();
+        record.incidents = std::mem::take(&mut self.wiped_incidents);
+        record.incidents.extend(NAMES.iter().flat_map(|name| self.files(name, "incident-")));
+    }
+
+    /// Returns the paths of the files in a node's data directory whose names start with `prefix`.
+    fn files(&self, name: &str, prefix: &str) -> Vec<String> {
+        let files = std::fs::read_dir(self.directory.join(name)).into_iter().flatten().flatten();
+        let files = files.filter(|file| file.file_name().to_string_lossy().starts_with(prefix));
+        files.map(|file| file.path().display().to_string()).collect()
     }
 
     /// Returns the panic messages in the log files.
-    pub(super) fn panics(&self) -> Vec<String> {
+    fn panics(&self) -> Vec<String> {
         let logs = (0..self.nodes.len()).map(|at| self.log(at)).chain([self.directory.join("server.log")]);
         logs.flat_map(|log| {
             let lines = lines_with(&log, "panicked at");

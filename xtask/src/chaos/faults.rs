@@ -6,18 +6,27 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use super::callers::Caller;
-use super::cluster::{Cluster, ledger_after};
+use super::cluster::{Cluster, Sending};
 use super::kind::Kind;
 use super::plan::{Fault, Step, Way, Who};
 use super::proxy::{Counts, Mode};
+use super::record::seconds;
 use super::weather::Weather;
 use super::world::LOOK_EVERY;
+use crate::steps::{Failure, feed};
 
 /// How long a node may take to join, or to be removed, while nothing else is broken.
 const MEMBER_PATIENCE: Duration = Duration::from_secs(60);
 
 /// How long a perform may take on a node that has just lost its leader, allowing for a busy machine.
 const LOST_PATIENCE: Duration = Duration::from_secs(10);
+
+/// How long the cluster serves after a backup, before it loses its data.
+const AFTER_BACKUP: Duration = Duration::from_millis(500);
+
+/// The file from which `players/cluster.mjs` reads the epoch. It is odd from before a backup until the nodes that may lose
+/// later calls are dead.
+const EPOCH_FILE: &str = "epoch";
 
 /// Counts of the effects of each kind of fault.
 #[derive(Debug, Default)]
@@ -61,6 +70,16 @@ pub(super) enum Halt {
     Failed(String),
 }
 
+impl Halt {
+    /// Returns the error message, which begins with `when`.
+    pub(super) fn failure(self, when: &str) -> Failure {
+        match self {
+            Halt::Interrupted => "interrupted".to_owned(),
+            Halt::Failed(why) => format!("{when}: {why}"),
+        }
+    }
+}
+
 impl From<String> for Halt {
     fn from(failure: String) -> Halt {
         Halt::Failed(failure)
@@ -79,12 +98,17 @@ struct Lasting {
 pub(super) struct Faults<'a> {
     pub(super) cluster: &'a mut Cluster,
     pub(super) tally: &'a mut Tally,
-    pub(super) prober: &'a mut Caller,
+    /// The ledger's client that checks whether a node serves. Other applications are probed by a linearizable read.
+    pub(super) prober: Option<&'a mut Caller>,
 }
 
 impl Faults<'_> {
-    /// Runs one step to completion.
-    pub(super) fn run(&mut self, step: &Step) -> Result<(), Halt> {
+    /// Runs the `nth` step to completion. In bad weather, the cluster first loses its leader.
+    pub(super) fn run_in(&mut self, weather: Weather, nth: usize, step: &Step) -> Result<(), Halt> {
+        if weather != Weather::Calm {
+            self.lose_leader(weather, nth % 2 == 1)?;
+        }
+        println!("     {:>7}  {step}", seconds(self.cluster.world.begun.elapsed()));
         self.pause(Duration::from_millis(step.calm_ms))?;
         let mut lasting: Vec<Lasting> = self.begin(step.fault)?.into_iter().collect();
         if let (Some(meanwhile), Some(hold_ms)) = (step.meanwhile, step.fault.hold_ms()) {
@@ -100,7 +124,7 @@ impl Faults<'_> {
     }
 
     /// Sleeps while watching for processes that exit unexpectedly.
-    fn pause(&mut self, duration: Duration) -> Result<(), Halt> {
+    pub(super) fn pause(&mut self, duration: Duration) -> Result<(), Halt> {
         let until = Instant::now() + duration;
         loop {
             self.look()?;
@@ -161,6 +185,7 @@ impl Faults<'_> {
             Fault::Members { who, rough } => self.members(who, rough)?,
             Fault::Transfer => self.transfer()?,
             Fault::Upgrade => self.upgrade()?,
+            Fault::Restore => self.restore()?,
             Fault::Server { .. } => {
                 let killed = self.cluster.kill_server()?;
                 self.hit(kind, killed);
@@ -195,7 +220,7 @@ impl Faults<'_> {
                 self.hit(kind, slowed > 0);
             }
             Fault::Server { .. } => self.cluster.start_server()?,
-            Fault::Wipe { .. } | Fault::Members { .. } | Fault::Transfer | Fault::Upgrade => {}
+            Fault::Wipe { .. } | Fault::Members { .. } | Fault::Transfer | Fault::Upgrade | Fault::Restore => {}
         }
         Ok(())
     }
@@ -299,15 +324,20 @@ impl Faults<'_> {
         Ok(())
     }
 
+    /// Restarts the members one after another.
+    fn restart_each(&mut self) -> Result<(), Halt> {
+        for at in self.cluster.world.members() {
+            self.cluster.end(&[at])?;
+            self.settle()?;
+        }
+        Ok(())
+    }
+
     /// Restarts each node with the current build and raises the format level.
     pub(super) fn raise_level(&mut self) -> Result<(), Halt> {
         self.cluster.programs.retire_release();
         self.settle()?;
-        for at in self.cluster.world.members() {
-            self.cluster.end(&[at])?;
-            self.cluster.start(at)?;
-            self.settle()?;
-        }
+        self.restart_each()?;
         let client = &self.cluster.world.slots[self.cluster.world.members()[0]].client;
         if client.status().is_some_and(|status| status["format_level"] == 3) {
             return Err(Halt::Failed("the format level rose without a request, which prevents a rollback".into()));
@@ -317,11 +347,80 @@ impl Faults<'_> {
 
     fn upgrade(&mut self) -> Result<(), Halt> {
         self.settle()?;
-        let files = json!({"ledger.js": ledger_after(self.tally.done(Kind::Upgrade) + 1)});
-        self.ask_members("/editions", &json!({"edition": {"entry": "ledger.js", "files": files}}), "`upgrade`")?;
-        self.tally.count(Kind::Upgrade, "reducers replaced", 1);
+        let Cluster { application, source, directory, world, .. } = &*self.cluster;
+        let file = format!("upgrade/{}", application.file());
+        let script = application.upgraded(source, self.tally.done(Kind::Upgrade) + 1);
+        let written = std::fs::create_dir_all(directory.join("upgrade"))
+            .and_then(|()| std::fs::write(directory.join(&file), script));
+        written.map_err(|error| format!("cannot write {file}: {error}"))?;
+        let addresses: Vec<&str> = world.members().into_iter().map(|at| world.slots[at].client.address()).collect();
+        let addresses = addresses.join(",");
+        // An election can refuse the upgrade, or hide its outcome. A repeated upgrade is done once.
+        let deadline = Instant::now() + MEMBER_PATIENCE;
+        while let Err(failure) = self.conflux(&["upgrade", &file, "--at", &addresses]) {
+            if Instant::now() >= deadline {
+                return Err(Halt::Failed(failure));
+            }
+            self.pause(LOOK_EVERY * 5)?;
+        }
+        self.tally.count(Kind::Upgrade, "scripts replaced", 1);
         self.hit(Kind::Upgrade, true);
         Ok(())
+    }
+
+    /// Follows the manual's procedure for the loss of all machines, while the clients continue.
+    fn restore(&mut self) -> Result<(), Halt> {
+        self.settle()?;
+        let (members, done) = (self.cluster.world.members(), self.tally.done(Kind::Restore));
+        // The nodes take turns to give the backup, and to restore it.
+        let [source, first] = [done, done + 1].map(|nth| members[nth as usize % members.len()]);
+        let backup = format!("{done}.backup");
+        self.set_epoch(2 * done + 1)?;
+        // The node then has every call that was acknowledged in the earlier epoch.
+        self.must_serve(source, MEMBER_PATIENCE, "before a backup")?;
+        self.conflux(&["backup", &backup, "--at", self.cluster.world.slots[source].client.address()])?;
+        self.pause(AFTER_BACKUP)?;
+        for at in &members {
+            self.cluster.kill(*at)?;
+            self.cluster.wipe(*at)?;
+        }
+        self.set_epoch(2 * done + 2)?;
+
+        let name = self.cluster.name(first);
+        let printed = self.conflux(&["restore", &backup, "--id", name, "--data", name])?;
+        let digits =
+            printed.split("--release-effects ").nth(1).and_then(|it| it.split(|c: char| !c.is_ascii_digit()).next());
+        let generation = digits.and_then(|digits| digits.parse().ok());
+        let generation = generation.ok_or_else(|| format!("`restore` printed no --release-effects: {printed}"))?;
+        self.cluster.sending = Sending::Unreleased;
+        self.cluster.heal()?;
+        for at in members.iter().filter(|at| **at != first) {
+            self.change("add", *at)?;
+        }
+        self.settle()?;
+
+        self.cluster.sending = Sending::Released(generation);
+        self.restart_each()?;
+        self.tally.count(Kind::Restore, "backups restored and released", 1);
+        self.hit(Kind::Restore, true);
+        Ok(())
+    }
+
+    fn set_epoch(&self, epoch: u64) -> Result<(), String> {
+        // The players must never read half a file.
+        let (file, new) = (self.cluster.directory.join(EPOCH_FILE), self.cluster.directory.join("epoch.new"));
+        let written = std::fs::write(&new, epoch.to_string()).and_then(|()| std::fs::rename(&new, &file));
+        written.map_err(|error| format!("cannot write {}: {error}", file.display()))
+    }
+
+    /// Runs a command of the current build, and returns all that it printed.
+    fn conflux(&self, arguments: &[&str]) -> Result<String, String> {
+        let ran = feed(&self.cluster.directory, self.cluster.programs.present(), arguments, "", MEMBER_PATIENCE)?;
+        let printed = ran.stdout + &ran.stderr;
+        match ran.status {
+            Some(0) => Ok(printed),
+            status => Err(format!("`conflux {}` exited with {status:?}: {printed}", arguments.join(" "))),
+        }
     }
 
     fn change(&mut self, change: &str, at: usize) -> Result<(), Halt> {
@@ -373,7 +472,7 @@ impl Faults<'_> {
 
     /// Takes the leader away and checks that the other nodes serve without it. The leader is killed, or in one-way
     /// weather can send but not receive.
-    pub(super) fn lose_leader(&mut self, weather: Weather, stall: bool) -> Result<(), Halt> {
+    fn lose_leader(&mut self, weather: Weather, stall: bool) -> Result<(), Halt> {
         self.settle()?;
         let lost = self.cluster.find(Who::Leader);
         let begun = Instant::now();
@@ -409,9 +508,28 @@ impl Faults<'_> {
         Ok(())
     }
 
-    /// Performs a call on a node and fails unless it is answered in time. `when` ends the error message.
+    /// Returns whether a node answers a linearizable read in time.
+    fn reads(&mut self, at: usize, patience: Duration) -> Result<bool, Halt> {
+        let deadline = Instant::now() + patience;
+        // A room that does not exist is quick to read.
+        let room = if self.cluster.application.has_rooms() { "&room=none" } else { "" };
+        while Instant::now() < deadline {
+            let reply = self.cluster.world.slots[at].client.get(&format!("/state?linearizable=true{room}"), patience);
+            if reply.is_ok_and(|reply| reply.status == 200) {
+                return Ok(true);
+            }
+            self.pause(LOOK_EVERY * 5)?;
+        }
+        Ok(false)
+    }
+
+    /// Fails unless a node serves in time. `when` ends the error message.
     fn must_serve(&mut self, at: usize, patience: Duration, when: &str) -> Result<(), Halt> {
-        if self.prober.call_at(at, patience) {
+        let serves = match &mut self.prober {
+            Some(prober) => prober.call_at(at, patience),
+            None => self.reads(at, patience)?,
+        };
+        if serves {
             return Ok(());
         }
         self.look()?;
@@ -419,6 +537,6 @@ impl Faults<'_> {
             return Err(Halt::Interrupted);
         }
         let name = self.cluster.name(at);
-        Err(Halt::Failed(format!("promise 9: {name} did not answer a perform within {patience:?}, {when}")))
+        Err(Halt::Failed(format!("promise 9: {name} did not serve within {patience:?}, {when}")))
     }
 }

@@ -10,27 +10,27 @@ use super::process::Process;
 /// How long a script may take to finish its calls in a healed cluster.
 const END_PATIENCE: Duration = Duration::from_secs(60);
 
-const FILES: [(&str, &str); 13] = [
-    ("package.json", r#"{"type":"module"}"#),
-    ("stores.mjs", include_str!("stores.mjs")),
-    ("users.mjs", include_str!("users.mjs")),
-    ("user-links.mjs", include_str!("user-links.mjs")),
-    ("client.js", include_str!("../../../crates/http/client.js")),
-    ("connection.js", include_str!("../../../crates/http/connection.js")),
-    ("draft.js", include_str!("../../../crates/http/draft.js")),
-    ("patch.js", include_str!("../../../crates/http/patch.js")),
-    ("store.js", include_str!("../../../crates/http/store.js")),
-    ("store-http.js", include_str!("../../../crates/http/store-http.js")),
-    ("store-socket.js", include_str!("../../../crates/http/store-socket.js")),
-    ("users.js", include_str!("../../../crates/http/users.js")),
-    ("values.js", include_str!("../../../crates/http/values.js")),
-];
+/// The scripts and the modules that they import: each folder of the repository, and its place in a run's directory.
+const FOLDERS: [(&str, &str); 3] =
+    [("crates/http", ""), ("xtask/src/chaos", ""), ("xtask/src/chaos/players", "players")];
 
-/// Writes the scripts and their modules to the directory that has `ledger.js`.
-pub(super) fn install(directory: &Path) -> Result<(), String> {
-    FILES.into_iter().try_for_each(|(name, text)| {
-        fs::write(directory.join(name), text).map_err(|error| format!("cannot write {name}: {error}"))
-    })
+/// Copies the scripts and their modules to the directory of a run.
+pub(super) fn install(root: &Path, directory: &Path) -> Result<(), String> {
+    let copy = |from: &Path, to: &Path| {
+        fs::create_dir_all(to)?;
+        for entry in fs::read_dir(from)? {
+            let entry = entry?;
+            if entry.path().extension().is_some_and(|extension| extension == "js" || extension == "mjs") {
+                fs::copy(entry.path(), to.join(entry.file_name()))?;
+            }
+        }
+        Ok(())
+    };
+    FOLDERS
+        .into_iter()
+        .try_for_each(|(from, to)| copy(&root.join(from), &directory.join(to)))
+        .and_then(|()| fs::write(directory.join("package.json"), r#"{"type":"module"}"#))
+        .map_err(|error| format!("cannot copy the scripts to {}: {error}", directory.display()))
 }
 
 /// A running script. It prints lines of JSON, and finishes its calls after SIGTERM.
@@ -55,6 +55,15 @@ impl Script {
         self.process.end();
     }
 
+    pub(super) fn has_exited(&mut self) -> bool {
+        self.process.ended().is_some()
+    }
+
+    /// Returns the output so far.
+    pub(super) fn printed(&self) -> String {
+        String::from_utf8_lossy(&fs::read(&self.output).unwrap_or_default()).into_owned()
+    }
+
     /// Waits for the script to exit after [`end`](Script::end), and returns its output.
     pub(super) fn output(mut self) -> Result<String, String> {
         let file = self.output.display();
@@ -63,21 +72,5 @@ impl Script {
             status => return Err(format!("the {} exited with {status:?}: see {file}", self.name)),
         }
         fs::read_to_string(&self.output).map_err(|error| format!("cannot read {file}: {error}"))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::FILES;
-
-    #[test]
-    fn every_imported_module_is_installed() {
-        for (name, text) in FILES {
-            for import in text.lines().filter(|line| line.starts_with("import ")) {
-                let Some((_, module)) = import.trim_end_matches('\'').split_once(" from './") else { continue };
-                let is_installed = module == "ledger.js" || FILES.iter().any(|(file, _)| *file == module);
-                assert!(is_installed, "{name} imports {module}: add it to FILES");
-            }
-        }
     }
 }

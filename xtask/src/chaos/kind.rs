@@ -14,6 +14,7 @@ pub(crate) enum Kind {
     Members,
     Transfer,
     Upgrade,
+    Restore,
     Server,
 }
 
@@ -42,12 +43,13 @@ impl Kind {
             Kind::Members => "members",
             Kind::Transfer => "transfer",
             Kind::Upgrade => "upgrade",
+            Kind::Restore => "restore",
             Kind::Server => "server",
         }
     }
 }
 
-const KINDS: [Kind; 10] = [
+const KINDS: [Kind; 11] = [
     Kind::Kill,
     Kind::End,
     Kind::Pause,
@@ -57,5 +59,6 @@ const KINDS: [Kind; 10] = [
     Kind::Members,
     Kind::Transfer,
     Kind::Upgrade,
+    Kind::Restore,
     Kind::Server,
 ];

@@ -2,8 +2,10 @@
 //! answer is then checked.
 //!
 //! `plan` schedules the faults, and `faults` applies them to the `cluster`. `callers`, `readers`, `stores` and `users`
-//! are the clients, which write a `record`. `check` verifies the record against the promises.
+//! are the clients, which write a `record`. `check` verifies the record against the promises. That is the `run` of the
+//! ledger. Each other `application` has a `play`, whose clients and checks are in `players/`.
 
+mod application;
 mod callers;
 mod check;
 mod client;
@@ -15,6 +17,7 @@ mod medium;
 mod network;
 pub(crate) mod options;
 mod plan;
+mod play;
 mod process;
 mod programs;
 mod proxy;
@@ -36,6 +39,8 @@ use std::time::Duration;
 
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 
+use self::application::Application;
+use self::cluster::Cluster;
 use self::medium::Medium;
 use self::options::Options;
 use self::plan::Plan;
@@ -56,39 +61,46 @@ pub(crate) enum Ended {
     Interrupted,
 }
 
-/// Runs a chaos test with the built `program`.
-pub(crate) fn run(root: &Path, program: &Path, options: &Options) -> Result<Ended, Failure> {
-    let Options { seed, nodes, length, medium, .. } = options;
-    if options.plan {
-        return Ok(show(options));
+/// Executes the runs in order, until one fails.
+pub(crate) fn run(root: &Path, runs: &[Options]) -> Result<Ended, Failure> {
+    let interrupted = listen_for_interrupts()?;
+    for options in runs {
+        if options.plan {
+            show(options);
+        } else if let Ended::Interrupted = one(root, options, &interrupted)? {
+            return Ok(Ended::Interrupted);
+        }
     }
-    if !program.exists() {
-        let program = program.display();
-        return Err(format!("{program} does not exist: build it with `cargo build --workspace`"));
-    }
+    Ok(Ended::Good)
+}
+
+fn one(root: &Path, options: &Options, interrupted: &Arc<AtomicBool>) -> Result<Ended, Failure> {
+    let Options { application, seed, nodes, length, medium, .. } = options;
+    let program = options.program.clone().unwrap_or_else(|| examples::built(root, "conflux"));
+    // The nodes run in another directory.
+    let program = program.canonicalize().map_err(|error| {
+        format!("cannot find {}: {error}; build it with `cargo build --workspace`", program.display())
+    })?;
     if *medium == Medium::Redis && !tools::on_path("redis-server") {
         return Err("--channel redis needs redis-server: `sudo apt-get install redis-server`".to_owned());
     }
-    let released = if options.old {
-        released::program(root, if options.oldest { released::FIRST } else { released::LAST })?
-    } else {
-        None
-    };
-    if options.old && released.is_none() {
-        println!("     skipped: this clone lacks the commit of the last release (git fetch --unshallow)");
-        return Ok(Ended::Good);
-    }
+    let released = options.release.map(|release| release.program(root)).transpose()?;
+    let source = application.source(root, options.has_level_3())?;
     println!(
-        "     seed {seed}: {nodes} nodes over {}, {} callers, weather {}, faults for {}",
+        "\n     {}, seed {seed}: {nodes} nodes over {}, weather {}, faults for at least {}",
+        application.word(),
         medium.word(),
-        options.callers,
         options.weather.word(),
         seconds(*length)
     );
-    let directory = directory(root, *seed)?;
-    let interrupted = listen_for_interrupts()?;
-    let run = Run::new(&directory, Programs::new(program, released, options.seed), options, interrupted.clone());
-    let result = run.and_then(Run::finish);
+    let directory = directory(root, options)?;
+    javascript::install(root, &directory)?;
+    let programs = Programs::new(&program, released, options.seed);
+    let cluster = Cluster::new(&directory, programs, source, options, interrupted.clone())?;
+    let result = match application {
+        Application::Ledger => Run::new(&directory, cluster, options).finish(),
+        _ => play::play(&directory, cluster, options),
+    };
     let kept = format!("the nodes' logs and data are in {}", directory.display());
     match result {
         Ok(told) => {
@@ -109,7 +121,8 @@ pub(crate) fn run(root: &Path, program: &Path, options: &Options) -> Result<Ende
 }
 
 /// Prints the steps that fit into the run if none takes longer than planned.
-fn show(options: &Options) -> Ended {
+fn show(options: &Options) {
+    println!("{}", options.application.word());
     let mut at = Duration::ZERO;
     for step in Plan::new(options) {
         at += Duration::from_millis(step.calm_ms);
@@ -119,29 +132,25 @@ fn show(options: &Options) -> Ended {
         println!("{:>8}  {step}", seconds(at));
         at += Duration::from_millis(step.fault.hold_ms().unwrap_or(1_000));
     }
-    Ended::Good
 }
 
 /// Formats the options as command-line arguments that repeat the run.
 fn again(options: &Options) -> String {
-    let Options { length, seed, nodes, callers, medium, faults, .. } = options;
+    let Options { size, length, seed, nodes, callers, medium, faults, .. } = options;
     let faults: Vec<&str> = faults.iter().map(|kind| kind.word()).collect();
     let (minutes, medium, faults) = (length.as_secs_f64() / 60.0, medium.word(), faults.join(","));
-    let weather = options.weather.word();
+    let (application, weather) = (options.application.word(), options.weather.word());
+    let release = options.release.map(|release| format!(" {}", release.flag())).unwrap_or_default();
+    let program = options.program.as_ref().map(|file| format!(" --program {}", file.display())).unwrap_or_default();
     format!(
-        "--minutes {minutes} --seed {seed} --nodes {nodes} --callers {callers} --channel {medium} --weather {weather} --faults {faults}{}",
-        if options.oldest {
-            " --oldest"
-        } else if options.old {
-            " --old"
-        } else {
-            ""
-        }
+        "--apps {application} --size {size} --minutes {minutes} --seed {seed} --nodes {nodes} --callers {callers} \
+         --channel {medium} --weather {weather} --faults {faults}{release}{program}"
     )
 }
 
-fn directory(root: &Path, seed: u64) -> Result<PathBuf, Failure> {
-    let directory = examples::target(root).join("chaos").join(format!("seed-{seed}-{}", std::process::id()));
+fn directory(root: &Path, options: &Options) -> Result<PathBuf, Failure> {
+    let name = format!("{}-seed-{}-{}", options.application.word(), options.seed, std::process::id());
+    let directory = examples::target(root).join("chaos").join(name);
     std::fs::create_dir_all(&directory).map_err(|error| format!("cannot create {}: {error}", directory.display()))?;
     Ok(directory)
 }

@@ -1,23 +1,39 @@
 //! Command-line options of `cargo xtask chaos`.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
+use super::application::Application;
 use super::kind::Kind;
 use super::medium::Medium;
+use super::released::Release;
 use super::weather::Weather;
 
 pub(crate) const HELP: &str = "\
-Starts real nodes, injects faults while clients make calls, heals the cluster, and checks every response. Two of the
-clients are browser stores that run in Node, one on a socket and one on HTTP; their states are checked, too. Three more
-are users' pages, which move between nodes, sleep, renew their tokens and try an internal method.
+Starts real nodes, injects faults while clients make calls, heals the cluster, and checks what the clients saw. It does so
+for one application after another:
 
-Usage: cargo xtask chaos [--minutes N] [--seed N] [--nodes N] [--callers N] [--channel tcp|redis|relay]
-                         [--weather calm|far|slow|one-way] [--faults KIND,...] [--old | --oldest] [--keep] [--plan]
+  ledger    a container whose state is its log, so that every response is checked. Its clients are callers, readers, two
+            browser stores, and three users' pages that move between nodes, sleep and renew their tokens
+  effects   the container of docs/guide/effects.md: its outbox grows
+  jobs      examples/jobs: its pending jobs and dead letters grow, up to its limit of 1,000
+  users     the container of docs/guide/users.md: its 100 seats are booked
+  rooms     the container of docs/guide/rooms.md: the number of rooms grows
+  cards     examples/cards: the number of tables grows, while people and bots play games
 
-  --minutes N     how long to inject faults; 0.5 is half a minute [1]
+All but the ledger run with --history and --audit. Their faults continue until the collections have grown, drained to empty
+and grown again.
+
+Usage: cargo xtask chaos [--apps NAME,...] [--size N] [--minutes N] [--seed N] [--nodes N] [--callers N]
+                         [--channel tcp|redis|relay] [--weather calm|far|slow|one-way] [--faults KIND,...]
+                         [--old | --older | --oldest] [--program FILE] [--keep] [--plan]
+
+  --apps NAME,... run only these applications [all to which the other options apply]
+  --size N        how far the collections grow [2000]
+  --minutes N     the least time for which each application gets faults; 0.5 is half a minute [1]
   --seed N        determines the fault plan, but not timing or scheduling [a new seed, which is printed]
   --nodes N       the nodes that found the cluster, 3 to 7; one more is added and removed [3]
-  --callers N     the number of clients that make calls, at most 64 [4]
+  --callers N     the number of the ledger's clients that make calls, at most 64 [4]
   --channel C     the transport: tcp, or a redis-server or `conflux relay` that is started for the run [tcp]
   --weather W     the network conditions for the whole run [calm]. In any other weather, the leader is killed before each
                   fault, and the other nodes have to serve within 10 s:
@@ -26,29 +42,38 @@ Usage: cargo xtask chaos [--minutes N] [--seed N] [--nodes N] [--callers N] [--c
                   one-way    the leader is not killed: it can send but not receive until the fault is over.
                              With --channel tcp only
   --faults KIND,...
-                  inject only these faults [all that apply to the channel]:
+                  inject only these faults [for the ledger, all that apply; for the others, kill, pause, upgrade, restore]:
                   kill       SIGKILL, for one, several or all nodes at once
                   end        SIGTERM
                   pause      SIGSTOP, and SIGCONT a while later
                   partition  links between nodes are cut or stalled, in one or both directions
                   slow       links between nodes are slow
                   wipe       a node is killed, and starts again without its data
-                  members    a node is added, and one is removed
+                  members    a node is added, and one is removed. For the ledger only
                   transfer   leadership is handed over
-                  upgrade    the cluster upgrades to another reducer, while the stores keep the first. Not with --old
+                  upgrade    the cluster upgrades to another script. Not with --older or --oldest
+                  restore    a backup is taken, all nodes lose their data, the backup is restored, and its effects are
+                             released. Not for the ledger, and not with a release
                   server     the redis-server or the relay is killed
-  --old           found the cluster with the last release, and restart nodes with that release or the current build.
-                  Then restart all with the current build, raise the format level, and repeat the faults.
-                  The run has no users. With --channel tcp only
-  --oldest        like --old, but with the first release, and without raising the level
+  --old           found the cluster with the last release (fa43cd8), and restart nodes with that release or the current
+                  build. --size is at most 12, because that release aborts on a large object that was emptied.
+                  A release is built from the git history, and needs --channel tcp
+  --older         like --old, but with b5819b3, and for the ledger only, without users. Then restart all nodes with the
+                  current build, raise the format level, and repeat the faults
+  --oldest        like --older, but with the first release, and without raising the level
+  --program FILE  test this program instead of target/debug/conflux
   --keep          keep the run's directory even if the run passes
   --plan          print the fault plan and exit
 
 The run fails if a requested fault never happened.
 Exit status: 0 passed, 1 a promise was violated, 2 usage error, 130 interrupted.";
 
+/// The options for the run of one application.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Options {
+    pub(crate) application: Application,
+    /// How far the application's collections grow.
+    pub(crate) size: usize,
     pub(crate) length: Duration,
     pub(crate) seed: u64,
     pub(crate) nodes: usize,
@@ -57,9 +82,9 @@ pub(crate) struct Options {
     pub(crate) weather: Weather,
     /// Not empty, and without duplicates.
     pub(crate) faults: Vec<Kind>,
-    pub(crate) old: bool,
-    /// With `old`: the first release instead of the last.
-    pub(crate) oldest: bool,
+    /// The release that founds the cluster.
+    pub(crate) release: Option<Release>,
+    pub(crate) program: Option<PathBuf>,
     pub(crate) keep: bool,
     pub(crate) plan: bool,
 }
@@ -67,40 +92,54 @@ pub(crate) struct Options {
 const NODES_MAX: usize = 7;
 const CALLERS_MAX: usize = 64;
 const MINUTES_MAX: f64 = 24.0 * 60.0;
+const SIZE: usize = 2_000;
+const SIZE_MAX: usize = 50_000;
+
+/// The last release aborts when an object that had 17 keys is emptied and gets a new key.
+const RELEASED_SIZE_MAX: usize = 12;
+
+/// The default faults of all applications but the ledger.
+const APPLICATION_FAULTS: [Kind; 4] = [Kind::Kill, Kind::Pause, Kind::Upgrade, Kind::Restore];
 
 impl Options {
-    /// Returns the default options with the given length and seed.
+    /// Returns the default options for the ledger, with the given length and seed.
     pub(crate) fn new(length: Duration, seed: u64) -> Options {
-        let faults = Kind::of(Medium::Tcp);
-        let (medium, weather) = (Medium::Tcp, Weather::Calm);
-        Options {
+        let mut options = Options {
+            application: Application::Ledger,
+            size: SIZE,
             length,
             seed,
             nodes: 3,
             callers: 4,
-            medium,
-            weather,
-            faults,
-            old: false,
-            oldest: false,
+            medium: Medium::Tcp,
+            weather: Weather::Calm,
+            faults: Vec::new(),
+            release: None,
+            program: None,
             keep: false,
             plan: false,
-        }
+        };
+        options.faults = options.applicable(None);
+        options
     }
 
-    /// Parses the arguments after `chaos`.
-    pub(crate) fn parse(words: &[&str]) -> Result<Options, String> {
+    /// Parses the arguments after `chaos`, and returns the options of each run.
+    pub(crate) fn parse(words: &[&str]) -> Result<Vec<Options>, String> {
         let mut options = Options::new(Duration::from_secs(60), fresh_seed());
-        let mut faults = None;
+        let (mut faults, mut applications, mut size) = (None, None, None);
         let mut words = words.iter();
         while let Some(&word) = words.next() {
+            if let Some(release) = Release::ALL.into_iter().find(|release| release.flag() == word) {
+                options.release = Some(release);
+                continue;
+            }
             let (name, inline) = word.split_once('=').map_or((word, None), |(name, value)| (name, Some(value)));
             let mut value = || inline.or_else(|| words.next().copied()).ok_or_else(|| format!("{name} needs a value"));
             match name {
-                "--old" if inline.is_none() => options.old = true,
-                "--oldest" if inline.is_none() => (options.old, options.oldest) = (true, true),
                 "--keep" if inline.is_none() => options.keep = true,
                 "--plan" if inline.is_none() => options.plan = true,
+                "--apps" => applications = Some(value()?.split(',').map(Application::parse).collect::<Result<_, _>>()?),
+                "--size" => size = Some(value()?),
                 "--minutes" => options.length = minutes(value()?)?,
                 "--seed" => {
                     let value = value()?;
@@ -111,6 +150,7 @@ impl Options {
                 "--weather" => options.weather = Weather::parse(value()?)?,
                 "--channel" => options.medium = Medium::parse(value()?)?,
                 "--faults" => faults = Some(value()?),
+                "--program" => options.program = Some(value()?.into()),
                 _ => return Err(format!("unknown option {word:?}")),
             }
         }
@@ -120,23 +160,56 @@ impl Options {
                 options.medium.word()
             ));
         }
-        if options.old && options.medium != Medium::Tcp {
-            return Err("--old needs --channel tcp".into());
+        if let Some(release) = options.release.filter(|_| options.medium != Medium::Tcp) {
+            return Err(format!("{} needs --channel tcp", release.flag()));
         }
-        options.faults = Kind::of(options.medium);
-        if let Some(words) = faults {
-            options.faults =
-                words.split(',').map(|word| Kind::parse(word, options.medium)).collect::<Result<_, _>>()?;
-            options.faults.sort_unstable();
-            options.faults.dedup();
-        }
-        if options.old {
-            if faults.is_some() && options.faults.contains(&Kind::Upgrade) {
-                return Err("--old excludes --faults upgrade: an upgrade may raise the format level".into());
+        let size_max = if options.release.is_some() { RELEASED_SIZE_MAX } else { SIZE_MAX };
+        options.size = size.map_or(Ok(SIZE.min(size_max)), |size| count("--size", size, 4, size_max))?;
+        let faults = faults.map(|words| words.split(',').map(|word| Kind::parse(word, options.medium)).collect());
+        let faults: Option<Vec<Kind>> = faults.transpose()?;
+        options.runs(applications, faults.as_deref())
+    }
+
+    /// Returns the options for each application. Fails if a named application or fault would be left out.
+    fn runs(&self, named: Option<Vec<Application>>, faults: Option<&[Kind]>) -> Result<Vec<Options>, String> {
+        let mut runs = Vec::new();
+        for &application in named.as_deref().unwrap_or(&Application::ALL) {
+            let mut run = Options { application, ..self.clone() };
+            run.faults = run.applicable(faults);
+            if !run.faults.is_empty() && (application == Application::Ledger || run.has_level_3()) {
+                runs.push(run);
+            } else if named.is_some() {
+                return Err(format!("--apps {} cannot run with these faults, or this release", application.word()));
             }
-            options.faults.retain(|kind| *kind != Kind::Upgrade);
         }
-        Ok(options)
+        match faults.into_iter().flatten().find(|kind| !runs.iter().any(|run| run.faults.contains(kind))) {
+            Some(kind) => {
+                Err(format!("--faults {} does not apply to these applications, or this release", kind.word()))
+            }
+            None => Ok(runs),
+        }
+    }
+
+    /// Returns those of the `named` faults, or else of the default ones, that this run can have.
+    fn applicable(&self, named: Option<&[Kind]>) -> Vec<Kind> {
+        let is_ledger = self.application == Application::Ledger;
+        let is_wanted =
+            |kind: &Kind| named.map_or(is_ledger || APPLICATION_FAULTS.contains(kind), |it| it.contains(kind));
+        let applies = |kind: &Kind| match kind {
+            // The players know only the founders.
+            Kind::Members => is_ledger,
+            // An upgrade would raise the format level.
+            Kind::Upgrade => self.has_level_3(),
+            // The ledger's checks need one history. A restored cluster has the current build's format level.
+            Kind::Restore => !is_ledger && self.release.is_none(),
+            _ => true,
+        };
+        Kind::of(self.medium).into_iter().filter(is_wanted).filter(applies).collect()
+    }
+
+    /// Returns whether the cluster starts at format level 3, which sockets, users and rooms need.
+    pub(super) fn has_level_3(&self) -> bool {
+        matches!(self.release, None | Some(Release::Last))
     }
 }
 
@@ -167,9 +240,23 @@ mod tests {
     #[test]
     fn options_are_read_in_both_forms() {
         let words = ["--minutes", "0.5", "--seed=7", "--nodes", "5", "--channel=relay", "--faults", "wipe,kill,wipe"];
-        let options = Options::parse(&words).expect("they are good");
+        let options = Options::parse(&words).expect("they are good").remove(0);
         assert_eq!((options.length, options.seed, options.nodes), (Duration::from_secs(30), 7, 5));
         assert_eq!((options.medium, options.faults), (Medium::Relay, vec![Kind::Kill, Kind::Wipe]));
+    }
+
+    #[test]
+    fn each_application_gets_the_faults_that_apply() {
+        let runs = |words: &[&str]| -> Vec<(&str, Vec<Kind>)> {
+            let runs = Options::parse(words).expect("they are good");
+            runs.into_iter().map(|run| (run.application.word(), run.faults)).collect()
+        };
+        let all = runs(&[]);
+        assert_eq!((all.len(), all[0].1.len()), (6, 9));
+        assert!(all[1..].iter().all(|(_, faults)| *faults == APPLICATION_FAULTS), "{all:?}");
+        let some = runs(&["--apps", "ledger,cards", "--faults", "members,restore"]);
+        assert_eq!(some, [("ledger", vec![Kind::Members]), ("cards", vec![Kind::Restore])]);
+        assert_eq!(runs(&["--older", "--faults", "kill"]), [("ledger", vec![Kind::Kill])]);
     }
 
     #[test]
@@ -184,6 +271,11 @@ mod tests {
         assert!(error(&["--weather", "rain"]).contains("calm, far, slow or one-way"));
         assert!(error(&["--channel", "relay", "--old"]).contains("--channel tcp"));
         assert!(error(&["--channel", "relay", "--weather", "one-way"]).contains("--channel tcp"));
+        assert!(error(&["--apps", "chess"]).contains("ledger, effects"));
+        assert!(error(&["--apps", "ledger", "--faults", "kill,restore"]).contains("--faults restore does not apply"));
+        assert!(error(&["--apps", "cards", "--oldest"]).contains("--apps cards cannot run"));
+        assert!(error(&["--older", "--faults", "upgrade"]).contains("--faults upgrade does not apply"));
+        assert!(error(&["--size", "100", "--old"]).contains("from 4 to 12"));
         assert_eq!(error(&["--keep=1"]), "unknown option \"--keep=1\"");
     }
 }

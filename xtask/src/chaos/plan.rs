@@ -48,6 +48,8 @@ pub(super) enum Fault {
     Transfer,
     /// The cluster upgrades to another reducer.
     Upgrade,
+    /// A backup is taken. Then all nodes lose their data, the backup is restored, and its effects are released.
+    Restore,
     /// SIGKILL to the redis-server or the relay.
     Server { hold_ms: u64 },
 }
@@ -64,6 +66,7 @@ impl Fault {
             Fault::Members { .. } => Kind::Members,
             Fault::Transfer => Kind::Transfer,
             Fault::Upgrade => Kind::Upgrade,
+            Fault::Restore => Kind::Restore,
             Fault::Server { .. } => Kind::Server,
         }
     }
@@ -77,7 +80,7 @@ impl Fault {
             | Fault::Partition { hold_ms, .. }
             | Fault::Slow { hold_ms, .. }
             | Fault::Server { hold_ms } => Some(*hold_ms),
-            Fault::Wipe { .. } | Fault::Members { .. } | Fault::Transfer | Fault::Upgrade => None,
+            Fault::Wipe { .. } | Fault::Members { .. } | Fault::Transfer | Fault::Upgrade | Fault::Restore => None,
         }
     }
 }
@@ -156,6 +159,7 @@ impl Plan {
             Kind::Members => Fault::Members { who: self.one(), rough: self.random.chance(50) },
             Kind::Transfer => Fault::Transfer,
             Kind::Upgrade => Fault::Upgrade,
+            Kind::Restore => Fault::Restore,
             Kind::Server => Fault::Server { hold_ms: self.random.below(2_000) },
         }
     }
@@ -206,7 +210,7 @@ impl fmt::Display for Fault {
             Fault::Wipe { who, rough } | Fault::Members { who, rough } => {
                 write!(f, ": {who}{}", if *rough { ", and the leader is killed meanwhile" } else { "" })?;
             }
-            Fault::Transfer | Fault::Upgrade | Fault::Server { .. } => {}
+            Fault::Transfer | Fault::Upgrade | Fault::Restore | Fault::Server { .. } => {}
         }
         self.hold_ms().map_or(Ok(()), |hold_ms| write!(f, ", for {hold_ms} ms"))
     }

@@ -30,7 +30,7 @@ impl Programs {
     pub(super) fn told(&self) -> String {
         let [released, present] = self.starts;
         match self.released {
-            Some(_) => format!("{released} starts of the last release, {present} of the current build\n"),
+            Some(_) => format!("{released} starts of the release, {present} of the current build\n"),
             None => String::new(),
         }
     }
@@ -43,11 +43,11 @@ impl Programs {
         &self.present
     }
 
-    /// Returns the executable for the next start. Founders use the released build if there is one. Later starts pick at
-    /// random.
+    /// Returns the executable for the next start. Founders use the released build if there is one. The next start uses
+    /// the current build, so that every run has a mixed cluster. Later starts pick at random.
     pub(super) fn next(&mut self, founds: bool) -> &Path {
         match &self.released {
-            Some(released) if founds || (!self.is_retired && self.random.below(2) == 0) => {
+            Some(released) if founds || (!self.is_retired && self.starts[1] > 0 && self.random.below(2) == 0) => {
                 self.starts[0] += 1;
                 released
             }

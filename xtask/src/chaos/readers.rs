@@ -1,5 +1,6 @@
 //! Clients that read and subscribe, and record what they see.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -147,4 +148,30 @@ fn parse(event: &Event) -> Heard {
         "reset" => State::parse(&data).map_or_else(|why| odd(&why), |state| Heard::Reset { index, sum: state.sum() }),
         _ => odd("an unknown kind"),
     }
+}
+
+/// Data collected from the nodes' status reports.
+#[derive(Default)]
+pub(super) struct Watched {
+    pub(super) leaders: BTreeSet<(u64, String)>,
+    pub(super) parted: BTreeMap<String, u64>,
+    pub(super) agreed: u64,
+}
+
+/// Polls the status of each member until the run is over.
+pub(super) fn watch_statuses(world: &World) -> Watched {
+    let mut watched = Watched::default();
+    while !world.is_over() {
+        for at in world.members() {
+            let Some(status) = world.slots[at].client.status() else { continue };
+            if let (Some(term), Some(leader)) = (status["term"].as_u64(), status["leader"].as_str()) {
+                watched.leaders.insert((term, leader.to_owned()));
+            }
+            let parted = watched.parted.entry(world.slots[at].name.clone()).or_default();
+            *parted = status["parted"].as_u64().unwrap_or(0).max(*parted);
+            watched.agreed = status["agreed"].as_u64().unwrap_or(0).max(watched.agreed);
+        }
+        world.sleep(Duration::from_millis(200));
+    }
+    watched
 }

@@ -384,6 +384,8 @@ pub(super) struct Record {
     pub(super) agreed: u64,
     /// Panic messages from the log files.
     pub(super) panics: Vec<String>,
+    /// The incident files that nodes wrote.
+    pub(super) incidents: Vec<String>,
     /// Descriptions of invalid answers.
     pub(super) odd: Vec<String>,
     pub(super) log: Log,

@@ -5,16 +5,16 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use super::faults::Tally;
-use super::kind::Kind;
 use super::options::Options;
 use super::proxy::Counts;
 use super::record::{Call, Claim, Heard, PageOutcome, Read, ReadKind, Record, STORES, seconds};
+use super::released::Release;
 
 /// A shorter run may end before a page has moved, slept and renewed its token.
 const USERS_LENGTH_MIN: Duration = Duration::from_secs(10);
 
-/// Formats the table of faults and the counts of observations.
-pub(super) fn table(options: &Options, tally: &Tally, record: &Record, links: Counts, elapsed: Duration) -> String {
+/// Formats the table of faults.
+pub(super) fn faults(options: &Options, tally: &Tally) -> String {
     let mut text = String::from("fault      planned   done  effects\n");
     for kind in &options.faults {
         let (planned, done) = (tally.planned(*kind), tally.done(*kind));
@@ -26,6 +26,12 @@ pub(super) fn table(options: &Options, tally: &Tally, record: &Record, links: Co
         writeln!(text, "the leader was lost, and all others served after {}", times.join(", "))
             .expect("writing to memory");
     }
+    text
+}
+
+/// Formats the table of faults and the counts of the ledger's observations.
+pub(super) fn table(options: &Options, tally: &Tally, record: &Record, links: Counts, elapsed: Duration) -> String {
+    let mut text = faults(options, tally);
     let verdict = |call: &Call| call.verdict().map_or("still unknown", |answer| answer.claim.word());
     line(&mut text, "performs", record.calls.len(), record.calls.iter().map(verdict));
     let answers = record.calls.iter().flat_map(|call| &call.answers);
@@ -46,7 +52,7 @@ pub(super) fn table(options: &Options, tally: &Tally, record: &Record, links: Co
     line(&mut text, "subscribers", record.listeners.len(), record.listeners.iter().flatten().map(event));
     let (shown, updates) = (record.stores.shown.len(), record.stores.socket_updates);
     writeln!(text, "{shown:>6} states that stores showed; {updates} updates on a socket").expect("writing to memory");
-    if !options.old {
+    if options.has_level_3() {
         let users = &record.users;
         line(&mut text, "performs of users", users.calls.len(), users.calls.iter().map(|call| call.outcome.word()));
         line(&mut text, "events of pages", users.events.len(), users.events.iter().map(String::as_str));
@@ -83,19 +89,23 @@ fn line<'a>(text: &mut String, what: &str, count: usize, words: impl Iterator<It
     writeln!(text, "{count:>6} {what}: {}", parts.join(", ")).expect("writing to memory");
 }
 
+/// Lists the faults that were requested but never happened.
+pub(super) fn missing_faults(options: &Options, tally: &Tally) -> Vec<String> {
+    let never = options.faults.iter().filter(|kind| tally.done(**kind) == 0);
+    never.map(|kind| format!("the fault {} never happened", kind.word())).collect()
+}
+
 /// Lists the faults and client activity that were expected but never happened.
 pub(super) fn never_happened(options: &Options, tally: &Tally, record: &Record) -> Vec<String> {
-    let never = |kind: &&Kind| tally.done(**kind) == 0;
-    let mut missing: Vec<String> =
-        options.faults.iter().filter(never).map(|kind| format!("the fault {} never happened", kind.word())).collect();
+    let mut missing = missing_faults(options, tally);
     let done = |call: &&Call| matches!(call.verdict().map(|it| &it.claim), Some(Claim::Done { .. }));
     if !record.calls.iter().any(|call| done(&call)) {
         missing.push("no perform was answered".to_owned());
     }
-    if !options.oldest && record.stores.last_editions.len() < STORES.len() {
+    if options.release != Some(Release::First) && record.stores.last_editions.len() < STORES.len() {
         missing.push("a store did not report its last state".to_owned());
     }
-    if !options.old && options.length >= USERS_LENGTH_MIN {
+    if options.has_level_3() && options.length >= USERS_LENGTH_MIN {
         if record.stores.socket_updates == 0 {
             missing.push("no store used its socket".to_owned());
         }

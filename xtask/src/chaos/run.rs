@@ -1,22 +1,20 @@
-//! One run: founds the cluster, starts the clients, executes the plan, heals all faults and checks the record.
+//! One run of the ledger: founds the cluster, starts the clients, executes the plan, heals all faults and checks the record.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use super::callers::{Archivist, Caller};
 use super::cluster::Cluster;
 use super::faults::{Faults, Halt, Tally};
-use super::javascript::{self, Script};
+use super::javascript::Script;
 use super::kind::Kind;
 use super::options::Options;
 use super::plan::Plan;
-use super::programs::Programs;
+use super::readers::Watched;
 use super::record::{Call, Heard, Log, Read, Record, State, Tag, UPGRADER, seconds};
-use super::weather::Weather;
+use super::released::Release;
 use super::world::{LOOK_EVERY, World};
 use super::{check, readers, report, stores, users};
 use crate::steps::Failure;
@@ -48,34 +46,29 @@ struct Clients {
 }
 
 impl<'a> Run<'a> {
-    pub(super) fn new(
-        directory: &'a Path,
-        programs: Programs,
-        options: &'a Options,
-        interrupted: Arc<AtomicBool>,
-    ) -> Result<Run<'a>, Failure> {
-        let cluster = Cluster::new(directory, programs, options, interrupted)?;
+    pub(super) fn new(directory: &'a Path, cluster: Cluster, options: &'a Options) -> Run<'a> {
         let world = cluster.world.clone();
         let prober = Caller::new(&world, options.callers + 1);
-        Ok(Run { options, directory, cluster, world, tally: Tally::default(), prober })
+        Run { options, directory, cluster, world, tally: Tally::default(), prober }
     }
 
     fn faults(&mut self) -> Faults<'_> {
-        Faults { cluster: &mut self.cluster, tally: &mut self.tally, prober: &mut self.prober }
+        Faults { cluster: &mut self.cluster, tally: &mut self.tally, prober: Some(&mut self.prober) }
     }
 
     /// Executes the whole run. Returns the report, or a description of what failed.
     pub(super) fn finish(mut self) -> Result<String, Failure> {
         self.cluster.found()?;
-        self.faults().settle().map_err(|halt| failure(halt, "the cluster was not founded"))?;
+        self.faults().settle().map_err(|halt| halt.failure("the cluster was not founded"))?;
         let clients = Clients::start(&self.world, self.options.callers);
-        javascript::install(self.directory)?;
-        let old = self.options.old;
+        let (release, has_level_3) = (self.options.release, self.options.has_level_3());
         // The first release has no `/follow`.
-        let stores = (!self.options.oldest).then(|| stores::start(self.directory, &self.world, old)).transpose()?;
-        let users = (!old).then(|| users::start(self.directory, &self.cluster.users_ports())).transpose()?;
+        let stores =
+            (release != Some(Release::First)).then(|| stores::start(self.directory, &self.world, !has_level_3));
+        let stores = stores.transpose()?;
+        let users = has_level_3.then(|| users::start(self.directory, &self.cluster.users_ports())).transpose()?;
         let mut broke = self.break_things();
-        if broke.is_ok() && old && !self.options.oldest {
+        if broke.is_ok() && release == Some(Release::Second) {
             println!("     {:>7}  raises the format level", seconds(self.world.begun.elapsed()));
             broke = self.faults().raise_level().and_then(|()| self.break_things());
         }
@@ -106,17 +99,16 @@ impl<'a> Run<'a> {
         self.cluster.stop();
         let links = self.cluster.network.counts();
         record.snapshots = self.cluster.snapshots();
-        record.endings = std::mem::take(&mut self.cluster.endings);
-        record.panics = self.cluster.panics();
+        self.cluster.record_failures(&mut record);
         let programs = self.cluster.programs.told();
         let Run { options, directory, world, tally, prober, .. } = self;
         record.calls.extend(prober.into_calls());
         let table = report::table(options, &tally, &record, links, world.begun.elapsed()) + &programs;
 
         let mut wrong: Vec<String> = Vec::new();
-        wrong.extend(broke.err().map(|halt| failure(halt, "the plan was aborted")));
+        wrong.extend(broke.err().map(|halt| halt.failure("the plan was aborted")));
         match healed {
-            Err(halt) => wrong.push(failure(halt, "the cluster did not heal, so nothing more can be checked")),
+            Err(halt) => wrong.push(halt.failure("the cluster did not heal, so nothing more can be checked")),
             Ok(()) => {
                 let broken = check::all(&record);
                 wrong.extend(check::shown(&broken));
@@ -141,20 +133,9 @@ impl<'a> Run<'a> {
                 break;
             }
             let weather = self.options.weather;
-            if weather != Weather::Calm {
-                self.faults().lose_leader(weather, nth % 2 == 1)?;
-            }
-            println!("     {:>7}  {step}", seconds(self.world.begun.elapsed()));
-            self.faults().run(&step)?;
+            self.faults().run_in(weather, nth, &step)?;
         }
         if self.world.is_interrupted() { Err(Halt::Interrupted) } else { Ok(()) }
-    }
-}
-
-fn failure(halt: Halt, when: &str) -> Failure {
-    match halt {
-        Halt::Interrupted => "interrupted".to_owned(),
-        Halt::Failed(why) => format!("{when}: {why}"),
     }
 }
 
@@ -168,7 +149,7 @@ impl Clients {
             archivist: beside(world, move |world| Archivist::new(world, callers).run()),
             readers: (0..READERS).map(reader).collect(),
             listeners: (0..LISTENERS).map(listener).collect(),
-            statuses: beside(world, |world| watch_statuses(world)),
+            statuses: beside(world, |world| readers::watch_statuses(world)),
         }
     }
 
@@ -213,31 +194,6 @@ fn beside<T: Send + 'static>(world: &Arc<World>, run: impl FnOnce(&Arc<World>) -
 
 fn joined<T>(thread: JoinHandle<T>) -> T {
     thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-}
-
-/// Data collected from the nodes' status reports.
-#[derive(Default)]
-struct Watched {
-    leaders: BTreeSet<(u64, String)>,
-    parted: BTreeMap<String, u64>,
-    agreed: u64,
-}
-
-fn watch_statuses(world: &World) -> Watched {
-    let mut watched = Watched::default();
-    while !world.is_over() {
-        for at in world.members() {
-            let Some(status) = world.slots[at].client.status() else { continue };
-            if let (Some(term), Some(leader)) = (status["term"].as_u64(), status["leader"].as_str()) {
-                watched.leaders.insert((term, leader.to_owned()));
-            }
-            let parted = watched.parted.entry(world.slots[at].name.clone()).or_default();
-            *parted = status["parted"].as_u64().unwrap_or(0).max(*parted);
-            watched.agreed = status["agreed"].as_u64().unwrap_or(0).max(watched.agreed);
-        }
-        world.sleep(Duration::from_millis(200));
-    }
-    watched
 }
 
 /// Records each member's final state and digest.

@@ -41,6 +41,11 @@ pub(super) fn all(record: &Record) -> Vec<Broken> {
     checks.into_iter().flat_map(|check| check(record, &log)).collect()
 }
 
+/// Runs the checks that hold for any container: no node fails, and none diverges.
+pub(super) fn of_nodes(record: &Record) -> Vec<Broken> {
+    [processes::check(record, &[]), history::none_parted(record, &[])].concat()
+}
+
 /// The maximum number of violations shown per promise.
 const SHOWN_MAX: usize = 3;
 

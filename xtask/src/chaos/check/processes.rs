@@ -16,7 +16,8 @@ pub(super) fn check(record: &Record, _: Log<'_>) -> Vec<Broken> {
         )
     });
     let panicked = record.panics.iter().map(|line| Broken::new(ENDS, "a panic", "none", line));
-    ended.chain(panicked).collect()
+    let incidents = record.incidents.iter().map(|file| Broken::new(ENDS, "an incident", "none", file));
+    ended.chain(panicked).chain(incidents).collect()
 }
 
 #[cfg(test)]
@@ -33,5 +34,7 @@ mod tests {
         assert_broken(&doctored, "exits unexpectedly", &["c (process 4)", "exit status: 1", "it diverged"]);
         doctored.panics.push("a.log: panicked at src/x.rs".into());
         assert_broken(&doctored, "exits unexpectedly", &["a panic", "src/x.rs"]);
+        doctored.incidents.push("b/incident-7".into());
+        assert_broken(&doctored, "exits unexpectedly", &["an incident", "b/incident-7"]);
     }
 }

@@ -1,0 +1,140 @@
+//! The containers that a run can have: the ledger, and the project's applications as their users get them.
+
+use std::path::Path;
+
+use serde_json::Value;
+
+use super::record::UPGRADER;
+use crate::examples::read;
+use crate::steps::{Failure, run, typed};
+
+const LEDGER: &str = include_str!("ledger.js");
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Application {
+    /// Made for this test: its state is its log, so every answer can be checked.
+    Ledger,
+    Cards,
+    Jobs,
+    Users,
+    Rooms,
+    Effects,
+}
+
+impl Application {
+    pub(super) const ALL: [Application; 6] = [
+        Application::Ledger,
+        Application::Effects,
+        Application::Jobs,
+        Application::Users,
+        Application::Rooms,
+        Application::Cards,
+    ];
+
+    pub(super) fn parse(word: &str) -> Result<Application, String> {
+        let found = Application::ALL.into_iter().find(|application| application.word() == word.trim());
+        found.ok_or_else(|| format!("--apps accepts {}; got {word:?}", Application::ALL.map(Self::word).join(", ")))
+    }
+
+    /// Returns its name, which is also that of its module in `players/`.
+    pub(super) fn word(self) -> &'static str {
+        match self {
+            Application::Ledger => "ledger",
+            Application::Cards => "cards",
+            Application::Jobs => "jobs",
+            Application::Users => "users",
+            Application::Rooms => "rooms",
+            Application::Effects => "effects",
+        }
+    }
+
+    /// Returns the name of the script in the run's directory.
+    pub(super) fn file(self) -> &'static str {
+        if self == Application::Ledger { "ledger.js" } else { "app.js" }
+    }
+
+    /// Returns whether it has a view, without which a container admits no users.
+    pub(super) fn has_users(self) -> bool {
+        !matches!(self, Application::Jobs | Application::Effects)
+    }
+
+    pub(super) fn has_rooms(self) -> bool {
+        matches!(self, Application::Rooms | Application::Cards)
+    }
+
+    /// Returns the kind of its webhook, if it has one.
+    pub(super) fn effect(self) -> Option<&'static str> {
+        match self {
+            Application::Cards => Some("result"),
+            Application::Jobs | Application::Effects => Some("mail"),
+            Application::Ledger | Application::Users | Application::Rooms => None,
+        }
+    }
+
+    /// Returns the script. Without `users`, the ledger lacks the part that needs format level 3.
+    pub(super) fn source(self, root: &Path, users: bool) -> Result<String, Failure> {
+        match self {
+            Application::Ledger if users => Ok(LEDGER.to_owned()),
+            Application::Ledger => {
+                Ok(LEDGER.split_once("// For users.").expect("the ledger has this comment").0.into())
+            }
+            Application::Cards => bundled(root, "examples/cards/app.ts"),
+            Application::Jobs => read(&root.join("examples/jobs/queue.js")),
+            Application::Users | Application::Rooms | Application::Effects => {
+                let page = format!("docs/guide/{}.md", self.word());
+                let text = read(&root.join(&page))?;
+                container_in(&text).map(str::to_owned).ok_or_else(|| format!("{page} has no container in a js block"))
+            }
+        }
+    }
+
+    /// Returns the script for upgrade number `upgrades`, given the original.
+    pub(super) fn upgraded(self, source: &str, upgrades: u64) -> String {
+        let version = format!("export const version = {upgrades} + 1");
+        if self != Application::Ledger {
+            return format!("{source}\n{version}\nexport const migrate = (state) => ({{ ...state }})\n");
+        }
+        // An upgrade takes an index, so `migrate` adds an entry. The state gains the key `edition`, which the original
+        // reducer would drop.
+        let first = source.replace("export function reduce(", "function firstReduce(");
+        format!(
+            "{first}
+{version}
+export const reduce = (state, action) => ({{ ...firstReduce(state, action), edition: {upgrades} }})
+export const migrate = (state) => reduce(state, append(state, {UPGRADER}, {upgrades}, 0))
+"
+        )
+    }
+}
+
+/// Returns the first block of JavaScript in a page that is a whole container.
+fn container_in(page: &str) -> Option<&str> {
+    let mut blocks = page.split("\n```js\n").skip(1).filter_map(|rest| rest.split("```").next());
+    blocks.find(|block| block.contains("export const initialState"))
+}
+
+/// Bundles TypeScript with the bundler that the npm package's `conflux` uses.
+fn bundled(root: &Path, file: &str) -> Result<String, Failure> {
+    let package = root.join("packages/conflux");
+    if !package.join("node_modules/esbuild").exists() {
+        run(&package, "npm ci --no-audit --no-fund", &[])?;
+    }
+    let output = typed(root, &format!("node packages/conflux/bin/bundle.js {file}")).output();
+    let output = output.map_err(|error| format!("cannot run node: {error}"))?;
+    let bundle: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
+    let text = bundle["text"].as_str().map(str::to_owned);
+    text.ok_or_else(|| format!("cannot bundle {file}: {}", String::from_utf8_lossy(&output.stderr)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_container_is_taken_from_its_page_unchanged() {
+        let container = "export const initialState = 0\nexport const methods = {}\n";
+        let page = format!("# A\n\n```js\nconnect()\n```\n\n```js\n{container}```\n\nText.\n");
+        assert_eq!(container_in(&page), Some(container));
+        assert_eq!(container_in("# A\n\n```js\nconnect()\n```\n"), None);
+    }
+}
