@@ -5,7 +5,7 @@ use std::process::{Command, Stdio};
 
 use crate::examples::{self, Compare};
 use crate::steps::{Failure, Steps, run};
-use crate::{apps, documents, imports, instructions, npm, production, reference, selects, tools, words};
+use crate::{apps, builds, documents, imports, instructions, npm, production, reference, selects, tools, words};
 
 /// Runs the tests that need only Rust. With `quick`, runs the static checks and the unit tests instead.
 pub(crate) fn test(root: &Path, quick: bool, keep_going: bool) -> bool {
@@ -28,9 +28,11 @@ pub(crate) fn test(root: &Path, quick: bool, keep_going: bool) -> bool {
 
 /// Runs the lints, and the checks that need browsers, servers or packages.
 pub(crate) fn check(root: &Path, keep_going: bool) -> bool {
-    let mut steps = Steps::new(root, 14, keep_going);
+    let mut steps = Steps::new(root, 13 + CHAOS.len(), keep_going);
     steps.step("set-up", |root| install_nextest(root).and_then(|()| tools::set_up(root)));
     steps.step("format and lints", lint);
+    steps.step("feature sets", builds::feature_sets);
+    steps.step("bench and fuzz", |root| builds::bench(root, false).and_then(|()| builds::fuzz(root)));
     steps.cargo("build", BUILD, &[]);
     steps.cargo(
         "tests with servers, and slow ones",
@@ -46,14 +48,20 @@ pub(crate) fn check(root: &Path, keep_going: bool) -> bool {
     let packages = "cargo package --workspace --exclude conflux-example-upgrade --no-verify --allow-dirty --quiet";
     steps.cargo("packages", packages, &[]);
     steps.step("instructions", |root| instructions::check(root, false));
-    steps.cargo("chaos", "cargo xtask chaos --minutes 0.5 --seed 1", &[]);
-    for (what, channel) in [("chaos by Redis", "redis"), ("chaos by a relay", "relay")] {
-        let faults = "kill,partition,wipe,server";
-        let command = format!("cargo xtask chaos --minutes 0.2 --seed 2 --channel {channel} --faults {faults}");
-        steps.cargo(what, &command, &[]);
+    for (what, options) in CHAOS {
+        steps.cargo(what, &format!("cargo xtask chaos {options}"), &[]);
     }
     steps.finish()
 }
+
+/// The short chaos runs of `check`, with their options.
+const CHAOS: [(&str, &str); 5] = [
+    ("chaos", "--apps ledger --minutes 0.5 --seed 1"),
+    ("chaos by Redis", "--apps ledger --minutes 0.2 --seed 2 --channel redis --faults kill,partition,wipe,server"),
+    ("chaos by a relay", "--apps ledger --minutes 0.2 --seed 2 --channel relay --faults kill,partition,wipe,server"),
+    ("chaos with applications", "--apps effects,jobs,users,rooms,cards --size 300 --minutes 0.1 --seed 3"),
+    ("chaos with the last release", "--old --apps ledger,cards --minutes 0.2 --seed 4"),
+];
 
 /// Saves the current output of the examples as their expected output.
 pub(crate) fn bless(root: &Path) -> bool {

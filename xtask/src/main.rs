@@ -4,6 +4,7 @@
 
 mod apps;
 mod bench;
+mod builds;
 #[cfg(unix)]
 mod chaos;
 mod checks;

@@ -3,34 +3,59 @@
 use std::path::Path;
 use std::time::SystemTime;
 
-use crate::steps::{Steps, run};
-use crate::{checks, npm, tools};
+use crate::steps::{Failure, Steps, run};
+use crate::{builds, checks, npm, tools};
 
-/// The duration and the first seed.
 pub(crate) struct Options {
     minutes: f64,
+    /// The first seed.
     from: u64,
+    /// The parts to run, in order.
+    parts: Vec<Part>,
 }
+
+/// A name for `--only`, and the work.
+type Part = (&'static str, fn(&Path, &Options) -> Result<(), Failure>);
+
+const PARTS: [Part; 9] = [
+    ("bench", |root, _| builds::bench(root, true)),
+    ("simulation", simulation),
+    ("seeds", |root, options| new_seeds(root, options, "seeds")),
+    ("user-seeds", |root, options| new_seeds(root, options, "users")),
+    ("deploys", deploys),
+    ("npm", package),
+    ("applications", |root, _| chaos(root, &["--apps effects,jobs,users,rooms,cards"])),
+    ("networks", |root, _| chaos(root, &NETWORKS)),
+    ("releases", |root, _| chaos(root, &["--older", "--oldest"])),
+];
 
 /// A year.
 const MINUTES_MAX: f64 = 525_600.0;
 
 pub(crate) const HELP: &str = "\
-Runs everything that is too slow for CI, as before a release: reduced feature sets, the lints of bench/ and fuzz/, many
-seeds of the simulation, the slow tests of the npm package, and chaos with each network condition, channel and earlier
-release. The earlier releases are built from the git history.
+Runs everything that is too slow for CI, as before a release. All parts run, even if one fails:
 
-A seed that breaks a promise is reported at once, and the next one runs.
+  bench          the lints of bench/ with hiqlite, which `check` leaves out
+  simulation     the slow tests of the simulation, optimized, and the exhaustive search of the model
+  seeds          new seeds. One that breaks a promise is reported at once, and the next one runs
+  user-seeds     the same with users, rooms and effects
+  deploys        reboots, deploys and restores in many orders
+  npm            the slow tests of the npm package
+  applications   chaos with the real applications, whose collections grow into the thousands
+  networks       chaos with each network condition and channel
+  releases       chaos with the releases before the last one, which are built from the git history
 
-Usage: cargo xtask soak [--minutes N] [--from SEED]
+Usage: cargo xtask soak [--only PART,...] [--minutes N] [--from SEED]
 
 Options:
+  --only PART,...
+                run only these parts (default: all)
   --minutes N   for how long seeds are run, half of it with users, rooms and effects (default: 10)
   --from SEED   the first seed (default: derived from the time of day, and printed)
 
 Examples:
   cargo xtask soak --minutes 60
-  cargo xtask soak --minutes 5 --from 1000
+  cargo xtask soak --only seeds,user-seeds --minutes 5 --from 1000
 
 A test of the library shows one seed that failed: `SIM_SEED=N` prints all of it, `SIM_SEEDS=N..N+1` shrinks it:
   SIM_SEED=7 cargo nextest run -p conflux-sim --no-capture -E 'test(=tests::seeds::of_the_environment)'
@@ -39,7 +64,7 @@ For a seed with users, the test is tests::users::of_the_environment.";
 impl Options {
     pub(crate) fn parse(words: &[&str]) -> Result<Options, String> {
         let day = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        let mut options = Options { minutes: 10.0, from: day.as_secs() * 1000 };
+        let mut options = Options { minutes: 10.0, from: day.as_secs() * 1000, parts: PARTS.into() };
         let mut words = words.iter();
         while let Some(word) = words.next() {
             let value = words.next().ok_or_else(|| format!("soak: {word} wants a value"))?;
@@ -53,6 +78,7 @@ impl Options {
                             format!("soak: --minutes is above 0, and {MINUTES_MAX} at most, not {value:?}")
                         })?;
                 }
+                "--only" => options.parts = value.split(',').map(part).collect::<Result<_, _>>()?,
                 "--from" => {
                     options.from = value.parse().map_err(|_| format!("soak: --from is a seed, not {value:?}"))?;
                 }
@@ -63,52 +89,70 @@ impl Options {
     }
 }
 
-/// Reduced feature sets. All other steps build with the default features.
-const FEATURES: [&str; 6] = [
-    "-p conflux --no-default-features --all-targets",
-    "-p conflux --no-default-features --features redis,tcp,websocket",
-    "-p conflux-cli --no-default-features --lib",
-    "-p conflux-commands --all-targets",
-    "-p conflux-commands --features bench,sim",
-    "-p conflux-commands --features redis,scripts",
-];
+fn part(name: &str) -> Result<Part, String> {
+    let found = PARTS.into_iter().find(|(known, _)| *known == name);
+    found.ok_or_else(|| format!("soak: --only accepts {}; got {name:?}", PARTS.map(|(known, _)| known).join(", ")))
+}
 
-/// The chaos runs that `cargo xtask check` omits.
-const CHAOS: [&str; 7] = [
-    "--old",
-    "--oldest",
-    "--weather far --faults kill,partition,wipe",
-    "--weather slow --faults kill,partition,wipe",
-    "--weather one-way --faults kill,partition,wipe",
-    "--channel redis",
-    "--channel relay",
-];
-
-/// Runs all steps, even if one fails, and returns whether all passed.
+/// Runs the selected parts, even if one fails, and returns whether all passed.
 pub(crate) fn soak(root: &Path, options: &Options) -> bool {
-    let mut steps = Steps::new(root, 10, true);
+    let mut steps = Steps::new(root, 1 + options.parts.len(), true);
     steps.step("set-up", |root| checks::install_nextest(root).and_then(|()| tools::set_up(root)));
-    steps.step("feature sets", |root| {
-        FEATURES.iter().try_for_each(|features| run(root, &format!("cargo clippy {features} -- -D warnings"), &[]))
-    });
-    steps.step("bench and fuzz", |root| {
-        ["bench", "fuzz"].iter().try_for_each(|name| run(&root.join(name), "cargo clippy -- -D warnings", &[]))
-    });
-    let from = options.from;
-    let long = "cargo nextest run --cargo-profile soak -p conflux-sim -p conflux-model --profile long";
-    steps.cargo("all tests of the simulation and the model", long, &[("SIM_SEEDS", &format!("{from}..{}", from + 60))]);
-    // Do not use nextest, which would kill a long-running test.
-    let line = "cargo test --profile soak -p conflux-sim --lib -- --exact tests::seeds::of_the_environment --nocapture";
-    let (seeds, minutes) = (format!("{from}..{}", u64::MAX), (options.minutes / 2.0).to_string());
-    steps.cargo("new seeds", line, &[("SIM_SEEDS", &seeds), ("SIM_MINUTES", &minutes)]);
-    let line = "cargo test --profile soak -p conflux-sim --lib -- --exact tests::users::of_the_environment --nocapture";
-    steps.cargo("new seeds with users", line, &[("SIM_SEEDS", &seeds), ("SIM_MINUTES", &minutes)]);
-    steps.cargo("build", checks::BUILD, &[]);
-    let deploys = "cargo test --workspace --test it reboots_deploys_commands_and_restores";
-    steps.cargo("deploys in any order", deploys, &[("DEPLOY_SEEDS", "60")]);
-    steps.step("the package for Node", |root| npm::soak(root, u32::try_from(from % 1_000_000_007).unwrap_or_default()));
-    steps.step("chaos", |root| {
-        CHAOS.iter().try_for_each(|options| run(root, &format!("cargo xtask chaos {options}"), &[]))
-    });
+    for (name, work) in &options.parts {
+        steps.step(name, |root| work(root, options));
+    }
     steps.finish()
+}
+
+fn simulation(root: &Path, Options { from, .. }: &Options) -> Result<(), Failure> {
+    let line = "cargo nextest run --cargo-profile soak -p conflux-sim -p conflux-model --profile long";
+    run(root, line, &[("SIM_SEEDS", &format!("{from}..{}", from + 60))])
+}
+
+/// Runs the test `of_the_environment` of a module for half of the time.
+fn new_seeds(root: &Path, options: &Options, module: &str) -> Result<(), Failure> {
+    // Do not use nextest, which would kill a long-running test.
+    let test = format!("tests::{module}::of_the_environment");
+    let line = format!("cargo test --profile soak -p conflux-sim --lib -- --exact {test} --nocapture");
+    let (seeds, minutes) = (format!("{}..{}", options.from, u64::MAX), (options.minutes / 2.0).to_string());
+    run(root, &line, &[("SIM_SEEDS", &seeds), ("SIM_MINUTES", &minutes)])
+}
+
+fn deploys(root: &Path, _: &Options) -> Result<(), Failure> {
+    run(root, "cargo test --workspace --test it reboots_deploys_commands_and_restores", &[("DEPLOY_SEEDS", "60")])
+}
+
+fn package(root: &Path, options: &Options) -> Result<(), Failure> {
+    run(root, checks::BUILD, &[])?;
+    npm::soak(root, u32::try_from(options.from % 1_000_000_007).unwrap_or_default())
+}
+
+const NETWORKS: [&str; 5] = [
+    "--apps ledger --weather far --faults kill,partition,wipe",
+    "--apps ledger --weather slow --faults kill,partition,wipe",
+    "--apps ledger --weather one-way --faults kill,partition,wipe",
+    "--apps ledger --channel redis",
+    "--apps ledger --channel relay",
+];
+
+/// Runs chaos once with each of the lists of options.
+fn chaos(root: &Path, runs: &[&str]) -> Result<(), Failure> {
+    run(root, checks::BUILD, &[])?;
+    runs.iter().try_for_each(|options| run(root, &format!("cargo xtask chaos {options}"), &[]))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_selects_parts_that_the_help_lists() {
+        let names =
+            |words: &[&str]| Options::parse(words).map(|it| it.parts.iter().map(|part| part.0).collect::<Vec<_>>());
+        assert_eq!(names(&["--only", "npm,seeds"]), Ok(vec!["npm", "seeds"]));
+        assert!(names(&["--only", "all"]).is_err_and(|error| error.contains("bench, simulation")));
+        for name in names(&[]).expect("no option is needed") {
+            assert!(HELP.contains(&format!("\n  {name} ")), "the help lacks {name}");
+        }
+    }
 }

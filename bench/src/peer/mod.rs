@@ -2,6 +2,7 @@
 
 #[cfg(feature = "etcd")]
 pub(crate) mod etcd;
+#[cfg(feature = "hiqlite")]
 pub(crate) mod hiqlite;
 pub(crate) mod openraft_alone;
 
@@ -33,8 +34,14 @@ impl Peer {
             Peer::Etcd => {
                 Err("its client was not built: `sudo apt-get install protobuf-compiler libprotobuf-dev`".to_owned())
             }
+            #[cfg(feature = "hiqlite")]
             Peer::HiqliteCache => hiqlite::measure(hiqlite::Path::Cache, callers, length).await,
+            #[cfg(feature = "hiqlite")]
             Peer::HiqliteSql => hiqlite::measure(hiqlite::Path::Sql, callers, length).await,
+            #[cfg(not(feature = "hiqlite"))]
+            Peer::HiqliteCache | Peer::HiqliteSql => {
+                Err("this build lacks hiqlite: build with `--features hiqlite`".into())
+            }
         }
     }
 }

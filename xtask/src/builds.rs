@@ -1,0 +1,41 @@
+//! Compiles and lints the code that a build of the workspace leaves out.
+
+use std::fs;
+use std::path::Path;
+
+use crate::examples::target;
+use crate::steps::{Failure, run};
+
+/// Reduced feature sets. A build of the workspace unifies features, so it cannot see these break.
+const FEATURES: [&str; 6] = [
+    "-p conflux --no-default-features --all-targets",
+    "-p conflux --no-default-features --features redis,tcp,websocket",
+    "-p conflux-cli --no-default-features --lib",
+    "-p conflux-commands --all-targets",
+    "-p conflux-commands --features bench,sim",
+    "-p conflux-commands --features redis,scripts",
+];
+
+pub(crate) fn feature_sets(root: &Path) -> Result<(), Failure> {
+    FEATURES.iter().try_for_each(|features| run(root, &format!("cargo clippy {features} -- -D warnings"), &[]))
+}
+
+/// Lints `bench/`. The drivers of hiqlite have most of its dependencies, among them two large C libraries.
+pub(crate) fn bench(root: &Path, with_hiqlite: bool) -> Result<(), Failure> {
+    lint(root, "bench", if with_hiqlite { "" } else { " --no-default-features" }, &[])
+}
+
+/// Lints `fuzz/`, with the workspace's versions of the dependencies.
+pub(crate) fn fuzz(root: &Path) -> Result<(), Failure> {
+    let lock = root.join("fuzz/Cargo.lock");
+    fs::copy(root.join("Cargo.lock"), &lock).map_err(|error| format!("cannot write {}: {error}", lock.display()))?;
+    // With this variable, libFuzzer's C++ is not compiled. Nothing is linked, so the file need not exist.
+    lint(root, "fuzz", "", &[("CUSTOM_LIBFUZZER_PATH", "/unused/libfuzzer.a")])
+}
+
+/// Lints another workspace with this one's target directory and profile, so that both share compiled dependencies.
+fn lint(root: &Path, folder: &str, flags: &str, environment: &[(&str, &str)]) -> Result<(), Failure> {
+    let target = target(root).display().to_string();
+    let shared = [("CARGO_TARGET_DIR", target.as_str()), ("CARGO_PROFILE_DEV_DEBUG", "false")];
+    run(&root.join(folder), &format!("cargo clippy{flags} -- -D warnings"), &[&shared, environment].concat())
+}
