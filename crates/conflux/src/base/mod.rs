@@ -4,6 +4,7 @@ pub mod address;
 pub(crate) mod clock;
 #[cfg(feature = "tls")]
 pub(crate) mod crypto;
+pub(crate) mod fair;
 pub(crate) mod histogram;
 pub(crate) mod inline_task;
 pub(crate) mod json;

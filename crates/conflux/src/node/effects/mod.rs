@@ -4,6 +4,7 @@
 //! calls. Nothing here is durable: the next leader finds the open effects in the state.
 
 mod queue;
+mod turns;
 
 use std::future::Future;
 use std::pin::Pin;
@@ -23,10 +24,11 @@ use tokio::time::{Instant, sleep_until, timeout};
 use crate::base::notice::Notice;
 use crate::base::process;
 use crate::node::effect_call::{EFFECT_ATTEMPT_MAX, EffectCall, EffectError, EffectMetrics, ROOM_EFFECT, Runner};
-use crate::node::effects::queue::Queue;
+use crate::node::effects::queue::{Begun, Queue};
 use crate::node::handle::Handle;
 
-pub(crate) use queue::{Finished, Progress, Ticket};
+pub(crate) use queue::{Finished, Progress};
+pub(crate) use turns::Ticket;
 
 /// The status warning follows the queue with at most this delay.
 const NOTICE_PAUSE: Duration = Duration::from_millis(250);
@@ -41,24 +43,24 @@ pub(crate) struct EffectRunner {
 
 /// An attempt in a task of its own, so that the application's function cannot delay the queue. Dropping aborts it.
 struct Attempt {
-    ticket: Ticket,
-    kind: Arc<str>,
+    /// Taken when the attempt ends.
+    begun: Option<Begun>,
     task: JoinHandle<Result<Value, EffectError>>,
 }
 
 impl Attempt {
-    fn begin(ticket: Ticket, call: EffectCall, runner: &Runner) -> Attempt {
-        let (kind, runner) = (call.kind.clone(), runner.clone());
+    fn begin(begun: Begun, call: EffectCall, runner: &Runner) -> Attempt {
+        let runner = runner.clone();
         let task = process::spawn(async move {
             let late = |_| EffectError::retry(format!("no answer within {EFFECT_ATTEMPT_MAX:?}"));
             timeout(EFFECT_ATTEMPT_MAX, runner(call)).await.map_err(late).flatten()
         });
-        Attempt { ticket, kind, task }
+        Attempt { begun: Some(begun), task }
     }
 }
 
 impl Future for Attempt {
-    type Output = (Ticket, Arc<str>, Result<Value, EffectError>);
+    type Output = (Begun, Result<Value, EffectError>);
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let result = ready!(self.task.poll_unpin(context)).unwrap_or_else(|error| {
@@ -67,7 +69,7 @@ impl Future for Attempt {
                 Err(error) => EffectError::retry(error),
             })
         });
-        Poll::Ready((self.ticket, self.kind.clone(), result))
+        Poll::Ready((self.begun.take().expect("an attempt ends once"), result))
     }
 }
 
@@ -123,6 +125,11 @@ impl EffectRunner {
         self.change(|queue| queue.add(call, until, Instant::now()))
     }
 
+    /// Reports an effect as stuck for the reason `why`, until it is cancelled. It gets no attempts.
+    pub(crate) fn block(&self, call: EffectCall, why: String) -> Ticket {
+        self.change(|queue| queue.block(call, why, Instant::now()))
+    }
+
     pub(crate) fn cancel(&self, ticket: Ticket) {
         self.change(|queue| queue.remove(ticket));
     }
@@ -145,7 +152,7 @@ impl EffectRunner {
         loop {
             let again = {
                 let mut queue = self.lock();
-                let begin = |ticket, call, runner: &Runner| attempts.push(Attempt::begin(ticket, call, runner));
+                let begin = |begun, call, runner: &Runner| attempts.push(Attempt::begin(begun, call, runner));
                 let again = queue.advance(Instant::now(), begin);
                 if !queue.finished.is_empty() {
                     self.node.wake.notify_one();
@@ -163,8 +170,8 @@ impl EffectRunner {
                 Some(first) = attempts.next() => {
                     let others = std::iter::from_fn(|| attempts.next().now_or_never().flatten());
                     let mut queue = self.lock();
-                    for (ticket, kind, result) in std::iter::once(first).chain(others) {
-                        queue.end(ticket, &kind, result, Instant::now());
+                    for (begun, result) in std::iter::once(first).chain(others) {
+                        queue.end(begun, result, Instant::now());
                     }
                 }
                 () = self.changed.notified() => {}

@@ -10,14 +10,21 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use crate::node::effect_call::{EffectCall, EffectError, EffectMetrics, ROOM_EFFECT, Runner};
+use crate::node::effects::turns::{Occupancy, Place, Ticket, Turns};
 
 /// The pause after the first failed attempt. It doubles each time, up to `PAUSE_MAX`, and is shortened at random by up
 /// to a half.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
-/// Identifies an effect in the queue. A later effect has a higher ticket.
-pub(crate) type Ticket = u64;
+/// An attempt in progress.
+pub(super) struct Begun {
+    ticket: Ticket,
+    kind: Arc<str>,
+    room: Option<RoomName>,
+    place: Place,
+    at: Instant,
+}
 
 /// An effect whose outcome is ready to be recorded.
 pub(crate) struct Finished {
@@ -36,18 +43,28 @@ struct Entry {
     until: Option<Instant>,
     /// The time of the next attempt, or of the one in progress.
     due: Instant,
+    /// The error of the last attempt, or the reason why the effect is blocked.
     last_error: Option<String>,
+    /// A blocked effect counts as open and stuck, and gets no attempts.
+    is_blocked: bool,
 }
 
 #[derive(Default)]
 struct Kind {
     runner: Option<Runner>,
     open: BTreeSet<Ticket>,
-    /// The open effects without an attempt in progress.
-    waiting: BTreeSet<(Instant, Ticket)>,
+    blocked: BTreeSet<Ticket>,
+    /// The effects whose next attempt is not due yet.
+    backing_off: BTreeSet<(Instant, Ticket)>,
+    turns: Turns,
+    running: Occupancy,
+    /// The receiver has asked for no attempts before this time.
     paused_until: Option<Instant>,
     failures_in_a_row: usize,
-    /// `open` and `oldest` are computed on request, and `problem` holds the last error.
+    /// While the receiver is down: the end of the current round, and the attempts that began in it. The receiver gets one
+    /// round of attempts a second, however many effects wait for it.
+    round: Option<(Instant, Occupancy)>,
+    /// `open`, `running` and `oldest` are computed on request, and `problem` holds the last error.
     metrics: EffectMetrics,
 }
 
@@ -75,24 +92,44 @@ impl Queue {
     }
 
     pub(super) fn add(&mut self, call: EffectCall, until: Option<Instant>, now: Instant) -> Ticket {
-        self.last_ticket += 1;
-        let (ticket, kind) = (self.last_ticket, self.kinds.entry(call.kind.clone()).or_default());
-        kind.open.insert(ticket);
-        kind.waiting.insert((now, ticket));
+        let (ticket, kind) = self.open(&call.kind);
+        kind.turns.open(&call.room, ticket);
         self.deadlines.extend(until.filter(|_| !is_held(self.held, &call.kind)).map(|until| (until, ticket)));
-        self.entries.insert(ticket, Entry { call, opened: now, until, due: now, last_error: None });
+        self.entries.insert(ticket, Entry { call, opened: now, until, due: now, last_error: None, is_blocked: false });
         ticket
+    }
+
+    /// Adds an effect that cannot proceed, so that the metrics and the status show it.
+    pub(super) fn block(&mut self, call: EffectCall, why: String, now: Instant) -> Ticket {
+        let (ticket, kind) = self.open(&call.kind);
+        kind.blocked.insert(ticket);
+        kind.metrics.stuck += 1;
+        let entry = Entry { call, opened: now, until: None, due: now, last_error: Some(why), is_blocked: true };
+        self.entries.insert(ticket, entry);
+        ticket
+    }
+
+    fn open(&mut self, kind: &Arc<str>) -> (Ticket, &mut Kind) {
+        self.last_ticket += 1;
+        let kind = self.kinds.entry(kind.clone()).or_default();
+        kind.open.insert(self.last_ticket);
+        (self.last_ticket, kind)
     }
 
     /// Removes an effect. An attempt in progress continues, and its result is dropped.
     pub(super) fn remove(&mut self, ticket: Ticket) -> Option<EffectCall> {
-        let Entry { call, until, due, last_error, .. } = self.entries.remove(&ticket)?;
+        let Entry { call, until, due, last_error, is_blocked, .. } = self.entries.remove(&ticket)?;
         if let Some(until) = until {
             self.deadlines.remove(&(until, ticket));
         }
         let kind = self.kinds.get_mut(&call.kind)?;
         kind.open.remove(&ticket);
-        kind.waiting.remove(&(due, ticket));
+        if is_blocked {
+            kind.blocked.remove(&ticket);
+        } else {
+            kind.backing_off.remove(&(due, ticket));
+            kind.turns.close(&call.room, ticket, due);
+        }
         kind.metrics.stuck -= usize::from(last_error.is_some());
         if kind.runner.is_none() && kind.open.is_empty() {
             self.kinds.remove(&call.kind);
@@ -120,7 +157,7 @@ impl Queue {
     pub(super) fn advance(
         &mut self,
         now: Instant,
-        mut begin: impl FnMut(Ticket, EffectCall, &Runner),
+        mut begin: impl FnMut(Begun, EffectCall, &Runner),
     ) -> Option<Instant> {
         while let Some(&(_, ticket)) = self.deadlines.first().filter(|(until, _)| *until <= now) {
             let last = self.entries[&ticket].last_error.as_ref().map(|it| format!("; the last attempt failed: {it}"));
@@ -129,30 +166,40 @@ impl Queue {
         let mut again = self.deadlines.first().map(|(until, _)| *until);
         for (_, kind) in self.kinds.iter_mut().filter(|(name, _)| !is_held(self.held, name)) {
             let Some(runner) = &kind.runner else { continue };
-            while let Some(&(due, ticket)) = kind.waiting.first().filter(|_| kind.metrics.running < self.running_max) {
-                let due = kind.paused_until.map_or(due, |paused| paused.max(due));
-                if due > now {
-                    again = Some(again.map_or(due, |again| again.min(due)));
-                    break;
-                }
-                kind.waiting.pop_first();
-                kind.metrics.running += 1;
-                let call = &mut self.entries.get_mut(&ticket).expect("a waiting effect is open").call;
-                call.attempt += 1;
-                begin(ticket, call.clone(), runner);
+            while let Some((due, ticket)) = kind.backing_off.first().copied().filter(|(due, _)| *due <= now) {
+                kind.backing_off.pop_first();
+                kind.turns.retry(&self.entries[&ticket].call.room, ticket, due);
             }
+            kind.paused_until.take_if(|until| *until <= now);
+            if let Some(round) = kind.round.as_mut().filter(|(end, _)| *end <= now) {
+                *round = (now + PAUSE_MIN, Occupancy::default());
+            }
+            while kind.paused_until.is_none() {
+                let taken = kind.round.map_or(kind.running, |(_, begun)| begun.max(kind.running));
+                let Some((ticket, place)) = kind.turns.begin(taken, self.running_max) else { break };
+                kind.running.add(place);
+                kind.round.iter_mut().for_each(|(_, begun)| begun.add(place));
+                let call = &mut self.entries.get_mut(&ticket).expect("a due effect is open").call;
+                call.attempt += 1;
+                let begun = Begun { ticket, kind: call.kind.clone(), room: call.room.clone(), place, at: now };
+                begin(begun, call.clone(), runner);
+            }
+            let throttled = kind.paused_until.or(kind.round.map(|(end, _)| end)).filter(|_| kind.turns.has_due());
+            again = [again, throttled, kind.backing_off.first().map(|(due, _)| *due)].into_iter().flatten().min();
         }
         again
     }
 
     /// Records the end of an attempt.
-    pub(super) fn end(&mut self, ticket: Ticket, kind: &str, result: Result<Value, EffectError>, now: Instant) {
-        let kind = self.kinds.get_mut(kind).expect("a kind with a runner is never removed");
-        kind.metrics.running -= 1;
+    pub(super) fn end(&mut self, begun: Begun, result: Result<Value, EffectError>, now: Instant) {
+        let Begun { ticket, kind, room, place, at } = begun;
+        let kind = self.kinds.get_mut(&kind).expect("a kind with a runner is never removed");
+        kind.running.remove(place);
+        kind.turns.end(&room, place, now - at, result.as_ref().is_err_and(|error| !error.is_permanent));
         let error = match result {
             Ok(value) => {
                 kind.metrics.succeeded += 1;
-                kind.failures_in_a_row = 0;
+                (kind.failures_in_a_row, kind.round) = (0, None);
                 return self.finish(ticket, EffectOutcome::Result(value));
             }
             Err(error) => error,
@@ -161,18 +208,20 @@ impl Queue {
         if error.is_permanent {
             return self.finish(ticket, EffectOutcome::Error(error.message));
         }
-        // A receiver that is down gets one round of attempts a second, however many effects wait for it.
         kind.failures_in_a_row += 1;
-        let is_down = kind.failures_in_a_row >= self.running_max;
-        let pause = error.retry_after.or(is_down.then_some(PAUSE_MIN));
-        kind.paused_until = kind.paused_until.max(pause.map(|pause| now + pause));
+        if kind.failures_in_a_row >= self.running_max {
+            // The attempts that have just failed count as the first round.
+            let shared = Occupancy::limit(self.running_max, room.is_some()).shared;
+            kind.round.get_or_insert((now + PAUSE_MIN, Occupancy { all: shared, shared }));
+        }
+        kind.paused_until = kind.paused_until.max(error.retry_after.map(|pause| now + pause));
         kind.metrics.problem = Some(one_line(&error.message).into_owned());
         let Some(entry) = self.entries.get_mut(&ticket) else { return };
         kind.metrics.stuck += usize::from(entry.last_error.replace(error.message).is_none());
         let longest = (PAUSE_MIN * (1 << (entry.call.attempt - 1).min(16))).min(PAUSE_MAX);
         let jitter = Random::new(ticket << 16 ^ u64::from(entry.call.attempt)).below(1000);
         entry.due = now + longest - longest * jitter as u32 / 2000;
-        kind.waiting.insert((entry.due, ticket));
+        kind.backing_off.insert((entry.due, ticket));
     }
 
     /// Returns why no effect of a kind is attempted, if none is.
@@ -192,8 +241,8 @@ impl Queue {
 
     /// Returns the progress of the open effects in the given rooms, which must be sorted.
     pub(super) fn progress(&self, rooms: &[Option<RoomName>]) -> Progress {
-        let progress = |Entry { call, last_error, .. }: &Entry| {
-            let problem = self.obstacle(&call.kind).or_else(|| last_error.clone());
+        let progress = |Entry { call, last_error, is_blocked, .. }: &Entry| {
+            let problem = self.obstacle(&call.kind).filter(|_| !is_blocked).or_else(|| last_error.clone());
             ((call.room.clone(), call.id.clone()), (call.attempt, problem))
         };
         self.entries.values().filter(|entry| rooms.binary_search(&entry.call.room).is_ok()).map(progress).collect()
@@ -201,15 +250,17 @@ impl Queue {
 
     pub(super) fn metrics(&self, now: Instant) -> Vec<EffectMetrics> {
         let metrics = |(name, kind): (&Arc<str>, &Kind)| {
-            let obstacle = self.obstacle(name);
+            let obstacle = self.obstacle(name).filter(|_| kind.open.len() > kind.blocked.len());
+            let blocked = || self.entries[kind.blocked.first()?].last_error.clone();
             let stuck = if obstacle.is_some() { kind.open.len() } else { kind.metrics.stuck };
             let failure = || Some(format!("the last attempt failed: {}", kind.metrics.problem.as_ref()?));
             EffectMetrics {
                 kind: name.to_string(),
                 open: kind.open.len(),
+                running: kind.running.all,
                 stuck,
                 oldest: kind.open.first().map_or(Duration::ZERO, |ticket| now - self.entries[ticket].opened),
-                problem: obstacle.or_else(failure).filter(|_| stuck > 0),
+                problem: obstacle.or_else(blocked).or_else(failure).filter(|_| stuck > 0),
                 ..kind.metrics
             }
         };
@@ -218,46 +269,4 @@ impl Queue {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn queue(running_max: usize, effects: &[&str], now: Instant) -> Queue {
-        let mut queue = Queue { running_max, ..Queue::default() };
-        for kind in effects {
-            queue.register(kind, Arc::new(|_| Box::pin(std::future::pending())));
-            queue.add(EffectCall { attempt: 0, ..EffectCall::new("id", kind, None, &Value::Null) }, None, now);
-        }
-        queue
-    }
-
-    fn begun(queue: &mut Queue, now: Instant) -> Vec<Ticket> {
-        let mut tickets = Vec::new();
-        queue.advance(now, |ticket, _, _| tickets.push(ticket));
-        tickets
-    }
-
-    #[test]
-    fn a_full_or_paused_kind_delays_no_other() {
-        let now = Instant::now();
-        let mut queue = queue(2, &["mail", "mail", "mail", "push"], now);
-        assert_eq!(begun(&mut queue, now), [1, 2, 4]);
-        queue.end(1, "mail", Err(EffectError::retry_after("429", Duration::from_secs(90))), now);
-        queue.end(4, "push", Err(EffectError::retry("500")), now);
-        assert_eq!(begun(&mut queue, now + Duration::from_secs(89)), [4]);
-        assert_eq!(begun(&mut queue, now + Duration::from_secs(90)), [3]);
-    }
-
-    #[test]
-    fn pauses_double_with_jitter_up_to_a_minute() {
-        let mut now = Instant::now();
-        let mut queue = queue(64, &["mail"], now);
-        for longest in [1, 2, 4, 8, 16, 32, 60, 60].map(Duration::from_secs) {
-            assert_eq!(begun(&mut queue, now), [1]);
-            queue.end(1, "mail", Err(EffectError::retry("down")), now);
-            let again = queue.advance(now, |_, _, _| panic!("it is too early")).unwrap();
-            assert!((longest / 2..=longest).contains(&(again - now)));
-            now = again;
-        }
-        assert_eq!(queue.metrics(now)[0].problem.as_deref(), Some("the last attempt failed: down"));
-    }
-}
+mod tests;

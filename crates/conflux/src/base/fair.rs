@@ -1,0 +1,145 @@
+//! A queue in which keys, such as rooms, take turns by the time that they use (start-time fair queueing).
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// Orders the waiting keys by the time that they were charged. A key that begins to wait counts as having used as much
+/// as the key that was served last, so idle time earns no credit. Keys with equal times keep their order of arrival.
+pub(crate) struct FairQueue<K> {
+    waiting: BTreeMap<(Duration, u64), K>,
+    /// The waiting keys, and those that may be ahead of `clock`.
+    shares: BTreeMap<K, Share>,
+    clock: Duration,
+    arrivals: u64,
+    /// The size of `shares` at which the entries that no longer matter are removed.
+    sweep_at: usize,
+}
+
+#[derive(Default)]
+struct Share {
+    used: Duration,
+    /// Set while the key waits.
+    arrival: Option<u64>,
+}
+
+impl<K> Default for FairQueue<K> {
+    fn default() -> Self {
+        FairQueue { waiting: BTreeMap::new(), shares: BTreeMap::new(), clock: Duration::ZERO, arrivals: 0, sweep_at: 0 }
+    }
+}
+
+impl<K: Ord + Clone> FairQueue<K> {
+    /// Iterates over the waiting keys in the order of their turns.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &K> {
+        self.waiting.values()
+    }
+
+    pub(crate) fn first(&self) -> Option<&K> {
+        self.iter().next()
+    }
+
+    /// Makes a key wait, or stop waiting. A key that already waits keeps its place.
+    pub(crate) fn set_waiting(&mut self, key: &K, is_waiting: bool) {
+        if !is_waiting {
+            let place = self.shares.get_mut(key).and_then(|share| Some((share.used, share.arrival.take()?)));
+            place.map(|place| self.waiting.remove(&place));
+            return;
+        }
+        self.sweep();
+        let share = self.shares.entry(key.clone()).or_default();
+        if share.arrival.is_none() {
+            self.arrivals += 1;
+            *share = Share { used: share.used.max(self.clock), arrival: Some(self.arrivals) };
+            self.waiting.insert((share.used, self.arrivals), key.clone());
+        }
+    }
+
+    /// Adds to the time that a key has used. If it waits, it moves behind the keys that have used less or as much.
+    pub(crate) fn charge(&mut self, key: &K, time: Duration) {
+        if let Some(((least, _), _)) = self.waiting.first_key_value() {
+            self.clock = self.clock.max(*least);
+        }
+        self.sweep();
+        let share = self.shares.entry(key.clone()).or_default();
+        let waiting = share.arrival.and_then(|arrival| self.waiting.remove(&(share.used, arrival)));
+        share.used = share.used.max(self.clock) + time;
+        if let Some(key) = waiting {
+            self.arrivals += 1;
+            self.waiting.insert((share.used, *share.arrival.insert(self.arrivals)), key);
+        }
+    }
+
+    fn sweep(&mut self) {
+        if self.shares.len() < self.sweep_at {
+            return;
+        }
+        // The clock stands still while each turn goes to a new key, so the idle half that used least is forgotten, too.
+        let mut idle: Vec<_> = self.shares.values().filter(|it| it.arrival.is_none()).map(|it| it.used).collect();
+        let middle = idle.len() / 2;
+        let forgotten = if idle.is_empty() { self.clock } else { self.clock.max(*idle.select_nth_unstable(middle).1) };
+        self.shares.retain(|_, share| share.arrival.is_some() || share.used > forgotten);
+        self.sweep_at = self.shares.len() * 3 / 2 + 256;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use conflux_core::Random;
+
+    use super::*;
+
+    const MS: Duration = Duration::from_millis(1);
+
+    #[test]
+    fn waiting_keys_get_equal_time() {
+        for seed in 0..50 {
+            let random = &mut Random::new(seed);
+            let costs: Vec<_> = (0..2 + random.below(6)).map(|_| MS * (1 + random.below(50) as u32)).collect();
+            let (mut queue, mut used) = (FairQueue::default(), vec![Duration::ZERO; costs.len()]);
+            (0..costs.len()).for_each(|key| queue.set_waiting(&key, true));
+            for _ in 0..2000 {
+                let key = *queue.first().unwrap();
+                used[key] += costs[key];
+                queue.charge(&key, costs[key]);
+                let spread = *used.iter().max().unwrap() - *used.iter().min().unwrap();
+                assert!(spread <= *costs.iter().max().unwrap(), "seed {seed}: {used:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_new_key_goes_first_but_earns_no_credit() {
+        let mut queue = FairQueue::default();
+        queue.set_waiting(&"busy", true);
+        (0..100).for_each(|_| queue.charge(&"busy", MS));
+        queue.set_waiting(&"new", true);
+        let turns = [(); 4].map(|()| {
+            let key = *queue.first().unwrap();
+            queue.charge(&key, MS);
+            key
+        });
+        assert_eq!(turns, ["new", "busy", "new", "busy"]);
+    }
+
+    #[test]
+    fn leaving_does_not_clear_the_used_time() {
+        let mut queue = FairQueue::default();
+        queue.set_waiting(&"slow", true);
+        queue.charge(&"slow", 100 * MS);
+        queue.set_waiting(&"slow", false);
+        queue.set_waiting(&"slow", true);
+        queue.set_waiting(&"other", true);
+        assert_eq!(Vec::from_iter(queue.iter().copied()), ["other", "slow"]);
+    }
+
+    #[test]
+    fn idle_keys_take_bounded_memory() {
+        let mut queue = FairQueue::default();
+        for key in 0..100_000 {
+            queue.set_waiting(&key, true);
+            queue.charge(&key, MS * (1 + key % 7));
+            queue.set_waiting(&key, false);
+        }
+        assert!(queue.shares.len() < 2000, "{} keys are kept", queue.shares.len());
+    }
+}
