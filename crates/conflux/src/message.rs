@@ -169,6 +169,13 @@ pub(crate) struct DecidedCalls {
     pub(crate) places: Vec<Option<Index>>,
 }
 
+/// Reports that the next batch logs calls as void only because their room must wait for its turn.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Postponed {
+    pub(crate) session: SessionId,
+    pub(crate) numbers: Vec<CallNumber>,
+}
+
 /// The leader's decision on one call, sent before the commit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Predicted {
@@ -604,6 +611,20 @@ impl Message for Expect {
     }
 }
 
+impl Message for Postponed {
+    fn write(&self, bytes: &mut Vec<u8>) {
+        bytes.put_session_id(&self.session);
+        bytes.put_varint(self.numbers.len() as u64);
+        self.numbers.iter().for_each(|number| bytes.put_varint(number.0));
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, CodecError> {
+        let session = reader.session_id()?;
+        let numbers = (0..reader.count("the postponed calls", 1)?).map(|_| reader.varint("a call's number"));
+        Ok(Postponed { session, numbers: numbers.map(|number| number.map(CallNumber)).collect::<Result<_, _>>()? })
+    }
+}
+
 impl Message for DecidedCalls {
     fn write(&self, bytes: &mut Vec<u8>) {
         bytes.put_session_id(&self.session);
@@ -719,6 +740,7 @@ mod tests {
             let _ = Standing::decode(&bytes);
             let _ = Calls::decode(&bytes);
             let _ = Expect::decode(&bytes);
+            let _ = Postponed::decode(&bytes);
             let _ = Predicted::decode(&bytes);
             let _ = DecidedCalls::decode(&bytes);
             let _ = HandOver::decode(&bytes);

@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use crate::api::agenda::Agenda;
 use crate::api::container::{Container, sampled};
+use crate::api::effects::Bookmark;
 use crate::api::hints;
 use crate::api::users::Users;
 use crate::api::wake::Wake;
@@ -444,14 +445,20 @@ impl<Old: Container, New: Container> Container for After<Old, New> {
         )
     }
 
-    fn agendas(&self, state: &Self::State, rooms: &[Option<RoomName>], is_whole: bool) -> Vec<Agenda<New::Method>> {
+    fn agendas(
+        &self,
+        state: &Self::State,
+        rooms: &[Option<RoomName>],
+        is_whole: bool,
+        since: &[Option<Bookmark>],
+    ) -> Vec<Agenda<New::Method>> {
         match &state.0 {
             Versioned::Old { state, .. } => {
                 let convert =
                     |method: Old::Method| kept(&method, "method").unwrap_or_else(|failure| panic!("{failure}"));
-                self.old.agendas(state, rooms, is_whole).into_iter().map(|agenda| agenda.map(convert)).collect()
+                self.old.agendas(state, rooms, is_whole, since).into_iter().map(|agenda| agenda.map(convert)).collect()
             }
-            Versioned::New(state) => self.new.agendas(state, rooms, is_whole),
+            Versioned::New(state) => self.new.agendas(state, rooms, is_whole, since),
         }
     }
 

@@ -103,7 +103,7 @@ pub use api::agenda::Agenda;
 pub use api::agenda::Presence;
 pub use api::container::{BatchContext, Call, Container, Decided, Decision, Failure, Reduction};
 #[doc(hidden)]
-pub use api::effects::Effect;
+pub use api::effects::{Bookmark, Effect, InvalidEffect, Listing};
 pub use api::effects::{EffectOutcome, Effects};
 pub use api::reject::{Never, Reject};
 pub use api::users::{Users, VIEW_BYTES_MAX, ViewError, ViewRun, Viewer};
@@ -114,6 +114,8 @@ pub use base::caller::{Refusal, Requester, UserCall};
 pub use base::context::{Context, Origin, Random, Stamps};
 pub use base::digest::Digest;
 pub use base::ids::{BatchId, CallNumber, Incarnation, Index, NodeName, RequestId, SessionId, SessionKey};
+#[doc(hidden)]
+pub use base::laps;
 pub use base::random::RandomKey;
 pub use base::room::{RoomName, RoomNameError};
 #[allow(deprecated)]
@@ -121,7 +123,7 @@ pub use held::Held;
 pub use leader::fork::{FirstTries, Fork, Request, Retention};
 pub use leader::next_wake::next_wake;
 #[doc(hidden)]
-pub use leader::next_wake::{agendas, check_agendas};
+pub use leader::next_wake::{agendas, agendas_since, check_agendas};
 pub use log::batch::{Batch, BatchError, ChosenId, Header, Record, Verdict};
 pub use log::edition::{Edition, Upgrade};
 pub use log::level::{Addendum, FORMAT_LEVEL};

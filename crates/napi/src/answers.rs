@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use conflux::{Agenda, Decision, Failure, Payload, Reject, RoomName, Wake};
-use conflux_script::agenda::{parse_effects, presence};
+use conflux::laps::{self, Lap};
+use conflux::{Agenda, Decision, Failure, Listing, Payload, Reject, RoomName, Wake};
+use conflux_script::agenda::{EffectReader, presence};
 use conflux_script::{Action, Method};
 
 pub(crate) fn failure(json: &str) -> Failure {
@@ -31,9 +32,20 @@ pub(crate) fn decision(line: &str, room: Option<&RoomName>) -> Decision<Action, 
     }
 }
 
-/// Parses the next four lines as the agenda of `room`, as `agenda.js` writes it. An empty or missing line asks for
+/// Reports the times of `laps`, which JavaScript writes as microseconds, separated by spaces.
+pub(crate) fn record_laps(laps: impl IntoIterator<Item = Lap>, times: &str) {
+    for (lap, micros) in laps.into_iter().zip(times.split_whitespace()) {
+        laps::record(lap, Duration::from_micros(micros.parse().unwrap_or_default()));
+    }
+}
+
+/// Parses the next five lines as the agenda of `room`, as `agenda.js` writes it. An empty or missing line asks for
 /// nothing.
-pub(crate) fn agenda<'a>(lines: &mut impl Iterator<Item = &'a str>, room: Option<&RoomName>) -> Agenda<Method> {
+pub(crate) fn agenda<'a>(
+    lines: &mut impl Iterator<Item = &'a str>,
+    room: Option<&RoomName>,
+    internal: &[String],
+) -> Agenda<Method> {
     let mut part = || match lines.next().and_then(|line| line.split_at_checked(1)) {
         Some(("F", json)) => Err(failure(json)),
         part => Ok(part),
@@ -44,12 +56,13 @@ pub(crate) fn agenda<'a>(lines: &mut impl Iterator<Item = &'a str>, room: Option
         Ok(users) => Ok(presence(users, room)),
         Err(_) => Err(unreadable("present")),
     };
-    Agenda {
-        wake: part().and_then(|part| part.map(wake).transpose()),
-        effects: part().and_then(|part| part.map_or(Ok(Vec::new()), |(_, json)| parse_effects(json, room))),
-        presence: part().and_then(|part| part.map(present).transpose()),
-        is_ended: part().map(|part| part.is_some()),
-    }
+    let wake = part().and_then(|part| part.map(wake).transpose());
+    let mut reader = EffectReader::new(internal, room);
+    let listed = part().and_then(|part| part.map_or(Ok(()), |(_, json)| reader.read_list(json)));
+    let presence = part().and_then(|part| part.map(present).transpose());
+    let is_ended = part().map(|part| part.is_some());
+    record_laps([Lap::Wake, Lap::Effects, Lap::Present, Lap::Ended], lines.next().unwrap_or_default());
+    Agenda { wake, presence, is_ended, ..reader.into_agenda(listed.map(|()| Listing::default())) }
 }
 
 /// Parses a time in milliseconds and a call. The `clock` is `T` for the wall clock.

@@ -6,17 +6,18 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use conflux::laps::Lap;
 use conflux::room_access::RoomAccess;
 use conflux::{
-    Agenda, BatchContext, Call, CallError, Caller, Container, Context, Decided, Decision, Digest, Failure, Index,
-    Origin, Payload, PayloadError, Random, RandomKey, Reduction, Reject, Requester, RoomName, Users, ViewError, Viewer,
-    Wake, long, on_copy,
+    Agenda, BatchContext, Bookmark, Call, CallError, Caller, Container, Context, Decided, Decision, Digest, Failure,
+    Index, Origin, Payload, PayloadError, Random, RandomKey, Reduction, Reject, Requester, RoomName, Users, ViewError,
+    Viewer, Wake, long, on_copy,
 };
 use conflux_script::{Action, Method};
 use imbl::OrdSet;
 use serde_json::Value;
 
-use crate::answers::{agenda, decision, failure};
+use crate::answers::{agenda, decision, failure, record_laps};
 use crate::barrier;
 use crate::job_queue::Ended;
 use crate::program::{Edition, Program};
@@ -264,10 +265,16 @@ impl Container for JsContainer {
         if self.program.has_rooms {
             return None;
         }
-        self.agendas(state, &[None], false).pop()?.wake.unwrap_or_else(|failure| std::panic::panic_any(failure))
+        self.agendas(state, &[None], false, &[]).pop()?.wake.unwrap_or_else(|failure| std::panic::panic_any(failure))
     }
 
-    fn agendas(&self, state: &JsState, rooms: &[Option<RoomName>], is_whole: bool) -> Vec<Agenda<Method>> {
+    fn agendas(
+        &self,
+        state: &JsState,
+        rooms: &[Option<RoomName>],
+        is_whole: bool,
+        _: &[Option<Bookmark>],
+    ) -> Vec<Agenda<Method>> {
         let has_hooks = if is_whole { self.about().has_agenda } else { self.about().has_wake };
         let mut answer = String::new();
         if has_hooks {
@@ -275,7 +282,7 @@ impl Container for JsContainer {
             answer = self.ask("agendas", format_args!("{},[{names}],{is_whole}", state.number())).unwrap_or_default();
         }
         let mut lines = answer.split('\n');
-        rooms.iter().map(|room| agenda(&mut lines, room.as_ref())).collect()
+        rooms.iter().map(|room| agenda(&mut lines, room.as_ref(), &self.about().internal)).collect()
     }
 
     fn rooms(&self) -> Option<&dyn RoomAccess<JsState, Method, Action>> {
@@ -360,7 +367,10 @@ impl Container for JsContainer {
         };
         barrier::trigger("deciding");
         let (mut decided, mut lines) = (Decided::with_capacity(calls.len()), said.lines());
-        decided.damaged = lines.next() != Some("whole");
+        // The first line is `whole`, followed by the time of each call.
+        let times = lines.next().and_then(|line| line.strip_prefix("whole"));
+        decided.damaged = times.is_none();
+        record_laps((0..).map(Lap::Call), times.unwrap_or_default());
         for (line, Call { method, .. }) in lines.zip(&calls) {
             let decision = decision(line, method.room());
             if let Decision::Action(action) = &decision {

@@ -9,8 +9,8 @@ use conflux_core::edition::EDITION_BYTES_MAX;
 use conflux_core::room_access::{ROOMS_CHANGED, RoomAccess};
 use conflux_core::room_access::{mark_saved, without_mark};
 use conflux_core::{
-    Agenda, BatchContext, Call, CallError, Container, Context, Decided, Decision, Digest, Failure, Origin, Payload,
-    PayloadError, Random, Reduction, Reject, Requester, RoomName, Users, Wake,
+    Agenda, BatchContext, Bookmark, Call, CallError, Container, Context, Decided, Decision, Digest, Failure, Origin,
+    Payload, PayloadError, Random, Reduction, Reject, Requester, RoomName, Users, Wake, laps,
 };
 use serde_json::Value;
 
@@ -386,22 +386,28 @@ impl Container for ScriptContainer {
         if script.has_rooms { Some(script) } else { None }
     }
 
-    fn agendas(&self, state: &ScriptState, rooms: &[Option<RoomName>], is_whole: bool) -> Vec<Agenda<Method>> {
+    fn agendas(
+        &self,
+        state: &ScriptState,
+        rooms: &[Option<RoomName>],
+        is_whole: bool,
+        since: &[Option<Bookmark>],
+    ) -> Vec<Agenda<Method>> {
         let script = &self.engine.script;
         let has_hooks = script.has_hooks.contains(&true);
-        let agenda = |room: &Option<RoomName>| {
+        let agenda = |nth: usize, room: &Option<RoomName>| {
             let room = room.as_ref();
             if !has_hooks || script.has_rooms != room.is_some() {
                 return None;
             }
-            Some(self.engine.agenda(script.existing(state.tree(), room)?, room, is_whole))
+            Some(self.engine.agenda(script.existing(state.tree(), room)?, room, is_whole, since.get(nth)))
         };
         let mut agendas = Vec::with_capacity(rooms.len());
-        for room in rooms {
-            let agenda = agenda(room).unwrap_or_default();
+        for (nth, room) in rooms.iter().enumerate() {
+            let agenda = agenda(nth, room).unwrap_or_default();
             let was_stopped = agenda.failure().is_some_and(went_over_a_limit);
             agendas.push(agenda);
-            if was_stopped {
+            if was_stopped || laps::is_over() {
                 break;
             }
         }

@@ -1,6 +1,7 @@
 'use strict'
 // The agenda of a state: its timer, open effects, present users and end. Each part is one line, as `answers.rs` reads it.
 
+const { performance } = require('node:perf_hooks')
 const { inspect, types } = require('node:util')
 const { Unfit, copied } = require('../cjs/values')
 const { failed, isRecord, thrownText } = require('./container')
@@ -40,16 +41,15 @@ function effectsById(effects) {
   throw new Unfit(`${shown(effects)}; it must return an object { [uuid]: { run, args, method, until } }`)
 }
 
-/** @param {string} id @param {any} effect @param {Container} container */
-function checkedEffect(id, effect, { internalNames }) {
-  /** @type {(what: string) => Unfit} */
-  const unfit = (what) => new Unfit(`the effect ${shown(id)}, ${what}`)
-  if (!isRecord(effect)) throw unfit(`which is ${shown(effect)}; it must be { run, args, method, until }`)
-  const { run, args = null, method, until = null } = effect
-  if (!isText(run)) throw unfit(`whose "run" is ${shown(run)}; it must name a kind of effect`)
-  if (!internalNames.includes(method)) throw unfit(`whose "method" is ${shown(method)}; it must be in "internal", which has ${internalNames.join(', ') || 'none'}`)
-  if (until !== null && !isTime(until)) throw unfit(`whose "until" is ${shown(until)}; it must be milliseconds of \`elapsed\``)
-  return { id: id.toWellFormed(), run, args: copied(args, `[${shown(id)}].args`), method, until: until === null ? null : Math.ceil(Math.max(0, until)) }
+/** Returns an effect as `EffectReader::read_list` reads it. Rust checks its fields. @param {[string, any]} entry */
+function listed([id, found]) {
+  const effect = isRecord(found) ? { run: found.run, args: found.args, method: found.method, until: found.until } : found
+  try {
+    return [id.toWellFormed(), JSON.stringify(copied(effect, 'effect')), true]
+  } catch (error) {
+    if (!(error instanceof Unfit)) throw error
+    return [id.toWellFormed(), error.message.toWellFormed(), false]
+  }
 }
 
 /** Converts the result of each hook to its line; '' asks for nothing. @satisfies {Record<string, (result: any, container: Container) => string>} */
@@ -66,8 +66,8 @@ const LINES = {
     return `${at === undefined ? 'T' : 'W'}${Math.ceil(Math.max(0, due))} ${JSON.stringify([method, ...copied(args, 'args')])}`
   },
 
-  effects(effects, container) {
-    const open = Object.entries(effectsById(effects)).map(([id, effect]) => checkedEffect(id, effect, container))
+  effects(effects) {
+    const open = Object.entries(effectsById(effects)).map(listed)
     return open.length === 0 ? '' : `E${JSON.stringify(open)}`
   },
 
@@ -84,17 +84,20 @@ const LINES = {
 
 const PARTS = /** @type {(keyof typeof LINES)[]} */ (Object.keys(LINES))
 
-/** Returns the four lines of a state's agenda. @param {Container} container @param {any} state @param {boolean} isWhole whether more than the timer is needed */
+/** Returns the four lines of a state's agenda, and one with their times. @param {Container} container @param {any} state @param {boolean} isWhole whether more than the timer is needed */
 function agendaOf(container, state, isWhole) {
-  return PARTS.map((name) => {
+  const times = [performance.now()]
+  const lines = PARTS.map((name) => {
     const hook = container.hooks[name]
-    if (hook === undefined || state === undefined || !(isWhole || name === 'wake')) return ''
     try {
-      return LINES[name](resultOf(hook, state), container)
+      return hook === undefined || state === undefined || !(isWhole || name === 'wake') ? '' : LINES[name](resultOf(hook, state), container)
     } catch (error) {
       return failedHook(name, error).line
+    } finally {
+      times.push(performance.now())
     }
   })
+  return [...lines, PARTS.map((_, nth) => Math.round((times[nth + 1] - times[nth]) * 1000)).join(' ')]
 }
 
 /**

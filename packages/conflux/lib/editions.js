@@ -158,7 +158,7 @@ class Editions {
       const text = isLegacy ? container.legacyCode : container.code
       if (!functions.includes(text)) functions.push(text)
       const { version, hasWake, hasAgenda, viewNames: views, internalNames: internal } = container
-      return { version, functions: functions.indexOf(text), initial: JSON.stringify(initial), isLegacy, hasWake, hasAgenda, ...(views.length > 0 && { views, internal }) }
+      return { version, functions: functions.indexOf(text), initial: JSON.stringify(initial), isLegacy, hasWake, hasAgenda, views, internal }
     })
     return { methods: this.own.names, hasRooms: this.hasRooms, functions, editions }
   }

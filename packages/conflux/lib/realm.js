@@ -247,7 +247,7 @@ class Realm {
         if (moment.isBroken) return
         const judged = this.#replica(node).judge(edition, moment, base, { time, elapsed, seed }, calls, requesters, isCopy)
         this.#moments.set(to, judged.moment)
-        answer = `whole\n${judged.lines.join('\n')}`
+        answer = `whole ${judged.micros.join(' ')}\n${judged.lines.join('\n')}`
       } finally {
         this.native.answer(ticket, answer)
       }
@@ -301,7 +301,7 @@ class Realm {
 
     /** @param {number} node @param {number} edition @param {number} ticket @param {number} number @param {Room[]} rooms @param {boolean} isWhole */
     agendas: (node, edition, ticket, number, rooms, isWhole) => this.#write(ticket, [number],
-      (moment) => this.#replica(node).agendas(edition, moment, rooms, isWhole), (why) => `${failed(why).line}\n\n\n\n`.repeat(rooms.length)),
+      (moment) => this.#replica(node).agendas(edition, moment, rooms, isWhole), (why) => `${failed(why).line}\n\n\n\n\n`.repeat(rooms.length)),
 
     /** @param {number} node @param {number} edition @param {number} ticket @param {number} number */
     invariant: (node, edition, ticket, number) => this.#write(ticket, [number], (moment) => this.#replica(node).violation(edition, moment)),

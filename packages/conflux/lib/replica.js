@@ -190,7 +190,7 @@ class Replica {
   }
 
   /**
-   * Decides calls, and returns the decisions as `container.rs` reads them.
+   * Decides calls, and returns the decisions and their times as `container.rs` reads them.
    *
    * @param {number} which the edition @param {Moment} moment @param {number} base @param {Batch} batch
    * @param {any[]} calls origin, room, name and arguments, one after the other. The name `null` removes the room
@@ -200,9 +200,9 @@ class Replica {
   judge(which, moment, base, batch, calls, requesters, isCopy = false) {
     const edition = this.editions.all[which]
     const check = isCopy ? null : this.#check
-    const lines = []
-    let length = 0
-    const until = performance.now() + BATCH_MS
+    const [lines, micros] = [/** @type {string[]} */ ([]), /** @type {number[]} */ ([])]
+    let [length, last] = [0, performance.now()]
+    const until = last + BATCH_MS
     this.judged = () => plain(moment.state, (state) => edition.completed(state))
     for (let nth = 0, index = base + 1; 4 * nth < calls.length; nth++) {
       const [origin, room, name, args] = [calls[4 * nth], calls[4 * nth + 1], calls[4 * nth + 2], calls[4 * nth + 3]]
@@ -234,10 +234,13 @@ class Replica {
       }
       lines.push(line)
       length += line.length
-      if (length > BATCH_LENGTH_MAX || performance.now() > until) break
+      const begun = last
+      last = performance.now()
+      micros.push(Math.round((last - begun) * 1000))
+      if (length > BATCH_LENGTH_MAX || last > until) break
     }
     this.judged = undefined
-    return { moment, lines }
+    return { moment, lines, micros }
   }
 
   /**

@@ -238,6 +238,13 @@ pub trait JsonUsers: Send + Sync {
     /// `on_changes` learns what has changed since the version `since`. No action is applied while it runs.
     fn views(&self, since: Option<StateVersion>, on_changes: OnChanges<'_>) -> Box<dyn JsonViews>;
 
+    /// Returns whether the container has rooms.
+    fn has_rooms(&self) -> bool;
+
+    /// Returns whether a leader has confirmed within `time` that this node's state is current, or is behind only because
+    /// the node is converting it for an upgrade.
+    fn confirms_leader(&self, time: Duration) -> BoxFuture<'static, bool>;
+
     /// Returns whether a call in `room` would create it.
     fn is_new_room(&self, room: &RoomName) -> bool;
 
@@ -285,6 +292,13 @@ pub trait JsonNode: Send + Sync {
     /// this implementation cannot do that.
     fn as_caller(&self, caller: &Caller) -> Option<Arc<dyn JsonNode>> {
         let _ = caller;
+        None
+    }
+
+    /// Returns this node with `perform` and `perform_again` not ordered with the node's other calls, so that they can wait
+    /// for their room's turn. Returns `None` if that would change nothing.
+    #[doc(hidden)]
+    fn unordered(&self) -> Option<Arc<dyn JsonNode>> {
         None
     }
 

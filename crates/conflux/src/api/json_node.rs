@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use conflux_core::json_patch::patch_between_texts;
 use conflux_core::{
-    CallError, Caller, Committed, Container, Digest, Edition, Index, NodeName, Payload, RequestId, RoomName,
+    CallError, Caller, Committed, Container, Digest, Edition, FORMAT_LEVEL, Index, NodeName, Payload, RequestId,
+    RoomName, UserCall,
 };
 use futures_core::future::BoxFuture;
 use futures_core::stream::BoxStream;
@@ -24,6 +25,7 @@ use crate::api::upgrade::{NewEdition, UpgradeTrial};
 use crate::archive::backup::Backup;
 use crate::archive::incident::{Incident, RecordError};
 use crate::base::json::{json, write_json};
+use crate::calls::call_queue::Sender;
 use crate::calls::cluster_time::ClusterTime;
 use crate::calls::outcome::{Done, Forgotten, Heard, PerformError, Performed, Prediction};
 use crate::node::export::{CompactError, Compacted, TakeError};
@@ -161,7 +163,11 @@ fn described<C: Container>(
     options: JsonPerform,
 ) -> Result<Perform<C>, CallError> {
     let mut perform = Node::perform(node, method_in(&*node.container(), node.room.as_ref(), method, arguments)?);
-    if let Some(caller) = &node.caller {
+    if let Some(room) = node.room.clone().filter(|_| node.is_unordered) {
+        let user =
+            UserCall { requester: node.caller.clone().into(), source: UserCall::UNORDERED, ..UserCall::default() };
+        perform = perform.sender(Sender { user, turn: Some((room, None)) });
+    } else if let Some(caller) = &node.caller {
         perform = perform.caller(caller.clone());
     }
     if let Some(timeout) = options.timeout {
@@ -203,6 +209,14 @@ impl<C: Container> JsonNode for Node<C> {
     fn as_caller(&self, caller: &Caller) -> Option<Arc<dyn JsonNode>> {
         let mut node = self.clone();
         node.caller = Some(caller.clone());
+        Some(Arc::new(node))
+    }
+
+    fn unordered(&self) -> Option<Arc<dyn JsonNode>> {
+        // A leader of a lower level may not understand the call's sender.
+        self.room.as_ref().filter(|_| self.core().node.published.news_now().level == Some(FORMAT_LEVEL))?;
+        let mut node = self.clone();
+        node.is_unordered = true;
         Some(Arc::new(node))
     }
 

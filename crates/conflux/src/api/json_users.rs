@@ -1,6 +1,7 @@
 //! The implementation of `JsonUsers` for `Node`.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use conflux_core::level::USERS_NEED_LEVEL;
 use conflux_core::{
@@ -10,10 +11,13 @@ use futures_core::future::BoxFuture;
 use futures_core::stream::BoxStream;
 use futures_util::{FutureExt, StreamExt};
 use serde_json::Value;
+use tokio::time::Instant;
 
 use crate::api::json::{JsonOutcome, JsonState, JsonUsers, JsonViews, OnChanges, PageOrder, StateVersion};
 use crate::api::json_node::{comparable, heard};
 use crate::api::node::Node;
+use crate::base::usage::Usage;
+use crate::calls::call_queue::Sender;
 use crate::replica::rooms::{check_room, invalid_method, method_in};
 
 struct Views<C: Container> {
@@ -21,6 +25,7 @@ struct Views<C: Container> {
     users: Users<C::State, C::Method>,
     state: Arc<C::State>,
     version: StateVersion,
+    usage: Arc<Usage>,
 }
 
 impl<C: Container> JsonViews for Views<C> {
@@ -29,10 +34,20 @@ impl<C: Container> JsonViews for Views<C> {
     }
 
     fn run(&self, room: Option<&RoomName>, name: &str, caller: &Caller, arguments: &[Value]) -> ViewRun {
-        match check_room(&*self.container, room) {
-            Ok(()) => self.users.run_in(room, name, &self.state, caller, arguments),
-            Err(why) => ViewError::failed(why).into(),
+        if let Err(why) = check_room(&*self.container, room) {
+            return ViewError::failed(why).into();
         }
+        let begun = Instant::now();
+        let run = self.users.run_in(room, name, &self.state, caller, arguments);
+        // A page can send any name.
+        if self.users.views().any(|view| view == name) {
+            let took = begun.elapsed();
+            self.usage.record(begun + took, |period| {
+                period.views.add(name, took);
+                room.into_iter().for_each(|room| period.rooms.add(room, took));
+            });
+        }
+        run
     }
 
     fn contains(&self, room: Option<&RoomName>) -> bool {
@@ -73,7 +88,8 @@ impl<C: Container> JsonUsers for Node<C> {
         }
         let (oldest_open, source) = (order.map(|it| it.oldest_open), order.map_or(0, |it| it.source));
         let user = UserCall { requester: caller.cloned().into(), oldest_open, source, refusal: None };
-        let mut perform = Node::perform(self, method).user(user);
+        let turn = room.cloned().zip(order).map(|(room, order)| (room, Some(order.call)));
+        let mut perform = Node::perform(self, method).sender(Sender { user, turn });
         if let Some(PageOrder { call, first_try, .. }) = order {
             perform = perform.request_id(call.to_string()).first_tried(first_try);
         }
@@ -100,7 +116,16 @@ impl<C: Container> JsonUsers for Node<C> {
         };
         on_changes(changed.as_deref(), &|page| store.sessions().last_of_page(page));
         drop(store);
-        Box::new(Views { users: container.users(), container, state, version })
+        Box::new(Views { users: container.users(), container, state, version, usage: self.core().usage.clone() })
+    }
+
+    fn has_rooms(&self) -> bool {
+        self.container().rooms().is_some()
+    }
+
+    fn confirms_leader(&self, time: Duration) -> BoxFuture<'static, bool> {
+        let node = self.clone();
+        async move { node.core().reader.confirms_leader(time).await }.boxed()
     }
 
     fn is_new_room(&self, room: &RoomName) -> bool {

@@ -66,11 +66,13 @@ pub struct Node<C: Container> {
     pub(super) room: Option<RoomName>,
     /// The user for whom the JSON interface performs: see [`JsonNode::as_caller`](crate::JsonNode::as_caller).
     pub(super) caller: Option<Caller>,
+    /// Whether the calls of the JSON interface may wait for their room's turn, while later calls pass them.
+    pub(super) is_unordered: bool,
 }
 
 impl<C: Container> Clone for Node<C> {
     fn clone(&self) -> Self {
-        Node { handle: self.handle.clone(), room: self.room.clone(), caller: self.caller.clone() }
+        Node { handle: self.handle.clone(), room: self.room.clone(), caller: self.caller.clone(), ..*self }
     }
 }
 
@@ -119,13 +121,13 @@ impl<C: Container> Node<C> {
     pub(crate) fn of(instance: Instance<C>) -> Node<C> {
         let handles = ThreadHandles::new(&instance);
         let handle = Arc::new(Handle { instance, handles, runtime: tokio::runtime::Handle::current() });
-        Node { handle, room: None, caller: None }
+        Node { handle, room: None, caller: None, is_unordered: false }
     }
 
     /// Returns a function that gives this node without keeping it open.
     pub(super) fn downgrade(&self) -> impl Fn() -> Option<Node<C>> + use<C> {
         let weak = Arc::downgrade(&self.handle);
-        move || weak.upgrade().map(|handle| Node { handle, room: None, caller: None })
+        move || weak.upgrade().map(|handle| Node { handle, room: None, caller: None, is_unordered: false })
     }
 
     pub(crate) fn core(&self) -> &Arc<Core> {

@@ -15,6 +15,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::api::thread_handle::ThreadHandle;
+use crate::calls::call_queue::Sender;
 use crate::calls::cluster_time::ClusterTime;
 use crate::calls::outcome::{Done, Forgotten, Heard, Numbers, PerformError, Performed, Prediction};
 
@@ -40,7 +41,7 @@ struct CallRequest<C: Container> {
     timeout: Option<Duration>,
     request_id: Option<Arc<str>>,
     first_try: Option<ClusterTime>,
-    user: Option<Box<UserCall>>,
+    user: Option<Box<Sender>>,
 }
 
 impl<C: Container> Perform<C> {
@@ -106,11 +107,11 @@ impl<C: Container> Perform<C> {
     /// # Panics
     /// Panics if the future was already polled.
     pub fn caller(self, caller: Caller) -> Self {
-        self.user(UserCall { requester: Requester::User(caller), ..UserCall::default() })
+        self.sender(Sender { user: UserCall { requester: Requester::User(caller), ..UserCall::default() }, turn: None })
     }
 
-    pub(crate) fn user(mut self, user: UserCall) -> Self {
-        self.request().user = Some(Box::new(user));
+    pub(crate) fn sender(mut self, sender: Sender) -> Self {
+        self.request().user = Some(Box::new(sender));
         self
     }
 

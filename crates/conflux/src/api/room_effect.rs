@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use conflux_core::{Container, RoomName};
+use conflux_core::{Container, RoomName, UserCall};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::api::json::JsonUsers;
 use crate::api::node::Node;
+use crate::calls::call_queue::Sender;
 use crate::calls::outcome::PerformError;
 use crate::node::effect_call::{EffectCall, EffectError, ROOM_EFFECT};
 use crate::replica::rooms::method_in;
@@ -37,16 +37,11 @@ fn run<C: Container>(node: Option<Node<C>>, call: &EffectCall) -> BoxFuture<'sta
         let node = node.ok_or_else(|| EffectError::retry("the node is closed"))?;
         let RoomCall { room, method, args } = call.arguments().map_err(EffectError::permanent)?;
         let room = RoomName::new(&room).map_err(EffectError::permanent)?;
-        // Users can cause this effect, so their limit applies.
-        let rooms_max = node.core().node.options.rooms_max;
-        if node.is_new_room(&room) && node.core().node.published.news_now().rooms >= Some(rooms_max) {
-            return Err(EffectError::permanent(format!(
-                "there are {rooms_max} rooms, which is the limit (`--rooms-max`)"
-            )));
-        }
         let method = method_in(&*node.container(), Some(&room), &method, args).map_err(EffectError::permanent)?;
+        let user = UserCall { source: UserCall::ROOM_EFFECT, ..UserCall::default() };
+        let perform = node.perform(method).sender(Sender { user, turn: Some((room, None)) });
         // The id drops repeats for as long as the cluster remembers it.
-        Ok(node.perform(method).request_id(format!("effect:{}", call.key())).start())
+        Ok(perform.request_id(format!("effect:{}", call.key())).start())
     };
     let started = start();
     async move {

@@ -17,4 +17,5 @@ pub mod process;
 pub(crate) mod responder_pool;
 pub mod secret;
 pub mod text_file;
+pub(crate) mod usage;
 pub(crate) mod watch;

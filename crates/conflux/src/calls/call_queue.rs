@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use conflux_core::container::ACTION_BYTES_MAX;
+use conflux_core::ids::PageCall;
 use conflux_core::payload::encode_foreign;
 use conflux_core::{
-    CallNumber, ChosenId, Container, Incarnation, Index, NodeName, Outcome, Payload, RequestId, SessionId, SessionKey,
-    Store, UserCall, Verdict,
+    CallNumber, ChosenId, Container, Incarnation, Index, NodeName, Outcome, Payload, RequestId, RoomName, SessionId,
+    SessionKey, Store, UserCall, Verdict,
 };
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
@@ -59,6 +60,9 @@ pub(crate) trait AnyCalls: Send + Sync {
     /// which each was decided.
     fn decided(&self, session: &SessionId, first: CallNumber, places: &[Option<Index>]);
 
+    /// Records the leader's report that it logs calls as void because their room must wait. They are then sent again.
+    fn postponed(&self, session: &SessionId, numbers: &[CallNumber]);
+
     /// Refuses new calls, and fails the pending ones with `Closed`.
     fn close(&self);
 }
@@ -82,6 +86,13 @@ struct Queued<C: Container> {
     /// The number of waiting calls at which `wake` is notified; `None` after the notification. The woken task checks
     /// all waiting calls, then sets this again.
     wake_at: Option<usize>,
+}
+
+/// A call's requester. With `turn`, the call may wait for its room's turn, and later calls of this node may pass it.
+pub(crate) struct Sender {
+    pub(crate) user: UserCall,
+    /// The call's room, and its place among the calls of a page.
+    pub(crate) turn: Option<(RoomName, Option<PageCall>)>,
 }
 
 /// The parts of a newly queued call's request id, and the receiver of its outcome.
@@ -108,13 +119,14 @@ impl<C: Container> CallQueue<C> {
         self.queued.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Assigns the call its number and queues it.
+    /// Assigns the call its number and queues it. A call that waits for its room's turn gets another number later, so the
+    /// returned one does not identify it.
     pub(crate) fn begin(
         &self,
         method: C::Method,
         chosen: Option<Box<ChosenId>>,
         first_try: Option<ClusterTime>,
-        user: Option<Box<UserCall>>,
+        from: Option<Box<Sender>>,
         deadline: Instant,
         predict: Option<oneshot::Sender<Prediction<C>>>,
     ) -> Result<Begun<C>, PerformError<C::Rejection>> {
@@ -124,7 +136,7 @@ impl<C: Container> CallQueue<C> {
         if *closed {
             return Err(PerformError::Closed { request_id: None });
         }
-        if window.pending.len() >= self.in_flight_max {
+        if window.pending.len() + window.held.len() >= self.in_flight_max {
             window.answers.never_proposed += 1;
             let reason = format!("this node is overloaded: {} calls are in flight", self.in_flight_max);
             return Err(PerformError::NeverProposed { reason });
@@ -132,7 +144,8 @@ impl<C: Container> CallQueue<C> {
         let number = window.end();
         let span = trace::perform(&self.node, || request_id(&window.session, number, chosen.as_deref()));
         let numbers = Numbers { incarnation: window.session.incarnation, session: window.session.number, number };
-        window.pending.push_back(PendingCall {
+        let (user, turn) = from.map(|from| (Box::new(from.user), from.turn)).unzip();
+        let call = PendingCall {
             method: Some(method),
             chosen,
             first_try: first_try.map(Box::new),
@@ -145,7 +158,15 @@ impl<C: Container> CallQueue<C> {
             span,
             is_named: false,
             first_numbers: None,
-        });
+            turn: None,
+        };
+        if let Some((room, page)) = turn.flatten() {
+            let admitted = window.held.add(room, page.map(|call| (call.page, call.number)), call);
+            window.pending.extend(admitted.map(|(turn, call)| PendingCall { turn: Some(Box::new(turn)), ..call }));
+            window.release();
+        } else {
+            window.pending.push_back(call);
+        }
         let sooner = earliest.is_none_or(|earliest| deadline < earliest);
         if sooner {
             *earliest = Some(deadline);
@@ -179,15 +200,20 @@ impl<C: Container> CallQueue<C> {
                 .into_iter()
                 .filter_map(|(number, outcome)| queued.window.resolve(number, outcome, chosen_forgotten)),
         );
+        let has_released = queued.window.release();
         // Unlock first: a woken caller often performs again, which takes the lock.
         drop(queued);
+        if has_released {
+            self.wake.notify_one();
+        }
         told.into_iter().for_each(send::<C>);
     }
 
     /// Answers the calls that `store` shows as decided, or restarts the call numbering (the session) if it has expired.
     /// Called after a batch that opened or expired the session, and after a snapshot, which may hide such a batch.
     pub(crate) fn reconcile(&self, store: &Store<C>, after_snapshot: bool) {
-        if self.lock().window.reconcile(store, after_snapshot) {
+        let window = &mut self.lock().window;
+        if window.reconcile(store, after_snapshot) | window.release() {
             self.wake.notify_one();
         }
     }
@@ -288,7 +314,7 @@ impl<C: Container> AnyCalls for CallQueue<C> {
 
     fn metrics(&self) -> (Answers, usize) {
         let window = &self.lock().window;
-        (window.answers, window.pending.len())
+        (window.answers, window.pending.len() + window.held.len())
     }
 
     fn earliest(&self) -> Option<Instant> {
@@ -298,6 +324,7 @@ impl<C: Container> AnyCalls for CallQueue<C> {
     fn expire(&self, now: Instant, waiting_for: &dyn Fn() -> String) {
         let mut queued = self.lock();
         queued.earliest = queued.window.expire(now, waiting_for);
+        queued.window.release();
         drop(queued);
         self.wake.notify_one();
     }
@@ -348,6 +375,7 @@ impl<C: Container> AnyCalls for CallQueue<C> {
                 decided: None,
                 is_named: false,
                 first_numbers: None,
+                turn: pending.turn.take(),
             })
             .collect();
         window.pending.extend(anew);
@@ -361,6 +389,18 @@ impl<C: Container> AnyCalls for CallQueue<C> {
         for (place, number) in places.iter().zip(first.0..) {
             if let Some(pending) = window.call(CallNumber(number)) {
                 pending.decided = *place;
+            }
+        }
+    }
+
+    fn postponed(&self, session: &SessionId, numbers: &[CallNumber]) {
+        let window = &mut self.lock().window;
+        if window.session != *session {
+            return;
+        }
+        for number in numbers {
+            if let Some(turn) = window.call(*number).and_then(|pending| pending.turn.as_mut()) {
+                turn.is_postponed = true;
             }
         }
     }

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use tracing::Span;
 
 use crate::calls::cluster_time::ClusterTime;
+use crate::calls::held::{HeldCalls, Turn};
 use crate::calls::outcome::{
     Answers, Forgotten, Heard, Numbers, PerformError, Performed, Prediction, answer, request_id,
 };
@@ -50,6 +51,8 @@ pub(super) struct Window<C: Container> {
     asked: Option<Duration>,
     pub(super) first: CallNumber,
     pub(super) pending: VecDeque<PendingCall<C>>,
+    /// The calls that wait for their room's turn. They have no number, and no leader can decide them.
+    pub(super) held: HeldCalls<PendingCall<C>>,
     /// The next call to send to the current leader.
     cursor: CallNumber,
     pub(super) late: BTreeMap<CallNumber, Outcome<C>>,
@@ -74,6 +77,8 @@ pub(super) struct PendingCall<C: Container> {
     pub(super) is_named: bool,
     /// The numbers under which the call was first queued, if it was renumbered since because its session expired.
     pub(super) first_numbers: Option<Box<Numbers>>,
+    /// Set while a call that may wait for its room's turn has a number.
+    pub(super) turn: Option<Box<Turn>>,
     /// The tracing span, if enabled. Taken when the call is answered.
     pub(super) span: Option<Box<Span>>,
 }
@@ -116,6 +121,7 @@ impl<C: Container> Window<C> {
             asked: None,
             first: CallNumber::FIRST,
             pending: VecDeque::new(),
+            held: HeldCalls::default(),
             cursor: CallNumber::FIRST,
             late: BTreeMap::new(),
             answers: Answers::default(),
@@ -124,6 +130,15 @@ impl<C: Container> Window<C> {
 
     pub(super) fn end(&self) -> CallNumber {
         CallNumber(self.first.0 + self.pending.len() as u64)
+    }
+
+    /// Numbers the held calls whose turn has come, and returns whether there were any.
+    pub(super) fn release(&mut self) -> bool {
+        let before = self.pending.len();
+        while let Some((turn, call)) = self.held.release() {
+            self.pending.push_back(PendingCall { turn: Some(Box::new(turn)), ..call });
+        }
+        self.pending.len() > before
     }
 
     /// Returns the number of calls still to be sent to the current leader.
@@ -213,9 +228,16 @@ impl<C: Container> Window<C> {
             debug_assert!(number < self.first, "call {number:?} was decided before {:?}", self.first);
             return None;
         }
-        let pending = self.pending.pop_front()?;
+        let mut pending = self.pending.pop_front()?;
         self.first = number.next();
         self.cursor = self.cursor.max(self.first);
+        if let Some(turn) = pending.turn.take() {
+            if matches!(outcome, Outcome::Void) && pending.method.is_some() && self.held.must_repeat(&turn) {
+                self.held.end(*turn, Some(PendingCall { left: false, decided: None, ..pending }));
+                return None;
+            }
+            self.held.end(*turn, None);
+        }
         let Some(sender) = pending.answer else {
             self.late.insert(number, outcome);
             if self.late.len() > LATE_MAX {
@@ -291,7 +313,9 @@ impl<C: Container> Window<C> {
                 let (incarnation, session) = (self.session.incarnation, self.session.number);
                 pending.first_numbers.get_or_insert_with(|| Numbers { incarnation, session, number }.into());
                 self.pending.push_back(pending);
+                continue;
             }
+            pending.turn.into_iter().for_each(|turn| self.held.end(*turn, None));
         }
         self.late.clear();
         self.session.number += 1;
@@ -324,6 +348,15 @@ impl<C: Container> Window<C> {
             pending.predict = None;
             pending.tell(&mut self.answers, Err(error));
         }
+        self.held.retain(|held| {
+            if held.deadline > now {
+                earliest = Some(earliest.map_or(held.deadline, |earliest| earliest.min(held.deadline)));
+                return true;
+            }
+            let reason = "the deadline passed while the call waited behind other calls of its room".into();
+            held.tell(&mut self.answers, Err(PerformError::NeverProposed { reason }));
+            false
+        });
         earliest
     }
 
@@ -333,5 +366,9 @@ impl<C: Container> Window<C> {
             let request_id = pending.left.then(|| request_id(&self.session, number, pending.chosen.as_deref()));
             pending.tell(&mut self.answers, Err(PerformError::Closed { request_id }));
         }
+        std::mem::take(&mut self.held).retain(|held| {
+            held.tell(&mut self.answers, Err(PerformError::Closed { request_id: None }));
+            false
+        });
     }
 }

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use conflux_core::Random;
 use tokio::task::JoinHandle;
 
+use crate::base::usage::Usage;
 use crate::disk::EntryId;
 use crate::node::discovery::Discovery;
 use crate::node::discovery::peers::Founders;
@@ -38,6 +39,7 @@ pub(crate) struct Core {
     pub(super) discovery: Arc<Discovery>,
     pub(crate) effects: Arc<EffectRunner>,
     pub(crate) attendance: Arc<Attendance>,
+    pub(crate) usage: Arc<Usage>,
     pub(super) proposer: Arc<Proposer>,
     /// The last log entry in the snapshot that a new node takes only to persist the cluster's script. Cleared when
     /// another snapshot is requested.
@@ -90,6 +92,7 @@ impl Core {
             discovery,
             effects,
             attendance,
+            usage: proposer.usage.clone(),
             proposer: Arc::new(proposer),
             first_snapshot: Mutex::default(),
             tasks: Mutex::default(),

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::base::process;
 use crate::base::responder_pool::ResponderPool;
 use crate::channel::Inbox;
-use crate::message::{Calls, Compared, DecidedCalls, Expect, Message, Predicted, StateWanted};
+use crate::message::{Calls, Compared, DecidedCalls, Expect, Message, Postponed, Predicted, StateWanted};
 use crate::node::core::Core;
 use crate::node::presence::report::PresenceReport;
 use crate::raft::Engine;
@@ -106,6 +106,11 @@ impl Core {
             kind::DECIDED => {
                 if let Ok(DecidedCalls { session, first, places }) = DecidedCalls::decode(&arrival.body) {
                     self.node.calls.decided(&session, first, &places);
+                }
+            }
+            kind::POSTPONED => {
+                if let Ok(Postponed { session, numbers }) = Postponed::decode(&arrival.body) {
+                    self.node.calls.postponed(&session, &numbers);
                 }
             }
             kind::PREDICTED => {

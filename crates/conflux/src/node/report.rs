@@ -86,6 +86,8 @@ impl Core {
             parted,
             format_level: self.node.published.news_now().level,
             is_wake_failing: self.proposer.is_wake_failing.load(Ordering::Relaxed),
+            is_presence_failing: self.proposer.is_presence_failing.load(Ordering::Relaxed),
+            busiest: self.usage.busiest(tokio::time::Instant::now()),
             rooms: self.node.published.news_now().rooms,
             effects: self.effects.metrics(),
             followers: self.node.engine.follower_metrics(),

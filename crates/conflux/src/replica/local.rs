@@ -312,7 +312,7 @@ impl<C: Container> Local<C> {
         while verdicts.len() < batches.len() {
             let left = &batches[verdicts.len()..];
             if left[0].0.upgrade().is_some() {
-                self.convert(&left[0].0);
+                self.published.watchdog.converting(|| self.convert(&left[0].0));
             }
             let until = left.iter().skip(1).position(|(batch, _)| batch.upgrade().is_some());
             let next = &left[..until.map_or(left.len(), |until| until + 1)];

@@ -1,5 +1,6 @@
 //! Reports a batch that takes too long to apply. Applying cannot be interrupted, because the nodes would diverge.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use crate::base::options::Timing;
 #[derive(Default)]
 pub(crate) struct Watchdog {
     begun: Mutex<Option<Instant>>,
+    is_converting: AtomicBool,
     pub(crate) notice: Notice,
 }
 
@@ -22,6 +24,17 @@ impl Watchdog {
         let done = apply();
         self.set(None);
         done
+    }
+
+    /// Runs the conversion of the state for an upgrade, which is expected to take long.
+    pub(crate) fn converting(&self, convert: impl FnOnce()) {
+        self.is_converting.store(true, Ordering::Relaxed);
+        convert();
+        self.is_converting.store(false, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_converting(&self) -> bool {
+        self.is_converting.load(Ordering::Relaxed)
     }
 
     fn set(&self, begun: Option<Instant>) {

@@ -31,6 +31,8 @@ pub(crate) const EXPECT: Kind = Kind(33);
 pub(crate) const LEADING: Kind = Kind(34);
 pub(crate) const PREDICTED: Kind = Kind(35);
 pub(crate) const DECIDED: Kind = Kind(36);
+/// Names calls that the leader logs as void, and that their node must send again. Older conflux releases ignore it.
+pub(crate) const POSTPONED: Kind = Kind(37);
 pub(crate) const PRESENCE: Kind = Kind(40);
 /// Asks a node for the whole list of its present users.
 pub(crate) const PRESENCE_WANTED: Kind = Kind(41);
@@ -67,6 +69,7 @@ pub(crate) fn name(kind: Kind) -> &'static str {
         LEADING => "leading",
         PREDICTED => "predicted",
         DECIDED => "decided",
+        POSTPONED => "postponed",
         PRESENCE => "presence",
         PRESENCE_WANTED => "presence wanted",
         COMPARED => "compared",

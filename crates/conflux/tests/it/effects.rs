@@ -127,6 +127,25 @@ async fn the_room_effect_performs_in_another_room() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_burst_of_room_effects_keeps_the_limits_of_rooms() {
+    let nodes = three(&MemoryChannel::new(), |builder| builder.rooms_max(10).room_bytes_max(20_000)).await;
+    let say_in = |room: String, word: String| {
+        perform(&nodes[0], "a", send("room", json!({"room": room, "method": "say", "args": [word]})))
+    };
+    let count_errors = async |text: &str| {
+        let is_about = |outcome: &&EffectOutcome| matches!(outcome, EffectOutcome::Error(why) if why.contains(text));
+        outcomes(&nodes[0], "a").await.iter().filter(is_about).count()
+    };
+    futures_util::future::join_all((0..60).map(|_| say_in("full".into(), "x".repeat(1000)))).await;
+    let refused = count_errors("--room-bytes-max").await;
+    assert!((37..=40).contains(&refused), "{refused} were refused");
+    assert_eq!(nodes[0].state().get("full").unwrap().words.len(), 60 - refused);
+    futures_util::future::join_all((0..60).map(|nth| say_in(format!("r{nth}"), "hi".into()))).await;
+    assert_eq!((count_errors("--rooms-max").await, nodes[0].state().len()), (52, 10));
+    close(&nodes).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_restored_backup_sends_nothing_until_its_generation_is_released() {
     let nodes = three(&MemoryChannel::new(), |builder| builder).await;
     perform(&nodes[0], "a", send("mail", "hello")).await.unwrap();

@@ -1,6 +1,7 @@
 //! Integration tests of real nodes through the public API. They share one binary, so that common code is built once.
 
 mod after;
+mod backlog;
 mod batching;
 mod cluster;
 mod common;
@@ -27,6 +28,7 @@ mod snapshots;
 mod tcp;
 mod timeline;
 mod trace;
+mod turns;
 mod upgrades;
 mod wakes;
 #[cfg(feature = "websocket")]

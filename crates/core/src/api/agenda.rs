@@ -1,6 +1,6 @@
 //! The agenda of a state: everything that it asks the leader to do without a caller.
 
-use crate::api::effects::Effect;
+use crate::api::effects::{Effect, Listing};
 use crate::api::wake::Wake;
 use crate::base::failure::Failure;
 
@@ -29,8 +29,10 @@ impl<M> Presence<M> {
 pub struct Agenda<M> {
     /// The next timer.
     pub wake: Result<Option<Wake<M>>, Failure>,
-    /// The open effects.
+    /// The valid open effects, or those of them that `listing` describes.
     pub effects: Result<Vec<Effect<M>>, Failure>,
+    /// How `effects` relates to earlier listings.
+    pub listing: Listing,
     /// The present users, if the container tracks them.
     pub presence: Result<Option<Presence<M>>, Failure>,
     /// Whether the room may be removed once it has no open effects.
@@ -39,7 +41,13 @@ pub struct Agenda<M> {
 
 impl<M> Default for Agenda<M> {
     fn default() -> Self {
-        Agenda { wake: Ok(None), effects: Ok(Vec::new()), presence: Ok(None), is_ended: Ok(false) }
+        Agenda {
+            wake: Ok(None),
+            effects: Ok(Vec::new()),
+            listing: Listing::default(),
+            presence: Ok(None),
+            is_ended: Ok(false),
+        }
     }
 }
 
@@ -59,6 +67,7 @@ impl<M: 'static> Agenda<M> {
             wake: self.wake.map(|wake| wake.map(|Wake { at, method }| Wake { at, method: wrap(method) })),
             effects: self.effects.map(|effects| effects.into_iter().map(effect).collect()),
             presence: self.presence.map(|it| it.map(presence)),
+            listing: self.listing,
             is_ended: self.is_ended,
         }
     }
@@ -66,13 +75,16 @@ impl<M: 'static> Agenda<M> {
     /// Returns whether the state asks for nothing.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        matches!(self, Agenda { wake: Ok(None), effects: Ok(effects), presence: Ok(None), is_ended: Ok(false) } if effects.is_empty())
+        matches!(self, Agenda { wake: Ok(None), effects: Ok(effects), presence: Ok(None), is_ended: Ok(false), .. } if effects.is_empty())
+            && self.listing.invalid.is_empty()
+            && !self.listing.has_more
     }
 
     /// Returns the failure of the first part that failed.
     #[must_use]
     pub fn failure(&self) -> Option<&Failure> {
-        let Agenda { wake, effects, presence, is_ended } = self;
-        wake.as_ref().err().or(effects.as_ref().err()).or(presence.as_ref().err()).or(is_ended.as_ref().err())
+        let Agenda { wake, effects, listing, presence, is_ended } = self;
+        let effects = effects.as_ref().err().or(listing.invalid.first().map(|effect| &effect.failure));
+        wake.as_ref().err().or(effects).or(presence.as_ref().err()).or(is_ended.as_ref().err())
     }
 }

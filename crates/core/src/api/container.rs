@@ -5,7 +5,7 @@ use std::io::{Read, Write};
 use std::sync::Arc;
 
 use crate::api::agenda::{Agenda, Presence};
-use crate::api::effects::Effects;
+use crate::api::effects::{Bookmark, Effects, Listing};
 use crate::api::room_access::RoomAccess;
 use crate::api::users::Users;
 use crate::api::wake::Wake;
@@ -15,6 +15,7 @@ use crate::base::context::{Context, Origin, Random, Stamps};
 use crate::base::digest::Digest;
 pub use crate::base::failure::Failure;
 use crate::base::ids::{CallNumber, Index, SessionId};
+use crate::base::laps::{self, Lap};
 use crate::base::panics;
 use crate::base::payload_error::PayloadError;
 use crate::base::random::{Seed, Stream};
@@ -349,21 +350,32 @@ pub trait Container: Send + Sync + 'static {
     /// Returns the agenda of each of `rooms`, which must exist. A container without rooms gets only `None`. Unless
     /// `is_whole` is set, only the timers are needed. An implementation may stop after a room that took long, and return
     /// fewer agendas, but at least one.
+    ///
+    /// `since` is empty, or has each room's bookmark from its last listing, if any. Only in the second case may effects be
+    /// listed by their changes, or in parts.
     #[doc(hidden)]
-    fn agendas(&self, state: &Self::State, rooms: &[Option<RoomName>], is_whole: bool) -> Vec<Agenda<Self::Method>> {
-        let agenda = |_| {
-            let wake = panics::caught("wake", || self.wake(state));
+    fn agendas(
+        &self,
+        state: &Self::State,
+        rooms: &[Option<RoomName>],
+        is_whole: bool,
+        since: &[Option<Bookmark>],
+    ) -> Vec<Agenda<Self::Method>> {
+        let agenda = |nth: usize| {
+            let wake = laps::run(Lap::Wake, || panics::caught("wake", || self.wake(state)));
             if !is_whole {
                 return Agenda { wake, ..Agenda::default() };
             }
-            Agenda {
-                wake,
-                effects: panics::caught("effects", || Effects::list(|effects| self.effects(state, effects))).flatten(),
-                presence: panics::caught("presence", || self.presence(state)),
-                is_ended: panics::caught("ended", || self.ended(state)),
-            }
+            let list = || Effects::list(since.get(nth).cloned().flatten(), |effects| self.effects(state, effects));
+            let (effects, listing) = match laps::run(Lap::Effects, || panics::caught("effects", list)) {
+                Ok((effects, listing)) => (Ok(effects), listing),
+                Err(failure) => (Err(failure), Listing::default()),
+            };
+            let presence = laps::run(Lap::Present, || panics::caught("presence", || self.presence(state)));
+            let is_ended = laps::run(Lap::Ended, || panics::caught("ended", || self.ended(state)));
+            Agenda { wake, effects, listing, presence, is_ended }
         };
-        rooms.iter().map(agenda).collect()
+        (0..rooms.len()).map(agenda).collect()
     }
 
     /// Returns whether the effect `id`, whose outcome `method` records, is open.
@@ -473,7 +485,7 @@ fn decide_each<C: Container>(
 ) -> Decided<C> {
     let mut decided = Decided::with_capacity(calls.len());
     let mut index = batch.base;
-    let (mut bytes, mut written) = (Vec::new(), 0);
+    let (mut bytes, mut written, is_timed) = (Vec::new(), 0, laps::is_timed());
     for (nth, Call { method, origin }) in calls.into_iter().enumerate() {
         bytes.clear();
         let decide = || -> Result<Decision<C::Action, C::Rejection>, Failure> {
@@ -508,7 +520,10 @@ fn decide_each<C: Container>(
         let decision = decide().unwrap_or_else(Decision::Failed);
         decided.decisions.push(decision);
         written += bytes.len();
-        if decided.damaged || written > ACTION_BYTES_MAX {
+        if is_timed {
+            laps::end(Lap::Call(nth));
+        }
+        if decided.damaged || written > ACTION_BYTES_MAX || (is_timed && laps::is_over()) {
             break;
         }
     }

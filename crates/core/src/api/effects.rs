@@ -1,5 +1,6 @@
 //! Effects: work outside the cluster, such as sending a mail, that a state asks the leader to do.
 
+use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,11 +34,46 @@ pub struct Effect<M> {
     pub method: Box<dyn Fn(EffectOutcome) -> M + Send + Sync>,
 }
 
+/// An open effect that cannot run. It does not affect the others.
+#[doc(hidden)]
+pub struct InvalidEffect {
+    /// Its key in the state, which need not be a UUID.
+    pub id: Arc<str>,
+    /// Its kind, if it has a valid one.
+    pub kind: Option<Arc<str>>,
+    /// What is wrong with it.
+    pub failure: Failure,
+}
+
+/// A container's own record of the effects that it has listed. With it, the next listing needs only the changes.
+#[doc(hidden)]
+pub type Bookmark = Arc<dyn Any + Send + Sync>;
+
+/// The part of a list of effects that does not depend on the method type. The default describes a whole list.
+#[doc(hidden)]
+#[derive(Default)]
+pub struct Listing {
+    /// The effects that cannot run.
+    pub invalid: Vec<InvalidEffect>,
+    /// Whether only the effects that are new or changed since the given bookmark are listed.
+    pub is_changes: bool,
+    /// The effects that were removed since the given bookmark.
+    pub closed: Vec<Arc<str>>,
+    /// Whether further effects or changes follow in the next listing, even if the state stays the same.
+    pub has_more: bool,
+    /// The bookmark for the next listing.
+    pub bookmark: Option<Bookmark>,
+}
+
 /// Collects the open effects of a state. See [`Container::effects`](crate::Container::effects).
 pub struct Effects<M>(Mode<M>);
 
 enum Mode<M> {
-    List(Result<Vec<Effect<M>>, Failure>),
+    List {
+        effects: Vec<Effect<M>>,
+        listing: Listing,
+        since: Option<Bookmark>,
+    },
     /// Only checks for one id, without the cost of serializing arguments.
     Find {
         id: Arc<str>,
@@ -74,6 +110,25 @@ impl<M: 'static> Effects<M> {
         if let Mode::Find { id, .. } = &self.0 { Some(id) } else { None }
     }
 
+    /// Lets a state with many open effects list only their changes.
+    ///
+    /// Pass a cheap copy of the collection that holds the effects, such as a persistent map. If this returns `None`, add
+    /// all effects. Otherwise it returns the copy from the previous listing: then add only the effects that are new or
+    /// have changed, and pass the others that are gone to [`remove`](Self::remove).
+    pub fn since<T: Any + Send + Sync>(&mut self, copy: T) -> Option<Arc<T>> {
+        let Mode::List { listing, since, .. } = &mut self.0 else { return None };
+        let before = since.take().and_then(|before| before.downcast().ok());
+        (listing.bookmark, listing.is_changes) = (Some(Arc::new(copy) as Bookmark), before.is_some());
+        before
+    }
+
+    /// Reports that an effect is no longer open. It is needed only after [`since`](Self::since) has returned a copy.
+    pub fn remove(&mut self, id: &str) {
+        if let Mode::List { listing, .. } = &mut self.0 {
+            listing.closed.push(id.into());
+        }
+    }
+
     fn push(
         &mut self,
         id: &str,
@@ -84,27 +139,27 @@ impl<M: 'static> Effects<M> {
     ) {
         match &mut self.0 {
             Mode::Find { id: wanted, is_found } => *is_found |= **wanted == *id,
-            Mode::List(Ok(list)) => match serde_json::to_string(arguments) {
+            Mode::List { effects, listing, .. } => match serde_json::to_string(arguments) {
                 Ok(arguments) => {
                     let id: Arc<str> = id.into();
                     let own = id.clone();
                     let method = Box::new(move |outcome| method(own.to_string(), outcome));
-                    list.push(Effect { id, kind: kind.into(), arguments, until, method });
+                    effects.push(Effect { id, kind: kind.into(), arguments, until, method });
                 }
                 Err(error) => {
                     let message = format!("the arguments of the effect {id:?} are not JSON: {error}");
-                    self.0 = Mode::List(Err(Failure { message, at: None }));
+                    let failure = Failure { message, at: None };
+                    listing.invalid.push(InvalidEffect { id: id.into(), kind: Some(kind.into()), failure });
                 }
             },
-            Mode::List(Err(_)) => {}
         }
     }
 
     /// Returns the effects that `fill` adds.
-    pub(crate) fn list(fill: impl FnOnce(&mut Effects<M>)) -> Result<Vec<Effect<M>>, Failure> {
-        let mut effects = Effects(Mode::List(Ok(Vec::new())));
+    pub(crate) fn list(since: Option<Bookmark>, fill: impl FnOnce(&mut Effects<M>)) -> (Vec<Effect<M>>, Listing) {
+        let mut effects = Effects(Mode::List { effects: Vec::new(), listing: Listing::default(), since });
         fill(&mut effects);
-        if let Mode::List(list) = effects.0 { list } else { Ok(Vec::new()) }
+        if let Mode::List { effects, listing, .. } = effects.0 { (effects, listing) } else { Default::default() }
     }
 
     /// Returns whether `fill` adds an effect with this id.

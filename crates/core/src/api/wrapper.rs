@@ -130,8 +130,9 @@ macro_rules! forward_container {
             state: &Self::State,
             rooms: &[Option<$crate::RoomName>],
             is_whole: bool,
+            since: &[Option<$crate::Bookmark>],
         ) -> Vec<$crate::Agenda<Self::Method>> {
-            $inner(self).agendas(state, rooms, is_whole)
+            $inner(self).agendas(state, rooms, is_whole, since)
         }
 
         fn is_effect_open(&self, state: &Self::State, method: &Self::Method, id: &::std::sync::Arc<str>) -> bool {

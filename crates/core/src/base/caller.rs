@@ -133,7 +133,7 @@ impl From<Option<Caller>> for Requester {
 #[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// The call is logged as `Void`, and its browser tab repeats it.
+    /// The call is logged as `Void`, and its node or its browser tab repeats it.
     Later,
     /// The call fails.
     Failed(Failure),
@@ -149,12 +149,31 @@ pub struct UserCall {
     /// [`PageCall`](crate::ids::PageCall).
     pub oldest_open: Option<u64>,
     /// A hash of the browser tab's network address. The leader postpones the calls from an address that blocks it.
+    /// Without a browser tab, it is 0, [`UNORDERED`](Self::UNORDERED) or [`ROOM_EFFECT`](Self::ROOM_EFFECT).
     pub source: u64,
     /// Set by the leader, and never encoded.
     pub refusal: Option<Refusal>,
 }
 
 impl UserCall {
+    /// The `source` of a call that is ordered with no other, such as a request over HTTP.
+    pub const UNORDERED: u64 = 1;
+
+    /// The `source` of the call that a `room` effect makes.
+    pub const ROOM_EFFECT: u64 = 2;
+
+    /// Returns whether later calls of the same node may take effect before this one.
+    #[must_use]
+    pub fn may_wait(&self) -> bool {
+        self.oldest_open.is_some() || self.source != 0
+    }
+
+    /// Returns whether a `room` effect makes the call.
+    #[must_use]
+    pub fn is_room_effect(&self) -> bool {
+        self.oldest_open.is_none() && self.source == Self::ROOM_EFFECT
+    }
+
     /// Appends the encoding to `bytes`.
     pub fn encode(&self, bytes: &mut Vec<u8>) {
         bytes.put_u8(u8::from(self.requester.caller().is_some()));

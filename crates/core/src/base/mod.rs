@@ -10,6 +10,7 @@ pub mod digest;
 pub mod digits;
 pub(crate) mod failure;
 pub mod ids;
+pub mod laps;
 pub mod long;
 pub mod on_copy;
 pub mod panics;

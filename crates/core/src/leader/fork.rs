@@ -446,6 +446,10 @@ impl<C: Container> Fork<C> {
                         let user = user_calls.get(&(session, number));
                         let is_end_user = user.is_some_and(|user| user.requester.caller().is_some());
                         let refusal = user.and_then(|user| user.refusal.as_ref());
+                        if refusal == Some(&Refusal::Later) {
+                            admitted.records.push(Record::Void { session, number, floor });
+                            continue;
+                        }
                         if let Some(chosen) = &chosen {
                             let first_try = first_tries.get(&(session, number));
                             let is_forgotten =
@@ -460,7 +464,6 @@ impl<C: Container> Fork<C> {
                                 .is_some_and(|oldest| !sessions.chosen.is_next(&chosen_here, &chosen.id, oldest));
                             if is_forgotten
                                 || is_early
-                                || refusal == Some(&Refusal::Later)
                                 || (is_full && !sessions.chosen.replaces_one(&chosen_here, &chosen.id))
                             {
                                 admitted.records.push(Record::Void { session, number, floor });
@@ -468,7 +471,9 @@ impl<C: Container> Fork<C> {
                             }
                             chosen_here.insert(chosen.id.clone(), chosen.call);
                         }
-                        if is_end_user && let Err(failure) = self.admit_user(&users, &method, refusal) {
+                        if (is_end_user || refusal.is_some())
+                            && let Err(failure) = self.admit_user(&users, &method, refusal)
+                        {
                             let verdict = Verdict::Failed(Arc::new(failure));
                             admitted.records.push(Record::Call { session, number, floor, chosen, audit, verdict });
                             // Replicas count this record when they number the random streams, but the container does

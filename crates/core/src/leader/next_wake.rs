@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::api::agenda::Agenda;
 use crate::api::container::Container;
-use crate::api::effects::Effect;
+use crate::api::effects::{Bookmark, Effect, InvalidEffect, Listing};
 use crate::api::wake::Wake;
 use crate::base::context::Stamps;
 use crate::base::failure::Failure;
@@ -34,21 +34,38 @@ pub fn next_wake<C: Container>(
 pub fn agendas<C: Container>(
     container: &C,
     state: &C::State,
+    asked: (&[Option<RoomName>], bool),
+    elapsed: Duration,
+) -> Vec<Agenda<C::Method>> {
+    agendas_since(container, state, asked, &[], elapsed)
+}
+
+/// Like [`agendas`], but the container may list only the effects that have changed `since` each room's bookmark.
+pub fn agendas_since<C: Container>(
+    container: &C,
+    state: &C::State,
     (rooms, is_whole): (&[Option<RoomName>], bool),
+    since: &[Option<Bookmark>],
     elapsed: Duration,
 ) -> Vec<Agenda<C::Method>> {
     let failed = |failure: &Failure| Agenda {
         wake: Err(failure.clone()),
         effects: Err(failure.clone()),
+        listing: Listing::default(),
         presence: Err(failure.clone()),
         is_ended: Err(failure.clone()),
     };
-    let check = |agenda: Agenda<C::Method>| Agenda {
-        wake: agenda.wake.and_then(|wake| check_wake(wake, elapsed)),
-        effects: agenda.effects.and_then(|all| all.iter().try_for_each(|it| check_effect(it, elapsed)).map(|()| all)),
-        ..agenda
+    let check = |mut agenda: Agenda<C::Method>| {
+        let mut is_valid = |effect: &Effect<C::Method>| {
+            let Err(failure) = check_effect(effect, elapsed) else { return true };
+            let (id, kind) = (effect.id.clone(), Some(effect.kind.clone()));
+            agenda.listing.invalid.push(InvalidEffect { id, kind, failure });
+            false
+        };
+        agenda.effects.iter_mut().for_each(|effects| effects.retain(&mut is_valid));
+        Agenda { wake: agenda.wake.and_then(|wake| check_wake(wake, elapsed)), ..agenda }
     };
-    match panics::caught("wake", || container.agendas(state, rooms, is_whole)) {
+    match panics::caught("wake", || container.agendas(state, rooms, is_whole, since)) {
         Ok(agendas) => agendas.into_iter().map(check).collect(),
         Err(failure) => rooms.iter().map(|_| failed(&failure)).collect(),
     }

@@ -107,6 +107,10 @@ impl<T: Payload> Payload for InRoom<T> {
         Ok(InRoom { room: self.room.clone(), value: Some(value.with_json(json)?) })
     }
 
+    fn call_name(&self) -> Option<String> {
+        self.value.as_ref()?.call_name()
+    }
+
     fn to_call(&self) -> Result<(String, Vec<Value>), PayloadError> {
         self.value.as_ref().map_or_else(|| Ok((REMOVAL.into(), Vec::new())), T::to_call)
     }

@@ -10,12 +10,14 @@ use serde_json::Value;
 
 use crate::api::agenda::Agenda;
 use crate::api::container::{Container, holds, sampled};
+use crate::api::effects::Bookmark;
 use crate::api::hints;
 use crate::api::room_access::{NEEDS_ROOM, RoomAccess};
 use crate::api::users::Users;
 use crate::base::context::{Context, Random};
 use crate::base::digest::Digest;
 use crate::base::failure::Failure;
+use crate::base::laps;
 use crate::base::panics;
 use crate::base::payload_error::PayloadError;
 use crate::base::room::RoomName;
@@ -150,13 +152,23 @@ impl<C: Container> Container for Rooms<C> {
         Some(self)
     }
 
-    fn agendas(&self, state: &Self::State, rooms: &[Option<RoomName>], is_whole: bool) -> Vec<Agenda<Self::Method>> {
-        let agenda = |room: &Option<RoomName>| {
+    fn agendas(
+        &self,
+        state: &Self::State,
+        rooms: &[Option<RoomName>],
+        is_whole: bool,
+        since: &[Option<Bookmark>],
+    ) -> Vec<Agenda<Self::Method>> {
+        let agenda = |nth: usize, room: &Option<RoomName>| {
             let room = room.clone()?;
-            let agenda = self.inner.agendas(state.get(&room)?, &[None], is_whole).pop()?;
+            let agenda = self
+                .inner
+                .agendas(state.get(&room)?, &[None], is_whole, since.get(nth..=nth).unwrap_or_default())
+                .pop()?;
             Some(agenda.map(move |method| InRoom::new(&room, method)))
         };
-        rooms.iter().map(|room| agenda(room).unwrap_or_default()).collect()
+        let in_time = rooms.iter().enumerate().take_while(|(nth, _)| *nth == 0 || !laps::is_over());
+        in_time.map(|(nth, room)| agenda(nth, room).unwrap_or_default()).collect()
     }
 
     fn is_effect_open(&self, state: &Self::State, method: &Self::Method, id: &Arc<str>) -> bool {

@@ -168,6 +168,12 @@ pub trait Payload: Sized + Send + Sync + 'static {
         Err(PayloadError::new("a value of this type cannot be built from JSON"))
     }
 
+    /// Returns the name of a method without serializing its arguments. The result need not be a known name.
+    #[doc(hidden)]
+    fn call_name(&self) -> Option<String> {
+        None
+    }
+
     /// Returns the name and arguments from which [`from_call`](Self::from_call) builds this value. The name is empty if
     /// the type is not an enum.
     ///
@@ -292,6 +298,13 @@ where
 
     fn variants() -> Vec<String> {
         call::variants::<T>()
+    }
+
+    fn call_name(&self) -> Option<String> {
+        // The JSON of a variant begins with its name. Writing stops when the buffer is full.
+        let mut start = [0; 64];
+        let _ = serde_json::to_writer(&mut start[..], self);
+        str::from_utf8(start.split(|byte| *byte == b'"').nth(1)?).ok().map(str::to_owned)
     }
 
     fn extent(&self, levels_max: usize) -> Option<(usize, usize)> {

@@ -148,6 +148,8 @@ async fn try_perform(front: &Front, request: Request) -> Result<(&'static str, R
             Err(outcome) => response::outcome(outcome),
         });
     }
+    // Concurrent requests have no order.
+    let node = node.unordered().unwrap_or(node);
     let performed = match first_try {
         Some(first_try) => node.perform_again(&method, args, options, first_try)?,
         None => node.perform(&method, args, options)?,

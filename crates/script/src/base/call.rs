@@ -150,6 +150,10 @@ impl Payload for Method {
         Ok(Digest::of_bytes(&bytes))
     }
 
+    fn call_name(&self) -> Option<String> {
+        Some(self.name.to_string())
+    }
+
     fn to_call(&self) -> Result<(String, Vec<Value>), PayloadError> {
         if self.is_removal() {
             return Ok((REMOVAL.into(), Vec::new()));

@@ -129,6 +129,12 @@ impl Drafts {
         engine.is_array(&held) || self.view(&held).is_some_and(View::is_list)
     }
 
+    /// Returns the part of the state that `value` shows, if it is a read-only view.
+    pub(crate) fn stored(&self, value: &Value<'_>) -> Option<Tree> {
+        let held = Engine::of(value.ctx()).hold_value(value);
+        self.view(&held).filter(|view| view.lent() == Lent::Read).map(|view| view.inner.borrow().tree.clone())
+    }
+
     /// Returns a shallow copy of `value` if it is a tree-backed object or, with `is_list`, a tree-backed list. Returns
     /// `undefined` for any other value.
     pub(crate) fn copy<'js>(&self, value: &Value<'js>, is_list: bool) -> rquickjs::Result<Value<'js>> {

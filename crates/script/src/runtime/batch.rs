@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use conflux_core::bugs::{self, Bug};
+use conflux_core::laps::{self, Lap};
 use conflux_core::{BatchContext, Call, Decision, Failure, Index, NodeName, Reduction, Reject, Requester, RoomName};
 use rquickjs::function::Args;
 use rquickjs::{Array, Atom, Ctx, Function, Object, Value};
@@ -106,6 +107,7 @@ impl<'js, 'a> Running<'js, 'a> {
             }
             outcomes.decisions.push(decision);
             outcomes.written += written;
+            laps::end(Lap::Call(nth));
             // Keep the batch quick and small enough for the log. The remaining calls go into the next batch.
             if outcomes.written > 2 * length_max || is_over() {
                 break;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use conflux_core::{BatchContext, Call, Caller, Decision, Failure, Index, Reduction, Stamps, Viewer};
+use conflux_core::{BatchContext, Call, Caller, Decision, Failure, Index, Reduction, Stamps, Viewer, laps};
 use rquickjs::{CatchResultExt, CaughtError, Context, Ctx, Function, Runtime, Value};
 
 use crate::base::barrier::{self, Callback, Panic};
@@ -81,6 +81,14 @@ pub(crate) enum Ended {
     /// One of the calls hit a resource limit but kept running, or panicked, and it is not known which. No result can be trusted, so
     /// the state was reset to before the calls. Never returned for a single call.
     Unsure,
+}
+
+/// The result of a script's `effects`.
+pub(crate) enum Effects {
+    /// An object of the state.
+    Stored(Tree),
+    /// The answer for any other value, in the encoding of [`Heap::consult`].
+    Computed(String),
 }
 
 /// The result of a view that ran to its end.
@@ -164,7 +172,8 @@ impl Heap {
         let mut outcomes = Outcomes::default();
         let before = state.clone();
         let watch = self.watch.clone();
-        let is_over = || watch.is_over() || barrier::has_panicked();
+        let takes_turns = self.takes_turns();
+        let is_over = || watch.is_over() || barrier::has_panicked() || (takes_turns && laps::is_over());
         let (done, hit, turn) = self
             .run(state, batch, true, |running| running.decide(calls, (base, first), limits, is_over, &mut outcomes));
         self.counted = self.watch.counted();
@@ -196,6 +205,11 @@ impl Heap {
                 }
             }
         }
+    }
+
+    /// Returns whether the leader may end a batch early. The development check must run the same calls twice.
+    pub(crate) fn takes_turns(&self) -> bool {
+        !self.options.check
     }
 
     /// Applies actions. Committed actions run without limits, because nodes behave differently near a limit. If an
@@ -270,6 +284,21 @@ impl Heap {
     pub(crate) fn consult(&mut self, hook: Hook, state: &Tree, id: Option<&str>) -> Result<String, Cut> {
         let drafts = self.drafts.clone();
         self.ask(|ctx| function(ctx, "consult")?.call((hook as u8, drafts.lend(ctx, state)?, id)))
+    }
+
+    /// Calls the script's `effects`.
+    pub(crate) fn effects(&mut self, state: &Tree) -> Result<Effects, Cut> {
+        let drafts = self.drafts.clone();
+        self.ask(|ctx| {
+            let all: Value<'_> = function(ctx, "consult")?.call((Hook::Effects as u8, drafts.lend(ctx, state)?))?;
+            if let Some(line) = all.as_string() {
+                return line.to_string().map(Effects::Computed);
+            }
+            match drafts.stored(&all) {
+                Some(all) => Ok(Effects::Stored(all)),
+                None => function(ctx, "listEffects")?.call((all,)).map(Effects::Computed),
+            }
+        })
     }
 
     /// Calls the script's `sample`. Returns `S` plus the call as JSON, `F` plus a failure as JSON, or an empty string

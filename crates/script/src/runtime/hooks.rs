@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use conflux_core::{Agenda, Failure, Payload, RoomName, Wake};
+use conflux_core::laps::{self, Lap};
+use conflux_core::{Agenda, Bookmark, Failure, Payload, RoomName, Wake};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::base::agenda::{parse_effects, presence};
+use crate::base::agenda::presence;
 use crate::base::call::Method;
 use crate::runtime::exports::{Hook, failure, placed};
 use crate::runtime::shared_heap::Engine;
@@ -14,18 +15,22 @@ use crate::tree::Tree;
 
 impl Engine {
     /// Returns the agenda of one room's state. Unless `is_whole` is set, it has only the timer.
-    pub(crate) fn agenda(&self, state: &Tree, room: Option<&RoomName>, is_whole: bool) -> Agenda<Method> {
-        let wake = self.next_wake(state, room);
+    pub(crate) fn agenda(
+        &self,
+        state: &Tree,
+        room: Option<&RoomName>,
+        is_whole: bool,
+        since: Option<&Option<Bookmark>>,
+    ) -> Agenda<Method> {
+        let wake = laps::run(Lap::Wake, || self.next_wake(state, room));
         if !is_whole {
             return Agenda { wake, ..Agenda::default() };
         }
-        let effects = self.consult(Hook::Effects, state, |json| parse_effects(json, room));
-        Agenda {
-            wake,
-            effects: effects.map(Option::unwrap_or_default),
-            presence: self.consult(Hook::Present, state, |json| Ok(presence(parse(Hook::Present, json)?, room))),
-            is_ended: self.consult(Hook::Ended, state, |_| Ok(())).map(|ended| ended.is_some()),
-        }
+        let effects = laps::run(Lap::Effects, || self.effects(state, room, since));
+        let present = |json: &str| Ok(presence(parse(Hook::Present, json)?, room));
+        let presence = laps::run(Lap::Present, || self.consult(Hook::Present, state, present));
+        let ended = laps::run(Lap::Ended, || self.consult(Hook::Ended, state, |_| Ok(())));
+        Agenda { wake, presence, is_ended: ended.map(|ended| ended.is_some()), ..effects }
     }
 
     /// Returns the next wake-up time of one room's state, and the call to make then.

@@ -1,6 +1,7 @@
 //! Loads a script into JavaScript heaps and calls it.
 
 pub(crate) mod batch;
+mod effects;
 pub(crate) mod exports;
 pub(crate) mod heap;
 pub(crate) mod hooks;

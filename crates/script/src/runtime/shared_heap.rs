@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
 use std::time::{Duration, Instant};
 
 use conflux_core::container::ACTION_BYTES_MAX;
-use conflux_core::{BatchContext, Call, Decision, Failure, Index, Payload, Random, Reduction, long};
+use conflux_core::{BatchContext, Call, Decision, Failure, Index, Payload, Random, Reduction, laps, long};
 use serde_json::Value;
 
 use crate::base::argument;
@@ -91,7 +91,7 @@ impl Engine {
             let done = decisions.len();
             let spent = if self.options.count_steps { counted } else { started.elapsed() };
             let left = pace.together.saturating_sub(spent);
-            if done > 0 && left.is_zero() && !is_retried {
+            if done > 0 && (left.is_zero() || (heap.takes_turns() && laps::is_over())) && !is_retried {
                 break;
             }
             let alone = is_retried || singly || calls.len() - done == 1;

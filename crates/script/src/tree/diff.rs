@@ -76,6 +76,35 @@ impl Diff for Tree {
 }
 
 impl Tree {
+    /// Visits the names of the properties that were added, changed or removed since `before`.
+    /// `before` counts as empty unless it is an object.
+    pub(crate) fn each_change<'a>(&'a self, before: &'a Tree, mut see: impl FnMut(Name<'a>)) {
+        if self.is_same(before) {
+            return;
+        }
+        // Maps of very different sizes share little.
+        if let (Tree::Map(old), Tree::Map(new)) = (before, self)
+            && old.len().abs_diff(new.len()) < old.len().min(new.len())
+            && let Some(changes) = old.changes(new)
+        {
+            let mut names = Vec::from_iter(changes.into_iter().map(|(name, _)| name));
+            names.sort_unstable_by_key(|name| name.text());
+            names.dedup();
+            let is_equal = |name| before.get(name).zip(self.get(name)).is_some_and(|(old, new)| old.has_same_json(new));
+            return names.into_iter().filter(|name| !is_equal(*name)).for_each(see);
+        }
+        before.each_property(|name, _| {
+            if self.get(name).is_none() {
+                see(name);
+            }
+        });
+        self.each_property(|name, new| {
+            if !before.get(name).is_some_and(|old| old.has_same_json(new)) {
+                see(name);
+            }
+        });
+    }
+
     /// Returns the items of a list in the slices in which they are stored.
     fn chunks(&self) -> Vec<&[Tree]> {
         match self {

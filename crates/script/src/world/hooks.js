@@ -41,6 +41,7 @@ function adoptHooks(source) {
 }
 
 // Calls a hook. Returns S and JSON, '' if it asks for nothing, or a failure. With `id`, only looks for that effect.
+// Without it, `effects` may also return its object.
 function consult(hook, state, id) {
   const name = HOOK_NAMES[hook], call = hooks[hook];
   host.begin(INVARIANT);
@@ -79,20 +80,26 @@ function readEffects(all, wanted) {
   const prototype = typeof all === 'object' ? getPrototypeOf(all) : undefined;
   if (prototype !== ObjectPrototype && prototype !== null) return failed('effects returned ' + show(all) + EFFECTS_FORM);
   if (wanted !== undefined) return getOwnPropertyDescriptor(all, wanted) === undefined ? '' : 'S';
-  const ids = keys(all), texts = [];
-  for (let i = 0; i < ids.length; i++) {
-    const id = ids[i], effect = all[id];
-    const { run, args = null, method, until = null } = Object(effect);
-    const wrong = typeof effect !== 'object' || effect === null ? show(effect)
-      : typeof run !== 'string' || run === '' ? show(run) + ' as `run`'
-        : !isInternal(method) ? show(method) + ' as `method`, which is not in `internal`,'
-          : until === null || isTime(until) ? null : show(until) + ' as `until`';
-    if (wrong !== null) return failed('effects returned ' + wrong + ' for ' + show(id) + EFFECTS_FORM);
-    const listed = { id, run, args, method, until };
-    texts[i] = host.text(listed);
-    if (texts[i] === undefined) return failed('effects returned ' + complaint(listed, 'effect') + ', for ' + show(id));
+  return all;
+}
+
+// Lists an object of effects that is not part of the state, as `EffectReader::read_list` reads it.
+function listEffects(all) {
+  host.begin(INVARIANT);
+  try {
+    const ids = keys(all), items = [];
+    for (let i = 0; i < ids.length; i++) {
+      const found = all[ids[i]], isObject = typeof found === 'object' && found !== null;
+      const effect = isObject ? { run: found.run, args: found.args, method: found.method, until: found.until } : found;
+      const text = host.text(effect), id = ids[i].toWellFormed();
+      items[i] = stringify([id, text ?? complaint(effect, 'effect').toWellFormed(), text !== undefined]);
+    }
+    return 'S[' + join(items, ',') + ']';
+  } catch (error) {
+    return broke('effects', error);
+  } finally {
+    host.begin(LOADING);
   }
-  return ids.length === 0 ? '' : 'S[' + join(texts, ',') + ']';
 }
 
 function readPresent(users) {

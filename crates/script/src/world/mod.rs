@@ -26,7 +26,7 @@ pub(crate) const TEXT: &str = concat!(
     include_str!("clone.js"),
     include_str!("console.js"),
     include_str!("frozen.js"),
-    "return { holds, consult, invent, copyContext, runView, viewReturned, viewThrew, runDisguise,\n",
+    "return { holds, consult, listEffects, invent, copyContext, runView, viewReturned, viewThrew, runDisguise,\n",
     "  get wasUserRead() { return wasUserRead; }, adopt, notInitial, run, trace, methods, methodContext, exported, plainThis, reduce, clock,\n",
     "  returned, threw, broke, unsettled, changeIsLost, draftState, plainList, shift, unshift, splice,\n",
     "  slice, concat, whereAmI, keep, seal, sealText, get plain() { return plain; }, get migrate() { return migrator; } };\n",

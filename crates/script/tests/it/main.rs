@@ -6,6 +6,7 @@ mod check;
 mod common;
 mod drafts;
 mod drafts_more;
+mod effects;
 mod forms;
 mod limits;
 mod load;

@@ -165,10 +165,10 @@ fn a_failing_hook_affects_only_itself() {
     let wrong = json!({"hangs": true, "at": 1, "here": [1], "outbox": {"x": {"run": "mail", "method": "set"}}});
     let right = json!({"isOver": true, "at": 5, "here": ["anna"]});
     decide(&game, &mut state, &[set("a", wrong), set("b", right)]);
-    let mut agendas = game.agendas(&state, &[Some(room("a")), Some(room("b"))], true);
+    let mut agendas = game.agendas(&state, &[Some(room("a")), Some(room("b"))], true, &[]);
     let (b, a) = (agendas.pop().unwrap(), agendas.pop().unwrap());
     assert!(matches!(a.wake, Ok(Some(_))));
-    assert!(a.effects.err().unwrap().message.contains("not in `internal`"));
+    assert!(a.listing.invalid[0].failure.message.contains("it must be in `internal`"));
     assert!(a.presence.err().unwrap().message.contains("an array of user ids"));
     assert!(a.is_ended.unwrap_err().message.contains("ended ran longer"));
 
@@ -185,7 +185,7 @@ fn an_outcome_is_recorded_only_once() {
     let mut state = game.initial();
     let outbox = json!({"outbox": {"x": {"run": "mail", "args": [1], "method": "sent", "until": 1500}}});
     decide(&game, &mut state, &[set("a", outbox)]);
-    let effect = game.agendas(&state, &[Some(room("a"))], true).pop().unwrap().effects.unwrap().pop().unwrap();
+    let effect = game.agendas(&state, &[Some(room("a"))], true, &[]).pop().unwrap().effects.unwrap().pop().unwrap();
     assert_eq!((&*effect.kind, &*effect.arguments, effect.until), ("mail", "[1]", Some(Duration::from_millis(1500))));
     assert_eq!((effect.method)(EffectOutcome::Result(json!(u64::MAX))).arguments(), r#"["x",{"result":null}]"#);
 
@@ -230,7 +230,7 @@ fn effects_need_neither_rooms_nor_views() {
         "export const initialState = { x: { run: 'mail', method: 'sent' } }, reduce = () => {}, effects = (state) => state
         export const methods = { go: ({ room }) => [room] }, internal = { sent() {} }",
     );
-    let effects = script.agendas(&script.initial(), &[None], true).pop().unwrap().effects.unwrap();
+    let effects = script.agendas(&script.initial(), &[None], true, &[]).pop().unwrap().effects.unwrap();
     assert_eq!((&*effects[0].id, &*effects[0].arguments, effects[0].until), ("x", "null", None));
     assert_eq!(action(crate::common::go(&script)), "[null]");
 }

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use conflux::room_access::RoomAccess;
 use conflux::{
-    Agenda, BatchContext, Call, CallError, Container, Context, Decided, Decision, Digest, Effect, Failure, Payload,
-    PayloadError, Presence, Reduction, Reject, Requester, RoomName, Users, ViewError, Wake,
+    Agenda, BatchContext, Bookmark, Call, CallError, Container, Context, Decided, Decision, Digest, Effect, Failure,
+    Payload, PayloadError, Presence, Reduction, Reject, Requester, RoomName, Users, ViewError, Wake,
 };
 use serde_json::{Value, json};
 
@@ -69,6 +69,7 @@ impl<C: Container> Observed<C> {
             wake: agenda.wake.map(|wake| wake.map(|wake| self.decided.timer(room.as_ref(), wake))),
             effects: agenda.effects.map(|effects| effects.into_iter().map(effect).collect()),
             presence: agenda.presence.map(|it| it.map(presence)),
+            listing: agenda.listing,
             is_ended: agenda.is_ended,
         }
     }
@@ -211,8 +212,14 @@ impl<C: Container> Container for Observed<C> {
         Some(self)
     }
 
-    fn agendas(&self, state: &Self::State, rooms: &[Option<RoomName>], is_whole: bool) -> Vec<Agenda<Self::Method>> {
-        let agendas = C::agendas(&self.inner, &state.state, rooms, is_whole);
+    fn agendas(
+        &self,
+        state: &Self::State,
+        rooms: &[Option<RoomName>],
+        is_whole: bool,
+        since: &[Option<Bookmark>],
+    ) -> Vec<Agenda<Self::Method>> {
+        let agendas = C::agendas(&self.inner, &state.state, rooms, is_whole, since);
         rooms.iter().zip(agendas).map(|(room, agenda)| self.tag_agenda(room, agenda)).collect()
     }
 

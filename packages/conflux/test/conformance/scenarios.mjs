@@ -131,6 +131,11 @@ const EFFECTS = [
     RING,
     set({ outbox: {} }, { until: isGone }),
   ]),
+  ...inRoom('invalid', [
+    { method: 'send', args: [[{ ...mail(), until: '60000' }, mail({ result: 1 })], {}], until: hasOutcomes(1), has: { outcomes: [{ result: 1 }] } },
+    set({}, { until: noticed(/1 effect is stuck, of the kind "mail": room "invalid": the effect .* has "60000" as `until`/) }),
+    set({ outbox: {} }, { until: (_, { effects }) => effects.every(({ stuck }) => stuck === 0) }),
+  ]),
   ...inRoom('rejects', [
     { method: 'send', args: [[mail({ result: 1 })], { refuses: true }], until: noticed(/room "rejects".*not now/), has: { outcomes: [] } },
     set({ refuses: false }, { until: hasOutcomes(1), has: { outcomes: [{ result: 1 }] }, attempts: 1 }),

@@ -41,7 +41,7 @@ impl StuckEffects {
             if !self.reported.insert(kind.clone()) {
                 continue;
             }
-            let why = match can_run(&kind) {
+            let why = match can_run(&kind) || !problem.contains("`--effect`") {
                 true => problem,
                 false => format!("to send them, restart `dev` with --effect {}", quoted(&format!("{kind}=URL"))),
             };

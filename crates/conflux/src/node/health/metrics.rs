@@ -6,6 +6,7 @@ use conflux_core::{Index, NodeName};
 
 use crate::base::histogram::Histogram;
 pub use crate::base::histogram::{COUNT_BOUNDS, Distribution, TIME_BOUNDS_US};
+pub use crate::base::usage::{Busiest, Busy};
 pub use crate::calls::outcome::Answers;
 pub use crate::channel::ChannelMetrics;
 pub use crate::disk::DiskMetrics;
@@ -44,6 +45,11 @@ pub struct Metrics {
     /// Whether this node leads but cannot run timers, because the container's `wake` function, which schedules them, or
     /// the scheduled call fails.
     pub is_wake_failing: bool,
+    /// Whether this node leads but cannot record presence or remove an ended room, because the container's `presence` or
+    /// `ended` function fails, or the call has no effect.
+    pub is_presence_failing: bool,
+    /// The rooms, methods and views that took the most time on this node recently.
+    pub busiest: Busiest,
     /// The number of rooms in the committed state, or `None` if the container has no rooms.
     pub rooms: Option<usize>,
     /// The effects by kind: those that this node has a function for, and those that are open while it leads.
@@ -107,6 +113,8 @@ impl Metrics {
             parted: 0,
             format_level: None,
             is_wake_failing: false,
+            is_presence_failing: false,
+            busiest: Busiest::default(),
             rooms: None,
             effects: Vec::new(),
             log: LogMetrics::default(),

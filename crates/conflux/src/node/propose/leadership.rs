@@ -1,7 +1,7 @@
 //! The leader's state while it decides calls on one *fork*, its working copy of the state that runs ahead of the
 //! commit, and how it submits the resulting batches to Raft.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -21,11 +21,13 @@ use tokio::time::Instant;
 
 use crate::calls::call_queue::{AnyCalls, CallQueue};
 use crate::calls::trace;
-use crate::message::{Expect, Message, Predicted};
+use crate::message::{Expect, Message, Postponed, Predicted};
 use crate::node::mailbox::marks::Mark;
 use crate::node::propose::Proposer;
 use crate::node::propose::planner::Planner;
 use crate::node::propose::screen::Screen;
+use crate::node::propose::shares::{BATCH_TIME_MAX, Shares};
+use crate::node::propose::timing::{self, CallTimer};
 use crate::raft::{Proposal, Proposed};
 use crate::replica::local::{Local, Made};
 use crate::stop::Stop;
@@ -53,8 +55,7 @@ pub(crate) struct Leadership<'a, C: Container> {
     idle: Duration,
     /// Whether a new cluster's first batch uses this release's newest disk and message formats.
     pub(crate) starts_at_highest_level: bool,
-    /// Recent run times of the container's `wake`, which schedules timer calls, as a moving average.
-    pub(crate) wake_time: Duration,
+    call_timer: CallTimer,
     pub(crate) in_flight: FuturesOrdered<Ticket>,
     /// The number of actions left before the replicas next compare their state digests.
     compare_after: u64,
@@ -72,6 +73,10 @@ pub(crate) struct Leadership<'a, C: Container> {
     /// must not delay heartbeats. The limit starts low, because an oversized batch may have ended the previous
     /// leadership.
     pub(crate) batch_calls_max: usize,
+    /// The number of calls that the last batch postponed.
+    postponed: usize,
+    /// Whether other nodes' calls go before this node's in the next batch. They alternate while not all calls fit.
+    pub(crate) are_remote_first: bool,
     /// Whether this node's own calls were set aside because the session that numbers them could not be opened yet.
     pub(crate) parked: bool,
     /// The call count and creation time of each batch in flight.
@@ -80,6 +85,7 @@ pub(crate) struct Leadership<'a, C: Container> {
     pub(crate) commit_time: Duration,
     pub(crate) planner: &'a mut Planner<C::Method>,
     pub(crate) screen: &'a mut Screen,
+    pub(crate) shares: &'a mut Shares,
     /// The number of batches that were proposed on `fork`, and how many of the first of them were applied.
     pub(crate) handed_in: u64,
     pub(crate) applied: u64,
@@ -97,7 +103,7 @@ impl<'a, C: Container> Leadership<'a, C> {
         calls: &'a CallQueue<C>,
         term: u64,
         compare_after: u64,
-        (planner, screen): &'a mut (Planner<C::Method>, Screen),
+        (planner, screen, shares): &'a mut (Planner<C::Method>, Screen, Shares),
     ) -> Self {
         let (store, resets) = {
             let store = local.store();
@@ -111,12 +117,12 @@ impl<'a, C: Container> Leadership<'a, C> {
             proposer,
             local,
             calls,
+            call_timer: CallTimer::new(&**store.container()),
             fork: Fork::new(store, term, proposer.node.me().incarnation, proposer.node.options.retention),
             resets,
             since,
             idle,
             starts_at_highest_level: false,
-            wake_time: Duration::ZERO,
             in_flight: FuturesOrdered::new(),
             compare_after,
             compared: None,
@@ -125,12 +131,15 @@ impl<'a, C: Container> Leadership<'a, C> {
             user_calls: UserCalls::new(),
             first_tries: FirstTries::new(),
             batch_calls_max: BATCH_CALLS_MIN,
+            postponed: 0,
+            are_remote_first: false,
             parked: false,
             flights: VecDeque::new(),
             // Hold back no batch until a commit has been measured.
             commit_time: QUICK_COMMIT,
             planner,
             screen,
+            shares,
             handed_in: 0,
             applied: 0,
             own_session: None,
@@ -166,6 +175,31 @@ impl<'a, C: Container> Leadership<'a, C> {
         self.hand_in(batch, 0, notify).await
     }
 
+    /// Returns how many calls to gather for the next batch. Postponed calls take no time, and hide those behind them.
+    pub(crate) fn gather_max(&self) -> usize {
+        if self.postponed > 0 { BATCH_CALLS_MAX } else { self.batch_calls_max }
+    }
+
+    /// Sets the refusal of each call that must not run in the next batch, and notifies the nodes of those that they must
+    /// send again. If that message is lost, the caller learns that its call was not accepted.
+    pub(crate) fn postpone(&mut self, requests: &[Request<C>]) {
+        let store = self.fork.store();
+        let mut postponed = self.screen.refuse(store, requests, &mut self.user_calls);
+        self.shares.postpone(&**store.container(), requests, &mut self.user_calls, &mut postponed);
+        self.postponed = postponed.len();
+        let mut by_session = BTreeMap::<SessionKey, Vec<CallNumber>>::new();
+        postponed.into_iter().for_each(|(session, number)| by_session.entry(session).or_default().push(number));
+        for (key, numbers) in by_session {
+            let Some(session) = store.sessions().get(key).map(conflux_core::Session::id) else { continue };
+            if session.node == self.proposer.node.me().name {
+                self.calls.postponed(session, &numbers);
+            } else {
+                let message = Postponed { session: session.clone(), numbers };
+                self.proposer.node.post(&session.node, kind::POSTPONED, message.encode());
+            }
+        }
+    }
+
     pub(crate) async fn propose_at(&mut self, mut requests: Vec<Request<C>>, stamps: Stamps) -> Result<(), Stop> {
         let proposer = self.proposer;
         let comparison = &proposer.divergence.comparison;
@@ -176,16 +210,26 @@ impl<'a, C: Container> Leadership<'a, C> {
         let asked = asked(&requests);
         let (calls, begun) = (requests.len(), Instant::now());
         let container = self.fork.store().container().clone();
-        let batch = proposer.deciding.run_of(&container, || {
+        let is_timed = self.call_timer.begin(&*container, &requests);
+        let (batch, laps) = proposer.deciding.run_of(&container, || {
             if proposer.node.options.audit {
                 add_audit(&*container, &mut requests, &self.user_calls);
             }
-            self.fork.batch_of_users(counter, stamps, seed, requests, (&self.first_tries, &self.user_calls), compare)
-        })?;
-        let took = begun.elapsed();
-        self.pace(calls, took);
-        self.call_back(&asked);
+            let users = (&self.first_tries, &self.user_calls);
+            let decide = || self.fork.batch_of_users(counter, stamps, seed, requests, users, compare);
+            let limit = if container.rooms().is_some() { BATCH_TIME_MAX } else { Duration::MAX };
+            if is_timed { timing::timed(limit, decide) } else { (decide(), Vec::new()) }
+        });
+        let (batch, took) = (batch?, begun.elapsed());
+        let is_full = calls >= self.gather_max();
+        self.pace(calls.saturating_sub(self.postponed), took);
+        if (self.call_back(&asked) || is_full) && !self.is_own(&asked) {
+            self.are_remote_first ^= true;
+        }
         let Some(batch) = batch else { return Ok(()) };
+        if is_timed {
+            self.call_timer.end((&batch, took), &laps, self.shares, &proposer.usage);
+        }
         self.screen.observe(&*container, &batch, &self.user_calls, took);
         self.touch_rooms(&batch);
         if compare {
@@ -261,17 +305,26 @@ impl<'a, C: Container> Leadership<'a, C> {
         }
     }
 
-    /// Asks nodes to resend the calls left undecided because the container ended a batch early.
-    fn call_back(&self, asked: &[(SessionKey, CallNumber)]) {
+    /// Returns whether a batch has the calls that the leader makes by itself.
+    fn is_own(&self, asked: &[(SessionKey, CallNumber)]) -> bool {
+        let own = self.own_session.as_ref().and_then(|id| self.fork.store().sessions().key(id));
+        asked.iter().any(|(key, _)| Some(*key) == own)
+    }
+
+    /// Asks nodes to resend the calls left undecided because the container ended a batch early. Returns whether it did.
+    fn call_back(&self, asked: &[(SessionKey, CallNumber)]) -> bool {
         if self.fork.is_damaged() {
             // All origins resend at the next fork.
-            return;
+            return false;
         }
+        let mut has_asked = false;
         for (key, last) in asked {
             let Some(next) = self.fork.next(*key).filter(|next| next <= last) else { continue };
             let Some(id) = self.fork.store().sessions().get(*key).map(conflux_core::Session::id) else { continue };
             self.expect(id, next);
+            has_asked = true;
         }
+        has_asked
     }
 
     /// Asks the node that owns `session` to resend its calls from number `next`.

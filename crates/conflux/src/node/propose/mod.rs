@@ -2,12 +2,15 @@
 
 mod forward;
 mod leadership;
+mod open_effects;
 mod own_calls;
 mod plan;
 mod planner;
 mod screen;
 pub(crate) mod sequencer;
+mod shares;
 mod timer_budget;
+mod timing;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
@@ -15,6 +18,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use crate::base::histogram::Histogram;
 use crate::base::notice::Notice;
 use crate::base::offload::Offload;
+use crate::base::usage::Usage;
 use crate::node::discovery::Discovery;
 use crate::node::divergence::Divergence;
 use crate::node::effects::EffectRunner;
@@ -41,6 +45,10 @@ pub(crate) struct Proposer {
     pub(crate) waking_notice: Notice,
     /// Whether the container's `wake`, or the timer call that it requests, fails on this leader.
     pub(crate) is_wake_failing: AtomicBool,
+    /// Whether `present` or `ended`, or the call that one of them requests, fails on this leader.
+    pub(crate) is_presence_failing: AtomicBool,
+    /// The time of the container's code on this node, including its views.
+    pub(crate) usage: Arc<Usage>,
 }
 
 impl Proposer {
@@ -66,6 +74,8 @@ impl Proposer {
             meters: Arc::default(),
             waking_notice: Notice::default(),
             is_wake_failing: AtomicBool::new(false),
+            is_presence_failing: AtomicBool::new(false),
+            usage: Arc::default(),
         }
     }
 }

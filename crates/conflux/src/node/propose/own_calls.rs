@@ -18,14 +18,6 @@ use crate::stop::Stop;
 /// Maximum time that due timer calls may delay other calls.
 const HOLD_MAX: Duration = Duration::from_millis(250);
 
-const SLOW: Duration = Duration::from_millis(10);
-
-/// Caps each measurement in the average run time of `wake`, because a long one may only mean that the machine stalled.
-const WAKE_TIME_COUNTED_MAX: Duration = Duration::from_millis(20);
-
-const TOO_SLOW: &str = "`wake` takes more than 10 ms, and every call waits for it. Keep the timers ordered by their time, so that it \
-                        reads only the first";
-
 impl<C: Container> Leadership<'_, C> {
     /// Builds a batch from `requests` and submits it. The due timers of their rooms run first, so that, for example, an
     /// expired lock is not renewed. One batch of the leader's other calls also goes first.
@@ -50,13 +42,14 @@ impl<C: Container> Leadership<'_, C> {
             if urgent.is_empty() && round > 0 {
                 break;
             }
-            let calls = self.planner.take_due(self.fork.store(), &urgent, now, self.batch_calls_max);
+            let allowance = |room: &_| self.shares.allowance(room, !requests.is_empty(), now.instant);
+            let calls = self.planner.take_due(self.fork.store(), &urgent, now, self.batch_calls_max, &allowance);
             if calls.is_empty() {
                 break;
             }
             self.propose_own(calls, stamps).await?;
         }
-        self.screen.refuse(self.fork.store(), &requests, &mut self.user_calls);
+        self.postpone(&requests);
         self.propose_at(requests, stamps).await
     }
 
@@ -77,17 +70,13 @@ impl<C: Container> Leadership<'_, C> {
         let (proposer, now) = (self.proposer, Now { instant: Instant::now(), stamps: self.stamps() });
         if self.planner.collect_changes(now) {
             let store = self.fork.store();
-            let rooms = proposer.planning.run_of(&**store.container(), || self.planner.ask(store, self.handed_in, now));
-            let each = (now.instant.elapsed() / rooms.max(1) as u32).min(WAKE_TIME_COUNTED_MAX);
-            // The time to list many effects or users is paced separately.
-            if !self.planner.has_long_lists() {
-                self.wake_time = (self.wake_time * 7 + each) / 8;
-            }
+            let ask = || self.planner.ask(store, self.handed_in, &proposer.usage, now);
+            proposer.planning.run_of(&**store.container(), ask);
         }
         self.planner.start_effects(self.applied, now);
         proposer.is_wake_failing.store(self.planner.is_wake_failing(), Ordering::Relaxed);
-        let notice = self.planner.problem().or_else(|| self.screen.problem());
-        let notice = notice.or_else(|| (self.wake_time > SLOW).then(|| TOO_SLOW.into()));
+        proposer.is_presence_failing.store(self.planner.is_presence_failing(), Ordering::Relaxed);
+        let notice = self.planner.problem().or_else(|| self.screen.problem()).or_else(|| self.planner.slow_hook());
         if proposer.waking_notice.say(notice.clone())
             && let Some(notice) = notice
         {

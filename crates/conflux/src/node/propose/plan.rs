@@ -1,25 +1,26 @@
 //! The leader's plan for one room: which calls its state asks for, and when each may be made.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use conflux_core::bugs::{self, Bug};
 use conflux_core::text::one_line;
-use conflux_core::{Digest, Effect, EffectOutcome, Failure, Payload, Presence, Stamps, Wake};
-use serde_json::Value;
+use conflux_core::{Digest, Failure, Payload, Presence, Stamps, Wake};
 use tokio::time::Instant;
 
-use crate::node::effects::Ticket;
-use crate::node::propose::timer_budget::{Key, TOO_MANY, Waking, key, next_pause};
+use crate::node::propose::open_effects::OpenEffects;
+use crate::node::propose::timer_budget::{Key, TOO_MANY, Try, Waking, key, no_effect};
 
 /// A presence call names at most this many users who arrived, and as many who left.
 const USERS_PER_CALL_MAX: usize = 1000;
 
-/// A room with more effects and present users than this is not listed after every batch, but after `LIST_PAUSE` for
-/// each. A backlog of effects then takes only a bounded share of the leader's time.
+/// After a listing of more effects and present users than this, the next one waits `LIST_PAUSE` for each. After a slow
+/// listing, it waits `SLOW_LIST_PAUSES` times as long as that took. Long lists then take a bounded share of the leader's
+/// time.
 const SHORT_LIST: usize = 64;
 const LIST_PAUSE: Duration = Duration::from_micros(40);
+const SLOW_LIST: Duration = Duration::from_millis(2);
+const SLOW_LIST_PAUSES: u32 = 2;
 
 /// The current time by the monotonic clock and by the cluster's clocks.
 #[derive(Clone, Copy)]
@@ -35,26 +36,6 @@ pub(super) enum Job {
     Outcome(Arc<str>),
     /// Updates the present users, or removes the room.
     Upkeep(Key),
-}
-
-/// Returns a call as JSON, and the reason to report if it turns out to have had no effect.
-pub(super) type Try = Box<dyn FnOnce() -> (Value, String) + Send + Sync>;
-
-pub(super) enum Stage {
-    /// The effect waits for the commit of the state that lists it.
-    Uncommitted,
-    Running(Ticket),
-    /// The outcome is not recorded yet. `pause` is the last backoff, and `tried` the last call since the room was listed.
-    Finished {
-        outcome: EffectOutcome,
-        pause: Option<Duration>,
-        tried: Option<Try>,
-    },
-}
-
-pub(super) struct OpenEffect<M> {
-    pub(super) effect: Effect<M>,
-    pub(super) stage: Stage,
 }
 
 /// A kind of call that is repeated until it changes the state, with its rate limit and backoff.
@@ -75,14 +56,6 @@ impl Repeated {
     }
 }
 
-fn no_effect(tried: Try, asker: &str) -> String {
-    let (call, why) = tried();
-    let mut call = call.to_string();
-    call.truncate(call.floor_char_boundary(400));
-    one_line(&format!("the call {call} that `{asker}` asks for had no effect, and is retried later: {why}"))
-        .into_owned()
-}
-
 /// When a room next needs the leader, and why a call is delayed.
 #[derive(Default, PartialEq, Eq)]
 pub(super) struct Schedule {
@@ -93,14 +66,13 @@ pub(super) struct Schedule {
     pub(super) awaits_elapsed: bool,
     pub(super) problem: Option<String>,
     pub(super) is_wake_failing: bool,
+    pub(super) is_presence_failing: bool,
 }
 
 pub(super) struct Plan<M> {
     wake: Result<Option<Wake<M>>, Failure>,
     pub(super) timer: Repeated,
-    pub(super) effects: BTreeMap<Arc<str>, OpenEffect<M>>,
-    /// The finished effects, by the time at which their outcome may be recorded.
-    pub(super) outcomes: BTreeSet<(Instant, Arc<str>)>,
+    pub(super) effects: OpenEffects<M>,
     pub(super) presence: Option<Presence<M>>,
     /// The users who have arrived and left since the state recorded them.
     pub(super) moved: (Vec<String>, Vec<String>),
@@ -110,19 +82,17 @@ pub(super) struct Plan<M> {
     pub(super) is_listed: bool,
     /// The earliest time for the next listing, if the last one was long.
     pub(super) list_at: Option<Instant>,
-    /// Why the last listing failed, or why an outcome could not be recorded.
+    /// Why `present` or `ended` failed in the last listing.
     pub(super) list_problem: Option<String>,
-    pub(super) outcome_problem: Option<String>,
     pub(super) schedule: Schedule,
 }
 
-impl<M> Default for Plan<M> {
-    fn default() -> Self {
+impl<M: Payload + Clone> Plan<M> {
+    pub(super) fn new(effects: OpenEffects<M>) -> Self {
         Plan {
             wake: Ok(None),
             timer: Repeated::default(),
-            effects: BTreeMap::new(),
-            outcomes: BTreeSet::new(),
+            effects,
             presence: None,
             moved: Default::default(),
             is_ended: false,
@@ -130,13 +100,10 @@ impl<M> Default for Plan<M> {
             is_listed: false,
             list_at: None,
             list_problem: None,
-            outcome_problem: None,
             schedule: Schedule::default(),
         }
     }
-}
 
-impl<M: Payload + Clone> Plan<M> {
     /// Returns whether the state asks for nothing.
     pub(super) fn is_empty(&self) -> bool {
         let has_lists = !self.effects.is_empty() || self.presence.is_some() || self.list_problem.is_some();
@@ -150,46 +117,13 @@ impl<M: Payload + Clone> Plan<M> {
         }
     }
 
-    /// Replaces the open effects. Returns the ids of those that wait for a commit, and the tickets of those that were
-    /// closed or changed while they ran.
-    pub(super) fn set_effects(&mut self, listed: Vec<Effect<M>>, now: Instant) -> (Vec<Arc<str>>, Vec<Ticket>) {
-        let (mut before, mut new) = (std::mem::take(&mut self.effects), Vec::new());
-        for effect in listed {
-            if self.effects.contains_key(&effect.id) {
-                continue;
-            }
-            // An effect that has changed starts again, unless it has its outcome.
-            let continues = |OpenEffect { effect: old, stage }: &OpenEffect<M>| {
-                (&old.kind, &old.arguments, old.until) == (&effect.kind, &effect.arguments, effect.until)
-                    || matches!(stage, Stage::Finished { .. })
-            };
-            let kept = before.get(&effect.id).is_some_and(continues).then(|| before.remove(&effect.id)).flatten();
-            let mut stage = kept.map(|open| open.stage).unwrap_or_else(|| {
-                new.push(effect.id.clone());
-                Stage::Uncommitted
-            });
-            if let Stage::Finished { pause, tried, .. } = &mut stage
-                && let Some(tried) = tried.take()
-            {
-                self.outcome_problem = Some(no_effect(tried, "effects"));
-                self.outcomes.insert((now + *pause.insert(next_pause(*pause)), effect.id.clone()));
-            }
-            self.effects.insert(effect.id.clone(), OpenEffect { effect, stage });
-        }
-        if bugs::is(Bug::ClosedEffectRecorded) {
-            self.effects.extend(before.extract_if(.., |_, open| matches!(open.stage, Stage::Running(_))));
-        }
-        self.outcomes.retain(|(_, id)| !before.contains_key(id));
-        let is_stuck = |open: &OpenEffect<M>| matches!(open.stage, Stage::Finished { pause: Some(_), .. });
-        self.outcome_problem.take_if(|_| !self.effects.values().any(is_stuck));
-        let ticket = |open: OpenEffect<M>| if let Stage::Running(ticket) = open.stage { Some(ticket) } else { None };
-        (new, before.into_values().filter_map(ticket).collect())
-    }
-
-    /// Marks the lists as current, and sets the time for the next listing.
-    pub(super) fn end_listing(&mut self, now: Instant) {
-        let length = self.effects.len() + self.presence.as_ref().map_or(0, |presence| presence.users.len());
-        self.list_at = (length > SHORT_LIST).then(|| now + LIST_PAUSE * length as u32);
+    /// Marks the lists as current, and sets the time for the next listing. `effects` is the length of a whole list of
+    /// effects, or 0 if the container lists their changes.
+    pub(super) fn end_listing(&mut self, effects: usize, took: Duration, now: Instant) {
+        let length = effects + self.presence.as_ref().map_or(0, |presence| presence.users.len());
+        let for_length = (length > SHORT_LIST).then(|| LIST_PAUSE * length as u32);
+        let for_time = (took > SLOW_LIST || self.effects.has_more).then(|| took.max(SLOW_LIST) * SLOW_LIST_PAUSES);
+        self.list_at = for_length.max(for_time).map(|pause| now + pause);
         self.is_listed = true;
     }
 
@@ -223,7 +157,7 @@ impl<M: Payload + Clone> Plan<M> {
 
     pub(super) fn next_schedule(&mut self, now: Now, leaves_from: Instant) -> Schedule {
         let (mut schedule, instant) = (Schedule::default(), now.instant);
-        let mut times = vec![self.outcomes.first().map(|(at, _)| *at)];
+        let mut times = vec![self.effects.next_outcome()];
         match &self.wake {
             Ok(Some(wake)) => {
                 let remaining = wake.remaining(now.stamps.time_ms, now.stamps.elapsed);
@@ -252,7 +186,8 @@ impl<M: Payload + Clone> Plan<M> {
         times.push(upkeep.map(|_| instant + pause.unwrap_or_default()));
         times.push((!self.moved.1.is_empty() && instant < leaves_from).then_some(leaves_from));
         let why = why.filter(|why| *why != TOO_MANY);
-        let other = self.list_problem.as_deref().or(self.outcome_problem.as_deref()).or(why);
+        let other = self.list_problem.as_deref().or(why);
+        schedule.is_presence_failing = other.is_some();
         schedule.problem = schedule.problem.or_else(|| other.map(str::to_owned));
         schedule.awaits_elapsed |= !self.effects.is_empty();
         Schedule { at: times.into_iter().flatten().min(), ..schedule }

@@ -9,15 +9,18 @@ use std::time::Duration;
 
 use conflux_core::bugs::{self, Bug};
 use conflux_core::text::one_line;
-use conflux_core::{Agenda, Container, Effect, Failure, Payload, RoomName, Store, agendas, panics};
+use conflux_core::{Agenda, Container, Failure, Payload, RoomName, Store, agendas_since, panics};
 use serde_json::Value;
 use tokio::time::Instant;
 
-use crate::node::effect_call::EffectCall;
+use crate::base::usage::Usage;
 use crate::node::effects::{EffectRunner, Finished};
 use crate::node::presence::{Attendance, GRACE};
-use crate::node::propose::plan::{Job, Now, OpenEffect, Plan, Repeated, Schedule, Stage, Try};
-use crate::node::propose::timer_budget::key;
+use crate::node::propose::open_effects::{NewEffect, OpenEffects};
+use crate::node::propose::plan::{Job, Now, Plan, Repeated, Schedule};
+use crate::node::propose::shares::BATCH_TIME_MAX;
+use crate::node::propose::timer_budget::{Try, key};
+use crate::node::propose::timing::{self, HookTimes, SlowHooks};
 
 pub(super) type Room = Option<RoomName>;
 
@@ -47,15 +50,16 @@ pub(crate) struct Planner<M> {
     changed: BTreeSet<Room>,
     /// The changed rooms whose long lists are read later.
     deferred: BTreeSet<(Instant, Room)>,
-    /// New effects as they were first listed, each with the number of batches that must be applied before it runs, and
-    /// with its `until`.
-    uncommitted: VecDeque<(u64, EffectCall, Option<Duration>)>,
+    /// New effects, each with the number of batches that must be applied before it runs.
+    uncommitted: VecDeque<(u64, NewEffect)>,
     /// Indexes of the plans' [`Schedule`]s.
     by_instant: BTreeSet<(Instant, Room)>,
     by_wall_clock: BTreeSet<(u64, Room)>,
     with_problem: BTreeSet<Room>,
     awaiting_elapsed: usize,
     failing_wakes: usize,
+    failing_presences: usize,
+    slow_hooks: SlowHooks,
 }
 
 impl<M> Drop for Planner<M> {
@@ -85,6 +89,8 @@ impl<M: Payload + Clone> Planner<M> {
             with_problem: BTreeSet::new(),
             awaiting_elapsed: 0,
             failing_wakes: 0,
+            failing_presences: 0,
+            slow_hooks: SlowHooks::default(),
         }
     }
 
@@ -98,7 +104,7 @@ impl<M: Payload + Clone> Planner<M> {
         }
         for plan in self.plans.values_mut() {
             plan.list_at = None;
-            plan.effects.retain(|_, open| !matches!(open.stage, Stage::Uncommitted));
+            plan.effects.restart();
         }
         self.uncommitted.clear();
         self.deferred.clear();
@@ -107,6 +113,7 @@ impl<M: Payload + Clone> Planner<M> {
 
     /// Clears the backoffs and rate limits, because an upgrade may have fixed a failing call.
     pub(super) fn forget_backoffs(&mut self) {
+        self.slow_hooks = SlowHooks::default();
         for plan in self.plans.values_mut() {
             (plan.timer, plan.upkeep) = (Repeated::default(), Repeated::default());
         }
@@ -117,16 +124,20 @@ impl<M: Payload + Clone> Planner<M> {
         !self.plans.is_empty() || !self.unasked.is_empty() || !self.changed.is_empty()
     }
 
-    pub(super) fn has_long_lists(&self) -> bool {
-        self.plans.get(&None).is_some_and(|plan| plan.list_at.is_some())
-    }
-
     pub(super) fn awaits_elapsed(&self) -> bool {
         self.awaiting_elapsed > 0
     }
 
     pub(super) fn is_wake_failing(&self) -> bool {
         self.failing_wakes > 0
+    }
+
+    pub(super) fn is_presence_failing(&self) -> bool {
+        self.failing_presences > 0
+    }
+
+    pub(super) fn slow_hook(&self) -> Option<String> {
+        self.slow_hooks.problem()
     }
 
     pub(super) fn problem(&self) -> Option<String> {
@@ -171,12 +182,7 @@ impl<M: Payload + Clone> Planner<M> {
             }
         }
         for Finished { ticket, room, id, outcome } in self.effects.take_finished() {
-            let Some(plan) = self.plans.get_mut(&room) else { continue };
-            if let Some(OpenEffect { stage, .. }) = plan.effects.get_mut(&id)
-                && matches!(stage, Stage::Running(running) if *running == ticket)
-            {
-                *stage = Stage::Finished { outcome, pause: None, tried: None };
-                plan.outcomes.insert((now.instant, id));
+            if self.plans.get_mut(&room).is_some_and(|plan| plan.effects.finish(ticket, id, outcome, now.instant)) {
                 rooms.insert(room);
             }
         }
@@ -188,15 +194,15 @@ impl<M: Payload + Clone> Planner<M> {
     }
 
     /// Updates the plans of the changed rooms from `store`, which is the result of the first `batches` batches on this
-    /// working copy. Returns the number of rooms.
-    pub(super) fn ask<C: Container<Method = M>>(&mut self, store: &Store<C>, batches: u64, now: Now) -> usize {
+    /// working copy.
+    pub(super) fn ask<C: Container<Method = M>>(&mut self, store: &Store<C>, batches: u64, usage: &Usage, now: Now) {
         let (container, state) = (&**store.container(), &**store.state());
-        let (mut whole, mut timer_only, count) = (Vec::new(), Vec::new(), self.changed.len());
+        let (mut whole, mut timer_only, mut longest) = (Vec::new(), Vec::new(), HookTimes::default());
         for room in std::mem::take(&mut self.changed) {
             self.unasked.remove(&room);
             let list_at = self.plans.get(&room).and_then(|plan| plan.list_at).filter(|at| *at > now.instant);
             if container.rooms().zip(room.as_ref()).is_some_and(|(rooms, room)| !rooms.contains(state, room)) {
-                self.update(room, Agenda::default(), true, batches, now);
+                self.update(&room, Agenda::default(), Some(Duration::ZERO), batches, now);
             } else if let Some(at) = list_at {
                 self.deferred.insert((at, room.clone()));
                 timer_only.push(room);
@@ -206,10 +212,23 @@ impl<M: Payload + Clone> Planner<M> {
         }
         for (rooms, is_whole) in [(whole, true), (timer_only, false)].into_iter().filter(|(rooms, _)| !rooms.is_empty())
         {
-            let agendas = agendas(container, state, (&rooms, is_whole), store.stamps().elapsed);
+            let bookmarks = Vec::from_iter(rooms.iter().map(|room| self.plans.get(room)?.effects.bookmark.clone()));
+            let (agendas, laps) = timing::timed(BATCH_TIME_MAX, || {
+                agendas_since(container, state, (&rooms, is_whole), &bookmarks, store.stamps().elapsed)
+            });
+            let mut times = timing::by_room(&laps);
+            times.resize(agendas.len(), HookTimes::default());
+            usage.record(now.instant, |period| {
+                let named = rooms.iter().zip(&times).filter_map(|(room, times)| Some((room.as_ref()?, times)));
+                named.for_each(|(room, times)| period.rooms.add(room, times.iter().sum()));
+            });
             let mut rooms = rooms.into_iter();
-            for (agenda, room) in agendas.into_iter().zip(&mut rooms) {
-                self.update(room, agenda, is_whole, batches, now);
+            for ((agenda, times), room) in agendas.into_iter().zip(times).zip(&mut rooms) {
+                // The parts of a backlog are slow by their size, which the container cannot help.
+                if !agenda.listing.has_more {
+                    longest = std::array::from_fn(|hook| longest[hook].max(times[hook]));
+                }
+                self.update(&room, agenda, is_whole.then(|| times[1..].iter().sum()), batches, now);
             }
             // The container stopped after a slow room. The others must not delay calls, unless they are called.
             for room in rooms {
@@ -217,55 +236,49 @@ impl<M: Payload + Clone> Planner<M> {
                 self.unasked.insert(room);
             }
         }
-        count
+        self.slow_hooks.observe(longest);
     }
 
-    fn update(&mut self, room: Room, mut agenda: Agenda<M>, is_whole: bool, batches: u64, now: Now) {
+    /// Takes in a room's agenda. `listed_in` is the time that its lists took, or `None` if it has only the timer.
+    fn update(&mut self, room: &Room, mut agenda: Agenda<M>, listed_in: Option<Duration>, batches: u64, now: Now) {
         if room.is_none() {
             agenda.is_ended = Ok(false);
         }
-        if !self.plans.contains_key(&room) && agenda.is_empty() {
+        if !self.plans.contains_key(room) && agenda.is_empty() {
             return;
         }
-        let plan = self.plans.entry(room.clone()).or_default();
-        plan.set_wake(std::mem::replace(&mut agenda.wake, Ok(None)), now.instant);
+        let new_plan = || Plan::new(OpenEffects::new(self.effects.clone(), room.clone()));
+        let plan = self.plans.entry(room.clone()).or_insert_with(new_plan);
+        let Agenda { wake, effects, listing, presence, is_ended } = agenda;
+        plan.set_wake(wake, now.instant);
         plan.is_listed = false;
-        if is_whole {
-            plan.list_problem = agenda.failure().map(|failure| one_line(&failure.to_string()).into_owned());
-            // After a failure, the effects that are already known continue.
-            if let Ok(effects) = agenda.effects {
-                let (new, closed) = plan.set_effects(effects, now.instant);
-                closed.into_iter().for_each(|ticket| self.effects.cancel(ticket));
-                for id in new {
-                    let Effect { kind, arguments, until, .. } = &plan.effects[&id].effect;
-                    let (kind, arguments, room) = (kind.clone(), arguments.as_str().into(), room.clone());
-                    self.uncommitted.push_back((batches, EffectCall { id, kind, room, arguments, attempt: 0 }, *until));
-                }
-            }
-            plan.presence = agenda.presence.unwrap_or_default();
-            let moved = plan.presence.as_ref().map(|presence| self.attendance.differences(&room, &presence.users));
+        if let Some(took) = listed_in {
+            let failure = presence.as_ref().err().or(is_ended.as_ref().err());
+            plan.list_problem = failure.map(|failure| one_line(&failure.to_string()).into_owned());
+            let whole = effects.as_ref().ok().filter(|_| listing.bookmark.is_none());
+            let length = whole.map_or(0, |effects| effects.len() + listing.invalid.len());
+            let new = plan.effects.update(effects, listing, now.instant);
+            self.uncommitted.extend(new.into_iter().map(|new| (batches, new)));
+            plan.presence = presence.unwrap_or_default();
+            let moved = plan.presence.as_ref().map(|presence| self.attendance.differences(room, &presence.users));
             plan.moved = moved.unwrap_or_default();
-            plan.is_ended = agenda.is_ended.unwrap_or_default();
-            plan.end_listing(now.instant);
+            plan.is_ended = is_ended.unwrap_or_default();
+            plan.end_listing(length, took, now.instant + took);
+            self.deferred.extend(plan.list_at.filter(|_| plan.effects.has_more).map(|at| (at, room.clone())));
         }
-        self.reschedule(&room, now);
+        self.reschedule(room, now);
         // The single room keeps its plan, and with it the rate limit of its timers.
-        if room.is_some() && self.plans[&room].is_empty() {
-            self.plans.remove(&room);
+        if room.is_some() && self.plans[room].is_empty() {
+            self.plans.remove(room);
         }
     }
 
     /// Runs the effects that were listed by a committed state. `applied` counts this working copy's applied batches.
     pub(super) fn start_effects(&mut self, applied: u64, now: Now) {
-        let is_committed = |(batches, ..): &mut (u64, _, _)| *batches <= applied || bugs::is(Bug::EffectBeforeCommit);
-        while let Some((_, call, until)) = self.uncommitted.pop_front_if(is_committed) {
-            let open = self.plans.get_mut(&call.room).and_then(|plan| plan.effects.get_mut(&call.id));
-            // An effect that has changed since then is queued again, for a later commit.
-            if let Some(OpenEffect { effect, stage: stage @ Stage::Uncommitted }) = open
-                && (&effect.kind, &*effect.arguments, effect.until) == (&call.kind, &*call.arguments, until)
-            {
-                let until = until.map(|until| now.instant + until.saturating_sub(now.stamps.elapsed));
-                *stage = Stage::Running(self.effects.add(call, until));
+        let is_committed = |(batches, _): &mut (u64, _)| *batches <= applied || bugs::is(Bug::EffectBeforeCommit);
+        while let Some((_, new)) = self.uncommitted.pop_front_if(is_committed) {
+            if let Some(plan) = self.plans.get_mut(&new.0.room) {
+                plan.effects.start(new, now.stamps.elapsed, now.instant);
             }
         }
     }
@@ -295,6 +308,8 @@ impl<M: Payload + Clone> Planner<M> {
         self.awaiting_elapsed =
             self.awaiting_elapsed + usize::from(new.awaits_elapsed) - usize::from(old.awaits_elapsed);
         self.failing_wakes = self.failing_wakes + usize::from(new.is_wake_failing) - usize::from(old.is_wake_failing);
+        self.failing_presences =
+            self.failing_presences + usize::from(new.is_presence_failing) - usize::from(old.is_presence_failing);
         *old = new;
     }
 
@@ -322,26 +337,29 @@ impl<M: Payload + Clone> Planner<M> {
     }
 
     /// Returns up to `most` due calls for one batch, first those of the `urgent` rooms. A room makes either one call, or
-    /// several that record outcomes, so each call meets the state that asked for it.
+    /// several that record outcomes, so each call meets the state that asked for it. `allowance` limits those.
     pub(super) fn take_due<C: Container<Method = M>>(
         &mut self,
         store: &Store<C>,
         urgent: &[Room],
         now: Now,
         most: usize,
+        allowance: &dyn Fn(&RoomName) -> usize,
     ) -> Vec<OwnCall<M>> {
         let by_instant = self.by_instant.iter().take_while(|(at, _)| *at <= now.instant).map(|(_, room)| room);
         let by_wall_clock = self.by_wall_clock.iter().take_while(|(at, _)| *at <= now.stamps.time_ms);
         let due = by_wall_clock.map(|(_, room)| room).take(most).chain(by_instant.take(most));
         let mut seen = BTreeSet::new();
         let rooms: Vec<Room> = urgent.iter().chain(due).filter(|room| seen.insert(*room)).cloned().collect();
-        let mut calls = Vec::new();
-        for room in rooms {
+        let (mut calls, count) = (Vec::new(), rooms.len());
+        for (nth, room) in rooms.into_iter().enumerate() {
             let free = most.saturating_sub(calls.len());
             if free == 0 {
                 break;
             }
-            for (job, method) in self.calls_of(store, &room, now, free) {
+            // Leave an equal share for each of the rooms that follow.
+            let share = free.div_ceil(count - nth).min(room.as_ref().map_or(free, allowance));
+            for (job, method) in self.calls_of(store, &room, now, share) {
                 match method {
                     Ok(method) => calls.push(OwnCall { room: room.clone(), job, method }),
                     Err(failure) => {
@@ -365,23 +383,11 @@ impl<M: Payload + Clone> Planner<M> {
         if let Some(wake) = plan.due_timer(now) {
             return vec![(Job::Timer(key(wake)), Ok(wake.method.clone()))];
         }
-        let outcome = |(_, id): &(Instant, Arc<str>)| match plan.effects.get(id)? {
-            OpenEffect { effect, stage: Stage::Finished { outcome, .. } } => Some((
-                Job::Outcome(id.clone()),
-                panics::caught("building the call", || (effect.method)(outcome.clone())),
-            )),
-            _ => None,
-        };
         // Presence goes first, because outcomes may never run out.
         let upkeep = plan.wanted_upkeep(now.instant, self.leaves_from);
         let Some(key) = upkeep.filter(|key| plan.upkeep.waking.waits(*key, now.instant).is_none()) else {
-            return plan
-                .outcomes
-                .iter()
-                .take_while(|(at, _)| *at <= now.instant)
-                .take(most)
-                .filter_map(outcome)
-                .collect();
+            let outcomes = plan.effects.due_outcomes(now.instant).take(most);
+            return outcomes.map(|(id, method)| (Job::Outcome(id), method)).collect();
         };
         let method = match store.container().rooms().zip(room.as_ref()).filter(|_| plan.wants_removal()) {
             Some((rooms, room)) => Some(Ok(rooms.removal(room))),
@@ -408,14 +414,7 @@ impl<M: Payload + Clone> Planner<M> {
                 plan.upkeep.waking.spend(now);
                 plan.upkeep.tried = Some((key, tried));
             }
-            Job::Outcome(id) => {
-                // Calls are taken from the front, in order.
-                plan.outcomes.extract_if(.., |(_, ready)| *ready == id).next();
-                if let Some(Stage::Finished { tried: last, .. }) = plan.effects.get_mut(&id).map(|open| &mut open.stage)
-                {
-                    *last = Some(tried);
-                }
-            }
+            Job::Outcome(id) => plan.effects.record_try(id, tried),
         }
         plan.is_listed = false;
         self.changed.insert(room);

@@ -1,11 +1,15 @@
 //! Protects the cluster from users' calls that the leader should not run: those of an address that blocks it, those in a
-//! room that is too large, and those that would create too many rooms.
+//! room that is too large, and those that would create too many rooms. Users can cause `room` effects, so the
+//! limits of rooms apply to those calls, too.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use conflux_core::fork::UserCalls;
-use conflux_core::{Batch, Container, Failure, Record, Refusal, Request, RoomName, Store, Verdict, hints};
+use conflux_core::{
+    Batch, CallNumber, Container, Failure, Payload, Record, Refusal, Request, RoomName, SessionKey, Store, Verdict,
+    hints, panics,
+};
 use tokio::time::Instant;
 
 use crate::node::handle::Options;
@@ -24,6 +28,10 @@ const FAILURE_PAUSE: Duration = Duration::from_millis(10);
 const MEASURE_TIME: Duration = Duration::from_millis(2);
 const MEASURE_PAUSE: Duration = Duration::from_millis(100);
 
+/// Once `room` effects have brought this fraction of its limit into a room, it is measured before it gets more. Unlike
+/// users' calls, they have no rate limit.
+const UNMEASURED_FRACTION: usize = 8;
+
 pub(crate) struct Screen {
     rooms_max: usize,
     room_bytes_max: usize,
@@ -32,6 +40,8 @@ pub(crate) struct Screen {
     too_large: BTreeSet<RoomName>,
     /// The rooms that have changed since they were measured: in order, and as a set.
     unmeasured: (VecDeque<RoomName>, BTreeSet<RoomName>),
+    /// The bytes of the calls that `room` effects have made in each room since it was measured.
+    received: BTreeMap<RoomName, usize>,
     measure_at: Instant,
     fail_at: Instant,
 }
@@ -44,50 +54,77 @@ impl Screen {
             penalties: BTreeMap::new(),
             too_large: BTreeSet::new(),
             unmeasured: Default::default(),
+            received: BTreeMap::new(),
             measure_at: Instant::now(),
             fail_at: Instant::now(),
         }
     }
 
-    /// Sets the refusal of each user's call among `requests` that must not run.
-    pub(super) fn refuse<C: Container>(&mut self, store: &Store<C>, requests: &[Request<C>], users: &mut UserCalls) {
-        let (rooms, now) = (store.container().rooms(), Instant::now());
+    /// Sets the refusal of each call among `requests` that must not run. Returns the calls of `room` effects that must be
+    /// sent again.
+    pub(super) fn refuse<C: Container>(
+        &mut self,
+        store: &Store<C>,
+        requests: &[Request<C>],
+        users: &mut UserCalls,
+    ) -> Vec<(SessionKey, CallNumber)> {
+        let (rooms, now, mut postponed) = (store.container().rooms(), Instant::now(), Vec::new());
         self.penalties.retain(|_, until| *until > now);
         // Each call creates at most one room.
         let is_nearly_full = rooms.is_some_and(|rooms| rooms.count(store.state()) + requests.len() > self.rooms_max);
-        if users.is_empty() || (self.penalties.is_empty() && self.too_large.is_empty() && !is_nearly_full) {
-            return;
+        let is_clear = self.penalties.is_empty() && self.too_large.is_empty() && !is_nearly_full;
+        if users.values().all(|user| is_clear && !user.is_room_effect()) {
+            return postponed;
         }
-        let mut created = BTreeSet::new();
+        let (mut created, mut called, mut bytes) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
         for request in requests {
             let Request::Call { session, number, method, .. } = request else { continue };
-            let user = users.get_mut(&(*session, *number)).filter(|user| user.requester.caller().is_some());
-            let Some(user) = user else { continue };
-            if self.penalties.contains_key(&user.source) {
+            let Some(user) = users.get_mut(&(*session, *number)) else { continue };
+            let is_effect = user.is_room_effect();
+            if !is_effect && user.requester.caller().is_none() {
+                continue;
+            }
+            if user.oldest_open.is_some() && self.penalties.contains_key(&user.source) {
                 user.refusal = Some(Refusal::Later);
                 continue;
             }
             let Some((rooms, room)) = rooms.and_then(|rooms| Some((rooms, rooms.room_of_method(method)?))) else {
                 continue;
             };
-            let message = if rooms.contains(store.state(), room) || created.contains(room) {
-                if !self.too_large.contains(room) {
-                    continue;
-                }
-                room_too_large(room, self.room_bytes_max)
-            } else if rooms.count(store.state()) + created.len() < self.rooms_max {
-                created.insert(room);
-                continue;
+            if is_effect && called.insert(room) && self.must_measure(room) {
+                self.measure_room(store, room, &mut bytes);
+            }
+            let is_new = !rooms.contains(store.state(), room) && !created.contains(room);
+            let message = if is_new && rooms.count(store.state()) + created.len() >= self.rooms_max {
+                Some(too_many_rooms(self.rooms_max))
             } else {
-                too_many_rooms(self.rooms_max)
+                (!is_new && self.too_large.contains(room)).then(|| room_too_large(room, self.room_bytes_max))
             };
-            user.refusal = Some(if user.oldest_open.is_some() && now < self.fail_at {
-                Refusal::Later
-            } else {
-                self.fail_at = now + FAILURE_PAUSE;
-                Refusal::Failed(Failure { message, at: None })
-            });
+            user.refusal = match message {
+                Some(_) if (user.oldest_open.is_some() || is_effect) && now < self.fail_at => Some(Refusal::Later),
+                Some(message) => {
+                    self.fail_at = now + FAILURE_PAUSE;
+                    Some(Refusal::Failed(Failure { message, at: None }))
+                }
+                None => (is_effect && self.must_measure(room)).then_some(Refusal::Later),
+            };
+            match user.refusal {
+                Some(Refusal::Later) if is_effect => postponed.push((*session, *number)),
+                Some(_) => {}
+                None => created.extend(is_new.then_some(room)),
+            }
+            if is_effect && user.refusal.is_none() {
+                bytes.clear();
+                let _ = panics::caught("writing it", || method.encode(&mut bytes));
+                *self.received.entry(room.clone()).or_default() += bytes.len();
+                self.touch(room);
+            }
         }
+        postponed
+    }
+
+    fn must_measure(&self, room: &RoomName) -> bool {
+        self.received.get(room).is_some_and(|bytes| *bytes > self.room_bytes_max / UNMEASURED_FRACTION)
     }
 
     pub(super) fn problem(&self) -> Option<String> {
@@ -105,7 +142,9 @@ impl Screen {
             Record::Call { session, number, .. } => Some((*session, *number)),
             _ => None,
         });
-        if let Some(user) = last.and_then(|call| users.get(&call)).filter(|user| user.source != 0) {
+        if let Some(user) =
+            last.and_then(|call| users.get(&call)).filter(|user| user.oldest_open.is_some() && user.source != 0)
+        {
             self.penalties.insert(user.source, Instant::now() + took * PENALTY);
         }
     }
@@ -125,24 +164,27 @@ impl Screen {
 
     /// Measures the rooms that changed longest ago.
     pub(super) fn measure<C: Container>(&mut self, store: &Store<C>) {
-        let Some(rooms) = store.container().rooms() else { return };
         let (mut text, begun) = (Vec::new(), Instant::now());
         while begun.elapsed() < MEASURE_TIME
             && let Some(room) = self.unmeasured.0.pop_front()
         {
             self.unmeasured.1.remove(&room);
-            text.clear();
-            if rooms.contains(store.state(), &room) {
-                // A state that is not JSON counts up to the place where writing fails.
-                let _ =
-                    conflux_core::panics::caught("writing it", || rooms.write_room(store.state(), &room, &mut text));
-            }
-            if text.len() > self.room_bytes_max {
-                self.too_large.insert(room);
-            } else {
-                self.too_large.remove(&room);
-            }
+            self.measure_room(store, &room, &mut text);
         }
         self.measure_at = Instant::now() + MEASURE_PAUSE;
+    }
+
+    fn measure_room<C: Container>(&mut self, store: &Store<C>, room: &RoomName, text: &mut Vec<u8>) {
+        self.received.remove(room);
+        text.clear();
+        if let Some(rooms) = store.container().rooms().filter(|rooms| rooms.contains(store.state(), room)) {
+            // A state that is not JSON counts up to the place where writing fails.
+            let _ = panics::caught("writing it", || rooms.write_room(store.state(), room, text));
+        }
+        if text.len() > self.room_bytes_max {
+            self.too_large.insert(room.clone());
+        } else {
+            self.too_large.remove(room);
+        }
     }
 }

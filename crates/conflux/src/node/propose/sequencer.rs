@@ -24,6 +24,7 @@ use crate::node::propose::Proposer;
 use crate::node::propose::leadership::{Leadership, QUICK_COMMIT};
 use crate::node::propose::planner::Planner;
 use crate::node::propose::screen::Screen;
+use crate::node::propose::shares::Shares;
 use crate::node::propose::timer_budget::TICK;
 use crate::raft::{Proposed, View, Watcher};
 use crate::replica::local::Local;
@@ -61,7 +62,7 @@ enum End {
 }
 
 /// The number of a term as the leader, and the state that lasts for all of it.
-type Term<M> = (u64, (Planner<M>, Screen));
+type Term<M> = (u64, (Planner<M>, Screen, Shares));
 
 pub(crate) struct Sequencer<C: Container> {
     pub(crate) proposer: Arc<Proposer>,
@@ -82,6 +83,7 @@ impl<C: Container> Sequencer<C> {
             let Some(term) = leading else {
                 self.proposer.waking_notice.say(None);
                 self.proposer.is_wake_failing.store(false, Ordering::Relaxed);
+                self.proposer.is_presence_failing.store(false, Ordering::Relaxed);
                 if watcher.changed().await.is_err() {
                     return Ok(());
                 }
@@ -137,7 +139,7 @@ impl<C: Container> Sequencer<C> {
         let Proposer { node, effects, attendance, .. } = &*self.proposer;
         let (_, lasting) = led.get_or_insert_with(|| {
             let planner = Planner::new(effects.clone(), attendance.clone(), node.published.news_now().generation);
-            (term, (planner, Screen::new(&node.options)))
+            (term, (planner, Screen::new(&node.options), Shares::default()))
         });
         let mut leadership =
             Leadership::new(&self.proposer, &self.local, &self.calls, term, self.compare_after(), lasting);
@@ -336,28 +338,43 @@ impl<C: Container> Leadership<'_, C> {
                 self.proposer.node.engine.view().voters.into_iter().map(|voter| voter.name).collect();
             requests.extend(changes.into_iter().map(|change| Request::Roster { change, voters: voters.clone() }));
         }
+        if self.are_remote_first {
+            self.gather_remote(&mut requests).await?;
+            self.gather_local(&mut requests).await?;
+        } else {
+            self.gather_local(&mut requests).await?;
+            self.gather_remote(&mut requests).await?;
+        }
+        Ok(requests)
+    }
+
+    async fn gather_local(&mut self, requests: &mut Vec<Request<C>>) -> Result<(), Stop> {
         // Read the time before taking calls. If the store advanced in between, the session could have opened and
         // expired.
         let as_of = self.local.published.news_now().elapsed;
-        if let Some(calls) = self.calls.take_local(self.batch_calls_max, as_of, self.proposer.node.cluster()) {
-            match self.session(&calls.session, calls.open).await? {
-                Some(key) => {
-                    if let Some(next) = self.next_of(key, &calls, &requests) {
-                        self.take(key, next, calls, &mut requests, Some);
-                    }
+        let most = self.gather_max().saturating_sub(requests.len()).max(1);
+        let Some(calls) = self.calls.take_local(most, as_of, self.proposer.node.cluster()) else { return Ok(()) };
+        match self.session(&calls.session, calls.open).await? {
+            Some(key) => {
+                if let Some(next) = self.next_of(key, &calls, requests) {
+                    self.take(key, next, calls, requests, Some);
                 }
-                None => self.parked = true,
             }
+            None => self.parked = true,
         }
-        while requests.len() < self.batch_calls_max {
+        Ok(())
+    }
+
+    async fn gather_remote(&mut self, requests: &mut Vec<Request<C>>) -> Result<(), Stop> {
+        while requests.len() < self.gather_max() {
             let Some((calls, bytes)) = self.proposer.mailbox.inbound.pop() else { break };
             if let Some(key) = self.session(&calls.session, calls.open).await?
-                && let Some(rest) = self.receive(key, calls, &mut requests)
+                && let Some(rest) = self.receive(key, calls, requests)
             {
                 self.proposer.mailbox.inbound.put_back(rest, bytes);
             }
         }
-        Ok(requests)
+        Ok(())
     }
 
     /// Returns the key of the session that numbers a node's calls. If the session is not open and the sender asked to
@@ -426,8 +443,8 @@ impl<C: Container> Leadership<'_, C> {
         if calls.first < next {
             self.tell_decided(key, &calls);
         }
-        let room = self.batch_calls_max.saturating_sub(requests.len());
-        let end = CallNumber(next.0 + room as u64);
+        let free = self.gather_max().saturating_sub(requests.len());
+        let end = CallNumber(next.0 + free as u64);
         let fit = (end.0 - calls.first.0) as usize;
         let rest = (calls.calls.len() > fit).then(|| {
             let (session, open, floor) = (calls.session.clone(), calls.open, calls.floor);

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use conflux_core::text::one_line;
 use conflux_core::{Digest, Payload, Wake};
+use serde_json::Value;
 use tokio::time::Instant;
 
 /// The first backoff after a call that made no progress. It doubles each time, up to `PAUSE_MAX`.
@@ -27,6 +29,18 @@ pub(crate) type Key = (Duration, Option<Digest>);
 
 pub(crate) fn key<M: Payload>(wake: &Wake<M>) -> Key {
     (wake.at, wake.method.digest().ok())
+}
+
+/// Returns a call as JSON, and the reason to report if it turns out to have had no effect.
+pub(super) type Try = Box<dyn FnOnce() -> (Value, String) + Send + Sync>;
+
+/// Describes a call that the container's function `asker` still asks for after it was decided.
+pub(super) fn no_effect(tried: Try, asker: &str) -> String {
+    let (call, why) = tried();
+    let mut call = call.to_string();
+    call.truncate(call.floor_char_boundary(400));
+    one_line(&format!("the call {call} that `{asker}` asks for had no effect, and is retried later: {why}"))
+        .into_owned()
 }
 
 /// Returns the backoff that follows `last`.

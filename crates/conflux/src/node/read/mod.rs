@@ -102,6 +102,14 @@ impl Reader {
         reached
     }
 
+    /// Like [`read_barrier`](Self::read_barrier), but does not wait for the state while this node converts it for an upgrade.
+    pub(crate) async fn confirms_leader(&self, patience: Duration) -> bool {
+        if self.node.published.watchdog.is_converting() {
+            return matches!(timeout(patience, self.reads.join()).await, Ok(Ok(_)));
+        }
+        self.read_barrier(patience).await.is_ok()
+    }
+
     async fn reach_read_index(&self, patience: Duration, deadline: Instant) -> Result<(), ReadError> {
         let index = match timeout_at(deadline, self.reads.join()).await {
             Ok(Ok(index)) => index,

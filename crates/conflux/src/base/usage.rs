@@ -1,0 +1,135 @@
+//! Finds the rooms, methods and views that took the most time recently.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use smol_str::SmolStr;
+use tokio::time::Instant;
+
+/// Times are summed in periods of this length. A report covers the current period and the one before it.
+const PERIOD: Duration = Duration::from_secs(5);
+
+/// A table that reaches this many names drops the half with the least time.
+const NAMES_MAX: usize = 512;
+
+const REPORTED_MAX: usize = 5;
+
+/// The rooms, methods and views on which a node spent the most time in the last five to ten seconds. Each list has at most
+/// five entries, the busiest first.
+#[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct Busiest {
+    /// By the time of their methods, reducers and views, and of the functions that list their timers, effects and users.
+    pub rooms: Vec<Busy>,
+    /// Each includes the reducer for its action. Only the leader runs methods.
+    pub methods: Vec<Busy>,
+    /// The views that ran for this node's pages.
+    pub views: Vec<Busy>,
+}
+
+/// A room, method or view, and the time that it took.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct Busy {
+    /// Its name.
+    pub name: String,
+    /// Its share of the elapsed time. 1 equals one processor.
+    pub share: f64,
+}
+
+/// The time that each name took.
+#[derive(Default)]
+pub(crate) struct Times(BTreeMap<SmolStr, Duration>);
+
+impl Times {
+    pub(crate) fn add(&mut self, name: &str, time: Duration) {
+        if let Some(sum) = self.0.get_mut(name) {
+            *sum += time;
+            return;
+        }
+        if self.0.len() >= NAMES_MAX {
+            let mut sums = Vec::from_iter(self.0.values().copied());
+            let median = *sums.select_nth_unstable(NAMES_MAX / 2).1;
+            self.0.retain(|_, sum| *sum > median);
+        }
+        self.0.insert(name.into(), time);
+    }
+}
+
+/// The times of one period.
+#[derive(Default)]
+pub(crate) struct Period {
+    pub(crate) rooms: Times,
+    pub(crate) methods: Times,
+    pub(crate) views: Times,
+}
+
+/// The start of the current period, that period, and the one before it unless the node is younger.
+type Periods = (Instant, Period, Option<Period>);
+
+pub(crate) struct Usage(Mutex<Periods>);
+
+impl Default for Usage {
+    fn default() -> Self {
+        Usage(Mutex::new((Instant::now(), Period::default(), None)))
+    }
+}
+
+impl Usage {
+    fn periods(&self, now: Instant) -> MutexGuard<'_, Periods> {
+        let mut guard = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let (begun, current, previous) = &mut *guard;
+        let age = now.saturating_duration_since(*begun);
+        if age >= 2 * PERIOD {
+            *guard = (now, Period::default(), Some(Period::default()));
+        } else if age >= PERIOD {
+            *begun += PERIOD;
+            *previous = Some(std::mem::take(current));
+        }
+        guard
+    }
+
+    pub(crate) fn record(&self, now: Instant, add: impl FnOnce(&mut Period)) {
+        add(&mut self.periods(now).1);
+    }
+
+    pub(crate) fn busiest(&self, now: Instant) -> Busiest {
+        let (begun, current, previous) = &*self.periods(now);
+        let elapsed = now.saturating_duration_since(*begun) + previous.as_ref().map_or(Duration::ZERO, |_| PERIOD);
+        let list = |times: fn(&Period) -> &Times| {
+            let mut sums: BTreeMap<&str, Duration> = BTreeMap::new();
+            for (name, time) in previous.iter().chain([current]).flat_map(|period| &times(period).0) {
+                *sums.entry(name).or_default() += *time;
+            }
+            let mut sums = Vec::from_iter(sums.into_iter().filter(|(_, time)| !time.is_zero()));
+            sums.sort_by_key(|(_, time)| std::cmp::Reverse(*time));
+            let busy = |(name, time): (&str, Duration)| Busy {
+                name: name.into(),
+                share: time.div_duration_f64(elapsed.max(Duration::from_secs(1))),
+            };
+            sums.into_iter().take(REPORTED_MAX).map(busy).collect()
+        };
+        Busiest { rooms: list(|it| &it.rooms), methods: list(|it| &it.methods), views: list(|it| &it.views) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_busy_room_is_found_among_many_and_then_forgotten() {
+        let (usage, begun) = (Usage::default(), Instant::now());
+        for ms in 0..8000 {
+            usage.record(begun + Duration::from_millis(ms), |period| {
+                period.rooms.add("busy", Duration::from_micros(500));
+                period.rooms.add(&format!("room {ms}"), Duration::from_micros(20));
+            });
+        }
+        let rooms = usage.busiest(begun + Duration::from_secs(8)).rooms;
+        assert_eq!((rooms.len(), &*rooms[0].name), (REPORTED_MAX, "busy"));
+        assert!((rooms[0].share - 0.5).abs() < 1e-9, "{rooms:?}");
+        assert_eq!(usage.busiest(begun + Duration::from_secs(15)), Busiest::default());
+    }
+}

@@ -1,0 +1,232 @@
+//! The leader's record of one room's open effects. It follows the state by changes, if the container can list those.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use conflux_core::bugs::{self, Bug};
+use conflux_core::text::one_line;
+use conflux_core::{Bookmark, Effect, EffectOutcome, Failure, InvalidEffect, Listing, RoomName, panics};
+use tokio::time::Instant;
+
+use crate::node::effect_call::EffectCall;
+use crate::node::effects::{EffectRunner, Ticket};
+use crate::node::propose::timer_budget::{Try, next_pause, no_effect};
+
+/// The kind under which the metrics count an effect without a valid kind, and a list of effects that cannot be read.
+const UNKNOWN_KIND: &str = "(unknown)";
+
+enum Stage {
+    /// The effect waits for the commit of the state that lists it.
+    Uncommitted,
+    Running(Ticket),
+    /// The outcome may be recorded `at` that time. `pause` is the last backoff.
+    Finished {
+        outcome: EffectOutcome,
+        at: Instant,
+        pause: Option<Duration>,
+    },
+}
+
+struct OpenEffect<M> {
+    /// `None` if the effect is invalid.
+    valid: Option<(Effect<M>, Stage)>,
+    /// The runner's entry that reports the effect as stuck, because it is invalid or its outcome cannot be recorded.
+    stuck: Option<Ticket>,
+    /// The value of `OpenEffects::pass` when the effect was last listed.
+    pass: u64,
+}
+
+/// A new effect as it was first listed, with its `until`.
+pub(super) type NewEffect = (EffectCall, Option<Duration>);
+
+pub(super) struct OpenEffects<M> {
+    runner: Arc<EffectRunner>,
+    room: Option<RoomName>,
+    open: BTreeMap<Arc<str>, OpenEffect<M>>,
+    /// The finished effects, by the time at which their outcome may be recorded.
+    outcomes: BTreeSet<(Instant, Arc<str>)>,
+    /// The calls that should have closed an effect since the last complete listing.
+    tried: Vec<(Arc<str>, Try)>,
+    /// Counts the listings that start from the beginning. One may arrive in parts.
+    pass: u64,
+    /// Whether effects of an earlier pass may remain. They are closed once the last part has arrived.
+    is_sweep_due: bool,
+    pub(super) bookmark: Option<Bookmark>,
+    /// Whether the container has further parts to list.
+    pub(super) has_more: bool,
+    /// The runner's entry that reports a failure of the container's `effects`.
+    failure: Option<Ticket>,
+}
+
+impl<M> OpenEffects<M> {
+    pub(super) fn new(runner: Arc<EffectRunner>, room: Option<RoomName>) -> Self {
+        OpenEffects {
+            runner,
+            room,
+            open: BTreeMap::new(),
+            outcomes: BTreeSet::new(),
+            tried: Vec::new(),
+            pass: 0,
+            is_sweep_due: false,
+            bookmark: None,
+            has_more: false,
+            failure: None,
+        }
+    }
+
+    /// Returns whether the state is known to have no open effects.
+    pub(super) fn is_empty(&self) -> bool {
+        self.open.is_empty() && !self.has_more && self.failure.is_none()
+    }
+
+    /// Starts on a new working copy of the state, which may lack the effects that were not committed.
+    pub(super) fn restart(&mut self) {
+        self.bookmark = None;
+        self.open.retain(|_, open| !matches!(open.valid, Some((_, Stage::Uncommitted))));
+    }
+
+    fn call(&self, id: &Arc<str>, kind: &Arc<str>, arguments: &str) -> EffectCall {
+        EffectCall {
+            id: id.clone(),
+            kind: kind.clone(),
+            room: self.room.clone(),
+            arguments: arguments.into(),
+            attempt: 0,
+        }
+    }
+
+    fn report(&self, id: &Arc<str>, kind: Option<Arc<str>>, why: &str) -> Ticket {
+        let why = self.room.as_ref().map_or_else(|| why.to_owned(), |room| format!("room {room:?}: {why}"));
+        self.runner.block(self.call(id, &kind.unwrap_or_else(|| UNKNOWN_KIND.into()), ""), one_line(&why).into_owned())
+    }
+
+    fn close(&mut self, id: &Arc<str>) {
+        let is_running = |open: &OpenEffect<M>| matches!(open.valid, Some((_, Stage::Running(_))));
+        if bugs::is(Bug::ClosedEffectRecorded) && self.open.get(id).is_some_and(is_running) {
+            return;
+        }
+        let Some(OpenEffect { valid, stuck, .. }) = self.open.remove(id) else { return };
+        stuck.into_iter().for_each(|ticket| self.runner.cancel(ticket));
+        match valid {
+            Some((_, Stage::Running(ticket))) => self.runner.cancel(ticket),
+            Some((_, Stage::Finished { at, .. })) => drop(self.outcomes.remove(&(at, id.clone()))),
+            _ => {}
+        }
+    }
+
+    /// Takes in a listing, and returns the effects that wait for a commit. After a failure, the known effects continue.
+    pub(super) fn update(
+        &mut self,
+        effects: Result<Vec<Effect<M>>, Failure>,
+        Listing { invalid, closed, is_changes, has_more, bookmark }: Listing,
+        now: Instant,
+    ) -> Vec<NewEffect> {
+        self.failure.take().into_iter().for_each(|ticket| self.runner.cancel(ticket));
+        let effects = match effects {
+            Ok(effects) => effects,
+            Err(failure) => {
+                self.failure = Some(self.report(&"".into(), None, &failure.to_string()));
+                self.has_more = false;
+                self.retry_outcomes(now);
+                return Vec::new();
+            }
+        };
+        (self.bookmark, self.has_more) = (bookmark, has_more);
+        if !is_changes {
+            (self.pass, self.is_sweep_due) = (self.pass + 1, true);
+        }
+        closed.iter().for_each(|id| self.close(id));
+        let new = effects.into_iter().filter_map(|effect| self.set(effect, is_changes)).collect();
+        for InvalidEffect { id, kind, failure } in invalid {
+            self.close(&id);
+            let stuck = Some(self.report(&id, kind, &failure.to_string()));
+            self.open.insert(id, OpenEffect { valid: None, stuck, pass: self.pass });
+        }
+        if !has_more {
+            if std::mem::take(&mut self.is_sweep_due) {
+                let unlisted = self.open.iter().filter(|(_, open)| open.pass != self.pass);
+                Vec::from_iter(unlisted.map(|(id, _)| id.clone())).iter().for_each(|id| self.close(id));
+            }
+            self.retry_outcomes(now);
+        }
+        new
+    }
+
+    /// Adds or replaces an effect. One that has changed starts again, unless it has its outcome.
+    fn set(&mut self, effect: Effect<M>, is_change: bool) -> Option<NewEffect> {
+        match self.open.get_mut(&effect.id) {
+            // The first of two effects with one id counts.
+            Some(open) if open.pass == self.pass && !is_change => return None,
+            Some(OpenEffect { valid: Some((old, stage)), pass, .. })
+                if (&old.kind, &old.arguments, old.until) == (&effect.kind, &effect.arguments, effect.until)
+                    || matches!(stage, Stage::Finished { .. }) =>
+            {
+                (*old, *pass) = (effect, self.pass);
+                return None;
+            }
+            Some(_) => self.close(&effect.id),
+            None => {}
+        }
+        let new = (self.call(&effect.id, &effect.kind, &effect.arguments), effect.until);
+        let open = OpenEffect { valid: Some((effect, Stage::Uncommitted)), stuck: None, pass: self.pass };
+        self.open.insert(new.0.id.clone(), open);
+        Some(new)
+    }
+
+    /// Backs off the outcomes whose call has left the effect open.
+    fn retry_outcomes(&mut self, now: Instant) {
+        for (id, tried) in std::mem::take(&mut self.tried) {
+            let open = self.open.get_mut(&id).and_then(|open| open.valid.as_mut());
+            let Some((effect, Stage::Finished { at, pause, .. })) = open else { continue };
+            self.outcomes.remove(&(*at, id.clone()));
+            *at = now + *pause.insert(next_pause(*pause));
+            self.outcomes.insert((*at, id.clone()));
+            let kind = effect.kind.clone();
+            let ticket = self.report(&id, Some(kind), &no_effect(tried, "effects"));
+            let earlier = self.open.get_mut(&id).and_then(|open| open.stuck.replace(ticket));
+            earlier.into_iter().for_each(|ticket| self.runner.cancel(ticket));
+        }
+    }
+
+    /// Runs an effect whose listing is committed. If it has changed since then, it waits for a later commit.
+    pub(super) fn start(&mut self, (call, until): NewEffect, elapsed: Duration, now: Instant) {
+        if let Some(OpenEffect { valid: Some((effect, stage @ Stage::Uncommitted)), .. }) = self.open.get_mut(&call.id)
+            && (&effect.kind, &*effect.arguments, effect.until) == (&call.kind, &*call.arguments, until)
+        {
+            *stage = Stage::Running(self.runner.add(call, until.map(|until| now + until.saturating_sub(elapsed))));
+        }
+    }
+
+    /// Takes in an outcome from the runner. Returns `false` if the effect was closed or changed meanwhile.
+    pub(super) fn finish(&mut self, ticket: Ticket, id: Arc<str>, outcome: EffectOutcome, now: Instant) -> bool {
+        let Some(OpenEffect { valid: Some((_, stage)), .. }) = self.open.get_mut(&id) else { return false };
+        let is_running = matches!(stage, Stage::Running(running) if *running == ticket);
+        if is_running {
+            *stage = Stage::Finished { outcome, at: now, pause: None };
+            self.outcomes.insert((now, id));
+        }
+        is_running
+    }
+
+    /// Returns when the next outcome may be recorded.
+    pub(super) fn next_outcome(&self) -> Option<Instant> {
+        self.outcomes.first().map(|(at, _)| *at)
+    }
+
+    /// Builds the calls that record the outcomes that are due, each with its effect's id.
+    pub(super) fn due_outcomes(&self, now: Instant) -> impl Iterator<Item = (Arc<str>, Result<M, Failure>)> {
+        self.outcomes.iter().take_while(move |(at, _)| *at <= now).filter_map(|(_, id)| {
+            let (effect, Stage::Finished { outcome, .. }) = self.open.get(id)?.valid.as_ref()? else { return None };
+            Some((id.clone(), panics::caught("building the call", || (effect.method)(outcome.clone()))))
+        })
+    }
+
+    /// Records that the call for an outcome was decided. The next listing shows whether it has closed the effect.
+    pub(super) fn record_try(&mut self, id: Arc<str>, tried: Try) {
+        if let Some(OpenEffect { valid: Some((_, Stage::Finished { at, .. })), .. }) = self.open.get(&id) {
+            self.outcomes.remove(&(*at, id.clone()));
+            self.tried.push((id, tried));
+        }
+    }
+}

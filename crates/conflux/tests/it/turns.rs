@@ -1,0 +1,192 @@
+//! Tests that rooms take turns. The busy room's work really sleeps, and the tests compare orders, not times.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use conflux::pages::{Account, Call, Hello, Page, Pages};
+use conflux::{Caller, Container, Context, InRoom, JsonNode, JsonOutcome, MemoryChannel, Never, Node, Rooms, Users};
+use futures_util::future::join_all;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+use crate::common::table::room;
+use crate::common::{close, open_each, serving};
+
+const SLOW: Duration = Duration::from_millis(20);
+
+/// Lists its calls. The method `slow`, and the view of a room with calls, take `SLOW`.
+#[derive(Clone, Default)]
+struct Sleeper {
+    /// The number of slow methods and views that have run.
+    slow_runs: Arc<AtomicUsize>,
+    /// The value of `slow_runs` when the method `quick` last ran.
+    quick_after: Arc<Mutex<Option<usize>>>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Method {
+    Slow(u64, u64),
+    Quick(u64, u64),
+}
+
+impl Sleeper {
+    #[expect(clippy::disallowed_methods, reason = "the node measures real time")]
+    fn work(&self) {
+        std::thread::sleep(SLOW);
+        self.slow_runs.fetch_add(1, Ordering::Relaxed);
+    }
+
+    fn runs(&self) -> usize {
+        self.slow_runs.load(Ordering::Relaxed)
+    }
+
+    async fn until_runs(&self, least: usize) -> usize {
+        while self.runs() < least {
+            sleep(Duration::from_millis(1)).await;
+        }
+        self.runs()
+    }
+
+    async fn nodes(&self, names: &[&str]) -> Vec<Node<Rooms<Sleeper>>> {
+        let channel = MemoryChannel::new();
+        let builder = |name: &str| {
+            let builder = Node::builder(Rooms::new(self.clone()), name).default_deadline(Duration::from_secs(120));
+            builder.cluster_size(names.len()).channel(channel.clone())
+        };
+        let nodes = open_each(names, builder).await;
+        serving(&nodes).await;
+        for node in &nodes {
+            node.perform(InRoom::new(&room("first"), Method::Quick(0, 0))).await.unwrap();
+        }
+        nodes
+    }
+}
+
+impl Container for Sleeper {
+    type State = Vec<(u64, u64)>;
+    type Method = Method;
+    type Action = (u64, u64);
+    type Rejection = Never;
+
+    fn initial(&self) -> Self::State {
+        Vec::new()
+    }
+
+    fn decide(&self, _: &Self::State, method: Method, _: &Context<'_>) -> Result<Option<(u64, u64)>, Never> {
+        match method {
+            Method::Slow(..) => self.work(),
+            Method::Quick(..) => *self.quick_after.lock().unwrap() = Some(self.runs()),
+        }
+        let (Method::Slow(sender, number) | Method::Quick(sender, number)) = method;
+        Ok(Some((sender, number)))
+    }
+
+    fn reduce(&self, calls: &mut Self::State, call: &(u64, u64), _: &Context<'_>) {
+        calls.push(*call);
+    }
+
+    fn users(&self) -> Users<Self::State, Method> {
+        let sleeper = self.clone();
+        Users::new(|_| true).view("count", move |calls: &Self::State, viewer, ()| {
+            if !calls.is_empty() {
+                sleeper.work();
+            }
+            Ok((viewer.caller().id().to_owned(), calls.len()))
+        })
+    }
+
+    fn may_take_long(&self) -> bool {
+        true
+    }
+}
+
+struct Free;
+impl Account for Free {}
+
+async fn open(pages: &Pages, key: u64) -> Page {
+    let caller = Caller::new(&format!("user {key}")).ok();
+    pages.open(Hello { key: key.into(), caller, sent: 0, source: 100 + key, account: Arc::new(Free) }).await.unwrap()
+}
+
+fn call(page: &mut Page, node: &Node<Rooms<Sleeper>>, (name, method): (&str, &str), sender: u64, number: u64) {
+    let (room, method, args) = (Some(room(name)), method.into(), vec![sender.into(), number.into()]);
+    assert!(page.call(Call { number, oldest: 1, since: node.time(), again: false, room, method, args }));
+}
+
+async fn await_answers(page: &mut Page, mut count: usize) {
+    while count > 0 {
+        let update: Value = serde_json::from_str(&page.next().await.unwrap()).unwrap();
+        for answer in update["answers"].as_array().into_iter().flatten() {
+            assert_eq!(answer["outcome"], "done");
+            count -= 1;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_call_passes_another_rooms_slow_calls_which_keep_their_order() {
+    let sleeper = Sleeper::default();
+    let nodes = sleeper.nodes(&["a", "b", "c"]).await;
+    let ports = Vec::from_iter(nodes.iter().map(|node| Pages::new(Arc::new(node.clone()))));
+    let mut pages = join_all((0..12).map(|key| open(&ports[key as usize % 3], key))).await;
+    let (busy, quiet) = pages.split_at_mut(9);
+    for (page, key) in busy.iter_mut().zip(0..) {
+        (1..=16).for_each(|number| call(page, &nodes[key as usize % 3], ("busy", "slow"), key, number));
+    }
+    let unordered = nodes.iter().map(|node| JsonNode::in_room(node, &room("busy")).unwrap().unordered().unwrap());
+    let perform =
+        |node: &dyn JsonNode, number| node.perform("slow", vec![json!(99), json!(number)], Default::default());
+    let requests = unordered.flat_map(|node| Vec::from_iter((0..16).map(|number| perform(&*node, number).unwrap())));
+    let requests = join_all(Vec::from_iter(requests));
+
+    for (page, node) in quiet.iter_mut().zip(&nodes) {
+        let before = sleeper.until_runs(1).await;
+        call(page, node, ("quiet", "quick"), 0, 1);
+        await_answers(page, 1).await;
+        let passed_by = sleeper.quick_after.lock().unwrap().unwrap() - before;
+        assert!(passed_by < 32, "{passed_by} of 192 slow calls ran first");
+    }
+
+    join_all(busy.iter_mut().map(|page| await_answers(page, 16))).await;
+    assert!(requests.await.iter().all(|outcome| matches!(outcome, JsonOutcome::Committed { .. })));
+    let state = nodes[0].linearizable_state().await.unwrap();
+    let of = |sender| state.get("busy").unwrap().iter().filter(move |call| call.0 == sender).map(|call| call.1);
+    assert!((0..9).all(|key| of(key).eq(1..=16)) && of(99).count() == 48, "{:?}", *state);
+    let busiest = nodes
+        .iter()
+        .map(|node| node.metrics().busiest)
+        .find(|it| it.methods.first().is_some_and(|it| it.name == "slow"));
+    assert_eq!(busiest.unwrap().rooms[0].name, "busy");
+    close(&nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_answer_and_a_view_pass_another_rooms_slow_views() {
+    let sleeper = Sleeper::default();
+    let nodes = sleeper.nodes(&["a"]).await;
+    let port = Pages::new(Arc::new(nodes[0].clone()));
+    let mut pages = join_all((0..=150).map(|key| open(&port, key))).await;
+    for (page, key) in pages.iter_mut().zip(0..) {
+        assert!(page.open_view(1, Some(room(if key < 2 { "quiet" } else { "busy" })), "count".into(), Vec::new()));
+        page.next().await.unwrap();
+    }
+    let [caller, viewer, busy @ ..] = &mut pages[..] else { unreachable!() };
+    let busy = join_all(busy.iter_mut().map(|page| page.next()));
+    let quiet = async {
+        nodes[0].perform(InRoom::new(&room("busy"), Method::Quick(0, 0))).await.unwrap();
+        let before = sleeper.until_runs(1).await;
+        call(caller, &nodes[0], ("quiet", "quick"), 0, 1);
+        let ((), update) = tokio::join!(await_answers(caller, 1), viewer.next());
+        assert!(update.unwrap().contains(r#"["user 1",1]"#));
+        sleeper.runs() - before
+    };
+    let (updates, passed_by) = tokio::join!(busy, quiet);
+    assert!(passed_by < 50, "{passed_by} of 149 slow views ran first");
+    assert!(updates.iter().all(|update| update.as_ref().unwrap().contains(",1]")));
+    let busiest = nodes[0].metrics().busiest;
+    assert_eq!((&*busiest.views[0].name, &*busiest.rooms[0].name), ("count", "busy"));
+    close(&nodes).await;
+}

@@ -1,0 +1,84 @@
+//! Lets a container report how long each of its calls and functions took, so that the leader can share its time fairly.
+//!
+//! The runtime supplies the clock. The times decide only when calls run, never their results.
+
+use std::cell::RefCell;
+use std::time::Duration;
+
+/// A piece of a container's work.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lap {
+    /// The method of the call at this position in its batch, and the reducer for its action.
+    Call(usize),
+    /// A room's `wake`. It is the first lap of each agenda.
+    Wake,
+    /// A room's `effects`.
+    Effects,
+    /// A room's `presence`.
+    Present,
+    /// A room's `ended`.
+    Ended,
+}
+
+struct Timer {
+    clock: Box<dyn Fn() -> Duration>,
+    limit: Duration,
+    /// The clock's reading at the end of the last lap.
+    last: Duration,
+    laps: Vec<(Lap, Duration)>,
+}
+
+thread_local! {
+    static TIMER: RefCell<Option<Timer>> = const { RefCell::new(None) };
+}
+
+/// Runs `work`, and returns the laps that it reported on this thread. `clock` returns the time since this call.
+pub fn timed<T>(
+    clock: impl Fn() -> Duration + 'static,
+    limit: Duration,
+    work: impl FnOnce() -> T,
+) -> (T, Vec<(Lap, Duration)>) {
+    struct Before(Option<Timer>);
+    impl Drop for Before {
+        fn drop(&mut self) {
+            TIMER.set(self.0.take());
+        }
+    }
+    let timer = Timer { clock: Box::new(clock), limit, last: Duration::ZERO, laps: Vec::new() };
+    let _before = Before(TIMER.replace(Some(timer)));
+    let done = work();
+    (done, TIMER.take().map(|timer| timer.laps).unwrap_or_default())
+}
+
+/// Returns whether this thread is inside [`timed`].
+#[must_use]
+pub fn is_timed() -> bool {
+    TIMER.with_borrow(Option::is_some)
+}
+
+/// Ends a lap, which began when the previous one ended.
+pub fn end(lap: Lap) {
+    TIMER.with_borrow_mut(|timer| {
+        let Some(timer) = timer else { return };
+        let now = (timer.clock)();
+        timer.laps.push((lap, now.saturating_sub(std::mem::replace(&mut timer.last, now))));
+    });
+}
+
+/// Runs `work` as one lap.
+pub fn run<T>(lap: Lap, work: impl FnOnce() -> T) -> T {
+    let done = work();
+    end(lap);
+    done
+}
+
+/// Reports a lap that was measured on another thread.
+pub fn record(lap: Lap, took: Duration) {
+    TIMER.with_borrow_mut(|timer| timer.as_mut().map(|timer| timer.laps.push((lap, took))));
+}
+
+/// Returns whether the laps so far have used up the limit. A container should then leave the rest of its batch.
+#[must_use]
+pub fn is_over() -> bool {
+    TIMER.with_borrow(|timer| timer.as_ref().is_some_and(|timer| timer.last > timer.limit))
+}
