@@ -1,7 +1,8 @@
 //! The task that computes the updates of all pages.
 //!
-//! The task works in rounds. A round reads one committed state, and builds an update for each page that is behind and
-//! whose previous update has been sent. Only the views of changed rooms run, so idle pages cost nothing.
+//! The task works in short rounds. A round reads one committed state, and builds updates for pages that are behind and
+//! whose previous update has been sent. Rooms take turns by the time that their pages use. Only the views of changed
+//! rooms run, so idle pages cost nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,8 +20,9 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use crate::api::json::{JsonNode, JsonUsers, StateVersion};
 use crate::base::offload::Offload;
 use crate::base::process;
+use crate::pages::backlog::{Backlog, Lane, PageId, Reason};
 use crate::pages::tab::{Link, Tab};
-use crate::pages::update::{self, OpenView, Round, ViewKey};
+use crate::pages::update::{self, Caches, OpenView, Round, ViewKey};
 
 pub(super) const NO_LEADER: &str = "this node has no leader";
 
@@ -33,13 +35,31 @@ const LEADER_CHECK: Duration = Duration::from_secs(1);
 /// A round that takes longer than this lets other tasks move to another thread.
 const SHORT_ROUND: Duration = Duration::from_millis(5);
 
-/// After this long, a round leaves its remaining pages to the next one, which starts with them on a newer state.
-const ROUND_MAX: Duration = Duration::from_millis(100);
+/// After this long, a round leaves its remaining pages to the next one, which has a newer state. A round may continue for
+/// as long again as its shared results took, because the next one may have to compute them again.
+const ROUND_MAX: Duration = Duration::from_millis(4);
+
+/// Takes the place of `ROUND_MAX` in a container without rooms, where no other room can be waiting.
+const ONLY_ROOM_ROUND_MAX: Duration = Duration::from_millis(100);
+
+/// A round plans twice as many pages as the last one served, and at least this many.
+const PLANNED_MIN: usize = 64;
+
+/// A view that ran out of time runs again after a pause, which doubles from the first of these to the second.
+const RETRY_PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
 
 /// A page that does not read may pile up this many answers.
 const ANSWERS_MAX: usize = 64 * PageCall::WINDOW as usize;
 
-type PageId = u64;
+/// The JSON of the answer to a page's call in `room`.
+pub(super) struct Answer {
+    pub(super) id: PageId,
+    pub(super) room: Option<RoomName>,
+    pub(super) text: String,
+}
+
+/// A page to serve, with the number of its last applied call if that may be new to it.
+type Planned = (Lane, PageId, Option<u64>);
 
 pub(super) enum Command {
     Open {
@@ -64,12 +84,9 @@ pub(super) enum Command {
         id: PageId,
         view: u32,
     },
-    Answer {
-        id: PageId,
-        text: String,
-    },
+    Answer(Answer),
     /// Awaits the answer to a call.
-    Await(BoxFuture<'static, (PageId, String)>),
+    Await(BoxFuture<'static, Answer>),
     /// A page that was skipped has sent its previous update.
     Ready {
         id: PageId,
@@ -79,13 +96,17 @@ pub(super) enum Command {
 pub(super) struct Hub {
     node: Arc<dyn JsonNode>,
     commands: UnboundedReceiver<Command>,
-    answers: FuturesUnordered<BoxFuture<'static, (PageId, String)>>,
+    answers: FuturesUnordered<BoxFuture<'static, Answer>>,
     tabs: BTreeMap<PageId, Tab>,
-    /// The open views of each room.
+    /// The open views of each room that are not stale.
     by_room: BTreeMap<RoomName, BTreeSet<(PageId, u32)>>,
-    /// The pages for the next round. May contain duplicates.
-    behind: Vec<PageId>,
+    backlog: Backlog,
+    caches: Caches,
+    /// The number of pages that the last round served.
+    served: usize,
+    /// The pages that wait for their account, and those with a view to run again.
     postponed: BTreeSet<(Instant, PageId)>,
+    retries: BTreeSet<(Instant, PageId)>,
     /// The state of the last round.
     version: Option<StateVersion>,
     /// The reason to give to the pages when the task ends.
@@ -101,8 +122,11 @@ impl Hub {
             answers: FuturesUnordered::new(),
             tabs: BTreeMap::new(),
             by_room: BTreeMap::new(),
-            behind: Vec::new(),
+            backlog: Backlog::default(),
+            caches: Caches::default(),
+            served: 0,
             postponed: BTreeSet::new(),
+            retries: BTreeSet::new(),
             version: None,
             end: "this node cannot run views",
         };
@@ -126,9 +150,10 @@ impl Hub {
     async fn serve(&mut self) {
         let (node, offload) = (self.node.clone(), Offload::in_tasks());
         let Some(users) = node.users() else { return };
-        let mut changes = users.changes();
+        let (mut changes, has_rooms) = (users.changes(), users.has_rooms());
         loop {
-            let (again, mut has_changed) = (self.postponed.first().map(|(at, _)| *at), false);
+            let again = self.postponed.first().into_iter().chain(self.retries.first()).map(|(at, _)| *at).min();
+            let mut has_changed = false;
             tokio::select! {
                 biased;
                 changed = changes.next() => match changed {
@@ -139,73 +164,92 @@ impl Hub {
                     Some(command) => self.obey(command),
                     None => return,
                 },
-                Some((id, text)) = self.answers.next() => self.obey(Command::Answer { id, text }),
+                Some(answer) = self.answers.next() => self.obey(Command::Answer(answer)),
                 () = sleep_until(again.unwrap_or_else(Instant::now)), if again.is_some() => {}
-                () = std::future::ready(()), if !self.behind.is_empty() => {}
+                () = std::future::ready(()), if !self.backlog.is_empty() => {}
             }
             self.collect();
-            if has_changed || !self.behind.is_empty() {
-                offload.run_watched(|| self.round(users));
+            if has_changed || !self.backlog.is_empty() {
+                offload.run_watched(|| self.round(users, has_rooms));
                 // Let the pages write, and gather more changes for the next round.
                 tokio::task::yield_now().await;
             }
         }
     }
 
-    /// Takes in the commands and answers that are ready, and the pages whose postponement is over.
+    /// Takes in the commands and answers that are ready, and the pages whose pause is over.
     fn collect(&mut self) {
         for _ in 0..self.commands.len() {
             let Ok(command) = self.commands.try_recv() else { break };
             self.obey(command);
         }
         // Unconstrained, so that an answer is not held back by the runtime's budget and sent in an update of its own.
-        while let Some(Some((id, text))) = tokio::task::unconstrained(self.answers.next()).now_or_never() {
-            self.obey(Command::Answer { id, text });
+        while let Some(Some(answer)) = tokio::task::unconstrained(self.answers.next()).now_or_never() {
+            self.obey(Command::Answer(answer));
         }
-        while self.postponed.first().is_some_and(|(at, _)| *at <= Instant::now()) {
-            let Some((_, id)) = self.postponed.pop_first() else { break };
+        let due = ..=(Instant::now(), PageId::MAX);
+        let mut resumed = Vec::from_iter(self.postponed.extract_if(due, |_| true).map(|(_, id)| id));
+        // The pages of an address in debt take turns.
+        resumed.sort_by_key(|id| self.tabs.get(id).map(|tab| tab.served_at));
+        for id in resumed {
             self.tabs.entry(id).and_modify(|tab| tab.is_postponed = false);
-            self.behind.push(id);
+            self.enqueue(id);
+        }
+        for (_, id) in Vec::from_iter(self.retries.extract_if(due, |_| true)) {
+            let views = self.tabs.get_mut(&id).into_iter().flat_map(|tab| tab.views.values_mut());
+            views.for_each(|view| view.is_stale |= view.is_late);
+            self.enqueue(id);
+        }
+    }
+
+    /// Puts a page into the backlog if it has answers or stale views.
+    fn enqueue(&mut self, id: PageId) {
+        let Some(tab) = self.tabs.get_mut(&id).filter(|tab| !tab.is_postponed) else { return };
+        let lane = match tab.answers.is_empty() {
+            false => Some((tab.answers_room.clone(), Reason::Answer)),
+            true if tab.is_queued[Reason::View as usize] => None,
+            true => tab.views.values().find(|view| view.is_stale).map(|view| (view.room().cloned(), Reason::View)),
+        };
+        if let Some(lane) = lane
+            && !std::mem::replace(&mut tab.is_queued[lane.1 as usize], true)
+        {
+            self.backlog.push(lane, id);
         }
     }
 
     fn obey(&mut self, command: Command) {
         match command {
-            Command::Open { id, link, caller } => {
-                let (views, answers, served_at) = (BTreeMap::new(), Vec::new(), Instant::now());
-                self.tabs.insert(id, Tab { link, caller, views, answers, last: 0, served_at, is_postponed: false });
-            }
+            Command::Open { id, link, caller } => drop(self.tabs.insert(id, Tab::new(link, caller))),
             Command::Close { id } => self.close(id),
             Command::Renew { id, caller } => {
                 let Some(tab) = self.tabs.get_mut(&id) else { return };
                 tab.caller = Some(caller);
                 tab.views.values_mut().for_each(|view| view.is_stale = true);
-                self.behind.push(id);
+                self.enqueue(id);
             }
             Command::OpenView { id, view, key } => {
                 let Some(tab) = self.tabs.get_mut(&id) else { return };
-                let open = OpenView::new(key);
-                if let Some(room) = open.room() {
-                    self.by_room.entry(room.clone()).or_default().insert((id, view));
-                }
-                tab.views.insert(view, open);
-                self.behind.push(id);
+                tab.views.insert(view, OpenView::new(key));
+                self.enqueue(id);
             }
             Command::CloseView { id, view } => self.close_view(id, view),
-            Command::Answer { id, text } => {
+            Command::Answer(Answer { id, room, text }) => {
                 let Some(tab) = self.tabs.get_mut(&id) else { return };
                 if bugs::is(Bug::AnswerBeforeView) && !tab.link.lock().is_busy {
                     return tab.link.deliver(update::message("", &[text], None, None));
                 }
+                if tab.answers.is_empty() {
+                    tab.answers_room = room;
+                }
                 tab.answers.push(text);
-                self.behind.push(id);
                 if tab.answers.len() > ANSWERS_MAX {
                     tab.link.end("the page has too many unanswered calls");
                     self.close(id);
                 }
+                self.enqueue(id);
             }
             Command::Await(answer) => self.answers.push(answer),
-            Command::Ready { id } => self.behind.push(id),
+            Command::Ready { id } => self.enqueue(id),
         }
     }
 
@@ -243,78 +287,110 @@ impl Hub {
 
     /// Marks the views of the `changed` rooms as stale, or all views for `None`.
     fn mark_stale(&mut self, changed: Option<&[RoomName]>) {
+        self.caches.forget(changed);
         let Some(changed) = changed else {
-            for (id, tab) in self.tabs.iter_mut().filter(|(_, tab)| !tab.views.is_empty()) {
-                tab.views.values_mut().for_each(|view| view.is_stale = true);
-                self.behind.push(*id);
+            self.by_room.clear();
+            for id in Vec::from_iter(self.tabs.iter().filter(|(_, tab)| !tab.views.is_empty()).map(|(id, _)| *id)) {
+                self.tabs.entry(id).and_modify(|tab| tab.views.values_mut().for_each(|view| view.is_stale = true));
+                self.enqueue(id);
             }
             return;
         };
-        let mut changed: Vec<&RoomName> = changed.iter().collect();
-        changed.sort_unstable();
-        changed.dedup();
-        for (id, view) in changed.into_iter().filter_map(|room| self.by_room.get(room)).flatten() {
-            if let Some(view) = self.tabs.get_mut(id).and_then(|tab| tab.views.get_mut(view)) {
-                view.is_stale = true;
-                self.behind.push(*id);
+        for room in changed {
+            for (id, view) in self.by_room.remove(room).unwrap_or_default() {
+                if let Some(view) = self.tabs.get_mut(&id).and_then(|tab| tab.views.get_mut(&view)) {
+                    view.is_stale = true;
+                    self.enqueue(id);
+                }
             }
         }
     }
 
-    /// Returns the pages that get an update now, each with the number of its last applied call if that is new to it.
-    fn plan(&mut self, last_of_page: &dyn Fn(u128) -> Option<u64>) -> Vec<(Instant, PageId, Option<u64>)> {
-        self.behind.sort_unstable();
-        self.behind.dedup();
-        let plan = |id| {
-            let tab = self.tabs.get(&id).filter(|tab| !tab.is_postponed)?;
-            let mut shared = tab.link.lock();
-            shared.was_skipped = shared.is_busy;
-            let needs_last = (!shared.is_busy).then_some(shared.highest > tab.last)?;
-            drop(shared);
-            let last = needs_last.then(|| last_of_page(tab.link.key)).flatten().filter(|last| *last > tab.last);
-            Some((tab.served_at, id, last))
+    /// Returns the first `most` pages of the backlog.
+    fn plan(&self, most: usize, last_of_page: &dyn Fn(u128) -> Option<u64>) -> Vec<Planned> {
+        let last = |id| {
+            let tab = self.tabs.get(&id).filter(|tab| tab.link.lock().highest > tab.last)?;
+            last_of_page(tab.link.key)
         };
-        self.behind.drain(..).filter_map(plan).collect()
+        self.backlog.iter().take(most).map(|(lane, id)| (lane.clone(), id, last(id))).collect()
     }
 
-    /// Builds the updates of all pages that are behind. The state is read after their answers arrived, so it includes the
+    /// Builds the updates of the pages whose turn it is. The state is read after their answers arrived, so it includes the
     /// effects of those calls.
-    fn round(&mut self, users: &dyn JsonUsers) {
-        let (mut plans, begun) = (Vec::new(), Instant::now());
+    fn round(&mut self, users: &dyn JsonUsers, has_rooms: bool) {
+        let (most, time_max) = match has_rooms {
+            true => (PLANNED_MIN.max(2 * self.served), ROUND_MAX),
+            false => (usize::MAX, ONLY_ROOM_ROUND_MAX),
+        };
+        let mut plans = Vec::new();
         let state = users.views(self.version, &mut |changed, last_of_page| {
             self.mark_stale(changed);
-            plans = self.plan(last_of_page);
+            plans = self.plan(most, last_of_page);
         });
-        let version = *self.version.insert(state.version());
-        // The pages of an address in debt take turns.
-        plans.sort_by_key(|(served_at, ..)| *served_at);
-        let mut round = Round::new(state, users);
-        let (mut plans, mut items) = (plans.into_iter(), String::new());
-        for (_, id, last) in plans.by_ref() {
-            let tab = self.tabs.get_mut(&id).expect("a planned page is open");
-            if let Some(until) = tab.link.account.charge_views(Duration::ZERO) {
-                tab.is_postponed = true;
-                self.postponed.insert((until, id));
-                continue;
+        self.version = Some(state.version());
+        let (mut round, begun) = (Round::new(state, users, std::mem::take(&mut self.caches)), Instant::now());
+        let (mut now, mut is_over) = (begun, false);
+        self.served = 0;
+        for turn in plans.chunk_by(|one, other| one.0 == other.0) {
+            let (turn_begun, mut count) = (now, 0);
+            while let Some(planned) = turn.get(count).filter(|_| !is_over) {
+                now = self.update(planned, &mut round, now);
+                count += 1;
+                is_over = now - begun > time_max + 2 * round.shared_time;
+                if now - begun > SHORT_ROUND {
+                    long::goes_on();
+                }
             }
-            tab.served_at = Instant::now();
-            items.clear();
-            round.write_changes(&mut items, tab.caller.as_ref(), &mut tab.views, &*tab.link.account, tab.served_at);
-            let now = Instant::now();
-            tab.link.account.charge_views(now - tab.served_at);
-            if !items.is_empty() || !tab.answers.is_empty() {
-                tab.last = last.unwrap_or(tab.last);
-                let index = tab.caller.is_none().then_some(version.0);
-                tab.link.deliver(update::message(&items, &std::mem::take(&mut tab.answers), last, index));
-            }
-            if now - begun > SHORT_ROUND {
-                long::goes_on();
-            }
-            if now - begun > ROUND_MAX {
+            self.backlog.end_turn(&turn[0].0, count, now - turn_begun);
+            self.served += count;
+            if is_over {
                 break;
             }
         }
-        self.behind.extend(plans.map(|(_, id, _)| id));
+        self.caches = round.into_caches(|room| self.backlog.has_room(room));
+    }
+
+    /// Builds a page's update, unless it must wait or needs none. Returns the time afterwards.
+    fn update(&mut self, ((_, reason), id, last): &Planned, round: &mut Round<'_>, begun: Instant) -> Instant {
+        let Some(tab) = self.tabs.get_mut(id) else { return begun };
+        tab.is_queued[*reason as usize] = false;
+        if tab.is_postponed || (tab.answers.is_empty() && !tab.views.values().any(|view| view.is_stale)) {
+            return begun;
+        }
+        {
+            let mut shared = tab.link.lock();
+            shared.was_skipped = shared.is_busy;
+            if shared.is_busy {
+                return begun;
+            }
+        }
+        if let Some(until) = tab.link.account.charge_views(Duration::ZERO) {
+            tab.is_postponed = true;
+            self.postponed.insert((until, *id));
+            return begun;
+        }
+        for (number, view) in tab.views.iter().filter(|(_, view)| view.is_stale) {
+            view.room().map(|room| self.by_room.entry(room.clone()).or_default().insert((*id, *number)));
+        }
+        tab.served_at = begun;
+        let mut items = String::new();
+        round.write_changes(&mut items, tab.caller.as_ref(), &mut tab.views, &*tab.link.account, begun);
+        let now = Instant::now();
+        tab.link.account.charge_views(now - begun);
+        if !tab.views.values().any(|view| view.is_late) {
+            tab.retry = None;
+        } else if tab.retry.is_none_or(|(at, _)| at <= now) {
+            let pause = tab.retry.map_or(RETRY_PAUSES.0, |(_, pause)| (pause * 2).min(RETRY_PAUSES.1));
+            tab.retry = Some((now + pause, pause));
+            self.retries.insert((now + pause, *id));
+        }
+        if !items.is_empty() || !tab.answers.is_empty() {
+            let last = last.filter(|last| *last > tab.last);
+            tab.last = last.unwrap_or(tab.last);
+            let index = self.version.filter(|_| tab.caller.is_none()).map(|(index, _)| index);
+            tab.link.deliver(update::message(&items, &std::mem::take(&mut tab.answers), last, index));
+        }
+        now
     }
 }
 
@@ -327,12 +403,13 @@ impl Drop for Hub {
 
 /// Waits until the node has been without a leader for too long.
 async fn lose_leader(node: Arc<dyn JsonNode>) {
+    let Some(users) = node.users() else { return };
     let mut confirmed = Instant::now();
     while confirmed.elapsed() < WITHOUT_LEADER_MAX || bugs::is(Bug::CutOffNodeServes) {
         sleep(LEADER_CHECK).await;
         let asked = Instant::now();
         // Measure from the question: a node that was paused may get an answer that is long out of date.
-        if let Ok(Ok(())) = timeout_at(confirmed + WITHOUT_LEADER_MAX, node.serves(LEADER_CHECK * 2)).await {
+        if timeout_at(confirmed + WITHOUT_LEADER_MAX, users.confirms_leader(LEADER_CHECK * 2)).await == Ok(true) {
             confirmed = asked;
         }
     }

@@ -4,6 +4,7 @@
 //! `docs/reference/users-socket.md` describes the updates.
 
 mod account;
+mod backlog;
 mod hub;
 mod tab;
 mod update;
@@ -25,7 +26,7 @@ use tokio::time::Instant;
 
 use crate::api::json::{JsonNode, PageOrder};
 use crate::calls::cluster_time::ClusterTime;
-use crate::pages::hub::{Command, Hub};
+use crate::pages::hub::{Answer, Command, Hub};
 use crate::pages::tab::Link;
 use crate::pages::update::{ViewKey, answer};
 
@@ -171,7 +172,7 @@ impl Page {
     /// page has too many calls, or the call is invalid.
     pub fn call(&mut self, Call { number, oldest, since, again, room, method, args }: Call) -> bool {
         let refuse = |text: String| {
-            self.send(Command::Answer { id: self.id, text });
+            self.send(Command::Answer(Answer { id: self.id, room: None, text }));
             false
         };
         {
@@ -194,8 +195,8 @@ impl Page {
             Ok(outcome) => {
                 let (id, link, queued, is_operator) =
                     (self.id, self.link.clone(), Instant::now(), self.caller.is_none());
-                let answer =
-                    outcome.map(move |outcome| (id, link.answer(number, outcome, queued.elapsed(), is_operator)));
+                let text = outcome.map(move |outcome| link.answer(number, outcome, queued.elapsed(), is_operator));
+                let answer = text.map(move |text| Answer { id, room, text });
                 self.send(Command::Await(answer.boxed()));
                 true
             }

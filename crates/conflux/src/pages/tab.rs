@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 use std::time::Duration;
 
-use conflux_core::Caller;
+use conflux_core::{Caller, RoomName};
 use tokio::time::Instant;
 
 use crate::api::json::JsonOutcome;
@@ -79,9 +79,32 @@ pub(super) struct Tab {
     pub(super) views: BTreeMap<u32, OpenView>,
     /// Answers to calls, held back until they can be sent with views that show the calls' effects.
     pub(super) answers: Vec<String>,
+    /// The room of the first of those calls.
+    pub(super) answers_room: Option<RoomName>,
     /// The number of the latest call that an update has reported as included in the views.
     pub(super) last: u64,
     pub(super) served_at: Instant,
     /// Whether the page waits for its account.
     pub(super) is_postponed: bool,
+    /// Whether the page is in the backlog for each [`Reason`](super::backlog::Reason).
+    pub(super) is_queued: [bool; 2],
+    /// When the views that ran out of time run again, and the pause that ends then.
+    pub(super) retry: Option<(Instant, Duration)>,
+}
+
+impl Tab {
+    pub(super) fn new(link: Arc<Link>, caller: Option<Caller>) -> Tab {
+        Tab {
+            link,
+            caller,
+            views: BTreeMap::new(),
+            answers: Vec::new(),
+            answers_room: None,
+            last: 0,
+            served_at: Instant::now(),
+            is_postponed: false,
+            is_queued: [false; 2],
+            retry: None,
+        }
+    }
 }

@@ -20,8 +20,13 @@ const PAGE_BYTES_MAX: usize = 4 * VIEW_BYTES_MAX;
 /// The time limit for computing all views of one page on one state. After that, its remaining views fail.
 const PAGE_TIME_MAX: Duration = Duration::from_secs(2);
 
+/// A view that fails after this long may have hit a time limit. It may succeed on the same state when there is less load.
+const LATE: Duration = Duration::from_millis(100);
+
 /// A value of at most this size is sent whole. Its patch would be about as long, and takes longer to compute.
 const SHORT_VALUE: usize = 256;
+
+const FAILED: &str = r#"{"code":"failed"}"#;
 
 pub(super) const CONFLICT: &str = "the page used one number for two calls";
 
@@ -64,11 +69,13 @@ pub(super) struct OpenView {
     pub(super) is_stale: bool,
     /// Whether the view makes its user present: it has a value, and its room exists.
     pub(super) is_granted: bool,
+    /// Whether the view has failed, possibly for lack of time.
+    pub(super) is_late: bool,
 }
 
 impl OpenView {
     pub(super) fn new(key: Option<ViewKey>) -> OpenView {
-        OpenView { key, sent: None, is_stale: true, is_granted: false }
+        OpenView { key, sent: None, is_stale: true, is_granted: false, is_late: false }
     }
 
     pub(super) fn room(&self) -> Option<&RoomName> {
@@ -80,24 +87,59 @@ impl OpenView {
     }
 }
 
+/// The results of one room's views that do not depend on the user.
+#[derive(Default)]
+struct Cache {
+    /// The results that are the same for all users, and those for all operators.
+    shared: [BTreeMap<ViewKey, Arc<Rendered>>; 2],
+    /// The change from an old result to a new shared one, keyed by their pointers. The entry holds the old result, so
+    /// that its pointer is not reused.
+    changes: BTreeMap<(usize, usize), CachedChange>,
+}
+
+/// The caches of the rooms whose pages are being served.
+#[derive(Default)]
+pub(super) struct Caches(BTreeMap<Option<RoomName>, Cache>);
+
+impl Caches {
+    /// Drops the results for the `changed` rooms, or all results for `None`.
+    pub(super) fn forget(&mut self, changed: Option<&[RoomName]>) {
+        match changed {
+            Some([]) => {}
+            Some(changed) => self.0.retain(|room, _| room.as_ref().is_some_and(|room| !changed.contains(room))),
+            None => self.0.clear(),
+        }
+    }
+
+    fn of(&mut self, room: Option<&RoomName>) -> &mut Cache {
+        self.0.entry(room.cloned()).or_default()
+    }
+}
+
 /// Computes the views of many pages on one state, and reuses results that do not depend on the user.
 pub(super) struct Round<'a> {
     state: Box<dyn JsonViews>,
     users: &'a dyn JsonUsers,
-    /// The results that are the same for all users, and those for all operators.
-    shared: [BTreeMap<ViewKey, Arc<Rendered>>; 2],
-    /// Caches the change from an old result to a new shared one, keyed by their pointers. The entry holds the old
-    /// result, so that its pointer is not reused.
-    changes: BTreeMap<(usize, usize), CachedChange>,
+    caches: Caches,
+    /// Whether the current page has computed a shared result.
+    has_shared: bool,
+    /// The longest time that such a page took.
+    pub(super) shared_time: Duration,
 }
 
 fn failed() -> Arc<Rendered> {
-    Arc::new(Rendered::Error(r#"{"code":"failed"}"#.into()))
+    Arc::new(Rendered::Error(FAILED.into()))
 }
 
 impl<'a> Round<'a> {
-    pub(super) fn new(state: Box<dyn JsonViews>, users: &'a dyn JsonUsers) -> Round<'a> {
-        Round { state, users, shared: Default::default(), changes: BTreeMap::new() }
+    pub(super) fn new(state: Box<dyn JsonViews>, users: &'a dyn JsonUsers, caches: Caches) -> Round<'a> {
+        Round { state, users, caches, has_shared: false, shared_time: Duration::ZERO }
+    }
+
+    /// Ends the round, and returns the caches of the rooms that `is_needed` accepts.
+    pub(super) fn into_caches(mut self, is_needed: impl Fn(&Option<RoomName>) -> bool) -> Caches {
+        self.caches.0.retain(|room, _| is_needed(room));
+        self.caches
     }
 
     /// Runs the stale views, stores their results, and writes the JSON items for those that changed.
@@ -120,6 +162,7 @@ impl<'a> Round<'a> {
                 (view.sent.insert(failed()).clone(), false)
             });
             view.is_stale = false;
+            view.is_late = matches!(&*now, Rendered::Error(error) if error == FAILED) && begun.elapsed() > LATE;
             let is_granted = matches!(*now, Rendered::Value(_)) && self.state.contains(view.room());
             if let Some(caller) = caller.filter(|_| is_granted != view.is_granted) {
                 view.is_granted = is_granted;
@@ -129,7 +172,7 @@ impl<'a> Round<'a> {
             let change = if is_shared {
                 let key = (before.as_ref().map_or(0, |it| Arc::as_ptr(it).addr()), Arc::as_ptr(&now).addr());
                 let owned = || change(before.as_deref(), &now).map(|(field, json)| (field, json.into_owned().into()));
-                &self.changes.entry(key).or_insert_with(|| (before.clone(), owned())).1
+                &self.caches.of(view.room()).changes.entry(key).or_insert_with(|| (before.clone(), owned())).1
             } else {
                 own = change(before.as_deref(), &now);
                 &own
@@ -139,15 +182,17 @@ impl<'a> Round<'a> {
                 items.extend([comma, r#"{"id":"#, itoa::Buffer::new().format(*id), ",\"", field, "\":", json, "}"]);
             }
         }
+        if std::mem::take(&mut self.has_shared) {
+            self.shared_time = self.shared_time.max(begun.elapsed());
+        }
     }
 
     /// Returns a view's result, and whether other pages share it.
     fn run(&mut self, key: &ViewKey, caller: Option<&Caller>, account: &dyn Account) -> (Arc<Rendered>, bool) {
-        let known = &mut self.shared[usize::from(caller.is_none())];
-        if let Some(shared) = known.get(key) {
+        let ((room, name, arguments), audience) = (&*key.0, usize::from(caller.is_none()));
+        if let Some(shared) = self.caches.0.get(room).and_then(|cache| cache.shared[audience].get(key)) {
             return (shared.clone(), true);
         }
-        let (room, name, arguments) = &*key.0;
         let (rendered, is_shared) = match caller {
             Some(caller) => {
                 let Ok(arguments) = conflux_core::plain_json::from_str::<Vec<Value>>(arguments) else {
@@ -160,7 +205,8 @@ impl<'a> Round<'a> {
             None => (failed(), false),
         };
         if is_shared {
-            known.insert(key.clone(), rendered.clone());
+            self.caches.of(room.as_ref()).shared[audience].insert(key.clone(), rendered.clone());
+            self.has_shared = true;
         }
         (rendered, is_shared)
     }

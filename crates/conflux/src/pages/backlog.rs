@@ -1,0 +1,60 @@
+//! The pages that wait for an update, in the order in which their rooms take turns.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use conflux_core::RoomName;
+
+use crate::base::fair::FairQueue;
+
+pub(super) type PageId = u64;
+
+/// The reason why a page waits. A room's answers have turns of their own, so they do not wait behind all of its views.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Reason {
+    Answer,
+    View,
+}
+
+pub(super) type Lane = (Option<RoomName>, Reason);
+
+#[derive(Default)]
+pub(super) struct Backlog {
+    turns: FairQueue<Lane>,
+    /// No queue is empty.
+    pages: BTreeMap<Lane, VecDeque<PageId>>,
+}
+
+impl Backlog {
+    pub(super) fn is_empty(&self) -> bool {
+        self.pages.is_empty()
+    }
+
+    pub(super) fn has_room(&self, room: &Option<RoomName>) -> bool {
+        [Reason::Answer, Reason::View].into_iter().any(|reason| self.pages.contains_key(&(room.clone(), reason)))
+    }
+
+    pub(super) fn push(&mut self, lane: Lane, page: PageId) {
+        if let Some(pages) = self.pages.get_mut(&lane) {
+            return pages.push_back(page);
+        }
+        self.turns.set_waiting(&lane, true);
+        self.pages.insert(lane, VecDeque::from([page]));
+    }
+
+    /// Iterates over all pages, lane by lane.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&Lane, PageId)> {
+        self.turns.iter().flat_map(|lane| self.pages[lane].iter().map(move |page| (lane, *page)))
+    }
+
+    /// Removes the first `count` pages of a lane, whose updates `took` this long.
+    pub(super) fn end_turn(&mut self, lane: &Lane, count: usize, took: Duration) {
+        let pages = self.pages.get_mut(lane).expect("the lane had a turn");
+        pages.drain(..count);
+        self.turns.charge(lane, took);
+        if pages.is_empty() {
+            self.pages.remove(lane);
+            self.turns.set_waiting(lane, false);
+        }
+    }
+}
