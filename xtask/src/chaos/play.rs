@@ -16,9 +16,10 @@ use super::record::{Record, seconds};
 use super::{check, readers, report};
 use crate::steps::Failure;
 
-/// The least time between two faults, in which pages reconnect and play. After a long fault they get half as long,
-/// so that they make progress on a slow machine.
+/// The time between two faults, in which pages reconnect and play. A fault that took long means a slow machine, so the
+/// players then get more.
 const CALM_MIN: Duration = Duration::from_secs(1);
+const CALM_MAX: Duration = Duration::from_secs(5);
 
 /// How long the players may take to finish in a healed cluster. They fail by themselves if they make no progress.
 const END_PATIENCE: Duration = Duration::from_secs(30 * 60);
@@ -122,7 +123,7 @@ fn break_things(faults: &mut Faults<'_>, players: &mut Script, options: &Options
         let fault_begun = Instant::now();
         faults.run_in(options.weather, nth, &step)?;
         faults.settle()?;
-        faults.pause(CALM_MIN.max(fault_begun.elapsed() / 2))?;
+        faults.pause((fault_begun.elapsed() / 2).clamp(CALM_MIN, CALM_MAX))?;
     }
     Ok(())
 }
