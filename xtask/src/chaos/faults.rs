@@ -21,6 +21,9 @@ const MEMBER_PATIENCE: Duration = Duration::from_secs(60);
 /// How long a perform may take on a node that has just lost its leader, allowing for a busy machine.
 const LOST_PATIENCE: Duration = Duration::from_secs(10);
 
+/// The `rules` of an edition that has rooms.
+const ROOM_RULES: u32 = 4;
+
 /// How long the cluster serves after a backup, before it loses its data.
 const AFTER_BACKUP: Duration = Duration::from_millis(500);
 
@@ -347,22 +350,14 @@ impl Faults<'_> {
 
     fn upgrade(&mut self) -> Result<(), Halt> {
         self.settle()?;
-        let Cluster { application, source, directory, world, .. } = &*self.cluster;
-        let file = format!("upgrade/{}", application.file());
-        let script = application.upgraded(source, self.tally.done(Kind::Upgrade) + 1);
-        let written = std::fs::create_dir_all(directory.join("upgrade"))
-            .and_then(|()| std::fs::write(directory.join(&file), script));
-        written.map_err(|error| format!("cannot write {file}: {error}"))?;
-        let addresses: Vec<&str> = world.members().into_iter().map(|at| world.slots[at].client.address()).collect();
-        let addresses = addresses.join(",");
-        // An election can refuse the upgrade, or hide its outcome. A repeated upgrade is done once.
-        let deadline = Instant::now() + MEMBER_PATIENCE;
-        while let Err(failure) = self.conflux(&["upgrade", &file, "--at", &addresses]) {
-            if Instant::now() >= deadline {
-                return Err(Halt::Failed(failure));
-            }
-            self.pause(LOOK_EVERY * 5)?;
+        // `conflux upgrade` would first spend up to 10 s on a dry run.
+        let application = self.cluster.application;
+        let script = application.upgraded(&self.cluster.source, self.tally.done(Kind::Upgrade) + 1);
+        let mut edition = json!({"entry": application.file(), "files": {application.file(): script}});
+        if application.has_rooms() {
+            edition["rules"] = ROOM_RULES.into();
         }
+        self.ask_members("/editions", &json!({"edition": edition}), "`upgrade`")?;
         self.tally.count(Kind::Upgrade, "scripts replaced", 1);
         self.hit(Kind::Upgrade, true);
         Ok(())
