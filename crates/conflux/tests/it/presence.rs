@@ -87,6 +87,30 @@ async fn users_stay_while_their_pages_move_off_a_silent_node() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_room_that_its_first_action_ends_stays_for_its_viewer() {
+    for is_early in [true, false] {
+        let nodes = three(&MemoryChannel::new(), |builder| builder).await;
+        let follower = &nodes[(leading(&nodes) + 1) % 3];
+        let early = if is_early { Some(visit(follower, "anna", "a").await) } else { None };
+        sleep(Duration::from_secs(2)).await;
+        perform(follower, "a", say("result")).await.unwrap();
+        // A page may send its first call together with its view, and the call may be faster.
+        let page = match early {
+            Some(page) => page,
+            None => visit(follower, "anna", "a").await,
+        };
+        sleep(Duration::from_secs(60)).await;
+        assert!(follower.state().get("a").is_some_and(|table| table.here.contains("anna")), "{is_early}");
+        drop(page);
+        until(follower, |rooms| rooms.is_empty()).await;
+        // Without a viewer, the room ends by itself.
+        perform(follower, "b", say("result")).await.unwrap();
+        until(follower, |rooms| rooms.is_empty()).await;
+        close(&nodes).await;
+    }
+}
+
 async fn open_on(disks: &[MemoryDisk; 3]) -> Vec<Tables> {
     let channel = MemoryChannel::new();
     let builder = |name: &str| {

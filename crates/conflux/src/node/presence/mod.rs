@@ -22,8 +22,6 @@ use crate::node::presence::roll::Roll;
 use crate::raft::View;
 use crate::wire::kind;
 
-pub(crate) use roll::GRACE;
-
 /// A node with users reports at least this often.
 const REPORT_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Changes within this time share a report.
@@ -83,7 +81,8 @@ impl Attendance {
         lock(&self.roll).as_mut().map(|roll| std::mem::take(&mut roll.changed)).unwrap_or_default()
     }
 
-    /// Returns the users who are present in a room but not in `recorded`, and those for whom the opposite holds.
+    /// Returns the users who are present in a room but not in `recorded`, and those for whom the opposite holds. A new
+    /// leader withholds the latter until it has waited for the reports, and then marks the room as changed.
     pub(crate) fn differences(&self, room: &Option<RoomName>, recorded: &[String]) -> (Vec<String>, Vec<String>) {
         let mut left: BTreeSet<&str> = recorded.iter().map(String::as_str).collect();
         let mut roll = lock(&self.roll);

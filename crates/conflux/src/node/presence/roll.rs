@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use crate::node::presence::report::{PresenceReport, Visit};
 
 /// A user stays present for this long after their last view closed. A new leader lets no user leave for this long.
-pub(crate) const GRACE: Duration = Duration::from_secs(10);
+const GRACE: Duration = Duration::from_secs(10);
 
 /// The users of a silent node stay present for this long, so that their pages can move. A page gives up a frozen node
 /// after 15 s (`SILENCE_MS` in `connection.js`), and may lose more time on a second attempt and on signing in.

@@ -14,6 +14,10 @@ use crate::node::propose::timer_budget::{Key, TOO_MANY, Try, Waking, key, no_eff
 /// A presence call names at most this many users who arrived, and as many who left.
 const USERS_PER_CALL_MAX: usize = 1000;
 
+/// A room that tracks presence is not removed for this long after its first action, or after an election. Its viewers'
+/// nodes report them meanwhile, even if one report is lost. The state's `ended` may depend on them.
+const ARRIVAL_TIME: Duration = Duration::from_secs(3);
+
 /// After a listing of more effects and present users than this, the next one waits `LIST_PAUSE` for each. After a slow
 /// listing, it waits `SLOW_LIST_PAUSES` times as long as that took. Long lists then take a bounded share of the leader's
 /// time.
@@ -77,6 +81,8 @@ pub(super) struct Plan<M> {
     /// The users who have arrived and left since the state recorded them.
     pub(super) moved: (Vec<String>, Vec<String>),
     pub(super) is_ended: bool,
+    /// When this leader first saw the room ask for something.
+    created: Instant,
     pub(super) upkeep: Repeated,
     /// Whether `effects`, `presence` and `is_ended` describe the present state. The timer always does.
     pub(super) is_listed: bool,
@@ -96,6 +102,7 @@ impl<M: Payload + Clone> Plan<M> {
             presence: None,
             moved: Default::default(),
             is_ended: false,
+            created: Instant::now(),
             upkeep: Repeated::default(),
             is_listed: false,
             list_at: None,
@@ -134,28 +141,33 @@ impl<M: Payload + Clone> Plan<M> {
         (is_due && self.timer.waking.waits(key(wake), now.instant).is_none()).then_some(wake)
     }
 
-    /// Returns the users for the next presence call. No user leaves before `leaves_from`.
-    pub(super) fn presence_change(&self, now: Instant, leaves_from: Instant) -> (&[String], &[String]) {
+    /// Returns the users for the next presence call.
+    pub(super) fn presence_change(&self) -> (&[String], &[String]) {
         let [arrived, left] = [&self.moved.0, &self.moved.1].map(|users| &users[..users.len().min(USERS_PER_CALL_MAX)]);
-        (arrived, if now >= leaves_from { left } else { &[] })
+        (arrived, left)
     }
 
-    pub(super) fn wants_removal(&self) -> bool {
+    /// Returns the time at which a new room that tracks presence may be removed, unless that time has passed.
+    fn awaits_viewers(&self, now: Instant) -> Option<Instant> {
+        Some(self.created + ARRIVAL_TIME).filter(|until| self.presence.is_some() && now < *until)
+    }
+
+    pub(super) fn wants_removal(&self, now: Instant) -> bool {
         let has_effects = !self.effects.is_empty() || self.list_problem.is_some();
-        self.is_ended && (!has_effects || bugs::is(Bug::RoomEndsWithEffects))
+        self.is_ended && self.awaits_viewers(now).is_none() && (!has_effects || bugs::is(Bug::RoomEndsWithEffects))
     }
 
     /// Identifies the removal or presence call that the state asks for.
-    pub(super) fn wanted_upkeep(&self, now: Instant, leaves_from: Instant) -> Option<Key> {
-        match self.presence_change(now, leaves_from) {
+    pub(super) fn wanted_upkeep(&self, now: Instant) -> Option<Key> {
+        match self.presence_change() {
             _ if !self.is_listed => None,
-            _ if self.wants_removal() => Some((Duration::ZERO, None)),
+            _ if self.wants_removal(now) => Some((Duration::ZERO, None)),
             ([], []) => None,
             change => Some((Duration::ZERO, Some(Digest::of_bytes(format!("{change:?}").as_bytes())))),
         }
     }
 
-    pub(super) fn next_schedule(&mut self, now: Now, leaves_from: Instant) -> Schedule {
+    pub(super) fn next_schedule(&mut self, now: Now) -> Schedule {
         let (mut schedule, instant) = (Schedule::default(), now.instant);
         let mut times = vec![self.effects.next_outcome()];
         match &self.wake {
@@ -178,13 +190,13 @@ impl<M: Payload + Clone> Plan<M> {
                 schedule.problem = Some(one_line(&failure.to_string()).into_owned());
             }
         }
-        let upkeep = self.wanted_upkeep(instant, leaves_from);
+        let upkeep = self.wanted_upkeep(instant);
         if self.is_listed {
             self.upkeep.settle(upkeep, "present", instant);
         }
         let (pause, why) = upkeep.and_then(|key| self.upkeep.waking.waits(key, instant)).unzip();
         times.push(upkeep.map(|_| instant + pause.unwrap_or_default()));
-        times.push((!self.moved.1.is_empty() && instant < leaves_from).then_some(leaves_from));
+        times.push(self.awaits_viewers(instant).filter(|_| self.is_ended));
         let why = why.filter(|why| *why != TOO_MANY);
         let other = self.list_problem.as_deref().or(why);
         schedule.is_presence_failing = other.is_some();

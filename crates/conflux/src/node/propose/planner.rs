@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use crate::base::usage::Usage;
 use crate::node::effects::{EffectRunner, Finished};
-use crate::node::presence::{Attendance, GRACE};
+use crate::node::presence::Attendance;
 use crate::node::propose::open_effects::{NewEffect, OpenEffects};
 use crate::node::propose::plan::{Job, Now, Plan, Repeated, Schedule};
 use crate::node::propose::shares::BATCH_TIME_MAX;
@@ -39,8 +39,6 @@ pub(super) struct OwnCall<M> {
 pub(crate) struct Planner<M> {
     effects: Arc<EffectRunner>,
     attendance: Arc<Attendance>,
-    /// No user leaves before this time, so that all nodes can report to a new leader first.
-    leaves_from: Instant,
     plans: BTreeMap<Room, Plan<M>>,
     /// The rooms that were not asked on this working copy yet. Their plans are not used.
     unasked: BTreeSet<Room>,
@@ -73,11 +71,9 @@ impl<M: Payload + Clone> Planner<M> {
     pub(super) fn new(effects: Arc<EffectRunner>, attendance: Arc<Attendance>, generation: u64) -> Planner<M> {
         effects.reset(generation);
         attendance.reset(true);
-        let grace = if bugs::is(Bug::PresenceWithoutGrace) { Duration::ZERO } else { GRACE };
         Planner {
             effects,
             attendance,
-            leaves_from: Instant::now() + grace,
             plans: BTreeMap::new(),
             unasked: BTreeSet::new(),
             asked_last: None,
@@ -287,7 +283,7 @@ impl<M: Payload + Clone> Planner<M> {
         if self.unasked.contains(room) {
             self.changed.insert(room.clone());
         } else if let Some(plan) = self.plans.get_mut(room) {
-            let schedule = plan.next_schedule(now, self.leaves_from);
+            let schedule = plan.next_schedule(now);
             self.set_schedule(room, schedule);
         }
     }
@@ -384,15 +380,15 @@ impl<M: Payload + Clone> Planner<M> {
             return vec![(Job::Timer(key(wake)), Ok(wake.method.clone()))];
         }
         // Presence goes first, because outcomes may never run out.
-        let upkeep = plan.wanted_upkeep(now.instant, self.leaves_from);
+        let upkeep = plan.wanted_upkeep(now.instant);
         let Some(key) = upkeep.filter(|key| plan.upkeep.waking.waits(*key, now.instant).is_none()) else {
             let outcomes = plan.effects.due_outcomes(now.instant).take(most);
             return outcomes.map(|(id, method)| (Job::Outcome(id), method)).collect();
         };
-        let method = match store.container().rooms().zip(room.as_ref()).filter(|_| plan.wants_removal()) {
+        let method = match store.container().rooms().zip(room.as_ref()).filter(|_| plan.wants_removal(now.instant)) {
             Some((rooms, room)) => Some(Ok(rooms.removal(room))),
             None => {
-                let (arrived, left) = plan.presence_change(now.instant, self.leaves_from);
+                let (arrived, left) = plan.presence_change();
                 plan.presence
                     .as_ref()
                     .map(|it| panics::caught("building the call", || (it.method)(arrived.to_vec(), left.to_vec())))

@@ -97,7 +97,8 @@ impl Container for Table {
     }
 
     fn ended(&self, state: &State) -> bool {
-        state.is_closed
+        // After "result", the room ends only once it is empty.
+        state.is_closed || (state.words == ["result"] && state.here.is_empty())
     }
 
     fn users(&self) -> Users<State, Method> {
