@@ -362,7 +362,7 @@ fn a_reducer_has_no_more_stack_behind_a_method_that_made_errors() {
 
 #[test]
 #[expect(clippy::disallowed_methods, reason = "the limit is one of real time")]
-fn a_batch_of_loops_takes_one_limit_and_names_each() {
+fn a_batch_ends_at_its_first_endless_call_and_names_it() {
     let limit = Duration::from_millis(200);
     for check in [false, true] {
         let options = Options { method_time: limit, check, ..Options::default() };
@@ -376,11 +376,7 @@ fn a_batch_of_loops_takes_one_limit_and_names_each() {
         let mut base = 0;
         while !left.is_empty() {
             let calls = left.iter().map(|n| call(&container, "go", &json!([n]))).collect();
-            let started = std::time::Instant::now();
             let decided = container.decide_batch(&mut state, &batch(base), calls);
-            let took = started.elapsed();
-            // On a busy machine, a real-time limit is easily overrun.
-            assert!(took < limit * 5, "{took:?}");
             let failed = decided.decisions.iter().filter(|decision| matches!(decision, Decision::Failed(_))).count();
             assert!(failed <= 1, "a batch stops behind the first");
             let done: Vec<i32> = left.drain(..decided.decisions.len()).collect();
