@@ -132,7 +132,11 @@ fn pages_exclude_secrets_and_data() {
     let (tokens, data) = (place.write("tokens", format!("admin {token}")), place.path("data"));
     place.write("key.pem", "-----BEGIN PRIVATE KEY-----");
     let options = ["--data", &data, "--token-file", &tokens, "--www", &place.path("")];
-    let node = Node::start(&place.write("app.js", app("", "")), &options);
+    place.write("index.html", r#"<script type="module" src="main.js"></script>"#);
+    place.write("main.js", "import './rules.js'");
+    place.write("rules.js", "export const price = 3");
+    place.write("app.test.js", "import './app.js'");
+    let node = Node::start(&place.write("app.js", app("", "import './rules.js'")), &options);
     let bare = place.write("token", format!("{token}\n"));
     within(|| {
         Some(node.ask(&["backup", &place.path("kept"), "--token-file", &bare]))
@@ -146,7 +150,7 @@ fn pages_exclude_secrets_and_data() {
         stream.read_exact(&mut head).expect("it answers");
         String::from_utf8_lossy(&head[9..]).into_owned()
     };
-    assert_eq!(status("app.js"), "200");
+    assert_eq!(["main.js", "rules.js", "app.js"].map(status), ["200", "200", "404"]);
     let of_data = place.names("data").into_iter().map(|name| format!("data/{name}"));
     for path in ["tokens", "key.pem", "kept", "token"].map(str::to_owned).into_iter().chain(of_data) {
         assert_eq!(status(&path), "404", "{path}");

@@ -17,6 +17,7 @@ use conflux_http::{Limits, Options};
 use tokio::net::{TcpListener, lookup_host};
 
 use crate::container::factory::Factory;
+use crate::local_cluster::container_files::unpublished;
 use crate::local_cluster::devtools::Devtools;
 use crate::local_cluster::http_server::{HttpServer, check_origins, check_pages, check_www};
 use crate::local_cluster::names::name_of;
@@ -83,7 +84,7 @@ impl DevHttp {
         given: DevHttpOptions,
         size: usize,
         factory: &impl Factory,
-        private: Vec<PathBuf>,
+        mut private: Vec<PathBuf>,
     ) -> Result<DevHttp, Refusal> {
         let DevHttpOptions { http, mut cors, users, mut origin, www, devtools } = given;
         check_pages(http.is_some(), users.is_some(), &cors, www.is_some())?;
@@ -95,6 +96,7 @@ impl DevHttp {
         } else if !origin.is_empty() {
             return Err(Refusal::new("--origin requires the users' port: pass --users HOST:PORT"));
         }
+        private.extend(unpublished(www.as_deref(), factory));
         let (addresses, listeners) = bind_each("--http", http.as_deref(), size, true).await?;
         let (user_addresses, user_listeners) = bind_each("--users", users.as_deref(), size, false).await?;
         let has_explicit_devtools = devtools.as_deref().is_some_and(|wanted| wanted != "off");

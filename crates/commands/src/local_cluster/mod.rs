@@ -1,6 +1,7 @@
 //! The nodes of an in-process cluster, whether running or killed.
 
 pub(crate) mod changed_code;
+pub(crate) mod container_files;
 pub(crate) mod data_migration;
 pub(crate) mod devtools;
 pub(crate) mod http;

@@ -34,6 +34,7 @@ use crate::args::disk::disk;
 use crate::args::effects::{EffectOptions, MissingSecret};
 use crate::args::values::meet;
 use crate::container::factory::Factory;
+use crate::local_cluster::container_files::unpublished;
 use crate::local_cluster::http_server::{HttpServer, access, check_www};
 use crate::local_cluster::node_channel::NodeChannel;
 use crate::local_cluster::user_server::{UserServer, check_public, check_views};
@@ -136,7 +137,9 @@ pub(crate) async fn run<F: Factory>(factory: F, settings: Settings) -> Result<Ex
     crate::ui::log::status_is_told();
     let _log = LogMode::begin();
     // Serve HTTP before opening too, so that health and readiness probes get an answer.
-    let http = http.map(|http| HttpServer::serve(http, settings.www.as_deref(), settings.private_files()));
+    let www = settings.www.as_deref();
+    let http =
+        http.map(|http| HttpServer::serve(http, www, [settings.private_files(), unpublished(www, &factory)].concat()));
     let Some(node) = open(&factory, &settings, &effects, &channel, http.as_ref(), &mut signals).await? else {
         end(&settings.id, close::<F::Container>(&settings.id, None, &channel, http, None), &mut signals).await;
         return Ok(Exit::Good);
