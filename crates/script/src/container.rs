@@ -315,6 +315,10 @@ impl Container for ScriptContainer {
         self.engine.script.ignored_version
     }
 
+    fn newer_features(&self) -> Vec<&'static str> {
+        self.sources.newer_features()
+    }
+
     fn migrates(&self) -> bool {
         self.engine.script.has_migrator
     }

@@ -32,6 +32,9 @@ pub(crate) fn of_script(script: &Script, sources: &Arc<Sources>, options: &Optio
     for (nth, name) in script.views.iter().enumerate() {
         let heap = heap.clone();
         users = users.json_view(name, move |state, viewer, arguments| heap.view(nth, state, viewer, arguments));
+        if script.view_lengths[nth] == 0 {
+            users = users.without_arguments(name);
+        }
     }
     if script.has_disguise {
         users = users.try_disguise(move |state, caller, random| heap.disguise(state, caller, random));

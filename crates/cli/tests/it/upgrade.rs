@@ -184,7 +184,11 @@ fn a_deploy_with_an_endless_migrate_is_refused() {
     within(|| {
         node.ask(&["perform", "clear", "--timeout", "8s"]).ended_with(0);
         let status = node.ask(&["status"]).stdout;
-        if status.contains("does not upgrade by itself: migrate") { Ok(()) } else { Err(status) }
+        if status.contains("does not upgrade by itself: migrate") && status.contains("tries again later") {
+            Ok(())
+        } else {
+            Err(status)
+        }
     });
 }
 
@@ -232,4 +236,87 @@ fn a_reducer_that_throws_is_found_before_it_runs() {
     node.ask(&["perform", "append", "\"foo\"", "--timeout", "10s"]).ended_with(0);
     let mistyped = place.write("new.js", BEFORE.replace("words.push", "wrods.push"));
     node.ask(&["upgrade", &mistyped, "--dry-run"]).ended_with(1).prints(&["of type APPEND", "does the reducer throw?"]);
+}
+
+const MAILS: &str = "
+export const initialState = { outbox: {}, users: {}, closesAt: null }
+export const methods = { join: ({ uuid }, name) => ({ name, id: uuid() }), cancel: () => ({}) }
+export const internal = { sent: () => null }
+export const effects = (state) => state.outbox
+export const wake = ({ closesAt }) => closesAt && { at: closesAt, method: 'cancel' }
+export const views = {
+  names: ({ state }) => Object.keys(state.users),
+  mine: ({ state, caller }) => ({ visits: state.users[caller].visits }),
+  user: ({ state }, name) => state.users[name].visits,
+}
+export function reduce(state, { name, id }) {
+  if (!name) return { ...state, outbox: {}, closesAt: null }
+  state.users[name] = { visits: 1 }
+  state.outbox[id] = { run: 'mail', method: 'sent' }
+  state.closesAt = 1e9
+}
+";
+
+fn has_notice(node: &Node, parts: &[&str]) {
+    within(|| {
+        let status = node.ask(&["status"]).stdout;
+        if parts.iter().all(|part| status.contains(part)) { Ok(()) } else { Err(status) }
+    });
+}
+
+#[test]
+fn the_dry_run_names_what_pages_and_effects_would_lose() {
+    let place = TestDir::new("losses");
+    let node = Node::start(&place.write("app.js", MAILS), &[]);
+    node.ask(&["perform", "join", "\"anna\"", "--timeout", "10s"]).ended_with(0);
+    let dry_run = |old: &str, new: &str| {
+        assert!(MAILS.contains(old), "{old}");
+        node.ask(&["upgrade", &place.write("new.js", MAILS.replace(old, new)), "--dry-run"])
+    };
+    for (old, new, warning) in [
+        ("names:", "all:", "would lose these views: names"),
+        ("Object.keys(state.users)", "Object.keys(state.people)", "the view names would fail"),
+        ("state.users[caller]", "state.people[caller]", "the view mine would fail"),
+        ("state.users[name].visits", "state.people[name].visits", "the view user would fail"),
+        ("names:", "count: ({ state }) => state.people.length, names:", "the view count would fail"),
+        ("Object.keys(state.users)", "state.users", "view names: an object instead of a list"),
+        ("[caller].visits }", "[caller].visits + '' }", "view mine.visits: a string instead of a number"),
+        ("export const effects", "const effects", "`effects` would not list them: 1 of mail"),
+        ("export const wake", "const wake", "timers would never fire"),
+        ("export const internal", "export const version = 0; export const internal", "`version` 0 has no effect"),
+    ] {
+        dry_run(old, new).ended_with(1).prints(&[warning]);
+    }
+    for (old, new) in [
+        ("names:", "order: ({ state }, id) => state.orders[id].sum, names:"),
+        ("[caller].visits }", "[caller].visits, more: [] }"),
+        ("Object.keys(state.users)", "null"),
+    ] {
+        dry_run(old, new).ended_with(0);
+    }
+}
+
+#[test]
+fn a_restart_deploys_only_what_the_dry_run_passes() {
+    let place = TestDir::new("warned");
+    let (app, data) = (place.write("app.js", MAILS), place.path("data"));
+    let node = Node::start(&app, &["--data", &data]);
+    node.ask(&["perform", "join", "\"anna\"", "--timeout", "10s"]).ended_with(0);
+    node.ask(&["snapshot"]).ended_with(0);
+    drop(node);
+    let restart =
+        |old: &str, new: &str| Node::start(&place.write("app.js", MAILS.replace(old, new)), &["--data", &data]);
+    has_notice(&restart("names:", "all:"), &["would lose these views: names", "`conflux upgrade APP.js`"]);
+
+    // Open effects are a passing reason, also across a restart.
+    let without_effects = || restart("export const effects", "const effects");
+    let passing = ["open effects would never run", "tries again later"];
+    has_notice(&without_effects(), &passing);
+    let node = without_effects();
+    has_notice(&node, &passing);
+    node.ask(&["perform", "cancel"]).ended_with(0);
+    within(|| {
+        let list = node.ask(&["upgrade", "--list"]).stdout;
+        if list.contains("all voters were started with new files") { Ok(()) } else { Err(list) }
+    });
 }

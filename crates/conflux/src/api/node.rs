@@ -121,7 +121,9 @@ impl<C: Container> Node<C> {
     pub(crate) fn of(instance: Instance<C>) -> Node<C> {
         let handles = ThreadHandles::new(&instance);
         let handle = Arc::new(Handle { instance, handles, runtime: tokio::runtime::Handle::current() });
-        Node { handle, room: None, caller: None, is_unordered: false }
+        let node = Node { handle, room: None, caller: None, is_unordered: false };
+        node.examine_deploys();
+        node
     }
 
     /// Returns a function that gives this node without keeping it open.

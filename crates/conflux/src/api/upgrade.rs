@@ -14,8 +14,9 @@ use crate::base::process;
 use crate::message::Source;
 use crate::node::read::ReadError;
 use crate::node::upgrade::UpgradeError;
+use crate::node::upgrade::objection::Objection;
 use crate::node::upgrade::request::UpgradeWanted;
-use crate::replica::fit;
+use crate::replica::{fit, view_fit};
 use crate::timeline::rehearsal;
 
 /// The container code (the *edition*) to upgrade to, and the options for [`Node::upgrade`].
@@ -126,9 +127,39 @@ pub struct UpgradeTrial {
     pub wake_failure: Option<String>,
     /// Why the members could not upgrade now, if so: for example, one of them is down.
     pub obstacle: Option<String>,
-    /// Other problems: `version` and `migrate` are inconsistent, the state would lack new fields, views would be
-    /// removed, or the new code would reject recent [audited](crate::NodeBuilder::audit) calls.
+    /// Other problems: `version` and `migrate` are inconsistent, the state would lack new fields, a view would be
+    /// removed, fail or return another kind of value, open effects or timers would be lost, or the new code would
+    /// reject recent [audited](crate::NodeBuilder::audit) calls.
     pub warnings: Vec<String>,
+    /// Those of `warnings` that may be gone later, without any change to the code.
+    passing: Vec<String>,
+    /// The features that the upgrade would introduce, and that nodes of format level 2 lack.
+    newer_features: Vec<&'static str>,
+}
+
+impl UpgradeTrial {
+    /// Returns the most serious finding of the dry run.
+    fn objection(&self) -> Option<Objection> {
+        let ignored = self.ignored.iter().map(|(kind, count)| {
+            format!(
+                "none of the {count} recent actions of type {kind:?} changes anything any more: was it renamed? Or does \
+                 the reducer throw?"
+            )
+        });
+        let gone = (!self.gone_methods.is_empty())
+            .then(|| format!("these methods would be removed: {}", self.gone_methods.join(", ")));
+        let broken = self.broken.iter().map(|broken| format!("the invariant would not hold: {broken}"));
+        let warnings = self.warnings.iter().filter(|warning| !self.passing.contains(warning)).cloned();
+        let faults = self.wake_failure.iter().cloned().chain(ignored).chain(gone).chain(broken).chain(warnings);
+        let untried = self.untried.iter().map(|(kind, count)| {
+            format!(
+                "none of the {count} recent actions of type {kind:?} could be tried: time ran out, or `migrate` fails on \
+                 the state before them"
+            )
+        });
+        let passing = untried.chain(self.passing.iter().cloned()).map(|why| Objection::passing(&why));
+        faults.map(|why| Objection::to_code(&why)).chain(passing).min_by_key(|objection| objection.is_passing)
+    }
 }
 
 impl<C: Container> Node<C> {
@@ -191,7 +222,18 @@ impl<C: Container> Node<C> {
         let tried = process::off_task(move || node.tried(&code)).await;
         let trial = tried.map_err(|_| UpgradeError::Closed)?.map_err(UpgradeError::Refused)?;
         let to = Source { version: trial.version, code: trial.code };
-        Ok(UpgradeTrial { obstacle: self.core().upgrades.upgrade_obstacle(to, &edition.without).await, ..trial })
+        let obstacle = self.core().upgrades.upgrade_obstacle(to, &trial.newer_features, &edition.without).await;
+        Ok(UpgradeTrial { obstacle, ..trial })
+    }
+
+    /// Makes deploys by restarts depend on the dry run of [`try_upgrade`](Self::try_upgrade).
+    pub(super) fn examine_deploys(&self) {
+        let node = self.downgrade();
+        self.core().upgrades.examine_by(Arc::new(move |code| match node().map(|node| node.tried(code)) {
+            Some(Ok(trial)) => trial.objection(),
+            Some(Err(why)) => Some(Objection::to_failure(why)),
+            None => Some(Objection::passing("the node is closing")),
+        }));
     }
 
     /// Returns the version of the cluster's disk and message formats (its [format level](crate::level)) as far as this
@@ -260,13 +302,16 @@ impl<C: Container> Node<C> {
         let without = |of: &[String], others: &[String]| {
             of.iter().filter(|name| !others.contains(name)).cloned().collect::<Vec<_>>()
         };
-        let (calls_tried, about_calls) =
+        let (calls_tried, rejected_calls, untried_calls) =
             on_copy::run(|| rehearsal::try_calls(self.core().clone(), self.local().clone(), &store, &new));
         let warnings = [
             fit::version_mismatch(&store, &new, &taken_up),
             fit::missing_fields(&store, &new, &taken_up),
-            fit::removed_views(&**running, &new),
+            rejected_calls,
         ];
+        let views = on_copy::run(|| view_fit::warnings((&**running, &**state), (&new, &*taken_up)));
+        let mut passing = on_copy::run(|| fit::lost_work(&store, &new, &taken_up));
+        passing.extend(untried_calls);
         let ignored = self.local().ignored_by(&store, &new);
         Ok(UpgradeTrial {
             code: new.code(),
@@ -284,7 +329,9 @@ impl<C: Container> Node<C> {
                 .err()
                 .map(|failure| failure.to_string()),
             obstacle: None,
-            warnings: warnings.into_iter().flatten().chain(about_calls).collect(),
+            warnings: warnings.into_iter().flatten().chain(views).chain(passing.clone()).collect(),
+            passing,
+            newer_features: fit::added_features(&**running, &new),
         })
     }
 }

@@ -7,7 +7,6 @@ use conflux_core::{Container, Digest, Halt, Index, PayloadError, Store, Upgrade}
 
 use crate::base::offload::Offload;
 use crate::message::{Checkpoint, Source};
-use crate::raft::Ignored;
 
 /// The operations on a replica that do not depend on the container type.
 pub(crate) trait AnyReplica: Send + Sync {
@@ -32,13 +31,9 @@ pub(crate) trait AnyReplica: Send + Sync {
     fn begin_as(&self, source: Source) -> bool;
 
     /// Loads the code of an upgrade in advance, so that calls need not wait for it. Slow.
-    fn load(&self, upgrade: &Upgrade) -> Result<(), String>;
-
-    /// Tries an upgrade on a copy of the state, and returns the types of recent actions that would have no effect under
-    /// the new code. Slow.
     ///
-    /// Fails if the state would lack fields.
-    fn rehearse(&self, upgrade: &Upgrade) -> Result<Ignored, String>;
+    /// Returns the features that the upgrade would introduce, and that nodes of format level 2 lack.
+    fn load(&self, upgrade: &Upgrade) -> Result<Vec<&'static str>, String>;
 
     fn settled_files(&self) -> SettledFiles;
 

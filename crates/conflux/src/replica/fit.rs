@@ -1,8 +1,12 @@
 //! Checks whether new code is compatible with the state that it would continue with.
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
 use conflux_core::difference::{Difference, missing_paths, paths_in_texts};
 use conflux_core::hints;
-use conflux_core::{Container, Payload, RoomName, Store};
+use conflux_core::{Container, Payload, RoomName, Store, agendas};
 
 fn text(state: &impl Payload) -> String {
     let mut text = Vec::new();
@@ -48,11 +52,60 @@ pub(crate) fn missing_fields<C: Container>(store: &Store<C>, new: &C, converted:
     })
 }
 
-/// Returns a warning if the `new` container lacks views that open pages may use.
-pub(crate) fn removed_views<C: Container>(running: &C, new: &C) -> Option<String> {
-    let (before, after) = (running.users(), new.users());
-    let removed: Vec<&str> = before.views().filter(|name| after.views().all(|kept| kept != *name)).collect();
-    (!removed.is_empty()).then(|| format!("pages that are open would lose these views: {}", removed.join(", ")))
+/// Returns a warning each for the open effects and for the timers that the `new` container would no longer list.
+pub(crate) fn lost_work<C: Container>(store: &Store<C>, new: &C, converted: &C::State) -> Vec<String> {
+    let elapsed = store.stamps().elapsed;
+    let before = Work::of(&**store.container(), store.state(), elapsed);
+    if before.effects.is_empty() && before.timers.is_empty() {
+        return Vec::new();
+    }
+    let after = Work::of(new, converted, elapsed);
+    let mut warnings = Vec::new();
+    let lost: Vec<_> = before.effects.iter().filter(|(id, _)| !after.effects.contains_key(*id)).collect();
+    if !lost.is_empty() && !after.has_failed {
+        let kinds: BTreeSet<&str> = lost.iter().map(|(_, kind)| &***kind).collect();
+        let (count, kinds) = (lost.len(), Vec::from_iter(kinds).join(", "));
+        warnings
+            .push(format!("open effects would never run, because `effects` would not list them: {count} of {kinds}"));
+    }
+    let count = before.timers.difference(&after.timers).count();
+    if count > 0 && !after.has_failed {
+        warnings.push(format!("timers would never fire, because `wake` would not return them: {count}"));
+    }
+    warnings
+}
+
+/// The work that a state asks the leader to do.
+#[derive(Default)]
+struct Work {
+    /// The kind of each open effect, by its id.
+    effects: BTreeMap<Arc<str>, Arc<str>>,
+    /// The rooms that have a timer.
+    timers: BTreeSet<Option<RoomName>>,
+    has_failed: bool,
+}
+
+impl Work {
+    fn of<C: Container>(container: &C, state: &C::State, elapsed: Duration) -> Work {
+        let rooms = container.rooms().map_or_else(|| vec![None], |it| it.names(state).into_iter().map(Some).collect());
+        let (mut work, mut rest) = (Work::default(), &rooms[..]);
+        while !rest.is_empty() {
+            let agendas = agendas(container, state, (&rest[..rest.len().min(256)], true), elapsed);
+            let asked = rest.split_off(..agendas.len().max(1)).unwrap_or_default();
+            for (room, agenda) in asked.iter().zip(agendas) {
+                work.has_failed |= agenda.failure().is_some();
+                work.timers.extend(agenda.wake.ok().flatten().map(|_| room.clone()));
+                work.effects.extend(agenda.effects.into_iter().flatten().map(|effect| (effect.id, effect.kind)));
+            }
+        }
+        work
+    }
+}
+
+/// Names the features that nodes of format level 2 lack, and that only the `new` container uses.
+pub(crate) fn added_features<C: Container>(running: &C, new: &C) -> Vec<&'static str> {
+    let known = running.newer_features();
+    new.newer_features().into_iter().filter(|feature| !known.contains(feature)).collect()
 }
 
 /// Describes how `version` and `migrate` contradict each other, if they do.

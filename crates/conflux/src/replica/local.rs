@@ -12,7 +12,7 @@ use conflux_core::level::SettledFiles;
 use conflux_core::payload::digest_foreign;
 use conflux_core::snapshot::carries_code;
 use conflux_core::{Applied, Batch, BatchId, Code, Committed, Container, Halt, History, Index, Owed, Store};
-use conflux_core::{Digest, Payload, PayloadError, Upgrade, check_agendas, panics};
+use conflux_core::{Digest, Payload, PayloadError, Upgrade, panics};
 use tokio::time::Instant;
 
 use crate::base::offload::Offload;
@@ -548,19 +548,9 @@ impl<C: Container> AnyReplica for Local<C> {
         true
     }
 
-    fn load(&self, upgrade: &Upgrade) -> Result<(), String> {
-        upgrade.container(&*self.container()).map(drop)
-    }
-
-    fn rehearse(&self, upgrade: &Upgrade) -> Result<Ignored, String> {
-        let store = self.store().clone();
-        let new = upgrade.container(&**store.container())?;
-        let state = store.taken_up_by(&new, true).map_err(|failure| failure.to_string())?;
-        check_agendas(&*new, &state, store.stamps().elapsed).map_err(|failure| failure.to_string())?;
-        if let Some(missing) = fit::missing_fields(&store, &new, &state) {
-            return Err(format!("{missing}. If this is intended, upgrade with `conflux upgrade APP.js`"));
-        }
-        Ok(self.ignored_by(&store, &new))
+    fn load(&self, upgrade: &Upgrade) -> Result<Vec<&'static str>, String> {
+        let running = self.container();
+        Ok(fit::added_features(&*running, &*upgrade.container(&*running)?))
     }
 
     fn settled_files(&self) -> SettledFiles {

@@ -9,4 +9,5 @@ pub(crate) mod recent_calls;
 pub(crate) mod recorder;
 pub(crate) mod rooms;
 pub(crate) mod subscription;
+pub(crate) mod view_fit;
 pub(crate) mod watchdog;

@@ -44,8 +44,8 @@ fn recent_batches<C: Container>(past: &mut Past<C>, store: &Store<C>) -> Result<
     Ok(batches)
 }
 
-/// Runs the recent calls that the code of `store` accepted with `new`. Returns their number, and warnings if `new`
-/// rejects or fails on any, or if not all could be tried.
+/// Runs the recent calls that the code of `store` accepted with `new`. Returns their number, a warning if `new`
+/// rejects or fails on any, and one if not all could be tried.
 ///
 /// Each call sees the state that the real actions before it produce under the new code.
 pub(crate) fn try_calls<C: Container>(
@@ -53,7 +53,7 @@ pub(crate) fn try_calls<C: Container>(
     local: Arc<Local<C>>,
     store: &Store<C>,
     new: &C,
-) -> (u64, Vec<String>) {
+) -> (u64, Option<String>, Option<String>) {
     let mut trial = Trial::default();
     let stopped = trial.run(&mut Past::new(core, local), store, new).err();
     let Trial { tried, refused } = trial;
@@ -61,7 +61,7 @@ pub(crate) fn try_calls<C: Container>(
     let (count, rest) = (refused.len(), if refused.len() > NAMED_MAX { "; and earlier ones" } else { "" });
     let rejected = || format!("{count} of {tried} recent calls would now be rejected: {}{rest}", named.join("; "));
     let stopped = stopped.map(|why| format!("not all recent calls were tried with the new code: {}", one_line(&why)));
-    (tried, (count > 0).then(rejected).into_iter().chain(stopped).collect())
+    (tried, (count > 0).then(rejected), stopped)
 }
 
 #[derive(Default)]

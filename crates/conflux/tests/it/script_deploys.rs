@@ -5,7 +5,7 @@ use std::time::Duration;
 use conflux::{Backup, MemoryChannel, MemoryDisk, Node, Random, Recovery, Role};
 use tokio::time::{advance, sleep};
 
-use crate::common::adding::{Adding, FEWER_METHODS, LOSES, RELEASED, STRICT, to};
+use crate::common::adding::{Adding, FEWER_METHODS, LOSES, NEWER, RELEASED, STRICT, to};
 use crate::common::{close, runs, says, serving};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
@@ -237,4 +237,26 @@ async fn what_cannot_be_taken_back_waits_for_a_command() {
     machines.restart(0..3, LOSES).await;
     machines.all_say("there is no way back").await;
     machines.stay_with(1).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn newer_features_wait_for_the_format_level() {
+    let channel = MemoryChannel::new();
+    let mut machines = Machines { channel, disks: NAMES.map(|_| MemoryDisk::new()), nodes: Vec::new() };
+    for (name, disk) in NAMES.into_iter().zip(machines.disks.clone()) {
+        let builder = Node::builder(Adding(1), name).founders(NAMES).channel(machines.channel.clone());
+        machines.nodes.push(builder.lowest_format_level().disk(disk).open().await.expect("it opens"));
+    }
+    serving(&machines.nodes).await;
+    machines.nodes[0].perform(1).await.expect("it serves");
+    let partly = || to(NEWER).without(["c".into()]);
+    let obstacle = machines.nodes[0].try_upgrade(partly()).await.expect("it loads").obstacle;
+    let refusal = machines.nodes[0].upgrade(partly()).await.expect_err("c may run an earlier release").to_string();
+    assert!(refusal.contains("uses `uuid()`") && obstacle.as_ref() == Some(&refusal), "{refusal}");
+    machines.restart(0..3, NEWER).await;
+    machines.all_say("uses `uuid()`").await;
+    machines.stay_with(1).await;
+    machines.nodes[0].raise_format_level().await.expect("all run this release");
+    sleep(LONG * 6).await;
+    machines.stay_with(NEWER).await;
 }

@@ -432,6 +432,13 @@ pub trait Container: Send + Sync + 'static {
         None
     }
 
+    /// Names the features that the code appears to use, and that nodes of format level 2 lack. They would load the code,
+    /// and fail later.
+    #[doc(hidden)]
+    fn newer_features(&self) -> Vec<&'static str> {
+        Vec::new()
+    }
+
     /// Returns whether the container's functions may run for a long time, as a script's can until it reaches a limit.
     /// If so, the runtime does not let other work wait for the thread that runs them.
     #[doc(hidden)]

@@ -29,6 +29,8 @@ pub struct Users<S, M> {
     views: Vec<(Arc<str>, View<S>)>,
     disguise: Option<Disguise<S>>,
     is_revealing: Option<Predicate<M>>,
+    /// The views that are known to take no arguments.
+    without_arguments: Vec<Arc<str>>,
 }
 
 // Not derived, because the state and the methods need not be `Clone`.
@@ -39,6 +41,7 @@ impl<S, M> Clone for Users<S, M> {
             views: self.views.clone(),
             disguise: self.disguise.clone(),
             is_revealing: self.is_revealing.clone(),
+            without_arguments: self.without_arguments.clone(),
         }
     }
 }
@@ -112,7 +115,7 @@ impl<S: 'static, M: 'static> Users<S, M> {
     /// Returns rules that admit no user.
     #[must_use]
     pub fn none() -> Self {
-        Users { is_public: None, views: Vec::new(), disguise: None, is_revealing: None }
+        Users { is_public: None, views: Vec::new(), disguise: None, is_revealing: None, without_arguments: Vec::new() }
     }
 
     /// Returns rules under which users may call the methods for which `is_public` returns `true`. Users are admitted
@@ -152,6 +155,21 @@ impl<S: 'static, M: 'static> Users<S, M> {
         assert!(self.views().all(|known| known != name), "there are two views named {name:?}");
         self.views.push((name.into(), Arc::new(view)));
         self
+    }
+
+    /// Records that a view takes no arguments, so that a dry run can tell its failure from a wrong guess.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_arguments(mut self, name: &str) -> Self {
+        self.without_arguments.push(name.into());
+        self
+    }
+
+    /// Returns `false` if the view is known to take no arguments.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn may_take_arguments(&self, name: &str) -> bool {
+        self.without_arguments.iter().all(|known| **known != *name)
     }
 
     /// Makes the simulation check that no secret leaks to a user. `disguise` returns a state in which everything that
@@ -273,6 +291,7 @@ impl<S: 'static, M: 'static> Users<S, M> {
             views: self.views.into_iter().map(|(name, inner)| (name, view(inner))).collect(),
             disguise: self.disguise.map(disguise),
             is_revealing: self.is_revealing.map(predicate),
+            without_arguments: self.without_arguments,
         }
     }
 }

@@ -85,6 +85,10 @@ macro_rules! forward_container {
             $inner(self).ignored_version()
         }
 
+        fn newer_features(&self) -> Vec<&'static str> {
+            $inner(self).newer_features()
+        }
+
         fn migrates(&self) -> bool {
             $crate::hints::migrates($inner(self))
         }

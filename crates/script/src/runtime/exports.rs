@@ -41,6 +41,8 @@ pub(crate) struct Script {
     pub(crate) public_count: usize,
     /// The names of the script's views: functions that compute the part of the state that one user may see.
     pub(crate) views: Vec<String>,
+    /// The number of arguments that each view declares.
+    pub(crate) view_lengths: Vec<u32>,
     pub(crate) view_places: Vec<Option<String>>,
     /// Whether the script exports `disguise`, which alters the parts of a state that a user must not see, to test for
     /// leaks.
@@ -84,7 +86,7 @@ impl Script {
 }
 
 /// Message fragments for code that was stopped by the time or memory limit.
-const RAN_LONGER: &str = "ran longer than";
+const RAN_LONGER: &str = conflux_core::text::TIME_LIMIT_WORDS[0];
 
 const NEEDED_MORE: &str = "needed more than";
 

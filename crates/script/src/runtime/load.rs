@@ -97,6 +97,7 @@ fn adopt<'js>(
         has_sampler: adopted.get("sampler")?,
         public_count: adopted.get("publicCount")?,
         views: adopted.get("viewNames")?,
+        view_lengths: adopted.get("viewLengths")?,
         view_places: adopted.get("viewPlaces")?,
         has_disguise: adopted.get("disguiser")?,
         revealing: adopted.get("revealing")?,
@@ -186,7 +187,11 @@ fn load_error(
     let at = shown(&at.unwrap_or_else(|| sources.entry().to_owned()));
     match hit.map(|hit| hit.limit) {
         Some(Limit::Time) => {
-            let message = format!("it did not finish loading within {:?}: an endless loop?", options.load_time);
+            let message = format!(
+                "it {} within {:?}: an endless loop?",
+                conflux_core::text::TIME_LIMIT_WORDS[1],
+                options.load_time
+            );
             return ScriptError::Limit { at, message };
         }
         Some(Limit::Memory) => {

@@ -1,6 +1,7 @@
 //! Resolves and reads a script's files. Each is read once and cached, so that other heaps load identical sources.
 
 pub(crate) mod getter_scan;
+mod newer_features;
 pub(crate) mod pow_lint;
 pub(crate) mod semantics_version;
 pub(crate) mod spread;
@@ -293,6 +294,14 @@ impl Sources {
     /// CommonJS and browsers have.
     pub(crate) fn have_mangled_immer(&self) -> bool {
         self.texts().values().any(|text| text.runs.contains("immer-state") && !text.runs.contains("modified_"))
+    }
+
+    /// Names the features that the files use, and that nodes of format level 2 lack.
+    pub(crate) fn newer_features(&self) -> Vec<&'static str> {
+        let texts = self.texts();
+        let found: std::collections::BTreeSet<_> =
+            texts.values().flat_map(|text| newer_features::used_by(&text.runs)).collect();
+        found.into_iter().collect()
     }
 
     /// Returns the `file:line` of the first `**` with a fractional operand, whose result may differ between machines.

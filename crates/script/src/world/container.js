@@ -75,8 +75,8 @@ function adopt(exports, isPlain, mayHaveAccessors, allowsRooms) {
   if (initial.problem !== undefined) return initial;
   return {
     initial: initial.state, names, places, lengths, version, reducerPlace: place(reducer),
-    ignoredVersion: migrator === null && typeof source.version === 'number' && source.version > 1 ? source.version >>> 0 : undefined,
-    publicCount, viewNames, viewPlaces, revealing, disguiser: disguiser !== null,
+    ignoredVersion: migrator === null && typeof source.version === 'number' && source.version !== 1 ? (source.version > 0 ? source.version >>> 0 : 0) : undefined,
+    publicCount, viewNames, viewPlaces, viewLengths, revealing, disguiser: disguiser !== null,
     migrator: migrator !== null, migratorPlace: place(migrator),
     hasRooms, hasHooks, hookPlaces,
     sampler: sampler !== null, samplerPlace: place(sampler), invariant: invariant !== null, invariantPlace: place(invariant),

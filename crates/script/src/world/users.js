@@ -1,6 +1,6 @@
 // Users: the views and internal methods that a script exports.
 
-const viewFunctions = [], viewNames = [], viewPlaces = [];
+const viewFunctions = [], viewNames = [], viewPlaces = [], viewLengths = [];
 let disguiser = null, revealing = [];
 
 let hasViews = false, isViewing = false;
@@ -53,6 +53,7 @@ function adoptUsers(source) {
     viewFunctions[at] = views[name];
     viewNames[at] = name;
     viewPlaces[at] = place(views[name]);
+    viewLengths[at] = lengthOf(views[name]);
   }
   if (typeof source.disguise === 'function') disguiser = source.disguise;
   if (isArray(source.revealing)) revealing = source.revealing.filter((name) => typeof name === 'string');

@@ -4,6 +4,7 @@
 //! state. It proposes the upgrade only if both succeed.
 
 mod level;
+pub(crate) mod objection;
 pub(crate) mod request;
 mod rollback_window;
 mod rolling;
@@ -31,9 +32,9 @@ use crate::node::mailbox::marks::Mark;
 use crate::node::mailbox::{Mailbox, ReadyUpgrade};
 use crate::node::membership::Membership;
 use crate::node::read::{ReadError, Reader};
+use crate::node::upgrade::objection::Examiner;
 use crate::node::upgrade::request::{DeployNews, Offer, UpgradeWanted};
 use crate::raft::View;
-use crate::replica::any::AnyReplica;
 use crate::wire::{Arrival, Kind, kind};
 
 /// The time that an upgrade may take to load the new code and convert the state, excluding message delays.
@@ -88,29 +89,6 @@ fn not_done() -> LeaderReply {
     LeaderReply::NotLeading("the leader could not commit the upgrade".into())
 }
 
-/// Loads an upgrade's code and, if `is_careful`, checks that recent actions still have an effect under it. Calls
-/// continue meanwhile.
-fn prepared(replica: &dyn AnyReplica, upgrade: Upgrade, is_careful: bool) -> Result<Upgrade, String> {
-    replica.load(&upgrade)?;
-    if !is_careful {
-        return Ok(upgrade);
-    }
-    let ignored = replica.rehearse(&upgrade)?;
-    if let Some((kind, count)) = ignored.kinds.first() {
-        return Err(format!(
-            "none of the {count} recent actions of type {kind:?} changes anything any more: was it renamed? Or does \
-             the reducer throw? If this is intended, upgrade with `conflux upgrade APP.js`"
-        ));
-    }
-    if let Some((kind, count)) = ignored.untried.first() {
-        return Err(format!(
-            "none of the {count} recent actions of type {kind:?} could be tried: time ran out, or `migrate` fails on \
-             the state before them. If the new code knows that type, upgrade with `conflux upgrade APP.js`"
-        ));
-    }
-    Ok(upgrade)
-}
-
 /// Returns the members that are down or run an earlier release.
 fn behind(offers: &Offers) -> Vec<&str> {
     let behind = offers.iter().filter(|(_, offer)| offer.as_ref().is_none_or(|offer| offer.level < FORMAT_LEVEL));
@@ -129,6 +107,8 @@ pub(crate) struct Upgrades {
     alone: tokio::sync::Mutex<VecDeque<(u64, String)>>,
     /// The index of the last upgrade before this node's start. Set once the node has caught up.
     started_after: OnceLock<Index>,
+    /// Set once the node is open, because the dry run needs the type of the container and the history.
+    examiner: OnceLock<Examiner>,
     /// The latest progress report of a rolling deploy from another node, and when it arrived.
     heard: Mutex<Option<(DeployNews, Instant)>>,
     /// Whether this node started the cluster with older formats only because a member did not answer. The switch to the
@@ -162,10 +142,15 @@ impl Upgrades {
             membership,
             alone: tokio::sync::Mutex::default(),
             started_after: OnceLock::new(),
+            examiner: OnceLock::new(),
             heard: Mutex::default(),
             is_level_overdue: AtomicBool::new(false),
             notice: Notice::default(),
         }
+    }
+
+    pub(crate) fn examine_by(&self, examiner: Examiner) {
+        self.examiner.get_or_init(|| examiner);
     }
 
     /// Upgrades the cluster to other container code, and waits until this node runs it.
@@ -247,8 +232,9 @@ impl Upgrades {
         let is_careful = cause == Cause::Deploy && self.node.program.follows;
         let upgrade = Upgrade::new(wanted.code[..].into(), &wanted.by, &wanted.note);
         let replica = self.node.replica.clone();
-        let upgrade = match process::off_task(move || prepared(&*replica, upgrade, is_careful)).await {
-            Ok(Ok(upgrade)) => upgrade,
+        let load = move || replica.load(&upgrade).map(|features| (upgrade, features));
+        let (upgrade, features) = match process::off_task(load).await {
+            Ok(Ok(loaded)) => loaded,
             Ok(Err(why)) => return LeaderReply::Refused(why),
             Err(_) => return not_done(),
         };
@@ -261,10 +247,14 @@ impl Upgrades {
                 (Ok(()), Cause::Deploy) if !self.missing(&offers).is_empty() => return not_done(),
                 (Ok(()), _) => {}
             }
+            let raises_level = cause == Cause::Command && wanted.without.is_empty() && behind(&offers).is_empty();
+            if let Err(why) = self.check_features(&features, raises_level, &offers) {
+                return LeaderReply::Refused(why);
+            }
             let (answer, answered) = oneshot::channel();
             let others = offers.iter().filter_map(|(_, offer)| Some(offer.as_ref()?.source.code));
             let mark = Mark {
-                raises_level: cause == Cause::Command && wanted.without.is_empty() && behind(&offers).is_empty(),
+                raises_level,
                 settled: others.chain([self.node.program.code]).filter(|_| cause == Cause::Command).collect(),
             };
             self.mailbox.put_upgrade(ReadyUpgrade { term, from, since, upgrade, is_careful, mark, answer });
@@ -286,9 +276,26 @@ impl Upgrades {
 
     /// Returns why a leader would refuse to upgrade to `to` on account of the members, such as one that cannot run that
     /// code. Returns `None` if this node sees no such reason.
-    pub(crate) async fn upgrade_obstacle(&self, to: Source, without: &[NodeName]) -> Option<String> {
+    pub(crate) async fn upgrade_obstacle(&self, to: Source, features: &[&str], without: &[NodeName]) -> Option<String> {
         let offers = self.offers(without).await;
-        self.check_without(without).and_then(|()| self.can_all_follow(to, &offers)).err()
+        let raises_level = without.is_empty() && behind(&offers).is_empty();
+        let checked = self.check_without(without).and_then(|()| self.can_all_follow(to, &offers));
+        checked.and_then(|()| self.check_features(features, raises_level, &offers)).err()
+    }
+
+    /// Checks that an upgrade introduces no `features` while nodes that lack them may serve, now or after a rollback.
+    fn check_features(&self, features: &[&str], raises_level: bool, offers: &Offers) -> Result<(), String> {
+        let behind = behind(offers).join(", ");
+        let level = self.node.published.news_now().level;
+        if features.is_empty() || raises_level || level.map_or(behind.is_empty(), |level| level == FORMAT_LEVEL) {
+            return Ok(());
+        }
+        let first = if behind.is_empty() { String::new() } else { format!("start {behind} with this release, and ") };
+        Err(format!(
+            "the new code uses {}, which earlier releases of conflux cannot run, and the cluster still admits them: \
+             {first}raise the format level with `conflux upgrade --format-level`",
+            features.join(" and ")
+        ))
     }
 
     fn check_without(&self, without: &[NodeName]) -> Result<(), String> {

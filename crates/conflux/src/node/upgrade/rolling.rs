@@ -8,10 +8,12 @@ use bytes::Bytes;
 use conflux_core::{Edition, FORMAT_LEVEL};
 use tokio::time::{Instant, sleep};
 
+use crate::base::process;
 use crate::message::{Message, Source};
 use crate::node::health::status::NOTICES;
 use crate::node::leader_requests::LeaderReply;
 use crate::node::mailbox::marks::Mark;
+use crate::node::upgrade::objection::Objection;
 use crate::node::upgrade::request::{DeployNews, UpgradeWanted};
 use crate::node::upgrade::rollback_window::WayBack;
 use crate::node::upgrade::{Cause, Upgrades};
@@ -23,6 +25,10 @@ const LOOK_PAUSE: Duration = Duration::from_millis(500);
 /// How long another node's report of a deploy's progress stays valid, in addition to the time that its sender may wait
 /// for answers.
 const NEWS_TIME: Duration = Duration::from_secs(2);
+
+/// The shortest and the longest pause before a deploy is tried again.
+const RETRY_PAUSE_MIN: Duration = Duration::from_secs(5);
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(600);
 
 const EARLIER_FILES: &str = "this node was started with files that the cluster ran before, and runs the cluster's \
     current files instead (`conflux upgrade --list`): put those on this machine, too. A restart never rolls back; \
@@ -38,8 +44,10 @@ const SETTLED_FILES: &str = "this node was started with files that the cluster d
 /// The progress of a rolling deploy, as tracked by a node that was started with the new code.
 #[derive(Default)]
 struct Seen {
-    /// Why the automatic upgrade was refused. It is not retried, because each try delays calls.
-    refused: Option<String>,
+    /// Why the automatic upgrade was refused, and when.
+    refused: Option<(Objection, Instant)>,
+    /// The time until a passing refusal is tried again. It grows, because each try may delay calls.
+    retry_pause: Duration,
     way_back: WayBack,
     level: WayBack,
 }
@@ -116,7 +124,7 @@ impl Upgrades {
             return self.heard_of_deploy().or_else(|| Some(own.into()));
         }
         if self.node.program.follows
-            && seen.refused.is_none()
+            && seen.refused.as_ref().is_none_or(|(objection, _)| objection.is_passing)
             && self.node.replica.settled_files().contains(self.node.program.code)
         {
             return self.heard_of_deploy().or_else(|| Some(SETTLED_FILES.into()));
@@ -153,13 +161,16 @@ impl Upgrades {
         if let Err(why) = self.can_all_follow(self.node.program.own_source(), &offers) {
             return Some(format!("{all}, and the cluster cannot upgrade yet: {why}"));
         }
-        if seen.refused.is_none()
-            && let LeaderReply::Refused(why) = self.lead_upgrade(&self.own_upgrade(from, &all)?, Cause::Deploy).await
-            && self.node.source() == from
+        if seen.refused.as_ref().is_none_or(|(objection, at)| objection.is_passing && at.elapsed() >= seen.retry_pause)
         {
-            seen.refused = Some(why);
+            let objection = self.deploy(&self.own_upgrade(from, &all)?).await.filter(|_| self.node.source() == from);
+            seen.refused = objection.map(|objection| (objection, Instant::now()));
+            if seen.refused.is_some() {
+                seen.retry_pause = (seen.retry_pause * 2).clamp(RETRY_PAUSE_MIN, RETRY_PAUSE_MAX);
+            }
         }
-        if seen.refused.is_some()
+        let (Objection { text, is_passing }, _) = seen.refused.as_ref()?;
+        if !is_passing
             && self.node.published.news_now().level == Some(FORMAT_LEVEL)
             && !self.node.replica.settled_files().contains(self.node.program.code)
         {
@@ -168,7 +179,23 @@ impl Upgrades {
             let mark = Mark { settled: vec![self.node.program.code], ..Mark::default() };
             self.mailbox.commit_mark(term, mark, self.node.options.timing.election_timeout_max).await;
         }
-        seen.refused.as_ref().map(|why| format!("{all}, and the cluster does not upgrade by itself: {why}"))
+        let later = if *is_passing { ". The leader tries again later" } else { "" };
+        Some(format!("{all}, and the cluster does not upgrade by itself: {text}{later}"))
+    }
+
+    /// Upgrades as the leader, unless the dry run of a script finds anything. Returns why the upgrade was refused.
+    async fn deploy(&self, wanted: &UpgradeWanted) -> Option<Objection> {
+        let is_script = self.node.program.follows;
+        if is_script {
+            let (examiner, code) = (self.examiner.get()?.clone(), wanted.code.clone());
+            if let Some(objection) = process::off_task(move || examiner(&code)).await.ok()? {
+                return Some(objection);
+            }
+        }
+        match self.lead_upgrade(wanted, Cause::Deploy).await {
+            LeaderReply::Refused(why) => Some(Objection::to_refusal(why, is_script)),
+            _ => None,
+        }
     }
 
     /// Handles a cluster founded by a release that did not replicate scripts. Once all members have run this release

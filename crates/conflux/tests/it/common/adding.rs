@@ -58,6 +58,10 @@ impl Container for Adding {
         }
     }
 
+    fn newer_features(&self) -> Vec<&'static str> {
+        if self.0 == NEWER { vec!["`uuid()`"] } else { vec![] }
+    }
+
     fn migrates(&self) -> bool {
         self.0 == LOSES
     }
@@ -92,6 +96,9 @@ pub(crate) const STRICT: u8 = 102;
 
 /// Edition 1 on a release of conflux that knows no editions.
 pub(crate) const RELEASED: u8 = 103;
+
+/// The edition that nodes of format level 2 cannot run.
+pub(crate) const NEWER: u8 = 104;
 
 pub(crate) fn to(factor: u8) -> NewEdition {
     NewEdition::new([factor].into())
