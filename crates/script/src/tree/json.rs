@@ -85,9 +85,10 @@ pub(crate) fn push_quoted(text: &mut Vec<u8>, string: &[u8]) {
     let is_escaped = |byte: &u8| *byte < b' ' || matches!(byte, b'"' | b'\\');
     text.push(b'"');
     let mut rest = string;
-    // Scanning without an early exit is faster, and most strings need no escapes.
-    while rest.iter().fold(false, |found, byte| found | is_escaped(byte)) {
-        let at = rest.iter().position(is_escaped).expect("there is one");
+    // Most strings need no escapes, and a scan without an early exit finds that out faster. It must run only once:
+    // repeated for each escape, it takes quadratic time.
+    let has_escapes = string.iter().fold(false, |found, byte| found | is_escaped(byte));
+    while has_escapes && let Some(at) = rest.iter().position(is_escaped) {
         text.extend_from_slice(&rest[..at]);
         let short = match rest[at] {
             b'\n' => b'n',

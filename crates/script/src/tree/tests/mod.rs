@@ -134,6 +134,12 @@ fn text_comes_out_as_it_went_in() {
     );
 }
 
+/// In quadratic time this would take hours, and the test runner would stop it.
+#[test]
+fn a_long_string_of_escapes_is_written() {
+    assert!(shown(&Tree::text("a\n".repeat(1 << 20).as_bytes())) == format!("\"{}\"", "a\\n".repeat(1 << 20)));
+}
+
 #[test]
 fn the_last_of_two_with_one_name_counts() {
     assert_eq!(shown(&read(r#"{"a":1,"b":2,"a":3}"#)), r#"{"a":3,"b":2}"#);
