@@ -85,6 +85,8 @@ export const FAILING = lines(`
   delete s.list[1]
   s.list.total = 3
   s.out = '\\ud800'
+  s.map['😀'[0]] = 1
+  return { ...s, wide: { ...s.wide, ['😀'[0]]: 1 } }
   for (let i = 0; i < 200; i++) s.out = [s.out]
   return Promise.resolve(s)
 `)
