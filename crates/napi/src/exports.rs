@@ -88,8 +88,7 @@ impl ObjectFinalize for Realm {
 
 /// Plants a panic for the package's tests. It is not part of the public interface.
 #[napi(catch_unwind)]
-#[cfg_attr(test, expect(dead_code, reason = "only Node calls it"))]
-pub fn plant_panic(place: String) {
+fn plant_panic(place: String) {
     barrier::plant(place);
 }
 

@@ -38,7 +38,7 @@ fn script(statement: &str) -> ScriptContainer {
           plain: () => ({{}}),
         }}
         export function reduce(state, {{ isRisky }}) {{ state.n += 1; if (isRisky) risk(state) }}
-        export const views = {{ risky({{ state }}) {{ risk(state); return 'shown' }} }}
+        export const views = {{ plain: () => 1, risky({{ state }}) {{ risk(state); return 'shown' }} }}
         export function wake(state) {{ risk(state); return null }}"
     );
     let options = Options { method_time: std::time::Duration::from_secs(60), ..Options::default() };
@@ -129,7 +129,7 @@ fn a_panic_fails_only_its_view_or_hook() {
         let script = script(statement);
         let (users, state) = (script.users(), script.initial());
         let view = || -> Result<_, ViewError> { users.run("risky", &state, &caller, &[]).value };
-        assert!(view().is_ok(), "{callback:?}");
+        assert!(users.run("plain", &state, &caller, &[]).value.is_ok(), "the heap for views loads");
         assert_planted(&during(callback, view), callback);
         assert!(view().is_ok(), "{callback:?}");
         let wake = || script.agendas(&state, &[None], false, &[]).remove(0).wake.map(|wake| wake.is_some());

@@ -26,7 +26,7 @@ function planted(place) {
 
 test('every export catches panics', () => {
   const source = fs.readFileSync(path.join(__dirname, '../../../crates/napi/src/exports.rs'), 'utf8')
-  const attributes = [...source.matchAll(/#\[napi(.*)\]\n(?:#\[.*\n)*\s*pub fn (\w+)/g)]
+  const attributes = [...source.matchAll(/#\[napi(.*)\]\n\s*(?:pub )?fn (\w+)/g)]
   assert.ok(attributes.length >= 14)
   assert.deepEqual(attributes.filter(([, options]) => !options.includes('catch_unwind')).map((match) => match[2]), [])
   const expected = planted('new')

@@ -310,7 +310,7 @@ fn dev_logs_and_lists_each_invalid_call_of_a_page() {
         let logged = dev.logged_after("a user's call failed: ");
         assert!(logged.contains(reason), "{logged}");
     }
-    let listed = conflux(&["log", "--at", &at], "").ended_with(0).answers();
+    let listed = conflux(&["log", "--json", "--at", &at], "").ended_with(0).answers();
     assert_eq!(listed.len(), calls.len(), "{listed:?}");
     for (call, (method, room, reason)) in listed.iter().zip(&calls) {
         assert_eq!((&call["method"], &call["room"], &call["outcome"]), (&json!(method), room, &json!("failed")));

@@ -94,9 +94,11 @@ pub(crate) struct Counting(pub(crate) Arc<Memory>);
 impl Counting {
     /// Calls `allocate` if `bytes` more are granted. Returns null if they are not, or if `allocate` does.
     fn allocate(&self, bytes: usize, allocate: impl FnOnce() -> *mut u8) -> *mut u8 {
-        // The counting below cannot panic. It stays outside, because a block that has moved must be returned.
-        let granted = || (bytes <= BYTES_MAX && self.0.grants(bytes)).then(allocate);
-        let at = barrier::contain(Callback::Allocate, granted).flatten().unwrap_or(std::ptr::null_mut());
+        // A panic grants the request, because QuickJS does not survive every failed allocation. Nothing else here can
+        // panic: `RustAllocator` only does for sizes beyond `BYTES_MAX`.
+        let is_granted =
+            bytes <= BYTES_MAX && barrier::contain(Callback::Allocate, || self.0.grants(bytes)).unwrap_or(true);
+        let at = if is_granted { allocate() } else { std::ptr::null_mut() };
         if at.is_null() {
             self.0.was_hit.store(true, Relaxed);
         } else {
