@@ -203,6 +203,8 @@ declare namespace conflux {
     check?: boolean
     /** The function for each kind of effect. It runs while this node leads, so give every voter the same functions. */
     runEffects?: Record<string, EffectFunction>
+    /** How long an attempt may take before it is aborted and retried, in milliseconds, for kinds of `runEffects`. Default: 30,000. */
+    effectTimeouts?: Record<string, number>
     /** How many effects of each kind may run at once. Default: 64. */
     effectsRunningMax?: number
     /** Lets a restored or recovered cluster run effects, if it has this `generation`. */
@@ -242,7 +244,7 @@ declare namespace conflux {
     readonly room: string | null
     /** The number of this attempt, from 1. It starts again under a new leader. */
     readonly attempt: number
-    /** Aborts after 30 seconds, or when the node closes. */
+    /** Aborts at the timeout of the kind (`effectTimeouts`), or when the node closes. */
     readonly signal: AbortSignal
   }
 

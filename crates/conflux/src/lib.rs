@@ -148,7 +148,7 @@ pub use disk::{Disk, FileDisk, MemoryDisk};
 pub use incident::Incident;
 pub use json::{JsonChange, JsonEvent, JsonNews, JsonNode, JsonOutcome, JsonPerform, JsonPrediction, JsonProposal};
 pub use metrics::Metrics;
-pub use node::effect_call::{EFFECT_ATTEMPT_MAX, EffectCall, EffectError, ROOM_EFFECT};
+pub use node::effect_call::{EFFECT_ATTEMPT_MAX, EFFECT_TIMEOUT_MAX, EffectCall, EffectError, ROOM_EFFECT};
 pub use node::export::{CompactError, Compacted, TakeError};
 pub use node::leader_requests::MemberError;
 pub use node::membership::reconfigure::MemberStatus;

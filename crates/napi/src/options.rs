@@ -42,6 +42,9 @@ pub(crate) struct Description {
     request_ids_max: Option<usize>,
     /// The keys of `runEffects`.
     effect_kinds: Vec<String>,
+    /// The kinds of `effectTimeouts`, with their milliseconds.
+    #[serde(default)]
+    effect_timeouts: Vec<(String, f64)>,
     effects_running_max: Option<usize>,
     release_effects: Option<u64>,
     rooms_max: Option<usize>,
@@ -215,6 +218,9 @@ pub(crate) async fn open(
     for kind in &described.effect_kinds {
         let queue = queue.clone();
         builder = builder.effect(kind, move |call| effects::run(queue.clone(), node, call));
+    }
+    for (kind, time) in &described.effect_timeouts {
+        builder = builder.effect_timeout(kind, milliseconds("effectTimeouts", *time)?);
     }
     builder = described.effects_running_max.into_iter().fold(builder, Builder::effects_running_max);
     builder = described.release_effects.into_iter().fold(builder, Builder::release_effects);

@@ -8,7 +8,9 @@ const OF_ROOMS_AND_USERS = ['views', 'internal', 'disguise', 'revealing', 'rooms
 /** The lowest value of each option of a node that is a whole number. */
 const MINIMUMS = { requestIdsMax: 1, effectsRunningMax: 1, releaseEffects: 0, roomsMax: 0, roomBytesMax: 1 }
 
-const OF_EFFECTS = ['runEffects', 'effectsRunningMax', 'releaseEffects']
+const EFFECT_TIMEOUT_MS_MAX = 86_400_000
+
+const OF_EFFECTS = ['runEffects', 'effectTimeouts', 'effectsRunningMax', 'releaseEffects']
 const OF_ROOMS = ['roomsMax', 'roomBytesMax']
 
 /** A program for an earlier release may export names similar to these, such as `_internal` or `ROOMS_MAX`. */
@@ -175,6 +177,19 @@ function checkRunEffects({ runEffects = {} }) {
   }
 }
 
+/** @param {any} options */
+function checkEffectTimeouts({ runEffects = {}, effectTimeouts = {} }) {
+  if (typeof effectTimeouts !== 'object' || effectTimeouts === null || Symbol.iterator in effectTimeouts) {
+    wrong('effectTimeouts', `must be an object with milliseconds for kinds of effects, as in { mail: 120000 }, not ${shown('effectTimeouts', effectTimeouts)}`)
+  }
+  for (const [kind, time] of Object.entries(effectTimeouts)) {
+    if (!Object.hasOwn(runEffects, kind)) wrong('effectTimeouts', `has the kind "${kind}", which has no function: name a kind of "runEffects"`)
+    if (!(typeof time === 'number' && time >= 1 && time <= EFFECT_TIMEOUT_MS_MAX)) {
+      wrong(`effectTimeouts.${kind}`, `must be a number of milliseconds from 1 to ${EFFECT_TIMEOUT_MS_MAX}, not ${shown(kind, time)}`)
+    }
+  }
+}
+
 /** Whether the option `history` is meant as a limit, which Rust then parses. @param {unknown} history */
 const isLimit = (history) => typeof history === 'string' && /^\d/.test(history)
 
@@ -215,6 +230,7 @@ function checked(options) {
   checkContainer(options, OF_NODE)
   checkNumbers(options)
   checkRunEffects(options)
+  checkEffectTimeouts(options)
   checkHistory(options)
   return options
 }
@@ -271,11 +287,11 @@ function describedChannel(channel) {
  */
 function described(options, program) {
   const { id, clusterSize, founders, channel, disk, moved, machine, electionTimeout, heartbeatInterval, timeout, requestIdTime, requestIdsMax } = options
-  const { runEffects = {}, effectsRunningMax, releaseEffects, roomsMax, roomBytesMax, audit, history } = options
+  const { runEffects = {}, effectTimeouts = {}, effectsRunningMax, releaseEffects, roomsMax, roomBytesMax, audit, history } = options
   return {
     id, clusterSize, founders, disk, moved: Boolean(moved), machine, electionTimeout, heartbeatInterval, timeout, requestIdTime, requestIdsMax, program,
-    effectKinds: Object.keys(runEffects), effectsRunningMax, releaseEffects, roomsMax, roomBytesMax, channel: describedChannel(channel),
-    audit: audit === true || undefined, history: isLimit(history) ? history : undefined,
+    effectKinds: Object.keys(runEffects), effectTimeouts: Object.entries(effectTimeouts), effectsRunningMax, releaseEffects, roomsMax, roomBytesMax,
+    channel: describedChannel(channel), audit: audit === true || undefined, history: isLimit(history) ? history : undefined,
   }
 }
 

@@ -100,6 +100,9 @@ test('wrong rooms and options are refused', async () => {
   assert.throws(() => single({ roomsMax: '1' }), /"roomsMax" is "1"/)
   assert.throws(() => single({ runEffects: { mail: 'http://127.0.0.1' } }), /"runEffects.mail" must be a function/)
   assert.throws(() => single({ runEffects: { room() {} } }), /built in/)
+  assert.throws(() => single({ runEffects: { mail() {} }, effectTimeouts: { fax: 1000 } }), /"effectTimeouts" has the kind "fax"/)
+  assert.throws(() => single({ runEffects: { mail() {} }, effectTimeouts: { mail: '2m' } }), /"effectTimeouts.mail" must be a number/)
+  assert.throws(() => single({ effectTimeouts: 1000 }), /"effectTimeouts" must be an object/)
   assert.throws(() => single({ version: 2, previous: { ...tables, rooms: false } }), /cannot add or remove rooms/)
 })
 
@@ -134,6 +137,14 @@ test('effects are retried, recorded once, and delay the removal of their room', 
   await room.perform('send', ['room', { room: 'lobby', method: 'add', args: [3] }, { isClosed: true }])
   await until(() => node.rooms().join() === 'lobby')
   assert.equal(node.getState().lobby.n, 3)
+})
+
+test('an attempt is aborted at the timeout of its kind', async () => {
+  const signals = []
+  const node = single({ runEffects: { mail: (_, { signal }) => new Promise(() => signals.push(signal)) }, effectTimeouts: { mail: 50 } })
+  await node.room('x').perform('send', ['mail'])
+  await until(() => signals[0]?.aborted)
+  await until(async () => (await node.status()).effects.some(({ problem }) => /no answer within 50ms/.test(problem)))
 })
 
 test('closing a node without rooms or views aborts its attempts', async () => {

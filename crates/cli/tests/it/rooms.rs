@@ -2,6 +2,8 @@
 
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::TcpListener;
+use std::sync::{Arc, Mutex};
+use std::thread;
 
 use serde_json::{Value, json};
 
@@ -116,6 +118,11 @@ fn options_that_cannot_work_are_refused() {
         ("--effect http://127.0.0.1:1/?a=b", "must be NAME=URL"),
         ("--effect room=http://127.0.0.1:1", "built-in"),
         ("--effect-secret-file no.secret", "requires a webhook"),
+        ("--effect-timeout mail=1m", "the kind \"mail\" has no webhook"),
+        ("--effect mail=http://127.0.0.1:1 --effect-timeout 1m", "must be NAME=TIME"),
+        ("--effect mail=http://127.0.0.1:1 --effect-timeout mail=60", "with their unit"),
+        ("--effect mail=http://127.0.0.1:1 --effect-timeout mail=0s", "above zero"),
+        ("--effect mail=http://127.0.0.1:1 --effect-timeout mail=1s --effect-timeout mail=2s", "named twice"),
         ("--rooms-max 5", "requires a container with rooms"),
     ] {
         let line: Vec<&str> = ["dev", app.as_str()].into_iter().chain(options.split(' ')).collect();
@@ -184,6 +191,33 @@ fn a_restored_backup_sends_a_signed_webhook_only_once_released() {
     assert_eq!((&body["type"], &body["room"], &body["data"]), (&json!("mail"), &json!("a"), &json!({"to": "ann"})));
     within(|| match state_of(&released, "a") {
         state if state == json!({"n": 7, "outbox": {}}) => Ok(()),
+        state => Err(state),
+    });
+}
+
+#[test]
+fn status_shows_a_refusal_and_a_stalled_success_has_a_null_result() {
+    let place = TestDir::new("rooms-answers");
+    let app = place.write("tables.js", TABLES.replace("n: result", "n: result === null ? 1 : 2"));
+    let (receiver, secret) = (Receiver::new(), place.write("webhook.secret", SECRET));
+    let options = ["--effect", &receiver.effect, "--effect-secret-file", &secret, "--effect-timeout", "mail=1s"];
+    let node = Node::start(&app, &options);
+    let refusal = "HTTP/1.1 402 Unpaid\r\nconnection: close\r\ncontent-length: 16\r\n\r\n/hook\nneeds \x1b[2J";
+    let response = Arc::new(Mutex::new(refusal));
+    let current = response.clone();
+    receiver.listener.set_nonblocking(false).expect("it is a socket");
+    thread::spawn(move || {
+        let mut open = Vec::new();
+        for mut stream in receiver.listener.incoming().flatten() {
+            let _ = stream.read(&mut [0; 4096]).and_then(|_| stream.write_all(current.lock().unwrap().as_bytes()));
+            open.push(stream);
+        }
+    });
+    node.ask(&["perform", "mail", "\"ann\"", "--room", "a"]).ended_with(0);
+    wait_for_status(&node, "the receiver answered 402: *** needs [2J");
+    *response.lock().unwrap() = "HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n7";
+    within(|| match state_of(&node, "a") {
+        state if state == json!({"n": 1, "outbox": {}}) => Ok(()),
         state => Err(state),
     });
 }

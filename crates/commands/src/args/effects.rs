@@ -3,12 +3,14 @@
 use std::env::{self, VarError};
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::Args;
-use conflux::{NodeBuilder, ROOM_EFFECT, secret};
+use conflux::{EFFECT_TIMEOUT_MAX, NodeBuilder, ROOM_EFFECT, secret};
 use conflux_core::Container;
 use conflux_http::webhook::{Webhook, WebhookSecret};
 
+use crate::args::values::duration;
 use crate::ui::exit::Refusal;
 use crate::ui::output::tell;
 
@@ -26,6 +28,10 @@ pub(crate) struct EffectArguments {
     /// CONFLUX_EFFECT_SECRET; without it, `dev` generates a secret]
     #[arg(long, value_name = "FILE")]
     pub(crate) effect_secret_file: Option<PathBuf>,
+    /// How long an attempt of the kind NAME may take before it is dropped and retried, as in mail=2m; may be repeated
+    /// [default: 30s]
+    #[arg(long, value_name = "NAME=TIME")]
+    pub(crate) effect_timeout: Vec<String>,
     /// The maximum number of effects of each kind that run at once [default: 64]
     #[arg(long, value_name = "N")]
     pub(crate) effects_running: Option<NonZeroUsize>,
@@ -46,6 +52,7 @@ pub(crate) enum MissingSecret {
 #[derive(Clone, Default)]
 pub(crate) struct EffectOptions {
     webhooks: Vec<(String, Webhook)>,
+    timeouts: Vec<(String, Duration)>,
     running_max: Option<NonZeroUsize>,
     pub(crate) released_generation: Option<u64>,
 }
@@ -56,6 +63,7 @@ impl EffectArguments {
         EffectArguments {
             effect: if self.effect.is_empty() { file.effect } else { self.effect },
             effect_secret_file: self.effect_secret_file.or(file.effect_secret_file),
+            effect_timeout: if self.effect_timeout.is_empty() { file.effect_timeout } else { self.effect_timeout },
             effects_running: self.effects_running.or(file.effects_running),
             release_effects: self.release_effects.or(file.release_effects),
         }
@@ -64,14 +72,15 @@ impl EffectArguments {
     /// Validates the options and reads the secret. Does not contact a receiver.
     pub(crate) fn load(&self, missing: MissingSecret) -> Result<EffectOptions, Refusal> {
         let (running_max, released_generation) = (self.effects_running, self.release_effects);
-        let mut options = EffectOptions { webhooks: Vec::new(), running_max, released_generation };
+        let targets = self.effect.iter().map(|text| split_target(text)).collect::<Result<Vec<_>, _>>()?;
+        let timeouts = self.timeouts(&targets)?;
+        let mut options = EffectOptions { webhooks: Vec::new(), timeouts, running_max, released_generation };
         if self.effect.is_empty() {
             return match self.effect_secret_file {
                 Some(_) => Err(Refusal::new("--effect-secret-file requires a webhook: pass --effect NAME=URL")),
                 None => Ok(options),
             };
         }
-        let targets = self.effect.iter().map(|text| split_target(text)).collect::<Result<Vec<_>, _>>()?;
         let (source, text, is_generated) = match (self.secret()?, missing) {
             (Some((source, text)), _) => (source, text, false),
             (None, MissingSecret::Generate) => ("the secret".to_owned(), WebhookSecret::generate().expose(), true),
@@ -95,6 +104,27 @@ impl EffectArguments {
             tell!("effects are signed with the secret {text} (set {SECRET_VARIABLE} to keep one across restarts)");
         }
         Ok(options)
+    }
+
+    /// Parses each `NAME=TIME`. `targets` has the kinds with their URLs.
+    fn timeouts(&self, targets: &[(&str, &str)]) -> Result<Vec<(String, Duration)>, Refusal> {
+        let mut timeouts: Vec<(String, Duration)> = Vec::new();
+        for text in &self.effect_timeout {
+            let wrong = |why: &str| Refusal::new(format!("--effect-timeout {text:?}: {why}"));
+            let (kind, time) = text.split_once('=').ok_or_else(|| wrong("it must be NAME=TIME, as in mail=2m"))?;
+            let (kind, time) = (kind.trim(), duration(time.trim()).map_err(|why| wrong(&why))?);
+            if time.is_zero() || time > EFFECT_TIMEOUT_MAX {
+                return Err(wrong("the time must be above zero and at most 24h"));
+            }
+            if targets.iter().all(|(known, _)| *known != kind) {
+                return Err(wrong(&format!("the kind {kind:?} has no webhook; name a kind of --effect NAME=URL")));
+            }
+            if timeouts.iter().any(|(known, _)| known == kind) {
+                return Err(wrong(&format!("the kind {kind:?} is named twice; give each kind one timeout")));
+            }
+            timeouts.push((kind.to_owned(), time));
+        }
+        Ok(timeouts)
     }
 
     /// Returns the name of the secret's source, for errors, and the secret.
@@ -139,6 +169,9 @@ impl EffectOptions {
         for (kind, webhook) in &self.webhooks {
             let webhook = webhook.clone();
             builder = builder.effect(kind, move |call| webhook.send(call));
+        }
+        for (kind, time) in &self.timeouts {
+            builder = builder.effect_timeout(kind, *time);
         }
         if let Some(count) = self.running_max {
             builder = builder.effects_running_max(count.get());

@@ -1,6 +1,6 @@
 //! Configuring and opening a node.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use crate::disk::{Disk, DiskError, MemoryDisk};
 use crate::identity::Identity;
 use crate::message::FOUNDERS_MAX;
 use crate::node::discovery::peers::Founders;
-use crate::node::effect_call::{EffectCall, EffectError, ROOM_EFFECT};
+use crate::node::effect_call::{EFFECT_TIMEOUT_MAX, EffectCall, EffectError, ROOM_EFFECT};
 use crate::node::handle::Options;
 use crate::node::instance::Instance;
 use crate::raft::{Compaction, DiskImage, Unfit};
@@ -86,6 +86,7 @@ impl<C: Container> Node<C> {
             starts_at_highest_level: None,
             effects: Vec::new(),
             other_effects: None,
+            effect_timeouts: BTreeMap::new(),
             effects_running_max: 64,
             released_generation: None,
             rooms_max: 100_000,
@@ -214,7 +215,7 @@ impl<C: Container> NodeBuilder<C> {
     /// voter the same functions.
     ///
     /// The function runs at least once for each effect, so pass [`EffectCall::key`] to the receiver to detect repeats.
-    /// An attempt that takes longer than 30 s is dropped and retried.
+    /// An attempt that takes longer than its [timeout](Self::effect_timeout) is dropped and retried.
     pub fn effect<F>(mut self, kind: &str, run: impl Fn(EffectCall) -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Result<Value, EffectError>> + Send + 'static,
@@ -230,6 +231,13 @@ impl<C: Container> NodeBuilder<C> {
         F: Future<Output = Result<Value, EffectError>> + Send + 'static,
     {
         self.options.other_effects = Some(Arc::new(move |call| Box::pin(run(call))));
+        self
+    }
+
+    /// Sets how long an attempt of one kind may take before it is dropped and retried. Defaults to 30 s, and may be up to
+    /// 24 hours. The kind needs a [function](Self::effect).
+    pub fn effect_timeout(mut self, kind: &str, timeout: Duration) -> Self {
+        self.options.effect_timeouts.insert(kind.into(), timeout);
         self
     }
 
@@ -390,6 +398,18 @@ impl<C: Container> NodeBuilder<C> {
         let mut kinds = BTreeSet::from([ROOM_EFFECT, ""]);
         if let Some((kind, _)) = self.options.effects.iter().find(|(kind, _)| !kinds.insert(kind)) {
             return Err(BadOption::new("effect", kind, "each kind needs a name of its own, and \"room\" is built in"));
+        }
+        for (kind, timeout) in &self.options.effect_timeouts {
+            if self.options.effects.iter().all(|(known, _)| known != kind) {
+                return Err(BadOption::new(
+                    "effect_timeout",
+                    kind,
+                    "this kind has no function: register one with `effect`",
+                ));
+            }
+            if timeout.is_zero() || *timeout > EFFECT_TIMEOUT_MAX {
+                return Err(BadOption::time("effect_timeout", *timeout, "it must be above zero and at most 24 hours"));
+            }
         }
         if self.channel.is_none() {
             return Err(BadOption::missing("channel", "a node must have one, MemoryChannel::new() for instance"));

@@ -9,12 +9,16 @@ use futures_util::future::BoxFuture;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
+use tokio::time::Instant;
 
 /// The kind of the built-in effect that performs a method in another room.
 pub const ROOM_EFFECT: &str = "room";
 
-/// The time limit of one attempt.
+/// The time limit of one attempt, unless its kind has an [`effect_timeout`](crate::NodeBuilder::effect_timeout).
 pub const EFFECT_ATTEMPT_MAX: Duration = Duration::from_secs(30);
+
+/// The longest [`effect_timeout`](crate::NodeBuilder::effect_timeout).
+pub const EFFECT_TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3600);
 
 pub(crate) type Runner = Arc<dyn Fn(EffectCall) -> BoxFuture<'static, Result<Value, EffectError>> + Send + Sync>;
 
@@ -26,13 +30,22 @@ pub struct EffectCall {
     pub(crate) room: Option<RoomName>,
     pub(crate) arguments: Arc<str>,
     pub(crate) attempt: u32,
+    /// When the node drops the attempt. It is set when the attempt begins.
+    pub(crate) deadline: Option<Instant>,
 }
 
 impl EffectCall {
     /// Creates a first attempt, for tests of a function that runs effects.
     #[must_use]
     pub fn new(id: &str, kind: &str, room: Option<RoomName>, arguments: &Value) -> EffectCall {
-        EffectCall { id: id.into(), kind: kind.into(), room, arguments: arguments.to_string().into(), attempt: 1 }
+        EffectCall {
+            id: id.into(),
+            kind: kind.into(),
+            room,
+            arguments: arguments.to_string().into(),
+            attempt: 1,
+            deadline: None,
+        }
     }
 
     /// Returns the effect's id in the state. Different rooms may use the same id: see [`key`](Self::key).
@@ -83,6 +96,12 @@ impl EffectCall {
     #[must_use]
     pub fn attempt(&self) -> u32 {
         self.attempt
+    }
+
+    /// Returns the time until the node drops this attempt and retries the effect.
+    #[must_use]
+    pub fn time_left(&self) -> Duration {
+        self.deadline.map_or(EFFECT_ATTEMPT_MAX, |deadline| deadline.saturating_duration_since(Instant::now()))
     }
 }
 

@@ -1,5 +1,6 @@
 //! The handle through which every component of a node reaches Raft, the network, the replica and the node's identity.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -52,6 +53,8 @@ pub(crate) struct Options {
     pub(crate) effects: Vec<(String, Runner)>,
     /// The function for all other kinds, in a simulation.
     pub(crate) other_effects: Option<Runner>,
+    /// The time limit of an attempt, for the kinds that do not have the default.
+    pub(crate) effect_timeouts: BTreeMap<String, Duration>,
     pub(crate) effects_running_max: usize,
     /// The generation of a restored or recovered cluster that may run effects.
     pub(crate) released_generation: Option<u64>,

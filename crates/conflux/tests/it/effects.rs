@@ -114,6 +114,31 @@ async fn outcomes_are_recorded_while_a_backlog_drains() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn each_kind_has_its_own_timeout() {
+    let slow = |call: EffectCall| async move {
+        sleep(Duration::from_secs(35)).await;
+        Ok(json!([call.attempt(), call.time_left().as_secs_f64().round()]))
+    };
+    let minute = Duration::from_secs(60);
+    let attach =
+        |builder: NodeBuilder<_>| builder.effect("mail", slow).effect("fax", slow).effect_timeout("mail", minute);
+    let nodes = three(&MemoryChannel::new(), attach).await;
+    let leader = &nodes[leading(&nodes)];
+    perform(leader, "a", send("mail", 1)).await.unwrap();
+    perform(leader, "b", send("fax", 1)).await.unwrap();
+    sleep(Duration::from_secs(36)).await;
+    assert_eq!(outcomes(leader, "a").await, [EffectOutcome::Result(json!([1, 25.0]))]);
+    says(leader, "of the kind \"fax\": the last attempt failed: no answer within 30s").await;
+    close(&nodes).await;
+
+    for (kind, timeout) in [("male", minute), ("room", minute), ("mail", Duration::ZERO), ("mail", Duration::MAX)] {
+        let builder = attach(Node::builder(Rooms::new(Table), "a").cluster_size(1).channel(MemoryChannel::new()));
+        let error = builder.effect_timeout(kind, timeout).open().await.err().unwrap().to_string();
+        assert!(error.contains("effect_timeout"), "{error}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_room_effect_performs_in_another_room() {
     let nodes = three(&MemoryChannel::new(), |builder| builder).await;
     for (from, word) in [("a", "hello"), ("b", "")] {

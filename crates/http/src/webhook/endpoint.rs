@@ -4,10 +4,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::http::response::Parts;
 use axum::http::{HeaderMap, HeaderValue, Method, Request, Uri, header};
 use base64::prelude::{BASE64_STANDARD, Engine};
-use futures_util::StreamExt;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
 use percent_encoding::percent_decode_str;
@@ -19,9 +17,8 @@ use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 
 use crate::webhook::error::WebhookError;
-
-/// The maximum size of a response's body.
-const RESPONSE_BYTES_MAX: usize = 64 << 10;
+use crate::webhook::excerpt::Confidential;
+use crate::webhook::reply::Reply;
 
 const CONNECT_TIME: Duration = Duration::from_secs(10);
 
@@ -31,10 +28,10 @@ const IDLE_TIME: Duration = Duration::from_secs(30);
 /// The maximum number of idle connections.
 const IDLE_MAX: usize = 256;
 
-type Connection = SendRequest<String>;
+/// The maximum number of headers in a response.
+const HEADERS_MAX: usize = 256;
 
-/// A response's head, and its body unless that exceeds [`RESPONSE_BYTES_MAX`].
-pub(super) type Reply = (Parts, Option<Vec<u8>>);
+type Connection = SendRequest<String>;
 
 pub(super) struct Endpoint {
     host: String,
@@ -44,6 +41,7 @@ pub(super) struct Endpoint {
     target: Uri,
     /// The headers of every request.
     headers: HeaderMap,
+    confidential: Confidential,
     /// The idle connections, with the time of their last use. The most recent one is last.
     idle: Mutex<Vec<(Connection, Instant)>>,
 }
@@ -72,17 +70,21 @@ impl Endpoint {
         headers.insert(header::HOST, HeaderValue::from_str(address).map_err(|_| wrong("has an invalid host"))?);
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
         headers.insert(header::USER_AGENT, HeaderValue::from_static(concat!("conflux/", env!("CARGO_PKG_VERSION"))));
+        headers.insert(header::ACCEPT_ENCODING, HeaderValue::from_static("identity"));
+        let mut basic = String::new();
         if !credentials.is_empty() {
             let mut pair: Vec<u8> = percent_decode_str(credentials).collect();
             if !credentials.contains(':') {
                 pair.push(b':');
             }
-            let basic = HeaderValue::from_str(&format!("Basic {}", BASE64_STANDARD.encode(pair)));
-            headers.insert(header::AUTHORIZATION, basic.expect("base64 is valid in a header"));
+            basic = BASE64_STANDARD.encode(pair);
+            let value = HeaderValue::from_str(&format!("Basic {basic}"));
+            headers.insert(header::AUTHORIZATION, value.expect("base64 is valid in a header"));
         }
+        let confidential = Confidential::new(credentials, &basic, uri.path(), uri.query().unwrap_or_default());
         let tls =
             is_secure.then(|| (connector(RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() }), name));
-        Ok(Endpoint { host, port, tls, target, headers, idle: Mutex::default() })
+        Ok(Endpoint { host, port, tls, target, headers, confidential, idle: Mutex::default() })
     }
 
     /// Returns the host and the port: the only parts of the URL that may be shown.
@@ -91,12 +93,22 @@ impl Endpoint {
         if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
     }
 
+    /// Returns the status and the start of the body of a response, without the confidential parts of the URL.
+    pub(super) fn describe(&self, reply: &Reply) -> String {
+        let (text, is_whole) = reply.text();
+        let excerpt = self.confidential.excerpt(&text, is_whole).map(|excerpt| format!(": {excerpt}"));
+        format!("the receiver answered {}{}", reply.status(), excerpt.unwrap_or_default())
+    }
+
     fn idle(&self) -> MutexGuard<'_, Vec<(Connection, Instant)>> {
         self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Posts `body`, on an idle connection if there is one.
-    pub(super) async fn post(&self, headers: &[(&'static str, String)], body: String) -> Result<Reply, String> {
+    /// Posts `body`, on an idle connection if there is one. Stops reading the response's body at `deadline`.
+    ///
+    /// Fails only if no response's head arrived.
+    pub(super) async fn post(&self, headers: &[(&'static str, String)], body: String, deadline: Instant) -> Result<Reply, String> {
+        let failed = |why: hyper::Error| format!("the request to {} failed: {why}", self.shown());
         let request = |body: String| {
             let mut request = Request::new(body);
             *request.method_mut() = Method::POST;
@@ -112,17 +124,18 @@ impl Endpoint {
             idle.retain(|(connection, used)| !connection.is_closed() && used.elapsed() < IDLE_TIME);
             idle.pop()
         };
-        // The receiver may be closing an idle connection just now. Repeating is safe, because the id stays the same.
-        if let Some((connection, _)) = reused
-            && let Ok(reply) = self.exchange(connection, request(body.clone())).await
-        {
-            return Ok(reply);
+        if let Some((connection, _)) = reused {
+            match self.exchange(connection, request(body.clone()), deadline).await {
+                // The receiver may have closed the idle connection just now. Repeating is safe, because the id stays the
+                // same. A malformed response proves that it got the request.
+                Err(error) if !error.is_parse() => {}
+                reply => return reply.map_err(failed),
+            }
         }
         let connection = timeout(CONNECT_TIME, Box::pin(self.connect())).await;
         let connection = connection.unwrap_or_else(|_| Err(format!("no answer within {CONNECT_TIME:?}")));
         let connection = connection.map_err(|why| format!("cannot connect to {}: {why}", self.shown()))?;
-        let reply = self.exchange(connection, request(body)).await;
-        reply.map_err(|why| format!("the request to {} failed: {why}", self.shown()))
+        self.exchange(connection, request(body), deadline).await.map_err(failed)
     }
 
     async fn connect(&self) -> Result<Connection, String> {
@@ -134,27 +147,24 @@ impl Endpoint {
     }
 
     /// Sends a request and reads the response. The connection is kept only if that was read to its end.
-    async fn exchange(&self, mut connection: Connection, request: Request<String>) -> Result<Reply, String> {
-        connection.ready().await.map_err(|error| error.to_string())?;
-        let (head, body) = connection.send_request(request).await.map_err(|error| error.to_string())?.into_parts();
-        let (mut parts, mut bytes) = (Body::new(body).into_data_stream(), Vec::new());
-        while let Some(part) = parts.next().await {
-            bytes.extend_from_slice(&part.map_err(|error| error.to_string())?);
-            if bytes.len() > RESPONSE_BYTES_MAX {
-                return Ok((head, None));
-            }
-        }
+    async fn exchange(&self, mut connection: Connection, request: Request<String>, deadline: Instant) -> hyper::Result<Reply> {
+        connection.ready().await?;
+        let response = connection.send_request(request).await?;
+        let reply = Reply::read(response.map(Body::new), deadline).await;
         let mut idle = self.idle();
-        if idle.len() < IDLE_MAX {
+        if reply.is_complete() && idle.len() < IDLE_MAX {
             idle.push((connection, Instant::now()));
         }
-        Ok((head, Some(bytes)))
+        Ok(reply)
     }
 }
 
 /// Starts the task that drives a connection. The task ends when the result is dropped.
 async fn handshake(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) -> Result<Connection, String> {
-    let (connection, driver) = http1::handshake(TokioIo::new(stream)).await.map_err(|error| error.to_string())?;
+    // A faulty header must not hide the status, or an effect that has happened would be repeated.
+    let mut builder = http1::Builder::new();
+    builder.ignore_invalid_headers_in_responses(true).max_headers(HEADERS_MAX);
+    let (connection, driver) = builder.handshake(TokioIo::new(stream)).await.map_err(|error| error.to_string())?;
     // The request in progress reports the driver's error.
     tokio::spawn(driver);
     Ok(connection)
@@ -203,20 +213,20 @@ mod tests {
         (url, cert.der().clone())
     }
 
-    async fn post(url: &str, trusted: Option<CertificateDer<'static>>) -> Result<Option<Vec<u8>>, String> {
+    async fn post(url: &str, trusted: Option<CertificateDer<'static>>) -> Result<String, String> {
         let mut endpoint = Endpoint::parse(url).unwrap();
         if let Some(certificate) = trusted {
             let mut roots = RootCertStore::empty();
             roots.add(certificate).unwrap();
             endpoint.tls.as_mut().unwrap().0 = connector(roots);
         }
-        endpoint.post(&[], "hello".into()).await.map(|(_, body)| body)
+        endpoint.post(&[], "hello".into(), Instant::now() + conflux::EFFECT_ATTEMPT_MAX).await.map(|reply| reply.text().0)
     }
 
     #[tokio::test]
     async fn https_needs_a_trusted_certificate_for_the_host() {
         let (url, certificate) = receiver("127.0.0.1").await;
-        assert_eq!(post(&url, Some(certificate)).await, Ok(Some(b"hello".to_vec())));
+        assert_eq!(post(&url, Some(certificate)).await, Ok("hello".into()));
         let untrusted = post(&url, None).await.unwrap_err();
         assert!(untrusted.contains("UnknownIssuer"), "{untrusted}");
 

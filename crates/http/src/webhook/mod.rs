@@ -12,42 +12,44 @@
 
 mod endpoint;
 mod error;
+mod excerpt;
+mod reply;
 mod secret;
 
+use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
-use axum::http::{HeaderMap, header};
 use conflux::{EffectCall, EffectError};
 use futures_core::future::BoxFuture;
 use serde_json::{Value, json};
+use tokio::time::Instant;
 
-use crate::protocol::json::nesting;
 use crate::webhook::endpoint::Endpoint;
+use crate::webhook::reply::Flaw;
 
 pub use error::WebhookError;
 pub use secret::WebhookSecret;
 
-/// The maximum depth of a result. It leaves room for the call, the action and the state that enclose the result.
-const RESULT_NESTING_MAX: usize = 32;
+/// Reading a body ends this long before the attempt's timeout, so that the status is not lost with the attempt.
+const TIMEOUT_MARGIN: Duration = Duration::from_millis(50);
 
-/// The maximum number of characters that a final error quotes from the response.
-const EXCERPT_CHARS_MAX: usize = 200;
+/// Each reason for a null result is logged at most this often.
+const WARNING_PAUSE: Duration = Duration::from_secs(600);
 
 /// The receiver of one kind of effect. Clones share their connections.
 ///
-/// It follows no redirect and uses no proxy. Its errors show at most the host and the port of the URL, unless a
-/// response with the status 410 or 422 repeats more.
+/// It follows no redirect and uses no proxy. Its errors show only the host and the port of the URL, even if a
+/// response repeats more.
 #[derive(Clone)]
 pub struct Webhook(Arc<Shared>);
 
 struct Shared {
     endpoint: Endpoint,
     secret: WebhookSecret,
-    /// Whether a dropped result was logged.
-    has_warned: AtomicBool,
+    /// When each reason for a null result was last logged.
+    warned: Mutex<BTreeMap<Flaw, Instant>>,
 }
 
 impl Webhook {
@@ -57,18 +59,19 @@ impl Webhook {
     /// # Errors
     /// Fails unless `url` is a valid `http` or `https` URL.
     pub fn new(url: &str, secret: WebhookSecret) -> Result<Webhook, WebhookError> {
-        Ok(Webhook(Arc::new(Shared { endpoint: Endpoint::parse(url)?, secret, has_warned: AtomicBool::new(false) })))
+        Ok(Webhook(Arc::new(Shared { endpoint: Endpoint::parse(url)?, secret, warned: Mutex::default() })))
     }
 
     /// Posts `{"type", "id", "room", "data"}`, with [`EffectCall::key`] as the header `webhook-id`. The node limits the
     /// time of an attempt.
     ///
-    /// For a 2xx status, the result is the response's JSON. It is null if the body is not JSON, exceeds 64 KiB, or
-    /// nests more than 32 levels deep.
+    /// For a 2xx status, the result is the response's JSON, which may be compressed or have a byte-order mark. It is
+    /// null, with a warning in the log, if the body is incomplete, is not JSON, exceeds 64 KiB, or nests more than 32
+    /// levels deep.
     ///
     /// # Errors
-    /// The statuses 410 and 422 end the effect, with up to 200 characters of the body in the error. Any other failure
-    /// is retried, after `Retry-After` for 429 and 503.
+    /// The statuses 410 and 422 end the effect. Any other failure is retried, after `Retry-After` for 429 and 503. The
+    /// error quotes up to 200 characters of the body.
     pub fn send(&self, call: EffectCall) -> BoxFuture<'static, Result<Value, EffectError>> {
         let shared = self.0.clone();
         Box::pin(async move { shared.send(call).await })
@@ -88,49 +91,31 @@ impl Shared {
         let (key, timestamp) = (call.key(), SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs().to_string());
         let signature = self.secret.sign(&key, &timestamp, &body);
         let headers = [("webhook-id", key), ("webhook-timestamp", timestamp), ("webhook-signature", signature)];
-        let (head, body) = self.endpoint.post(&headers, body).await.map_err(EffectError::retry)?;
-        if head.status.is_success() {
+        let deadline = Instant::now() + call.time_left().saturating_sub(TIMEOUT_MARGIN);
+        let reply = self.endpoint.post(&headers, body, deadline).await.map_err(EffectError::retry)?;
+        if (200..300).contains(&reply.status()) {
             // The effect has happened, so an unusable body must neither repeat it nor fail it.
-            return Ok(result_of(body.as_deref()).unwrap_or_else(|why| {
-                if !self.has_warned.swap(true, Ordering::Relaxed) {
-                    tracing::warn!("a response to the effect {kind} {why}, so its result is null (logged only once)");
-                }
-                Value::Null
-            }));
+            return Ok(reply.result().inspect_err(|flaw| self.warn(&call, *flaw)).unwrap_or_default());
         }
-        // Only a deliberate refusal is quoted, because error pages often repeat the URL.
-        let message = format!("the receiver answered {}", head.status.as_u16());
-        Err(match (head.status.as_u16(), retry_after(&head.headers)) {
-            (410 | 422, _) => EffectError::permanent(with_excerpt(message, body.as_deref().unwrap_or_default())),
+        let message = self.endpoint.describe(&reply);
+        Err(match (reply.status(), reply.retry_after()) {
+            (410 | 422, _) => EffectError::permanent(message),
             (429 | 503, Some(pause)) => EffectError::retry_after(message, pause),
-            (300..400, _) => {
-                EffectError::retry(format!("{message}, and redirects are not followed: use the final URL"))
-            }
+            (300..400, _) => EffectError::retry(format!("{message}; redirects are not followed: use the final URL")),
             _ => EffectError::retry(message),
         })
     }
-}
 
-/// Returns the JSON of a response's body, or null if it is not JSON. The error says why the body must not be used.
-fn result_of(body: Option<&[u8]>) -> Result<Value, &'static str> {
-    let Ok(text) = std::str::from_utf8(body.ok_or("exceeds 64 KiB")?) else { return Ok(Value::Null) };
-    if nesting(text.as_bytes()) > RESULT_NESTING_MAX {
-        return Err("nests more than 32 levels deep");
+    fn warn(&self, call: &EffectCall, flaw: Flaw) {
+        let mut warned = self.warned.lock().unwrap_or_else(PoisonError::into_inner);
+        if warned.get(&flaw).is_none_or(|last| last.elapsed() >= WARNING_PAUSE) {
+            warned.insert(flaw, Instant::now());
+            tracing::warn!(
+                "the effect {:?} of the kind {:?} succeeded, but its result is null, because the body of the response \
+                 {flaw} (logged once in 10 minutes)",
+                call.id(),
+                call.kind()
+            );
+        }
     }
-    Ok(conflux::plain_json::from_str(text).unwrap_or_default())
-}
-
-/// Appends the start of a response's body to `message`, on one line.
-fn with_excerpt(message: String, body: &[u8]) -> String {
-    let text = String::from_utf8_lossy(body);
-    let words = text.split(|it: char| it.is_whitespace() || it.is_control()).filter(|word| !word.is_empty());
-    let excerpt: String = words.collect::<Vec<_>>().join(" ").chars().take(EXCERPT_CHARS_MAX).collect();
-    if excerpt.is_empty() { message } else { format!("{message}: {excerpt}") }
-}
-
-/// Parses the header `Retry-After`: a number of seconds, or a date.
-fn retry_after(headers: &HeaderMap) -> Option<Duration> {
-    let text = headers.get(header::RETRY_AFTER)?.to_str().ok()?.trim();
-    let until_date = || httpdate::parse_http_date(text).ok()?.duration_since(SystemTime::now()).ok();
-    text.parse().ok().map(Duration::from_secs).or_else(until_date)
 }

@@ -1,6 +1,8 @@
 //! Webhooks, against a receiver on this machine.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use axum::Router;
@@ -13,6 +15,8 @@ use conflux_http::Options;
 use conflux_http::webhook::{Webhook, WebhookSecret};
 use ring::hmac;
 use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpListener;
 
 use crate::world::Server;
 
@@ -76,8 +80,69 @@ async fn the_response_decides_between_result_retry_and_end() {
     let quoted = format!("{}: no such {}", answered(422), "é".repeat(192));
     assert_eq!(send(422, &format!("no\r\nsuch\0{}", "é".repeat(300))).await, Err(EffectError::permanent(quoted)));
     assert_eq!(send(500, "hunter2").await, Err(EffectError::retry(answered(500))));
+    let declined = format!("{}: ***?*** needs a card", answered(402));
+    assert_eq!(send(402, "/status/402?key=hunter2 needs a card").await, Err(EffectError::retry(declined)));
     assert_eq!(send(429, "").await, Err(EffectError::retry_after(answered(429), Duration::from_secs(7))));
     assert!(send(307, "").await.unwrap_err().to_string().contains("redirects are not followed"));
+}
+
+/// Answers the first request on each connection in full, and the second with `response`. It then closes the connection,
+/// unless it `stalls`. Returns a webhook, and the number of requests.
+async fn faulty_receiver(response: String, stalls: bool) -> (Webhook, Arc<AtomicUsize>) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let webhook = Webhook::new(&format!("http://{}/", listener.local_addr().unwrap()), secret()).unwrap();
+    let requests = Arc::new(AtomicUsize::new(0));
+    let counter = requests.clone();
+    tokio::spawn(async move {
+        let mut stalled = Vec::new();
+        'connections: while let Ok((mut stream, _)) = listener.accept().await {
+            for response in ["HTTP/1.1 200 OK\r\ncontent-length: 1\r\n\r\n1", &response] {
+                // Only the body of the request has a brace.
+                loop {
+                    match stream.read_u8().await {
+                        Ok(b'}') => break,
+                        Ok(_) => {}
+                        Err(_) => continue 'connections,
+                    }
+                }
+                counter.fetch_add(1, Ordering::SeqCst);
+                stream.write_all(response.as_bytes()).await.unwrap();
+            }
+            stalled.extend(stalls.then_some(stream));
+        }
+    });
+    (webhook, requests)
+}
+
+#[tokio::test]
+async fn the_status_holds_whatever_follows_it() {
+    let gone = Err(EffectError::permanent("the receiver answered 410: no such user."));
+    let busy = Err(EffectError::retry_after("the receiver answered 429", Duration::from_secs(7)));
+    for (response, stalls, expected) in [
+        ("200 OK\r\ncontent-length: 3\r\n\r\n{}", false, Ok(Value::Null)),
+        ("200 OK\r\ntransfer-encoding: chunked\r\n\r\n2\r\n12\r\n", false, Ok(Value::Null)),
+        ("202 OK\r\ntransfer-encoding: chunked\r\n\r\nnot a chunk\r\n", true, Ok(Value::Null)),
+        ("200 OK\r\nnot a header\r\ncontent-length: 1\r\n\r\n2", false, Ok(json!(2))),
+        ("410 Gone\r\ncontent-length: 99\r\n\r\nno such user.", false, gone.clone()),
+        ("410 Gone\r\ncontent-length: 99\r\n\r\nno such user.", true, gone),
+        ("429 Slow\r\nretry-after: 7\r\ncontent-length: 99\r\n\r\n", false, busy),
+    ] {
+        let (webhook, requests) = faulty_receiver(format!("HTTP/1.1 {response}"), stalls).await;
+        assert_eq!(webhook.send(call(&Value::Null)).await, Ok(json!(1)));
+        assert_eq!(webhook.send(call(&Value::Null)).await, expected, "{response}");
+        assert_eq!(requests.load(Ordering::SeqCst), 2, "{response}");
+        assert_eq!(webhook.send(call(&Value::Null)).await, Ok(json!(1)), "a new connection follows {response}");
+    }
+}
+
+#[tokio::test]
+async fn a_reused_connection_repeats_only_an_unanswered_request() {
+    for (response, is_repeated) in [("", true), ("not HTTP\r\n\r\n", false)] {
+        let (webhook, requests) = faulty_receiver(response.into(), false).await;
+        webhook.send(call(&Value::Null)).await.unwrap();
+        assert_eq!(webhook.send(call(&Value::Null)).await.is_ok(), is_repeated);
+        assert_eq!(requests.load(Ordering::SeqCst), 2 + usize::from(is_repeated));
+    }
 }
 
 #[tokio::test]

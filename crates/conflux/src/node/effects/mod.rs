@@ -19,7 +19,7 @@ use futures_util::{FutureExt, StreamExt};
 use serde_json::Value;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::base::notice::Notice;
 use crate::base::process;
@@ -49,11 +49,12 @@ struct Attempt {
 }
 
 impl Attempt {
-    fn begin(begun: Begun, call: EffectCall, runner: &Runner) -> Attempt {
+    fn begin(begun: Begun, mut call: EffectCall, runner: &Runner, limit: Duration) -> Attempt {
         let runner = runner.clone();
         let task = process::spawn(async move {
-            let late = |_| EffectError::retry(format!("no answer within {EFFECT_ATTEMPT_MAX:?}"));
-            timeout(EFFECT_ATTEMPT_MAX, runner(call)).await.map_err(late).flatten()
+            let deadline = *call.deadline.insert(Instant::now() + limit);
+            let late = |_| EffectError::retry(format!("no answer within {limit:?}"));
+            timeout_at(deadline, runner(call)).await.map_err(late).flatten()
         });
         Attempt { begun: Some(begun), task }
     }
@@ -152,7 +153,10 @@ impl EffectRunner {
         loop {
             let again = {
                 let mut queue = self.lock();
-                let begin = |begun, call, runner: &Runner| attempts.push(Attempt::begin(begun, call, runner));
+                let begin = |begun, call: EffectCall, runner: &Runner| {
+                    let limit = self.node.options.effect_timeouts.get(&*call.kind).copied();
+                    attempts.push(Attempt::begin(begun, call, runner, limit.unwrap_or(EFFECT_ATTEMPT_MAX)));
+                };
                 let again = queue.advance(Instant::now(), begin);
                 if !queue.finished.is_empty() {
                     self.node.wake.notify_one();

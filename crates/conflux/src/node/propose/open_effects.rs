@@ -93,6 +93,7 @@ impl<M> OpenEffects<M> {
             room: self.room.clone(),
             arguments: arguments.into(),
             attempt: 0,
+            deadline: None,
         }
     }
 

@@ -58,6 +58,7 @@ pub(super) struct File {
     room_bytes_max: Option<NonZeroUsize>,
     effect: Option<Repeated>,
     effect_secret_file: Option<PathBuf>,
+    effect_timeout: Option<Repeated>,
     effects_running: Option<NonZeroUsize>,
     release_effects: Option<u64>,
     audit: Option<bool>,
@@ -216,6 +217,7 @@ impl File {
         EffectArguments {
             effect: list(&self.effect),
             effect_secret_file: self.effect_secret_file.clone(),
+            effect_timeout: list(&self.effect_timeout),
             effects_running: self.effects_running,
             release_effects: self.release_effects,
         }

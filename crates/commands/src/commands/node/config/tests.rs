@@ -187,9 +187,9 @@ fn an_option_below_the_peers_is_no_node() {
 fn room_and_effect_options_are_equal_as_flags_and_keys() {
     let alone = "id = 'a'\nlisten = 'h:1'\ncluster-size = 1\n";
     let line = "--effect a=http://h/a --effect b=http://h/b --effect-secret-file s --effects-running 2 \
-                --release-effects 3 --rooms-max 4 --room-bytes-max 5";
+                --effect-timeout a=2m --release-effects 3 --rooms-max 4 --room-bytes-max 5";
     let keys = "effect = ['a=http://h/a', 'b=http://h/b']\neffect-secret-file = 's'\neffects-running = 2\n\
-                release-effects = 3\nrooms-max = 4\nroom-bytes-max = 5\n";
+                effect-timeout = 'a=2m'\nrelease-effects = 3\nrooms-max = 4\nroom-bytes-max = 5\n";
     let settings = merged(&line.split(' ').collect::<Vec<_>>(), alone).expect("it is complete");
     assert_eq!(settings.private_files(), [PathBuf::from("s")]);
     assert_eq!(merged(&[], &format!("{alone}{keys}")), Ok(settings));
