@@ -374,6 +374,13 @@ declare namespace conflux {
     givenUp: number
   }
 
+  /** A room, method or view, and the time that it took. */
+  interface Busy {
+    name: string
+    /** Its share of the elapsed time. 1 equals one processor. */
+    share: number
+  }
+
   interface Status {
     id: string
     role: 'waiting' | 'leader' | 'follower' | 'candidate' | 'learner' | 'stopped'
@@ -399,9 +406,13 @@ declare namespace conflux {
     formatLevel: number | null
     /** Whether this node leads and no timer fires, because `wake` or its call fails. */
     wakeFailing: boolean
+    /** Whether this node leads and cannot record presence or remove an ended room, because `present`, its call or `ended` fails. */
+    presenceFailing: boolean
     /** The number of rooms, or `null` if the container has no rooms. */
     rooms: number | null
     effects: EffectStatus[]
+    /** Up to five of each that took the most time on this node in the last five to ten seconds, the busiest first. Only the leader runs methods. */
+    busiest: { rooms: Busy[], methods: Busy[], views: Busy[] }
   }
 
   interface Member {

@@ -7,6 +7,7 @@
 /** @typedef {'actions' | 'state' | 'see-as' | 'rooms' | 'nodes' | 'editions'} Tab */
 /** @typedef {{index: number, action: unknown}} Edit An `action` of `null` leaves the action out. */
 /** @typedef {{index: number | null, room: string | null, what_if: Edit[]}} Moment */
+/** @typedef {{name: string, share: number}} Busy A `share` of 1 is one processor. */
 /** @typedef {{file: string, nodes: {name: string, up: boolean, wiped: boolean}[], groups: string[][] | null, delay_ms: number}} DevCluster */
 
 /**
@@ -14,7 +15,7 @@
  *   first_time_ms: number | null, on_disk: boolean, audit: boolean, notice: string | null}} Reach
  * @typedef {{id: string, role: string, term: number, leader: string | null, quorum: boolean, index: number, generation: number,
  *   cluster: string | null, voters: string[], learners: string[], notice: string | null, stopped: string | null,
- *   rooms: number | null} & Record<string, any>} Status
+ *   rooms: number | null, busiest: Record<'rooms' | 'methods' | 'views', Busy[]>} & Record<string, any>} Status
  * @typedef {{name: string, votes: boolean, leads: boolean, caught_up: boolean | null, silent_ms: number | null,
  *   behind: number | null, round_trip_ms: number | null}} Member
  * @typedef {{node: string, time_ms: number, status: Status, calls_in_flight: number, members: Member[],

@@ -2,6 +2,7 @@
 
 import { control } from './api.js'
 import { app, subscribe, update } from './app.js'
+import { busiest } from './busiest.js'
 import { isSilent, leader, peers, roleText, shortName, watchCluster } from './cluster.js'
 import { announce, badge, button, facts, failure, fill, h, input, muted, notice, patch, prose } from './dom.js'
 import { crown, plots, topology } from './drawings.js'
@@ -48,7 +49,7 @@ export function mount(root) {
   const [past, problem, picture] = [h('div'), h('div'), h('div', { class: 'picture' })]
   const headline = h('div', { role: 'status' })
   const list = h('ul', { class: 'node-list', 'aria-label': 'Nodes' })
-  const limits = h('div')
+  const [limits, usage] = [h('div'), h('div', { class: 'stack' })]
   const charts = h('div', { class: 'plots' })
   /** The node whose wipe awaits a second click. */
   let wiping = ''
@@ -114,7 +115,8 @@ export function mount(root) {
     ]
     return h('li', { class: `card node ${tone}`, 'data-key': `node ${name}` },
       h('div', { class: 'row' },
-        h('h2', { class: 'row grow' }, `Node ${name}`, badge(roleText(peer), tone), !app.cluster && vitals && badge('this node')),
+        h('h2', { class: 'row grow' }, `Node ${name}`, badge(roleText(peer), tone), !app.cluster && vitals && badge('this node'),
+          status?.wake_failing && badge('timers fail', 'bad'), status?.presence_failing && badge('presence fails', 'bad')),
         app.cluster && faults(peer)),
       app.cluster || vitals || typeof member?.silent_ms === 'number' ? facts([
         ['Term', known(status?.term, count)],
@@ -143,6 +145,7 @@ export function mount(root) {
         ? 'Each follower reports its own term, index and syncs on its own page.'
         : `Only the leader knows how far the other nodes are behind, and their round trips${leading === null ? '' : `: open the page of node ${leading}`}.`)))
     patch(charts, plots(all))
+    patch(usage, busiest(all))
     network.hidden = !app.cluster
     heal.ariaDisabled = String(!app.cluster?.groups)
     heal.className = app.cluster?.groups ? 'primary' : ''
@@ -150,7 +153,7 @@ export function mount(root) {
 
   root.append(h('div', { class: 'stack cluster-panel' }, past, problem,
     h('div', { class: 'nodes-layout' }, h('section', { class: 'card' }, headline, picture, network), h('div', { class: 'stack' }, list, limits)),
-    charts))
+    charts, usage))
   let shownDelay = -1
   subscribe(['cluster'], () => shownDelay === app.cluster?.delay_ms || showDelay((shownDelay = app.cluster?.delay_ms ?? 0)))
   subscribe(['index', 'edits', 'tab'], draw)

@@ -106,7 +106,8 @@ pub use handlers::metrics::metrics_text;
 pub use handlers::static_files::{with_pages, with_pages_except};
 pub use protocol::event_id::{EventId, EventIdError};
 pub use protocol::status::{
-    EditionReport, EffectReport, MemberReport, NodeReport, RoomList, SnapshotReport, StatusReport, TrialReport,
+    BusiestReport, BusyReport, EditionReport, EffectReport, MemberReport, NodeReport, RoomList, SnapshotReport,
+    StatusReport, TrialReport,
 };
 pub use router::router;
 pub use server::{ServeError, serve};

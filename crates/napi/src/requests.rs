@@ -152,9 +152,11 @@ impl OpenNode {
             }
             Question::Outcome(id) => self.outcome(&RequestId::parse(&id)).await,
             Question::Status => {
-                let NodeReport { status, format_level, wake_failing, .. } = NodeReport::of(node);
+                let NodeReport { status, format_level, wake_failing, presence_failing, busiest, .. } =
+                    NodeReport::of(node);
                 let mut status = serde_json::to_value(status).map_err(|error| error.to_string())?;
                 (status["formatLevel"], status["wakeFailing"]) = (format_level.into(), wake_failing.into());
+                (status["presenceFailing"], status["busiest"]) = (presence_failing.into(), serde_json::json!(busiest));
                 let Metrics { rooms, effects, .. } = node.metrics();
                 status["rooms"] = rooms.into();
                 status["effects"] = effects.iter().map(effect_status).collect();

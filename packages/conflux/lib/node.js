@@ -358,7 +358,8 @@ class ConfluxNode {
     return {
       id: this.id, role: 'waiting', term: 0, leader: null, quorum: false, index: 0, agreed: null, parted: 0, mending: false, generation: 0, cluster: null,
       incarnation: null, voters: [], learners: [], notice: `the node cannot open yet: ${this.#waitsFor}`, stopped: null,
-      formatLevel: null, wakeFailing: false, rooms: this.#replica.editions.hasRooms ? 0 : null, effects: [],
+      formatLevel: null, wakeFailing: false, presenceFailing: false, rooms: this.#replica.editions.hasRooms ? 0 : null, effects: [],
+      busiest: { rooms: [], methods: [], views: [] },
     }
   }
 

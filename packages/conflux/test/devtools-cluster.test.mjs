@@ -216,3 +216,20 @@ test('rooms show a timer and a stuck effect, in pages and in the past', async (t
   await assertAccessible(page)
   assertNoExceptions(errors)
 })
+
+test('the nodes show the busiest room and method, and the room is a link', async (t) => {
+  const { page, errors, perform } = await open(t, SHOPS)
+  await click(page, 'Nodes', TAB)
+  await shows(page, '.busiest', /No room was used[^]*No method ran[^]*No view ran/)
+  // The figures cover only the last seconds, so the calls continue.
+  const done = new AbortController()
+  const calls = until('the end of the calls', () => perform({ method: 'open', room: MARKUP }).then(() => done.signal.aborted))
+  await shows(page, '.busiest', /Busiest rooms\s+<img src=x>\s+[<\d. ]+% on \w\s+Busiest methods\s+open\s+[<\d. ]+% on/)
+  assert.equal(await page.$('main img'), null)
+  await assertAccessible(page)
+  await click(page, MARKUP, '.busiest button')
+  await shows(page, ROOMS, 'Room <img src=x>')
+  done.abort()
+  await calls
+  assertNoExceptions(errors)
+})

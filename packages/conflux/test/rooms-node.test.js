@@ -219,3 +219,38 @@ test('both ports serve rooms, and a user with a view is present', async (t) => {
   socket.send(JSON.stringify({ type: 'view', id: 1, name: 'table', args: [], room: 'x' }))
   await until(() => node.room('x').getState().here.join() === 'anna')
 })
+
+/** Takes time without reading a clock. */
+const burn = () => Array.from({ length: 200_000 }, (_, n) => n).length
+
+test('the status and the metrics name the busiest room, method and view, and failing presence', async (t) => {
+  const node = single({
+    methods: { work: () => ({ by: burn() }) },
+    internal: { ...tables.internal, presence: ({ reject }) => reject('not now') },
+    views: { slow: ({ state }) => state.n + burn() },
+  })
+  const [room, operators] = ['a"} 1 \\', `http://127.0.0.1:${(await node.listen()).port}`]
+  await node.room(room).perform('work', [])
+  assert.equal((await node.status()).presenceFailing, false)
+  const { port } = await node.listenForUsers({ authenticate: (caller) => ({ caller }) })
+  const socket = new WebSocket(`ws://127.0.0.1:${port}/socket`)
+  t.after(() => socket.terminate())
+  await once(socket, 'open')
+  socket.send(JSON.stringify({ type: 'hello', page: 'one', sent: 0, token: 'anna' }))
+  await once(socket, 'message')
+  socket.send(JSON.stringify({ type: 'view', id: 1, name: 'slow', args: [], room }))
+  const samples = [
+    String.raw`conflux_busiest_room_ratio{node="a",room="a\"} 1 \\"} `, 'conflux_busiest_method_ratio{node="a",method="work"} ',
+    'conflux_busiest_view_ratio{node="a",view="slow"} ', 'conflux_node_presence_failing{node="a"} 1',
+  ]
+  await until(async () => {
+    await node.room(room).perform('work', [])
+    const metrics = await (await fetch(`${operators}/metrics`)).text()
+    return samples.every((sample) => metrics.includes(`\n${sample}`))
+  })
+  const [own, served] = [await node.status(), await (await fetch(`${operators}/status`)).json()]
+  assert.deepEqual([own.presenceFailing, served.presence_failing], [true, true])
+  for (const { rooms, methods, views } of [own.busiest, served.busiest]) {
+    assert.deepEqual([rooms, methods, views].map(([{ name, share }]) => share > 0 && name), [room, 'work', 'slow'])
+  }
+})

@@ -6,7 +6,7 @@ use std::sync::{Arc, PoisonError};
 
 use axum::extract::State;
 use axum::response::IntoResponse;
-use conflux::metrics::{Distribution, EffectMetrics, LogMetrics};
+use conflux::metrics::{Busiest, Distribution, EffectMetrics, LogMetrics};
 use conflux::{Metrics, Role};
 
 use crate::context::Front;
@@ -30,6 +30,7 @@ pub fn metrics_text(metrics: &Metrics) -> String {
     render_node(&mut page, metrics);
     render_load(&mut page, metrics);
     render_effects(&mut page, &metrics.effects);
+    render_busiest(&mut page, &metrics.busiest);
     render_below(&mut page, metrics);
     page.text
 }
@@ -94,6 +95,8 @@ fn render_node(page: &mut Page, metrics: &Metrics) {
     page.gauge("conflux_node_format_level", help, metrics.format_level.unwrap_or(0));
     let help = "Whether the node leads and no timer fires, because wake or its call fails.";
     page.gauge("conflux_node_wake_failing", help, u8::from(metrics.is_wake_failing));
+    let help = "Whether the node leads and cannot record presence or remove an ended room.";
+    page.gauge("conflux_node_presence_failing", help, u8::from(metrics.is_presence_failing));
     page.gauge("conflux_node_voters", "How many members vote.", metrics.voters);
     page.gauge("conflux_node_learners", "How many members follow without a vote.", metrics.learners);
     if let Some(rooms) = metrics.rooms {
@@ -174,6 +177,17 @@ fn render_effects(page: &mut Page, effects: &[EffectMetrics]) {
     family("given_up_total", "counter", "Effects that ended with an error.", |it| it.given_up.to_string());
 }
 
+/// Renders the rooms, methods and views that take the most time.
+fn render_busiest(page: &mut Page, busiest: &Busiest) {
+    for (label, list) in [("room", &busiest.rooms), ("method", &busiest.methods), ("view", &busiest.views)] {
+        let name = format!("conflux_busiest_{label}_ratio");
+        page.family(&name, "gauge", &format!("The share of one processor that the busiest {label}s took recently."));
+        for busy in list.iter().filter(|busy| busy.share >= BUSY_SHARE_MIN) {
+            page.sample(&name, &[(label, &busy.name)], busy.share);
+        }
+    }
+}
+
 /// Renders disk, snapshot and connection metrics.
 fn render_below(page: &mut Page, metrics: &Metrics) {
     if let Some(disk) = &metrics.disk {
@@ -213,6 +227,9 @@ fn render_below(page: &mut Page, metrics: &Metrics) {
     let help = "Requests to other nodes that wait for their answer.";
     page.gauge("conflux_wire_requests_pending", help, metrics.wire.requests_pending);
 }
+
+/// Among many idle rooms, others are the busiest at each scrape, and each would start a new series.
+const BUSY_SHARE_MIN: f64 = 0.01;
 
 /// Microseconds in a second.
 const MICROS: f64 = 1e6;
@@ -262,7 +279,7 @@ impl Page {
     }
 }
 
-/// Escapes a label value. A node's name may contain any character.
+/// Escapes a label value. The name of a node may contain any character, and users choose those of rooms.
 fn escaped(text: &str) -> String {
     text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use conflux::metrics::EffectMetrics;
+use conflux::metrics::{Busiest, Busy, EffectMetrics};
 use conflux::{Compacted, Edition, Index, MemberStatus, Status, UpgradeTrial};
 use serde::{Deserialize, Serialize};
 
@@ -60,21 +60,65 @@ pub struct NodeReport {
     /// schedules them, fails, or the scheduled call does.
     #[serde(default)]
     pub wake_failing: bool,
+    /// Whether this node is the leader and cannot record presence or remove an ended room. The application's `present`
+    /// or `ended` function fails, or its method `presence` does.
+    #[serde(default)]
+    pub presence_failing: bool,
     /// The number of rooms, or `None` if the container has no rooms.
     #[serde(default)]
     pub rooms: Option<usize>,
     /// The effects, by kind.
     #[serde(default)]
     pub effects: Vec<EffectReport>,
+    /// The rooms, methods and views that take the most time. Empty from earlier releases.
+    #[serde(default)]
+    pub busiest: BusiestReport,
 }
 
 impl NodeReport {
     /// Returns the current report of a node.
     #[must_use]
     pub fn of(node: &dyn conflux::JsonNode) -> NodeReport {
-        let conflux::Metrics { format_level, is_wake_failing, rooms, effects, .. } = node.metrics();
-        let effects = effects.into_iter().map(EffectReport::from).collect();
-        NodeReport { status: node.status().into(), format_level, wake_failing: is_wake_failing, rooms, effects }
+        let metrics = node.metrics();
+        NodeReport {
+            status: node.status().into(),
+            format_level: metrics.format_level,
+            wake_failing: metrics.is_wake_failing,
+            presence_failing: metrics.is_presence_failing,
+            rooms: metrics.rooms,
+            effects: metrics.effects.into_iter().map(EffectReport::from).collect(),
+            busiest: metrics.busiest.into(),
+        }
+    }
+}
+
+/// The rooms, methods and views on which a node spent the most time in the last five to ten seconds, the busiest first.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct BusiestReport {
+    /// The rooms, by the time of all their functions.
+    pub rooms: Vec<BusyReport>,
+    /// The methods, with their reducers. Only the leader runs methods.
+    pub methods: Vec<BusyReport>,
+    /// The views that ran for the node's pages.
+    pub views: Vec<BusyReport>,
+}
+
+/// A room, method or view, and the time that it took.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct BusyReport {
+    /// Its name. Users may choose the names of rooms.
+    pub name: String,
+    /// Its share of the elapsed time. 1 equals one processor.
+    pub share: f64,
+}
+
+impl From<Busiest> for BusiestReport {
+    fn from(busiest: Busiest) -> BusiestReport {
+        let [rooms, methods, views] = [busiest.rooms, busiest.methods, busiest.views]
+            .map(|list| list.into_iter().map(|Busy { name, share, .. }| BusyReport { name, share }).collect());
+        BusiestReport { rooms, methods, views }
     }
 }
 

@@ -107,7 +107,12 @@ impl Endpoint {
     /// Posts `body`, on an idle connection if there is one. Stops reading the response's body at `deadline`.
     ///
     /// Fails only if no response's head arrived.
-    pub(super) async fn post(&self, headers: &[(&'static str, String)], body: String, deadline: Instant) -> Result<Reply, String> {
+    pub(super) async fn post(
+        &self,
+        headers: &[(&'static str, String)],
+        body: String,
+        deadline: Instant,
+    ) -> Result<Reply, String> {
         let failed = |why: hyper::Error| format!("the request to {} failed: {why}", self.shown());
         let request = |body: String| {
             let mut request = Request::new(body);
@@ -147,7 +152,12 @@ impl Endpoint {
     }
 
     /// Sends a request and reads the response. The connection is kept only if that was read to its end.
-    async fn exchange(&self, mut connection: Connection, request: Request<String>, deadline: Instant) -> hyper::Result<Reply> {
+    async fn exchange(
+        &self,
+        mut connection: Connection,
+        request: Request<String>,
+        deadline: Instant,
+    ) -> hyper::Result<Reply> {
         connection.ready().await?;
         let response = connection.send_request(request).await?;
         let reply = Reply::read(response.map(Body::new), deadline).await;
@@ -220,7 +230,10 @@ mod tests {
             roots.add(certificate).unwrap();
             endpoint.tls.as_mut().unwrap().0 = connector(roots);
         }
-        endpoint.post(&[], "hello".into(), Instant::now() + conflux::EFFECT_ATTEMPT_MAX).await.map(|reply| reply.text().0)
+        endpoint
+            .post(&[], "hello".into(), Instant::now() + conflux::EFFECT_ATTEMPT_MAX)
+            .await
+            .map(|reply| reply.text().0)
     }
 
     #[tokio::test]

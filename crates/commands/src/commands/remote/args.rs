@@ -134,6 +134,7 @@ Examples:
 
 Asks every address, and compares the states of several nodes at the newest position that all of them have reached.
 Also shows the number of rooms and, if the leader is among the addresses, the effects and why any are stuck.
+Names the busiest rooms, methods and views. Exits with 1 while timers or presence fail on the leader.
 {AT_HELP}
 {STATUS_HELP}"))]
     Status {

@@ -1,6 +1,6 @@
 //! `conflux status`: shows the nodes in a table and compares their states.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::io::{self, IsTerminal, Write as _};
 use std::thread;
@@ -9,7 +9,7 @@ use std::time::Duration;
 use conflux::text::one_line;
 use conflux_core::Index;
 use conflux_http::client::{Client, ClientError};
-use conflux_http::{NodeReport, StatusReport};
+use conflux_http::{BusiestReport, BusyReport, NodeReport, StatusReport};
 use serde_json::{Value, json};
 
 use crate::commands::remote::exit_status::{End, print_line};
@@ -24,6 +24,10 @@ const STATUS_TIME: Duration = Duration::from_secs(2);
 
 /// The timeout for a state digest, which may require replaying actions. `--watch` uses `STATUS_TIME` instead.
 const DIGEST_TIME: Duration = Duration::from_secs(10);
+
+/// The table of the busiest rooms, methods and views has at most this many of each, with at least this share of a processor.
+const BUSIEST_MAX: usize = 5;
+const BUSY_SHARE_MIN: f64 = 0.01;
 
 /// One node's report, or the error from requesting it.
 struct Row {
@@ -103,6 +107,10 @@ impl Rows {
         Rows { rows: rows.collect(), at }
     }
 
+    fn reports(&self) -> impl Iterator<Item = &NodeReport> {
+        self.rows.iter().filter_map(|row| row.report.as_ref().ok())
+    }
+
     fn is_split(&self) -> bool {
         let mut digests = self.rows.iter().filter_map(|row| row.digest.as_ref());
         let first = digests.next();
@@ -124,7 +132,7 @@ impl Rows {
         if self.is_split() || self.clusters().len() > 1 {
             return Ok(Exit::Diverged);
         }
-        if self.rows.iter().any(|row| row.report.as_ref().is_ok_and(|report| report.wake_failing)) {
+        if self.reports().any(|report| report.wake_failing || report.presence_failing) {
             return Ok(Exit::BadLines);
         }
         let mut errors = Vec::new();
@@ -219,22 +227,46 @@ impl Rows {
                  reports that), or the container is not deterministic",
             );
         }
-        text + &self.rooms_and_effects() + &notes
+        text + &self.rooms_and_effects() + &self.busiest() + &notes
+    }
+
+    /// Returns the table of the busiest rooms, methods and views on new lines, or nothing if the nodes are idle.
+    fn busiest(&self) -> String {
+        type List = fn(&BusiestReport) -> &[BusyReport];
+        let lists: [(&str, List); 3] =
+            [("room", |it| &it.rooms), ("method", |it| &it.methods), ("view", |it| &it.views)];
+        let mut table = vec![vec!["busiest (% of a processor)".to_owned()]];
+        table[0].extend(self.reports().map(|report| report.status.id.clone()));
+        for (what, list) in lists {
+            let mut all: Vec<&BusyReport> = self.reports().flat_map(|report| list(&report.busiest)).collect();
+            all.sort_by(|one, other| other.share.total_cmp(&one.share));
+            let mut seen = BTreeSet::new();
+            all.retain(|busy| busy.share >= BUSY_SHARE_MIN && seen.insert(busy.name.clone()));
+            for BusyReport { name, .. } in all.into_iter().take(BUSIEST_MAX) {
+                let shares = self.reports().map(|report| {
+                    let busy = list(&report.busiest).iter().find(|busy| busy.name == *name);
+                    busy.map_or("-".to_owned(), |busy| format!("{:.0}", 100.0 * busy.share))
+                });
+                table.push([format!("{what} {name:?}")].into_iter().chain(shares).collect());
+            }
+        }
+        if table.len() > 1 { format!("\n{}", aligned(&table)) } else { String::new() }
     }
 
     /// Returns the number of rooms and the table of effects, each on new lines, or nothing if there are none.
     fn rooms_and_effects(&self) -> String {
-        let reports = || self.rows.iter().filter_map(|row| row.report.as_ref().ok());
-        let rooms = reports().max_by_key(|report| report.status.index).and_then(|report| report.rooms);
+        let rooms = self.reports().max_by_key(|report| report.status.index).and_then(|report| report.rooms);
         let mut text = rooms.map(|count| format!("\nrooms: {count}")).unwrap_or_default();
         let header = ["effect", "node", "open", "running", "stuck", "oldest", "succeeded", "failed", "given up", "why"];
         let mut table = vec![header.map(str::to_owned).to_vec()];
         let leads = |status: &StatusReport| status.leader.as_ref() == Some(&status.id);
         // The zeros of a follower would look healthy.
-        if reports().any(|report| !report.effects.is_empty()) && !reports().any(|report| leads(&report.status)) {
+        if self.reports().any(|report| !report.effects.is_empty())
+            && !self.reports().any(|report| leads(&report.status))
+        {
             text.push_str("\neffects: only the leader reports them");
         }
-        for report in reports().filter(|report| leads(&report.status)) {
+        for report in self.reports().filter(|report| leads(&report.status)) {
             table.extend(report.effects.iter().map(|effect| {
                 vec![
                     effect.kind.clone(),
@@ -255,5 +287,44 @@ impl Rows {
             text += &aligned(&table);
         }
         text
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde::Deserialize;
+
+    use super::*;
+
+    /// Returns the row of a node whose report has the fields of the first release, and `more`.
+    fn row(id: &str, more: &Value) -> Row {
+        let mut report = json!({
+            "id": id, "incarnation": "1", "role": "follower", "term": 1, "quorum": true, "index": 0, "parted": 0,
+            "mending": false, "generation": 0, "voters": [], "learners": [],
+        });
+        report.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+        Row { address: String::new(), report: Ok(NodeReport::deserialize(report).unwrap()), digest: None }
+    }
+
+    #[test]
+    fn the_busiest_names_are_quoted_and_listed_once_for_all_nodes() {
+        let busy = |name: &str, share: f64| json!({"name": name, "share": share});
+        let leader =
+            json!({"rooms": [busy("hall", 0.3), busy("idle", 0.001)], "methods": [busy("say", 0.25)], "views": []});
+        let follower =
+            json!({"rooms": [busy("\"x\u{202e}", 0.9), busy("hall", 0.1)], "methods": [], "views": [busy("all", 1.0)]});
+        let rows = vec![
+            row("a", &json!({"busiest": leader})),
+            row("b", &json!({"busiest": follower})),
+            row("old", &json!({})),
+        ];
+        let expected = r#"
+busiest (% of a processor)  a   b    old
+room "\"x\u{202e}"          -   90   -
+room "hall"                 30  10   -
+method "say"                25  -    -
+view "all"                  -   100  -"#;
+        assert_eq!(Rows { rows, at: None }.busiest(), expected);
+        assert_eq!(Rows { rows: vec![row("old", &json!({}))], at: None }.busiest(), "");
     }
 }
