@@ -115,15 +115,18 @@ fn settings(cluster: &Cluster, options: &Options) -> Value {
 /// Executes the plan until time is up, every kind of fault has been tried, and the collections have grown again.
 fn break_things(faults: &mut Faults<'_>, players: &mut Script, options: &Options) -> Result<(), Halt> {
     let begun = Instant::now();
+    let mut patience: u32 = 1;
     for (nth, step) in Plan::new(options).enumerate() {
         let is_enough = begun.elapsed() >= options.length && nth >= options.faults.len();
         if players.has_exited() || (is_enough && Played::parse(&players.printed()).has_regrown()) {
             break;
         }
+        // Players that are late get longer pauses, so that a run ends on any machine.
+        patience += u32::from(is_enough);
         let fault_begun = Instant::now();
         faults.run_in(options.weather, nth, &step)?;
         faults.settle()?;
-        faults.pause((fault_begun.elapsed() / 2).clamp(CALM_MIN, CALM_MAX))?;
+        faults.pause((fault_begun.elapsed() / 2).clamp(CALM_MIN, CALM_MAX) * patience)?;
     }
     Ok(())
 }
