@@ -87,6 +87,7 @@ impl ObjectFinalize for Realm {
 }
 
 /// Plants a panic for the package's tests. It is not part of the public interface.
+#[cfg_attr(test, allow(dead_code, reason = "a test build registers no exports"))]
 #[napi(catch_unwind)]
 fn plant_panic(place: String) {
     barrier::plant(place);

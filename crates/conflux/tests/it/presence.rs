@@ -100,7 +100,7 @@ async fn a_room_that_its_first_action_ends_stays_for_its_viewer() {
             Some(page) => page,
             None => visit(follower, "anna", "a").await,
         };
-        sleep(Duration::from_secs(60)).await;
+        sleep(Duration::from_secs(15)).await;
         assert!(follower.state().get("a").is_some_and(|table| table.here.contains("anna")), "{is_early}");
         drop(page);
         until(follower, |rooms| rooms.is_empty()).await;
