@@ -28,10 +28,13 @@ pub(crate) fn test(root: &Path, quick: bool, keep_going: bool) -> bool {
 
 /// Runs the lints, and the checks that need browsers, servers or packages.
 pub(crate) fn check(root: &Path, keep_going: bool) -> bool {
-    let mut steps = Steps::new(root, 13 + CHAOS.len(), keep_going);
+    let mut steps = Steps::new(root, 14 + CHAOS.len(), keep_going);
     steps.step("set-up", |root| install_nextest(root).and_then(|()| tools::set_up(root)));
     steps.step("format and lints", lint);
     steps.step("feature sets", builds::feature_sets);
+    let features = "--features serde_json/raw_value,serde_json/arbitrary_precision";
+    let reserved = format!("cargo test -p conflux-core -p conflux-script --lib --test it {features} reserved_keys");
+    steps.cargo("features of serde_json", &reserved, &[]);
     steps.step("bench and fuzz", |root| builds::bench(root, false).and_then(|()| builds::fuzz(root)));
     steps.cargo("build", BUILD, &[]);
     steps.cargo(
