@@ -48,6 +48,9 @@ pub(crate) struct Planner<M> {
     changed: BTreeSet<Room>,
     /// The changed rooms whose long lists are read later.
     deferred: BTreeSet<(Instant, Room)>,
+    /// The rooms whose effects have further parts to list. They take turns, and the next may continue at `continue_at`.
+    unfinished: VecDeque<Room>,
+    continue_at: Instant,
     /// New effects, each with the number of batches that must be applied before it runs.
     uncommitted: VecDeque<(u64, NewEffect)>,
     /// Indexes of the plans' [`Schedule`]s.
@@ -79,6 +82,8 @@ impl<M: Payload + Clone> Planner<M> {
             asked_last: None,
             changed: BTreeSet::new(),
             deferred: BTreeSet::new(),
+            unfinished: VecDeque::new(),
+            continue_at: Instant::now(),
             uncommitted: VecDeque::new(),
             by_instant: BTreeSet::new(),
             by_wall_clock: BTreeSet::new(),
@@ -104,6 +109,7 @@ impl<M: Payload + Clone> Planner<M> {
         }
         self.uncommitted.clear();
         self.deferred.clear();
+        self.unfinished.clear();
         self.changed.clear();
     }
 
@@ -186,6 +192,9 @@ impl<M: Payload + Clone> Planner<M> {
         while self.deferred.first().is_some_and(|(at, _)| *at <= now.instant) {
             self.changed.extend(self.deferred.pop_first().map(|(_, room)| room));
         }
+        if self.continue_at <= now.instant {
+            self.changed.extend(self.unfinished.pop_front());
+        }
         !self.changed.is_empty()
     }
 
@@ -259,8 +268,11 @@ impl<M: Payload + Clone> Planner<M> {
             let moved = plan.presence.as_ref().map(|presence| self.attendance.differences(room, &presence.users));
             plan.moved = moved.unwrap_or_default();
             plan.is_ended = is_ended.unwrap_or_default();
-            plan.end_listing(length, took, now.instant + took);
-            self.deferred.extend(plan.list_at.filter(|_| plan.effects.has_more).map(|at| (at, room.clone())));
+            plan.end_listing(length, took, Instant::now());
+            if let Some(at) = plan.list_at.filter(|_| plan.effects.has_more) {
+                self.unfinished.push_back(room.clone());
+                self.continue_at = self.continue_at.max(at);
+            }
         }
         self.reschedule(room, now);
         // The single room keeps its plan, and with it the rate limit of its timers.
@@ -312,7 +324,8 @@ impl<M: Payload + Clone> Planner<M> {
     /// Returns how long until a room may have a call to make or must be asked.
     pub(super) fn until_due(&self, now: Now) -> Option<Duration> {
         let instants = self.by_instant.first().into_iter().chain(self.deferred.first());
-        let by_instant = instants.map(|(at, _)| at.saturating_duration_since(now.instant));
+        let instants = instants.map(|(at, _)| *at).chain(self.unfinished.front().map(|_| self.continue_at));
+        let by_instant = instants.map(|at| at.saturating_duration_since(now.instant));
         let by_wall_clock = self.by_wall_clock.first().map(|(at, _)| at.saturating_sub(now.stamps.time_ms));
         let is_asking = !self.changed.is_empty() || (!self.unasked.is_empty() && !bugs::is(Bug::IdleRoomsForgotten));
         by_instant.chain(by_wall_clock.map(Duration::from_millis)).chain(is_asking.then_some(Duration::ZERO)).min()
