@@ -8,11 +8,12 @@ use futures_util::future::BoxFuture;
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::api::json::JsonUsers;
 use crate::api::node::Node;
 use crate::calls::call_queue::Sender;
 use crate::calls::outcome::PerformError;
 use crate::node::effect_call::{EffectCall, EffectError, ROOM_EFFECT};
-use crate::replica::rooms::method_in;
+use crate::replica::rooms::{method_in, too_many_rooms};
 
 /// Lets a node run the effect, if its container has rooms.
 pub(super) fn register<C: Container>(node: &Node<C>) {
@@ -37,6 +38,11 @@ fn run<C: Container>(node: Option<Node<C>>, call: &EffectCall) -> BoxFuture<'sta
         let node = node.ok_or_else(|| EffectError::retry("the node is closed"))?;
         let RoomCall { room, method, args } = call.arguments().map_err(EffectError::permanent)?;
         let room = RoomName::new(&room).map_err(EffectError::permanent)?;
+        // The leader checks this, too, but that costs a batch.
+        let rooms_max = node.core().node.options.rooms_max;
+        if node.core().node.published.news_now().rooms >= Some(rooms_max) && node.is_new_room(&room) {
+            return Err(EffectError::permanent(too_many_rooms(rooms_max)));
+        }
         let method = method_in(&*node.container(), Some(&room), &method, args).map_err(EffectError::permanent)?;
         let user = UserCall { source: UserCall::ROOM_EFFECT, ..UserCall::default() };
         let perform = node.perform(method).sender(Sender { user, turn: Some((room, None)) });

@@ -77,6 +77,7 @@ impl Screen {
             return postponed;
         }
         let (mut created, mut called, mut bytes) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
+        let mut failing = Vec::new();
         for request in requests {
             let Request::Call { session, number, method, .. } = request else { continue };
             let Some(user) = users.get_mut(&(*session, *number)) else { continue };
@@ -101,7 +102,7 @@ impl Screen {
                 (!is_new && self.too_large.contains(room)).then(|| room_too_large(room, self.room_bytes_max))
             };
             user.refusal = match message {
-                Some(_) if (user.oldest_open.is_some() || is_effect) && now < self.fail_at => Some(Refusal::Later),
+                Some(_) if user.oldest_open.is_some() && now < self.fail_at => Some(Refusal::Later),
                 Some(message) => {
                     self.fail_at = now + FAILURE_PAUSE;
                     Some(Refusal::Failed(Failure { message, at: None }))
@@ -110,6 +111,7 @@ impl Screen {
             };
             match user.refusal {
                 Some(Refusal::Later) if is_effect => postponed.push((*session, *number)),
+                Some(_) if is_effect => failing.push((*session, *number)),
                 Some(_) => {}
                 None => created.extend(is_new.then_some(room)),
             }
@@ -119,6 +121,12 @@ impl Screen {
                 *self.received.entry(room.clone()).or_default() += bytes.len();
                 self.touch(room);
             }
+        }
+        // A failure ends its batch, so only the last one fails. The others come back a few at a time.
+        failing.pop();
+        for call in failing {
+            users.entry(call).and_modify(|user| user.refusal = Some(Refusal::Later));
+            postponed.push(call);
         }
         postponed
     }
