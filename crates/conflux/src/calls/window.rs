@@ -4,7 +4,9 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use conflux_core::{CallNumber, ChosenId, Container, Found, Index, Outcome, SessionId, Sessions, Store, UserCall};
+use conflux_core::{
+    CallNumber, ChosenId, Container, Found, Index, Outcome, RequestId, SessionId, Sessions, Store, UserCall,
+};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tracing::Span;
@@ -33,6 +35,11 @@ const NO_ROOM_FOR_IDS: &str = "the cluster already stores the maximum number of 
 const NOT_TAKEN: &str = "the leader did not accept the request id, and the call never took effect: the cluster \
     already stores the maximum number of chosen ids (`Retention::chosen_ids_max`), or that leader cannot tell \
     whether it has forgotten this one since the first try. Perform it as a new call, or later";
+
+/// Like `NOT_TAKEN`, for a call that may wait for its room's turn. The leader's report of that may have been lost.
+const NOT_TAKEN_IN_ROOM: &str = "the leader did not accept the call, and it never took effect: its room is busy, or the \
+    cluster already stores the maximum number of chosen request ids (`Retention::chosen_ids_max`, --request-ids-max). \
+    Perform it again later";
 
 /// The error text for a call that fails because this node was cut off until the cluster stopped tracking its calls.
 const SESSION_OVER: &str = "this node was cut off for so long that its session expired, and the call's request id with it: \
@@ -231,6 +238,7 @@ impl<C: Container> Window<C> {
         let mut pending = self.pending.pop_front()?;
         self.first = number.next();
         self.cursor = self.cursor.max(self.first);
+        let may_wait = pending.turn.is_some();
         if let Some(turn) = pending.turn.take() {
             if matches!(outcome, Outcome::Void) && pending.method.is_some() && self.held.must_repeat(&turn) {
                 self.held.end(*turn, Some(PendingCall { left: false, decided: None, ..pending }));
@@ -251,6 +259,7 @@ impl<C: Container> Window<C> {
             // any earlier try is known, unless the id may have been forgotten.
             (Outcome::Void, Some(_)) => match pending.first_try.as_deref() {
                 Some(time) if time.elapsed() < chosen_forgotten => Err(Forgotten),
+                _ if may_wait => Ok(Err(PerformError::NeverProposed { reason: NOT_TAKEN_IN_ROOM.into() })),
                 Some(_) => Ok(Err(PerformError::NeverProposed { reason: NOT_TAKEN.into() })),
                 None => Ok(Err(PerformError::NeverProposed { reason: NO_ROOM_FOR_IDS.into() })),
             },
@@ -354,7 +363,12 @@ impl<C: Container> Window<C> {
                 return true;
             }
             let reason = "the deadline passed while the call waited behind other calls of its room".into();
-            held.tell(&mut self.answers, Err(PerformError::NeverProposed { reason }));
+            // An earlier try with the same id may have taken effect, and no leader has looked that up.
+            let error = match &held.chosen {
+                Some(chosen) => PerformError::Unknown { request_id: RequestId::Chosen(chosen.id.clone()) },
+                None => PerformError::NeverProposed { reason },
+            };
+            held.tell(&mut self.answers, Err(error));
             false
         });
         earliest
