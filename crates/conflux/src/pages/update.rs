@@ -20,6 +20,9 @@ const PAGE_BYTES_MAX: usize = 4 * VIEW_BYTES_MAX;
 /// The time limit for computing all views of one page on one state. After that, its remaining views fail.
 const PAGE_TIME_MAX: Duration = Duration::from_secs(2);
 
+/// A room's shared results are kept from one round to the next only up to this size.
+const CACHE_BYTES_MAX: usize = 8 * VIEW_BYTES_MAX;
+
 /// A view that fails after this long may have hit a time limit. It may succeed on the same state when there is less load.
 const LATE: Duration = Duration::from_millis(100);
 
@@ -52,6 +55,16 @@ enum Rendered {
     Error(String),
     /// The state itself, for an operator.
     State(Arc<dyn JsonState>),
+}
+
+impl Rendered {
+    /// Estimates the memory of a cached result. A state's size is not known, so it counts as a large view.
+    fn cost(&self) -> usize {
+        match self {
+            Rendered::Value(text) | Rendered::Error(text) => text.len() + 256,
+            Rendered::State(_) => VIEW_BYTES_MAX,
+        }
+    }
 }
 
 /// The name (`value`, `patch` or `error`) and the JSON of the field that updates a view's previous result, or `None` if
@@ -95,6 +108,8 @@ struct Cache {
     /// The change from an old result to a new shared one, keyed by their pointers. The entry holds the old result, so
     /// that its pointer is not reused.
     changes: BTreeMap<(usize, usize), CachedChange>,
+    /// The approximate size of the results that the cache keeps alive.
+    bytes: usize,
 }
 
 /// The caches of the rooms whose pages are being served.
@@ -138,7 +153,7 @@ impl<'a> Round<'a> {
 
     /// Ends the round, and returns the caches of the rooms that `is_needed` accepts.
     pub(super) fn into_caches(mut self, is_needed: impl Fn(&Option<RoomName>) -> bool) -> Caches {
-        self.caches.0.retain(|room, _| is_needed(room));
+        self.caches.0.retain(|room, cache| cache.bytes <= CACHE_BYTES_MAX && is_needed(room));
         self.caches
     }
 
@@ -172,7 +187,12 @@ impl<'a> Round<'a> {
             let change = if is_shared {
                 let key = (before.as_ref().map_or(0, |it| Arc::as_ptr(it).addr()), Arc::as_ptr(&now).addr());
                 let owned = || change(before.as_deref(), &now).map(|(field, json)| (field, json.into_owned().into()));
-                &self.caches.of(view.room()).changes.entry(key).or_insert_with(|| (before.clone(), owned())).1
+                let Cache { changes, bytes, .. } = self.caches.of(view.room());
+                let entry = || {
+                    *bytes += now.cost() + before.as_deref().map_or(0, Rendered::cost);
+                    (before.clone(), owned())
+                };
+                &changes.entry(key).or_insert_with(entry).1
             } else {
                 own = change(before.as_deref(), &now);
                 &own
@@ -205,7 +225,9 @@ impl<'a> Round<'a> {
             None => (failed(), false),
         };
         if is_shared {
-            self.caches.of(room.as_ref()).shared[audience].insert(key.clone(), rendered.clone());
+            let cache = self.caches.of(room.as_ref());
+            cache.bytes += key.bytes() + rendered.cost();
+            cache.shared[audience].insert(key.clone(), rendered.clone());
             self.has_shared = true;
         }
         (rendered, is_shared)
