@@ -126,9 +126,10 @@ impl EffectRunner {
         self.change(|queue| queue.add(call, until, Instant::now()))
     }
 
-    /// Reports an effect as stuck for the reason `why`, until it is cancelled. It gets no attempts.
-    pub(crate) fn block(&self, call: EffectCall, why: String) -> Ticket {
-        self.change(|queue| queue.block(call, why, Instant::now()))
+    /// Reports an effect as stuck for the reason `why`, until it is cancelled. It gets no attempts. `known` is its
+    /// ticket, if it was reported before.
+    pub(crate) fn block(&self, known: Option<Ticket>, call: EffectCall, why: String) -> Ticket {
+        self.change(|queue| queue.block(known, call, why, Instant::now()))
     }
 
     pub(crate) fn cancel(&self, ticket: Ticket) {

@@ -99,8 +99,16 @@ impl Queue {
         ticket
     }
 
-    /// Adds an effect that cannot proceed, so that the metrics and the status show it.
-    pub(super) fn block(&mut self, call: EffectCall, why: String, now: Instant) -> Ticket {
+    /// Adds an effect that cannot proceed, so that the metrics and the status show it. It replaces the `known` one.
+    pub(super) fn block(&mut self, known: Option<Ticket>, call: EffectCall, why: String, now: Instant) -> Ticket {
+        if let Some(ticket) = known {
+            // Keep the entry, and with it the effect's age.
+            if let Some(entry) = self.entries.get_mut(&ticket).filter(|entry| entry.call.kind == call.kind) {
+                entry.last_error = Some(why);
+                return ticket;
+            }
+            self.remove(ticket);
+        }
         let (ticket, kind) = self.open(&call.kind);
         kind.blocked.insert(ticket);
         kind.metrics.stuck += 1;

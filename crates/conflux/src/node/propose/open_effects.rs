@@ -97,9 +97,13 @@ impl<M> OpenEffects<M> {
         }
     }
 
-    fn report(&self, id: &Arc<str>, kind: Option<Arc<str>>, why: &str) -> Ticket {
+    fn report(&self, known: Option<Ticket>, id: &Arc<str>, kind: Option<Arc<str>>, why: &str) -> Ticket {
         let why = self.room.as_ref().map_or_else(|| why.to_owned(), |room| format!("room {room:?}: {why}"));
-        self.runner.block(self.call(id, &kind.unwrap_or_else(|| UNKNOWN_KIND.into()), ""), one_line(&why).into_owned())
+        self.runner.block(
+            known,
+            self.call(id, &kind.unwrap_or_else(|| UNKNOWN_KIND.into()), ""),
+            one_line(&why).into_owned(),
+        )
     }
 
     fn close(&mut self, id: &Arc<str>) {
@@ -123,16 +127,16 @@ impl<M> OpenEffects<M> {
         Listing { invalid, closed, is_changes, has_more, bookmark }: Listing,
         now: Instant,
     ) -> Vec<NewEffect> {
-        self.failure.take().into_iter().for_each(|ticket| self.runner.cancel(ticket));
         let effects = match effects {
             Ok(effects) => effects,
             Err(failure) => {
-                self.failure = Some(self.report(&"".into(), None, &failure.to_string()));
+                self.failure = Some(self.report(self.failure, &"".into(), None, &failure.to_string()));
                 self.has_more = false;
                 self.retry_outcomes(now);
                 return Vec::new();
             }
         };
+        self.failure.take().into_iter().for_each(|ticket| self.runner.cancel(ticket));
         (self.bookmark, self.has_more) = (bookmark, has_more);
         if !is_changes {
             (self.pass, self.is_sweep_due) = (self.pass + 1, true);
@@ -140,8 +144,9 @@ impl<M> OpenEffects<M> {
         closed.iter().for_each(|id| self.close(id));
         let new = effects.into_iter().filter_map(|effect| self.set(effect, is_changes)).collect();
         for InvalidEffect { id, kind, failure } in invalid {
+            let known = self.open.get_mut(&id).and_then(|open| open.stuck.take());
             self.close(&id);
-            let stuck = Some(self.report(&id, kind, &failure.to_string()));
+            let stuck = Some(self.report(known, &id, kind, &failure.to_string()));
             self.open.insert(id, OpenEffect { valid: None, stuck, pass: self.pass });
         }
         if !has_more {
@@ -178,15 +183,14 @@ impl<M> OpenEffects<M> {
     /// Backs off the outcomes whose call has left the effect open.
     fn retry_outcomes(&mut self, now: Instant) {
         for (id, tried) in std::mem::take(&mut self.tried) {
-            let open = self.open.get_mut(&id).and_then(|open| open.valid.as_mut());
-            let Some((effect, Stage::Finished { at, pause, .. })) = open else { continue };
+            let Some(OpenEffect { valid, stuck, .. }) = self.open.get_mut(&id) else { continue };
+            let Some((effect, Stage::Finished { at, pause, .. })) = valid else { continue };
             self.outcomes.remove(&(*at, id.clone()));
             *at = now + *pause.insert(next_pause(*pause));
             self.outcomes.insert((*at, id.clone()));
-            let kind = effect.kind.clone();
-            let ticket = self.report(&id, Some(kind), &no_effect(tried, "effects"));
-            let earlier = self.open.get_mut(&id).and_then(|open| open.stuck.replace(ticket));
-            earlier.into_iter().for_each(|ticket| self.runner.cancel(ticket));
+            let (known, kind) = (*stuck, effect.kind.clone());
+            let ticket = self.report(known, &id, Some(kind), &no_effect(tried, "effects"));
+            self.open.entry(id).and_modify(|open| open.stuck = Some(ticket));
         }
     }
 

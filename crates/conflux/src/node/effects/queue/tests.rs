@@ -102,7 +102,8 @@ fn a_new_effect_starts_at_once_beside_a_failing_or_hanging_room() {
 fn a_blocked_effect_is_stuck_alone() {
     let now = Instant::now();
     let mut queue = queue(64, &["mail"], now);
-    let blocked = queue.block(call("mail", None), "its `until` is a text".into(), now);
+    let blocked = queue.block(None, call("mail", None), "it is wrong".into(), now);
+    assert_eq!(queue.block(Some(blocked), call("mail", None), "its `until` is a text".into(), now), blocked);
     assert_eq!(tickets(&begin(&mut queue, now)), [1]);
     let EffectMetrics { open, stuck, problem, .. } = queue.metrics(now).remove(0);
     assert_eq!((open, stuck, problem.as_deref()), (2, 1, Some("its `until` is a text")));
