@@ -227,6 +227,7 @@ impl<C: Container> Leadership<'_, C> {
                     self.proposer.meters.in_flight.store(self.in_flight.len(), Ordering::Relaxed);
                     if let Some((_, made)) = self.flights.pop_front() {
                         self.commit_time = (self.commit_time * 7 + made.elapsed()) / 8;
+                        self.shares.observe_commit(made.elapsed());
                     }
                     self.quiet_since = Instant::now();
                     has_failed |= proposed != Proposed::Applied;

@@ -10,8 +10,8 @@ use conflux_core::fork::UserCalls;
 use conflux_core::{CallNumber, Container, Refusal, Request, RoomName, SessionKey};
 use tokio::time::Instant;
 
-/// The time that one room gets in a batch. One call may always run, however long it takes.
-const TURN: Duration = Duration::from_millis(4);
+/// The time that one room gets in a batch while commits are fast. One call may always run, however long it takes.
+const TURN_MIN: Duration = Duration::from_millis(4);
 
 /// A batch ends after this time, because a prediction was wrong or its calls could not be postponed.
 pub(super) const BATCH_TIME_MAX: Duration = Duration::from_millis(25);
@@ -31,15 +31,26 @@ struct Share {
 #[derive(Default)]
 pub(crate) struct Shares {
     busy: BTreeMap<RoomName, Share>,
+    /// The shortest recent time of a commit. An average would grow with the turns, because they delay its measurement.
+    commit_time: Duration,
 }
 
 impl Shares {
+    pub(super) fn observe_commit(&mut self, took: Duration) {
+        self.commit_time = took.min(self.commit_time + self.commit_time / 8 + TURN_MIN / 4);
+    }
+
+    /// Returns the length of a turn. A postponed call loses a commit, so slow commits need longer turns.
+    fn turn(&self) -> Duration {
+        (self.commit_time / 2).clamp(TURN_MIN, BATCH_TIME_MAX)
+    }
+
     /// Returns how many calls of a room may run in the next batch. `others_wait` is set if another room has calls for it.
     pub(super) fn allowance(&self, room: &RoomName, others_wait: bool, now: Instant) -> usize {
         match self.busy.get(room) {
             None => usize::MAX,
             Some(share) if others_wait && now < share.rests_until => 0,
-            Some(share) => ((TURN.as_nanos() / share.per_call.as_nanos().max(1)) as usize).max(1),
+            Some(share) => ((self.turn().as_nanos() / share.per_call.as_nanos().max(1)) as usize).max(1),
         }
     }
 
@@ -79,7 +90,8 @@ impl Shares {
 
     /// Records that `calls` calls of a room took `time` in a batch that has just ended.
     pub(super) fn observe(&mut self, room: &RoomName, calls: u32, time: Duration, now: Instant) {
-        let (per_call, is_busy) = (time / calls.max(1), time >= TURN / 2);
+        let turn = self.turn();
+        let (per_call, is_busy) = (time / calls.max(1), time >= turn / 2);
         if is_busy && !self.busy.contains_key(room) {
             self.busy.insert(room.clone(), Share { per_call, rests_until: now, busy_at: now, served: BTreeMap::new() });
         }
@@ -88,7 +100,7 @@ impl Shares {
         if is_busy {
             share.busy_at = now;
         }
-        if time > 2 * TURN {
+        if time > 2 * turn {
             share.rests_until = now + time;
         }
     }
@@ -111,6 +123,10 @@ mod tests {
         assert_eq!([true, false].map(|others_wait| shares.allowance(&room, others_wait, now)), [0, 1]);
         assert_eq!(shares.allowance(&room, true, now + 30 * MS), 1);
         (0..20).for_each(|_| shares.observe(&room, 1, MS / 100, now));
-        assert!(shares.allowance(&room, false, now) > 300);
+        let quick = shares.allowance(&room, false, now);
+        (0..50).for_each(|_| shares.observe_commit(40 * MS));
+        assert!(quick > 300 && shares.allowance(&room, false, now) >= 5 * quick);
+        shares.observe_commit(MS);
+        assert_eq!(shares.allowance(&room, false, now), quick);
     }
 }
