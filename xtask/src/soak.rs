@@ -17,12 +17,13 @@ pub(crate) struct Options {
 /// A name for `--only`, and the work.
 type Part = (&'static str, fn(&Path, &Options) -> Result<(), Failure>);
 
-const PARTS: [Part; 9] = [
+const PARTS: [Part; 10] = [
     ("bench", |root, _| builds::bench(root, true)),
     ("simulation", simulation),
     ("seeds", |root, options| new_seeds(root, options, "seeds")),
     ("user-seeds", |root, options| new_seeds(root, options, "users")),
     ("deploys", deploys),
+    ("scripts", scripts),
     ("npm", package),
     ("applications", |root, _| chaos(root, &["--apps effects,jobs,users,rooms,cards"])),
     ("networks", |root, _| chaos(root, &NETWORKS)),
@@ -40,6 +41,7 @@ Runs everything that is too slow for CI, as before a release. All parts run, eve
   seeds          new seeds. One that breaks a promise is reported at once, and the next one runs
   user-seeds     the same with users, rooms and effects
   deploys        reboots, deploys and restores in many orders
+  scripts        many seeds for the trees and drafts of scripts
   npm            the slow tests of the npm package
   applications   chaos with the real applications, whose collections grow into the thousands
   networks       chaos with each network condition and channel
@@ -120,6 +122,12 @@ fn new_seeds(root: &Path, options: &Options, module: &str) -> Result<(), Failure
 
 fn deploys(root: &Path, _: &Options) -> Result<(), Failure> {
     run(root, "cargo test --workspace --test it reboots_deploys_commands_and_restores", &[("DEPLOY_SEEDS", "60")])
+}
+
+fn scripts(root: &Path, Options { from, .. }: &Options) -> Result<(), Failure> {
+    let seeds = format!("{from}..{}", from + 20);
+    let line = "cargo test --workspace --lib --test it -- tree::tests operations::";
+    run(root, line, &[("TREE_SEEDS", &seeds), ("OPERATION_SEEDS", &seeds)])
 }
 
 fn package(root: &Path, options: &Options) -> Result<(), Failure> {
