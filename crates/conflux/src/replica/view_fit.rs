@@ -69,7 +69,7 @@ fn try_view<C: Container>(
             let mut is_shared = true;
             for arguments in [&[][..]].into_iter().chain(guesses.chunks(1).filter(|_| !is_bare)) {
                 let [old, new] = [before, after].map(|it| it.0.run_in(room.as_ref(), name, it.1, &caller, arguments));
-                is_shared &= old.is_shared && new.is_shared || is_new && new.is_shared;
+                is_shared &= (old.is_shared || is_new) && new.is_shared;
                 match (old.value, new.value) {
                     (old, Err(ViewError::Failed(why))) => {
                         let is_certain = is_bare && new.is_shared;

@@ -361,7 +361,6 @@ fn a_reducer_has_no_more_stack_behind_a_method_that_made_errors() {
 }
 
 #[test]
-#[expect(clippy::disallowed_methods, reason = "the limit is one of real time")]
 fn a_batch_ends_at_its_first_endless_call_and_names_it() {
     let limit = Duration::from_millis(200);
     for check in [false, true] {
