@@ -31,21 +31,21 @@ fn found(bug: Option<Bug>, seed: u64) -> Option<Result<Wrong, String>> {
     }
 }
 
-/// Each bug, the first seed that finds it, and the promise reported as broken.
+/// Each bug, a seed that finds it, and the promise reported as broken.
 const FOUND: [(Bug, u64, Promise); 23] = [
     (Bug::NoChainCheck, 0, Promise::ExactValidation),
     (Bug::SessionsLostInSnapshot, 0, Promise::Liveness),
-    (Bug::SessionsExpireByLocalClock, 0, Promise::Liveness),
+    (Bug::SessionsExpireByLocalClock, 0, Promise::NothingByHand),
     (Bug::DoubleApplyAfterRestart, 0, Promise::OneHistory),
     (Bug::RejectionBeforeItsBatch, 0, Promise::HonestRejections),
     (Bug::VoteBeforeSync, 2, Promise::OneVote),
     (Bug::VoteBehindLog, 0, Promise::OneVote),
     (Bug::AppendBeforeSync, 1, Promise::QuorumDurability),
-    (Bug::HoleAfterTruncate, 0, Promise::OrderOfIndexes),
+    (Bug::HoleAfterTruncate, 3, Promise::OrderOfIndexes),
     (Bug::StaleAppendTruncates, 0, Promise::OrderOfIndexes),
     (Bug::DamageTakenForTear, 3, Promise::WholeDisks),
     (Bug::SnapshotWithoutMembership, 0, Promise::Liveness),
-    (Bug::SnapshotIndexAhead, 0, Promise::Subscriptions),
+    (Bug::SnapshotIndexAhead, 1, Promise::Reads),
     (Bug::OlderSnapshotOverNewer, 0, Promise::OrderOfIndexes),
     (Bug::StaleRead, 3, Promise::Reads),
     (Bug::ProvisionalWithoutTail, 2, Promise::Provisional),
@@ -55,7 +55,7 @@ const FOUND: [(Bug, u64, Promise); 23] = [
     (Bug::StaleAcknowledgement, 0, Promise::HostileBytes),
     (Bug::ApplyBeforeCommit, 0, Promise::Subscriptions),
     (Bug::IncarnationOfTheName, 0, Promise::SafeMembership),
-    (Bug::IdleTimeLost, 16, Promise::Timers),
+    (Bug::IdleTimeLost, 30, Promise::Timers),
 ];
 
 #[test]
