@@ -88,7 +88,7 @@ for (const container of documents.filter(({ source }) => Object.values(GUIDES).e
 
 for (const seed of SEEDS) {
   test(`generated reducers, seed ${seed}`, async () => {
-    const codes = codesOf(await conform(packed(generate(seed, 150), { period: 10, size: seed % 2 * 300 })))
+    const codes = codesOf(await conform(packed(generate(seed, 150), { period: 10, size: seed % 2 * 100 })))
     assert.ok(codes.filter((code) => code === 'failed').length < codes.length / 2, 'most of them fail, which tests little')
   })
 }
