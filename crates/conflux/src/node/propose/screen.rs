@@ -32,6 +32,9 @@ const MEASURE_PAUSE: Duration = Duration::from_millis(100);
 /// users' calls, they have no rate limit.
 const UNMEASURED_FRACTION: usize = 8;
 
+/// Measuring writes a room whole, so a room of at least this many MiB then rests for one second for each.
+const HUGE_ROOM_MIB: usize = 4;
+
 pub(crate) struct Screen {
     rooms_max: usize,
     room_bytes_max: usize,
@@ -42,6 +45,8 @@ pub(crate) struct Screen {
     unmeasured: (VecDeque<RoomName>, BTreeSet<RoomName>),
     /// The bytes of the calls that `room` effects have made in each room since it was measured.
     received: BTreeMap<RoomName, usize>,
+    /// The huge rooms, each with the earliest time of its next measurement.
+    resting: BTreeMap<RoomName, Instant>,
     measure_at: Instant,
     fail_at: Instant,
 }
@@ -55,6 +60,7 @@ impl Screen {
             too_large: BTreeSet::new(),
             unmeasured: Default::default(),
             received: BTreeMap::new(),
+            resting: BTreeMap::new(),
             measure_at: Instant::now(),
             fail_at: Instant::now(),
         }
@@ -173,12 +179,19 @@ impl Screen {
     /// Measures the rooms that changed longest ago.
     pub(super) fn measure<C: Container>(&mut self, store: &Store<C>) {
         let (mut text, begun) = (Vec::new(), Instant::now());
+        self.resting.retain(|_, until| *until > begun);
+        let mut skipped = Vec::new();
         while begun.elapsed() < MEASURE_TIME
             && let Some(room) = self.unmeasured.0.pop_front()
         {
+            if self.resting.contains_key(&room) {
+                skipped.push(room);
+                continue;
+            }
             self.unmeasured.1.remove(&room);
             self.measure_room(store, &room, &mut text);
         }
+        self.unmeasured.0.extend(skipped);
         self.measure_at = Instant::now() + MEASURE_PAUSE;
     }
 
@@ -188,6 +201,9 @@ impl Screen {
         if let Some(rooms) = store.container().rooms().filter(|rooms| rooms.contains(store.state(), room)) {
             // A state that is not JSON counts up to the place where writing fails.
             let _ = panics::caught("writing it", || rooms.write_room(store.state(), room, text));
+        }
+        if let mebibytes @ HUGE_ROOM_MIB.. = text.len() >> 20 {
+            self.resting.insert(room.clone(), Instant::now() + Duration::from_secs(mebibytes as u64));
         }
         if text.len() > self.room_bytes_max {
             self.too_large.insert(room.clone());
