@@ -37,6 +37,7 @@ pub(crate) struct Program {
 
 /// The subcommands of `conflux`, which runs applications (containers) written in JavaScript.
 #[derive(Debug, Subcommand)]
+#[allow(clippy::large_enum_variant, reason = "one is parsed, and the sizes depend on the features")]
 pub(crate) enum ProgramCommand {
     /// Run a cluster in this process, with calls from a prompt or from standard input
     #[command(after_help = DEV_EXAMPLES)]
