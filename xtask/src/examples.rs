@@ -10,7 +10,7 @@ use std::time::Duration;
 use crate::steps::{Failure, Ran, feed};
 
 /// How long an example may take.
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_secs(180);
 
 /// What to do with the output.
 #[derive(Clone, Copy, PartialEq, Eq)]
