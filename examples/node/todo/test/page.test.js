@@ -99,6 +99,7 @@ test('a page of Vite and a built page share one list', async () => {
   await one.waitForFunction(() => document.activeElement?.ariaLabel === 'Rename Buy milk and tea', POLLING)
 
   await other.click('::-p-aria([name="Call Ada"][role="checkbox"])')
+  await one.waitForSelector('::-p-aria(Clear completed)')
   await one.click('::-p-aria(Clear completed)')
   await shows(other, ['Buy milk and tea'])
   await other.click('::-p-aria(Remove Buy milk and tea)')
