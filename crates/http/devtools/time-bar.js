@@ -1,7 +1,7 @@
 // The time-travel bar, which chooses the index and the room for the whole page.
 
 import { get, poll } from './api.js'
-import { app, gapAt, hasRooms, outsideGaps, subscribe, travel } from './app.js'
+import { app, gapAt, hasRooms, outsideGaps, subscribe, travel, update } from './app.js'
 import { announce, button, code, form, h, iconButton, input, render } from './dom.js'
 import { advances } from './log-entry.js'
 import { roomInput } from './room-input.js'
@@ -48,10 +48,16 @@ let stepping = Promise.resolve()
 function step(direction) {
   stepping = stepping.then(async () => {
     const { room, index, epoch } = app
-    const from = Math.min(shownIndex(), app.reach?.last ?? 0)
+    // The polled reach may lack actions that the page already shows.
+    /** @type {import('./app.js').Reach} */
+    const reach = await get('/inspect/history')
+    const from = Math.min(index ?? reach.last, reach.last)
     const to = room === null ? from + direction : await neighbour(room, from, direction)
-    return room === app.room && index === app.index && epoch === app.epoch ? seek(to, direction) : undefined
-  }).catch((error) => announce(`Cannot find the room’s actions: ${error.message}`))
+    if (room === app.room && index === app.index && epoch === app.epoch && reach.generation === app.reach?.generation) {
+      update({ reach })
+      seek(to, direction)
+    }
+  }).catch((error) => announce(`Cannot find the next action: ${error.message}`))
 }
 
 /** @param {number} index */

@@ -155,14 +155,15 @@ test('the tour reaches Unknown after the old leader has stopped deciding', async
 test('steps stay in the chosen room, and the ids of guests are short', async (t) => {
   const { page, errors, perform } = await open(t, `export const rooms = true${WORDS}`)
   const caller = `guest:${'0123456789abcdef'.repeat(4)}`
-  for (const [word, room] of [...'abbabba'].entries()) await perform({ method: 'add', args: [word + 1], room, caller })
-  await perform({ method: 'add', args: [0], room: 'a' })
-  await perform({ method: 'add', args: [8], room: 'b' })
-  await shows(page, '.call', /"word": 8[^]*"caller": "guest:01234567…"/)
+  const add = (word, room) => perform({ method: 'add', args: [word], room, caller })
+  for (const [word, room] of [...'abbabb'].entries()) await add(word + 1, room)
+  await shows(page, '.call', /"word": 6[^]*"caller": "guest:01234567…"/)
   assert.doesNotMatch(await textOf(page, 'main'), /89abcdef/)
   await type(page, 'Room', 'a')
   await page.keyboard.press('Enter')
   await until('the room', () => page.url().includes('room=a'))
+  // The first step starts from these calls, although the page has probably not polled since. The second is rejected.
+  for (const [word, room] of [[7, 'a'], [0, 'a'], [8, 'b']]) await add(word, room)
   for (const [label, index] of [['back', 4], ['back', 1], ['back', 0], ['forward', 1], ['forward', 4], ['forward', 7], ['forward', 8]]) {
     await click(page, `One action ${label}`)
     await until(`index ${index}`, () => page.$eval('#time .jump input', (input, wanted) => input.value === wanted, String(index)))
