@@ -123,7 +123,7 @@ pub use held::Held;
 pub use leader::fork::{FirstTries, Fork, Request, Retention};
 pub use leader::next_wake::next_wake;
 #[doc(hidden)]
-pub use leader::next_wake::{agendas, agendas_since, check_agendas};
+pub use leader::next_wake::{agendas, agendas_since, all_agendas, check_agendas};
 pub use log::batch::{Batch, BatchError, ChosenId, Header, Record, Verdict};
 pub use log::edition::{Edition, Upgrade};
 pub use log::level::{Addendum, FORMAT_LEVEL};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use conflux_core::difference::{Difference, missing_paths, paths_in_texts};
 use conflux_core::hints;
-use conflux_core::{Container, Payload, RoomName, Store, agendas};
+use conflux_core::{Container, Payload, RoomName, Store, all_agendas};
 
 fn text(state: &impl Payload) -> String {
     let mut text = Vec::new();
@@ -78,8 +78,8 @@ pub(crate) fn lost_work<C: Container>(store: &Store<C>, new: &C, converted: &C::
 /// The work that a state asks the leader to do.
 #[derive(Default)]
 struct Work {
-    /// The kind of each open effect, by its id.
-    effects: BTreeMap<Arc<str>, Arc<str>>,
+    /// The kind of each open effect, by its room and id.
+    effects: BTreeMap<(Option<RoomName>, Arc<str>), Arc<str>>,
     /// The rooms that have a timer.
     timers: BTreeSet<Option<RoomName>>,
     has_failed: bool,
@@ -87,16 +87,12 @@ struct Work {
 
 impl Work {
     fn of<C: Container>(container: &C, state: &C::State, elapsed: Duration) -> Work {
-        let rooms = container.rooms().map_or_else(|| vec![None], |it| it.names(state).into_iter().map(Some).collect());
-        let (mut work, mut rest) = (Work::default(), &rooms[..]);
-        while !rest.is_empty() {
-            let agendas = agendas(container, state, (&rest[..rest.len().min(256)], true), elapsed);
-            let asked = rest.split_off(..agendas.len().max(1)).unwrap_or_default();
-            for (room, agenda) in asked.iter().zip(agendas) {
-                work.has_failed |= agenda.failure().is_some();
-                work.timers.extend(agenda.wake.ok().flatten().map(|_| room.clone()));
-                work.effects.extend(agenda.effects.into_iter().flatten().map(|effect| (effect.id, effect.kind)));
-            }
+        let mut work = Work::default();
+        for (room, agenda) in all_agendas(container, state, elapsed) {
+            work.has_failed |= agenda.failure().is_some();
+            work.timers.extend(agenda.wake.ok().flatten().map(|_| room.clone()));
+            let effects = agenda.effects.into_iter().flatten();
+            work.effects.extend(effects.map(|effect| ((room.clone(), effect.id), effect.kind)));
         }
         work
     }

@@ -17,6 +17,9 @@ use crate::state::store::Halt;
 /// The furthest ahead that a timer may be set. A later time was probably meant for the wall clock.
 const WAKE_MAX: Duration = Duration::from_secs(20 * 366 * 24 * 3600);
 
+/// The number of rooms that [`all_agendas`] asks at a time.
+const ROOMS_PER_CALL: usize = 256;
+
 /// Returns a state's next timer, or `None` if it requests none, given the cluster's current `elapsed` time. Runs the
 /// container's code.
 ///
@@ -71,23 +74,34 @@ pub fn agendas_since<C: Container>(
     }
 }
 
+/// Returns the whole agenda of a state, or of each of its rooms. Runs the container's code for a few rooms at a time.
+pub fn all_agendas<C: Container>(
+    container: &C,
+    state: &C::State,
+    elapsed: Duration,
+) -> impl Iterator<Item = (Option<RoomName>, Agenda<C::Method>)> {
+    let rooms = container.rooms().map_or_else(|| vec![None], |it| it.names(state).into_iter().map(Some).collect());
+    let mut next = 0;
+    std::iter::from_fn(move || {
+        let asked = rooms.get(next..rooms.len().min(next + ROOMS_PER_CALL)).filter(|asked| !asked.is_empty())?;
+        // A container may stop after a slow room.
+        let agendas = agendas(container, state, (asked, true), elapsed);
+        next += agendas.len().max(1);
+        Some(Vec::from_iter(asked.iter().cloned().zip(agendas)))
+    })
+    .flatten()
+}
+
 /// Checks that the container can compute the agenda of a state, or of each of its rooms.
 ///
 /// # Errors
 /// Returns the first failure.
 pub fn check_agendas<C: Container>(container: &C, state: &C::State, elapsed: Duration) -> Result<(), Failure> {
-    let rooms = container.rooms().map_or_else(|| vec![None], |it| it.names(state).into_iter().map(Some).collect());
-    let mut rest = &rooms[..];
-    while !rest.is_empty() {
-        let agendas = agendas(container, state, (&rest[..rest.len().min(256)], true), elapsed);
-        let asked = rest.split_off(..agendas.len().max(1)).unwrap_or_default();
-        for (room, agenda) in asked.iter().zip(agendas) {
-            let Some(Failure { message, at }) = agenda.failure().cloned() else { continue };
-            let prefix = room.as_ref().map(|room| format!("room {room:?}: ")).unwrap_or_default();
-            return Err(Failure { message: prefix + &message, at });
-        }
-    }
-    Ok(())
+    all_agendas(container, state, elapsed).try_for_each(|(room, agenda)| {
+        let Some(Failure { message, at }) = agenda.failure().cloned() else { return Ok(()) };
+        let prefix = room.map(|room| format!("room {room:?}: ")).unwrap_or_default();
+        Err(Failure { message: prefix + &message, at })
+    })
 }
 
 fn check_effect<M>(Effect { id, until, .. }: &Effect<M>, elapsed: Duration) -> Result<(), Failure> {
