@@ -270,6 +270,8 @@ impl<M: Payload + Clone> Planner<M> {
             plan.is_ended = is_ended.unwrap_or_default();
             plan.end_listing(length, took, Instant::now());
             if let Some(at) = plan.list_at.filter(|_| plan.effects.has_more) {
+                // A room that was listed because it changed goes to the back, too.
+                self.unfinished.retain(|other| other != room);
                 self.unfinished.push_back(room.clone());
                 self.continue_at = self.continue_at.max(at);
             }
