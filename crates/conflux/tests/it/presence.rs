@@ -3,20 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use conflux::pages::{Account, Hello, Page, Pages};
-use conflux::{Caller, MemoryChannel, MemoryDisk, Node, Rooms};
+use conflux::pages::{Page, Pages};
+use conflux::{MemoryChannel, MemoryDisk, Node, Rooms};
 use futures_util::FutureExt;
 use tokio::time::{Instant, sleep};
 
+use crate::common::pages::open_page;
 use crate::common::table::{Table, Tables, perform, room, say, three, until};
 use crate::common::{close, leading, open_each, serving};
 
-struct Free;
-impl Account for Free {}
-
 async fn visit(node: &Tables, user: &str, name: &str) -> Page {
-    let hello = Hello { key: 1, caller: Caller::new(user).ok(), sent: 0, source: 1, account: Arc::new(Free) };
-    let mut page = Pages::new(Arc::new(node.clone())).open(hello).await.unwrap();
+    let mut page = open_page(&Pages::new(Arc::new(node.clone())), Some(user), 1, 1).await;
     assert!(page.open_view(1, Some(room(name)), "words".into(), Vec::new()));
     page.next().await.unwrap();
     // Only a page that asks for its next update gets one.

@@ -3,10 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use conflux::pages::{Account, Call, Hello, Page, Pages};
-use conflux::{Caller, Container, Context, MemoryChannel, Never, Node, Users};
+use conflux::pages::{Call, Page, Pages};
+use conflux::{Container, Context, MemoryChannel, Never, Node, Users};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+
+use crate::common::pages::open_page;
 
 /// Blocks in its method, as a script does until its time limit.
 struct Sleeper;
@@ -41,18 +43,12 @@ impl Container for Sleeper {
     }
 }
 
-struct Free;
-impl Account for Free {}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slow_call_postpones_the_calls_of_its_address_only() {
     let node = Node::builder(Sleeper, "a").cluster_size(1).channel(MemoryChannel::new()).open().await.unwrap();
     node.perform(Method::Sleep(0)).await.unwrap();
     let pages = Pages::new(Arc::new(node.clone()));
-    let open = async |key, source| {
-        let hello = Hello { key, caller: Caller::new("guest").ok(), sent: 0, source, account: Arc::new(Free) };
-        pages.open(hello).await.unwrap()
-    };
+    let open = async |key, source| open_page(&pages, Some("guest"), key, source).await;
     let outcome = async |page: &mut Page, millis: u64| {
         let (since, method, args) = (node.time(), "Sleep".into(), vec![millis.into()]);
         assert!(page.call(Call { number: 1, oldest: 1, since, again: false, room: None, method, args }));

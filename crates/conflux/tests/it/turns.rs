@@ -4,13 +4,16 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use conflux::pages::{Account, Call, Hello, Page, Pages};
-use conflux::{Caller, Container, Context, InRoom, JsonNode, JsonOutcome, MemoryChannel, Never, Node, Rooms, Users};
+use conflux::pages::{Call, Page, Pages};
+use conflux::{
+    Container, Context, InRoom, JsonNode, JsonOutcome, JsonPerform, MemoryChannel, Never, Node, Rooms, Users,
+};
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
+use crate::common::pages::open_page;
 use crate::common::table::room;
 use crate::common::{close, open_each, serving};
 
@@ -90,12 +93,21 @@ impl Container for Sleeper {
 
     fn users(&self) -> Users<Self::State, Method> {
         let sleeper = self.clone();
-        Users::new(|_| true).view("count", move |calls: &Self::State, viewer, ()| {
-            if !calls.is_empty() {
-                sleeper.work();
-            }
-            Ok((viewer.caller().id().to_owned(), calls.len()))
-        })
+        let late = self.clone();
+        Users::new(|_| true)
+            .view("count", move |calls: &Self::State, viewer, ()| {
+                if !calls.is_empty() {
+                    sleeper.work();
+                }
+                Ok((viewer.caller().id().to_owned(), calls.len()))
+            })
+            .view("late_once", move |_: &Self::State, _, ()| {
+                if late.runs() == 0 {
+                    (0..10).for_each(|_| late.work());
+                    panic!("the view is out of time");
+                }
+                Ok("in time")
+            })
     }
 
     fn may_take_long(&self) -> bool {
@@ -103,12 +115,8 @@ impl Container for Sleeper {
     }
 }
 
-struct Free;
-impl Account for Free {}
-
 async fn open(pages: &Pages, key: u64) -> Page {
-    let caller = Caller::new(&format!("user {key}")).ok();
-    pages.open(Hello { key: key.into(), caller, sent: 0, source: 100 + key, account: Arc::new(Free) }).await.unwrap()
+    open_page(pages, Some(&format!("user {key}")), key.into(), 100 + key).await
 }
 
 fn call(page: &mut Page, node: &Node<Rooms<Sleeper>>, (name, method): (&str, &str), sender: u64, number: u64) {
@@ -188,5 +196,45 @@ async fn an_answer_and_a_view_pass_another_rooms_slow_views() {
     assert!(updates.iter().all(|update| update.as_ref().unwrap().contains(",1]")));
     let busiest = nodes[0].metrics().busiest;
     assert_eq!((&*busiest.views[0].name, &*busiest.rooms[0].name), ("count", "busy"));
+    close(&nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_view_that_ran_out_of_time_runs_again_without_a_change() {
+    let nodes = Sleeper::default().nodes(&["a"]).await;
+    let mut page = open(&Pages::new(Arc::new(nodes[0].clone())), 0).await;
+    assert!(page.open_view(1, Some(room("quiet")), "late_once".into(), Vec::new()));
+    for expected in [r#""code":"failed""#, "in time"] {
+        let update = page.next().await.unwrap();
+        assert!(update.contains(expected), "{update}");
+    }
+    close(&nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_held_call_that_expires_has_a_truthful_outcome() {
+    let nodes = Sleeper::default().nodes(&["a"]).await;
+    let busy = JsonNode::in_room(&nodes[0], &room("busy")).unwrap().unordered().unwrap();
+    let perform = |number: u64, timeout: Option<Duration>| {
+        let options = JsonPerform { timeout, request_id: (number % 2 == 1).then(|| format!("id {number}")) };
+        busy.perform("slow", vec![json!(0), json!(number)], options).unwrap()
+    };
+    perform(1000, None).await;
+    // These calls need 100 times `SLOW`, so the later half expires while it is held.
+    let outcomes = join_all(Vec::from_iter((0..100).map(|number| perform(number, Some(50 * SLOW))))).await;
+    perform(1002, None).await;
+    let state = nodes[0].linearizable_state().await.unwrap();
+    for (outcome, number) in outcomes.iter().zip(0..) {
+        let took_effect = state.get("busy").unwrap().contains(&(0, number));
+        match outcome {
+            JsonOutcome::Committed { .. } | JsonOutcome::NotVisible { .. } => assert!(took_effect, "{number}"),
+            // A call with a chosen id may repeat one that has taken effect.
+            JsonOutcome::NeverProposed(_) => assert!(!took_effect && number % 2 == 0, "{number}"),
+            JsonOutcome::Unknown { request_id } => assert!(number % 2 == 0 || *request_id == format!("id {number}")),
+            other => panic!("{other:?}"),
+        }
+    }
+    let was_held = |outcome: &_| matches!(outcome, JsonOutcome::NeverProposed(why) if why.contains("of its room"));
+    assert!(outcomes.iter().any(was_held), "{outcomes:?}");
     close(&nodes).await;
 }

@@ -1,13 +1,17 @@
 //! Tests upgrading a cluster to another edition while it serves.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use conflux::pages::Pages;
 use conflux::{Digest, Event, Index, MemoryChannel, NewEdition, Node, Role, UpgradeError};
+use futures_util::FutureExt;
 use futures_util::future::join_all;
 
-use crate::common::adding::{Adding, OTHER_APPLICATION, to};
-use crate::common::{close, leading, open_each, serving};
+use crate::common::adding::{Adding, OTHER_APPLICATION, SLOW_MIGRATION, to};
+use crate::common::pages::open_page;
+use crate::common::{close, leading, open_each, runs, serving};
 
 async fn opened(channel: &MemoryChannel, names: &[&str], factor: u8) -> Vec<Node<Adding>> {
     open_each(names, |name| Node::builder(Adding(factor), name).cluster_size(3).channel(channel.clone())).await
@@ -100,6 +104,21 @@ async fn what_cannot_be_done_changes_nothing() {
     }
     let edition = up.upgrade(to(2).without([name])).await.expect("the others can");
     assert_eq!(up.upgrade(to(2)).await.as_ref(), Ok(&edition), "asked again, it is done");
+    close(&nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn pages_stay_connected_during_a_slow_migration() {
+    let nodes = opened(&MemoryChannel::new(), &["a", "b", "c"], 1).await;
+    serving(&nodes).await;
+    nodes[0].perform(1).await.unwrap();
+    let open = async |node: &Node<Adding>| open_page(&Pages::new(Arc::new(node.clone())), None, 1, 1).await;
+    let mut pages = join_all(nodes.iter().map(open)).await;
+    nodes[0].upgrade(to(SLOW_MIGRATION)).await.unwrap();
+    join_all(nodes.iter().map(|node| runs(node, SLOW_MIGRATION.into()))).await;
+    for page in &mut pages {
+        assert_eq!(page.next().now_or_never(), None);
+    }
     close(&nodes).await;
 }
 

@@ -56,6 +56,10 @@ impl Container for Adding {
         if self.0 == LOSES {
             state.0 = 0;
         }
+        if self.0 == SLOW_MIGRATION {
+            #[expect(clippy::disallowed_methods, reason = "a migration blocks its thread")]
+            std::thread::sleep(std::time::Duration::from_secs(7));
+        }
     }
 
     fn newer_features(&self) -> Vec<&'static str> {
@@ -99,6 +103,9 @@ pub(crate) const RELEASED: u8 = 103;
 
 /// The edition that nodes of format level 2 cannot run.
 pub(crate) const NEWER: u8 = 104;
+
+/// The edition whose `migrate` takes longer than a node serves pages without a leader.
+pub(crate) const SLOW_MIGRATION: u8 = 105;
 
 pub(crate) fn to(factor: u8) -> NewEdition {
     NewEdition::new([factor].into())

@@ -3,6 +3,7 @@
 pub(crate) mod adding;
 pub(crate) mod containers;
 pub(crate) mod log;
+pub(crate) mod pages;
 pub(crate) mod table;
 pub(crate) mod wrapped;
 

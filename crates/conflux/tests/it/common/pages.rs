@@ -1,0 +1,16 @@
+//! Opens pages without a socket.
+
+use std::sync::Arc;
+
+use conflux::Caller;
+use conflux::pages::{Account, Hello, Page, Pages};
+
+struct Unlimited;
+impl Account for Unlimited {}
+
+/// Opens the page `key` of `user`, or of an operator, from the address `source`.
+pub(crate) async fn open_page(pages: &Pages, user: Option<&str>, key: u128, source: u64) -> Page {
+    let caller = user.map(|user| Caller::new(user).unwrap());
+    let hello = Hello { key, caller, sent: 0, source, account: Arc::new(Unlimited) };
+    pages.open(hello).await.unwrap()
+}
