@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use crate::background::Background;
 use crate::examples::{self, Compare};
 use crate::steps::{Failure, Steps, run};
 use crate::{apps, builds, documents, imports, instructions, npm, production, reference, selects, tools, words};
@@ -17,7 +18,8 @@ pub(crate) fn test(root: &Path, quick: bool, keep_going: bool) -> bool {
         steps.step("format and lints", lint);
         steps.cargo("unit tests", UNIT_TESTS, &[]);
     } else {
-        steps.cargo("build", BUILD, &[]);
+        // Only the tests of `check` run the programs in the crates' `examples` folders.
+        steps.cargo("build", &BUILD.replace(" --examples", ""), &[]);
         steps.step("tests", tests);
         steps.step("examples", |root| examples::all(root, Compare::Check));
         steps.step("documents", documents::check);
@@ -26,34 +28,49 @@ pub(crate) fn test(root: &Path, quick: bool, keep_going: bool) -> bool {
     steps.finish()
 }
 
-/// Runs the lints, and the checks that need browsers, servers or packages.
+/// Runs the checks that need browsers, servers or packages. They mostly wait, so [`lints`] runs beside them.
 pub(crate) fn check(root: &Path, keep_going: bool) -> bool {
-    let mut steps = Steps::new(root, 14 + CHAOS.len(), keep_going);
+    let mut steps = Steps::new(root, 9 + CHAOS.len(), keep_going);
     steps.step("set-up", |root| install_nextest(root).and_then(|()| tools::set_up(root)));
+    steps.cargo("build", BUILD, &[]);
+    steps.cargo("tests in documentation", "cargo test --doc --workspace", &[]);
+    steps.cargo(
+        "tests with servers, and slow ones",
+        "cargo nextest run --workspace --profile check --test-threads 3",
+        &[],
+    );
+    steps.step("recipes for production", production::check);
+    // The steps above keep the processors busy, or need Cargo's lock.
+    let mut background = None;
+    steps.step("lints: start", |root| {
+        background = Some(Background::start(root, if keep_going { "lint --keep-going" } else { "lint" })?);
+        Ok(())
+    });
+    steps.step("the package for Node", npm::check);
+    steps.step("pages of applications", apps::check);
+    // `cargo xtask` would wait for the lock that the lints hold.
+    let xtask = examples::built(root, "xtask");
+    for (what, options) in CHAOS {
+        steps.cargo(what, &format!("{} chaos {options}", xtask.display()), &[]);
+    }
+    steps.step("lints: result", |_| background.map_or(Ok(()), Background::finish));
+    steps.finish()
+}
+
+/// Runs the checks whose results do not depend on the machine's load.
+pub(crate) fn lints(root: &Path, keep_going: bool) -> bool {
+    let mut steps = Steps::new(root, 7, keep_going);
     steps.step("format and lints", lint);
     steps.step("feature sets", builds::feature_sets);
     let features = "--features serde_json/raw_value,serde_json/arbitrary_precision";
     let reserved = format!("cargo test -p conflux-core -p conflux-script --lib --test it {features} reserved_keys");
     steps.cargo("features of serde_json", &reserved, &[]);
     steps.step("bench and fuzz", |root| builds::bench(root, false).and_then(|()| builds::fuzz(root)));
-    steps.cargo("build", BUILD, &[]);
-    steps.cargo(
-        "tests with servers, and slow ones",
-        "cargo nextest run --workspace --profile check --test-threads 3",
-        &[],
-    );
-    steps.cargo("tests in documentation", "cargo test --doc --workspace", &[]);
     steps.cargo("documentation", "cargo doc --workspace --no-deps", &[("RUSTDOCFLAGS", "-D warnings")]);
-    steps.step("recipes for production", production::check);
-    steps.step("the package for Node", npm::check);
-    steps.step("pages of applications", apps::check);
     // Exclude the example that depends on unpublished crates.
     let packages = "cargo package --workspace --exclude conflux-example-upgrade --no-verify --allow-dirty --quiet";
     steps.cargo("packages", packages, &[]);
     steps.step("instructions", |root| instructions::check(root, false));
-    for (what, options) in CHAOS {
-        steps.cargo(what, &format!("cargo xtask chaos {options}"), &[]);
-    }
     steps.finish()
 }
 
@@ -84,7 +101,7 @@ fn tests(root: &Path) -> Result<(), Failure> {
     let from = commit_number(root).unwrap_or_default();
     // Most tests wait more than they compute.
     let threads = 2 * std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    let line = format!("cargo nextest run --workspace --test-threads {threads}");
+    let line = format!("cargo nextest run --workspace --tests --test-threads {threads}");
     run(root, &line, &[("SIM_SEEDS", &format!("{from}..{}", from + SEEDS))])
 }
 

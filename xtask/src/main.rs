@@ -3,6 +3,7 @@
 //! This crate has few dependencies, so that it builds quickly.
 
 mod apps;
+mod background;
 mod bench;
 mod builds;
 #[cfg(unix)]
@@ -41,13 +42,15 @@ Commands:
           --quick         only format, lints, imports and unit tests
           --keep-going    do not stop at the first step that fails
   check [--keep-going]
-          lints, feature sets, chaos, and the tests that need browsers, servers or packages; CI runs `test`, then `check`
+          chaos, the tests that need browsers, servers or packages, and `lint` beside them; CI runs `test`, then `check`
+  lint [--keep-going]
+          format, lints, feature sets, the API's documentation, the crates' packages and instruction counts
   chaos [--apps NAME,...] [--minutes N] [--seed N] [--channel tcp|redis|relay] [--faults KIND,...]
           kill, pause, partition, wipe, upgrade and restore real nodes while clients use real applications;
           see `cargo xtask chaos --help`
   soak [--only PART,...] [--minutes N] [--from SEED]
           everything that is too slow for CI: many seeds, the first releases, long chaos; see `cargo xtask soak --help`
-  bench [compare|transfer|users|tables|devtools|npm|alone]
+  bench [compare|transfer|users|tables|neighbours|devtools|npm|alone]
           benchmark conflux against its peers, the machine's limits and databases, and alone; see `cargo xtask bench --help`
   instructions [--bless]
           count the instructions of the core's hot paths, and compare them with the baseline
@@ -75,6 +78,8 @@ fn main() -> ExitCode {
         }
         ["check"] => checks::check(&root(), false),
         ["check", "--keep-going"] => checks::check(&root(), true),
+        ["lint"] => checks::lints(&root(), false),
+        ["lint", "--keep-going"] => checks::lints(&root(), true),
         ["bless"] => checks::bless(&root()),
         ["documents"] => report(documents::check(&root())),
         ["npm"] => report(npm::pack(&root())),
@@ -94,7 +99,7 @@ fn main() -> ExitCode {
         ["bench", words @ ..] => report(bench::bench(&root(), words)),
         ["help" | "--help" | "-h"]
         | [
-            "test" | "check" | "bless" | "documents" | "imports" | "instructions" | "npm" | "sanitize",
+            "test" | "check" | "lint" | "bless" | "documents" | "imports" | "instructions" | "npm" | "sanitize",
             "--help" | "-h",
         ] => {
             println!("{HELP}");
