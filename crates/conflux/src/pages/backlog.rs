@@ -34,7 +34,13 @@ impl Backlog {
         [Reason::Answer, Reason::View].into_iter().any(|reason| self.pages.contains_key(&(room.clone(), reason)))
     }
 
-    pub(super) fn push(&mut self, lane: Lane, page: PageId) {
+    /// Adds a page to a lane, unless that is among the lanes that it has `joined`.
+    pub(super) fn join(&mut self, lane: Lane, page: PageId, joined: &mut Vec<Lane>) {
+        if joined.contains(&lane) {
+            return;
+        }
+        joined.reserve_exact(1);
+        joined.push(lane.clone());
         if let Some(pages) = self.pages.get_mut(&lane) {
             return pages.push_back(page);
         }

@@ -205,15 +205,11 @@ impl Hub {
     /// Puts a page into the backlog if it has answers or stale views.
     fn enqueue(&mut self, id: PageId) {
         let Some(tab) = self.tabs.get_mut(&id).filter(|tab| !tab.is_postponed) else { return };
-        let lane = match tab.answers.is_empty() {
-            false => Some((tab.answers_room.clone(), Reason::Answer)),
-            true if tab.is_queued[Reason::View as usize] => None,
-            true => tab.views.values().find(|view| view.is_stale).map(|view| (view.room().cloned(), Reason::View)),
-        };
-        if let Some(lane) = lane
-            && !std::mem::replace(&mut tab.is_queued[lane.1 as usize], true)
-        {
-            self.backlog.push(lane, id);
+        if !tab.answers.is_empty() {
+            return self.backlog.join((tab.answers_room.clone(), Reason::Answer), id, &mut tab.lanes);
+        }
+        for view in tab.views.values().filter(|view| view.is_stale) {
+            self.backlog.join((view.room().cloned(), Reason::View), id, &mut tab.lanes);
         }
     }
 
@@ -298,9 +294,11 @@ impl Hub {
         };
         for room in changed {
             for (id, view) in self.by_room.remove(room).unwrap_or_default() {
-                if let Some(view) = self.tabs.get_mut(&id).and_then(|tab| tab.views.get_mut(&view)) {
-                    view.is_stale = true;
-                    self.enqueue(id);
+                let Some(tab) = self.tabs.get_mut(&id) else { continue };
+                let Some(view) = tab.views.get_mut(&view) else { continue };
+                view.is_stale = true;
+                if !tab.is_postponed {
+                    self.backlog.join((Some(room.clone()), Reason::View), id, &mut tab.lanes);
                 }
             }
         }
@@ -351,9 +349,11 @@ impl Hub {
     }
 
     /// Builds a page's update, unless it must wait or needs none. Returns the time afterwards.
-    fn update(&mut self, ((_, reason), id, last): &Planned, round: &mut Round<'_>, begun: Instant) -> Instant {
+    fn update(&mut self, (lane, id, last): &Planned, round: &mut Round<'_>, begun: Instant) -> Instant {
         let Some(tab) = self.tabs.get_mut(id) else { return begun };
-        tab.is_queued[*reason as usize] = false;
+        tab.lanes.retain(|other| other != lane);
+        // An idle page keeps no allocation.
+        tab.lanes.shrink_to_fit();
         if tab.is_postponed || (tab.answers.is_empty() && !tab.views.values().any(|view| view.is_stale)) {
             return begun;
         }

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use crate::api::json::JsonOutcome;
 use crate::pages::account::Account;
+use crate::pages::backlog::Lane;
 use crate::pages::update::{self, OpenView};
 
 /// The part of a page that its connection and the task that computes updates share.
@@ -86,8 +87,8 @@ pub(super) struct Tab {
     pub(super) served_at: Instant,
     /// Whether the page waits for its account.
     pub(super) is_postponed: bool,
-    /// Whether the page is in the backlog for each [`Reason`](super::backlog::Reason).
-    pub(super) is_queued: [bool; 2],
+    /// The lanes of the backlog in which the page waits. The first that has its turn updates all views.
+    pub(super) lanes: Vec<Lane>,
     /// When the views that ran out of time run again, and the pause that ends then.
     pub(super) retry: Option<(Instant, Duration)>,
 }
@@ -103,7 +104,7 @@ impl Tab {
             last: 0,
             served_at: Instant::now(),
             is_postponed: false,
-            is_queued: [false; 2],
+            lanes: Vec::new(),
             retry: None,
         }
     }

@@ -58,6 +58,10 @@ enum Rendered {
 }
 
 impl Rendered {
+    fn is_failed(&self) -> bool {
+        matches!(self, Rendered::Error(error) if error == FAILED)
+    }
+
     /// Estimates the memory of a cached result. A state's size is not known, so it counts as a large view.
     fn cost(&self) -> usize {
         match self {
@@ -136,9 +140,9 @@ pub(super) struct Round<'a> {
     state: Box<dyn JsonViews>,
     users: &'a dyn JsonUsers,
     caches: Caches,
-    /// Whether the current page has computed a shared result.
-    has_shared: bool,
-    /// The longest time that such a page took.
+    /// The time that the current page has spent on computing shared results.
+    page_shared_time: Duration,
+    /// The longest such time of any page.
     pub(super) shared_time: Duration,
 }
 
@@ -148,7 +152,7 @@ fn failed() -> Arc<Rendered> {
 
 impl<'a> Round<'a> {
     pub(super) fn new(state: Box<dyn JsonViews>, users: &'a dyn JsonUsers, caches: Caches) -> Round<'a> {
-        Round { state, users, caches, has_shared: false, shared_time: Duration::ZERO }
+        Round { state, users, caches, page_shared_time: Duration::ZERO, shared_time: Duration::ZERO }
     }
 
     /// Ends the round, and returns the caches of the rooms that `is_needed` accepts.
@@ -177,7 +181,7 @@ impl<'a> Round<'a> {
                 (view.sent.insert(failed()).clone(), false)
             });
             view.is_stale = false;
-            view.is_late = matches!(&*now, Rendered::Error(error) if error == FAILED) && begun.elapsed() > LATE;
+            view.is_late = now.is_failed() && begun.elapsed() > LATE;
             let is_granted = matches!(*now, Rendered::Value(_)) && self.state.contains(view.room());
             if let Some(caller) = caller.filter(|_| is_granted != view.is_granted) {
                 view.is_granted = is_granted;
@@ -202,9 +206,7 @@ impl<'a> Round<'a> {
                 items.extend([comma, r#"{"id":"#, itoa::Buffer::new().format(*id), ",\"", field, "\":", json, "}"]);
             }
         }
-        if std::mem::take(&mut self.has_shared) {
-            self.shared_time = self.shared_time.max(begun.elapsed());
-        }
+        self.shared_time = self.shared_time.max(std::mem::take(&mut self.page_shared_time));
     }
 
     /// Returns a view's result, and whether other pages share it.
@@ -213,6 +215,7 @@ impl<'a> Round<'a> {
         if let Some(shared) = self.caches.0.get(room).and_then(|cache| cache.shared[audience].get(key)) {
             return (shared.clone(), true);
         }
+        let begun = Instant::now();
         let (rendered, is_shared) = match caller {
             Some(caller) => {
                 let Ok(arguments) = conflux_core::plain_json::from_str::<Vec<Value>>(arguments) else {
@@ -224,11 +227,14 @@ impl<'a> Round<'a> {
             None if name == "state" => (Arc::new(Rendered::State(self.state.state(room.as_ref()))), true),
             None => (failed(), false),
         };
+        let took = begun.elapsed();
+        // Each page must see for itself that a view ran out of time, so that it runs the view again.
+        let is_shared = is_shared && !(rendered.is_failed() && took > LATE);
         if is_shared {
             let cache = self.caches.of(room.as_ref());
             cache.bytes += key.bytes() + rendered.cost();
             cache.shared[audience].insert(key.clone(), rendered.clone());
-            self.has_shared = true;
+            self.page_shared_time += took;
         }
         (rendered, is_shared)
     }

@@ -101,8 +101,8 @@ impl Container for Sleeper {
                 }
                 Ok((viewer.caller().id().to_owned(), calls.len()))
             })
-            .view("late_once", move |_: &Self::State, _, ()| {
-                if late.runs() == 0 {
+            .view("late_twice", move |_: &Self::State, _, ()| {
+                if late.runs() < 20 {
                     (0..10).for_each(|_| late.work());
                     panic!("the view is out of time");
                 }
@@ -181,14 +181,18 @@ async fn an_answer_and_a_view_pass_another_rooms_slow_views() {
         assert!(page.open_view(1, Some(room(if key < 2 { "quiet" } else { "busy" })), "count".into(), Vec::new()));
         page.next().await.unwrap();
     }
-    let [caller, viewer, busy @ ..] = &mut pages[..] else { unreachable!() };
+    let [caller, viewer, busy @ .., both] = &mut pages[..] else { unreachable!() };
+    // This page is the last in the busy room's queue.
+    assert!(both.open_view(2, Some(room("quiet")), "count".into(), Vec::new()));
+    both.next().await.unwrap();
     let busy = join_all(busy.iter_mut().map(|page| page.next()));
     let quiet = async {
         nodes[0].perform(InRoom::new(&room("busy"), Method::Quick(0, 0))).await.unwrap();
         let before = sleeper.until_runs(1).await;
         call(caller, &nodes[0], ("quiet", "quick"), 0, 1);
-        let ((), update) = tokio::join!(await_answers(caller, 1), viewer.next());
+        let ((), update, of_both) = tokio::join!(await_answers(caller, 1), viewer.next(), both.next());
         assert!(update.unwrap().contains(r#"["user 1",1]"#));
+        assert!(of_both.unwrap().contains(r#"{"id":2,"value":["user 150",1]}"#));
         sleeper.runs() - before
     };
     let (updates, passed_by) = tokio::join!(busy, quiet);
@@ -202,11 +206,15 @@ async fn an_answer_and_a_view_pass_another_rooms_slow_views() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_view_that_ran_out_of_time_runs_again_without_a_change() {
     let nodes = Sleeper::default().nodes(&["a"]).await;
-    let mut page = open(&Pages::new(Arc::new(nodes[0].clone())), 0).await;
-    assert!(page.open_view(1, Some(room("quiet")), "late_once".into(), Vec::new()));
+    let port = Pages::new(Arc::new(nodes[0].clone()));
+    let mut pages = join_all((0..2).map(|key| open(&port, key))).await;
+    for page in &mut pages {
+        assert!(page.open_view(1, Some(room("quiet")), "late_twice".into(), Vec::new()));
+    }
     for expected in [r#""code":"failed""#, "in time"] {
-        let update = page.next().await.unwrap();
-        assert!(update.contains(expected), "{update}");
+        for update in join_all(pages.iter_mut().map(|page| page.next())).await {
+            assert!(update.as_ref().unwrap().contains(expected), "{update:?}");
+        }
     }
     close(&nodes).await;
 }
