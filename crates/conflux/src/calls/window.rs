@@ -239,8 +239,11 @@ impl<C: Container> Window<C> {
         self.first = number.next();
         self.cursor = self.cursor.max(self.first);
         let may_wait = pending.turn.is_some();
-        if let Some(turn) = pending.turn.take() {
-            if matches!(outcome, Outcome::Void) && pending.method.is_some() && self.held.must_repeat(&turn) {
+        if let Some(mut turn) = pending.turn.take() {
+            let is_refused = matches!(outcome, Outcome::Void) && pending.method.is_some();
+            // The leader's notice may be lost. It has no other reason to refuse a call without a chosen id.
+            turn.is_postponed |= is_refused && pending.chosen.is_none();
+            if is_refused && self.held.must_repeat(&turn) {
                 self.held.end(*turn, Some(PendingCall { left: false, decided: None, ..pending }));
                 return None;
             }
