@@ -115,8 +115,14 @@ impl<M: 'static> Effects<M> {
     /// Pass a cheap copy of the collection that holds the effects, such as a persistent map. If this returns `None`, add
     /// all effects. Otherwise it returns the copy from the previous listing: then add only the effects that are new or
     /// have changed, and pass the others that are gone to [`remove`](Self::remove).
+    ///
+    /// The copy must cover all effects of the state. Pass a tuple if they are in several collections.
+    ///
+    /// # Panics
+    /// Panics if it is called twice in one listing. The leader then reports that `effects` fails.
     pub fn since<T: Any + Send + Sync>(&mut self, copy: T) -> Option<Arc<T>> {
         let Mode::List { listing, since, .. } = &mut self.0 else { return None };
+        assert!(listing.bookmark.is_none(), "`Effects::since` was called twice: pass all collections as one tuple");
         let before = since.take().and_then(|before| before.downcast().ok());
         (listing.bookmark, listing.is_changes) = (Some(Arc::new(copy) as Bookmark), before.is_some());
         before
@@ -167,5 +173,16 @@ impl<M: 'static> Effects<M> {
         let mut effects = Effects(Mode::Find { id: id.clone(), is_found: false });
         fill(&mut effects);
         matches!(effects.0, Mode::Find { is_found: true, .. })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[should_panic(expected = "`Effects::since` was called twice")]
+    fn a_second_bookmark_in_one_listing_panics() {
+        Effects::<()>::list(None, |effects| drop([effects.since(1), effects.since(2)]));
     }
 }
