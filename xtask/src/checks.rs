@@ -48,10 +48,8 @@ pub(crate) fn check(root: &Path, keep_going: bool) -> bool {
     });
     steps.step("the package for Node", npm::check);
     steps.step("pages of applications", apps::check);
-    // `cargo xtask` would wait for the lock that the lints hold.
-    let xtask = examples::built(root, "xtask");
     for (what, options) in CHAOS {
-        steps.cargo(what, &format!("{} chaos {options}", xtask.display()), &[]);
+        steps.step(what, |root| chaos(root, options));
     }
     steps.step("lints: result", |_| background.map_or(Ok(()), Background::finish));
     steps.finish()
@@ -72,6 +70,16 @@ pub(crate) fn lints(root: &Path, keep_going: bool) -> bool {
     steps.cargo("packages", packages, &[]);
     steps.step("instructions", |root| instructions::check(root, false));
     steps.finish()
+}
+
+/// Runs chaos without Cargo, which would wait for the lock that the lints hold.
+fn chaos(root: &Path, options: &str) -> Result<(), Failure> {
+    let line = format!("cargo xtask chaos {options}");
+    println!("     {line}");
+    let mut command = Command::new(examples::built(root, "xtask"));
+    let status = command.arg("chaos").args(options.split(' ')).current_dir(root).status();
+    let status = status.map_err(|error| format!("cannot run: {line}\n{error}"))?;
+    if status.success() { Ok(()) } else { Err(format!("failed ({status}): {line}")) }
 }
 
 /// The short chaos runs of `check`, with their options.

@@ -59,7 +59,7 @@ Commands:
           check the links of all pages, and run the README's commands; a step of `test`
   npm [--check]
           build the npm package for this platform, as a .tgz for `npm install`
-          --check         test the package with the output of `cargo build --workspace`; a step of `check`
+          --check         test the package after `cargo build --workspace --lib --bins --examples`; a step of `check`
           --parts [PLATFORM,...]
                           for a registry: a package for this platform, and a main package that depends on it and on the
                           packages of the other PLATFORMs, such as darwin-arm64

@@ -70,7 +70,7 @@ test("users' methods and views", async () => {
 
 // These mostly wait, for elections and retries.
 describe('rooms, effects and presence', { concurrency: 3 }, () => {
-  for (const [title, scenario] of Object.entries({ ...SCENARIOS, ...GUIDES })) test(title, { skip: scenario.skip }, () => conformScenario(scenario))
+  for (const [title, scenario] of Object.entries({ ...SCENARIOS, ...GUIDES })) test(title, () => conformScenario(scenario))
   for (const [title, session] of Object.entries(SESSIONS)) test(title, session)
 })
 
