@@ -1,6 +1,6 @@
 //! Tests that rooms take turns. The busy room's work really sleeps, and the tests compare orders, not times.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use tokio::time::sleep;
 
 use crate::common::pages::open_page;
 use crate::common::table::room;
-use crate::common::{close, open_each, serving};
+use crate::common::{Program, close, open_each, serving};
 
 const SLOW: Duration = Duration::from_millis(20);
 
@@ -245,4 +245,36 @@ async fn a_held_call_that_expires_has_a_truthful_outcome() {
     let was_held = |outcome: &_| matches!(outcome, JsonOutcome::NeverProposed(why) if why.contains("of its room"));
     assert!(outcomes.iter().any(was_held), "{outcomes:?}");
     close(&nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn calls_commit_while_a_room_is_being_measured() {
+    static IS_WRITING: AtomicBool = AtomicBool::new(false);
+    static MAY_END: AtomicBool = AtomicBool::new(false);
+
+    /// Blocks the thread that writes it, if it is huge.
+    #[derive(Clone, Deserialize)]
+    struct State(bool);
+
+    impl Serialize for State {
+        #[expect(clippy::disallowed_methods, reason = "writing a huge room blocks its thread")]
+        fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+            while self.0 && !MAY_END.load(Ordering::Relaxed) {
+                IS_WRITING.store(true, Ordering::Relaxed);
+                std::thread::sleep(SLOW);
+            }
+            serializer.serialize_bool(self.0)
+        }
+    }
+
+    let container = Rooms::new(Program::new(State(false), |state, is_huge: &bool| state.0 = *is_huge));
+    let node = Node::builder(container, "a").cluster_size(1).channel(MemoryChannel::new()).open().await.unwrap();
+    node.perform(InRoom::new(&room("huge"), true)).await.unwrap();
+    while !IS_WRITING.load(Ordering::Relaxed) {
+        sleep(SLOW).await;
+    }
+    let outcome = node.perform(InRoom::new(&room("quiet"), false)).await;
+    MAY_END.store(true, Ordering::Relaxed);
+    outcome.unwrap();
+    node.close().await;
 }

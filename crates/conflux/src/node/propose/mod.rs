@@ -6,6 +6,7 @@ mod open_effects;
 mod own_calls;
 mod plan;
 mod planner;
+mod room_sizes;
 mod screen;
 pub(crate) mod sequencer;
 mod shares;

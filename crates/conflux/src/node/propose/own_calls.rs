@@ -87,7 +87,7 @@ impl<C: Container> Leadership<'_, C> {
     /// Returns how long until the leader has a call of its own to make, or other background work.
     pub(crate) fn until_due(&self) -> Option<Duration> {
         let now = Now { instant: Instant::now(), stamps: self.stamps() };
-        self.planner.until_due(now).into_iter().chain(self.screen.until_due(now.instant)).min()
+        self.planner.until_due(now).into_iter().chain(self.screen.sizes.until_due(now.instant)).min()
     }
 
     /// Returns the open session that numbers the leader's own calls.

@@ -263,9 +263,8 @@ impl<C: Container> Leadership<'_, C> {
     /// Does a bounded part of the work that no call waits for.
     fn work_in_background(&mut self) {
         self.planner.ask_some();
-        if self.screen.until_due(Instant::now()) == Some(Duration::ZERO) {
-            let store = self.fork.store();
-            self.proposer.planning.run_of(&**store.container(), || self.screen.measure(store));
+        if self.screen.sizes.until_due(Instant::now()) == Some(Duration::ZERO) {
+            self.screen.sizes.advance(self.fork.store());
         }
         self.look_ahead();
     }

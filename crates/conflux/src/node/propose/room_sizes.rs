@@ -1,0 +1,177 @@
+//! Finds the rooms that are larger than their limit.
+//!
+//! Measuring writes a room whole, which takes a second for some tens of megabytes. It therefore runs on another thread,
+//! with a copy of the state, while the leader continues to decide calls.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use conflux_core::{Container, RoomName, Store, panics};
+use tokio::sync::oneshot::{self, error::TryRecvError};
+use tokio::time::Instant;
+
+use crate::base::process;
+
+/// A job measures rooms for this long, and the next one starts after this pause.
+const JOB_TIME: Duration = Duration::from_millis(2);
+const JOB_PAUSE: Duration = Duration::from_millis(100);
+
+/// The number of rooms that a job is given. It returns those for which it had no time.
+const JOB_ROOMS: usize = 256;
+
+/// How often the leader checks whether the job has ended.
+const JOB_POLL: Duration = Duration::from_millis(10);
+
+/// Once `room` effects have brought this fraction of its limit into a room, it is measured before it gets more. Unlike
+/// users' calls, they have no rate limit.
+const UNMEASURED_FRACTION: usize = 8;
+
+/// After its measurement, a room of at least this many MiB rests for one second for each.
+const HUGE_ROOM_MIB: usize = 4;
+
+/// A measurement in progress.
+struct Job {
+    /// Each room, with its entry in `RoomSizes::received` when the job began.
+    rooms: Vec<(RoomName, usize)>,
+    /// The rooms that have been measured on a later state meanwhile.
+    outdated: BTreeSet<RoomName>,
+    /// The sizes of the first rooms, in bytes.
+    sizes: oneshot::Receiver<Vec<usize>>,
+}
+
+pub(super) struct RoomSizes {
+    pub(super) bytes_max: usize,
+    pub(super) too_large: BTreeSet<RoomName>,
+    /// The rooms that have changed since they were measured: in order, and as a set.
+    unmeasured: (VecDeque<RoomName>, BTreeSet<RoomName>),
+    /// The bytes of the calls that `room` effects have made in each room since it was measured.
+    received: BTreeMap<RoomName, usize>,
+    /// The huge rooms, each with the earliest time of its next measurement.
+    resting: BTreeMap<RoomName, Instant>,
+    job: Option<Job>,
+    due_at: Instant,
+}
+
+impl RoomSizes {
+    pub(super) fn new(bytes_max: usize) -> RoomSizes {
+        RoomSizes {
+            bytes_max,
+            too_large: BTreeSet::new(),
+            unmeasured: Default::default(),
+            received: BTreeMap::new(),
+            resting: BTreeMap::new(),
+            job: None,
+            due_at: Instant::now(),
+        }
+    }
+
+    /// Records that an action has changed a room.
+    pub(super) fn touch(&mut self, room: &RoomName) {
+        if !self.unmeasured.1.contains(room) {
+            self.unmeasured.1.insert(room.clone());
+            self.unmeasured.0.push_back(room.clone());
+        }
+    }
+
+    /// Records that a `room` effect makes a call of this size.
+    pub(super) fn receive(&mut self, room: &RoomName, bytes: usize) {
+        *self.received.entry(room.clone()).or_default() += bytes;
+        self.touch(room);
+    }
+
+    /// Returns whether a room needs [`measure_now`](Self::measure_now) before the next `room` effect.
+    pub(super) fn must_measure(&self, room: &RoomName) -> bool {
+        self.received.get(room).is_some_and(|bytes| *bytes > self.bytes_max / UNMEASURED_FRACTION)
+    }
+
+    pub(super) fn measure_now<C: Container>(&mut self, store: &Store<C>, room: &RoomName) {
+        self.received.remove(room);
+        self.job.iter_mut().for_each(|job| job.outdated.extend([room.clone()]));
+        self.record(room, json_length(&**store.container(), store.state(), room, &mut Vec::new()));
+    }
+
+    /// Returns how long until [`advance`](Self::advance) has work.
+    pub(super) fn until_due(&self, now: Instant) -> Option<Duration> {
+        (self.job.is_some() || !self.unmeasured.0.is_empty()).then(|| self.due_at.saturating_duration_since(now))
+    }
+
+    /// Starts to measure the rooms that changed longest ago, or takes in their sizes.
+    pub(super) fn advance<C: Container>(&mut self, store: &Store<C>) {
+        self.job = self.job.take().or_else(|| self.start(store)).and_then(|mut job| match job.sizes.try_recv() {
+            Err(TryRecvError::Empty) => Some(job),
+            sizes => {
+                self.finish(job, &sizes.unwrap_or_default());
+                None
+            }
+        });
+        self.due_at = Instant::now() + if self.job.is_some() { JOB_POLL } else { JOB_PAUSE };
+    }
+
+    fn start<C: Container>(&mut self, store: &Store<C>) -> Option<Job> {
+        let (now, (queue, set)) = (Instant::now(), &mut self.unmeasured);
+        self.resting.retain(|_, until| *until > now);
+        let (resting, names): (Vec<_>, Vec<_>) =
+            queue.drain(..queue.len().min(JOB_ROOMS)).partition(|room| self.resting.contains_key(room));
+        queue.extend(resting);
+        if names.is_empty() {
+            return None;
+        }
+        let mut rooms = Vec::new();
+        for room in &names {
+            set.remove(room);
+            rooms.push((room.clone(), self.received.get(room).copied().unwrap_or_default()));
+        }
+        let (container, state, (sender, sizes)) =
+            (store.container().clone(), store.state().clone(), oneshot::channel());
+        let measure = move || {
+            let (mut text, mut sizes, begun) = (Vec::new(), Vec::new(), Instant::now());
+            for room in &names {
+                sizes.push(json_length(&*container, &state, room, &mut text));
+                if begun.elapsed() >= JOB_TIME {
+                    break;
+                }
+            }
+            let _ = sender.send(sizes);
+        };
+        if process::has_threads() {
+            process::spawn(process::off_task(measure));
+        } else {
+            measure();
+        }
+        Some(Job { rooms, outdated: BTreeSet::new(), sizes })
+    }
+
+    fn finish(&mut self, Job { mut rooms, outdated, .. }: Job, sizes: &[usize]) {
+        for (room, _) in rooms.split_off(sizes.len()).into_iter().rev() {
+            if self.unmeasured.1.insert(room.clone()) {
+                self.unmeasured.0.push_front(room);
+            }
+        }
+        for ((room, received), size) in rooms.into_iter().zip(sizes).filter(|((room, _), _)| !outdated.contains(room)) {
+            let since = self.received.remove(&room).unwrap_or_default() - received;
+            self.received.extend((since > 0).then(|| (room.clone(), since)));
+            self.record(&room, *size);
+        }
+    }
+
+    fn record(&mut self, room: &RoomName, bytes: usize) {
+        if let mebibytes @ HUGE_ROOM_MIB.. = bytes >> 20 {
+            self.resting.insert(room.clone(), Instant::now() + Duration::from_secs(mebibytes as u64));
+        }
+        if bytes > self.bytes_max {
+            self.too_large.insert(room.clone());
+        } else {
+            self.too_large.remove(room);
+        }
+    }
+}
+
+/// Returns the length of a room's JSON, which it writes to `text`.
+fn json_length<C: Container>(container: &C, state: &C::State, room: &RoomName, text: &mut Vec<u8>) -> usize {
+    text.clear();
+    if let Some(rooms) = container.rooms().filter(|rooms| rooms.contains(state, room)) {
+        // A state that is not JSON counts up to the place where writing fails.
+        let _ = panics::caught("writing it", || rooms.write_room(state, room, text));
+    }
+    text.len()
+}
