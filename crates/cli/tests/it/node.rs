@@ -42,7 +42,7 @@ impl Cluster {
             "let isLeader = false, reduced = 0
             export const initialState = []
             export const methods = {{ append(_, word) {{ isLeader = true; return {{ type: 'APPEND', word }} }} }}
-            export function reduce(state, {{ word }}) {{ {statement}; reduced += 1; return [...state, word] }}"
+            export function reduce(state, {{ word }}) {{ {statement}; console.log('reduced ' + word); reduced += 1; return [...state, word] }}"
         );
         Cluster::running(place.write("app.js", app), place, &["--peers", &format!("a={a},b={b},c={c}")])
     }
@@ -384,6 +384,9 @@ fn a_node_that_cannot_apply_an_entry_rejoins_empty() {
     }
     cluster.start_empty(2);
     cluster.assert_continues();
+    // It received the state. A reducer that fails on every follower would have failed again on the entry.
+    let log = cluster.place.read(&format!("{}.log", NAMES[2]));
+    assert!(log.contains("reduced next") && !log.contains("reduced last"), "{log}");
 }
 
 #[test]

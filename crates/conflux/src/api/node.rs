@@ -244,7 +244,8 @@ impl<C: Container> Node<C> {
     }
 
     /// Takes a snapshot of everything that this node has applied so far, and trims its log. Nodes do this automatically
-    /// when the log exceeds its limits: see [`compaction`](crate::NodeBuilder::compaction).
+    /// when the log exceeds its limits: see [`compaction`](crate::NodeBuilder::compaction). From then on, this node
+    /// sends a new member its snapshot instead of the log.
     ///
     /// # Errors
     /// Fails if the node is closed or has stopped.

@@ -124,7 +124,7 @@ impl Core {
                         }
                         Err(_) => false,
                     },
-                    _ => self.compact_now().await.is_ok() && self.node.engine.purge_first().await,
+                    _ => self.compact_now().await.is_ok(),
                 };
                 if saved {
                     self.node.published.set_saved(&running);

@@ -64,8 +64,9 @@ impl Engine {
                 }
                 self.log.postponed.over();
             }
-            if let Some(built) = self.log.snapshot_id() {
-                self.purge(built).await;
+            if let Some(upto) = self.log.snapshot_id().and_then(|built| self.purgeable(built)) {
+                // This fails only if the engine has stopped.
+                let _ = self.raft.trigger().purge_log(upto).await;
             }
         })
     }
@@ -80,6 +81,8 @@ impl Engine {
     /// Snapshots all applied entries and purges the log, regardless of its limits. Returns the snapshot's size in
     /// bytes, the number of log entries left, and the result of `look`. `look` runs first, so the snapshot includes
     /// everything it observed.
+    ///
+    /// At least the first entry is purged, so that a new member receives the snapshot instead of replaying the log.
     pub(crate) async fn compact_now<R>(&self, look: impl FnOnce() -> R) -> Result<(u64, usize, R), Stop> {
         let _alone = self.compacting.lock().await;
         let (applied, seen) = {
@@ -87,9 +90,9 @@ impl Engine {
             (position.applied, look())
         };
         self.snapshot_upto(applied).await?;
-        if let Some(built) = self.log.snapshot_id()
-            && let Some(upto) = self.purge(built).await
-        {
+        if let Some(built) = self.log.snapshot_id() {
+            let upto = self.purgeable(built).unwrap_or(0);
+            self.raft.trigger().purge_log(upto).await.map_err(|error| self.ended(error.to_string()))?;
             let mut metrics = self.raft.data_metrics();
             let purged = metrics.find(|metrics| metrics.purged.filter(|purged| purged.index >= upto));
             // The engine may delay the purge for a lagging follower.
@@ -98,10 +101,9 @@ impl Engine {
         Ok((self.snapshot_bytes(), self.log.size().0, seen))
     }
 
-    /// Purges the first log entry, so that the leader must send new members the snapshot instead of replaying the log.
-    /// Returns `false` if the engine has stopped.
-    pub(crate) async fn purge_first(&self) -> bool {
-        self.raft.trigger().purge_log(0).await.is_ok()
+    /// Returns why the engine has stopped, or `error` if it recorded no reason.
+    fn ended(&self, error: String) -> Stop {
+        Stop::Engine(self.stopped().unwrap_or(error))
     }
 
     fn snapshot_bytes(&self) -> u64 {
@@ -115,7 +117,6 @@ impl Engine {
     /// Ensures that the disk's snapshot includes all entries up to `applied`. The caller must hold `compacting`.
     pub(super) fn snapshot_upto(&self, applied: Option<LogId>) -> BoxFuture<'_, Result<(), Stop>> {
         Box::pin(async move {
-            let over = |error: String| Stop::Engine(self.stopped().unwrap_or(error));
             loop {
                 let snapshot = self.log.snapshot_id();
                 if snapshot >= applied {
@@ -127,13 +128,13 @@ impl Engine {
                     ));
                 }
                 let failures = self.log.postponed.count();
-                self.raft.trigger().snapshot().await.map_err(|error| over(error.to_string()))?;
+                self.raft.trigger().snapshot().await.map_err(|error| self.ended(error.to_string()))?;
                 let mut metrics = self.raft.data_metrics();
                 let built = metrics.find(|metrics| metrics.snapshot.filter(|built| Some(*built) > snapshot));
                 tokio::select! {
                     biased;
                     built = built => if let Err(watch::Gone) = built {
-                        return Err(over("it was closed".into()));
+                        return Err(self.ended("it was closed".into()));
                     },
                     stop = self.log.postponed.next(failures) => return Err(stop),
                     // The engine ignores the trigger while it is building or finishing another snapshot.
@@ -143,13 +144,10 @@ impl Engine {
         })
     }
 
-    /// Purges the log up to the snapshot that ends at `built`, but keeps a tail of up to half the compaction limits for
-    /// followers that lag only slightly. Returns the last index to be purged, if any.
-    fn purge(&self, built: LogId) -> BoxFuture<'_, Option<u64>> {
-        Box::pin(async move {
-            let Compaction { batches_max, bytes_max } = self.limits();
-            let upto = self.log.purgeable(built, batches_max / 2, bytes_max / 2)?;
-            self.raft.trigger().purge_log(upto).await.is_ok().then_some(upto)
-        })
+    /// Returns the last index to purge for the snapshot that ends at `built`, if any. A tail of up to half the
+    /// compaction limits is kept for followers that lag only slightly.
+    fn purgeable(&self, built: LogId) -> Option<u64> {
+        let Compaction { batches_max, bytes_max } = self.limits();
+        self.log.purgeable(built, batches_max / 2, bytes_max / 2)
     }
 }

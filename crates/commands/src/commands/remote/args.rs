@@ -206,7 +206,7 @@ Example:
 
 Nodes take snapshots automatically when the log has outgrown its limits. Asks the first address that answers. Prints
 {{\"index\", \"bytes\", \"log_entries\", \"took_ms\"}}. The newest entries stay in the log, up to half of its limits, for
-followers that lag slightly: a short log may stay as it is.
+followers that lag slightly. A node that joins later receives the snapshot instead of the log.
 {AT_HELP}
 {STATUS_HELP}"))]
     Snapshot {
