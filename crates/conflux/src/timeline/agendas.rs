@@ -1,8 +1,9 @@
 //! Lists the timers, open effects and present users of a state.
 
-use conflux_core::{Agenda, Container, Effect, Payload, RoomName, Stamps, Wake, agendas};
+use conflux_core::{Agenda, Container, Effect, InvalidEffect, Payload, RoomName, Stamps, Wake, agendas};
+use serde_json::Value;
 
-use crate::node::effects::Progress;
+use crate::node::effects::{Progress, UNKNOWN_KIND};
 use crate::timeline::answer::{Agendas, OpenEffect, RoomAgenda, TimelineError, Timer};
 use crate::timeline::past::{Past, Point};
 use crate::timeline::query::{AgendaQuery, check_limit};
@@ -76,12 +77,20 @@ fn describe<M: Payload + 'static>(
             problem: problem.flatten(),
         }
     };
+    let invalid = |InvalidEffect { id, kind, failure }: &InvalidEffect| OpenEffect {
+        id: id.to_string(),
+        kind: kind.as_deref().unwrap_or(UNKNOWN_KIND).into(),
+        args: Value::Null,
+        attempts: None,
+        problem: Some(failure.to_string()),
+    };
+    let invalid = agenda.listing.invalid.iter().map(invalid);
     let present = agenda.presence.ok().flatten().map(|presence| presence.users);
     RoomAgenda {
         room: room.as_deref().map(Into::into),
         timer: agenda.wake.ok().flatten().map(timer),
-        effects: effects.iter().take(LISTED_MAX).map(effect).collect(),
-        effect_count: effects.len(),
+        effect_count: invalid.len() + effects.len(),
+        effects: invalid.chain(effects.iter().map(effect)).take(LISTED_MAX).collect(),
         present_count: present.as_ref().map_or(0, Vec::len),
         present: present.map(|users| users.into_iter().take(LISTED_MAX).collect()),
         ended: room.is_some() && agenda.is_ended == Ok(true),

@@ -302,7 +302,7 @@ pub struct OpenEffect {
     pub args: Value,
     /// The number of attempts under this leader. `None` unless the state is the committed one and this node leads.
     pub attempts: Option<u32>,
-    /// Why the effect is stuck, under the same conditions.
+    /// Why the effect is stuck, under the same conditions. An invalid effect always has a problem.
     pub problem: Option<String>,
 }
 

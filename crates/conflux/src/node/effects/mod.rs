@@ -30,6 +30,9 @@ use crate::node::handle::Handle;
 pub(crate) use queue::{Finished, Progress};
 pub(crate) use turns::Ticket;
 
+/// The kind under which the metrics count an effect without a valid kind, and a list of effects that cannot be read.
+pub(crate) const UNKNOWN_KIND: &str = "(unknown)";
+
 /// The status warning follows the queue with at most this delay.
 const NOTICE_PAUSE: Duration = Duration::from_millis(250);
 

@@ -10,11 +10,8 @@ use conflux_core::{Bookmark, Effect, EffectOutcome, Failure, InvalidEffect, List
 use tokio::time::Instant;
 
 use crate::node::effect_call::EffectCall;
-use crate::node::effects::{EffectRunner, Ticket};
+use crate::node::effects::{EffectRunner, Ticket, UNKNOWN_KIND};
 use crate::node::propose::timer_budget::{Try, next_pause, no_effect};
-
-/// The kind under which the metrics count an effect without a valid kind, and a list of effects that cannot be read.
-const UNKNOWN_KIND: &str = "(unknown)";
 
 enum Stage {
     /// The effect waits for the commit of the state that lists it.
