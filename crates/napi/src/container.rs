@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::io::Read;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use conflux::laps::Lap;
 use conflux::room_access::RoomAccess;
@@ -82,13 +82,19 @@ impl JsContainer {
         Ok(())
     }
 
-    /// Runs a view. The answer is 1 or 0 for whether the view read the user, then one letter for the kind, then JSON.
+    /// Runs a view. The answer has the microseconds that it ran and a space, then 1 or 0 for whether it read the user,
+    /// one letter for the kind, and JSON.
     fn view(&self, name: &str, state: &JsState, viewer: &Viewer<'_>, arguments: &[Value]) -> Result<String, ViewError> {
         barrier::trigger("viewing");
         let call = Method::from_call(name, arguments.to_vec()).map_err(|error| ViewError::failed(error.to_string()))?;
         let (room, name, user) = (room_json(viewer.room()), quoted(name), user_json(viewer.peek()));
+        let begun = Instant::now();
         let answer = self.ask("view", format_args!("{},{room},{name},{},{user}", state.number(), call.arguments()));
         let answer = answer.map_err(|Ended| ViewError::failed("the JavaScript thread has ended"))?;
+        let (micros, answer) = answer.split_once(' ').unwrap_or_default();
+        if let Ok(micros) = micros.parse() {
+            conflux::long::waited(begun.elapsed().saturating_sub(Duration::from_micros(micros)));
+        }
         if !answer.starts_with('0') {
             let _ = viewer.caller();
         }

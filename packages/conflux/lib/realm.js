@@ -310,8 +310,11 @@ class Realm {
      * @param {number} node @param {number} edition @param {number} ticket @param {number} number @param {Room} room @param {string} name
      * @param {any[]} args @param {User} user
      */
-    view: (node, edition, ticket, number, room, name, args, user) =>
-      this.#write(ticket, [number], (moment) => this.#replica(node).view(edition, moment, room, name, args, user), (why) => `0${failed(why).line}`),
+    view: (node, edition, ticket, number, room, name, args, user) => this.#write(ticket, [number], (moment) => {
+      const begun = performance.now()
+      const answer = this.#replica(node).view(edition, moment, room, name, args, user)
+      return `${Math.round((performance.now() - begun) * 1000)} ${answer}`
+    }, (why) => `0 0${failed(why).line}`),
 
     /**
      * A closed node does not answer: its attempts were dropped.

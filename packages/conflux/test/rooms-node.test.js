@@ -254,3 +254,42 @@ test('the status and the metrics name the busiest room, method and view, and fai
     assert.deepEqual([rooms, methods, views].map(([{ name, share }]) => share > 0 && name), [room, 'work', 'slow'])
   }
 })
+
+test('a view is not charged for the time that it waits behind methods', async (t) => {
+  const gate = new Int32Array(new SharedArrayBuffer(4))
+  const node = single({
+    check: false,
+    methods: {
+      work() {
+        Atomics.wait(gate, 0, 0, 50)
+        return { by: 1 }
+      },
+    },
+    views: { count: ({ state }) => state.n },
+  })
+  await node.room('x').perform('work', [])
+  const { port } = await node.listenForUsers({ authenticate: (caller) => ({ caller }) })
+  const socket = new WebSocket(`ws://127.0.0.1:${port}/socket`)
+  t.after(() => socket.terminate())
+  await once(socket, 'open')
+  socket.send(JSON.stringify({ type: 'hello', page: 'one', sent: 0, token: 'anna' }))
+  await once(socket, 'message')
+  socket.send(JSON.stringify({ type: 'view', id: 1, name: 'count', args: [], room: 'x' }))
+  await once(socket, 'message')
+  // The next method is always ready, so it occupies the thread when the view of the last one is due.
+  await Promise.all(Array.from({ length: 4 }, async () => {
+    for (let n = 0; n < 10; n++) await node.room('x').perform('work', [])
+  }))
+  const { methods: [method], views: [view] } = (await node.status()).busiest
+  assert.ok(view.share < method.share / 4, JSON.stringify({ method, view }))
+})
+
+test('the devtools list an invalid effect as stuck', async () => {
+  const node = single({ effects: () => ({ short: { run: 'mail', method: 'sent' } }) })
+  await node.room('x').perform('add', [1])
+  const url = `http://127.0.0.1:${(await node.listen()).port}/inspect/agendas`
+  const answer = await fetch(url, { method: 'POST', headers: { 'content-type': 'application/json' }, body: '{}' })
+  const { agendas: [{ effects: [{ id, kind, problem }], effect_count: count }] } = await answer.json()
+  assert.deepEqual([id, kind, count], ['short', 'mail', 1])
+  assert.match(problem, /uuid/i)
+})

@@ -11,12 +11,11 @@ use futures_core::future::BoxFuture;
 use futures_core::stream::BoxStream;
 use futures_util::{FutureExt, StreamExt};
 use serde_json::Value;
-use tokio::time::Instant;
 
 use crate::api::json::{JsonOutcome, JsonState, JsonUsers, JsonViews, OnChanges, PageOrder, StateVersion};
 use crate::api::json_node::{comparable, heard};
 use crate::api::node::Node;
-use crate::base::usage::Usage;
+use crate::base::usage::{Stopwatch, Usage};
 use crate::calls::call_queue::Sender;
 use crate::replica::rooms::{check_room, invalid_method, method_in};
 
@@ -37,12 +36,13 @@ impl<C: Container> JsonViews for Views<C> {
         if let Err(why) = check_room(&*self.container, room) {
             return ViewError::failed(why).into();
         }
-        let begun = Instant::now();
+        let begun = Stopwatch::start();
         let run = self.users.run_in(room, name, &self.state, caller, arguments);
         // A page can send any name.
         if self.users.views().any(|view| view == name) {
-            let took = begun.elapsed();
-            self.usage.record(begun + took, |period| {
+            let now = Stopwatch::start();
+            let took = begun.until(now);
+            self.usage.record(now.at, |period| {
                 period.views.add(name, took);
                 room.into_iter().for_each(|room| period.rooms.add(room, took));
             });

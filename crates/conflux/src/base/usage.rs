@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use conflux_core::long;
 use smol_str::SmolStr;
 use tokio::time::Instant;
 
@@ -36,6 +37,29 @@ pub struct Busy {
     pub name: String,
     /// Its share of the elapsed time. 1 equals one processor.
     pub share: f64,
+}
+
+/// Measures synchronous work on one thread, without the time for which the container reports that it only waited.
+#[derive(Clone, Copy)]
+pub(crate) struct Stopwatch {
+    /// When the stopwatch was started.
+    pub(crate) at: Instant,
+    waited: Duration,
+}
+
+impl Stopwatch {
+    pub(crate) fn start() -> Stopwatch {
+        Stopwatch { at: Instant::now(), waited: long::total_waited() }
+    }
+
+    /// Returns the time used between the starts of this stopwatch and of a `later` one.
+    pub(crate) fn until(self, later: Stopwatch) -> Duration {
+        (later.at - self.at).saturating_sub(later.waited.saturating_sub(self.waited))
+    }
+
+    pub(crate) fn used(self) -> Duration {
+        self.until(Stopwatch::start())
+    }
 }
 
 /// The time that each name took.

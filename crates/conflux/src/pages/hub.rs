@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use crate::api::json::{JsonNode, JsonUsers, StateVersion};
 use crate::base::offload::Offload;
 use crate::base::process;
+use crate::base::usage::Stopwatch;
 use crate::pages::backlog::{Backlog, Lane, PageId, Reason};
 use crate::pages::tab::{Link, Tab};
 use crate::pages::update::{self, Caches, OpenView, Round, ViewKey};
@@ -326,7 +327,7 @@ impl Hub {
             plans = self.plan(most, last_of_page);
         });
         self.version = Some(state.version());
-        let (mut round, begun) = (Round::new(state, users, std::mem::take(&mut self.caches)), Instant::now());
+        let (mut round, begun) = (Round::new(state, users, std::mem::take(&mut self.caches)), Stopwatch::start());
         let (mut now, mut is_over) = (begun, false);
         self.served = 0;
         for turn in plans.chunk_by(|one, other| one.0 == other.0) {
@@ -334,12 +335,13 @@ impl Hub {
             while let Some(planned) = turn.get(count).filter(|_| !is_over) {
                 now = self.update(planned, &mut round, now);
                 count += 1;
-                is_over = now - begun > time_max + 2 * round.shared_time;
-                if now - begun > SHORT_ROUND {
+                let elapsed = now.at - begun.at;
+                is_over = elapsed > time_max + 2 * round.shared_time;
+                if elapsed > SHORT_ROUND {
                     long::goes_on();
                 }
             }
-            self.backlog.end_turn(&turn[0].0, count, now - turn_begun);
+            self.backlog.end_turn(&turn[0].0, count, turn_begun.until(now));
             self.served += count;
             if is_over {
                 break;
@@ -349,7 +351,7 @@ impl Hub {
     }
 
     /// Builds a page's update, unless it must wait or needs none. Returns the time afterwards.
-    fn update(&mut self, (lane, id, last): &Planned, round: &mut Round<'_>, begun: Instant) -> Instant {
+    fn update(&mut self, (lane, id, last): &Planned, round: &mut Round<'_>, begun: Stopwatch) -> Stopwatch {
         let Some(tab) = self.tabs.get_mut(id) else { return begun };
         tab.lanes.retain(|other| other != lane);
         // An idle page keeps no allocation.
@@ -372,11 +374,12 @@ impl Hub {
         for (number, view) in tab.views.iter().filter(|(_, view)| view.is_stale) {
             view.room().map(|room| self.by_room.entry(room.clone()).or_default().insert((*id, *number)));
         }
-        tab.served_at = begun;
+        tab.served_at = begun.at;
         let mut items = String::new();
         round.write_changes(&mut items, tab.caller.as_ref(), &mut tab.views, &*tab.link.account, begun);
-        let now = Instant::now();
-        tab.link.account.charge_views(now - begun);
+        let ended = Stopwatch::start();
+        let now = ended.at;
+        tab.link.account.charge_views(begun.until(ended));
         if !tab.views.values().any(|view| view.is_late) {
             tab.retry = None;
         } else if tab.retry.is_none_or(|(at, _)| at <= now) {
@@ -390,7 +393,7 @@ impl Hub {
             let index = self.version.filter(|_| tab.caller.is_none()).map(|(index, _)| index);
             tab.link.deliver(update::message(&items, &std::mem::take(&mut tab.answers), last, index));
         }
-        now
+        ended
     }
 }
 

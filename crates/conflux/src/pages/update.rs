@@ -9,9 +9,9 @@ use conflux_core::json_patch::patch_between_texts;
 use conflux_core::{CallError, Caller, Index, RoomName, VIEW_BYTES_MAX, ViewError};
 use serde_json::{Value, json};
 use smol_str::SmolStr;
-use tokio::time::Instant;
 
 use crate::api::json::{JsonOutcome, JsonState, JsonUsers, JsonViews};
+use crate::base::usage::Stopwatch;
 use crate::pages::account::Account;
 
 /// The maximum total size of one page's view results. The node keeps their last values to compute patches.
@@ -168,11 +168,11 @@ impl<'a> Round<'a> {
         caller: Option<&Caller>,
         views: &mut BTreeMap<u32, OpenView>,
         account: &dyn Account,
-        begun: Instant,
+        begun: Stopwatch,
     ) {
         let mut bytes: usize = views.values().filter(|view| !view.is_stale).map(OpenView::bytes).sum();
         for (nth, (id, view)) in views.iter_mut().filter(|(_, view)| view.is_stale).enumerate() {
-            let is_over = bytes > PAGE_BYTES_MAX || (nth > 0 && begun.elapsed() > PAGE_TIME_MAX);
+            let is_over = bytes > PAGE_BYTES_MAX || (nth > 0 && begun.used() > PAGE_TIME_MAX);
             let result = view.key.as_ref().filter(|_| !is_over).map(|key| self.run(key, caller, account));
             let before = std::mem::replace(&mut view.sent, result.as_ref().map(|(now, _)| now.clone()));
             bytes += view.bytes();
@@ -181,7 +181,7 @@ impl<'a> Round<'a> {
                 (view.sent.insert(failed()).clone(), false)
             });
             view.is_stale = false;
-            view.is_late = now.is_failed() && begun.elapsed() > LATE;
+            view.is_late = now.is_failed() && begun.used() > LATE;
             let is_granted = matches!(*now, Rendered::Value(_)) && self.state.contains(view.room());
             if let Some(caller) = caller.filter(|_| is_granted != view.is_granted) {
                 view.is_granted = is_granted;
@@ -215,7 +215,7 @@ impl<'a> Round<'a> {
         if let Some(shared) = self.caches.0.get(room).and_then(|cache| cache.shared[audience].get(key)) {
             return (shared.clone(), true);
         }
-        let begun = Instant::now();
+        let begun = Stopwatch::start();
         let (rendered, is_shared) = match caller {
             Some(caller) => {
                 let Ok(arguments) = conflux_core::plain_json::from_str::<Vec<Value>>(arguments) else {
@@ -227,7 +227,7 @@ impl<'a> Round<'a> {
             None if name == "state" => (Arc::new(Rendered::State(self.state.state(room.as_ref()))), true),
             None => (failed(), false),
         };
-        let took = begun.elapsed();
+        let took = begun.used();
         // Each page must see for itself that a view ran out of time, so that it runs the view again.
         let is_shared = is_shared && !(rendered.is_failed() && took > LATE);
         if is_shared {

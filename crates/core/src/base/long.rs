@@ -1,13 +1,15 @@
-//! Lets a container report that the current batch is slow.
+//! Lets a container report that the current work is slow, or had to wait.
 //!
 //! Most batches are short and run inline, because moving the thread's other tasks to another thread would cost more
 //! than the batch. A container whose `tells_when_long` returns `true` calls [`goes_on`] once a batch turns out to be
 //! slow, and the runtime then moves the other tasks.
 
 use std::cell::Cell;
+use std::time::Duration;
 
 thread_local! {
     static OTHERS: Cell<Option<fn()>> = const { Cell::new(None) };
+    static WAITED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
 }
 
 /// Runs `work`. If it calls `goes_on`, `others` is called to move this thread's other tasks elsewhere.
@@ -30,6 +32,18 @@ pub fn goes_on() {
         others();
         OTHERS.set(Some(others));
     }
+}
+
+/// Reports that the current view waited this long for a thread that other work occupied. Its room and its page are not
+/// charged for that time.
+pub fn waited(time: Duration) {
+    WAITED.set(WAITED.get().saturating_add(time));
+}
+
+/// Returns the sum of the times that [`waited`] has reported on this thread.
+#[must_use]
+pub fn total_waited() -> Duration {
+    WAITED.get()
 }
 
 #[cfg(test)]
