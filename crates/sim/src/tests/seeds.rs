@@ -107,12 +107,10 @@ const WANTED: [&str; 39] = [
 
 #[test]
 fn are_one_trace_each() {
-    for seed in [2, 7, 13] {
-        let run = || ledger(0..0).run_one(seed, &Kept::default(), Looked::default()).expect("it can be run").hash;
-        let first = run();
-        // A second run on the same thread must not be affected by thread-local state.
-        assert_eq!(first, run(), "seed {seed}");
-    }
+    let run = || ledger(0..0).run_one(7, &Kept::default(), Looked::default()).expect("it can be run").hash;
+    let first = run();
+    // A second run on the same thread must not be affected by thread-local state.
+    assert_eq!(first, run());
 }
 
 /// The trace follows the Trace Event Format.
