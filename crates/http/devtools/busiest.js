@@ -40,7 +40,7 @@ export function busiest(peers) {
     h('div', { class: 'busiest' },
       hasRooms() && chart('rooms', 'No room was used.'),
       chart('methods', reporting.some((peer) => peer.name === leader()) ? 'No method ran.' : 'Only the leader runs methods.'),
-      chart('views', 'No view ran for a page.')),
+      chart('views', 'No view ran on this node.')),
     h('p', { class: 'muted footnote' }, 'The bars cover the last five to ten seconds. A full bar is one processor.'),
   ]
 }
