@@ -1,4 +1,4 @@
-//! Runs another command of `xtask` on the processor time that the current one leaves idle.
+//! Runs another command on the processor time that the current one leaves idle.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -15,27 +15,27 @@ pub(crate) struct Background {
 }
 
 impl Background {
-    /// Starts `cargo xtask LINE` with the lowest priority. Its output goes to a file in the target directory.
-    pub(crate) fn start(root: &Path, line: &str) -> Result<Background, Failure> {
-        let log = target(root).join("background.log");
-        let failed =
-            |error: std::io::Error| format!("cannot start `cargo xtask {line}` into {}: {error}", log.display());
+    /// Starts a command with a lower priority: `niceness` is at most 19. Its output goes to `NAME.log` in the target
+    /// directory.
+    pub(crate) fn start(root: &Path, name: &str, niceness: u8, line: &str) -> Result<Background, Failure> {
+        let log = target(root).join(format!("{name}.log"));
+        let failed = |error: std::io::Error| format!("cannot start `{line}` into {}: {error}", log.display());
         fs::create_dir_all(target(root)).map_err(failed)?;
         let output = File::create(&log).map_err(failed)?;
-        let mut command = typed(root, &format!("nice -n 19 cargo xtask {line}"));
+        let mut command = typed(root, &format!("nice -n {niceness} {line}"));
         command.stdin(Stdio::null()).stdout(output.try_clone().map_err(failed)?).stderr(output);
         let child = command.spawn().map_err(failed)?;
-        println!("     cargo xtask {line} writes to {}", log.display());
+        println!("     {line} writes to {}", log.display());
         Ok(Background { line: line.to_owned(), child, log })
     }
 
     /// Waits for the command, and prints its output.
     pub(crate) fn finish(mut self) -> Result<(), Failure> {
         let line = &self.line;
-        println!("     waiting for cargo xtask {line}, which writes to {}", self.log.display());
-        let status = self.child.wait().map_err(|error| format!("cannot wait for `cargo xtask {line}`: {error}"))?;
+        println!("     waiting for {line}, which writes to {}", self.log.display());
+        let status = self.child.wait().map_err(|error| format!("cannot wait for `{line}`: {error}"))?;
         print!("{}", read(&self.log)?);
-        if status.success() { Ok(()) } else { Err(format!("failed ({status}): cargo xtask {line}")) }
+        if status.success() { Ok(()) } else { Err(format!("failed ({status}): {line}")) }
     }
 }
 

@@ -10,7 +10,7 @@ use crate::{apps, builds, documents, imports, instructions, npm, production, ref
 
 /// Runs the tests that need only Rust. With `quick`, runs the static checks and the unit tests instead.
 pub(crate) fn test(root: &Path, quick: bool, keep_going: bool) -> bool {
-    let mut steps = Steps::new(root, if quick { 5 } else { 8 }, keep_going);
+    let mut steps = Steps::new(root, if quick { 5 } else { 7 }, keep_going);
     steps.step("set-up", install_nextest);
     steps.step("select!", selects::check);
     steps.step("imports", imports::check);
@@ -18,21 +18,29 @@ pub(crate) fn test(root: &Path, quick: bool, keep_going: bool) -> bool {
         steps.step("format and lints", lint);
         steps.cargo("unit tests", UNIT_TESTS, &[]);
     } else {
-        // Only the tests of `check` run the programs in the crates' `examples` folders.
-        steps.cargo("build", &BUILD.replace(" --examples", ""), &[]);
+        // Only `check` runs the examples. Cargo builds the program `conflux` for its integration tests.
+        steps.cargo("build", &BUILD.replace(" --bins --examples", ""), &[]);
         steps.step("tests", tests);
-        steps.step("examples", |root| examples::all(root, Compare::Check));
         steps.step("documents", documents::check);
         steps.step("a long input", words::check);
     }
     steps.finish()
 }
 
-/// Runs the checks that need browsers, servers or packages. They mostly wait, so [`lints`] runs beside them.
+/// Runs the checks that need browsers, servers or packages. They mostly wait, so [`lints`] and the slow tests of the
+/// simulation run beside them.
 pub(crate) fn check(root: &Path, keep_going: bool) -> bool {
-    let mut steps = Steps::new(root, 9 + CHAOS.len(), keep_going);
+    let mut steps = Steps::new(root, 12 + CHAOS.len(), keep_going);
     steps.step("set-up", |root| install_nextest(root).and_then(|()| tools::set_up(root)));
     steps.cargo("build", BUILD, &[]);
+    // These tests can use all processors until the end, so they have the lowest priority.
+    let (mut simulation, mut lints) = (None, None);
+    steps.step("simulation: start", |root| {
+        let line = "cargo nextest run --workspace --profile simulation";
+        simulation = Some(Background::start(root, "simulation", 19, line)?);
+        Ok(())
+    });
+    steps.step("examples", |root| examples::all(root, Compare::Check));
     steps.cargo("tests in documentation", "cargo test --doc --workspace", &[]);
     steps.cargo(
         "tests with servers, and slow ones",
@@ -40,10 +48,10 @@ pub(crate) fn check(root: &Path, keep_going: bool) -> bool {
         &[],
     );
     steps.step("recipes for production", production::check);
-    // The steps above keep the processors busy, or need Cargo's lock.
-    let mut background = None;
+    // The steps above need Cargo's lock, which the lints hold.
     steps.step("lints: start", |root| {
-        background = Some(Background::start(root, if keep_going { "lint --keep-going" } else { "lint" })?);
+        let line = if keep_going { "cargo xtask lint --keep-going" } else { "cargo xtask lint" };
+        lints = Some(Background::start(root, "lint", 12, line)?);
         Ok(())
     });
     steps.step("the package for Node", npm::check);
@@ -51,18 +59,16 @@ pub(crate) fn check(root: &Path, keep_going: bool) -> bool {
     for (what, options) in CHAOS {
         steps.step(what, |root| chaos(root, options));
     }
-    steps.step("lints: result", |_| background.map_or(Ok(()), Background::finish));
+    steps.step("lints: result", |_| lints.map_or(Ok(()), Background::finish));
+    steps.step("simulation: result", |_| simulation.map_or(Ok(()), Background::finish));
     steps.finish()
 }
 
 /// Runs the checks whose results do not depend on the machine's load.
 pub(crate) fn lints(root: &Path, keep_going: bool) -> bool {
-    let mut steps = Steps::new(root, 7, keep_going);
+    let mut steps = Steps::new(root, 6, keep_going);
     steps.step("format and lints", lint);
     steps.step("feature sets", builds::feature_sets);
-    let features = "--features serde_json/raw_value,serde_json/arbitrary_precision";
-    let reserved = format!("cargo test -p conflux-core -p conflux-script --lib --test it {features} reserved_keys");
-    steps.cargo("features of serde_json", &reserved, &[]);
     steps.step("bench and fuzz", |root| builds::bench(root, false).and_then(|()| builds::fuzz(root)));
     steps.cargo("documentation", "cargo doc --workspace --no-deps", &[("RUSTDOCFLAGS", "-D warnings")]);
     // Exclude the example that depends on unpublished crates.

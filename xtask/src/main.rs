@@ -38,11 +38,12 @@ Usage: cargo xtask COMMAND
 
 Commands:
   test [--quick] [--keep-going]
-          test every promise, the examples and the documents; needs only Rust
+          test every promise and the documents; needs only Rust
           --quick         only format, lints, imports and unit tests
           --keep-going    do not stop at the first step that fails
   check [--keep-going]
-          chaos, the tests that need browsers, servers or packages, and `lint` beside them; CI runs `test`, then `check`
+          the examples, chaos, slow tests and those that need browsers, servers or packages, and beside them `lint`
+          and the seeds that failed once; CI runs `test`, then `check`
   lint [--keep-going]
           format, lints, feature sets, the API's documentation, the crates' packages and instruction counts
   chaos [--apps NAME,...] [--minutes N] [--seed N] [--channel tcp|redis|relay] [--faults KIND,...]

@@ -41,7 +41,7 @@ Runs everything that is too slow for CI, as before a release. All parts run, eve
   seeds          new seeds. One that breaks a promise is reported at once, and the next one runs
   user-seeds     the same with users, rooms and effects
   deploys        reboots, deploys and restores in many orders
-  scripts        many seeds for the trees and drafts of scripts
+  scripts        many seeds for the trees and drafts of scripts, and reserved keys with more features of serde_json
   npm            the slow tests of the npm package
   applications   chaos with the real applications, whose collections grow into the thousands
   networks       chaos with each network condition and channel
@@ -127,7 +127,10 @@ fn deploys(root: &Path, _: &Options) -> Result<(), Failure> {
 fn scripts(root: &Path, Options { from, .. }: &Options) -> Result<(), Failure> {
     let seeds = format!("{from}..{}", from + 20);
     let line = "cargo test --workspace --lib --test it -- tree::tests operations::";
-    run(root, line, &[("TREE_SEEDS", &seeds), ("OPERATION_SEEDS", &seeds)])
+    run(root, line, &[("TREE_SEEDS", &seeds), ("OPERATION_SEEDS", &seeds)])?;
+    // An application may enable these features, which make `serde_json` reserve keys.
+    let features = "--features serde_json/raw_value,serde_json/arbitrary_precision";
+    run(root, &format!("cargo test -p conflux-core -p conflux-script --lib --test it {features} reserved_keys"), &[])
 }
 
 fn package(root: &Path, options: &Options) -> Result<(), Failure> {
