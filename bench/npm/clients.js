@@ -32,8 +32,7 @@ async function main() {
   fs.writeFileSync(path.join(directory, 'app.js'), `export const initialState = Array(${CLIENTS}).fill(0)
     export const methods = { add: (context, client) => ({ client }) }
     export function reduce(counts, { client }) { counts[client] += 1 }`)
-  fs.copyFileSync(path.join(__dirname, '../../crates/http/client.js'), path.join(directory, 'client.mjs'))
-  const conflux = (await import(path.join(directory, 'client.mjs'))).default
+  const conflux = (await import('../../packages/conflux/browser/client.js')).default
   const nodes = IDS.map((_, nth) => start(nth))
   process.on('exit', () => {
     for (const node of nodes) node.kill('SIGKILL')

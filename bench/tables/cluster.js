@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto'
 import { fileURLToPath } from 'node:url'
 import { WebSocket } from 'ws'
-import { connect } from '../../crates/http/users.js'
+import { connect } from '../../packages/conflux/browser/users.js'
 import { fail, freePorts, start, until } from './processes.js'
 
 let sockets = 0

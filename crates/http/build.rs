@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
-/// The modules of each file, in the order of their imports. They share one scope in the result, so their top-level
-/// names must differ. The last one names the file.
-const FILES: [&[&str]; 2] = [
-    &["values.js", "draft.js", "connection.js", "store-http.js", "store-socket.js", "store.js"],
-    &["values.js", "connection.js", "patch.js", "users.js"],
-];
+/// A link to `packages/conflux/browser`, which `cargo package` follows.
+const CLIENTS: &str = "browser";
+
+/// The clients' files, each with the modules that it imports from the node: `/store.js` and `/client.js` must have the
+/// same `ConfluxError`.
+const FILES: [(&str, &[&str]); 3] = [("client.js", &[]), ("store.js", &["client.js"]), ("users.js", &[])];
 
 /// The extensions of the devtools page's files, with their content types.
 const PAGE_TYPES: [(&str, &str); 4] = [
@@ -43,32 +43,94 @@ fn list_page(out: &Path) -> io::Result<()> {
     fs::write(out.join("devtools.rs"), format!("&[\n{}]\n", String::from_iter(rows)))
 }
 
-/// Joins each browser client's modules into one file: pages expect `/store.js` to need only `/client.js`, and
-/// `/users.js` to need nothing.
+/// Joins each client's modules into one file, which programs can copy. Building the crate must not need a bundler.
 fn join_clients(out: &Path) -> io::Result<()> {
-    for modules in FILES {
-        let file = modules[modules.len() - 1];
-        let is_inner_import = |line: &str| modules.iter().any(|name| line.ends_with(&format!(" from './{name}'")));
-        let (mut joined, mut imported) = (String::new(), BTreeSet::new());
-        for name in modules {
-            println!("cargo::rerun-if-changed={name}");
-            for line in fs::read_to_string(name)?.lines().filter(|line| !is_inner_import(line)) {
-                // Several modules may import the same name from `client.js`, and one scope can declare it only once.
-                if let Some(names) =
-                    line.strip_prefix("import {").and_then(|it| it.strip_suffix("} from './client.js'"))
-                {
-                    imported.extend(names.split(',').map(|name| name.trim().to_owned()));
-                    continue;
-                }
-                joined += if *name == file { line } else { line.strip_prefix("export ").unwrap_or(line) };
-                joined.push('\n');
-            }
+    for (file, served) in FILES {
+        let mut bundle = Bundle::default();
+        for name in served {
+            bundle.text += &format!("import * as {} from './{name}'\n", variable(name));
+            bundle.added.insert((*name).to_owned());
         }
-        if !imported.is_empty() {
-            let names = Vec::from_iter(imported).join(", ");
-            joined.insert_str(0, &format!("import {{ {names} }} from './client.js'\n"));
-        }
-        fs::write(out.join(file), joined)?;
+        let entry = bundle.link(file)?;
+        // The comment at the top describes the whole file.
+        let (comment, code) = entry.split_at(entry.find(" */\n").map_or(0, |end| end + 4));
+        fs::write(out.join(file), [comment, &bundle.text, code].concat())?;
     }
     Ok(())
+}
+
+/// The modules that a client imports, each in a scope of its own.
+#[derive(Default)]
+struct Bundle {
+    text: String,
+    added: BTreeSet<String>,
+}
+
+impl Bundle {
+    /// Adds the modules that `name` imports. Returns its text, in which each import is a constant.
+    fn link(&mut self, name: &str) -> io::Result<String> {
+        let path = format!("{CLIENTS}/{name}");
+        println!("cargo::rerun-if-changed={path}");
+        let source = fs::read_to_string(&path).map_err(|error| io::Error::other(format!("{path}: {error}")))?;
+        let mut text = String::new();
+        for line in source.lines() {
+            match line.strip_prefix("import ") {
+                None => text += line,
+                Some(import) => {
+                    let parts = import.split_once(" from ").filter(|(names, _)| names.starts_with('{'));
+                    let (names, from) = parts.ok_or_else(|| unsupported(name, line, "import { a } from './b.js'"))?;
+                    let imported = resolve(name, from.trim_matches('\''));
+                    self.add(&imported)?;
+                    text += &format!("const {} = {}", names.replace(" as ", ": "), variable(&imported));
+                }
+            }
+            text.push('\n');
+        }
+        Ok(text)
+    }
+
+    fn add(&mut self, name: &str) -> io::Result<()> {
+        if !self.added.insert(name.to_owned()) {
+            return Ok(());
+        }
+        let (mut body, mut exports) = (String::new(), Vec::new());
+        let text = self.link(name)?;
+        for line in text.lines() {
+            let declaration = line.strip_prefix("export ");
+            if let Some(declaration) = declaration {
+                let kinds = ["const ", "class ", "function ", "async function "];
+                let rest = kinds.iter().find_map(|kind| declaration.strip_prefix(kind));
+                let rest = rest.ok_or_else(|| unsupported(name, line, "export const, class or function"))?;
+                exports.extend(rest.split([' ', '(']).next());
+            }
+            body += declaration.unwrap_or(line);
+            body.push('\n');
+        }
+        let (variable, exports) = (variable(name), exports.join(", "));
+        self.text += &format!("\nconst {variable} = (() => {{\n{body}return {{ {exports} }}\n}})()\n\n");
+        Ok(())
+    }
+}
+
+/// Returns the name of the module that `importer` calls `specifier`.
+fn resolve(importer: &str, specifier: &str) -> String {
+    let mut parts: Vec<&str> = importer.split('/').collect();
+    parts.pop();
+    for part in specifier.split('/') {
+        match part {
+            "." => {}
+            ".." => drop(parts.pop()),
+            _ => parts.push(part),
+        }
+    }
+    parts.join("/")
+}
+
+/// Returns the name of the constant that holds a module's exports.
+fn variable(module: &str) -> String {
+    format!("${}", module.trim_end_matches(".js").replace(['/', '-'], "_"))
+}
+
+fn unsupported(module: &str, line: &str, form: &str) -> io::Error {
+    io::Error::other(format!("{CLIENTS}/{module}: cannot join `{line}`; use `{form}`, on one line"))
 }

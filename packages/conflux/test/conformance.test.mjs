@@ -117,7 +117,7 @@ const PLANTED = {
     /changed after it was shown|differs from its cluster/,
   ],
   'the store trusts its own reducer': [
-    [['cjs/store.js', /\(0, import_client\d*\.reusing\)\(expected, committed\.state\)/, 'expected']],
+    [['cjs/store.js', /\(0, import_patch\.reusing\)\(expected, committed\.state\)/, 'expected']],
     /differs from its cluster/,
   ],
   'a node accepts a changed reducer': [

@@ -4,7 +4,7 @@
 pub const OPENAPI: &str = include_str!("../../openapi.json");
 
 /// The client for browsers and Node: an ES module without dependencies.
-pub const CLIENT_JS: &str = include_str!("../../client.js");
+pub const CLIENT_JS: &str = include_str!(concat!(env!("OUT_DIR"), "/client.js"));
 
 /// A Redux store that follows a cluster: an ES module that needs only the client beside it.
 pub const STORE_JS: &str = include_str!(concat!(env!("OUT_DIR"), "/store.js"));

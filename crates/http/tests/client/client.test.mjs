@@ -7,7 +7,7 @@ import { once } from 'node:events'
 import http from 'node:http'
 import net from 'node:net'
 import { after, test } from 'node:test'
-import conflux, { ConfluxError } from '../../client.js'
+import conflux, { ConfluxError } from '../../browser/client.js'
 
 const nodes = process.env.CONFLUX_AT.split(',')
 const clients = []

@@ -40,11 +40,9 @@ impl Comparison {
     /// Loads the scripts from the repository at `root`.
     pub(crate) fn new(root: &Path) -> Comparison {
         let read = |path| std::fs::read_to_string(root.join(path)).expect("the repository has this file");
-        let [operations, patch, values] =
-            ["packages/conflux/test/conformance/operations.mjs", "crates/http/patch.js", "crates/http/values.js"]
-                .map(read);
-        let files =
-            [("oracle.js", ORACLE), ("operations.js", &operations), ("patch.js", &patch), ("values.js", &values)];
+        let [operations, patch] =
+            ["packages/conflux/test/conformance/operations.mjs", "packages/conflux/browser/patch.js"].map(read);
+        let files = [("oracle.js", ORACLE), ("operations.js", &operations), ("patch.js", &patch)];
         let hour = Duration::from_secs(3600);
         let options = Options { method_time: hour, load_time: hour, action_length_max: 1 << 24, ..Options::default() };
         let load = |entry| ScriptContainer::from_sources(entry, files, options.clone()).expect("the script loads");

@@ -12,9 +12,10 @@
  *
  * The store starts on a WebSocket (`store-socket.js`), and changes to HTTP (`store-http.js`) if that cannot serve it.
  */
-import { ConfluxError, default as conflux, frozen, reusing } from './client.js'
+import { ConfluxError, default as conflux } from './client.js'
 import { roomProblem } from './connection.js'
 import { reduced } from './draft.js'
+import { frozen, reusing } from './patch.js'
 import { HttpTransport } from './store-http.js'
 import { SocketTransport } from './store-socket.js'
 import { isObject, uuidOf } from './values.js'

@@ -1,5 +1,6 @@
 // The store's transport over HTTP. The state comes from `/follow`, or for a room from `/state`. Calls go to `/perform`, one at a time.
-import { CallNumbers, ConfluxError, frozen } from './client.js'
+import { CallNumbers, ConfluxError } from './client.js'
+import { frozen } from './patch.js'
 
 /** @typedef {import('./store.js').Call} StoreCall */
 

@@ -1,6 +1,7 @@
 // The store's transport over the operators' socket. One WebSocket carries the state and up to 16 calls.
-import { ConfluxError, frozen, patched, reusing } from './client.js'
+import { ConfluxError } from './client.js'
 import { Connection, ENVELOPE_BYTES, NAME_BYTES_MAX, fits, socketUrlOf } from './connection.js'
+import { frozen, patched, reusing } from './patch.js'
 import { copied } from './values.js'
 
 /**

@@ -11,6 +11,9 @@
  * It has the names of the conflux of 2016. What differs: the state is on the other side of a network, so `getState` and
  * `getProvisionalState` give promises. Every function that gives a promise also takes a callback `(error, value)`.
  */
+import { frozen, patched, reusing } from './patch.js'
+
+export { frozen, patched, reusing }
 
 /** How long a perform is tried unless told otherwise: the nodes' own default. */
 const TIMEOUT_MS = 10_000
@@ -1031,82 +1034,6 @@ function missingBetween(id, later) {
   if (one !== '' && one !== other) return Infinity
   const place = (id) => Number(id.slice(id.lastIndexOf('-') + 1))
   return Math.max(0, place(later) - place(id))
-}
-
-/** Freezes a value of JSON, with all that is in it. What is frozen already is so as a whole. */
-export function frozen(value) {
-  if (typeof value !== 'object' || value === null || Object.isFrozen(value)) return value
-  Object.values(value).forEach(frozen)
-  return Object.freeze(value)
-}
-
-/** Returns a frozen value equal to `next` that reuses every equal part of `last`. Both are frozen. The order of keys counts. */
-export function reusing(last, next) {
-  const isObject = (value) => typeof value === 'object' && value !== null
-  if (last === next || !isObject(last) || !isObject(next) || Array.isArray(last) !== Array.isArray(next)) return next
-  const isList = Array.isArray(next)
-  const [lastNames, names] = isList ? [] : [Object.keys(last), Object.keys(next)]
-  const { length } = names ?? next
-  let isSame = length === (lastNames ?? last).length
-  let copy = null
-  for (let i = 0; i < length; i++) {
-    const name = isList ? i : names[i]
-    const isInPlace = isList || lastNames[i] === name
-    const old = isInPlace || Object.hasOwn(last, name) ? last[name] : undefined
-    const part = reusing(old, next[name])
-    isSame &&= isInPlace && part === old
-    if (part !== next[name]) setMember(copy ??= isList ? [...next] : { ...next }, name, part)
-  }
-  return isSame ? last : copy === null ? next : Object.freeze(copy)
-}
-
-/** What a JSON patch (RFC 6902) makes of a frozen value. What it does not change is shared. */
-export function patched(value, patch) {
-  /** Copies that were made for this patch, each with the members that come in front of others. */
-  const own = new Map()
-  for (const { path, ...change } of patch) {
-    const names = path.split('/').slice(1).map((name) => name.replaceAll('~1', '/').replaceAll('~0', '~'))
-    value = withPart(value, names, change, own)
-  }
-  for (const [object, inFront] of own) {
-    if (inFront.size > 0) insert(object, inFront)
-    Object.freeze(object)
-  }
-  return value
-}
-
-function withPart(value, [name, ...rest], change, own) {
-  const { op, before } = change
-  const part = frozen(change.value)
-  if (name === undefined) return reusing(value, part)
-  const isList = Array.isArray(value)
-  if (!own.has(value)) {
-    value = isList ? [...value] : { ...value }
-    own.set(value, new Map())
-  }
-  if (rest.length > 0 || op === 'replace') setMember(value, name, withPart(value[name], rest, change, own))
-  else if (isList) value.splice(Number(name), op === 'remove' ? 1 : 0, ...(op === 'add' ? [part] : []))
-  else if (op === 'remove') delete value[name]
-  else if (before === undefined) setMember(value, name, part)
-  else own.get(value).set(before, [name, part])
-  return value
-}
-
-/** Adds members in front of others: an object has them in the order in which they came. */
-function insert(object, inFront) {
-  const members = Object.entries(object)
-  for (const [name] of members) delete object[name]
-  for (const member of members) {
-    const all = [member]
-    for (let next = inFront.get(member[0]); next; next = inFront.get(next[0])) all.push(next)
-    for (const [name, value] of all.reverse()) setMember(object, name, value)
-  }
-}
-
-/** Also one that is called `__proto__`. */
-function setMember(object, name, value) {
-  if (name === '__proto__') Object.defineProperty(object, name, { value, configurable: true, enumerable: true, writable: true })
-  else object[name] = value
 }
 
 /** An address that paths are added to. */

@@ -1,5 +1,7 @@
-// Frozen JSON values that share their unchanged parts. `client.js` has its own version: programs copy it as a single file.
-import { isObject } from './values.js'
+// Frozen JSON values that share their unchanged parts. All clients use this file, so it imports nothing.
+
+/** @param {any} value @returns {boolean} */
+const isObject = (value) => typeof value === 'object' && value !== null
 
 /** Deeply freezes a JSON value. @param {any} value @returns {any} */
 export function frozen(value) {
@@ -11,17 +13,42 @@ export function frozen(value) {
 /** Returns a value equal to `next` that reuses the equal parts of `last`. Both are frozen. @param {any} last @param {any} next @returns {any} */
 export function reusing(last, next) {
   if (last === next || !isObject(last) || !isObject(next) || Array.isArray(last) !== Array.isArray(next)) return next
-  const isList = Array.isArray(next)
+  return Array.isArray(next) ? reusingItems(last, next) : reusingMembers(last, next)
+}
+
+/** @param {any} last @param {any} next @returns {any} */
+function reusingMembers(last, next) {
   const [lastNames, names] = [Object.keys(last), Object.keys(next)]
-  // An item that has only moved keeps its identity.
-  const kept = new Set(isList ? last : [])
   let isSame = names.length === lastNames.length
   let copy = null
-  for (const [i, name] of names.entries()) {
-    const old = Object.hasOwn(last, name) ? last[name] : undefined
-    const part = kept.has(next[name]) ? next[name] : reusing(old, next[name])
-    isSame &&= lastNames[i] === name && part === old
-    if (part !== next[name]) setMember(copy ??= isList ? [...next] : { ...next }, name, part)
+  for (let i = 0; i < names.length; i++) {
+    const name = names[i]
+    const isInPlace = lastNames[i] === name
+    const old = isInPlace || Object.hasOwn(last, name) ? last[name] : undefined
+    const part = reusing(old, next[name])
+    isSame &&= isInPlace && part === old
+    if (part !== next[name]) setMember(copy ??= { ...next }, name, part)
+  }
+  return isSame ? last : copy === null ? next : Object.freeze(copy)
+}
+
+/** Building a set of a list's items takes as long as about this many searches. */
+const SEARCHES_MAX = 16
+
+/** An item that has only moved keeps its identity. @param {any[]} last @param {any[]} next @returns {readonly any[]} */
+function reusingItems(last, next) {
+  let searches = 0
+  /** @type {Set<unknown> | undefined} */
+  let items
+  const hasMoved = (/** @type {unknown} */ item) => (++searches <= SEARCHES_MAX ? last.includes(item) : (items ??= new Set(last)).has(item))
+  let isSame = next.length === last.length
+  let copy = null
+  for (let i = 0; i < next.length; i++) {
+    const old = last[i]
+    const item = next[i]
+    const part = old === item || !isObject(old) || !isObject(item) || hasMoved(item) ? item : reusing(old, item)
+    isSame &&= part === old
+    if (part !== item) (copy ??= [...next])[i] = part
   }
   return isSame ? last : copy === null ? next : Object.freeze(copy)
 }
