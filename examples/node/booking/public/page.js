@@ -92,7 +92,7 @@ function showConnection() {
   if (status === shownStatus) return
   shownStatus = status
   element('#status').textContent = status === 'offline' ? 'Offline. Reconnecting.' : ''
-  if (status === 'unauthorized') {
+  if (status === 'refused') {
     showProblem({ message: 'The service did not accept your sign-in. Sign out, and try again.' })
     element('#sign-out').hidden = false
   }

@@ -190,6 +190,15 @@ test('expired, unsigned, misdirected and forged tokens are refused', async (t) =
   }
 })
 
+test('a visitor whose sign-in is refused can sign out', async (t) => {
+  const visitor = await visit(addresses[0])
+  t.after(() => visitor.browserContext().close())
+  await visitor.evaluate(() => (sessionStorage.session = JSON.stringify({ access: 'forged', renewAt: Date.now() + 1e6 })))
+  await visitor.reload()
+  await shows(visitor, '[role=alert]', ['The service did not accept your sign-in. Sign out, and try again.'])
+  await button(visitor, 'Sign out').wait()
+})
+
 test('the nodes keep serving while the provider is down', async (t) => {
   await provider.stop()
   t.after(provider.start)
