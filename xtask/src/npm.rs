@@ -91,6 +91,8 @@ pub(crate) fn soak(root: &Path, first_seed: u32) -> Result<(), Failure> {
         "node --test --test-name-pattern=generated test/conformance.test.mjs test/generated.test.mjs",
         &[("CONFORMANCE_SEEDS", &seeds)],
     )?;
+    let seeds = format!("{first_seed}..{}", u64::from(first_seed) + 1000);
+    run(&package, "node --test --test-name-pattern=generated test/users-model.test.mjs", &[("USERS_SEEDS", &seeds)])?;
     with_package(root, |elsewhere, file| test_project(&package.join("tools/slow"), elsewhere, file))
 }
 

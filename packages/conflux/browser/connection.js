@@ -18,7 +18,8 @@
  * @property {any} socket `null` while the credentials are awaited
  * @property {boolean} isOpened
  * @property {boolean} isWelcomed
- * @property {number} heardAt when the timer for silence was last set, by `performance.now`
+ * @property {number} heardAt when the last message arrived, by `Date.now`: other clocks and timers stop while a device sleeps
+ * @property {number} timerSetAt when the timer for silence was last set
  */
 
 /**
@@ -39,6 +40,12 @@ export const ENVELOPE_BYTES = 256
 
 /** A node pings every 5 s. */
 const SILENCE_MS = 15_000
+
+/** New calls wait while a ping is overdue. The socket is probably dead, and the cluster may refuse a repeat with an old time. */
+const OVERDUE_MS = 7000
+
+/** How often the client checks whether the device has slept. */
+const WATCH_MS = 2000
 
 /** The time to open a socket while there is another way to try. */
 const OPEN_MS = 4000
@@ -96,7 +103,7 @@ export class Connection {
   async connect() {
     this.disconnect()
     /** @type {Link} */
-    const link = this.link = { socket: null, isOpened: false, isWelcomed: false, heardAt: 0 }
+    const link = this.link = { socket: null, isOpened: false, isWelcomed: false, heardAt: 0, timerSetAt: 0 }
     globalThis.addEventListener?.('pagehide', this.#onPageHide)
     this.#expect('the token function did not return', SILENCE_MS)
     try {
@@ -145,10 +152,12 @@ export class Connection {
   /** Sets a timer that ends with the socket, in place of the one with the same name. @param {string} name @param {number} ms @param {() => void} run */
   after(name, ms, run) {
     clearTimeout(this.#timers.get(name))
-    this.#timers.set(name, setTimeout(() => {
+    const timer = setTimeout(() => {
       this.#timers.delete(name)
       run()
-    }, ms))
+    }, ms)
+    this.#timers.set(name, timer)
+    return timer
   }
 
   /** @param {object | string} message an object, or its JSON */
@@ -181,7 +190,7 @@ export class Connection {
 
   /** Sends as many new calls as the node allows. */
   sendCalls() {
-    if (this.queued.size === 0 || !this.isWelcomed || this.#timers.has('retry')) return
+    if (this.queued.size === 0 || !this.isWelcomed || this.#timers.has('retry') || this.#silence() > OVERDUE_MS) return
     const oldest = this.sent.keys().next().value ?? this.#lastNumber + 1
     for (const call of this.queued) {
       if (this.#lastNumber + 1 >= oldest + CALLS_MAX) break
@@ -243,10 +252,13 @@ export class Connection {
 
   /** @param {Link} link @param {any} message */
   #receive(link, message) {
-    const now = performance.now()
+    const now = Date.now()
+    // Messages that arrived during a sleep are old.
+    if (link.isWelcomed && now - link.heardAt > SILENCE_MS) return this.#loseSilentLink()
+    link.heardAt = now
     // Updates can be too frequent to set a timer for each.
-    if (message.type !== 'update' || now - link.heardAt > 1000) {
-      link.heardAt = now
+    if (message.type !== 'update' || Math.abs(now - link.timerSetAt) > 1000) {
+      link.timerSetAt = now
       this.#expect('the node was silent', SILENCE_MS)
     }
     switch (message.type) {
@@ -258,7 +270,8 @@ export class Connection {
       case 'ping':
         this.#time = message.time
         this.failures = 0
-        return this.send({ type: 'pong' })
+        this.send({ type: 'pong' })
+        return this.sendCalls()
       case 'error':
         return this.#owner.onRefusal(message)
     }
@@ -273,7 +286,21 @@ export class Connection {
     link.isWelcomed = true
     for (const call of this.sent.values()) call.isDue = true
     this.#resume()
+    this.#watch()
     this.#owner.onReady()
+  }
+
+  /** Returns the time since the last message. */
+  #silence() {
+    return Date.now() - (this.link?.heardAt ?? 0)
+  }
+
+  #watch() {
+    this.after('watch', WATCH_MS, () => (this.#silence() > SILENCE_MS ? this.#loseSilentLink() : this.#watch()))
+  }
+
+  #loseSilentLink() {
+    this.#lose(`the node was silent for ${Math.round(this.#silence() / 1000)} s`)
   }
 
   /** Gives up the current socket, and tries the next address. @param {string} why @param {number} [pauseMin] */
@@ -308,7 +335,7 @@ export const socketUrlOf = (url) => `${url.protocol.replace('http', 'ws')}//${ur
 /** Returns why a value is not the name of a room, or `null` if it is one. @param {unknown} room */
 export function roomProblem(room) {
   const isText = typeof room === 'string'
-  if (isText && room.isWellFormed() && /^\P{Cc}+$/u.test(room) && fits(room, ROOM_BYTES_MAX) && !room.startsWith('$serde_json::')) return null
+  if (isText && /^[^\p{Cc}\p{Cs}]+$/u.test(room) && fits(room, ROOM_BYTES_MAX) && !room.startsWith('$serde_json::')) return null
   const got = isText ? JSON.stringify(room.slice(0, 140)) : room === null ? 'null' : typeof room
   return `a room's name must be text of 1 to ${ROOM_BYTES_MAX} bytes without control characters, got ${got}`
 }

@@ -145,7 +145,7 @@ function insertMembers(object, inFront) {
   for (const member of members) {
     const run = [member]
     for (let next = inFront.get(member[0]); next; next = inFront.get(next[0])) run.push(next)
-    for (const [name, value] of run.toReversed()) setMember(object, name, value)
+    for (let i = run.length - 1; i >= 0; i--) setMember(object, ...run[i])
   }
 }
 

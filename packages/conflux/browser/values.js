@@ -35,6 +35,9 @@ const NOTHING = Object.freeze(Object.create(null))
 /** @param {any} value @returns {boolean} */
 export const isObject = (value) => typeof value === 'object' && value !== null
 
+/** Whether a text has no lone surrogate. Older browsers lack the method. @param {string} text @returns {boolean} */
+export const isWellFormed = (text) => text.isWellFormed?.() ?? !/\p{Cs}/u.test(text)
+
 /** @param {string} path @param {string} name */
 export const inside = (path, name) => (/^[A-Za-z_$][\w$]*$/.test(name) ? `${path}.${name}` : `${path}[${JSON.stringify(name)}]`)
 
@@ -79,7 +82,7 @@ export function settled(value, before, path, depth = 0) {
 function scalar(value, path) {
   switch (typeof value) {
     case 'string':
-      return value.isWellFormed() ? value : refuse(value, path)
+      return isWellFormed(value) ? value : refuse(value, path)
     case 'number':
       return value - value === 0 ? value + 0 : refuse(value, path)
     case 'boolean':
@@ -158,7 +161,7 @@ function isPlain(value, path) {
 
 /** @param {string} name @param {string} path */
 export function checkName(name, path) {
-  if (!name.isWellFormed()) throw new Unfit(`a key with a lone surrogate (half of a character) at ${path}`)
+  if (!isWellFormed(name)) throw new Unfit(`a key with a lone surrogate (half of a character) at ${path}`)
   if (name === '__proto__') throw new Unfit(`a property called __proto__ at ${path}`)
 }
 
@@ -196,7 +199,7 @@ export function copied(value, path, depth = 0, isLossy = false) {
 }
 
 /** Most values are: their paths need not be made. @param {any} value */
-const isSimple = (value) => (typeof value === 'number' ? value - value === 0 && value !== 0 : typeof value === 'string' && value.isWellFormed())
+const isSimple = (value) => (typeof value === 'number' ? value - value === 0 && value !== 0 : typeof value === 'string' && isWellFormed(value))
 
 /** Returns a UUID of version 4 from four draws, as `Random::uuid` does in Rust. @param {() => number} random */
 export function uuidOf(random) {

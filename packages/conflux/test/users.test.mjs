@@ -4,6 +4,9 @@ import { spawnSync } from 'node:child_process'
 import { createRequire } from 'node:module'
 import { test } from 'node:test'
 import { setImmediate as settle } from 'node:timers/promises'
+import { fileURLToPath } from 'node:url'
+import { gzipSync } from 'node:zlib'
+import { buildSync } from 'esbuild'
 import { connect } from 'conflux/users'
 
 const LIMITS = { views: 64, messageBytes: 65_536, argumentBytes: 65_536 }
@@ -74,6 +77,8 @@ function scripted(t, options, addresses = ['http://a']) {
 
 /** @param {Promise<unknown>} call */
 const outcomeOf = (call) => call.then(() => 'done', (error) => error.code)
+
+const jwt = (sub, jti = 0) => `e30.${Buffer.from(JSON.stringify({ iss: 'login', sub, jti })).toString('base64url')}.signature`
 
 /** @param {number} number @param {string} [outcome] */
 const answer = (number, outcome = 'done') => ({ number, outcome })
@@ -269,10 +274,29 @@ test('the 65th view is refused until another one closes', async (t) => {
   const { client, accept } = scripted(t)
   const socket = await accept()
   const views = Array.from({ length: 64 }, (_, i) => client.view('item', [i]))
-  assert.throws(() => client.view('item', [64]), { code: 'invalid', message: /64 views/ })
+  const last = client.view('item', [64])
+  await assert.rejects(last.ready(), { code: 'invalid', message: /64 views/ })
   views[0].close()
-  client.view('item', [64])
-  assert.deepEqual(socket.take().slice(64).map((/** @type {any} */ { type }) => type), ['close', 'view'])
+  await settle()
+  assert.deepEqual([last.status(), ...socket.take().slice(64).map(({ type }) => type)], ['loading', 'close', 'view'])
+  views[1].close()
+  assert.equal(client.view('item', [65]).status(), 'loading')
+})
+
+test('quick changes of views are merged, and go out before a call', async (t) => {
+  const { client, accept } = scripted(t)
+  const socket = await accept()
+  let views = []
+  for (let frame = 0; frame < 300; frame++) {
+    views.forEach((view) => view.close())
+    views = [1, 2, 3].map((part) => client.view('item', [part, frame]))
+    await settle()
+    t.mock.timers.tick(17)
+  }
+  outcomeOf(client.perform('add'))
+  // The node allows 200, and 100 more for each second.
+  assert.ok(socket.sent.length < 400, `${socket.sent.length} messages in 5 s`)
+  assert.deepEqual(socket.sent.slice(-4).map(({ args }) => args), [[1, 299], [2, 299], [3, 299], []])
 })
 
 test('views and calls that wait for a welcome get its limits', async (t) => {
@@ -357,12 +381,34 @@ for (const [change, makeChange] of Object.entries(CHANGES_OF_USER)) {
   })
 }
 
-test('reconnect ends the calls of a user who never got a welcome', async (t) => {
-  const { client, accept, nextSocket } = scripted(t, { token: () => 'token' })
-  const outcome = outcomeOf(client.perform('add'))
+for (const [name, first, second, expected] of [
+  ['the same token', 'opaque', 'opaque', 'done'],
+  ['a new JWT of the same user', jwt('anna', 1), jwt('anna', 2), 'done'],
+  ["another user's JWT", jwt('anna'), jwt('bob'), 'never_proposed'],
+  ['another opaque token', 'one', 'other', 'never_proposed'],
+]) {
+  test(`before any welcome, reconnect with ${name} ends a call as ${expected}`, async (t) => {
+    let stored = first
+    const { client, accept } = scripted(t, { token: () => stored })
+    const earlier = outcomeOf(client.perform('add', [1]))
+    stored = second
+    client.reconnect()
+    const later = outcomeOf(client.perform('add', [2]))
+    const socket = await accept()
+    socket.update({ answers: numbersOf(socket).map((number) => answer(number)) })
+    assert.deepEqual([await earlier, await later], [expected, 'done'])
+  })
+}
+
+test('reconnect as the same user keeps the views while no node answers', async (t) => {
+  let asked = 0
+  const { client, accept, nextSocket } = scripted(t, { token: () => jwt('anna', ++asked) })
+  const view = client.view('list')
+  ;(await accept()).update({ views: [{ id: 1, value: ['mine'] }] })
+  client.reconnect()
+  ;(await nextSocket()).close()
   await nextSocket()
-  const ready = client.reconnect()
-  assert.deepEqual([(await accept({ caller: 'bob' })).sent, await outcome, await ready], [[], 'never_proposed', undefined])
+  assert.deepEqual([client.caller, view.get()], ['anna', ['mine']])
 })
 
 test('signing out clears the views even while no node answers', async (t) => {
@@ -391,8 +437,38 @@ test('a token is renewed before it expires, although its function throws', async
   assert.deepEqual([socket.take(), errors.length], [[{ type: 'token', token: 'second' }], 2])
   socket.say({ type: 'welcome', caller: 'anna', time: 't-2', expires: 2000 })
   await pass(socket, 1)
-  assert.match((await accept({ caller: 'guest:1' })).hello.guest, /^[0-9a-f]{64}$/)
-  assert.equal(client.caller, 'guest:1')
+  assert.deepEqual([tokens, socket.take(), client.status(), client.caller], [[], [], 'ready', 'anna'])
+})
+
+test('a token that lasts for a year is not renewed at once', async (t) => {
+  const { accept } = scripted(t, { token: 'token' })
+  const timers = t.mock.method(globalThis, 'setTimeout')
+  await accept({ expires: 365 * 86_400_000 })
+  assert.deepEqual(timers.mock.calls.filter(({ arguments: [, ms] }) => ms >= 2 ** 31), [])
+  timers.mock.restore()
+})
+
+test('a page without its token is offline, then refused, and recovers', async (t) => {
+  let stored = jwt('anna')
+  const { client, errors, sockets, accept } = scripted(t, { token: () => stored })
+  const view = client.view('list')
+  const socket = await accept()
+  socket.update({ views: [{ id: 1, value: ['mine'] }] })
+  stored = null
+  socket.say({ type: 'error', code: 'expired', message: '' })
+  const wait = async (ms) => {
+    for (let waited = 0; waited < ms; waited += 100) {
+      t.mock.timers.tick(100)
+      await settle()
+    }
+  }
+  await wait(5000)
+  assert.deepEqual([client.caller, ...stateOf(view)], ['anna', 'offline', ['mine'], undefined])
+  await wait(5000)
+  assert.deepEqual([client.caller, ...stateOf(view), sockets], [null, 'refused', undefined, 'unauthorized', []])
+  stored = jwt('anna')
+  await accept()
+  assert.deepEqual([client.status(), view.status(), errors.length], ['ready', 'loading', 1])
 })
 
 test('unauthorized clears the views, and stops the client until reconnect', async (t) => {
@@ -417,27 +493,28 @@ test('unauthorized clears the views, and stops the client until reconnect', asyn
 })
 
 test('a refused token is replaced, and open calls continue', async (t) => {
-  let asked = 0
-  const { client, errors, accept, pass } = scripted(t, { token: () => `token-${++asked}` })
+  const refusals = []
+  const { client, errors, accept, pass } = scripted(t, { token: (refusal) => jwt('anna', refusals.push(refusal)) })
   const view = client.view('list')
   const outcome = outcomeOf(client.perform('add'))
   await accept(UNAUTHORIZED)
   const first = await accept({ expires: 2000 })
   first.update({ views: [{ id: 1, value: ['a'] }] })
   await pass(first, 1)
-  assert.deepEqual([first.hello.token, first.sent.at(-1)], ['token-2', { type: 'token', token: 'token-3' }])
+  assert.deepEqual([first.hello.token, first.sent.at(-1)], [jwt('anna', 2), { type: 'token', token: jwt('anna', 3) }])
   first.say(UNAUTHORIZED)
   assert.deepEqual([client.status(), ...stateOf(view)], ['offline', 'offline', ['a'], undefined])
   const second = await accept()
-  assert.deepEqual([second.hello, second.sent.at(-1).again], [{ ...first.hello, token: 'token-4', sent: 1 }, true])
+  assert.deepEqual([second.hello, second.sent.at(-1).again], [{ ...first.hello, token: jwt('anna', 4), sent: 1 }, true])
   second.update({ views: [{ id: 1, value: ['b'] }], answers: [answer(1)] })
   assert.deepEqual([await outcome, client.status(), errors], ['done', 'ready', []])
+  assert.deepEqual(refusals, [undefined, { token: jwt('anna', 1), message: 'no' }, undefined, { token: jwt('anna', 3), message: 'no' }])
 })
 
 for (const [name, tokens, refusals] of /** @type {[string, (string | null)[], number][]} */ ([
-  ['the same token', ['a', 'a'], 1], ['no second token', ['a', null], 1], ['a refused second token', ['a', 'b'], 2], ['a guest', [null], 1],
+  ['the same token', ['a', 'a'], 1], ['no second token', ['a', null], 1], ['a refused second token', [jwt('anna', 1), jwt('anna', 2)], 2], ['a guest', [null], 1],
 ])) {
-  test(`unauthorized is final for ${name}`, async (t) => {
+  test(`a new page is refused at once for ${name}`, async (t) => {
     const { client, errors, sockets, accept } = scripted(t, { token: () => tokens.shift() })
     const outcome = outcomeOf(client.perform('add'))
     for (let i = 0; i < refusals; i++) await accept(UNAUTHORIZED)
@@ -508,6 +585,17 @@ test('close leaves no timer behind', () => {
     server.on('connection', (socket) => socket.send('{"type":"welcome","caller":"anna","time":"t-1","expires":900000}'))`
   const { stdout, stderr } = spawnSync(process.execPath, ['-e', program], { cwd: new URL('..', import.meta.url), encoding: 'utf8' })
   assert.equal(stdout + stderr, 'unknown false\n')
+})
+
+test('the client is small, and needs nothing newer than the documented browsers', () => {
+  const entryPoints = [fileURLToPath(new URL('../browser/users.js', import.meta.url))]
+  // esbuild requires the newest Unicode tables for any `\p`, and the client uses only old properties.
+  const supported = { 'regexp-unicode-property-escapes': true }
+  const built = (target) => buildSync({ entryPoints, bundle: true, minify: true, format: 'esm', target, supported, write: false }).outputFiles[0].text
+  const code = built('es2022')
+  assert.ok(gzipSync(code).length <= 15_000, `${gzipSync(code).length} bytes`)
+  assert.equal(built(['chrome93', 'firefox93', 'safari15.4']), code)
+  assert.doesNotMatch(code, /\.(canParse|isWellFormed|toReversed|toSorted|toSpliced|with|findLast\w*|withResolvers|groupBy|fromAsync)\(/)
 })
 
 test('require has the same exports as import', async () => {

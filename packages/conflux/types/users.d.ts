@@ -56,9 +56,18 @@ export class ConfluxError extends Error {
 
 type Token = string | null | undefined
 
+/** A token that a node has refused, and the node's reason. */
+export interface Refusal {
+  token: string
+  message: string
+}
+
 export interface Options {
-  /** Returns the user's token, or `null` for a guest. It is asked at each connect and before the token expires, and again if it throws. */
-  token?: string | (() => Token | PromiseLike<Token>)
+  /**
+   * Returns the user's token, or `null` for a guest. It is asked at each connect and before the token expires, and again until it gives a
+   * usable one. After a refusal it gets an argument, and should bypass its cache. A signed-in page becomes a guest only by `reconnect`.
+   */
+  token?: string | ((refusal?: Refusal) => Token | PromiseLike<Token>)
   /** The class of sockets. Default: the global one. Node 20 has none: pass that of the package `ws`. */
   WebSocket?: new (url: string) => unknown
   /** The secret that identifies a guest, of 32 to 256 bytes. Default: a random one, kept in `localStorage` if possible. */
@@ -97,7 +106,7 @@ export type ViewSnapshot<Value = any> =
 
 export type ViewStatus = ViewSnapshot['status']
 
-/** A `refused` client stays so until `reconnect`. */
+/** A `refused` client keeps asking its token function, and becomes `ready` once a node accepts a token. */
 export type ClientStatus = ViewStatus | 'closed'
 
 export interface View<Value = any> {
@@ -131,7 +140,7 @@ export interface Client<App extends Container = any> {
   subscribe: (listener: () => void) => () => void
   /** Resolves once the user is signed in. Rejects if the user is refused or the client is closed. */
   ready: () => Promise<void>
-  /** Opens a view. Equal views count once towards the node's limit, which is 64 by default. */
+  /** Opens a view. Equal views count once towards the node's limit, which is 64 by default. A view beyond it is `refused` until another closes. */
   view: <Name extends ViewName<App>>(
     name: Name, ...more: ArgumentsParameter<ViewArguments<App, Name>, [options?: RoomOption]>
   ) => View<ViewValue<App, Name>>
@@ -145,7 +154,7 @@ export interface Client<App extends Container = any> {
   perform: <Name extends MethodName<App>>(
     name: Name, ...more: ArgumentsParameter<MethodArguments<App, Name>, [options?: PerformOptions<App>]>
   ) => Promise<void>
-  /** Asks `token` again, after a sign-in or sign-out. Settles like `ready`; wait for that before performing as the new user. */
+  /** Asks `token` again, after a sign-in or sign-out. Settles like `ready`. Later calls are the new user's, and earlier ones never are. */
   reconnect: () => Promise<void>
   /** Closes the socket at once. Unanswered calls end as `unknown` if they were sent, and otherwise as `closed`. */
   close: () => void

@@ -1,0 +1,132 @@
+// The unanswered calls of a page: their deadlines, their answers and their predictions.
+import { messageOf } from '../connection.js'
+import { settled } from '../values.js'
+import { sizeError } from './checks.js'
+import { ConfluxError, refusalOf } from './errors.js'
+
+/** @typedef {import('./view.js').View} View */
+/** @typedef {import('./identity.js').User} User */
+
+/** @typedef {Record<string, ((value: any, args: any[]) => any) | undefined>} Predict */
+
+/**
+ * @typedef {object} Perform
+ * @property {User} user the only user as whom the call may run
+ * @property {string} method
+ * @property {string | undefined} room
+ * @property {Predict | null} predict
+ * @property {Map<View, { before: any, after: any } | null> | null} runs the last run of `predict` for each view; `null` if it threw
+ * @property {(error?: ConfluxError) => void} settle
+ */
+
+/** @typedef {import('../connection.js').Numbered & Perform} Call */
+
+/** @typedef {{ method: string, args: any[], room: string | undefined, predict: Predict | null, timeout: number }} Request */
+
+export class Calls {
+  #connection
+  #onChange
+  #report
+  /** The calls whose predictions show, in order. @type {Set<Call>} */
+  #predicting = new Set()
+
+  /**
+   * @param {import('../connection.js').Connection<Call>} connection
+   * @param {() => void} onChange is called when a call has ended without an answer
+   * @param {(error: unknown) => void} report
+   */
+  constructor(connection, onChange, report) {
+    this.#connection = connection
+    this.#onChange = onChange
+    this.#report = report
+  }
+
+  get isPredicting() {
+    return this.#predicting.size > 0
+  }
+
+  /** Sends a call after all earlier ones. @param {User} user @param {Request} request @param {() => void} resolve @param {(error: Error) => void} reject */
+  add(user, { method, args, room, predict, timeout }, resolve, reject) {
+    const timer = setTimeout(() => this.#giveUp(call, timeout), timeout)
+    /** @type {Call['settle']} */
+    const settle = (error) => {
+      clearTimeout(timer)
+      this.#connection.remove(call)
+      if (predict !== null) this.#predicting.delete(call)
+      if (error) reject(error)
+      else resolve()
+    }
+    /** @type {Call} */
+    const call = { user, method, room, body: JSON.stringify({ room, method, args }), number: 0, since: '', isDue: false, predict, runs: null, settle }
+    if (predict !== null) this.#predicting.add(call)
+    this.#connection.add(call)
+  }
+
+  /** Ends a call that is too large for the node. @param {Call} call */
+  admits(call) {
+    const error = sizeError(call.method, call.body, this.#connection.limits.messageBytes)
+    if (error === null) return true
+    call.settle(error)
+    queueMicrotask(this.#onChange)
+    return false
+  }
+
+  /** Ends the predictions and calls that an update includes. @param {import('./views.js').Update} update */
+  receive({ answers = [], last = 0 }) {
+    if (last > 0) for (const call of this.#predicting) if (call.number > 0 && call.number <= last) this.#predicting.delete(call)
+    for (const answer of answers) {
+      const call = this.#connection.endedBy(answer)
+      call?.settle(answer.outcome === 'done' ? undefined : refusalOf(`the method ${call.method}`, answer.outcome, answer))
+    }
+  }
+
+  /** Returns all unanswered calls. */
+  all() {
+    return [...this.#connection.sent.values(), ...this.#connection.queued]
+  }
+
+  /** Ends calls before their answers. @param {Call[]} calls @param {ConfluxError} unsent the error of those that were not sent @param {string} why */
+  end(calls, unsent, why) {
+    for (const call of calls) {
+      call.settle(call.number > 0 ? new ConfluxError(`${call.method} may or may not take effect: ${why} before its answer`, 'unknown') : unsent)
+    }
+  }
+
+  /** Returns a view's value with all predictions. @param {View} view */
+  predictedValueOf(view) {
+    let value = view.committed
+    if (value !== undefined) for (const call of this.#predicting) value = this.#predicted(call, view, value)
+    return value
+  }
+
+  /** Returns a view's value after a call, or the same value if the prediction fails. @param {Call} call @param {View} view @param {any} before */
+  #predicted(call, view, before) {
+    const run = call.room === view.room && call.predict !== null && Object.hasOwn(call.predict, view.name) ? call.predict[view.name] : undefined
+    if (run === undefined) return before
+    const runs = call.runs ??= new Map()
+    const last = runs.get(view)
+    if (last === null) return before
+    if (last !== undefined && last.before === before) return last.after
+    try {
+      const after = settled(run(before, view.args), before, 'value')
+      runs.set(view, { before, after })
+      return after
+    } catch (cause) {
+      runs.set(view, null)
+      this.#report(new ConfluxError(`the prediction for the view ${view.name} failed: ${messageOf(cause)}`, 'invalid', { cause }))
+      return before
+    }
+  }
+
+  /** @param {Call} call @param {number} timeout */
+  #giveUp(call, timeout) {
+    const { lastFailure, isWelcomed } = this.#connection
+    const why = isWelcomed || lastFailure === '' ? '' : ` (${lastFailure})`
+    call.settle(call.number > 0
+      ? new ConfluxError(`${call.method} got no answer within ${timeout} ms, and may still take effect${why}`, 'unknown')
+      : new ConfluxError(`${call.method} could not be sent within ${timeout} ms, and has no effect${why}`, 'never_proposed'))
+    // The next calls may be about to time out, too. They keep a definite outcome if they stay unsent.
+    this.#connection.pauseCalls()
+    this.#onChange()
+  }
+}

@@ -1,0 +1,81 @@
+// Checks the arguments of the users' client. Each function throws the error `invalid`, unless it returns one.
+import { ENVELOPE_BYTES, NAME_BYTES_MAX, bytesOf, fits, messageOf, roomProblem, socketUrlOf } from '../connection.js'
+import { copied, isObject, isWellFormed } from '../values.js'
+import { invalid, kindOf } from './errors.js'
+
+/** @param {{ room?: string }} options */
+export const roomOf = ({ room }) => (room === undefined ? undefined : checkedRoom(room))
+
+/** @param {string} room */
+export function checkedRoom(room) {
+  const problem = roomProblem(room)
+  if (problem !== null) throw invalid(problem)
+  return room
+}
+
+/** Older browsers lack `URL.canParse`. @param {string} text @param {string | undefined} base */
+function parsedUrl(text, base) {
+  try {
+    return base === undefined ? new URL(text) : new URL(text, base)
+  } catch {
+    return null
+  }
+}
+
+/** @param {string | URL} address */
+export function socketUrl(address) {
+  const text = String(address)
+  // Other relative addresses are more likely a host without its scheme.
+  const base = text.startsWith('/') ? globalThis.location?.href : undefined
+  const url = parsedUrl(text, base)
+  if (url === null || !/^(http|ws)s?:$/.test(url.protocol)) {
+    throw invalid(`${JSON.stringify(text)} is not the address of a users' port; pass one such as http://127.0.0.1:3000`)
+  }
+  return socketUrlOf(url)
+}
+
+/** @param {string} action @param {object} options @param {string[]} names */
+export function checkOptions(action, options, names) {
+  if (!isObject(options)) throw invalid(`the options of ${action} must be an object, got ${kindOf(options)}`)
+  const unknown = Object.keys(options).find((name) => !names.includes(name))
+  if (unknown !== undefined) throw invalid(`"${unknown}" is not an option of ${action}; the options are ${names.join(', ')}`)
+}
+
+/** Returns a copy of the option `predict`, or `null` if it is empty. @param {import('./calls.js').Predict} predict */
+export function checkedPredict(predict) {
+  if (!isObject(predict) || Object.values(predict).some((run) => run !== undefined && typeof run !== 'function')) {
+    throw invalid('the option predict must have a function for each view, as in { predict: { mine: (seats) => [...seats, 12] } }')
+  }
+  return Object.keys(predict).length > 0 ? { ...predict } : null
+}
+
+/** @param {number} timeout */
+export function checkedTimeout(timeout) {
+  if (typeof timeout === 'number' && timeout >= 1 && timeout < 2 ** 31) return timeout
+  throw invalid(`a timeout must be a number of milliseconds from 1 to ${2 ** 31 - 1}, got ${String(timeout)}`)
+}
+
+/**
+ * Returns a copy of the arguments. Throws for those that JSON would change.
+ *
+ * @param {'view' | 'perform'} action @param {string} name @param {any[]} args @returns {any[]}
+ */
+export function checkedArguments(action, name, args) {
+  if (typeof name !== 'string') throw invalid(`${action} takes a name and an array of arguments, got ${kindOf(name)} as the name`)
+  if (!isWellFormed(name) || !fits(name, NAME_BYTES_MAX)) {
+    throw invalid(`a name must be well-formed text of at most ${NAME_BYTES_MAX} bytes, got ${JSON.stringify(name.slice(0, 40))}...`)
+  }
+  if (!Array.isArray(args)) throw invalid(`the arguments of ${name} must be an array, got ${kindOf(args)}`)
+  try {
+    // This also limits the nesting, to less than the 128 levels of the node's parser.
+    return copied(args, 'args')
+  } catch (error) {
+    throw invalid(`${name} cannot be called with ${messageOf(error)}`)
+  }
+}
+
+/** Returns an error if a message would make the node close the socket. @param {string} name @param {string} json @param {number} messageBytes */
+export function sizeError(name, json, messageBytes) {
+  const max = messageBytes - ENVELOPE_BYTES
+  return fits(json, max) ? null : invalid(`the arguments of ${name} have ${bytesOf(json)} bytes as JSON; send at most ${max} at a time`)
+}

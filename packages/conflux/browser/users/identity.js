@@ -1,0 +1,167 @@
+// Who the page's user is, as far as the tokens and the node's `welcome` show it.
+import { ENVELOPE_BYTES, bytesOf, randomHex } from '../connection.js'
+import { isWellFormed } from '../values.js'
+import { invalid, kindOf } from './errors.js'
+
+/**
+ * @typedef {object} User the owner of calls and of views' values. It is unknown, then has a token, and then a `caller`
+ * @property {string | null | undefined} token the latest one; `null` for a guest, and `undefined` until the function returns
+ * @property {string | null} caller the id that a node has confirmed
+ * @property {boolean} isAsked whether the token function has been called for this user
+ * @property {boolean} mayBeGuest `false` once the page has had a token, until `reconnect`
+ */
+
+/** @typedef {{ token: string, message: string }} Refusal a token that a node has refused, and its reason */
+
+/** @typedef {(refusal?: Refusal) => unknown} TokenFunction */
+
+/** A token is sent before the node has stated its limits. */
+const TOKEN_BYTES_MAX = 64 * 1024 - ENVELOPE_BYTES
+
+const GUEST_KEY = 'conflux:guest'
+
+export class Identity {
+  /** The owner of new calls. */
+  user = unknownUser(true)
+  /** The user whom a node has last welcomed. The views' values and the calls that were sent are theirs. @type {User | null} */
+  confirmed = null
+  /** The last refusal since a `welcome`. Its token is `null` if a guest was refused. @type {{ token: string | null, message: string } | null} */
+  refusal = null
+  #token
+  #guest
+  /** The result of `prefetch`, which the next `ask` takes. @type {Promise<string | null> | null} */
+  #prefetched = null
+
+  /** @param {string | null | undefined | TokenFunction} token @param {string | undefined} guest */
+  constructor(token, guest) {
+    if (token !== null && !['undefined', 'string', 'function'].includes(typeof token)) throw invalid(`the option token must be a function or a string, got ${kindOf(token)}`)
+    if (guest !== undefined && !isSecret(guest)) throw invalid('the option guest must be a random string of 32 to 256 bytes')
+    this.#token = token
+    this.#guest = guest
+  }
+
+  /** Whether asking again can give another token. */
+  get canChange() {
+    return typeof this.#token === 'function'
+  }
+
+  /** Asks for the token at once if the user is unknown, so that a sign-in later in this task cannot take over a call. */
+  prefetch() {
+    if (this.user.isAsked) return
+    this.#prefetched = this.ask()
+    this.#prefetched.catch(() => {})
+  }
+
+  /** Returns the current token, or `null` if there is none. */
+  ask() {
+    const token = this.#prefetched ?? this.#askFor(this.user)
+    this.#prefetched = null
+    return token
+  }
+
+  /** Whether a token is absent although the page was signed in. @param {string | null} token */
+  isMissing(token) {
+    return token === null && !this.user.mayBeGuest
+  }
+
+  /** Makes new calls belong to the user of the token with which the page is about to connect. @param {string | null} token */
+  adopt(token) {
+    const { user, confirmed } = this
+    if (!mayOwn(user, token)) this.user = { ...user, caller: null }
+    setToken(this.user, token)
+    if (confirmed !== null && compare(confirmed.token, token) === 'same') this.user.caller = confirmed.caller
+  }
+
+  /** Records a `welcome`. @param {string | null} token @param {string} caller */
+  confirm(token, caller) {
+    this.confirmed = this.user = { ...this.user, token, caller }
+    this.refusal = null
+  }
+
+  /** Makes new calls belong to the user of the next token. @param {boolean} mayBeGuest */
+  reset(mayBeGuest) {
+    this.user = unknownUser(mayBeGuest)
+    this.#prefetched = null
+  }
+
+  /** Returns the fields of `hello`. @param {string | null} token */
+  credentials(token) {
+    return token === null ? { guest: this.#guest ??= guestSecret() } : { token }
+  }
+
+  /** @param {User} user */
+  async #askFor(user) {
+    user.isAsked = true
+    const { refusal } = this
+    // An application may pass its provider's function, which must not get an argument needlessly.
+    const args = refusal === null || refusal.token === null ? [] : [{ token: refusal.token, message: refusal.message }]
+    const token = checkedToken(await (typeof this.#token === 'function' ? this.#token(...args) : this.#token) ?? null)
+    if (user.token === undefined && (token !== null || user.mayBeGuest)) setToken(user, token)
+    return token
+  }
+}
+
+/**
+ * Compares the users of two tokens. Only a node can read a token that is not a JWT, so the result may be `unknown`.
+ *
+ * @param {string | null | undefined} one @param {string | null} other @returns {'same' | 'other' | 'unknown'}
+ */
+export function compare(one, other) {
+  if (one === other) return 'same'
+  if (typeof one !== 'string' || other === null) return 'other'
+  const [subject, otherSubject] = [subjectOf(one), subjectOf(other)]
+  if (subject === null || otherSubject === null) return 'unknown'
+  return subject === otherSubject ? 'same' : 'other'
+}
+
+/** Whether a token is a user's, or the next `welcome` will show if it is. @param {User} user @param {string | null} token */
+export function mayOwn(user, token) {
+  const result = compare(user.token, token)
+  return result === 'same' || (result === 'unknown' && user.caller !== null)
+}
+
+/** Returns the issuer and subject of a JWT, without verifying it. @param {string} token */
+function subjectOf(token) {
+  try {
+    const { iss, sub } = JSON.parse(atob(token.split('.')[1].replaceAll('-', '+').replaceAll('_', '/')))
+    return typeof sub === 'string' ? JSON.stringify([iss, sub]) : null
+  } catch {
+    return null
+  }
+}
+
+/** @param {boolean} mayBeGuest @returns {User} */
+function unknownUser(mayBeGuest) {
+  return { token: undefined, caller: null, isAsked: false, mayBeGuest }
+}
+
+/** @param {User} user @param {string | null} token */
+function setToken(user, token) {
+  user.token = token
+  user.mayBeGuest &&= token === null
+}
+
+/** @param {unknown} token */
+function checkedToken(token) {
+  if (token === null) return null
+  if (typeof token !== 'string') throw invalid(`the token function must return a string or null, got ${kindOf(token)}`)
+  if (token === '' || !isWellFormed(token) || bytesOf(JSON.stringify(token)) > TOKEN_BYTES_MAX) {
+    throw invalid(`a token must be well-formed text of 1 to ${TOKEN_BYTES_MAX} bytes, got ${bytesOf(token)} bytes; return null for a guest`)
+  }
+  return token
+}
+
+/** @param {unknown} value @returns {value is string} */
+const isSecret = (value) => typeof value === 'string' && isWellFormed(value) && bytesOf(value) >= 32 && bytesOf(value) <= 256
+
+function guestSecret() {
+  const secret = randomHex(32)
+  try {
+    const stored = localStorage.getItem(GUEST_KEY)
+    if (isSecret(stored)) return stored
+    localStorage.setItem(GUEST_KEY, secret)
+  } catch {
+    // Without storage, the guest lasts as long as the client.
+  }
+  return secret
+}

@@ -1,0 +1,302 @@
+// Drives the status of a client: it signs the user in on each socket, and keeps one user's calls and values from the next.
+import { Connection } from '../connection.js'
+import { Calls } from './calls.js'
+import { ConfluxError } from './errors.js'
+import { compare, mayOwn } from './identity.js'
+import { Listeners } from './listeners.js'
+import { nextStatus } from './status.js'
+import { Views } from './views.js'
+
+/** @typedef {import('./view.js').View} View */
+
+/** A token is renewed this long before it expires, or after half of its remaining life if that is later. */
+const RENEW_AHEAD_MS = 60_000
+const RENEW_MS_MIN = 250
+/** Timers fire at once beyond 24 days. */
+const RENEW_MS_MAX = 86_400_000
+
+/** A token that is missing or refused is asked for again at once, and then after these pauses. The last one repeats. */
+const TOKEN_PAUSES_MS = [500, 1000, 2000, 4000, 8000, 15_000]
+
+/** The number of such tokens at which the status becomes `refused`. A signed-in user's provider gets time to refresh. */
+const TOKEN_FAILURES_MAX = { guest: 1, new: 2, signedIn: 6 }
+
+/** After `reconnect`, views keep their values for this long while the token function has not named the user. */
+const UNKNOWN_USER_MS = 50
+
+export class Session {
+  /** @type {import('./status.js').Status} */
+  status = 'loading'
+  /** The user whose values the views show. @type {string | null} */
+  caller = null
+  /** The reason for the status `refused` or `closed`. @type {ConfluxError | null} */
+  stopped = null
+  listeners = new Listeners()
+  views
+  /** @type {Connection<import('./calls.js').Call>} */
+  #connection
+  #calls
+  #identity
+  #report
+  /** The status and caller that were last reported to listeners. */
+  #announced = { status: this.status, caller: this.caller }
+  /** The token in the last `hello` or renewal. @type {string | null} */
+  #sentToken = null
+  /** The number of tokens that were missing or refused since the last `welcome`. */
+  #tokenFailures = 0
+
+  /** @param {string[]} urls @param {(url: string) => any} createSocket @param {import('./identity.js').Identity} identity @param {(error: unknown) => void} report */
+  constructor(urls, createSocket, identity, report) {
+    const show = () => this.#show()
+    this.#identity = identity
+    this.#report = report
+    this.#connection = new Connection(urls, {
+      createSocket,
+      prepare: () => this.#prepare(),
+      onWelcome: (welcome, isRenewal) => this.#onWelcome(welcome, isRenewal),
+      onReady: show,
+      onUpdate: (update) => this.views.receive(update),
+      onRefusal: (error) => this.#onRefusal(error),
+      onLoss: () => this.#onLoss(),
+      admits: (call) => this.#calls.admits(call),
+    }, false)
+    this.#calls = new Calls(this.#connection, show, report)
+    this.views = new Views(this.#connection, (updates) => this.#apply(updates), show)
+  }
+
+  start() {
+    this.#connection.connect()
+  }
+
+  /** Connects as the user of the next token, who may be a guest. */
+  reconnect() {
+    this.#enter('reconnect')
+    this.#identity.reset(true)
+    this.#identity.refusal = null
+    this.#tokenFailures = 0
+    this.#connection.failures = 0
+    this.#connection.connect()
+    this.#connection.after('user', UNKNOWN_USER_MS, () => {
+      this.#hideUnlessUserIsKnown()
+      this.#show()
+    })
+    this.#show()
+  }
+
+  /** @param {ConfluxError} reason */
+  close(reason) {
+    this.#enter('close')
+    this.stopped = reason
+    this.#connection.disconnect()
+    this.#calls.end(this.#calls.all(), reason, 'the client was closed')
+    this.#show()
+  }
+
+  /** @param {import('./calls.js').Request} request @param {() => void} resolve @param {(error: Error) => void} reject */
+  perform(request, resolve, reject) {
+    this.#identity.prefetch()
+    // The views that were opened before the call must include it when it resolves.
+    this.views.flush()
+    this.#calls.add(this.#identity.user, request, resolve, reject)
+    if (request.predict !== null) this.#show()
+  }
+
+  /** Returns whether the view's snapshot has changed. @param {View} view */
+  refresh(view) {
+    const { status } = this
+    return view.show(this.#calls.predictedValueOf(view), status === 'offline' || status === 'closed', status === 'refused' ? this.stopped : null)
+  }
+
+  /** Changes the status. Every event ends the use of the previous socket. @param {import('./status.js').StatusEvent} event */
+  #enter(event) {
+    this.status = nextStatus(this.status, event)
+    if (this.status !== 'refused' && this.status !== 'closed') this.stopped = null
+    this.views.detach()
+  }
+
+  /** Asks for the token. The result is called only if the attempt to connect is still the current one. */
+  async #prepare() {
+    const identity = this.#identity
+    const { link } = this.#connection
+    const token = await identity.ask().catch((error) => {
+      if (link === this.#connection.link) this.#report(error)
+      throw error
+    })
+    if (link === this.#connection.link) {
+      const { refusal } = identity
+      // A client that has given up tries a refused token again, because the node may have lacked its key.
+      if (refusal?.token === token && (token === null || this.status !== 'refused')) this.#onUnusableToken(refusal.message)
+      else if (identity.isMissing(token)) this.#onUnusableToken(refusal?.message ?? 'the token function returned no token for a signed-in user')
+      else this.#adopt(token)
+    }
+    return () => identity.credentials(token)
+  }
+
+  /** Drops what the user of this token must not get. @param {string | null} token */
+  #adopt(token) {
+    const identity = this.#identity
+    this.#sentToken = token
+    identity.adopt(token)
+    this.#endCalls((call) => !mayOwn(call.user, token))
+    if (identity.confirmed !== null && compare(identity.confirmed.token, token) === 'other') {
+      this.#enter('newUser')
+      this.#forgetUser()
+    } else if (identity.user.caller === null) this.#hide()
+    this.#show()
+  }
+
+  /** @param {{ caller: string, expires: number | null }} welcome @param {boolean} isRenewal */
+  #onWelcome({ caller, expires }, isRenewal) {
+    const identity = this.#identity
+    const isNewUser = identity.confirmed !== null && identity.confirmed.caller !== caller
+    this.#endCalls(({ user }) => user.caller !== null && user.caller !== caller)
+    if (isNewUser) this.#forgetUser()
+    identity.confirm(this.#sentToken, caller)
+    for (const call of this.#calls.all()) call.user = identity.user
+    this.caller = caller
+    this.#tokenFailures = 0
+    if (isNewUser) {
+      this.#restart()
+      return false
+    }
+    if (expires !== null) this.#renewBefore(Date.now() + expires)
+    if (!isRenewal) {
+      this.#enter('welcome')
+      this.views.attach()
+    }
+    return true
+  }
+
+  /** @param {number} expiresAt */
+  #renewBefore(expiresAt) {
+    const { link } = this.#connection
+    const left = expiresAt - Date.now()
+    this.#connection.after('renew', Math.min(Math.max(left - RENEW_AHEAD_MS, left / 2, RENEW_MS_MIN), RENEW_MS_MAX), async () => {
+      const token = await this.#identity.ask().catch((error) => {
+        if (link === this.#connection.link) this.#report(error)
+        return null
+      })
+      if (link !== this.#connection.link) return
+      if (token === null) return this.#renewBefore(expiresAt)
+      this.#sentToken = token
+      this.#connection.send({ type: 'token', token })
+    })
+  }
+
+  /** @param {{ code: string, message: string }} error */
+  #onRefusal({ code, message }) {
+    if (code === 'other_user') {
+      this.#signOut()
+      this.#restart()
+    } else if (code === 'unauthorized') {
+      this.#identity.refusal = { token: this.#sentToken, message }
+      this.#onUnusableToken(message)
+    } else if (code === 'bad_message') {
+      const error = new ConfluxError(`the client is closed, because the node refused a message: ${message}`, 'closed')
+      this.#report(error)
+      this.close(error)
+    } else this.#connection.moveOn({ code, message })
+  }
+
+  /** Asks for a token again after a pause, also once the status is `refused`. @param {string} message */
+  #onUnusableToken(message) {
+    const identity = this.#identity
+    const failures = ++this.#tokenFailures
+    const kind = identity.refusal?.token === null ? 'guest' : identity.confirmed === null ? 'new' : 'signedIn'
+    this.#connection.disconnect()
+    this.#connection.lastFailure = message
+    if (this.status !== 'refused' && (failures >= TOKEN_FAILURES_MAX[kind] || !identity.canChange)) {
+      const error = new ConfluxError(`${message}; call reconnect() after a sign-in or sign-out`, 'unauthorized')
+      this.#report(error)
+      this.#enter('refusal')
+      this.stopped = error
+      this.#signOut(error)
+    } else this.#enter(failures > 1 ? 'outage' : 'loss')
+    this.#hideUnlessUserIsKnown()
+    if (failures === 1 && this.status !== 'refused') this.#connection.connect()
+    else if (identity.canChange) {
+      const pause = TOKEN_PAUSES_MS[Math.min(Math.max(failures - 2, 0), TOKEN_PAUSES_MS.length - 1)]
+      const timer = this.#connection.after('link', pause, () => this.#connection.connect())
+      // A refused client must not keep a program in Node from exiting.
+      if (this.status === 'refused') timer.unref?.()
+    }
+    this.#show()
+  }
+
+  #onLoss() {
+    const { rounds, lastFailure } = this.#connection
+    this.#enter(rounds >= 1 ? 'outage' : 'loss')
+    this.#hideUnlessUserIsKnown()
+    // Once for each outage.
+    if (rounds === 3) this.#report(new ConfluxError(`no node accepts the connection, and the client keeps trying (${lastFailure})`, 'unreachable'))
+    this.#show()
+  }
+
+  /** Replaces a socket whose `hello` had the previous user's page. */
+  #restart() {
+    this.#enter('newUser')
+    this.#connection.connectLater()
+    this.#show()
+  }
+
+  /** Ends all calls, and waits for the next token to name the user. @param {ConfluxError} [reason] */
+  #signOut(reason) {
+    this.#endCalls(() => true, reason)
+    this.#forgetUser()
+    this.#identity.reset(this.#identity.user.mayBeGuest)
+  }
+
+  /** Drops everything that a node has confirmed for the user. */
+  #forgetUser() {
+    this.#endCalls(({ number }) => number > 0)
+    this.#hide()
+    this.#identity.confirmed = null
+    this.#connection.newPage()
+  }
+
+  #hideUnlessUserIsKnown() {
+    if (this.#identity.user.token === undefined) this.#hide()
+  }
+
+  /** Stops showing a user who may have left. Their calls stay. */
+  #hide() {
+    this.caller = null
+    this.views.clear()
+  }
+
+  /** @param {(call: import('./calls.js').Call) => boolean} isEnded @param {ConfluxError} [reason] the error of the calls that were not sent */
+  #endCalls(isEnded, reason) {
+    const calls = this.#calls.all().filter(isEnded)
+    if (calls.length === 0) return
+    this.#calls.end(calls, reason ?? new ConfluxError('the call was not sent, because the user may have changed', 'never_proposed'), 'the user was signed out')
+  }
+
+  /** @param {import('./views.js').Update[]} updates */
+  #apply(updates) {
+    /** Predictions can change any view. @type {View[] | undefined} */
+    const received = this.#calls.isPredicting ? undefined : []
+    for (const update of updates) {
+      for (const item of update.views ?? []) {
+        const view = this.views.withId(item.id)
+        if (view === undefined) continue
+        view.receive(item)
+        received?.push(view)
+      }
+      this.#calls.receive(update)
+    }
+    this.#connection.sendCalls()
+    this.#show(received)
+  }
+
+  /** Brings the views up to date, and only then runs the listeners. @param {Iterable<View>} [views] those that may have changed */
+  #show(views = this.views.all()) {
+    const { status, caller } = this
+    const changed = []
+    for (const view of views) if (this.refresh(view)) changed.push(view)
+    if (this.#announced.status !== status || this.#announced.caller !== caller) {
+      this.#announced = { status, caller }
+      this.listeners.notify(this.#report)
+    }
+    for (const view of changed) view.listeners.notify(this.#report)
+  }
+}

@@ -1,0 +1,80 @@
+// One view's value and status.
+import { bytesOf } from '../connection.js'
+import { adopted, patched, reusing } from '../patch.js'
+import { refusalOf } from './errors.js'
+import { Listeners } from './listeners.js'
+
+/** @typedef {import('./errors.js').ConfluxError} ConfluxError */
+
+/** @typedef {Readonly<{ value: any, status: 'loading' | 'ready' | 'offline' | 'refused', error: ConfluxError | null }>} Snapshot */
+
+/** @param {string | undefined} room @param {string} name @param {any[]} args */
+export const keyOf = (room, name, args) => JSON.stringify([room, name, args])
+
+/** An open view. All handles with the same name and arguments share it. */
+export class View {
+  /** The node's value, without predictions. @type {any} */
+  committed = undefined
+  /** @type {ConfluxError | null} */
+  error = null
+  /** Whether the current socket has delivered this view. */
+  isLive = false
+  /** Whether `error` says that the view exceeds a limit of the node. */
+  isExcess = false
+  /** The number of open handles. */
+  handles = 0
+  listeners = new Listeners()
+  /** The displayed value, including predictions. @type {any} */
+  value = undefined
+  /** @type {Snapshot['status']} */
+  status = 'loading'
+  /** @type {ConfluxError | null} */
+  shownError = null
+  /** @type {Snapshot | null} */
+  #snapshot = null
+  #wasPredicted = false
+
+  /** @param {number} id @param {string | undefined} room @param {string} name @param {any[]} args */
+  constructor(id, room, name, args) {
+    this.id = id
+    this.room = room
+    this.key = keyOf(room, name, args)
+    this.bytes = bytesOf(JSON.stringify(args))
+    this.name = name
+    this.args = args
+  }
+
+  /** The same object until `show` changes anything. */
+  get snapshot() {
+    return this.#snapshot ??= Object.freeze({ value: this.value, status: this.status, error: this.shownError })
+  }
+
+  /** Applies an item of an update. @param {{ value?: any, patch?: any[], error?: any }} item */
+  receive({ value, patch, error }) {
+    if (error) this.committed = undefined
+    else this.committed = patch ? patched(this.committed, patch) : adopted(this.committed, value)
+    this.error = error ? refusalOf(`the view ${this.name}`, error.code, error) : null
+    this.isLive = true
+  }
+
+  /**
+   * Updates the displayed value, status and error, and returns whether any has changed.
+   *
+   * @param {any} value with predictions @param {boolean} isOffline @param {ConfluxError | null} refusal the reason that the user is refused
+   */
+  show(value, isOffline, refusal) {
+    const error = refusal ?? this.error
+    const isPredicted = value !== this.committed
+    // Reusing the shown parts spares a render when a prediction comes true.
+    if (isPredicted || this.#wasPredicted) value = reusing(this.value, value)
+    if (!isPredicted) this.committed = value
+    this.#wasPredicted = isPredicted
+    const status = error ? 'refused' : this.isLive ? 'ready' : isOffline || value !== undefined ? 'offline' : 'loading'
+    if (value === this.value && status === this.status && error === this.shownError) return false
+    this.value = value
+    this.status = status
+    this.shownError = error
+    this.#snapshot = null
+    return true
+  }
+}

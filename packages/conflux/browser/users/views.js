@@ -1,0 +1,205 @@
+// The open views of a page, and the messages that make the node open the same ones.
+import { frozen } from '../patch.js'
+import { sizeError } from './checks.js'
+import { invalid } from './errors.js'
+import { View, keyOf } from './view.js'
+
+/** @typedef {{ views?: any[], answers?: any[], last?: number }} Update */
+
+/**
+ * A node delays all messages of a user who sends more than 100 a second, after a burst of 200. Views use about half of
+ * that. While they have no credit, changes wait, and a view that closes meanwhile costs nothing.
+ */
+const CREDIT_MAX = 100
+const REFILL_MS = 100
+const REFILL = 5
+
+export class Views {
+  #connection
+  #onUpdates
+  #onChange
+  /** Ids are not reused, so a late item for a closed view is ignored. */
+  #lastId = 0
+  /** @type {Map<string, View>} */
+  #byKey = new Map()
+  /** Whether a socket carries views. */
+  #isLive = false
+  /** The views that the socket has opened, by id. @type {Map<number, View>} */
+  #sent = new Map()
+  /** The total size of their arguments. */
+  #sentBytes = 0
+  /** The views that wait for credit, or for others to close. @type {Set<View>} */
+  #unsent = new Set()
+  /** The ids for which `close` is yet to be sent. @type {number[]} */
+  #closed = []
+  /** The number of messages that may be sent now. Changes are sent together, so it can be negative. */
+  #credit = CREDIT_MAX
+  /**
+   * After a reconnect: the ids of the views that still show a value from an earlier socket, and the updates that wait for
+   * them, so that all views change together.
+   *
+   * @type {{ stale: Set<number>, updates: Update[] } | null}
+   */
+  #held = null
+
+  /**
+   * @param {import('../connection.js').Connection<any>} connection
+   * @param {(updates: Update[]) => void} onUpdates applies updates
+   * @param {() => void} onChange is called in a later microtask if a view has entered or left the node's limits
+   */
+  constructor(connection, onUpdates, onChange) {
+    this.#connection = connection
+    this.#onUpdates = onUpdates
+    this.#onChange = onChange
+  }
+
+  all() {
+    return this.#byKey.values()
+  }
+
+  /** @param {string | undefined} room @param {string} name @param {any[]} args */
+  find(room, name, args) {
+    return this.#byKey.get(keyOf(room, name, args))
+  }
+
+  /** Returns the view for an item of an update, unless it has closed. @param {number} id */
+  withId(id) {
+    return this.#sent.get(id)
+  }
+
+  /** Adds a handle to a view, which is opened if it has none. @param {string | undefined} room @param {string} name @param {any[]} args */
+  acquire(room, name, args) {
+    let view = this.find(room, name, args)
+    if (view === undefined) {
+      view = new View(++this.#lastId, room, name, frozen(args))
+      if (this.#excessOf(view) !== null) this.#removeUnused()
+      this.#byKey.set(view.key, view)
+      this.#unsent.add(view)
+    }
+    view.handles += 1
+    this.#sendWithCredit()
+    return view
+  }
+
+  /** @param {View} view */
+  release(view) {
+    view.handles -= 1
+    // A view that is opened again in the same task keeps its value. React does that when it replaces a component.
+    queueMicrotask(() => {
+      if (view.handles === 0 && this.#byKey.get(view.key) === view) this.#remove(view)
+      this.#sendWithCredit()
+      this.#releaseUpdates()
+    })
+  }
+
+  /** Opens all views on a new socket. */
+  attach() {
+    this.#isLive = true
+    this.#credit = CREDIT_MAX
+    this.#unsent = new Set(this.all())
+    this.flush()
+    const stale = [...this.#sent.values()].filter(({ committed }) => committed !== undefined).map(({ id }) => id)
+    this.#held = stale.length > 0 ? { stale: new Set(stale), updates: [] } : null
+  }
+
+  /** Forgets the socket. The views keep their values. */
+  detach() {
+    for (const view of this.all()) view.isLive = false
+    this.#isLive = false
+    this.#sent.clear()
+    this.#sentBytes = 0
+    this.#closed = []
+    this.#held = null
+  }
+
+  /** Drops everything that a node has sent. */
+  clear() {
+    for (const view of this.all()) Object.assign(view, { committed: undefined, error: null, isExcess: false })
+  }
+
+  /** @param {Update} update */
+  receive(update) {
+    if (this.#held === null) return this.#onUpdates([update])
+    this.#held.updates.push(update)
+    for (const { id } of update.views ?? []) this.#held.stale.delete(id)
+    this.#releaseUpdates()
+  }
+
+  /** Sends all changes now, even without credit. */
+  flush() {
+    if (!this.#isLive || this.#closed.length + this.#unsent.size === 0) return
+    for (const id of this.#closed.splice(0)) this.#send({ type: 'close', id })
+    let hasChanged = false
+    for (const view of this.#unsent) {
+      if (view.handles === 0) continue
+      const excess = this.#excessOf(view)
+      if (view.isExcess !== (excess !== null)) {
+        Object.assign(view, { committed: undefined, error: excess?.() ?? null, isExcess: excess !== null })
+        hasChanged = true
+      }
+      if (excess === null) this.#open(view)
+    }
+    if (hasChanged) queueMicrotask(this.#onChange)
+  }
+
+  #sendWithCredit() {
+    if (this.#credit > 0) this.flush()
+  }
+
+  /** @param {View} view */
+  #open(view) {
+    const { id, room, name, args } = view
+    this.#unsent.delete(view)
+    this.#sent.set(id, view)
+    this.#sentBytes += view.bytes
+    this.#send({ type: 'view', id, room, name, args })
+  }
+
+  /** @param {object} message */
+  #send(message) {
+    if (this.#credit === CREDIT_MAX) this.#refillLater()
+    this.#credit = Math.max(this.#credit - 1, -CREDIT_MAX)
+    this.#connection.send(message)
+  }
+
+  #refillLater() {
+    this.#connection.after('views', REFILL_MS, () => {
+      this.#credit = Math.min(this.#credit + REFILL, CREDIT_MAX)
+      if (this.#credit < CREDIT_MAX) this.#refillLater()
+      this.#sendWithCredit()
+    })
+  }
+
+  #removeUnused() {
+    for (const view of this.all()) if (view.handles === 0) this.#remove(view)
+  }
+
+  /** @param {View} view */
+  #remove(view) {
+    this.#byKey.delete(view.key)
+    this.#unsent.delete(view)
+    this.#held?.stale.delete(view.id)
+    if (!this.#sent.delete(view.id)) return
+    this.#sentBytes -= view.bytes
+    this.#closed.push(view.id)
+  }
+
+  #releaseUpdates() {
+    if (this.#held === null || this.#held.stale.size > 0) return
+    const { updates } = this.#held
+    this.#held = null
+    this.#onUpdates(updates)
+  }
+
+  /** If the node would not accept a view beside the open ones, returns a function that creates the error. @param {View} view */
+  #excessOf({ name, key, bytes }) {
+    const { views, argumentBytes, messageBytes } = this.#connection.limits
+    const total = this.#sentBytes + bytes
+    if (this.#sent.size >= views) return () => invalid(`the view ${name} cannot be opened: ${views} views are open; close one, or combine some`)
+    if (total > argumentBytes) {
+      return () => invalid(`the view ${name} cannot be opened: the arguments of all open views would have ${total} bytes; the limit is ${argumentBytes}`)
+    }
+    const error = sizeError(name, key, messageBytes)
+    return error && (() => error)
+  }
+}

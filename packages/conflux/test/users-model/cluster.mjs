@@ -1,0 +1,164 @@
+// A plain model of a cluster's users' ports, as `docs/reference/users-socket.md` describes them, and of the links to them.
+
+export const VIEWS_MAX = 6
+const REQUEST_ID_MS = 300_000
+
+export class Cluster {
+  /** The ids of the calls that took effect, in order. */
+  log = []
+  /** The hosts that refuse connections. */
+  down = new Set()
+  /** The delay of new messages, in milliseconds. */
+  latency = 5
+  sockets = new Set()
+  /** The numbers of the calls that took effect, by user and page. */
+  pages = new Map()
+
+  /** `observer` has `userOf(token)`, and gets `hello`, `otherUser`, `performed`, `tooOld` and `violation`. */
+  constructor(clock, observer) {
+    Object.assign(this, { clock, observer })
+    this.WebSocket = Socket.bind(null, this)
+  }
+
+  stop(host) {
+    this.down.add(host)
+    for (const socket of this.sockets) if (socket.host === host) socket.end()
+  }
+}
+
+/** The page's end has the members of a WebSocket. The others are the node's. */
+class Socket extends EventTarget {
+  readyState = 0
+  /** Whether the link loses everything, without an error at either end. */
+  isHalfOpen = false
+  #cluster
+  #clock
+  /** The arrival of the last message in each direction. */
+  #last = { up: 0, down: 0 }
+  /** The events on their way to the page, each with the `readyState` that it sets. */
+  #inbox = []
+  #isEnded = false
+  #user = null
+  #performed
+  #views = new Set()
+  #heardAt = 0
+
+  constructor(cluster, url) {
+    super()
+    this.host = new URL(url).host
+    this.#cluster = cluster
+    this.#clock = cluster.clock
+    cluster.sockets.add(this)
+    this.#toNode(() => {
+      if (cluster.down.has(this.host)) return this.end()
+      this.#toPage(new Event('open'), 1)
+    })
+  }
+
+  send(text) {
+    const message = JSON.parse(text)
+    if (message.type === 'hello') this.#cluster.observer.hello(message)
+    this.#toNode(() => this.#handle(message))
+  }
+
+  close() {
+    this.readyState = 3
+    this.#toNode(() => this.end())
+  }
+
+  end(code) {
+    if (code) this.#say({ type: 'error', code, message: code })
+    if (!this.#isEnded) this.#toPage(new Event('close'), 3)
+    this.#isEnded = true
+    this.#cluster.sockets.delete(this)
+  }
+
+  #arrival(direction) {
+    return this.#last[direction] = Math.max(this.#last[direction], this.#clock.now + this.#cluster.latency)
+  }
+
+  #toNode(run) {
+    if (!this.isHalfOpen) this.#clock.at(this.#arrival('up'), () => this.#isEnded || run())
+  }
+
+  #toPage(event, readyState) {
+    if (this.isHalfOpen) return
+    this.#inbox.push([event, readyState])
+    this.#clock.deliver(this.#arrival('down'), () => {
+      const [next, state] = this.#inbox.shift()
+      if (this.readyState === 3) return
+      this.readyState = state
+      if (next.data?.includes('other_user')) this.#cluster.observer.otherUser()
+      this.dispatchEvent(next)
+    })
+  }
+
+  #say(message) {
+    this.#toPage(Object.assign(new Event('message'), { data: JSON.stringify(message) }), 1)
+  }
+
+  #handle(message) {
+    const { observer } = this.#cluster
+    this.#heardAt = this.#clock.now
+    if (message.type === 'hello' || message.type === 'token') return this.#signIn(message)
+    if (this.#user === null) return observer.violation(`${message.type} was sent before the welcome`)
+    if (message.type === 'call') return this.#call(message)
+    if (message.type === 'close') return this.#views.delete(message.id)
+    if (message.type !== 'view') return
+    if (this.#views.has(message.id) || this.#views.size >= VIEWS_MAX) observer.violation(`the view ${message.id} is one too many`)
+    this.#views.add(message.id)
+    this.#update()
+  }
+
+  #signIn({ type, token, page }) {
+    const { now } = this.#clock
+    const user = token === undefined ? { caller: 'guest', expiresAt: Infinity } : this.#cluster.observer.userOf(token)
+    if (user.expiresAt <= now) return this.end('unauthorized')
+    if (type === 'token' && user.caller !== this.#user.caller) return this.end('other_user')
+    this.#user = user
+    const limits = { views: VIEWS_MAX, messageBytes: 65_536, argumentBytes: 65_536 }
+    this.#say({ type: 'welcome', caller: user.caller, time: String(now), expires: token === undefined ? null : user.expiresAt - now, limits })
+    if (type === 'token') return
+    const { pages } = this.#cluster
+    const key = `${user.caller} ${page}`
+    this.#performed = pages.get(key) ?? { numbers: new Set(), last: 0 }
+    pages.set(key, this.#performed)
+    this.#tick()
+  }
+
+  #tick() {
+    this.#clock.at(this.#clock.now + 5000, () => {
+      const { now } = this.#clock
+      if (this.#isEnded) return
+      if (this.#user.expiresAt <= now) return this.end('expired')
+      if (now - this.#heardAt > 30_000) return this.end('timeout')
+      this.#say({ type: 'ping', time: String(now) })
+      this.#update()
+      this.#tick()
+    })
+  }
+
+  #call({ number, oldest, since, args: [id] }) {
+    const { observer, log } = this.#cluster
+    const performed = this.#performed
+    let outcome = 'done'
+    if (performed.numbers.has(number)) outcome = 'done'
+    else if (number < performed.last) outcome = 'unknown'
+    else if (number > Math.max(performed.last + 1, oldest)) outcome = 'retry'
+    else if (this.#clock.now - Number(since) > REQUEST_ID_MS) {
+      outcome = 'unknown'
+      observer.tooOld(id)
+    } else {
+      performed.numbers.add(number)
+      performed.last = number
+      observer.performed(id, this.#user.caller)
+      log.push(id)
+    }
+    this.#update([{ number, outcome }])
+  }
+
+  #update(answers) {
+    const value = { user: this.#user.caller, at: this.#clock.now, calls: this.#cluster.log.length }
+    this.#say({ type: 'update', views: [...this.#views].map((id) => ({ id, value })), answers })
+  }
+}
