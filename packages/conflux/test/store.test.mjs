@@ -262,6 +262,7 @@ test('calls take effect in the order shown, although the first try of each is lo
   const { store, shown } = await recording(address)
   await Promise.all([...'abc'].map((word) => store.perform('append', [word])))
   await store.close()
+  await seen(other, (state) => state.length >= 3)
   assert.deepEqual([other.getState().join(''), shown], ['abc', ['a', 'ab', 'abc']])
 })
 
@@ -385,6 +386,8 @@ test('pipelined calls show once and in order across a lost socket', async (t) =>
   const letters = [...'abcdefghijklmnopqrst']
   assert.deepEqual(await Promise.all(letters.map((letter) => store.perform('append', [letter]))), letters)
   await store.close()
+  // The node's own state can lag behind its answers to other clients.
+  await seen(other, (state) => state.length >= letters.length)
   assert.deepEqual([other.getState(), shown.length, shown.at(-1), sockets.length, fetched.callCount()], [letters, 20, letters.join(''), 2, 0])
 })
 
@@ -402,6 +405,7 @@ test('the request id of an unknown call on the socket works everywhere', async (
   const { store: reloaded } = await recording(address)
   assert.equal(await reloaded.perform('append', ['a'], { requestId }), 'a')
   await reloaded.close()
+  await seen(other, (state) => state.length >= 18)
   assert.equal(other.getState().join(''), `a${'b'.repeat(17)}`)
 })
 
@@ -410,6 +414,7 @@ test('after `unsupported`, HTTP decides the open calls before later ones', async
   const outcomes = [...'ab'].map((word) => store.perform('append', [word]).catch(({ code }) => code))
   sockets[0].emit('message', JSON.stringify({ type: 'error', code: 'unsupported', message: '' }), false)
   await store.perform('append', ['c'])
+  await seen(other, (state) => state.length >= 3)
   assert.deepEqual([await Promise.all(outcomes), other.getState(), store.getState()], [[...'ab'], [...'abc'], [...'abc']])
 })
 
