@@ -71,6 +71,8 @@ export class Connection {
   queued = new Set()
   /** The calls that were sent, in the order of their numbers. @type {Map<number, Call>} */
   sent = new Map()
+  /** Whether new timers let a program in Node exit. */
+  isBackground = false
   #urls
   #owner
   /** The number of attempts in a row that get only `OPEN_MS`. */
@@ -157,7 +159,7 @@ export class Connection {
       run()
     }, ms)
     this.#timers.set(name, timer)
-    return timer
+    if (this.isBackground) timer.unref?.()
   }
 
   /** @param {object | string} message an object, or its JSON */

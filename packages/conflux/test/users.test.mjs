@@ -400,6 +400,40 @@ for (const [name, first, second, expected] of [
   })
 }
 
+test('a call ends unsent if its token resolves after reconnect', async (t) => {
+  let stored = jwt('anna')
+  const { client, accept } = scripted(t, { token: () => settle().then(() => stored) })
+  const outcome = outcomeOf(client.perform('add'))
+  stored = jwt('bob')
+  client.reconnect()
+  assert.deepEqual([(await accept({ caller: 'bob' })).sent, await outcome], [[], 'never_proposed'])
+})
+
+test('an opaque token that a retry has read does not inherit the caller', async (t) => {
+  let stored = 'one'
+  const { client, accept, nextSocket } = scripted(t, { token: () => stored })
+  const view = client.view('list')
+  const socket = await accept()
+  socket.update({ views: [{ id: 1, value: ['secret'] }] })
+  stored = 'other'
+  socket.close()
+  await nextSocket()
+  client.reconnect()
+  await nextSocket()
+  assert.deepEqual([client.caller, view.get()], [null, undefined])
+})
+
+test("a renewal with another user's JWT drops the views without the node", async (t) => {
+  let stored = jwt('anna')
+  const { client, accept, pass } = scripted(t, { token: () => stored })
+  const view = client.view('list')
+  const socket = await accept({ expires: 1000 })
+  socket.update({ views: [{ id: 1, value: ['secret'] }] })
+  stored = jwt('bob')
+  await pass(socket, 1)
+  assert.deepEqual([client.caller, view.get()], [null, undefined])
+})
+
 test('reconnect as the same user keeps the views while no node answers', async (t) => {
   let asked = 0
   const { client, accept, nextSocket } = scripted(t, { token: () => jwt('anna', ++asked) })

@@ -74,7 +74,9 @@ export class Identity {
 
   /** Records a `welcome`. @param {string | null} token @param {string} caller */
   confirm(token, caller) {
-    this.confirmed = this.user = { ...this.user, token, caller }
+    this.user = { ...this.user, token, caller }
+    // A copy, because `adopt` gives the user tokens that no node has seen.
+    this.confirmed = { ...this.user }
     this.refusal = null
   }
 
@@ -95,8 +97,11 @@ export class Identity {
     const { refusal } = this
     // An application may pass its provider's function, which must not get an argument needlessly.
     const args = refusal === null || refusal.token === null ? [] : [{ token: refusal.token, message: refusal.message }]
-    const token = checkedToken(await (typeof this.#token === 'function' ? this.#token(...args) : this.#token) ?? null)
-    if (user.token === undefined && (token !== null || user.mayBeGuest)) setToken(user, token)
+    const result = typeof this.#token === 'function' ? this.#token(...args) : this.#token
+    const isLate = typeof result === 'object' && result !== null
+    const token = checkedToken((isLate ? await result : result) ?? null)
+    // A promise that resolves after `reset` may have the next user's token.
+    if (user === this.user && user.token === undefined && (token !== null || user.mayBeGuest)) setToken(user, token)
     return token
   }
 }

@@ -85,6 +85,7 @@ export class Session {
 
   /** @param {ConfluxError} reason */
   close(reason) {
+    if (this.status === 'refused') for (const view of this.views.all()) view.error = this.stopped
     this.#enter('close')
     this.stopped = reason
     this.#connection.disconnect()
@@ -95,6 +96,8 @@ export class Session {
   /** @param {import('./calls.js').Request} request @param {() => void} resolve @param {(error: Error) => void} reject */
   perform(request, resolve, reject) {
     this.#identity.prefetch()
+    // The token function may have closed the client.
+    if (this.stopped !== null) return reject(this.stopped)
     // The views that were opened before the call must include it when it resolves.
     this.views.flush()
     this.#calls.add(this.#identity.user, request, resolve, reject)
@@ -111,6 +114,7 @@ export class Session {
   #enter(event) {
     this.status = nextStatus(this.status, event)
     if (this.status !== 'refused' && this.status !== 'closed') this.stopped = null
+    this.#connection.isBackground = this.status === 'refused'
     this.views.detach()
   }
 
@@ -136,6 +140,7 @@ export class Session {
   #adopt(token) {
     const identity = this.#identity
     this.#sentToken = token
+    if (identity.refusal === null && this.status !== 'refused') this.#tokenFailures = 0
     identity.adopt(token)
     this.#endCalls((call) => !mayOwn(call.user, token))
     if (identity.confirmed !== null && compare(identity.confirmed.token, token) === 'other') {
@@ -178,6 +183,7 @@ export class Session {
       })
       if (link !== this.#connection.link) return
       if (token === null) return this.#renewBefore(expiresAt)
+      if (compare(this.#sentToken, token) === 'other') return this.#onOtherUser()
       this.#sentToken = token
       this.#connection.send({ type: 'token', token })
     })
@@ -185,10 +191,8 @@ export class Session {
 
   /** @param {{ code: string, message: string }} error */
   #onRefusal({ code, message }) {
-    if (code === 'other_user') {
-      this.#signOut()
-      this.#restart()
-    } else if (code === 'unauthorized') {
+    if (code === 'other_user') this.#onOtherUser()
+    else if (code === 'unauthorized') {
       this.#identity.refusal = { token: this.#sentToken, message }
       this.#onUnusableToken(message)
     } else if (code === 'bad_message') {
@@ -196,6 +200,11 @@ export class Session {
       this.#report(error)
       this.close(error)
     } else this.#connection.moveOn({ code, message })
+  }
+
+  #onOtherUser() {
+    this.#signOut()
+    this.#restart()
   }
 
   /** Asks for a token again after a pause, also once the status is `refused`. @param {string} message */
@@ -216,9 +225,7 @@ export class Session {
     if (failures === 1 && this.status !== 'refused') this.#connection.connect()
     else if (identity.canChange) {
       const pause = TOKEN_PAUSES_MS[Math.min(Math.max(failures - 2, 0), TOKEN_PAUSES_MS.length - 1)]
-      const timer = this.#connection.after('link', pause, () => this.#connection.connect())
-      // A refused client must not keep a program in Node from exiting.
-      if (this.status === 'refused') timer.unref?.()
+      this.#connection.after('link', pause, () => this.#connection.connect())
     }
     this.#show()
   }

@@ -90,6 +90,10 @@ class Page {
     },
     'reconnect as the same user': () => this.reconnect(),
     'sign in from another tab': () => (this.provider.account = this.pick(['anna', 'ben'])),
+    'sign in from another tab, and wait for a renewal': async () => {
+      this.EVENTS['sign in from another tab']()
+      await this.pass(15_000)
+    },
     'break the provider': () => (this.provider.fault = this.pick(FAULTS)),
     'repair the provider': () => (this.provider.fault = null),
     'stop a node': () => this.cluster.stop(this.pick(HOSTS)),
@@ -148,7 +152,7 @@ class Page {
     const { epoch, client, provider } = this
     const id = this.calls.length
     // A call may run as the user who is signed in, or as the one whom the page believes to be.
-    const isShown = client.caller !== null && epoch.first !== null
+    const isShown = epoch.first !== null && epoch.users.has(client.caller)
     const users = new Set([provider.account ?? 'guest', ...(isShown ? [client.caller] : epoch.users)])
     const call = { users, epoch: epoch.first === null ? epoch : null, madeAt: this.clock.now }
     this.calls.push(call)
