@@ -11,8 +11,12 @@ use super::process::Process;
 const END_PATIENCE: Duration = Duration::from_secs(60);
 
 /// The scripts and the modules that they import: each folder of the repository, and its place in a run's directory.
-const FOLDERS: [(&str, &str); 3] =
-    [("crates/http", ""), ("xtask/src/chaos", ""), ("xtask/src/chaos/players", "players")];
+const FOLDERS: [(&str, &str); 4] = [
+    ("packages/conflux/browser", ""),
+    ("packages/conflux/browser/users", "users"),
+    ("xtask/src/chaos", ""),
+    ("xtask/src/chaos/players", "players"),
+];
 
 /// Copies the scripts and their modules to the directory of a run.
 pub(super) fn install(root: &Path, directory: &Path) -> Result<(), String> {
