@@ -68,7 +68,8 @@ export async function conform({ source, name = 'app.mjs', calls, describe = JSON
       }
       steps.push(reference)
     }
-    await Promise.all(subjects.map((subject) => subject.finish?.()))
+    // All must end before the directory is removed, because they reopen nodes in it.
+    for (const { reason } of await Promise.allSettled(subjects.map(async (subject) => subject.finish?.()))) if (reason) throw reason
     return steps
   } finally {
     await Promise.all(opened.map(({ value }) => value?.close()))
