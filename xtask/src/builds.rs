@@ -8,16 +8,23 @@ use crate::steps::{Failure, run};
 
 /// Reduced feature sets. A build of the workspace unifies features, so it cannot see these break.
 const FEATURES: [&str; 6] = [
-    "-p conflux --no-default-features --all-targets",
+    "-p conflux --no-default-features",
     "-p conflux --no-default-features --features redis,tcp,websocket",
     "-p conflux-cli --no-default-features --lib",
-    "-p conflux-commands --all-targets",
+    "-p conflux-commands",
     "-p conflux-commands --features bench,sim",
     "-p conflux-commands --features redis,scripts",
 ];
 
+/// Lints the libraries with each reduced feature set.
 pub(crate) fn feature_sets(root: &Path) -> Result<(), Failure> {
     FEATURES.iter().try_for_each(|features| run(root, &format!("cargo clippy {features} -- -D warnings"), &[]))
+}
+
+/// Lints the tests of the crates that can be built without any feature.
+pub(crate) fn tests_without_features(root: &Path) -> Result<(), Failure> {
+    let line = |package| format!("cargo clippy -p {package} --no-default-features --all-targets -- -D warnings");
+    ["conflux", "conflux-commands"].into_iter().try_for_each(|package| run(root, &line(package), &[]))
 }
 
 /// Lints `bench/`. The drivers of hiqlite have most of its dependencies, among them two large C libraries.

@@ -36,15 +36,15 @@ pub(crate) fn check(root: &Path, keep_going: bool) -> bool {
     // These tests can use all processors until the end, so they have the lowest priority.
     let (mut simulation, mut lints) = (None, None);
     steps.step("simulation: start", |root| {
-        let line = "cargo nextest run --workspace --profile simulation";
-        simulation = Some(Background::start(root, "simulation", 19, line)?);
+        let line = format!("cargo nextest run {WORKSPACE} --profile simulation");
+        simulation = Some(Background::start(root, "simulation", 19, &line)?);
         Ok(())
     });
     steps.step("examples", |root| examples::all(root, Compare::Check));
     steps.cargo("tests in documentation", "cargo test --doc --workspace", &[]);
     steps.cargo(
         "tests with servers, and slow ones",
-        "cargo nextest run --workspace --profile check --test-threads 3",
+        &format!("cargo nextest run {WORKSPACE} --profile check --test-threads 3"),
         &[],
     );
     steps.step("recipes for production", production::check);
@@ -115,7 +115,7 @@ fn tests(root: &Path) -> Result<(), Failure> {
     let from = commit_number(root).unwrap_or_default();
     // Most tests wait more than they compute.
     let threads = 2 * std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    let line = format!("cargo nextest run --workspace --tests --test-threads {threads}");
+    let line = format!("cargo nextest run {WORKSPACE} --tests --test-threads {threads}");
     run(root, &line, &[("SIM_SEEDS", &format!("{from}..{}", from + SEEDS))])
 }
 
@@ -129,7 +129,10 @@ fn commit_number(root: &Path) -> Option<u64> {
 const UNIT_TESTS: &str = "cargo nextest run --workspace --lib -E !(package(conflux-sim)|package(conflux-model))";
 
 /// Builds the programs together with the tests, so that all steps share one build.
-pub(crate) const BUILD: &str = "cargo build --workspace --lib --bins --examples --tests";
+pub(crate) const BUILD: &str = "cargo build --workspace --exclude conflux-model --lib --bins --examples --tests";
+
+/// Selects the packages of [`BUILD`]. Only `soak` runs the model's tests, which are slow to compile and to run.
+pub(crate) const WORKSPACE: &str = "--workspace --exclude conflux-model";
 
 fn lint(root: &Path) -> Result<(), Failure> {
     for (component, arguments) in [("rustfmt", ["fmt", "--version"]), ("clippy", ["clippy", "--version"])] {

@@ -76,12 +76,12 @@ pub(crate) fn check(root: &Path) -> Result<(), Failure> {
         for project in ["quick", "template"] {
             test_project(&package.join("tools").join(project), elsewhere, file)?;
         }
-        installed(root, elsewhere, file)?;
-        installed_in_parts(elsewhere, file)
+        installed(root, elsewhere, file)
     })
 }
 
-/// Runs the slow tests of the package: generated programs from `first_seed` on, and tools that take long to build.
+/// Runs the slow tests of the package: generated programs from `first_seed` on, tools that take long to build, and the
+/// packages for a registry.
 pub(crate) fn soak(root: &Path, first_seed: u32) -> Result<(), Failure> {
     let package = root.join(PACKAGE);
     place_built(root, "debug")?;
@@ -93,7 +93,10 @@ pub(crate) fn soak(root: &Path, first_seed: u32) -> Result<(), Failure> {
     )?;
     let seeds = format!("{first_seed}..{}", u64::from(first_seed) + 1000);
     run(&package, "node --test --test-name-pattern=generated test/users-model.test.mjs", &[("USERS_SEEDS", &seeds)])?;
-    with_package(root, |elsewhere, file| test_project(&package.join("tools/slow"), elsewhere, file))
+    with_package(root, |elsewhere, file| {
+        test_project(&package.join("tools/slow"), elsewhere, file)?;
+        installed_in_parts(elsewhere, file)
+    })
 }
 
 /// Calls `check` with a temporary directory and the package's file in it.

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::SystemTime;
 
+use crate::checks::WORKSPACE;
 use crate::steps::{Failure, Steps, run};
 use crate::{builds, checks, npm, tools};
 
@@ -17,11 +18,12 @@ pub(crate) struct Options {
 /// A name for `--only`, and the work.
 type Part = (&'static str, fn(&Path, &Options) -> Result<(), Failure>);
 
-const PARTS: [Part; 10] = [
-    ("bench", |root, _| builds::bench(root, true)),
+const PARTS: [Part; 11] = [
+    ("bench", |root, _| builds::bench(root, true).and_then(|()| builds::tests_without_features(root))),
     ("simulation", simulation),
     ("seeds", |root, options| new_seeds(root, options, "seeds")),
     ("user-seeds", |root, options| new_seeds(root, options, "users")),
+    ("disks", disks),
     ("deploys", deploys),
     ("scripts", scripts),
     ("npm", package),
@@ -36,13 +38,14 @@ const MINUTES_MAX: f64 = 525_600.0;
 pub(crate) const HELP: &str = "\
 Runs everything that is too slow for CI, as before a release. All parts run, even if one fails:
 
-  bench          the lints of bench/ with hiqlite, which `check` leaves out
-  simulation     the slow tests of the simulation, optimized, and the exhaustive search of the model
+  bench          the lints that `check` leaves out: bench/ with hiqlite, and tests without features
+  simulation     the slow tests of the simulation, optimized, and the tests of the model
   seeds          new seeds. One that breaks a promise is reported at once, and the next one runs
   user-seeds     the same with users, rooms and effects
+  disks          a fault at every operation and every byte of the files, of which `check` tries a fifth
   deploys        reboots, deploys and restores in many orders
   scripts        many seeds for the trees and drafts of scripts, and reserved keys with more features of serde_json
-  npm            the slow tests of the npm package
+  npm            the slow tests of the npm package, and its split into packages for a registry
   applications   chaos with the real applications, whose collections grow into the thousands
   networks       chaos with each network condition and channel
   releases       chaos with the releases before the last one, which are built from the git history
@@ -120,14 +123,19 @@ fn new_seeds(root: &Path, options: &Options, module: &str) -> Result<(), Failure
     run(root, &line, &[("SIM_SEEDS", &seeds), ("SIM_MINUTES", &minutes)])
 }
 
+fn disks(root: &Path, _: &Options) -> Result<(), Failure> {
+    run(root, &format!("cargo test {WORKSPACE} --lib disk::tests::"), &[("DISK_STEP", "1")])
+}
+
 fn deploys(root: &Path, _: &Options) -> Result<(), Failure> {
-    run(root, "cargo test --workspace --test it reboots_deploys_commands_and_restores", &[("DEPLOY_SEEDS", "60")])
+    let line = format!("cargo test {WORKSPACE} --test it reboots_deploys_commands_and_restores");
+    run(root, &line, &[("DEPLOY_SEEDS", "60")])
 }
 
 fn scripts(root: &Path, Options { from, .. }: &Options) -> Result<(), Failure> {
     let seeds = format!("{from}..{}", from + 20);
-    let line = "cargo test --workspace --lib --test it -- tree::tests operations::";
-    run(root, line, &[("TREE_SEEDS", &seeds), ("OPERATION_SEEDS", &seeds)])?;
+    let line = format!("cargo test {WORKSPACE} --lib --test it -- tree::tests operations:: any_program");
+    run(root, &line, &[("TREE_SEEDS", &seeds), ("OPERATION_SEEDS", &seeds), ("PROGRAMS", "4000")])?;
     // An application may enable these features, which make `serde_json` reserve keys.
     let features = "--features serde_json/raw_value,serde_json/arbitrary_precision";
     run(root, &format!("cargo test -p conflux-core -p conflux-script --lib --test it {features} reserved_keys"), &[])

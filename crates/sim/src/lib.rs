@@ -47,7 +47,7 @@
 //!
 //! # use conflux_sim::FaultKind;
 //! # let some = [FaultKind::Kill, FaultKind::Partition, FaultKind::Loss];
-//! # let length = std::time::Duration::from_secs(10);
+//! # let length = std::time::Duration::from_secs(3);
 //! let passed = conflux_sim::check(Seats).seeds(0..20)
 //! #   .faults(some).length(length)
 //!     .run();

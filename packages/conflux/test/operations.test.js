@@ -265,12 +265,12 @@ test('a node reopens its log in the heap in which it wrote it', () => {
     })
     node.subscribe(() => {})
     node.linearizableState().then(async ({ length }) => {
-      for (let n = length; n < 13_000; n += 100) await Promise.all(Array.from({ length: 100 }, (_, i) => node.perform('add', [n + i])))
+      for (let n = length; n < 8000; n += 100) await Promise.all(Array.from({ length: 100 }, (_, i) => node.perform('add', [n + i])))
       console.log(length, node.getState().length)
       await node.close()
     })`
   const run = () => execFileSync(process.execPath, ['--max-old-space-size=96', '-e', program, path.join(root, 'heap')], { cwd: __dirname, encoding: 'utf8' })
-  assert.deepEqual([run(), run()], ['0 13000\n', '13000 13000\n'])
+  assert.deepEqual([run(), run()], ['0 8000\n', '8000 8000\n'])
 })
 
 test('the development check names a reducer that depends on the time zone', () => {

@@ -258,7 +258,7 @@ impl Program<'_> {
 /// to the first seed.
 fn made_up() -> impl Iterator<Item = (u64, Vec<String>)> {
     let given = |name: &str, otherwise| std::env::var(name).map_or(otherwise, |text| text.parse().unwrap());
-    let (seed, programs) = (given("SEED", 1), given("PROGRAMS", 2_000));
+    let (seed, programs) = (given("SEED", 1), given("PROGRAMS", 600));
     let bodies = |seed| (seed..seed + 200).map(|seed| Program(&mut Random::new(seed)).body()).collect();
     (seed..seed + programs).step_by(200).map(move |seed| (seed, bodies(seed)))
 }

@@ -1,4 +1,4 @@
-//! Flips every bit of every file and truncates every file at every byte. Damage to durable data must be reported.
+//! Flips bits in every file and truncates every file. Damage to durable data must be reported.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -8,7 +8,7 @@ use conflux_core::Random;
 
 use super::super::contract::{Plain, keep, random_change};
 use super::super::{Change, Disk, DiskError, EntryId, Files, Keep, SimulatedFiles};
-use super::{DIRECTORY, simulated};
+use super::{DIRECTORY, simulated, step_size};
 
 fn open(files: &SimulatedFiles) -> Result<Plain, DiskError> {
     let (contents, journal) = simulated(files).segment_bytes(900).open("a")?;
@@ -92,7 +92,7 @@ async fn a_flipped_bit_is_damage_unless_it_is_in_the_tail() {
         let is_last = Some(path) == logs.last();
         let content = files.content(path).expect("it was listed");
         let end = end_of(&content);
-        for at in 0..content.len() {
+        for at in (0..content.len()).step_by(step_size()) {
             let bit = at % 8;
             let mut flipped = content.clone();
             flipped[at] ^= 1 << bit;
@@ -114,7 +114,7 @@ async fn a_flipped_bit_is_damage_unless_it_is_in_the_tail() {
             }
         }
     }
-    assert!(refused > 2000 && cut == 50, "refused {refused}, cut {cut}");
+    assert!(refused > 2000 / step_size() && cut == 50 / step_size(), "refused {refused}, cut {cut}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -126,7 +126,7 @@ async fn a_file_that_lost_its_end_is_damage_unless_it_is_the_last() {
         let content = files.content(path).expect("it was listed");
         let end = end_of(&content);
         let mut opened = 0;
-        for length in 0..content.len() {
+        for length in (0..content.len()).step_by(step_size()) {
             files.set_content(path, content[..length].to_vec());
             let copy = files.image();
             let context = format!("{} cut at {length} of {end}", path.display());

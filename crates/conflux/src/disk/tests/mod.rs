@@ -20,6 +20,11 @@ fn simulated(files: &SimulatedFiles) -> FileDisk {
     FileDisk::simulated(files.clone(), DIRECTORY, Duration::from_millis(1))
 }
 
+/// Returns the distance between the positions at which the slowest tests inject a fault. `DISK_STEP=1` tries all.
+fn step_size() -> usize {
+    std::env::var("DISK_STEP").map_or(5, |step| step.parse().expect("DISK_STEP is a number"))
+}
+
 #[test]
 fn memory_keeps_the_contract() {
     contract::all(|| Arc::new(MemoryDisk::new()));

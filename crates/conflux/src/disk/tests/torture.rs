@@ -9,7 +9,7 @@ use conflux_core::Random;
 
 use super::super::contract::{Plain, random_change};
 use super::super::{Change, Disk, DiskError, EntryId, FileDisk, Journal, Keep, SimulatedFiles, SnapshotHead};
-use super::simulated;
+use super::{simulated, step_size};
 
 /// What a disk may hold: what it held, and each state since then.
 struct Story {
@@ -206,7 +206,7 @@ async fn any_operation_may_fail(kind: ErrorKind, paced: bool) {
     tell(&files, None).await;
     let operations = files.operations();
     assert!(operations > 100, "the story has {operations} operations only");
-    for nth in 1..=operations {
+    for nth in (1..=operations).step_by(step_size()) {
         for keep in [Keep::Everything, Keep::Nothing, Keep::Some] {
             let files = SimulatedFiles::new(0);
             let mut story = tell(&files, Some(nth)).await;
