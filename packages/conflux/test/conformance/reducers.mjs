@@ -16,7 +16,7 @@ const firstState = (size) => ({
 export function packed(bodies, { period = 1, size = 0, imports = '' } = {}) {
   const source = `${imports}
 const first = () => (${JSON.stringify(firstState(size))})
-const CONSTANT = { n: 1, tags: ['constant'] }
+const CONSTANT = Object.freeze({ n: 1, tags: Object.freeze(['constant']) })
 const bodies = [
 ${bodies.map((body) => `(s, a, random, uuid) => { ${body} },`).join('\n')}
 ]
