@@ -27,7 +27,9 @@ export async function drainBacklog({ conflux, scale }) {
 
     // No page may be at the node that is killed, and the leader may have changed.
     const { leader, follower } = await rooms.roles()
-    const measure = leader === first.leader ? measureFirst : await rooms.openQuietRoom(rooms.nodes.filter((node) => node !== leader))
+    if (leader !== first.leader) console.log('  the leader changed meanwhile')
+    rooms.closePages()
+    const measure = await rooms.openQuietRoom(rooms.nodes.filter((node) => node !== leader))
     const [page, leaderBytes] = [await rooms.open('busy', follower), memoryOf(leader.pid)]
     const welcomed = page.view('welcomed', [])
     await welcomed.ready()

@@ -88,13 +88,17 @@ export async function startRooms(conflux) {
     }
   }
 
+  function closePages() {
+    for (const client of clients.splice(0)) client.close()
+  }
+
   function stop() {
-    for (const client of clients) client.close()
+    closePages()
     for (const { pid } of cluster.nodes) kill(pid)
     server.close().closeAllConnections()
   }
 
-  return { ...cluster, receiver, open, perform, fill, openQuietRoom, stop }
+  return { ...cluster, receiver, open, perform, fill, openQuietRoom, closePages, stop }
 }
 
 /** @typedef {Awaited<ReturnType<typeof startRooms>>} Rooms */
