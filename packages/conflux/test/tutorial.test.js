@@ -1,11 +1,13 @@
 'use strict'
-// Follows docs/tutorial.md in a temporary directory. The page has four kinds of steps:
+// Follows docs/tutorial.md in a temporary directory. The page has these kinds of steps:
 //
-// - A block after "save this as `NAME`:" is a file.
-// - A `console` block has commands after `$ `. Each must print the lines below it, if there are any, and exit with 0
-//   or with the status that a following `echo $?` shows.
-// - An `sh` block starts a node for each line.
-// - `<!-- stop a b -->` stands for Ctrl-C in the terminals of those nodes.
+// - A block after "Save this as `NAME`:" or "Append this to `NAME`:" goes into that file.
+// - A `diff` block replaces one line of app.js.
+// - A `console` block has commands after `$ `. Each must exit with 0.
+// - An `sh` block starts a server for each line: `mailer`, `dev`, or a node, which is named by its id.
+// - A `text` block is typed at the prompt of `dev`.
+// - `<!-- stop a b -->` stands for Ctrl-C in the terminals of those servers.
+// - `<!-- browser: NAME -->` stands for the clicks that the text before it describes. `browserSteps` has them.
 //
 // The test uses free ports, installs the package from its directory, and skips the slow start of `npx`.
 
@@ -22,16 +24,16 @@ const { freePort } = require('./port')
 
 const PACKAGE = path.join(__dirname, '..')
 const PAGE = path.join(PACKAGE, '../../docs/tutorial.md')
-const STEP = /(?:[Ss]ave this as `(?<file>[^`]+)`:\n\n)?^```(?<language>\w*)\n(?<text>.*?)^```$|^<!-- stop (?<stop>[\w ]+) -->$/gms
-const ADDRESS = /127\.0\.0\.1:\d+/g
+const STEP = /(?:(?<verb>Save this as|Append this to) `(?<file>[^`]+)`:\n\n)?^```(?<language>\w*)\n(?<text>.*?)^```$|^<!-- (?:stop (?<stop>[\w ]+)|browser: (?<clicks>\w+)) -->$/gms
+const PORT = /(?<=127\.0\.0\.1:|listen\()\d+/g
 
-/** Commands that change nothing. They are retried, because a cluster that has just started may still be settling. */
-const READ_ONLY = /^npx conflux (?:status|state|upgrade .*--dry-run)\b/
+/** Commands that are safe to repeat. They are retried, because a cluster that has just started may still be settling. */
+const REPEATABLE = /^npx conflux (?:status|leader transfer|perform open|upgrade .*--dry-run)\b/
 
 /** Only a failing test waits this long. */
 const PATIENCE_MS = 120_000
 
-/** Retries `attempt` until it succeeds. @param {() => Promise<void>} attempt */
+/** Retries `attempt` until it succeeds. @param {() => unknown} attempt */
 async function eventually(attempt) {
   const deadline = Date.now() + PATIENCE_MS
   for (;;) {
@@ -44,25 +46,15 @@ async function eventually(attempt) {
   }
 }
 
-/** Replaces each address of the page by a free one. @param {string} page */
-async function withFreePorts(page) {
-  const addresses = [...new Set(page.match(ADDRESS))]
-  const ports = new Set()
-  while (ports.size < addresses.length) ports.add(await freePort())
-  return page.replace(ADDRESS, (address) => `127.0.0.1:${[...ports][addresses.indexOf(address)]}`)
-}
-
-/** Parses a `console` block. @param {string} text */
-function commandsOf(text) {
-  /** @type {{ line: string, output: string, status: number }[]} */
-  const commands = []
-  for (const entry of text.split(/^\$ /m).slice(1)) {
-    const [line, ...rest] = entry.split('\n')
-    const output = rest.join('\n')
-    if (line === 'echo $?') commands[commands.length - 1].status = Number(output)
-    else commands.push({ line, output, status: 0 })
+/** Maps the page's ports to free ones. These are consecutive, as `conflux dev` needs. @param {string} page */
+async function freePortsFor(page) {
+  const wanted = [...new Set(page.match(PORT))].toSorted()
+  let free = []
+  while (free.length < wanted.length) {
+    const port = await freePort()
+    free = port === free.at(-1) + 1 ? [...free, port] : [port]
   }
-  return commands
+  return Object.fromEntries(wanted.map((port, nth) => [port, free[nth]]))
 }
 
 /** The reader's terminals: a working directory, an environment and the running processes. */
@@ -72,16 +64,22 @@ class Terminals {
   /** @type {NodeJS.ProcessEnv} */
   #env = { ...process.env, NODE: process.execPath, PACKAGE, npm_config_offline: 'true', npm_config_audit: 'false' }
   #running = new Set()
-  /** The running nodes by id. */
-  nodes = new Map()
+  /** The running servers by name. */
+  servers = new Map()
+
+  /** @param {string} address replaces the default address of commands */
+  constructor(address) {
+    this.#env.CONFLUX_AT = address
+  }
 
   /** @param {string} line */
   #spawn(line) {
     const command = line
+      .replace(/^node /, '"$NODE" ')
       .replace(/^npx conflux /, '"$NODE" node_modules/.bin/conflux ')
       .replace(`/path/to/conflux-${version}.tgz`, '--install-links=false "$PACKAGE"')
     // A process group of its own lets `close` kill the program together with its launcher.
-    const child = spawn('sh', ['-c', `exec ${command}`], { cwd: this.#directory, env: this.#env, detached: true, stdio: ['ignore', 'pipe', 'pipe'] })
+    const child = spawn('sh', ['-c', `exec ${command}`], { cwd: this.#directory, env: this.#env, detached: true })
     const job = { child, stdout: '', stderr: '', ended: once(child, 'close').finally(() => this.#running.delete(job)) }
     child.stdout.setEncoding('utf8').on('data', (text) => { job.stdout += text })
     child.stderr.setEncoding('utf8').on('data', (text) => { job.stderr += text })
@@ -89,48 +87,67 @@ class Terminals {
     return job
   }
 
-  /** @param {string} name @param {string} text */
-  save(name, text) {
-    fs.writeFileSync(path.join(this.#directory, name), text)
+  /** @param {string} name @param {string} text @param {'w' | 'a'} flag */
+  save(name, text, flag = 'w') {
+    fs.writeFileSync(path.join(this.#directory, name), text, { flag })
   }
 
-  /** @param {{ line: string, output: string, status: number }} command */
-  async run({ line, output, status }) {
-    const [, directory, name, value] = /^(?:cd (\S+)|export (\w+)=(\S+))$/.exec(line) ?? []
-    if (directory) this.#directory = path.join(this.#directory, directory)
-    else if (name) this.#env[name] = value
-    else {
-      const job = this.#spawn(line)
-      const [actual] = await job.ended
-      const report = `${line}\nexited with ${actual} and printed\n${job.stdout}${job.stderr}\nbut the page shows ${status} and\n${output}`
-      assert.ok(actual === status && (output === '' || job.stdout === output), report)
+  /** Edits app.js, and waits until `dev` has loaded it, if that runs. @param {string} diff */
+  async edit(diff) {
+    const [, before, after] = /^-(.+\n)\+(.+\n)$/.exec(diff) ?? assert.fail(`not a change of one line:\n${diff}`)
+    const parts = fs.readFileSync(path.join(this.#directory, 'app.js'), 'utf8').split(before)
+    assert.equal(parts.length, 2, `app.js must have this line once: ${before}`)
+    this.save('app.js', parts.join(after))
+    if (this.servers.has('dev')) await this.prints('dev', /reloaded/)
+  }
+
+  /** @param {string} line */
+  async run(line) {
+    if (line.startsWith('cd ')) {
+      this.#directory = path.join(this.#directory, line.slice(3))
+      return
     }
+    const job = this.#spawn(line)
+    job.child.stdin.end()
+    const [status] = await job.ended
+    assert.equal(status, 0, `${line}\nexited with ${status} and printed\n${job.stdout}${job.stderr}`)
   }
 
-  /** Starts nodes and waits until all are ready. @param {string[]} lines */
-  async start(lines) {
-    const started = lines.map((line) => {
-      const [, id, address] = /--id (\w+) .*--http (\S+)/.exec(line) ?? assert.fail(`not the command of a node: ${line}`)
-      this.nodes.set(id, this.#spawn(line))
-      return { id, address, job: this.nodes.get(id) }
-    })
-    const exited = () => started.find(({ job }) => !this.#running.has(job))
-    for (const { id, address, job } of started) {
-      await eventually(async () => {
-        if (exited()) return
+  /** Starts a server and waits until it is ready. @param {string} line */
+  async start(line) {
+    const [name] = /(?<=--id )\w+|\bdev\b|\bmailer\b/.exec(line) ?? assert.fail(`not the command of a server: ${line}`)
+    const job = this.#spawn(line)
+    this.servers.set(name, job)
+    await eventually(async () => {
+      if (!this.#running.has(job)) return
+      if (name === 'mailer') assert.match(job.stdout, /ready/)
+      for (const [, address] of line.matchAll(/--(?:users|http) (\S+)/g)) {
         const answer = await fetch(`http://${address}/readyz`)
-        assert.ok(answer.ok, `node ${id} is not ready: ${await answer.text()}\n${job.stderr}`)
-      })
-    }
-    assert.ok(!exited(), `node ${exited()?.id} exited:\n${exited()?.job.stderr}`)
+        assert.ok(answer.ok, `${name} is not ready: ${await answer.text()}\n${job.stderr}`)
+      }
+    })
+    assert.ok(this.#running.has(job), `${name} exited:\n${job.stderr}`)
   }
 
-  /** @param {string} id */
-  async stop(id) {
-    const job = this.nodes.get(id)
-    this.nodes.delete(id)
+  /** Waits for a server's output, and returns the match. @param {string} name @param {RegExp} pattern */
+  prints(name, pattern) {
+    const job = this.servers.get(name)
+    return eventually(() => pattern.exec(job.stdout + job.stderr) ?? assert.fail(`${name} did not print ${pattern}:\n${job.stdout}${job.stderr}`))
+  }
+
+  /** Types at the prompt of `dev`, and waits for an action. @param {string} text */
+  async prompt(text) {
+    this.servers.get('dev').child.stdin.write(text)
+    await this.prints('dev', /"action"/)
+  }
+
+  /** @param {string} name */
+  async stop(name) {
+    const job = this.servers.get(name)
+    this.servers.delete(name)
     job.child.kill('SIGINT')
-    assert.deepEqual(await job.ended, [0, null], `node ${id} did not exit cleanly:\n${job.stderr}`)
+    const [status, signal] = await job.ended
+    assert.equal(status ?? signal, { dev: 130, mailer: 'SIGINT' }[name] ?? 0, `${name} did not exit cleanly:\n${job.stderr}`)
   }
 
   /** Kills every process that is left, and removes the directory. */
@@ -147,27 +164,118 @@ class Terminals {
   }
 }
 
-test('the commands of the tutorial print what it shows', { timeout: 3 * PATIENCE_MS }, async (t) => {
-  const terminals = new Terminals()
+/** Makes calls as the window's guest, without the page's code. Returns the outcomes and the view. */
+const callDirectly = (page, calls) => page.evaluate(async (list) => {
+  const client = (await import('/users.js')).connect(location.origin)
+  const show = client.room('Hamlet')
+  const outcomes = await Promise.all(list.map(([method, ...args]) => show.perform(method, args).then(() => 'accepted', ({ code }) => code)))
+  return { outcomes, seats: await show.view('seats', []).ready().finally(client.close) }
+}, calls)
+
+async function assertRejected(page, calls) {
+  assert.deepEqual((await callDirectly(page, calls)).outcomes, calls.map(() => 'rejected'))
+}
+
+/**
+ * Opens two windows with separate storage, and returns the reader's steps in them, in the page's order.
+ *
+ * @param {import('node:test').TestContext} t @param {Terminals} terminals @param {string} url
+ */
+async function browserSteps(t, terminals, url) {
+  const { launch, shows, textOf, type } = await import('./devtools.mjs')
+  const browser = await launch()
+  t.after(() => browser.close())
+  const windows = await Promise.all([browser, await browser.createBrowserContext()].map((context) => context.newPage({ type: 'window' })))
+  const [anna, ben] = windows
+  const errors = []
+  for (const page of windows) page.on('pageerror', (error) => errors.push(error))
+
+  const sees = (page, seat, status) => shows(page, `button:nth-child(${seat})`, status)
+  async function choose(page, seat, status) {
+    await sees(page, seat, status)
+    // Each update replaces the buttons, so one task both finds and clicks.
+    await page.evaluate((nth) => document.querySelector(`button:nth-child(${nth})`).click(), seat)
+  }
+  async function confirm(page, seat, email) {
+    await type(page, 'Email', email)
+    await choose(page, seat, 'held')
+    await terminals.prints('mailer', new RegExp(`Hamlet.*seat: .*${seat}.*${email}`))
+    await Promise.all(windows.map((one) => sees(one, seat, one === page ? 'mailed' : 'taken')))
+    await shows(page, 'pre', `Seat ${seat}: ${email}`)
+  }
+  async function holdAndBook(page, seat, email) {
+    await choose(page, seat, 'free')
+    await confirm(page, seat, email)
+  }
+
+  return {
+    async book() {
+      await Promise.all(windows.map((page) => page.goto(url)))
+      await choose(anna, 3, 'free')
+      await choose(ben, 3, 'taken')
+      await shows(ben, 'output', 'That seat is taken')
+      await assertRejected(ben, ['constructor', '__proto__', '3', 3, 0, 13, 1.5, null].flatMap((seat) => [['hold', seat], ['book', seat, 'ben@example.com']]))
+      await assertRejected(anna, ['', ['a@b'], 'a@b\nc', `a@${'b'.repeat(200)}`].map((email) => ['book', 3, email]))
+
+      await confirm(anna, 3, '<b>anna</b>@example.com')
+      await assertRejected(anna, [['book', 3, 'again@example.com']])
+      const { outcomes, seats } = await callDirectly(ben, [...[7, 8, 9, 10, 11].map((seat) => ['hold', seat]), ['expire', 3]])
+      assert.deepEqual(outcomes, ['accepted', 'accepted', 'accepted', 'accepted', 'rejected', 'failed'])
+      assert.deepEqual([seats[2], await textOf(ben, 'pre')], [{ seat: 3, status: 'taken' }, ''])
+
+      await ben.goto(`${url}/?show=Macbeth`)
+      await choose(ben, 3, 'free')
+      await shows(ben, 'output', 'not on sale')
+      await ben.goto(url)
+    },
+    async expire() {
+      await choose(anna, 5, 'free')
+      // A slow page may skip the short hold, so the devtools prove that it began and ended.
+      const devtools = await browser.newPage({ type: 'window' })
+      await devtools.goto((await terminals.prints('dev', /devtools: (http:\S+\/devtools\/)/))[1])
+      await shows(devtools, 'body', 'expire(5)')
+      await devtools.close()
+      await Promise.all(windows.map((page) => sees(page, 5, 'free')))
+    },
+    async reload() {
+      await Promise.all(windows.map((page) => page.reload()))
+      await holdAndBook(anna, 3, 'anna@example.com')
+    },
+    failover: () => holdAndBook(ben, 4, 'ben@example.com'),
+    async upgrade() {
+      await holdAndBook(ben, 18, 'ben@example.com')
+      await Promise.all([sees(anna, 3, 'mailed'), sees(ben, 4, 'mailed')])
+      assert.deepEqual(errors, [])
+    },
+  }
+}
+
+test('two guests book seats through every step of the tutorial', { timeout: 3 * PATIENCE_MS }, async (t) => {
+  const page = fs.readFileSync(PAGE, 'utf8')
+  const ports = await freePortsFor(page)
+  const terminals = new Terminals(`http://127.0.0.1:${ports[8001]}`)
   t.after(() => terminals.close())
   // Detached processes would outlive an interrupted test.
   process.once('exit', () => terminals.close())
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.once(signal, () => process.exit(1))
 
-  const page = await withFreePorts(fs.readFileSync(PAGE, 'utf8'))
-  let commands = 0
-  for (const { groups: { file, language, text, stop } } of page.matchAll(STEP)) {
-    if (file) terminals.save(file, text)
-    else if (stop) await Promise.all(stop.split(' ').map((id) => terminals.stop(id)))
-    else if (language === 'sh') await terminals.start(text.trimEnd().split('\n'))
+  const inBrowser = await browserSteps(t, terminals, `http://127.0.0.1:${ports[3001]}`)
+  const steps = Array.from(page.replace(PORT, (port) => ports[port]).matchAll(STEP), ({ groups }) => groups)
+  assert.deepEqual(steps.flatMap(({ clicks }) => clicks ?? []), Object.keys(inBrowser))
+  for (const { verb, file, language, text, stop, clicks } of steps) {
+    if (file) terminals.save(file, text, verb.startsWith('Append') ? 'a' : 'w')
+    else if (stop) await Promise.all(stop.split(' ').map((name) => terminals.stop(name)))
+    else if (clicks) await inBrowser[clicks]()
+    else if (language === 'diff') await terminals.edit(text)
+    else if (language === 'text') await terminals.prompt(text)
+    else if (language === 'sh') await Promise.all(text.trimEnd().split('\n').map((line) => terminals.start(line)))
     else {
-      assert.equal(language, 'console', `this block is neither a file nor commands:\n${text}`)
-      for (const command of commandsOf(text)) {
-        await (READ_ONLY.test(command.line) ? eventually(() => terminals.run(command)) : terminals.run(command))
-        commands += 1
+      assert.equal(language, 'console', `this block is not a step:\n${text}`)
+      for (const line of text.trimEnd().split('\n')) {
+        const [, command] = /^\$ (.+)/.exec(line) ?? assert.fail(`not a command: ${line}`)
+        await (REPEATABLE.test(command) ? eventually(() => terminals.run(command)) : terminals.run(command))
       }
     }
   }
-  assert.ok(commands > 0, 'the page has no commands')
-  assert.deepEqual([...terminals.nodes.keys()], [], 'the page leaves nodes running')
+  assert.deepEqual([...terminals.servers.keys()], [], 'the page leaves servers running')
 })
