@@ -23,7 +23,8 @@ fn an_honest_container_holds() {
 fn seeds_end_where_numbers_do() {
     let range = format!("{}..{}", u64::MAX - 2, u64::MAX);
     let options = ["--seeds", &range, "--seconds", "1", "--threads", "2"];
-    sim(&container("words.js"), &options).ended_with(0).prints(&["\n2 seeds hold: "]);
+    let ran = sim(&container("words.js"), &options).ended_with(0).prints(&["\n2 seeds hold: "]);
+    assert!(ran.stdout.starts_with("Passed: "), "{}", ran.stdout);
 }
 
 /// What a failure prints is enough to repeat it, and it is made short.
@@ -31,6 +32,7 @@ fn seeds_end_where_numbers_do() {
 fn a_broken_invariant_is_made_short_and_repeated() {
     let ran = sim(&container("invariant.js"), &SHORT).ended_with(1);
     let ran = ran.prints(&["breaks the container's own invariant: at 1: n is negative"]);
+    assert!(ran.stdout.starts_with("Failed: a simulated run broke the container's own invariant.\n"), "{}", ran.stdout);
     let is_short = |nodes: &str| ran.stdout.contains(&format!("{nodes}, 0 faults, 1 ask\n"));
     assert!(is_short("3 nodes") || is_short("1 node"), "{}", ran.stdout);
     let again = ran.stdout.lines().last().expect("it says how to run it again").trim();

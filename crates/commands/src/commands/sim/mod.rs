@@ -5,6 +5,7 @@ mod trace_file;
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
+use std::io::IsTerminal;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -215,11 +216,11 @@ pub(crate) fn run<F: Factory>(
     if let Some(threads) = options.threads {
         simulation = simulation.threads(threads);
     }
-    let told = match options.seed {
+    let result = match options.seed {
         Some(seed) => one(simulation, seed, options, trace, again),
         None => many(simulation, options, trace, again),
     };
-    told.map_err(|refusal| match refusal.exit() {
+    result.map_err(|refusal| match refusal.exit() {
         // Here status 1 means a violated guarantee, so an output error must use another status.
         Exit::BadLines => Refusal::new(refusal),
         _ => refusal.unread(),
@@ -317,28 +318,45 @@ fn many<C: Container>(
     again: &str,
 ) -> Result<Exit, Refusal> {
     let far = Far::of_many(format!("{again} --seed"), with_options(options));
-    let told = far.clone();
-    let came = simulation.stop_by(far.stops()).progress(move |progress| told.tell(progress)).try_run();
+    let reporter = far.clone();
+    let result = simulation.stop_by(far.stops()).progress(move |progress| reporter.report(progress)).try_run();
     far.end();
-    if let (Some(exit), Ok(_) | Err(Failed::NeverHappened(_) | Failed::NothingDone(_))) = (far.interrupted(), &came) {
+    if let (Some(exit), Ok(_) | Err(Failed::NeverHappened(_) | Failed::NothingDone(_))) = (far.interrupted(), &result) {
         return Ok(exit);
     }
-    match came {
+    match result {
         Ok(passed) => {
-            say!("{passed}")?;
+            print_summary("Passed: no simulated run lost data, repeated a call or broke a rule.", &passed)?;
             Ok(Exit::Good)
         }
         Err(Failed::Unusable(why)) => Err(Refusal::new(why)),
-        Err(failed @ (Failed::NeverHappened(_) | Failed::NothingDone(_))) => {
-            say!("{failed}")?;
+        Err(Failed::NeverHappened(passed)) => {
+            let verdict = "Inconclusive: a fault in --faults never happened. Run more seeds, or choose other faults.";
+            print_summary(verdict, &passed)?;
+            Ok(Exit::BadLines)
+        }
+        Err(Failed::NothingDone(passed)) => {
+            print_summary("Inconclusive: the runs tested too little. The lines below say why.", &passed)?;
             Ok(Exit::BadLines)
         }
         Err(Failed::Broken(broken)) => {
             let hint = hint(broken.wrong.promise, again);
+            say!("Failed: a simulated run broke {}.", broken.wrong.promise)?;
             say!("{broken}{hint}\nTo run it again:\n  {}", command(&broken, options, again))?;
             write_trace(&broken.run, trace)?;
             Ok(far.interrupted().unwrap_or(Exit::BadLines))
         }
+    }
+}
+
+/// Prints the verdict and the summary. A terminal gets no counts of events, which would push the verdict off the screen.
+fn print_summary(verdict: &str, passed: &Passed) -> Result<(), Refusal> {
+    let hold = if passed.seeds == 1 { "seed holds" } else { "seeds hold" };
+    say!("{verdict}\n{} {hold}: {}", passed.seeds, passed.summary())?;
+    if std::io::stdout().is_terminal() {
+        say!("To see how often each fault and event happened, redirect the output to a file.")
+    } else {
+        say!("\nHow often each fault and event happened:\n{}", passed.tally.to_string().trim_end())
     }
 }
 

@@ -66,7 +66,7 @@ impl Far {
         }))
     }
 
-    pub(super) fn tell(&self, progress: &Progress) {
+    pub(super) fn report(&self, progress: &Progress) {
         let Shared { bar, again: (before, behind), .. } = &*self.0;
         *self.0.words.lock().unwrap_or_else(PoisonError::into_inner) = progress.to_string();
         match progress {
