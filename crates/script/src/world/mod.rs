@@ -23,6 +23,7 @@ pub(crate) const TEXT: &str = concat!(
     include_str!("modules.js"),
     include_str!("math.js"),
     include_str!("date.js"),
+    include_str!("locale.js"),
     include_str!("clone.js"),
     include_str!("console.js"),
     include_str!("frozen.js"),
