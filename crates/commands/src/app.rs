@@ -8,6 +8,7 @@ use crate::args::values::node_name;
 #[cfg(feature = "bench")]
 use crate::commands::bench::args::{BENCH_EXAMPLES, BenchOptions};
 use crate::commands::dev::DevOptions;
+use crate::commands::init::{INIT_HELP, InitOptions};
 use crate::commands::node::NodeArguments;
 use crate::commands::recover::{RecoverArguments, RestoreOptions};
 #[cfg(feature = "relay")]
@@ -24,7 +25,7 @@ use crate::incident::args::ReplayOptions;
     name = "conflux",
     version,
     about = "Redux for distributed systems: one state on several nodes, replicated by Raft",
-    after_help = "Examples:\n  conflux init words && cd words     an application to start from\n  conflux dev app.js  \
+    after_help = "Examples:\n  conflux init my-app                an application to start from\n  conflux dev app.js  \
                        three nodes in this process, and a prompt\n  echo 'append \"foo\"' | conflux dev app.js\n  \
         conflux node app.js --id a --listen 127.0.0.1:7001 --cluster-size 1 --data a --http 127.0.0.1:8001\n  conflux \
         perform append '\"foo\"'     perform at a running node\n  conflux log                        its recent \
@@ -110,17 +111,8 @@ pub(crate) enum ProgramCommand {
         options: CheckOptions,
     },
     /// Create a starter application
-    #[command(
-        after_help = "Example:\n  conflux init todo && conflux dev todo/app.js\n\nExisting files are never overwritten."
-    )]
-    Init {
-        /// The directory to create the application in
-        #[arg(value_name = "DIR", default_value = ".")]
-        directory: PathBuf,
-        /// Write a web application: a container in TypeScript with Redux Toolkit, and a React page on Vite
-        #[arg(long)]
-        react: bool,
-    },
+    #[command(after_help = INIT_HELP)]
+    Init(InitOptions),
     #[cfg(feature = "tls-init")]
     /// Create the certificates that nodes authenticate each other with
     Tls {

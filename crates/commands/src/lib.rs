@@ -98,7 +98,7 @@ pub fn program() -> ExitCode {
         // `check` replaces the container's own development check, and can report line numbers.
         ProgramCommand::Check { app, options } => commands::check::run(&ScriptFactory::advising(&app)?, &options.files),
         ProgramCommand::Remote(command) => commands::remote::run(&name, command),
-        ProgramCommand::Init { directory, react } => commands::init::run(&directory, react),
+        ProgramCommand::Init(options) => commands::init::run(&options),
         #[cfg(feature = "tls-init")]
         ProgramCommand::Tls { command: TlsCommand::Init { directory, names, days } } => {
             commands::tls::init(&directory, &names, days)
@@ -147,12 +147,12 @@ pub fn main<C: Container>(container: C) -> ExitCode {
 }
 
 /// Parses the command line, runs the command and prints any error.
-fn run<P: Parser>(name: &str, work: impl FnOnce(P) -> Result<Exit, Refusal>) -> ExitCode {
+fn run<P: Parser + Send>(name: &str, work: impl FnOnce(P) -> Result<Exit, Refusal> + Send) -> ExitCode {
     process::signals::prepare();
     ui::log::to_stderr();
     process::panic_hook::place();
     let done = match args::paths::parsed_from(std::env::args_os()) {
-        Ok(program) => work(program),
+        Ok(program) => with_full_stack(|| work(program)),
         // `--help` and `--version` are not errors.
         Err(error) if !error.use_stderr() => {
             error.print().map(|()| Exit::Good).map_err(|error| Refusal::of_output(&error))
@@ -174,6 +174,18 @@ fn run<P: Parser>(name: &str, work: impl FnOnce(P) -> Result<Exit, Refusal>) -> 
         refusal.exit()
     });
     exit.into()
+}
+
+/// Runs `work` with a stack of 8 MiB. The main thread has that, except on Windows, where a script could overflow it.
+fn with_full_stack(work: impl FnOnce() -> Result<Exit, Refusal> + Send) -> Result<Exit, Refusal> {
+    if !cfg!(windows) {
+        return work();
+    }
+    std::thread::scope(|scope| {
+        let thread = std::thread::Builder::new().name("main".into()).stack_size(8 << 20).spawn_scoped(scope, work);
+        let thread = thread.map_err(|error| Refusal::new(format!("cannot start a thread: {error}")))?;
+        thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    })
 }
 
 /// Replays an incident or writes a test from it. `check` is the command that runs a test, without the file name.

@@ -114,10 +114,8 @@ mod tests {
     fn all_commands_read_paths_alike() {
         let home = std::env::home_dir().expect("whoever tests has one");
         let read = |line: &[&str]| parsed_from::<Program>(line).expect("it is a command").command;
-        let ProgramCommand::Init { directory, .. } = read(&["conflux", "init", "$HOME/x"]) else {
-            panic!("it is init")
-        };
-        assert_eq!(directory, home.join("x"));
+        let ProgramCommand::Init(options) = read(&["conflux", "init", "$HOME/x"]) else { panic!("it is init") };
+        assert_eq!(options.directory, home.join("x"));
         #[cfg(feature = "tls-init")]
         {
             let ProgramCommand::Tls { command: TlsCommand::Init { directory, .. } } =

@@ -8,32 +8,45 @@ use crate::ui::exit::{Exit, Refusal};
 use crate::ui::output::say;
 use crate::ui::quote::quoted_path;
 
-const FILES: [(&str, &str); 4] = [
-    ("app.js", include_str!("../../templates/app.js")),
-    ("conflux.d.ts", include_str!("../../templates/conflux.d.ts")),
-    ("lines.txt", include_str!("../../templates/lines.txt")),
-    ("README.md", include_str!("../../templates/README.md")),
-];
-
-macro_rules! react_files {
-    ($($name:literal),*) => { [$(($name, include_str!(concat!("../../templates/react/", $name)))),*] };
+/// The arguments of `init`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct InitOptions {
+    /// The directory to create the application in
+    #[arg(value_name = "DIR", default_value = ".")]
+    pub(crate) directory: PathBuf,
+    /// Write a multi-user application in TypeScript and React, with guests, rooms and private views [default with the
+    /// npm package]
+    #[arg(long, group = "template")]
+    web: bool,
+    /// Write one JavaScript file without a page, which runs without Node [default without the npm package]
+    #[arg(long, group = "template")]
+    script: bool,
+    /// Write a React page with Redux Toolkit for trusted visitors, who can all read the whole state
+    #[arg(long, group = "template")]
+    react: bool,
 }
 
-/// The names and contents of the React template's files. `gitignore` is written as `.gitignore`.
-const REACT_FILES: [(&str, &str); 12] = react_files!(
-    "src/app.ts",
-    "src/store.ts",
-    "src/Todos.tsx",
-    "src/main.tsx",
-    "src/style.css",
-    "index.html",
-    "dev.js",
-    "package.json",
-    "tsconfig.json",
-    "vite.config.js",
-    "gitignore",
-    "README.md"
-);
+pub(crate) const INIT_HELP: &str = "\
+Examples:
+  npx conflux init my-app && cd my-app && npm install && npm run dev
+  conflux init todo --script && conflux dev todo/app.js
+
+Existing files are never overwritten.";
+
+/// The names and contents of files. `gitignore` is written as `.gitignore`.
+type Files = &'static [(&'static str, &'static str)];
+
+macro_rules! files {
+    ($folder:literal: $($name:literal)*) => { &[$(($name, include_str!(concat!("../../templates/", $folder, $name)))),*] };
+}
+
+const SCRIPT: Files = files!("": "app.js" "conflux.d.ts" "lines.txt" "README.md");
+const WEB: Files = files!("web/": "src/app.ts" "src/app.test.ts" "src/Table.tsx" "src/main.tsx" "src/sign-in.ts"
+    "src/style.css" "index.html" "run.js" "conflux.toml" "package.json" "README.md");
+const REACT: Files = files!("react/": "src/app.ts" "src/store.ts" "src/Todos.tsx" "src/main.tsx" "src/style.css"
+    "index.html" "dev.js" "package.json" "README.md");
+/// The files that both projects with Vite have.
+const VITE: Files = files!("react/": "tsconfig.json" "vite.config.js" "gitignore");
 
 /// The version of the npm package in the template's `package.json`.
 const DEPENDENCY: &str = r#""conflux": "^2.1.0""#;
@@ -44,25 +57,35 @@ fn command() -> &'static str {
 }
 
 /// Creates the directory and writes the application into it.
-pub(crate) fn run(directory: &Path, react: bool) -> Result<Exit, Refusal> {
-    if react { run_react(directory) } else { run_as(command(), directory) }
+pub(crate) fn run(InitOptions { directory, web, script, react }: &InitOptions) -> Result<Exit, Refusal> {
+    // The projects need the npm package, which sets this variable.
+    let has_package = std::env::var_os("CONFLUX_BUNDLER").is_some();
+    if *react {
+        write_project(directory, REACT)
+    } else if *web || (has_package && !script) {
+        write_project(directory, WEB)
+    } else {
+        write_script(command(), directory)
+    }
 }
 
-fn run_as(command: &str, directory: &Path) -> Result<Exit, Refusal> {
-    write(directory, &FILES, |content| {
+fn write_script(command: &str, directory: &Path) -> Result<Exit, Refusal> {
+    write(directory, SCRIPT, |content| {
         ["dev", "check", "sim"].iter().fold(content.to_owned(), |content, verb| {
             content.replace(&format!("conflux {verb}"), &format!("{command} {verb}"))
         })
     })?;
-    say!("now: {command} dev {}", directory.join(FILES[0].0).display())?;
+    say!("now: {command} dev {}", directory.join(SCRIPT[0].0).display())?;
     Ok(Exit::Good)
 }
 
-fn run_react(directory: &Path) -> Result<Exit, Refusal> {
+fn write_project(directory: &Path, files: Files) -> Result<Exit, Refusal> {
     // The npm package sets this variable if it was installed from a file instead of a registry.
     let file = std::env::var("CONFLUX_TGZ").ok();
     let dependency = file.as_ref().map(|file| format!(r#""conflux": {}"#, serde_json::json!(format!("file:{file}"))));
-    write(directory, &REACT_FILES, |content| content.replace(DEPENDENCY, dependency.as_deref().unwrap_or(DEPENDENCY)))?;
+    write(directory, &[files, VITE].concat(), |content| {
+        content.replace(DEPENDENCY, dependency.as_deref().unwrap_or(DEPENDENCY))
+    })?;
     say!("now: cd {} && npm install && npm run dev", quoted_path(directory))?;
     if file.is_none() {
         say!("if you have the package conflux as a file, install with: npm install FILE.tgz")?;
@@ -103,7 +126,7 @@ mod tests {
         let directory = tempfile::tempdir().expect("there is a directory for temporary files");
         for command in ["conflux", "npx conflux"] {
             let directory = directory.path().join(command);
-            assert_eq!(run_as(command, &directory), Ok(Exit::Good));
+            assert_eq!(write_script(command, &directory), Ok(Exit::Good));
             let page = fs::read_to_string(directory.join("README.md")).expect("it was written");
             assert!(page.contains(&format!("\n    {command} dev app.js ")), "{page}");
         }
@@ -113,10 +136,10 @@ mod tests {
     fn existing_files_are_named_and_kept() {
         let directory = tempfile::tempdir().expect("there is a directory for temporary files");
         let directory = directory.path();
-        assert_eq!(run(directory, false), Ok(Exit::Good));
+        assert_eq!(write_script("conflux", directory), Ok(Exit::Good));
         fs::remove_file(directory.join("README.md")).expect("it was written");
         fs::write(directory.join("app.js"), "mine").expect("the directory is writable");
-        let refusal = run(directory, false).expect_err("files are there").to_string();
+        let refusal = write_script("conflux", directory).expect_err("files are there").to_string();
         assert!(refusal.contains("app.js, ") && refusal.contains("lines.txt: already exists"), "{refusal}");
         assert_eq!(fs::read_to_string(directory.join("app.js")).expect("it is there"), "mine");
         assert!(!directory.join("README.md").exists());

@@ -1,0 +1,39 @@
+// `dev` starts Vite and three nodes. `start` builds the page and starts the node of conflux.toml. Further arguments go to conflux.
+import { spawn } from 'node:child_process'
+import { fileURLToPath } from 'node:url'
+import { build, createServer, loadEnv } from 'vite'
+
+const [command, ...more] = process.argv.slice(2)
+const env = loadEnv(command === 'dev' ? 'development' : 'production', '.', '')
+
+/** @returns {Promise<string[]>} the arguments for conflux */
+async function dev() {
+  const port = Number(env.NODES_PORT ?? 4701)
+  process.env.VITE_NODES = [port, port + 1, port + 2].map((each) => `http://127.0.0.1:${each}`).join(',')
+  const vite = await createServer({ clearScreen: false })
+  await vite.listen()
+  const page = new URL(vite.resolvedUrls?.local[0] ?? '')
+  console.log(`the page: ${page}`)
+  return ['dev', 'src/app.ts', '--watch', '--guests', '--users', `127.0.0.1:${port}`, '--origin', `${page.origin},http://127.0.0.1:${page.port}`]
+}
+
+/** @returns {Promise<string[]>} the arguments for conflux */
+async function start() {
+  await build()
+  return ['node', '--config', 'conflux.toml', ...(env.PORT ? ['--users', `0.0.0.0:${env.PORT}`] : [])]
+}
+
+if (Boolean(env.VITE_ISSUER) !== Boolean(env.VITE_CLIENT_ID)) {
+  console.error('Sign-in needs both VITE_ISSUER and VITE_CLIENT_ID in .env.')
+  process.exit(2)
+}
+const signIn = env.VITE_ISSUER ? ['--issuer', `login=${env.VITE_ISSUER} aud=${env.VITE_CLIENT_ID}`] : []
+const conflux = fileURLToPath(new URL('bin/conflux.js', import.meta.resolve('conflux/package.json')))
+const args = command === 'dev' ? await dev() : await start()
+const nodes = spawn(process.execPath, [conflux, ...args, ...signIn, ...more], { stdio: 'inherit' })
+
+// A terminal sends Ctrl+C to the nodes, too.
+process.on('SIGINT', () => process.stdin.isTTY || nodes.kill('SIGINT'))
+process.on('SIGTERM', () => nodes.kill())
+process.on('exit', () => nodes.kill())
+nodes.on('exit', (code) => process.exit(code ?? 1))

@@ -1,0 +1,118 @@
+// The container: the whole backend, written for one room. It runs on the nodes. The page imports only its types.
+import type { Context, ViewContext, World } from 'conflux'
+
+type Player = { id: string, name: string, card: string | null }
+type State = { players: Player[], isRevealed: boolean, online: string[], closesAt: number | null, isClosed: boolean }
+type Action =
+  | { type: 'JOINED', id: string, name: string }
+  | { type: 'VOTED', id: string, card: string }
+  | { type: 'PRESENCE_CHANGED', arrived: string[], left: string[] }
+  | { type: 'REVEALED' | 'RESTARTED' | 'CLOSED' }
+
+const CARDS = ['1', '2', '3', '5', '8', '13', '21', '?']
+const PLAYERS_MAX = 24
+const EMPTY_ROOM_MS = 10 * 60_000
+
+export const rooms = true
+export const initialState: State = { players: [], isRevealed: false, online: [], closesAt: null, isClosed: false }
+
+function requirePlayer({ state, caller, reject }: Context<State>): Player {
+  return state.players.find(({ id }) => id === caller) ?? reject('Join the table first.')
+}
+
+// Any visitor can call these, with any arguments, whatever their types say. Only `caller` and `claims` are verified.
+export const methods = {
+  join({ state, caller, reject }: Context<State>, text: string): Action {
+    if (caller === null) return reject('Only a user can join.')
+    const name = typeof text === 'string' ? text.trim() : ''
+    if (name === '' || name.length > 20) reject('A name has 1 to 20 characters.')
+    if (state.players.some(({ id }) => id === caller)) reject('You have already joined.')
+    if (state.players.some((player) => player.name === name)) reject('That name is taken.')
+    if (state.players.length >= PLAYERS_MAX) reject('The table is full.')
+    return { type: 'JOINED', id: caller, name }
+  },
+  vote(context: Context<State>, card: string): Action {
+    const { id } = requirePlayer(context)
+    if (!CARDS.includes(card)) context.reject('There is no such card.')
+    if (context.state.isRevealed) context.reject('This round is over.')
+    return { type: 'VOTED', id, card }
+  },
+  reveal(context: Context<State>): Action {
+    requirePlayer(context)
+    return { type: 'REVEALED' }
+  },
+  restart(context: Context<State>): Action | null {
+    requirePlayer(context)
+    // If two players click at once, the second call changes nothing.
+    return context.state.isRevealed ? { type: 'RESTARTED' } : null
+  },
+}
+
+// Users cannot call these. The cluster does, because of `present` and `wake`.
+export const internal = {
+  presence: (_: Context<State>, arrived: string[], left: string[]): Action => ({ type: 'PRESENCE_CHANGED', arrived, left }),
+  close: (): Action => ({ type: 'CLOSED' }),
+}
+export const present = (state: State) => state.online
+export const wake = ({ closesAt }: State) => (closesAt === null ? null : { at: closesAt, method: 'close' })
+export const ended = (state: State) => state.isClosed
+
+// Users see the views, and nothing else of the state. A hidden card never reaches another player's browser.
+export const views = {
+  table: ({ state, caller }: ViewContext<State>) => ({
+    cards: CARDS,
+    isRevealed: state.isRevealed,
+    players: state.players.map(({ id, name, card }) => ({
+      name,
+      isMe: id === caller,
+      isOnline: id === caller || state.online.includes(id),
+      hasVoted: card !== null,
+      card: state.isRevealed || id === caller ? card : null,
+    })),
+  }),
+}
+
+// Every node applies every action. The reducer may change its state, as in Redux Toolkit.
+export function reduce(state: State, action: Action, { elapsed }: World): void {
+  switch (action.type) {
+    case 'JOINED':
+      state.players.push({ id: action.id, name: action.name, card: null })
+      break
+    case 'VOTED':
+      for (const player of state.players) if (player.id === action.id) player.card = action.card
+      break
+    case 'REVEALED':
+      state.isRevealed = true
+      break
+    case 'RESTARTED':
+      // A player who is away for a whole round loses the seat.
+      state.players = state.players.filter(({ id, card }) => card !== null || state.online.includes(id))
+      for (const player of state.players) player.card = null
+      state.isRevealed = false
+      break
+    case 'PRESENCE_CHANGED':
+      state.online = [...state.online.filter((id) => !action.left.includes(id)), ...action.arrived]
+      break
+  }
+  // Any visitor can create a room, so empty rooms must end.
+  state.isClosed = action.type === 'CLOSED'
+  state.closesAt = state.isClosed || state.online.length > 0 ? null : elapsed + EMPTY_ROOM_MS
+}
+
+// The rest is for `npm run sim`.
+
+/** Must hold in every state. */
+export const invariant = ({ players }: State) => new Set(players.map(({ name }) => name)).size === players.length
+
+/** Returns a random call. */
+export function sample({ random }: { random: () => number }): string[] {
+  const pick = <Item>(items: Item[]) => items[Math.floor(random() * items.length)]
+  return pick([['join', pick(['Anna', 'Ben', 'Cleo'])], ['vote', pick(CARDS)], ['vote', pick(CARDS)], ['reveal'], ['restart']])
+}
+
+/** Changes the cards that a user must not know. The simulation reports a leak if that user can see a difference. */
+export function disguise(state: State, caller: string, random: () => number): void {
+  for (const player of state.players) {
+    if (!state.isRevealed && player.id !== caller && player.card !== null) player.card = CARDS[Math.floor(random() * CARDS.length)]
+  }
+}

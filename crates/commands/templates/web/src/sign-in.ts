@@ -1,0 +1,29 @@
+// Sign-in with OpenID Connect. The page loads this file only if .env names a provider.
+import { UserManager } from 'oidc-client-ts'
+
+const manager = new UserManager({
+  authority: import.meta.env.VITE_ISSUER,
+  client_id: import.meta.env.VITE_CLIENT_ID,
+  redirect_uri: `${location.origin}/signed-in`,
+  scope: 'openid profile',
+  automaticSilentRenew: false,
+})
+
+const report = (error: Error): void => alert(`Signing in failed: ${error.message}`)
+
+if (location.pathname === '/signed-in') {
+  const user = await manager.signinRedirectCallback().catch(report)
+  history.replaceState(null, '', String(user?.state ?? '/'))
+}
+
+/** Returns the ID token, which the nodes verify, or `null` for a guest. Renews a token that is about to expire. */
+export async function token(): Promise<string | null> {
+  let user = await manager.getUser()
+  const secondsLeft = () => (user?.profile.exp ?? 0) - Date.now() / 1000
+  if (user?.refresh_token && secondsLeft() < 120) user = await manager.signinSilent().catch(() => user)
+  return secondsLeft() > 0 ? user?.id_token ?? null : null
+}
+
+export const signIn = (): Promise<void> => manager.signinRedirect({ state: location.pathname }).catch(report)
+
+export const signOut = (): Promise<void> => manager.removeUser().then(() => location.reload())
