@@ -69,7 +69,8 @@ struct Bundle {
 impl Bundle {
     /// Adds the modules that `name` imports. Returns its text, in which each import is a constant.
     fn link(&mut self, name: &str) -> io::Result<String> {
-        let path = format!("{CLIENTS}/{name}");
+        // On Windows, Git checks a link out as a file that holds its target.
+        let path = format!("{}/{name}", fs::read_to_string(CLIENTS).as_deref().unwrap_or(CLIENTS));
         println!("cargo::rerun-if-changed={path}");
         let source = fs::read_to_string(&path).map_err(|error| io::Error::other(format!("{path}: {error}")))?;
         let mut text = String::new();

@@ -119,6 +119,8 @@ pub use archive::{incident, observe};
 #[cfg(feature = "tls")]
 #[doc(hidden)]
 pub use base::pem;
+#[doc(hidden)]
+pub use base::platform;
 pub use base::{address, options, process, secret, text_file};
 pub use node::health::{metrics, status};
 

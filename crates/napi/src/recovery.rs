@@ -1,6 +1,6 @@
 //! Backups, and new clusters from a backup or from one node's data.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::Write;
 use std::path::Path;
 use std::sync::Arc;
@@ -71,10 +71,7 @@ fn report(recovered: &Recovered, ignored: &[(String, u64)]) -> String {
 
 /// Writes a backup to a new file that only its owner can read. Leaves no file after an error.
 pub(crate) fn write_backup(backup: &Backup, file: &str) -> Result<(), String> {
-    let mut options = File::options();
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    let written = options.write(true).create_new(true).open(file).and_then(|mut output| {
+    let written = conflux::platform::create_private_file(file.as_ref()).and_then(|mut output| {
         let written = output.write_all(&backup.encode()).and_then(|()| output.sync_all());
         written.inspect_err(|_| drop(fs::remove_file(file)))
     });

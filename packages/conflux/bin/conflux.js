@@ -24,9 +24,14 @@ function installedFile() {
 function run(file, args) {
   const env = { ...process.env, CONFLUX_NODE: process.execPath, CONFLUX_BUNDLER: path.join(__dirname, 'bundle.js'), CONFLUX_TGZ: installedFile() }
   const program = spawn(file, args, { stdio: 'inherit', env })
-  // A terminal sends Ctrl+C to both processes, and the program would take a second one for impatience.
-  process.on('SIGINT', () => [0, 1, 2].some(isatty) || program.kill('SIGINT'))
-  for (const signal of /** @type {const} */ (['SIGTERM', 'SIGHUP'])) process.on(signal, () => program.kill(signal))
+  if (process.platform === 'win32') {
+    // The console sends its events to both processes, and `kill` would end the program at once.
+    for (const signal of ['SIGINT', 'SIGBREAK', 'SIGHUP']) process.on(signal, () => {})
+  } else {
+    // A terminal sends Ctrl+C to both processes, and the program would take a second one for impatience.
+    process.on('SIGINT', () => [0, 1, 2].some(isatty) || program.kill('SIGINT'))
+    for (const signal of /** @type {const} */ (['SIGTERM', 'SIGHUP'])) process.on(signal, () => program.kill(signal))
+  }
   program.on('error', (error) => {
     console.error(`conflux: ${error.message}`)
     process.exit(1)
@@ -43,4 +48,9 @@ function run(file, args) {
 
 const given = process.argv.slice(2)
 if (given.length === 1 && ['--version', '-V'].includes(given[0])) process.stdout.write(`npm package ${require('../package.json').version}, program `)
-run(built(process.platform === 'win32' ? 'conflux.exe' : 'conflux'), given)
+try {
+  run(built(process.platform === 'win32' ? 'conflux.exe' : 'conflux'), given)
+} catch (error) {
+  console.error(/** @type {Error} */ (error).message)
+  process.exitCode = 1
+}

@@ -9,11 +9,12 @@ const { transformSync } = require('esbuild')
 const PLAIN_EXPORTS = 'module.exports = Object.defineProperty({ ...module.exports }, "__esModule", { value: true });\n'
 
 process.chdir(path.join(__dirname, '..'))
-for (const name of fs.readdirSync('browser', { encoding: 'utf8', recursive: true }).filter((file) => file.endsWith('.js'))) {
+for (const found of fs.readdirSync('browser', { encoding: 'utf8', recursive: true }).filter((file) => file.endsWith('.js'))) {
+  const name = found.replaceAll(path.sep, '/')
   const { code } = transformSync(fs.readFileSync(`browser/${name}`, 'utf8'), { format: 'cjs', define: { 'import.meta.url': '""' } })
   const folder = path.dirname(`cjs/${name}`)
   fs.mkdirSync(folder, { recursive: true })
   // Modules are strict. Directives such as 'use client' stay in front.
   fs.writeFileSync(`cjs/${name}`, `"use strict";\n${code}${PLAIN_EXPORTS}`)
-  fs.writeFileSync(`cjs/${name.replace(/js$/, 'd.ts')}`, `export * from '${path.relative(folder, `browser/${name}`)}'\n`)
+  fs.writeFileSync(`cjs/${name.replace(/js$/, 'd.ts')}`, `export * from '${path.posix.relative(folder, `browser/${name}`)}'\n`)
 }

@@ -253,11 +253,6 @@ impl Directory<'_> {
     /// Renames durably, so that a later rename cannot survive a crash without an earlier one.
     fn rename(&self, from: &Path, to: &Path) -> Result<(), Refusal> {
         fs::rename(from, to).map_err(|error| Refusal::of_file(from, &error))?;
-        // Other platforms cannot sync directories, so they rely on the file system's ordering.
-        if cfg!(unix) {
-            let synced = fs::File::open(self.path).and_then(|directory| directory.sync_all());
-            synced.map_err(|error| Refusal::of_file(self.path, &error))?;
-        }
-        Ok(())
+        conflux::platform::sync_directory(self.path).map_err(|error| Refusal::of_file(self.path, &error))
     }
 }

@@ -1,6 +1,6 @@
 //! Creates files without overwriting existing ones.
 
-use std::fs::{self, OpenOptions};
+use std::fs::{self, File};
 use std::io::Write;
 use std::path::Path;
 
@@ -9,13 +9,8 @@ use crate::ui::exit::Refusal;
 /// Writes a new file, accessible only to its owner if `is_secret`. Removes a partly written file, which would block a
 /// retry.
 pub(crate) fn write(path: &Path, pieces: &[impl AsRef<[u8]>], is_secret: bool) -> Result<(), Refusal> {
-    let mut options = OpenOptions::new();
-    options.write(true).create_new(true);
-    #[cfg(unix)]
-    if is_secret {
-        std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    }
-    let written = options.open(path).and_then(|mut file| {
+    let created = if is_secret { conflux::platform::create_private_file(path) } else { File::create_new(path) };
+    let written = created.and_then(|mut file| {
         let written = pieces.iter().try_for_each(|piece| file.write_all(piece.as_ref()));
         written.and_then(|()| file.sync_all()).inspect_err(|_| drop(fs::remove_file(path)))
     });

@@ -9,6 +9,8 @@ use std::sync::{Arc, LazyLock};
 
 #[cfg(unix)]
 use tokio::signal::unix::{Signal, SignalKind, signal};
+#[cfg(windows)]
+use tokio::signal::windows;
 
 use crate::ui::exit::Exit;
 
@@ -76,20 +78,22 @@ impl Signals {
     }
 }
 
-/// Other platforms have only Ctrl-C.
-#[cfg(not(unix))]
-pub(crate) struct Signals;
+/// Listeners for the events of a console: Ctrl-C, Ctrl-Break, and closing its window.
+#[cfg(windows)]
+pub(crate) struct Signals(windows::CtrlC, windows::CtrlBreak, windows::CtrlClose);
 
-#[cfg(not(unix))]
+#[cfg(windows)]
 impl Signals {
     pub(crate) fn listen(_to_hang_up: bool) -> io::Result<Signals> {
-        Ok(Signals)
+        Ok(Signals(windows::ctrl_c()?, windows::ctrl_break()?, windows::ctrl_close()?))
     }
 
     pub(crate) async fn next(&mut self) -> Exit {
-        if tokio::signal::ctrl_c().await.is_err() {
-            std::future::pending::<()>().await;
+        tokio::select! {
+            biased;
+            _ = self.0.recv() => Exit::Interrupted,
+            _ = self.1.recv() => Exit::Terminated,
+            _ = self.2.recv() => Exit::Terminated,
         }
-        Exit::Interrupted
     }
 }

@@ -2,11 +2,15 @@
 
 use std::path::Path;
 
-/// Quotes a word for a POSIX shell, if necessary.
+/// Quotes a word for a POSIX shell, or on Windows for its command prompt, if necessary.
 pub(crate) fn quoted(text: &str) -> String {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=,@%+".contains(c);
+    let plain =
+        |c: char| c.is_ascii_alphanumeric() || if cfg!(windows) { r"-_./:=+\" } else { "-_./:=,@%+" }.contains(c);
     if !text.is_empty() && text.chars().all(plain) {
         return text.to_owned();
+    }
+    if cfg!(windows) {
+        return format!("\"{}\"", text.replace('"', "\"\""));
     }
     format!("'{}'", text.replace('\'', r"'\''"))
 }

@@ -13,6 +13,7 @@ pub(crate) mod offload;
 pub mod options;
 #[cfg(feature = "tls")]
 pub mod pem;
+pub mod platform;
 pub mod process;
 pub(crate) mod responder_pool;
 pub mod secret;

@@ -276,8 +276,9 @@ fn sync_names(files: &dyn Files, directory: &Path, made: &[&Path]) -> Result<(),
 
 /// Returns whether a file called `name` is expected in a data directory, or can be ignored in an otherwise empty one.
 fn is_ours(name: &str) -> bool {
-    // `lost+found` exists at the root of a file system, and a node often gets a whole file system.
-    [LOCK, "lost+found"].contains(&name) || is_temporary(name) || is_data(name)
+    // Operating systems create these, most of them at the root of a file system, which a node often gets.
+    let of_systems = ["lost+found", ".DS_Store", ".fseventsd", "System Volume Information", "$RECYCLE.BIN"];
+    name == LOCK || of_systems.contains(&name) || is_temporary(name) || is_data(name)
 }
 
 fn is_temporary(name: &str) -> bool {

@@ -6,6 +6,8 @@ use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use crate::base::platform;
+
 /// How a file is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Open {
@@ -52,7 +54,8 @@ pub trait Files: Send + Sync + 'static {
     fn inode(&self, directory: &Path) -> io::Result<Option<u64>>;
 
     /// Returns the creation time of a file or directory in nanoseconds, or `None` if the file system does not report
-    /// it. Renames and writes preserve the time; a copy has a different one.
+    /// it. Renames and writes preserve the time; a copy has a different one. On Windows, [`RealFiles`] returns the
+    /// file's id, which has these properties.
     fn born(&self, path: &Path) -> io::Result<Option<u64>> {
         let _ = path;
         Ok(None)
@@ -102,11 +105,8 @@ impl Files for RealFiles {
     }
 
     fn create_directory(&self, directory: &Path) -> io::Result<()> {
-        let mut builder = std::fs::DirBuilder::new();
         // The state may be confidential.
-        #[cfg(unix)]
-        std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
-        builder.recursive(true).create(directory)
+        platform::create_private_directory(directory)
     }
 
     fn list(&self, directory: &Path) -> io::Result<Vec<String>> {
@@ -127,16 +127,15 @@ impl Files for RealFiles {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        std::fs::rename(from, to)
+        platform::retry_while_shared(|| std::fs::rename(from, to))
     }
 
     fn remove(&self, file: &Path) -> io::Result<()> {
-        std::fs::remove_file(file)
+        platform::retry_while_shared(|| std::fs::remove_file(file))
     }
 
     fn sync_directory(&self, directory: &Path) -> io::Result<()> {
-        // Other platforms cannot open a directory, and their renames are durable without a sync.
-        if cfg!(unix) { File::open(directory)?.sync_all() } else { Ok(()) }
+        platform::sync_directory(directory)
     }
 
     fn lock(&self, file: &Path) -> io::Result<Option<Exclusive>> {
@@ -155,31 +154,15 @@ impl Files for RealFiles {
     }
 
     fn inode(&self, directory: &Path) -> io::Result<Option<u64>> {
-        #[cfg(unix)]
-        let inode = Some(std::os::unix::fs::MetadataExt::ino(&std::fs::metadata(directory)?));
-        #[cfg(not(unix))]
-        let inode = std::fs::metadata(directory).map(|_| None)?;
-        Ok(inode)
+        platform::inode(directory)
     }
 
     fn born(&self, path: &Path) -> io::Result<Option<u64>> {
-        let metadata = std::fs::metadata(path)?;
-        // Windows gives a new file the creation time of a file that recently had the same name.
-        let created = if cfg!(unix) { metadata.created().ok() } else { None };
-        let since = created.and_then(|created| created.duration_since(std::time::UNIX_EPOCH).ok());
-        // Some file systems report 0 for "unknown".
-        Ok(since.and_then(|since| u64::try_from(since.as_nanos()).ok()).filter(|nanos| *nanos > 0))
+        platform::birth(path)
     }
 
     fn room(&self, directory: &Path) -> io::Result<Option<u64>> {
-        #[cfg(unix)]
-        let room = {
-            let system = rustix::fs::statvfs(directory)?;
-            Some(system.f_bavail.saturating_mul(system.f_frsize))
-        };
-        #[cfg(not(unix))]
-        let room = std::fs::metadata(directory).map(|_| None)?;
-        Ok(room)
+        platform::free_space(directory).map(Some)
     }
 
     fn machine(&self) -> Option<String> {

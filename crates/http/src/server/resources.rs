@@ -81,6 +81,7 @@ impl Memory {
             Some(line.trim().strip_suffix(" kB")?.parse::<u64>().ok()? << 10)
         };
         let resident = bytes("VmRSS:")?;
+        #[cfg_attr(not(target_os = "linux"), expect(unused_mut))]
         let mut limits = vec![Some(resident).zip(group_limit())];
         #[cfg(target_os = "linux")]
         limits.extend(

@@ -22,6 +22,10 @@ pub(super) struct Folder {
 impl Folder {
     /// Returns the file with this relative name, if it exists and may be served.
     pub(super) fn find(&self, name: &str) -> Option<PathBuf> {
+        // On Windows, these give a file more spellings, or name its hidden streams.
+        if cfg!(windows) && name.contains(['\\', ':']) {
+            return None;
+        }
         let (named, root) = (Path::new(name), self.directory.canonicalize().ok()?);
         if !is_visible(named) {
             return None;

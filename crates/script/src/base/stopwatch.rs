@@ -58,12 +58,26 @@ fn cpu_time() -> Option<Duration> {
     (status == 0).then_some(Duration::new(time.tv_sec.try_into().ok()?, time.tv_nsec.try_into().ok()?))
 }
 
-#[cfg(not(unix))]
+/// Windows counts this time in ticks of about 16 ms, so a limit can be off by that much.
+#[cfg(windows)]
+#[expect(unsafe_code, reason = "the standard library has no CPU clock")]
+fn cpu_time() -> Option<Duration> {
+    use windows_sys::Win32::Foundation::FILETIME;
+    use windows_sys::Win32::System::Threading::{GetCurrentThread, GetThreadTimes};
+
+    let [mut start, mut end, mut kernel, mut user] = [FILETIME::default(); 4];
+    // SAFETY: the handle of the current thread is always valid, and the four times are valid for writes.
+    let status = unsafe { GetThreadTimes(GetCurrentThread(), &mut start, &mut end, &mut kernel, &mut user) };
+    let nanos = |time: FILETIME| (u64::from(time.dwHighDateTime) << 32 | u64::from(time.dwLowDateTime)) * 100;
+    (status != 0).then(|| Duration::from_nanos(nanos(kernel) + nanos(user)))
+}
+
+#[cfg(not(any(unix, windows)))]
 fn cpu_time() -> Option<Duration> {
     None
 }
 
-#[cfg(all(test, unix))]
+#[cfg(test)]
 mod tests {
     use super::*;
 

@@ -10,7 +10,6 @@ mod status;
 mod target;
 pub(crate) mod upgrade;
 
-use std::fs::File;
 use std::io::Write;
 use std::path::Path;
 
@@ -188,7 +187,10 @@ fn keep(
     // Create the temporary file first, so that a missing directory causes no work on the nodes. The file is private to
     // its owner and is deleted unless persisted.
     std::fs::metadata(directory).map_err(of_file)?;
-    let part = tempfile::Builder::new().prefix(".conflux-").suffix(".part").tempfile_in(directory);
+    let part = tempfile::Builder::new()
+        .prefix(".conflux-")
+        .suffix(".part")
+        .make_in(directory, conflux::platform::create_private_file);
     // The original error message contains the temporary name.
     let mut part = part.map_err(|error| of_file(error.kind().into()))?;
     let bytes = ask(client)?;
@@ -199,9 +201,7 @@ fn keep(
     })?;
     part.write_all(&bytes).and_then(|()| part.as_file().sync_all()).map_err(of_file)?;
     part.persist_noclobber(path).map_err(|kept| of_file(kept.error))?;
-    if cfg!(unix) {
-        File::open(directory).and_then(|directory| directory.sync_all()).map_err(of_file)?;
-    }
+    conflux::platform::sync_directory(directory).map_err(of_file)?;
     tell!("{}: {said}, {} bytes", path.display(), bytes.len());
     Ok(Exit::Good)
 }

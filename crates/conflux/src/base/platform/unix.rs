@@ -1,0 +1,51 @@
+//! Files on Linux and macOS.
+
+use std::fs::{self, DirBuilder, File};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
+use std::path::Path;
+
+/// Creates a file for writing that only its owner can access. Fails if it exists.
+pub fn create_private_file(path: &Path) -> io::Result<File> {
+    File::options().write(true).create_new(true).mode(0o600).open(path)
+}
+
+/// Creates a directory that only its owner can access, unless it exists.
+pub(crate) fn create_private_directory(path: &Path) -> io::Result<()> {
+    DirBuilder::new().mode(0o700).recursive(true).create(path)
+}
+
+/// Makes the names in a directory durable.
+pub fn sync_directory(path: &Path) -> io::Result<()> {
+    File::open(path)?.sync_all()
+}
+
+/// Runs a rename or a removal. Other programs' open files do not hinder it here.
+pub(crate) fn retry_while_shared(operation: impl Fn() -> io::Result<()>) -> io::Result<()> {
+    operation()
+}
+
+pub(crate) fn inode(path: &Path) -> io::Result<Option<u64>> {
+    Ok(Some(fs::metadata(path)?.ino()))
+}
+
+/// Returns the creation time in nanoseconds since the Unix epoch, if the file system has one.
+pub(crate) fn birth(path: &Path) -> io::Result<Option<u64>> {
+    let since = fs::metadata(path)?.created().ok().and_then(|time| time.duration_since(std::time::UNIX_EPOCH).ok());
+    // With musl, the standard library does not ask the kernel for this time.
+    #[cfg(target_os = "linux")]
+    let since = since.or_else(|| {
+        use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
+        let status = statx(CWD, path, AtFlags::empty(), StatxFlags::BTIME).ok()?;
+        let time = (status.stx_mask & StatxFlags::BTIME.bits() != 0).then_some(status.stx_btime)?;
+        Some(std::time::Duration::new(time.tv_sec.try_into().ok()?, time.tv_nsec))
+    });
+    // Some file systems report 0 for "unknown".
+    Ok(since.and_then(|since| u64::try_from(since.as_nanos()).ok()).filter(|nanos| *nanos > 0))
+}
+
+/// Returns how many more bytes this user may write to the directory's file system.
+pub(crate) fn free_space(path: &Path) -> io::Result<u64> {
+    let system = rustix::fs::statvfs(path)?;
+    Ok(system.f_bavail.saturating_mul(system.f_frsize))
+}
