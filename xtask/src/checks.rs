@@ -6,7 +6,9 @@ use std::process::{Command, Stdio};
 use crate::background::Background;
 use crate::examples::{self, Compare};
 use crate::steps::{Failure, Steps, run};
-use crate::{apps, builds, documents, imports, instructions, npm, production, reference, selects, tools, words};
+use crate::{
+    apps, builds, documents, imports, instructions, npm, production, reference, release, selects, tools, words,
+};
 
 /// Runs the tests that need only Rust. With `quick`, runs the static checks and the unit tests instead.
 pub(crate) fn test(root: &Path, quick: bool, keep_going: bool) -> bool {
@@ -66,9 +68,11 @@ pub(crate) fn check(root: &Path, keep_going: bool) -> bool {
 
 /// Runs the checks whose results do not depend on the machine's load.
 pub(crate) fn lints(root: &Path, keep_going: bool) -> bool {
-    let mut steps = Steps::new(root, 6, keep_going);
+    let mut steps = Steps::new(root, 8, keep_going);
     steps.step("format and lints", lint);
     steps.step("feature sets", builds::feature_sets);
+    steps.step("macOS and Windows", release::check_types);
+    steps.step("the release workflow", release::check_workflow);
     steps.step("bench and fuzz", |root| builds::bench(root, false).and_then(|()| builds::fuzz(root)));
     steps.cargo("documentation", "cargo doc --workspace --no-deps", &[("RUSTDOCFLAGS", "-D warnings")]);
     // Exclude the example that depends on unpublished crates.

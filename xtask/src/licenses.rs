@@ -8,8 +8,9 @@ use std::path::{Path, PathBuf};
 use crate::steps::{Failure, typed};
 
 /// Lists every dependency with its license, followed by each distinct license text.
-pub(crate) fn text(root: &Path, packages: &[&str]) -> Result<String, Failure> {
+pub(crate) fn text(root: &Path, packages: &[&str], target: Option<&str>) -> Result<String, Failure> {
     let mut tree = typed(root, "cargo tree --edges normal --prefix none --format {p}\t{l}\t{r}");
+    tree.args(target.map(|target| format!("--target={target}")));
     let output = packages.iter().fold(&mut tree, |tree, package| tree.args(["-p", package])).output();
     let output = output.map_err(|error| format!("cannot run cargo tree: {error}"))?;
     if !output.status.success() {
@@ -29,7 +30,7 @@ pub(crate) fn text(root: &Path, packages: &[&str]) -> Result<String, Failure> {
             );
         }
     }
-    let mut said = "What conflux is built with, besides its own code.\n\n".to_owned();
+    let mut said = "conflux includes these third-party libraries.\n\n".to_owned();
     let mut texts: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for (name, (license, repository)) in &crates {
         let _ = writeln!(said, "{name}: {license}, {}", repository.trim_end_matches(" (*)"));
@@ -65,7 +66,7 @@ mod tests {
 
     #[test]
     fn includes_the_licenses_of_bundled_libraries() {
-        let text = text(&Path::new(env!("CARGO_MANIFEST_DIR")).join(".."), &["conflux-script"]).unwrap();
+        let text = text(&Path::new(env!("CARGO_MANIFEST_DIR")).join(".."), &["conflux-script"], None).unwrap();
         assert!(text.contains("Fabrice Bellard"), "the license of QuickJS is missing");
     }
 }

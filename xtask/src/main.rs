@@ -17,10 +17,10 @@ mod instructions;
 mod json_readers;
 mod licenses;
 mod npm;
-mod npm_parts;
 mod packing;
 mod production;
 mod reference;
+mod release;
 mod sanitize;
 mod selects;
 mod soak;
@@ -45,7 +45,7 @@ Commands:
           the examples, chaos, slow tests and those that need browsers, servers or packages, and beside them `lint`
           and the seeds that failed once; CI runs `test`, then `check`
   lint [--keep-going]
-          format, lints, feature sets, the API's documentation, the crates' packages and instruction counts
+          format, lints, feature sets, types on macOS and Windows, the API's documentation, the crates' packages and instruction counts
   chaos [--apps NAME,...] [--minutes N] [--seed N] [--channel tcp|redis|relay] [--faults KIND,...]
           kill, pause, partition, wipe, upgrade and restore real nodes while clients use real applications;
           see `cargo xtask chaos --help`
@@ -61,9 +61,8 @@ Commands:
   npm [--check]
           build the npm package for this platform, as a .tgz for `npm install`
           --check         test the package after `cargo build --workspace --lib --bins --examples`; a step of `check`
-          --parts [PLATFORM,...]
-                          for a registry: a package for this platform, and a main package that depends on it and on the
-                          packages of the other PLATFORMs, such as darwin-arm64
+  release [PLATFORM,...]
+          build the npm packages and archives for Linux, macOS and Windows; see `cargo xtask release --help`
   imports check that files import downward only; a step of `test`
   sanitize
           test script states, which contain the only unsafe code, under AddressSanitizer; x86-64 Linux only
@@ -85,8 +84,11 @@ fn main() -> ExitCode {
         ["documents"] => report(documents::check(&root())),
         ["npm"] => report(npm::pack(&root())),
         ["npm", "--check"] => report(npm::check(&root())),
-        ["npm", "--parts"] => report(npm::pack_parts(&root(), &[])),
-        ["npm", "--parts", others] => report(npm::pack_parts(&root(), &others.split(',').collect::<Vec<_>>())),
+        ["release", "--help" | "-h"] => {
+            println!("{}", release::HELP);
+            return ExitCode::SUCCESS;
+        }
+        ["release", words @ ..] => report(release::release(&root(), words)),
         ["imports"] => report(imports::check(&root())),
         ["chaos", words @ ..] => return chaos(words),
         ["soak", words @ ..] => return soak(words),

@@ -6,18 +6,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::examples::{read, target};
-use crate::licenses;
-use crate::npm_parts::part;
-use crate::packing::{VERSION, copy, machine, pack_at, write};
+use crate::packing::{PACKAGE, VERSION, build_javascript, copy_binaries, machine, pack_at, write, write_licenses};
 use crate::steps::{Failure, feed, run};
-
-const PACKAGE: &str = "packages/conflux";
 
 /// How long an example may take.
 const PATIENCE: Duration = Duration::from_secs(60);
-
-/// The platform-specific files: the Node addon and the program.
-const BUILT: [(&str, &str); 2] = [("libconflux_napi.so", "conflux.node"), ("conflux", "conflux")];
 
 /// Returns the name of the file that [`pack`] creates.
 pub(crate) fn file() -> String {
@@ -29,39 +22,24 @@ pub(crate) fn pack(root: &Path) -> Result<(), Failure> {
     run(root, "cargo build --profile dist -p conflux-napi -p conflux-cli", &[])?;
     place_built(root, "dist")?;
     let file = packed(root, root)?;
-    println!("\nbuilt {}; to install it in a project: npm install {}", file.display(), file.display());
-    Ok(())
-}
-
-/// Builds the split packages for a registry in `target/npm`. Users install the common one, which depends on the
-/// platform packages.
-pub(crate) fn pack_parts(root: &Path, others: &[&str]) -> Result<(), Failure> {
-    pack(root)?;
-    let into = target(root).join("npm");
-    fs::create_dir_all(&into).map_err(|error| format!("cannot create {}: {error}", into.display()))?;
-    let [own, common] = part(&root.join(file()), others, &into)?;
-    println!("\nbuilt {}: publish it first, along with the packages built on the other platforms", own.display());
-    println!("built {}: publish it last", common.display());
+    let file = file.display();
+    println!("\nbuilt {file}\nto start an application: npx --package {file} conflux init my-app");
+    println!("to install it in a project: npm install {file}");
     Ok(())
 }
 
 /// Packs the files that [`place_built`] copied, and returns the archive.
 fn packed(root: &Path, into: &Path) -> Result<PathBuf, Failure> {
     let package = root.join(PACKAGE);
-    for name in ["LICENSE-APACHE", "LICENSE-MIT"] {
-        copy(&root.join(name), &package.join(name))?;
-    }
-    write(&package.join("LICENSES-THIRD-PARTY.txt"), &licenses::text(root, &["conflux-napi", "conflux-cli"])?)?;
+    write_licenses(root, None, &package)?;
     pack_at(&package, into)
 }
 
 /// Builds the package's JavaScript and copies a profile's binaries into the package.
 fn place_built(root: &Path, profile: &str) -> Result<(), Failure> {
-    let place = root.join(PACKAGE).join("native").join(machine()?);
-    fs::create_dir_all(&place).map_err(|error| format!("cannot create {}: {error}", place.display()))?;
-    run(&root.join(PACKAGE), "npm ci --no-audit --no-fund", &[])?;
-    run(&root.join(PACKAGE), "npm run --silent build", &[])?;
-    BUILT.iter().try_for_each(|(from, to)| copy(&target(root).join(profile).join(from), &place.join(to)))
+    build_javascript(root)?;
+    let platform = machine()?;
+    copy_binaries(&platform, &target(root).join(profile), &root.join(PACKAGE).join("native").join(&platform))
 }
 
 /// Runs the type checker, linter and tests. Then installs the package in a temporary directory and runs the
@@ -80,8 +58,8 @@ pub(crate) fn check(root: &Path) -> Result<(), Failure> {
     })
 }
 
-/// Runs the slow tests of the package: generated programs from `first_seed` on, real sign-in providers, tools that
-/// take long to build, and the packages for a registry.
+/// Runs the slow tests of the package: generated programs from `first_seed` on, real sign-in providers, and tools
+/// that take long to build.
 pub(crate) fn soak(root: &Path, first_seed: u32) -> Result<(), Failure> {
     let package = root.join(PACKAGE);
     place_built(root, "debug")?;
@@ -97,7 +75,7 @@ pub(crate) fn soak(root: &Path, first_seed: u32) -> Result<(), Failure> {
         for project in ["sign-in", "slow"] {
             test_project(&package.join("tools").join(project), elsewhere, file)?;
         }
-        installed_in_parts(elsewhere, file)
+        Ok(())
     })
 }
 
@@ -107,7 +85,7 @@ fn with_package(root: &Path, check: impl FnOnce(&Path, &Path) -> Result<(), Fail
     fs::create_dir_all(&elsewhere).map_err(|error| format!("cannot create {}: {error}", elsewhere.display()))?;
     // Symbols are a third of an unoptimized package, which is installed a dozen times.
     let native = root.join(PACKAGE).join("native").join(machine()?);
-    run(&native, &format!("strip {}", BUILT.map(|(_, name)| name).join(" ")), &[])?;
+    run(&native, "strip conflux conflux.node", &[])?;
     let checked = packed(root, &elsewhere).and_then(|file| check(&elsewhere, &file));
     let _ = fs::remove_dir_all(&elsewhere);
     checked
@@ -151,17 +129,6 @@ fn test_project(from: &Path, elsewhere: &Path, file: &Path) -> Result<(), Failur
     run(elsewhere, &format!("cp -r {} {}", from.display(), to.display()), &[])?;
     run(&to, &format!("npm install --no-audit --no-fund --silent {}", file.display()), &[])?;
     run(&to, "npm test --silent", &[])
-}
-
-/// Tests the split packages, as they would be installed from a registry.
-fn installed_in_parts(elsewhere: &Path, file: &Path) -> Result<(), Failure> {
-    let into = elsewhere.join("parts");
-    fs::create_dir_all(&into).map_err(|error| format!("cannot create {}: {error}", into.display()))?;
-    let [own, common] = part(file, &[], &into)?;
-    run(&into, "npm init -y --silent", &[])?;
-    run(&into, &format!("npm install --no-audit --no-fund {} {}", own.display(), common.display()), &[])?;
-    run(&into, "npx conflux --version", &[])?;
-    run(&into, "node -e require('conflux')", &[])
 }
 
 fn run_example(elsewhere: &Path, example: &str) -> Result<(), Failure> {

@@ -4,7 +4,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::steps::{Failure, typed};
+use crate::licenses;
+use crate::steps::{Failure, run, typed};
+
+pub(crate) const PACKAGE: &str = "packages/conflux";
 
 /// The version in `package.json`.
 pub(crate) const VERSION: &str = "2.1.0";
@@ -37,4 +40,38 @@ pub(crate) fn copy(from: &Path, to: &Path) -> Result<(), Failure> {
 
 pub(crate) fn write(path: &Path, text: &str) -> Result<(), Failure> {
     fs::write(path, text).map_err(|error| format!("cannot write {}: {error}", path.display()))
+}
+
+pub(crate) fn create_directory(path: &Path) -> Result<(), Failure> {
+    fs::create_dir_all(path).map_err(|error| format!("cannot create {}: {error}", path.display()))
+}
+
+/// Returns the names of a platform's program and Node addon: Cargo's, and that in a package.
+pub(crate) fn binaries(platform: &str) -> [(&'static str, &'static str); 2] {
+    let (program, addon) = match platform.split('-').next() {
+        Some("win32") => ("conflux.exe", "conflux_napi.dll"),
+        Some("darwin") => ("conflux", "libconflux_napi.dylib"),
+        _ => ("conflux", "libconflux_napi.so"),
+    };
+    [(program, program), (addon, "conflux.node")]
+}
+
+/// Copies a platform's program and addon from Cargo's directory into a package's.
+pub(crate) fn copy_binaries(platform: &str, from: &Path, to: &Path) -> Result<(), Failure> {
+    create_directory(to)?;
+    binaries(platform).iter().try_for_each(|(built, name)| copy(&from.join(built), &to.join(name)))
+}
+
+/// Writes the licenses of conflux, and of the dependencies that it has on a target or on this machine.
+pub(crate) fn write_licenses(root: &Path, target: Option<&str>, into: &Path) -> Result<(), Failure> {
+    for name in ["LICENSE-APACHE", "LICENSE-MIT"] {
+        copy(&root.join(name), &into.join(name))?;
+    }
+    write(&into.join("LICENSES-THIRD-PARTY.txt"), &licenses::text(root, &["conflux-napi", "conflux-cli"], target)?)
+}
+
+/// Builds the package's JavaScript.
+pub(crate) fn build_javascript(root: &Path) -> Result<(), Failure> {
+    run(&root.join(PACKAGE), "npm ci --no-audit --no-fund", &[])?;
+    run(&root.join(PACKAGE), "npm run --silent build", &[])
 }

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use crate::checks::WORKSPACE;
 use crate::steps::{Failure, Steps, run};
-use crate::{builds, checks, npm, tools};
+use crate::{builds, checks, npm, release, tools};
 
 pub(crate) struct Options {
     minutes: f64,
@@ -18,7 +18,7 @@ pub(crate) struct Options {
 /// A name for `--only`, and the work.
 type Part = (&'static str, fn(&Path, &Options) -> Result<(), Failure>);
 
-const PARTS: [Part; 11] = [
+const PARTS: [Part; 12] = [
     ("bench", |root, _| builds::bench(root, true).and_then(|()| builds::tests_without_features(root))),
     ("simulation", simulation),
     ("seeds", |root, options| new_seeds(root, options, "seeds")),
@@ -27,6 +27,7 @@ const PARTS: [Part; 11] = [
     ("deploys", deploys),
     ("scripts", scripts),
     ("npm", package),
+    ("platforms", |root, _| release::soak(root)),
     ("applications", |root, _| chaos(root, &["--apps effects,jobs,users,rooms,cards"])),
     ("networks", |root, _| chaos(root, &NETWORKS)),
     ("releases", |root, _| chaos(root, &["--older", "--oldest"])),
@@ -45,7 +46,8 @@ Runs everything that is too slow for CI, as before a release. All parts run, eve
   disks          a fault at every operation and every byte of the files, of which `check` tries a fifth
   deploys        reboots, deploys and restores in many orders
   scripts        many seeds for the trees and drafts of scripts, and reserved keys with more features of serde_json
-  npm            the slow tests of the npm package, and its split into packages for a registry
+  npm            the slow tests of the npm package
+  platforms      builds a release, and runs it with old glibc and musl, under qemu and under Wine
   applications   chaos with the real applications, whose collections grow into the thousands
   networks       chaos with each network condition and channel
   releases       chaos with the releases before the last one, which are built from the git history

@@ -73,18 +73,27 @@ impl Steps {
 /// Runs a space-separated command line and shows its output.
 pub(crate) fn run(root: &Path, line: &str, environment: &[(&str, &str)]) -> Result<(), Failure> {
     let shown: String = environment.iter().map(|(name, value)| format!("{name}='{value}' ")).collect();
-    let shown = format!("{shown}{line}");
+    show_and_wait(typed(root, line).envs(environment.iter().copied()), &format!("{shown}{line}"))
+}
+
+/// Runs a command whose arguments may contain spaces, and shows its output.
+pub(crate) fn execute(command: &mut Command) -> Result<(), Failure> {
+    let words = [command.get_program()].into_iter().chain(command.get_args());
+    let shown = words.map(|word| word.to_string_lossy()).collect::<Vec<_>>().join(" ");
+    show_and_wait(command, &shown)
+}
+
+fn show_and_wait(command: &mut Command, shown: &str) -> Result<(), Failure> {
     println!("     {shown}");
-    let mut command = typed(root, line);
-    let status = command.envs(environment.iter().copied()).status();
-    let status = status.map_err(|error| format!("cannot run: {shown}\n{error}"))?;
+    let status = command.status().map_err(|error| format!("cannot run: {shown}\n{error}"))?;
     if status.success() { Ok(()) } else { Err(format!("failed ({status}): {shown}")) }
 }
 
 /// Builds a command from a space-separated line, with the environment it would have in a shell.
 pub(crate) fn typed(root: &Path, line: &str) -> Command {
     let mut words = line.split(' ');
-    let mut command = Command::new(words.next().expect("a command line has a program"));
+    let program = words.next().expect("a command line has a program");
+    let mut command = Command::new(if cfg!(windows) && program == "npm" { "npm.cmd" } else { program });
     command.args(words).current_dir(root);
     // Remove the variables that Cargo sets for this program. A change in any of them rebuilds `ring`, and with it most
     // of the workspace: once here, and again for the next command run from a shell.

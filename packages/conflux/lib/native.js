@@ -49,7 +49,20 @@ function built(name) {
       + 'externals for webpack, ssr.external for Vite. In Next.js, import it from server components and route handlers only.',
     )
   }
-  throw new Error(`conflux: this package was not built for ${target}. ${REBUILD}`)
+  throw new Error(`conflux: ${whyMissing()}`)
+}
+
+/** Explains why this machine has no native part, and how to get one. */
+function whyMissing() {
+  const { version, optionalDependencies = {} } = JSON.parse(fs.readFileSync(path.join(__dirname, '..', 'package.json'), 'utf8'))
+  const offered = Object.keys(optionalDependencies).map((name) => name.replace('conflux-', ''))
+  if (offered.includes(target)) {
+    return `the package conflux-${target}@${version} is missing. It is an optional dependency: run \`npm install --include=optional\` on this `
+      + 'machine. If that does not help, remove node_modules and package-lock.json first.'
+  }
+  const folder = path.join(__dirname, '..', 'native')
+  const others = [...offered, ...(fs.existsSync(folder) ? fs.readdirSync(folder) : [])]
+  return `this package was not built for ${target}${others.length > 0 ? `, only for ${others.join(', ')}` : ''}. ${REBUILD}`
 }
 
 const REBUILD = 'Clone the repository on such a machine, run `cargo xtask npm`, and install the .tgz that it names.'

@@ -1,0 +1,83 @@
+//! Compiles the program and the addon for a platform.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use super::platforms::{GLIBC, Platform};
+use super::toolchain::{self, CHECKED, path_with};
+use crate::packing::{create_directory, write};
+use crate::steps::{Failure, execute, run, typed};
+
+const CRATES: &str = "--locked -p conflux-cli -p conflux-napi";
+
+/// Declares the functions that chrono, a dependency of openraft, takes from macOS. With this, linking needs no SDK.
+const CORE_FOUNDATION: &str = "\
+--- !tapi-tbd
+tbd-version: 4
+targets: [ x86_64-macos, arm64-macos ]
+install-name: '/System/Library/Frameworks/CoreFoundation.framework/Versions/A/CoreFoundation'
+exports:
+  - targets: [ x86_64-macos, arm64-macos ]
+    symbols: [ _CFRelease, _CFStringGetBytes, _CFStringGetCStringPtr, _CFStringGetLength, _CFTimeZoneCopySystem,
+               _CFTimeZoneGetName, _CFTimeZoneResetSystem ]
+...
+";
+
+/// Builds the binaries, and returns their directory.
+pub(super) fn build(root: &Path, platform: Platform) -> Result<PathBuf, Failure> {
+    let mut cargo = if cfg!(target_os = "linux") { with_zig(root, platform)? } else { natively(root, platform)? };
+    let directory = toolchain::directory(root);
+    execute(cargo.args(["--profile", "dist"]).env("CARGO_TARGET_DIR", &directory))?;
+    Ok(directory.join(platform.target).join("dist"))
+}
+
+fn natively(root: &Path, Platform { target, .. }: Platform) -> Result<Command, Failure> {
+    run(root, &format!("rustup target add {target}"), &[])?;
+    let mut cargo = typed(root, &format!("cargo build {CRATES} --target {target}"));
+    if cfg!(windows) {
+        // Users would otherwise have to install the runtime of Visual C++.
+        cargo.env("CARGO_ENCODED_RUSTFLAGS", "-Ctarget-feature=+crt-static");
+    }
+    Ok(cargo)
+}
+
+fn with_zig(root: &Path, platform: Platform) -> Result<Command, Failure> {
+    let mut cargo = typed(root, &format!("cargo zigbuild -Zbuild-std {CRATES}"));
+    cargo.env("PATH", path_with(&[&toolchain::rust(root)?, &toolchain::zig(root)?])?);
+    // A stable compiler then builds the standard library from its source, for any target.
+    cargo.env("RUSTC_BOOTSTRAP", "1");
+    let (mut target, mut flag) = (platform.target.to_owned(), String::new());
+    match platform.parts() {
+        ["darwin", ..] => {
+            let frameworks = toolchain::directory(root).join("frameworks");
+            create_directory(&frameworks.join("CoreFoundation.framework"))?;
+            write(&frameworks.join("CoreFoundation.framework/CoreFoundation.tbd"), CORE_FOUNDATION)?;
+            flag = format!("-Lframework={}", frameworks.display());
+        }
+        ["win32", ..] => {
+            // napi's build insists on this library, although the addon looks Node's functions up when it loads.
+            let node = toolchain::directory(root).join("libnode");
+            create_directory(&node)?;
+            ["libnode.dll", "libnode.a"].iter().try_for_each(|name| write(&node.join(name), "!<arch>\n"))?;
+            cargo.env("LIBNODE_PATH", node);
+        }
+        // An addon cannot contain the C library.
+        [.., "musl"] => flag = "-Ctarget-feature=-crt-static".into(),
+        _ => target = format!("{target}.{GLIBC}"),
+    }
+    cargo.args(["--target", &target]).env("CARGO_ENCODED_RUSTFLAGS", flag);
+    Ok(cargo)
+}
+
+/// Lints the program, the addon and this crate for macOS and Windows.
+pub(crate) fn check_types(root: &Path) -> Result<(), Failure> {
+    let mut cargo = typed(root, &format!("cargo-clippy clippy {CRATES} -p xtask"));
+    let (rust, directory) = (toolchain::rust(root)?, toolchain::directory(root));
+    cargo.env("PATH", path_with(&[&rust])?).env("CARGO", rust.join("bin/cargo")).env("CARGO_TARGET_DIR", directory);
+    // Nothing is linked, so the C code need not be compiled.
+    let nothing = root.join("xtask/src/release/no-compiler.sh");
+    for target in CHECKED {
+        cargo.args(["--target", target]).env(format!("CC_{target}"), &nothing).env(format!("AR_{target}"), &nothing);
+    }
+    execute(cargo.args(["--", "-D", "warnings"]))
+}

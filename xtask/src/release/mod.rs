@@ -1,0 +1,69 @@
+//! Builds, packs and tests a release for each platform.
+
+mod compile;
+mod emulators;
+mod packages;
+mod platforms;
+mod toolchain;
+
+use std::path::Path;
+
+pub(crate) use self::compile::check_types;
+use self::platforms::{PLATFORMS, Platform};
+use crate::steps::{Failure, execute, typed};
+
+pub(crate) const HELP: &str = "\
+Builds the program and the addon for Node, and packs them in target/packages. Publishes nothing.
+
+Usage: cargo xtask release [PLATFORM,...] [--test]
+
+Platforms: linux-x64-gnu, linux-x64-musl, linux-arm64-gnu, linux-arm64-musl, darwin-arm64, darwin-x64, win32-x64
+The default is all that this machine can build. Linux builds all, and needs micromamba and Python to install its
+compilers in target/cross. macOS and Windows build for their own system.
+
+  conflux-VERSION-PLATFORM.tgz       the whole npm package for one platform, for `npm install FILE`
+  conflux-VERSION-PLATFORM.tar.gz    the program alone; a .zip for Windows
+  registry/                          one npm package for each platform, and the main one, to be published last
+  SHA256SUMS
+
+Options:
+  --test    do not build, but run the packed files: directly, or on x86-64 Debian under qemu and Wine";
+
+pub(crate) fn release(root: &Path, words: &[&str]) -> Result<(), Failure> {
+    let is_test = words.contains(&"--test");
+    let names = words.iter().filter(|word| **word != "--test").flat_map(|word| word.split(','));
+    let mut platforms = names.map(Platform::named).collect::<Result<Vec<_>, _>>()?;
+    let is_possible = |platform: &Platform| {
+        platform.is_this_system() || (cfg!(target_os = "linux") && !(is_test && platform.parts()[0] == "darwin"))
+    };
+    if let Some(Platform { name, .. }) = platforms.iter().find(|platform| !is_possible(platform)) {
+        return Err(format!(
+            "this machine cannot {} {name}: use one of that platform",
+            if is_test { "run" } else { "build" }
+        ));
+    }
+    if platforms.is_empty() {
+        platforms.extend(PLATFORMS.into_iter().filter(is_possible));
+    }
+    let main = if is_test { None } else { Some(packages::pack_main(root)?) };
+    for (nth, &platform) in platforms.iter().enumerate() {
+        println!("\n==== {}/{} {}", nth + 1, platforms.len(), platform.name);
+        match &main {
+            Some(main) => packages::pack(root, platform, &compile::build(root, platform)?, main)?,
+            None => emulators::test(root, platform)?,
+        }
+    }
+    println!("\nthe files are in {}", packages::directory(root).display());
+    Ok(())
+}
+
+/// Builds all platforms, and tests those that can run here.
+pub(crate) fn soak(root: &Path) -> Result<(), Failure> {
+    release(root, &[]).and_then(|()| release(root, &["--test"]))
+}
+
+/// Lints the workflow for GitHub.
+pub(crate) fn check_workflow(root: &Path) -> Result<(), Failure> {
+    let tools = toolchain::conda(root, "actionlint", "actionlint=1.7.12")?;
+    execute(typed(root, "actionlint .github/workflows/release.yml").env("PATH", toolchain::path_with(&[&tools])?))
+}
