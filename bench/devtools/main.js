@@ -1,6 +1,6 @@
 /** Measures the devtools page, and its cost to a node. `cargo xtask bench devtools` builds the program and runs this. */
 import { parseRun } from '../tables/options.js'
-import { spread, table } from '../tables/page.js'
+import { spread, table } from '../tables/report.js'
 
 const { conflux, rounds, scale, chosen } = parseRun('devtools', /** @type {const} */ (['load', 'audit', 'history', 'past', 'large']))
 

@@ -10,14 +10,14 @@ const os = require('node:os')
 const path = require('node:path')
 const { setTimeout: sleep } = require('node:timers/promises')
 const { parseArgs } = require('node:util')
-const { page } = require('./page')
+const { report } = require('./report')
 
 /** @typedef {import('./load').Load} Load */
 /** @typedef {import('./load').Figures} Figures */
 /** @typedef {{ name: string, file: string, heartbeatInterval?: number, hasDisk: boolean }} Subject */
 /** @typedef {{ channel: 'memory' | 'redis', callers: number, parts: number }} Row */
 
-const PAGE = path.join(__dirname, '..', 'NPM.md')
+const REPORT = path.join(__dirname, '..', 'NPM.md')
 const BUILT = path.join(__dirname, '..', '..', 'packages', 'conflux')
 
 const HELP = `Measures the npm package conflux beside version 1.1.8 of 2016, and writes bench/NPM.md
@@ -187,7 +187,7 @@ async function main() {
   const { rounds, seconds, given } = options()
   const compared = subjects(given)
   const redis = await startRedis()
-  /** @type {import('./page').Result[]} */
+  /** @type {import('./report').Result[]} */
   const results = []
   /** @type {string[]} */
   const failures = []
@@ -211,8 +211,8 @@ async function main() {
       }
     }
   }
-  const text = page(results, failures, { rounds, seconds, rows: ROWS, subjects: compared.map(({ name }) => name) })
-  fs.writeFileSync(PAGE, text)
+  const text = report(results, failures, { rounds, seconds, rows: ROWS, subjects: compared.map(({ name }) => name) })
+  fs.writeFileSync(REPORT, text)
   console.log(text)
 }
 

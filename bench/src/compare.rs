@@ -10,7 +10,7 @@ use crate::server::{Server, free_ports};
 use crate::subject::{Programs, Subject, measure};
 use crate::turns::{in_turns, write};
 
-/// Measures all, and writes the page and the plot.
+/// Measures all, and writes the report and the plot.
 pub(crate) fn compare(options: &CompareOptions) -> Result<(), String> {
     let redis = redis();
     if let Err(why) = &redis {
@@ -24,10 +24,10 @@ pub(crate) fn compare(options: &CompareOptions) -> Result<(), String> {
     let figures = in_turns(&subjects, options.rounds, callers, |subject, callers| {
         measure(subject, callers, *seconds, &programs)
     })?;
-    let page = figures::page(&figures, options);
-    write(options.out.join("RESULTS.md"), &page)?;
+    let report = figures::report(&figures, options);
+    write(options.out.join("RESULTS.md"), &report)?;
     write(options.out.join("results.svg"), &plot::throughput(&figures, &Subject::ALL)?)?;
-    println!("\n{page}");
+    println!("\n{report}");
     Ok(())
 }
 

@@ -1,4 +1,4 @@
-//! What was measured, and the page that says it.
+//! What was measured, and the report that says it.
 
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write};
@@ -79,7 +79,7 @@ impl<S: Copy + Ord + Display> Figures<S> {
     /// A line of a table of ratios, where both were measured with so many callers.
     pub(crate) fn ratio(
         &self,
-        page: &mut String,
+        report: &mut String,
         title: &str,
         (one, other): (S, S),
         callers: usize,
@@ -91,13 +91,13 @@ impl<S: Copy + Ord + Display> Figures<S> {
         if let (Some(least), Some(greatest)) =
             (all.iter().copied().reduce(f64::min), all.iter().copied().reduce(f64::max))
         {
-            let _ = writeln!(page, "| {title} | {callers} | {:.2} | {least:.2} | {greatest:.2} |", median(all));
+            let _ = writeln!(report, "| {title} | {callers} | {:.2} | {least:.2} | {greatest:.2} |", median(all));
         }
     }
 
     /// The table of all figures, and the list of failures.
-    pub(crate) fn tables(&self, page: &mut String, subjects: &[S]) {
-        page.push_str(
+    pub(crate) fn tables(&self, report: &mut String, subjects: &[S]) {
+        report.push_str(
             "\n## All figures\n\n| | callers | a second | p50 | p99 | p999 | cores | memory |\n|-|-|-|-|-|-|-|-|\n",
         );
         for subject in subjects {
@@ -111,7 +111,7 @@ impl<S: Copy + Ord + Display> Figures<S> {
                 let cores = some(&|row| row.cores).map_or_else(|| "-".to_owned(), |cores| format!("{cores:.2}"));
                 let memory = some(&|row| row.memory).map_or_else(|| "-".to_owned(), |memory| bytes(memory as u64));
                 let _ = writeln!(
-                    page,
+                    report,
                     "| {subject} | {callers} | {} | {} | {} | {} | {cores} | {memory} |",
                     rounded(of(&|row| row.rate)),
                     time(0),
@@ -121,9 +121,9 @@ impl<S: Copy + Ord + Display> Figures<S> {
             }
         }
         if !self.failures.is_empty() {
-            page.push_str("\n## What failed\n\n");
+            report.push_str("\n## What failed\n\n");
             for (subject, callers, why) in &self.failures {
-                let _ = writeln!(page, "- {subject}, {callers} callers: {why}");
+                let _ = writeln!(report, "- {subject}, {callers} callers: {why}");
             }
         }
     }
@@ -140,34 +140,34 @@ pub(crate) fn median(of: impl IntoIterator<Item = f64>) -> f64 {
 }
 
 /// `bench/RESULTS.md`.
-pub(crate) fn page(figures: &Figures<Subject>, options: &CompareOptions) -> String {
-    let mut page = String::from("# Conflux beside its peers\n\n");
+pub(crate) fn report(figures: &Figures<Subject>, options: &CompareOptions) -> String {
+    let mut report = String::from("# Conflux beside its peers\n\n");
     let rounds = options.rounds;
     let _ = writeln!(
-        page,
+        report,
         "Written by `cargo xtask bench`: {rounds} rounds of {} s a row, all subjects in turns on one machine, which nodes and \
          callers share. Figures are medians over the rounds; a ratio is the median of the ratios within each round, with the \
          least and the greatest.\n\n{}\n",
         options.load.seconds.as_secs_f64(),
         machine()
     );
-    page.push_str("![Answers a second by callers](results.svg)\n\n## Who is measured\n\n");
+    report.push_str("![Answers a second by callers](results.svg)\n\n## Who is measured\n\n");
     for subject in Subject::ALL {
-        let _ = writeln!(page, "- **{}**: {}.", subject.title(), subject.setting());
+        let _ = writeln!(report, "- **{}**: {}.", subject.title(), subject.setting());
     }
     for (subject, why) in &figures.lost {
-        let _ = writeln!(page, "\n{subject} was left out: {why}");
+        let _ = writeln!(report, "\n{subject} was left out: {why}");
     }
-    page.push_str("\n## Limits of the machine, measured beside\n\n| | median |\n|-|-|\n");
+    report.push_str("\n## Limits of the machine, measured beside\n\n| | median |\n|-|-|\n");
     for (name, title, divisor, unit) in LIMITS {
         if let Some(value) = figures.limit(name) {
-            let _ = writeln!(page, "| {title} | {} {unit} |", rounded(value / divisor));
+            let _ = writeln!(report, "| {title} | {} {unit} |", rounded(value / divisor));
         }
     }
-    page.push_str("\n## Ratios\n\n| | callers | ratio | least | greatest |\n|-|-|-|-|-|\n");
-    ratios(&mut page, figures);
-    figures.tables(&mut page, &Subject::ALL);
-    page
+    report.push_str("\n## Ratios\n\n| | callers | ratio | least | greatest |\n|-|-|-|-|-|\n");
+    ratios(&mut report, figures);
+    figures.tables(&mut report, &Subject::ALL);
+    report
 }
 
 /// What `conflux bench --limits` calls them, what they are, and in which unit they are shown.
@@ -181,7 +181,7 @@ const LIMITS: [(&str, &str, f64, &str); 7] = [
     ("decode_ns", "a call's method decoded", 1.0, "ns"),
 ];
 
-fn ratios(page: &mut String, figures: &Figures<Subject>) {
+fn ratios(report: &mut String, figures: &Figures<Subject>) {
     use Subject::{ConfluxMemory, ConfluxRedis, ConfluxTcp, Etcd, HiqliteCache, HiqliteSql, Openraft};
     let rate = |one: &Measured, other: &Measured| one.rate / other.rate;
     let p50 = |one: &Measured, other: &Measured| one.quantiles[0] / other.quantiles[0];
@@ -189,14 +189,14 @@ fn ratios(page: &mut String, figures: &Figures<Subject>) {
         (figures.median_p50(ConfluxTcp, 1), figures.limit("append_and_two_round_trips_us"))
     {
         let _ = writeln!(
-            page,
+            report,
             "| p50 synced, conflux to an append that is synced and two round trips | 1 | {:.2} | | |",
             one / floor
         );
     }
     let mut line =
         |title: &str, one: Subject, other: Subject, callers: usize, of: &dyn Fn(&Measured, &Measured) -> f64| {
-            figures.ratio(page, title, (one, other), callers, of);
+            figures.ratio(report, title, (one, other), callers, of);
         };
     line("p50 in one process, conflux to openraft alone", ConfluxMemory, Openraft, 1, &p50);
     for callers in [16, 64, 256, 1024, 4096] {

@@ -3,7 +3,7 @@ import { fork } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync, writeFileSync } from 'node:fs'
 import { HELP, parseOptions } from './options.js'
-import { page, sections, shown } from './page.js'
+import { report, sections, shown } from './report.js'
 
 /** @param {string} message @returns {never} */
 function refuse(message) {
@@ -19,7 +19,7 @@ function checkedOptions() {
   }
 }
 
-/** @param {import('./options.js').Job} job @returns {Promise<import('./page.js').Result>} */
+/** @param {import('./options.js').Job} job @returns {Promise<import('./report.js').Result>} */
 async function measure(job) {
   const child = fork(new URL('measure.js', import.meta.url), [JSON.stringify(job)])
   /** @type {object | undefined} */
@@ -48,5 +48,5 @@ for (const [nth, job] of jobs.entries()) {
   results.push(result)
 }
 console.log(sections(results))
-if (isFull) writeFileSync(new URL('../TABLES.md', import.meta.url), page(results))
+if (isFull) writeFileSync(new URL('../TABLES.md', import.meta.url), report(results))
 if (results.some(({ error }) => error)) process.exitCode = 1

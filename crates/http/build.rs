@@ -12,7 +12,7 @@ const CLIENTS: &str = "browser";
 const FILES: [(&str, &[&str]); 3] = [("client.js", &[]), ("store.js", &["client.js"]), ("users.js", &[])];
 
 /// The extensions of the devtools page's files, with their content types.
-const PAGE_TYPES: [(&str, &str); 4] = [
+const CONTENT_TYPES: [(&str, &str); 4] = [
     ("html", "text/html; charset=utf-8"),
     ("js", "text/javascript; charset=utf-8"),
     ("css", "text/css; charset=utf-8"),
@@ -22,16 +22,16 @@ const PAGE_TYPES: [(&str, &str); 4] = [
 fn main() -> io::Result<()> {
     let out = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets it"));
     join_clients(&out)?;
-    list_page(&out)
+    list_devtools_files(&out)
 }
 
 /// Writes a Rust expression with the name, content type and text of each file of the devtools page.
-fn list_page(out: &Path) -> io::Result<()> {
+fn list_devtools_files(out: &Path) -> io::Result<()> {
     println!("cargo::rerun-if-changed=devtools");
     let mut rows = BTreeSet::new();
     for entry in fs::read_dir("devtools").map_err(|error| io::Error::other(format!("devtools/: {error}")))? {
         let name = entry?.file_name().to_string_lossy().into_owned();
-        let kind = PAGE_TYPES.iter().find(|(extension, _)| name.ends_with(&format!(".{extension}")));
+        let kind = CONTENT_TYPES.iter().find(|(extension, _)| name.ends_with(&format!(".{extension}")));
         // Editors keep hidden lock files with the same extension.
         if let Some((_, kind)) = kind
             && !name.starts_with('.')

@@ -1,5 +1,5 @@
 //! Conflux by itself: what grows, what is read, what fails, and what a container costs. Each section is measured by a
-//! process of its own, which says a piece of the page.
+//! process of its own, which says a piece of the report.
 
 mod actions;
 pub(crate) mod bed;
@@ -46,7 +46,7 @@ pub(crate) enum Section {
 }
 
 impl Section {
-    /// Measures, and gives the piece of the page.
+    /// Measures, and gives the piece of the report.
     pub(crate) async fn measure(self, options: &AloneOptions) -> Result<String, String> {
         match self {
             Section::Growth => growth::measure(options).await,
@@ -62,10 +62,10 @@ impl Section {
     }
 }
 
-/// Measures every section in a process of its own, and writes the page.
+/// Measures every section in a process of its own, and writes the report.
 pub(crate) fn all(options: &AloneOptions) -> Result<(), String> {
     let begun = Instant::now();
-    let mut page = format!(
+    let mut report = format!(
         "# Conflux by itself\n\nWritten by `cargo xtask bench`, {} s a row, on one machine, which nodes and callers share. Unless it \
          says otherwise, three nodes are in one process, with a memory channel and a memory log, and callers are at the leader.\n\n{}\n",
         options.seconds.as_secs_f64(),
@@ -91,8 +91,8 @@ pub(crate) fn all(options: &AloneOptions) -> Result<(), String> {
         }
         let piece = String::from_utf8_lossy(&output.stdout);
         println!("{piece}");
-        page.push('\n');
-        page.push_str(&piece);
+        report.push('\n');
+        report.push_str(&piece);
     }
-    write(options.out.join("ALONE.md"), &page)
+    write(options.out.join("ALONE.md"), &report)
 }

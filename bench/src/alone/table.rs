@@ -1,6 +1,6 @@
 //! How what is measured alone is written down.
 
-/// A table of the page.
+/// A table of the report.
 pub(crate) struct Table(pub(super) String);
 
 impl Table {

@@ -2,7 +2,7 @@
 
 mod accounts;
 mod cluster;
-mod page;
+mod report;
 pub(crate) mod postgres;
 mod sqlite;
 pub(crate) mod subject;
@@ -22,7 +22,7 @@ use crate::plot;
 use crate::subject::row_of;
 use crate::turns::{in_turns, write};
 
-/// Measures all stores in turns, and writes the page and the plot.
+/// Measures all stores in turns, and writes the report and the plot.
 pub(crate) fn compare(options: &Options) -> Result<(), String> {
     let subjects: Vec<Subject> = [Choice::Uniform, Choice::Hot]
         .into_iter()
@@ -43,10 +43,10 @@ pub(crate) fn compare(options: &Options) -> Result<(), String> {
         command.args(["--accounts", &accounts.to_string()]);
         row_of(command)
     })?;
-    let page = page::page(&figures, &subjects, options);
-    write(options.out.join("TRANSFER.md"), &page)?;
+    let report = report::report(&figures, &subjects, options);
+    write(options.out.join("TRANSFER.md"), &report)?;
     write(options.out.join("transfer.svg"), &plot::throughput(&figures, &subjects)?)?;
-    println!("\n{page}");
+    println!("\n{report}");
     Ok(())
 }
 

@@ -131,7 +131,7 @@ mod tests {
 
     #[test]
     fn hot_account_takes_part_in_most_transfers() {
-        // The page says so.
+        // The report says so.
         assert_eq!((Workload::new(100_000, true).hottest() * 100.0).round(), 57.0);
         assert!(Workload::new(100_000, false).hottest() < 0.0001);
     }

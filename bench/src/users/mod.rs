@@ -3,7 +3,7 @@
 mod broadcast;
 mod cluster;
 pub(crate) mod options;
-mod page;
+mod report;
 mod socket;
 
 use std::collections::BTreeMap;
@@ -32,17 +32,17 @@ const CALLERS: usize = SOCKETS as usize * WINDOW;
 /// The time that a row may take besides its measurement.
 const ROW_TIME_MAX: Duration = Duration::from_secs(300);
 
-/// Measures the selected sections and prints them. A full run also writes the page.
+/// Measures the selected sections and prints them. A full run also writes the report.
 pub(crate) fn compare(options: &Options) -> Result<(), String> {
-    let mut text = page::introduction(options);
+    let mut text = report::introduction(options);
     if options.only != Some(Section::Transfers) {
-        text += &page::sockets(&broadcasts(options)?, options);
+        text += &report::sockets(&broadcasts(options)?, options);
     }
     if options.only != Some(Section::Sockets) {
         let figures = in_turns(&options.selected(), options.rounds, &[CALLERS], |subject, _| {
             Ok((run(options, transfers(subject, options))?, None))
         })?;
-        text += &page::transfers(&figures, CALLERS, options);
+        text += &report::transfers(&figures, CALLERS, options);
     }
     println!("\n{text}");
     if options.is_full_run() { write(options.out.join("USERS.md"), &text) } else { Ok(()) }

@@ -71,8 +71,9 @@ pub fn router(node: Arc<dyn JsonNode>, options: &Options) -> Router {
 /// Serves the devtools page. It has no routes, so that an application can merge the router with its own `/`.
 async fn fallback(request: Request) -> impl IntoResponse {
     let message = "no such path; /openapi.json lists all paths";
-    let page = devtools::respond(&request).ok_or_else(|| Refused::new(StatusCode::NOT_FOUND, "no_such_path", message));
-    (Extension(NoSuchPath), page)
+    let response =
+        devtools::respond(&request).ok_or_else(|| Refused::new(StatusCode::NOT_FOUND, "no_such_path", message));
+    (Extension(NoSuchPath), response)
 }
 
 type Route = (&'static str, Need, MethodRouter<Arc<Front>>);

@@ -118,8 +118,8 @@ impl Shared {
         if asks && request.uri().path() == "/inspect/access" {
             return access_report(&self.options.access, request.headers());
         }
-        if let Some(page) = devtools::respond(&request) {
-            return (Extension(NoSuchPath), page).into_response();
+        if let Some(response) = devtools::respond(&request) {
+            return (Extension(NoSuchPath), response).into_response();
         }
         if request.method() == Method::GET
             && matches!(request.uri().path(), "/subscribe" | "/follow")

@@ -34,7 +34,7 @@ pub(crate) struct JsContainer {
 
 /// The length of the hash that `changes.js` appends to an action's JSON, with one space or tab for each bit. It is a
 /// hash of the state change that the action made on the leader.
-const EFFECT_BITS: usize = 16;
+const CHANGE_HASH_BITS: usize = 16;
 
 /// Encodes a string as JSON.
 pub(crate) fn quoted(text: &str) -> String {
@@ -161,18 +161,18 @@ fn clocks(batch: &BatchContext) -> String {
 }
 
 /// Appends six JSON array items for each action: its index, its position in the batch, the calling node, the hash of
-/// its effect on the leader (or -1), its room, and the action itself.
+/// its state change on the leader (or -1), its room, and the action itself.
 fn write_actions(jobs: &mut String, actions: &[Reduction<'_, Action>]) {
     for (place, Reduction { action, index, nth, session, .. }) in actions.iter().enumerate() {
         let json = action_json(action).trim_end();
         let bits = &action_json(action).as_bytes()[json.len()..];
-        let effect = match bits.len() {
-            EFFECT_BITS => bits.iter().fold(0, |effect, bit| effect << 1 | i32::from(*bit == b'\t')),
+        let change_hash = match bits.len() {
+            CHANGE_HASH_BITS => bits.iter().fold(0, |change_hash, bit| change_hash << 1 | i32::from(*bit == b'\t')),
             _ => -1,
         };
         let comma = if place == 0 { "" } else { "," };
         let (origin, room) = (quoted(&session.node), room_json(action.room()));
-        let _ = write!(jobs, "{comma}{index},{nth},{origin},{effect},{room},{json}");
+        let _ = write!(jobs, "{comma}{index},{nth},{origin},{change_hash},{room},{json}");
     }
 }
 

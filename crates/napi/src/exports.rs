@@ -296,13 +296,13 @@ impl Realm {
     }
 
     /// Starts a WebSocket relay for messages between nodes, on a loopback port to which a server in this process
-    /// forwards connections. The job `told` delivers the port. `rooms` maps each room to its token; if it is empty, all
-    /// rooms are open.
+    /// forwards connections. The job `told` delivers the port. `rooms` maps each group to its token; if it is empty, all
+    /// groups are open.
     #[napi(catch_unwind)]
     pub fn relay(&self, ticket: u32, rooms: HashMap<String, String>) {
         let (queue, relays) = (self.queue.clone(), self.relays.clone());
         let new = RelayOptions::new("127.0.0.1:0");
-        let options = rooms.into_iter().fold(new, |options, (room, token)| options.room(room, token));
+        let options = rooms.into_iter().fold(new, |options, (group, token)| options.room(group, token));
         RUNTIME.spawn(async move {
             let bind = async {
                 let relay = Relay::bind(options).await.map_err(|error| error.to_string())?;

@@ -237,8 +237,8 @@ impl Queue {
             return None;
         }
         // Expect a similar amount of jobs next time.
-        let room = String::with_capacity(waiting.jobs.len());
-        let mut jobs = std::mem::replace(&mut waiting.jobs, room);
+        let spare = String::with_capacity(waiting.jobs.len());
+        let mut jobs = std::mem::replace(&mut waiting.jobs, spare);
         let sleepers = waiting.sleepers;
         drop(waiting);
         if sleepers > 0 {

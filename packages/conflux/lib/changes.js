@@ -248,15 +248,15 @@ function hashOfChange(before, after) {
   return differs ? mixed(hash, 3) | 1 : 0
 }
 
-/** Returns the effect of an action as 16 bits; 0 if the state is unchanged. @param {any} before @param {any} after */
-function effectOf(before, after) {
+/** Returns a 16-bit hash of an action's state change; 0 if the state is unchanged. @param {any} before @param {any} after */
+function changeHashOf(before, after) {
   const hash = hashOfChange(before, after)
   return hash === 0 ? 0 : mixed(hash, 4) >>> 16 || 1
 }
 
 const BYTES = Array.from({ length: 256 }, (_, byte) => byte.toString(2).padStart(8, '0').replaceAll('0', ' ').replaceAll('1', '\t'))
 
-/** Writes an effect as 16 spaces and tabs. Behind an action they leave it valid JSON for every reader of the log. @param {number} effect */
-const effectText = (effect) => BYTES[effect >> 8] + BYTES[effect & 255]
+/** Writes a change hash as 16 spaces and tabs. Behind an action they leave it valid JSON for every reader of the log. @param {number} changeHash */
+const changeHashText = (changeHash) => BYTES[changeHash >> 8] + BYTES[changeHash & 255]
 
-module.exports = { effectOf, effectText, noteChange, patchBetween }
+module.exports = { changeHashOf, changeHashText, noteChange, patchBetween }

@@ -4,7 +4,7 @@
 // Besides the application's own, they are that of `previous`, each with fewer top-level keys, and each under the rules of the package's
 // first release. A node runs the one whose digest its cluster has, and the cluster upgrades once all voters have the same own edition.
 
-const { effectOf } = require('./changes')
+const { changeHashOf } = require('./changes')
 const { Broken, Container, isRecord } = require('./container')
 const { wrong } = require('./options')
 
@@ -44,12 +44,12 @@ class Edition {
    * Returns the state to which an action leads. Throws `Broken` if there is none.
    *
    * While keys are missing, the result must be that of the program that did not have them. If its reducer was this one, that is the
-   * result on the stored state. Otherwise the recorded effect selects the result.
+   * result on the stored state. Otherwise the recorded change hash selects the result.
    *
    * @param {any} state @param {any} action @param {string} origin @param {number} index @param {Batch} batch @param {number} nth
-   * @param {number} [effect] of a committed action: the recorded one, or -1. An action without it can still be refused
+   * @param {number} [changeHash] of a committed action: the recorded one, or -1. An action without it can still be refused
    */
-  next(state, action, origin, index, batch, nth, effect) {
+  next(state, action, origin, index, batch, nth, changeHash) {
     if (this.missing.length === 0) return this.container.next(state, action, origin, index, batch, nth, this.isLegacy)
     const run = (/** @type {any} */ given) => this.container.next(given, action, origin, index, batch, nth, this.isLegacy)
     const absent = isRecord(state) ? this.missing.filter((key) => !Object.hasOwn(state, key)) : []
@@ -59,15 +59,15 @@ class Edition {
       plain = run(state)
     } catch {
       const next = run(this.completed(state))
-      if (effect === undefined) throw tooEarly(absent)
+      if (changeHash === undefined) throw tooEarly(absent)
       return without(next, absent)
     }
     const filled = this.#filledKeys().filter((key) => absent.includes(key) && plain?.[key] !== undefined)
-    const changed = filled.filter((key) => effectOf(this.container.initial[key], plain[key]) !== 0)
-    if (effect === undefined && changed.length > 0) throw tooEarly(changed)
+    const changed = filled.filter((key) => changeHashOf(this.container.initial[key], plain[key]) !== 0)
+    if (changeHash === undefined && changed.length > 0) throw tooEarly(changed)
     const next = without(plain, filled.filter((key) => !changed.includes(key)))
-    if (effect === undefined || effect < 0) return next
-    return [next, plain].find((one) => effectOf(state, one) === effect) ?? without(run(this.completed(state)), absent)
+    if (changeHash === undefined || changeHash < 0) return next
+    return [next, plain].find((one) => changeHashOf(state, one) === changeHash) ?? without(run(this.completed(state)), absent)
   }
 
   /** Returns the missing keys that the reducer adds at any action, as `combineReducers` does. @returns {string[]} */

@@ -19,7 +19,7 @@ const { checkedUser, describedPort, userOfCall, verdict } = require('./users')
 /** @typedef {import('./replica').Moment} Moment */
 /** @typedef {{ resolve: (value: any) => void, reject: (error: Error) => void }} Waiting */
 
-/** The log is compacted this long after an action that had another effect here than on the leader. */
+/** The log is compacted this long after an action that made another change here than on the leader. */
 const COMPACT_MS = 1000
 
 /** How long a perform may take, unless the node's options or the call say more. */

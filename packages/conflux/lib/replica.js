@@ -1,10 +1,10 @@
 'use strict'
-// The states of one node: runs methods and reducers for Rust, and verifies that each action has the effect that it had on the leader.
+// The states of one node: runs methods and reducers for Rust, and verifies that each action makes the change that it made on the leader.
 
 const { performance } = require('node:perf_hooks')
 const { Unfit, copies } = require('../cjs/values')
 const { agendaOf, unlessOpen } = require('./agenda')
-const { effectOf, effectText, patchBetween } = require('./changes')
+const { changeHashOf, changeHashText, patchBetween } = require('./changes')
 const { Check } = require('./check')
 const { Broken, failed } = require('./container')
 const { WAY_FORWARD, warnOnce } = require('./options')
@@ -40,7 +40,7 @@ const { fromPlain, mapStates, misfit, plain, stateIn, withState } = require('./r
  * @property {number} index
  * @property {Batch} batch
  * @property {number} nth
- * @property {number} effect its recorded effect, or -1
+ * @property {number} changeHash its recorded change hash, or -1
  * @property {Step | null} previous
  */
 
@@ -48,9 +48,9 @@ const { fromPlain, mapStates, misfit, plain, stateIn, withState } = require('./r
  * @typedef {object} ReplicaOptions
  * @property {string} id
  * @property {boolean} checks whether the development check runs
- * @property {boolean} [isChanged] whether actions are meant to have other effects than they had
+ * @property {boolean} [isChanged] whether actions are meant to make other changes than they made
  * @property {(why: string) => void} onFailure the log cannot be continued
- * @property {(why: string, index: number) => void} [onDivergence] a new action had another effect here than on the leader
+ * @property {(why: string, index: number) => void} [onDivergence] a new action made another change here than on the leader
  * @property {number} [divergedAt] the last index for which an earlier run reported that
  */
 
@@ -73,10 +73,10 @@ const typeOf = (action) => (typeof action?.type === 'string' ? ` of type ${JSON.
 const described = (action, room) => (room === null ? typeOf(action) : `${typeOf(action)} in room ${JSON.stringify(room)}`)
 
 /** Returns the whole state after a committed action. Throws `Broken` if there is none. @param {Edition} edition @param {any} whole @param {Step} step */
-function applied(edition, whole, { room, action, origin, index, batch, nth, effect }) {
+function applied(edition, whole, { room, action, origin, index, batch, nth, changeHash }) {
   if (edition.container.hasRooms !== (room !== null)) throw new Broken('only one of the action and the container has rooms')
   if (room !== null && action === null) return withState(whole, room, undefined)
-  return withState(whole, room, edition.next(stateIn(whole, room, edition.initial), action, origin, index, batch, nth, effect))
+  return withState(whole, room, edition.next(stateIn(whole, room, edition.initial), action, origin, index, batch, nth, changeHash))
 }
 
 class Replica {
@@ -93,7 +93,7 @@ class Replica {
   #check
   #hasFailed = false
   #startedAt = now()
-  /** While the node opens: whether each type of action without a recorded effect has changed the state. @type {Map<string, boolean> | null} */
+  /** While the node opens: whether each type of action without a recorded change hash has changed the state. @type {Map<string, boolean> | null} */
   #storedTypes = new Map()
 
   /** @param {InstanceType<typeof import('./editions').Editions>} editions @param {ReplicaOptions} options */
@@ -216,16 +216,16 @@ class Replica {
         if (action !== undefined) {
           const before = stateIn(moment.state, room, edition.initial)
           copies.slots = 0
-          let [next, effect] = [undefined, -1]
+          let [next, changeHash] = [undefined, -1]
           if (action !== null) {
             next = check === null
               ? edition.next(before, action, origin, index, batch, nth)
               : check.reducer(edition, before, () => edition.next(before, action, origin, index, batch, nth), `after an action${described(action, room)}`)
-            if (!edition.isLegacy) effect = effectOf(before, next)
+            if (!edition.isLegacy) changeHash = changeHashOf(before, next)
           }
-          if (effect >= 0) line += effectText(effect)
+          if (changeHash >= 0) line += changeHashText(changeHash)
           const state = withState(moment.state, room, next)
-          moment = this.#after(moment, edition, { state, room, action, origin, index, batch, nth, effect, previous: moment.step })
+          moment = this.#after(moment, edition, { state, room, action, origin, index, batch, nth, changeHash, previous: moment.step })
           index += 1
         }
       } catch (error) {
@@ -307,14 +307,14 @@ class Replica {
    * Applies committed actions. Throws `Broken` if the log cannot be continued.
    *
    * @param {number} which the edition @param {Moment} moment @param {Batch} batch
-   * @param {any[]} actions index, position in the batch, origin, recorded effect or -1, room and action, one after the other
+   * @param {any[]} actions index, position in the batch, origin, recorded change hash or -1, room and action, one after the other
    */
   reduce(which, moment, batch, actions) {
     const edition = this.editions.all[which]
     for (let i = 0; i < actions.length; i += 6) {
-      const [index, nth, origin, effect, room, action] = [actions[i], actions[i + 1], actions[i + 2], actions[i + 3], actions[i + 4], actions[i + 5]]
+      const [index, nth, origin, changeHash, room, action] = [actions[i], actions[i + 1], actions[i + 2], actions[i + 3], actions[i + 4], actions[i + 5]]
       /** @type {Step} */
-      const step = { state: undefined, room, action, origin, index, batch, nth, effect, previous: moment.step }
+      const step = { state: undefined, room, action, origin, index, batch, nth, changeHash, previous: moment.step }
       copies.slots = 0
       try {
         step.state = applied(edition, moment.state, step)
@@ -322,7 +322,7 @@ class Replica {
         if (!(error instanceof Broken)) throw error
         throw new Broken(`the reducer fails on the committed action${described(action, room)} at index ${index} (${error.message}). ${CAUSES}`)
       }
-      if (effect >= 0 && !this.#options.isChanged) this.#verify(moment, effectOf(stateIn(moment.state, room, edition.initial), stateIn(step.state, room)), step)
+      if (changeHash >= 0 && !this.#options.isChanged) this.#verify(moment, changeHashOf(stateIn(moment.state, room, edition.initial), stateIn(step.state, room)), step)
       else if (edition.isLegacy && this.#storedTypes?.get(typeOf(action)) !== true) this.#storedTypes?.set(typeOf(action), step.state !== moment.state)
       moment = this.#after(moment, edition, step)
     }
@@ -335,15 +335,15 @@ class Replica {
    * @param {number} which the edition @param {Moment} moment @param {Batch} batch @param {any[]} parts one action, as for `reduce`
    * @returns {Moment}
    */
-  tried(which, moment, batch, [index, nth, origin, effect, room, action]) {
+  tried(which, moment, batch, [index, nth, origin, changeHash, room, action]) {
     if (moment.isBroken) throw new Broken(moment.fault ?? 'the reducer failed before')
     const edition = this.editions.all[which]
-    const state = applied(edition, moment.state, { state: undefined, room, action, origin, index, batch, nth, effect, previous: null })
+    const state = applied(edition, moment.state, { state: undefined, room, action, origin, index, batch, nth, changeHash, previous: null })
     return { ...moment, state, shown: undefined, edition, step: null }
   }
 
   /**
-   * Applies committed actions again, to a copy of the state. The result is broken if one of them fails or has another effect than it had.
+   * Applies committed actions again, to a copy of the state. The result is broken if one of them fails or makes another change than it made.
    *
    * @param {number} which the edition @param {Moment} moment @param {Batch} batch @param {any[]} actions as for `reduce`
    * @returns {Moment}
@@ -352,11 +352,11 @@ class Replica {
     const { initial } = this.editions.all[which]
     for (let i = 0; i < actions.length && !moment.isBroken; i += 6) {
       const parts = actions.slice(i, i + 6)
-      const [index, , , effect, room, action] = parts
+      const [index, , , changeHash, room, action] = parts
       try {
         const before = stateIn(moment.state, room, initial)
         moment = this.tried(which, moment, batch, parts)
-        if (effect >= 0 && effect !== effectOf(before, stateIn(moment.state, room))) throw new Broken('it has a different effect than it had')
+        if (changeHash >= 0 && changeHash !== changeHashOf(before, stateIn(moment.state, room))) throw new Broken('it has a different effect than it had')
       } catch (error) {
         if (!(error instanceof Broken)) throw error
         const fault = `the action${described(action, room)} at index ${index} cannot be reduced again (${error.message}): reduce may depend on its arguments only`
@@ -367,17 +367,17 @@ class Replica {
   }
 
   /**
-   * Refuses other code: it changes the effect of a stored action, or ignores a new one. Any other difference may be the leader's fault,
+   * Refuses other code: it changes the result of a stored action, or ignores a new one. Any other difference may be the leader's fault,
    * and is left to the comparison of states.
    *
-   * @param {Moment} before @param {number} effect @param {Step} step
+   * @param {Moment} before @param {number} changeHash @param {Step} step
    */
-  #verify({ line }, effect, { effect: recorded, room, action, index, batch }) {
-    if (effect === recorded) return
-    const how = effect === 0 ? 'has no effect with this code, but had one' : 'has a different effect with this code than it had'
+  #verify({ line }, changeHash, { changeHash: recorded, room, action, index, batch }) {
+    if (changeHash === recorded) return
+    const how = changeHash === 0 ? 'has no effect with this code, but had one' : 'has a different effect with this code than it had'
     const why = `the action${described(action, room)} at index ${index} ${how} when it was committed. ${CAUSES}`
     const isStored = this.#storedTypes !== null || batch.time < this.#startedAt
-    if (!line.hasDiverged && index > (this.#options.divergedAt ?? 0) && (isStored || effect === 0)) throw new Broken(why)
+    if (!line.hasDiverged && index > (this.#options.divergedAt ?? 0) && (isStored || changeHash === 0)) throw new Broken(why)
     line.hasDiverged = true
     this.#options.onDivergence?.(why, index)
   }
@@ -396,10 +396,10 @@ class Replica {
     this.#hasFailed = true
   }
 
-  /** Ends the replay of the disk. A log of the first release has no recorded effects, so it can only be checked for ignored actions. */
+  /** Ends the replay of the disk. A log of the first release has no recorded change hashes, so it can only be checked for ignored actions. */
   opened() {
-    for (const [type, hasEffect] of this.#storedTypes ?? []) {
-      if (!hasEffect && type !== '') warnOnce(`no stored action${type} changes the state. If it was renamed, its effect is missing. ${WAY_FORWARD}`)
+    for (const [type, changesState] of this.#storedTypes ?? []) {
+      if (!changesState && type !== '') warnOnce(`no stored action${type} changes the state. If it was renamed, its effect is missing. ${WAY_FORWARD}`)
     }
     this.#storedTypes = null
   }

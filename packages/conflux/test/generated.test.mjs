@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { ChangeIsLost, reduced } from '../browser/draft.js'
 import { adopted, frozen, patched, reusing } from '../browser/patch.js'
-import { effectOf, noteChange, patchBetween } from '../lib/changes.js'
+import { changeHashOf, noteChange, patchBetween } from '../lib/changes.js'
 import { RoomMap } from '../lib/room-map.js'
 import { assertSame } from './conformance/conform.mjs'
 import { SEEDS, drawing, generateOperations, onPlainValues } from './conformance/generated.mjs'
@@ -25,7 +25,7 @@ function compareVersions(before, after, at) {
   if (patch !== null) assertIs(patched(shown, JSON.parse(patch)), after.text, `${at}: the patch ${patch.slice(0, 500)}`)
   assertIs(adopted(shown, JSON.parse(after.text)), after.text, `${at}: adopted`)
   assertIs(reusing(before.state, after.state), after.text, `${at}: reusing`)
-  assert.equal(effectOf(before.state, after.state), effectOf(shown, parsed(after.text)), `${at}: the effect hash`)
+  assert.equal(changeHashOf(before.state, after.state), changeHashOf(shown, parsed(after.text)), `${at}: the change hash`)
 }
 
 /** Runs actions on drafts, with a snapshot now and then, and compares each state with that of `onPlain`, and one in `period` with earlier ones. */

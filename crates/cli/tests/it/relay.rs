@@ -15,12 +15,12 @@ fn nodes_meet_in_a_room_whose_token_they_have() {
     let mut line = String::new();
     BufReader::new(relay.0.stdout.take().expect("it is piped")).read_line(&mut line).expect("it says where it listens");
     let address = line.trim().strip_prefix("relays at ").and_then(|line| line.strip_suffix("/ROOM"));
-    let room = format!("{}/words", address.unwrap_or_else(|| panic!("{line:?} has no address")));
+    let group = format!("{}/words", address.unwrap_or_else(|| panic!("{line:?} has no address")));
 
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("the system has threads");
     runtime.block_on(async {
         let channel = |token: &str| {
-            WebsocketChannel::new(WebsocketOptions::new(&room).token(token)).expect("the options are good")
+            WebsocketChannel::new(WebsocketOptions::new(&group).token(token)).expect("the options are good")
         };
         let words = channel("open-sesame-all-of-you");
         let a = words.attach("a".into()).await.expect("the token is right");

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use crate::container::factory::Factory;
 use crate::ui::output::tell;
 
-/// The search for pages ends after this many files and folders.
+/// The search for HTML and scripts ends after this many files and folders.
 const ENTRIES_MAX: usize = 10_000;
 
-/// Returns the container's files that must not be served from `www`: all but those that a page there imports, as a
+/// Returns the container's files that must not be served from `www`: all but those that a file there imports, as a
 /// store does for its predictions. Prints which of them lie in `www`.
 pub(crate) fn unpublished(www: Option<&Path>, factory: &impl Factory) -> Vec<PathBuf> {
     let Some(root) = www.and_then(|www| www.canonicalize().ok()) else { return Vec::new() };
@@ -18,11 +18,11 @@ pub(crate) fn unpublished(www: Option<&Path>, factory: &impl Factory) -> Vec<Pat
     if private.is_empty() {
         return private;
     }
-    // Follows references from the HTML, so that a test or a tool beside the pages publishes nothing.
+    // Follows references from the HTML, so that a test or a tool beside it publishes nothing.
     let (mut reached, mut others): (Vec<_>, Vec<_>) =
-        pages_and_scripts(&root).into_iter().partition(|path| path.extension().is_some_and(|it| it == "html"));
-    while let Some(page) = reached.pop() {
-        let text = fs::read_to_string(&page).unwrap_or_default();
+        html_and_scripts(&root).into_iter().partition(|path| path.extension().is_some_and(|it| it == "html"));
+    while let Some(referrer) = reached.pop() {
+        let text = fs::read_to_string(&referrer).unwrap_or_default();
         reached.extend(others.extract_if(.., |file| names(&text, file)));
         private.retain(|file| !names(&text, file));
     }
@@ -33,8 +33,8 @@ pub(crate) fn unpublished(www: Option<&Path>, factory: &impl Factory) -> Vec<Pat
 }
 
 /// Returns the HTML and JavaScript files below `root`, except in hidden folders and packages.
-fn pages_and_scripts(root: &Path) -> Vec<PathBuf> {
-    let (mut folders, mut pages, mut seen) = (vec![root.to_owned()], Vec::new(), 0);
+fn html_and_scripts(root: &Path) -> Vec<PathBuf> {
+    let (mut folders, mut files, mut seen) = (vec![root.to_owned()], Vec::new(), 0);
     while let Some(folder) = folders.pop().filter(|_| seen < ENTRIES_MAX) {
         for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
             let (name, path) = (entry.file_name(), entry.path());
@@ -45,11 +45,11 @@ fn pages_and_scripts(root: &Path) -> Vec<PathBuf> {
             if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
                 folders.push(path);
             } else if path.extension().is_some_and(|it| ["html", "js", "mjs"].iter().any(|kind| it == *kind)) {
-                pages.push(path);
+                files.push(path);
             }
         }
     }
-    pages
+    files
 }
 
 /// Returns whether `text` has a quoted path that ends with the name of `file`.

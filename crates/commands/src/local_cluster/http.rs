@@ -20,7 +20,7 @@ use crate::args::users::{UserArguments, UserSettings};
 use crate::container::factory::Factory;
 use crate::local_cluster::container_files::unpublished;
 use crate::local_cluster::devtools::Devtools;
-use crate::local_cluster::http_server::{HttpServer, check_pages, check_www};
+use crate::local_cluster::http_server::{HttpServer, check_web_options, check_www};
 use crate::local_cluster::names::name_of;
 use crate::local_cluster::user_server::{UserServer, check_public, check_views};
 use crate::ui::exit::Refusal;
@@ -88,7 +88,7 @@ impl DevHttp {
         users.guests |= users.users.is_some() && users.issuer.is_empty();
         let users = users.settings()?;
         private.extend(users.iter().flat_map(UserSettings::key_files).cloned());
-        check_pages(http.is_some(), users.is_some(), &cors, www.is_some())?;
+        check_web_options(http.is_some(), users.is_some(), &cors, www.is_some())?;
         check_www(www.as_deref())?;
         let (mut user_options, mut certificate) = Default::default();
         if let Some(users) = &users {

@@ -55,7 +55,12 @@ pub(crate) fn access(access: &Access) -> &'static str {
 }
 
 /// Validates `--cors`, and fails if `--cors` or `--www` is given without an HTTP server that would use it.
-pub(crate) fn check_pages(has_http: bool, has_users: bool, cors: &[String], has_www: bool) -> Result<(), Refusal> {
+pub(crate) fn check_web_options(
+    has_http: bool,
+    has_users: bool,
+    cors: &[String],
+    has_www: bool,
+) -> Result<(), Refusal> {
     if has_www && !has_http && !has_users {
         let told = "--www requires HTTP, which is not enabled: pass --http HOST:PORT or --users HOST:PORT";
         return Err(Refusal::new(told));

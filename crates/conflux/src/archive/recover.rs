@@ -18,7 +18,7 @@ use crate::disk::{Disk, Journal};
 use crate::identity::Identity;
 use crate::member::Member;
 use crate::message::{Propose, Source};
-use crate::raft::effects::Ignored;
+use crate::raft::ignored_actions::Ignored;
 use crate::raft::{DiskImage, Unfit, begin};
 use crate::stop::Stop;
 

@@ -31,18 +31,18 @@ pub(crate) trait Responder<M>: Send {
 
 struct One<A, F> {
     answer: A,
-    room: Pin<Box<Option<F>>>,
+    slot: Pin<Box<Option<F>>>,
 }
 
 impl<M, A: Fn(M) -> F + Send, F: Future<Output = ()> + Send> Responder<M> for One<A, F> {
     fn begin(&mut self, message: M) {
-        self.room.set(Some((self.answer)(message)));
+        self.slot.set(Some((self.answer)(message)));
     }
 
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        let given = self.room.as_mut().as_pin_mut().expect("a message is being answered");
+        let given = self.slot.as_mut().as_pin_mut().expect("a message is being answered");
         ready!(given.poll(context));
-        self.room.set(None);
+        self.slot.set(None);
         Poll::Ready(())
     }
 }
@@ -52,7 +52,7 @@ pub(crate) fn responding<M, F>(answer: impl Fn(M) -> F + Send + 'static) -> Box<
 where
     F: Future<Output = ()> + Send + 'static,
 {
-    Box::new(One { answer, room: Box::pin(None) })
+    Box::new(One { answer, slot: Box::pin(None) })
 }
 
 /// The future of one request being handled. Resolves to the responder, for reuse, and the request's size in bytes.
@@ -70,7 +70,7 @@ impl<M> Future for Open<M> {
     }
 }
 
-/// Handles incoming requests concurrently. `has_room` bounds their number and total size.
+/// Handles incoming requests concurrently. `has_capacity` bounds their number and total size.
 pub(crate) struct ResponderPool<M, N> {
     /// Creates a new responder.
     another: N,
@@ -84,8 +84,8 @@ impl<M, N: Fn() -> Box<dyn Responder<M>>> ResponderPool<M, N> {
         ResponderPool { another, open: FuturesUnordered::new(), bytes: 0, spare: Vec::new() }
     }
 
-    /// Whether there is room to answer another message of this size.
-    pub(crate) fn has_room(&self, bytes: usize) -> bool {
+    /// Whether there is capacity to answer another message of this size.
+    pub(crate) fn has_capacity(&self, bytes: usize) -> bool {
         self.open.len() < ANSWERS_MAX && (self.open.is_empty() || self.bytes.saturating_add(bytes) <= BYTES_MAX)
     }
 
@@ -138,23 +138,26 @@ mod tests {
         let mut answers = ResponderPool::new(|| responding(told));
         let mut waiting = Vec::new();
         for _ in 0..ANSWERS_MAX {
-            assert!(answers.has_room(1));
+            assert!(answers.has_capacity(1));
             let (sender, receiver) = oneshot::channel();
             waiting.push(sender);
             answers.begin(1, Some(receiver));
-            // An answer that completes immediately takes no room.
+            // An answer that completes immediately takes no space.
             answers.begin(BYTES_MAX, None);
         }
-        assert!(!answers.has_room(0));
+        assert!(!answers.has_capacity(0));
         waiting.pop();
         answers.next().await;
-        assert!(answers.has_room(BYTES_MAX - (ANSWERS_MAX - 1)));
-        assert!(!answers.has_room(BYTES_MAX));
+        assert!(answers.has_capacity(BYTES_MAX - (ANSWERS_MAX - 1)));
+        assert!(!answers.has_capacity(BYTES_MAX));
         for sender in waiting {
             drop(sender);
             answers.next().await;
         }
-        assert!(answers.has_room(BYTES_MAX + 1), "one message alone is never too large: the wire has its own limit");
+        assert!(
+            answers.has_capacity(BYTES_MAX + 1),
+            "one message alone is never too large: the wire has its own limit"
+        );
         assert!(answers.next().now_or_never().is_none());
     }
 }

@@ -26,11 +26,11 @@ const MESSAGE_BYTES_MAX: usize = 256 * 1024;
 
 /// The error text for a call with a caller-chosen request id that the leader skipped. The other cause of a skip, an
 /// undecodable method, cannot occur within a cluster.
-const NO_ROOM_FOR_IDS: &str = "the cluster already stores the maximum number of chosen request ids \
+const TOO_MANY_IDS: &str = "the cluster already stores the maximum number of chosen request ids \
     (`Retention::chosen_ids_max`, --request-ids-max), and forgets none before it expires (`Retention::chosen_id`): \
     perform the call later, or without an id of your own";
 
-/// Like `NO_ROOM_FOR_IDS`, for a call that states when it was first tried. A leader that started from a snapshot may
+/// Like `TOO_MANY_IDS`, for a call that states when it was first tried. A leader that started from a snapshot may
 /// skip such a call because it cannot rule out that the id was forgotten, although this node can.
 const NOT_TAKEN: &str = "the leader did not accept the request id, and the call never took effect: the cluster \
     already stores the maximum number of chosen ids (`Retention::chosen_ids_max`), or that leader cannot tell \
@@ -264,7 +264,7 @@ impl<C: Container> Window<C> {
                 Some(time) if time.elapsed() < chosen_forgotten => Err(Forgotten),
                 _ if may_wait => Ok(Err(PerformError::NeverProposed { reason: NOT_TAKEN_IN_ROOM.into() })),
                 Some(_) => Ok(Err(PerformError::NeverProposed { reason: NOT_TAKEN.into() })),
-                None => Ok(Err(PerformError::NeverProposed { reason: NO_ROOM_FOR_IDS.into() })),
+                None => Ok(Err(PerformError::NeverProposed { reason: TOO_MANY_IDS.into() })),
             },
             (outcome, chosen) => Ok(answer(outcome, || request_id(&self.session, number, chosen.as_deref()))),
         };

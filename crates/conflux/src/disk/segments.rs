@@ -22,7 +22,7 @@ use crate::base::histogram::Histogram;
 const AHEAD_BYTES: usize = 512 * 1024;
 
 /// More zeros are preallocated when only `1 / AHEAD_PER_MARGIN` of them remain. On a full disk those remaining zeros
-/// are freed, to make room for reopening the log.
+/// are freed, to make space for reopening the log.
 const AHEAD_PER_MARGIN: usize = 8;
 
 /// A larger file cannot be a valid log file.

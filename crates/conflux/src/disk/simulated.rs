@@ -323,7 +323,7 @@ impl World {
     }
 
     /// Returns the free space, if there is a limit.
-    fn room(&self) -> Option<u64> {
+    fn free_space(&self) -> Option<u64> {
         self.limit.map(|limit| limit.saturating_sub(self.used()))
     }
 
@@ -533,7 +533,7 @@ impl Files for SimulatedFiles {
     }
 
     fn room(&self, _: &Path) -> io::Result<Option<u64>> {
-        Ok(self.act()?.room())
+        Ok(self.act()?.free_space())
     }
 
     fn machine(&self) -> Option<String> {
@@ -619,16 +619,16 @@ impl FileHandle for Handle {
                 world.inode(self.inode, self.epoch)?.write(offset, bytes);
             }
             let mut result = world.operate();
-            let room = world.room();
-            if result.is_ok() && room.is_some_and(|room| room < growth) {
+            let space = world.free_space();
+            if result.is_ok() && space.is_some_and(|space| space < growth) {
                 world.failures += 1;
                 result = Err(io::ErrorKind::StorageFull.into());
             }
             let count = match &result {
                 Ok(()) => bytes.len(),
                 Err(error) if error.kind() == io::ErrorKind::StorageFull => {
-                    let room = usize::try_from(room.unwrap_or(0)).unwrap_or(usize::MAX);
-                    bytes.len().min(length.saturating_sub(offset) + room)
+                    let space = usize::try_from(space.unwrap_or(0)).unwrap_or(usize::MAX);
+                    bytes.len().min(length.saturating_sub(offset) + space)
                 }
                 Err(_) => world.random.below(bytes.len() as u64 + 1) as usize,
             };

@@ -112,9 +112,9 @@ impl Writing {
 
     fn put_chunk(&mut self) -> Result<(), DiskError> {
         let Directory { files, path } = &self.file.writer.directory;
-        let room = files.room(path).map_err(DiskError::io("read the metadata of", path))?;
-        if let Some(room) = room.filter(|room| *room < LEFT_BYTES + self.rest.len() as u64) {
-            let left = format!("{room} bytes are free, and {LEFT_BYTES} are reserved for the log");
+        let space = files.room(path).map_err(DiskError::io("read the metadata of", path))?;
+        if let Some(space) = space.filter(|space| *space < LEFT_BYTES + self.rest.len() as u64) {
+            let left = format!("{space} bytes are free, and {LEFT_BYTES} are reserved for the log");
             return Err(DiskError::io("write to", &self.file.path)(io::Error::new(io::ErrorKind::StorageFull, left)));
         }
         let mut bytes = Vec::with_capacity(4 + self.rest.len());

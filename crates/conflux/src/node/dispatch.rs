@@ -63,7 +63,7 @@ impl Core {
                     let bytes = arrival.body.len();
                     if !Engine::answers(arrival.head.kind) {
                         self.handle(arrival);
-                    } else if answers.has_room(bytes) {
+                    } else if answers.has_capacity(bytes) {
                         answers.begin(bytes, arrival);
                     } else {
                         // The sender treats the message as lost and resends it.

@@ -15,7 +15,7 @@ use crate::disk::{Change, Contents, Journal};
 use crate::identity::Identity;
 use crate::member::Member;
 use crate::message::Source;
-use crate::raft::effects::{Effects, Ignored};
+use crate::raft::ignored_actions::{Ignored, IgnoredActions};
 use crate::stop::Stop;
 
 /// A node's state and Raft metadata, rebuilt by applying its whole stored log as if every entry were committed.
@@ -127,7 +127,7 @@ impl<C: Container> DiskImage<C> {
             }
         };
         let (snapshot, known) = (image.last, contents.committed.map(log_id).max(image.last));
-        let mut effects = Effects::default();
+        let mut detector = IgnoredActions::default();
         for entry in contents.entries {
             let entry = from_disk(entry)?;
             if Some(entry.log_id) <= snapshot {
@@ -146,7 +146,7 @@ impl<C: Container> DiskImage<C> {
                     let behind = image.store.index();
                     let batch = Batch::decode(&proposal.bytes).map_err(|error| Unfit::at(code, behind, error))?;
                     if is_other {
-                        effects.look(&image.store, &batch);
+                        detector.look(&image.store, &batch);
                     }
                     let applied = image.store.apply_by(&batch, code, |_, _, _| {}).map_err(|halt| match halt {
                         // A running node's message for this error would be wrong here.
@@ -170,7 +170,7 @@ impl<C: Container> DiskImage<C> {
         let vote = vote.map_err(|error| Stop::Contents("the vote".into(), error.to_string()))?;
         image.term = vote.map_or(0, |vote| vote.leader_id.term).max(image.last_term());
         image.voters = membership.membership().voter_ids().map(|member| member.name).collect();
-        image.ignored = effects.ignored();
+        image.ignored = detector.ignored();
         Ok(image)
     }
 

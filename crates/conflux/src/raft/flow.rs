@@ -82,7 +82,7 @@ impl Window {
         Window(Arc::new(Semaphore::new(UNDER_WAY_MAX)))
     }
 
-    /// Waits until the window has room for `bytes` bytes.
+    /// Waits until the window has space for `bytes` bytes.
     pub(super) async fn enter(self, bytes: usize) -> Reservation {
         let permit = match bytes {
             ..SMALL => None,

@@ -20,7 +20,7 @@ use crate::base::process;
 use crate::calls::call_queue::CallQueue;
 use crate::calls::trace;
 use crate::message::{Checkpoint, Source};
-use crate::raft::{Effects, Ignored, Install, Proposal, Replica, Saved, Verdict};
+use crate::raft::{Ignored, IgnoredActions, Install, Proposal, Replica, Saved, Verdict};
 use crate::replica::any::{AnyReplica, Frozen, SampleDigest};
 use crate::replica::fit;
 use crate::replica::published::{Published, StateInfo};
@@ -198,7 +198,7 @@ impl<C: Container> Local<C> {
         Present { container, state, index: store.index(), resets: self.history(History::resets) }
     }
 
-    /// Replays the recent actions with the container `new`, and returns the action types that no longer have an effect.
+    /// Replays the recent actions with the container `new`, and returns the action types that no longer change state.
     pub(crate) fn ignored_by(&self, store: &Store<C>, new: &C) -> Ignored {
         let running = &**store.container();
         let (begins, actions) = self.history(|history| {
@@ -212,11 +212,11 @@ impl<C: Container> Local<C> {
         };
         let (mut by_running, by_new) = (C::State::clone(&begins), converted(&begins));
         let (is_taken_up, mut by_new) = (by_new.is_some(), by_new.unwrap_or_else(|| by_running.clone()));
-        let (mut effects, begun, mut converting) = (Effects::default(), Instant::now(), Duration::ZERO);
+        let (mut detector, begun, mut converting) = (IgnoredActions::default(), Instant::now(), Duration::ZERO);
         for action in &actions {
             if is_taken_up && begun.elapsed() <= REHEARSAL_MAX {
-                let is_lost = effects.look_beside(action, (running, &mut by_running), (new, &mut by_new));
-                // Later actions may depend on the lost effect. They get a state that has it, so that they are not
+                let is_lost = detector.look_beside(action, (running, &mut by_running), (new, &mut by_new));
+                // Later actions may depend on the lost change. They get a state that has it, so that they are not
                 // reported.
                 if is_lost && converting < REHEARSAL_MAX / 4 {
                     let start = Instant::now();
@@ -224,10 +224,10 @@ impl<C: Container> Local<C> {
                     converting += start.elapsed();
                 }
             } else {
-                effects.skip(action);
+                detector.skip(action);
             }
         }
-        effects.ignored()
+        detector.ignored()
     }
 
     /// Returns a copy of the store with the `uncommitted` batches applied. A batch that was not decided directly after
@@ -429,7 +429,7 @@ impl<C: Container> Local<C> {
         self.published.publish(StateInfo::of(&store), is_upgraded);
         let chosen_forgotten = store.sessions().chosen_forgotten();
         drop(store);
-        // Answer only after publishing, so that a caller sees its own effect in the state.
+        // Answer only after publishing, so that a caller sees its own change in the state.
         self.calls.resolve(resolved, chosen_forgotten);
         self.published.applied.notify_one();
         // Dropping a large state is slow, and would delay the next batch.

@@ -112,7 +112,7 @@ impl Recorder {
                 && !tail.is_stale
                 && !self.is_full(tail)
             {
-                return self.files.has_room(false);
+                return self.files.has_capacity(false);
             }
         }
         self.start(store, next.time_ms)
@@ -120,7 +120,7 @@ impl Recorder {
 
     /// Starts a segment with the state of `store`. Returns `false` if the queue is full.
     pub(crate) fn start<C: Container>(&self, store: &Store<C>, first_time_ms: u64) -> bool {
-        if !self.files.has_room(true) {
+        if !self.files.has_capacity(true) {
             return false;
         }
         let (lineage, version, code) = (self.lineage(store.generation()), store.container().version(), store.code());

@@ -10,7 +10,7 @@ use super::{Frame, FrameError, Limits};
 ///
 /// A channel may lose frames but never reorders them. A gap therefore means that a message can never be completed, and
 /// it is dropped immediately. There are no timeouts: a partial whose sender went silent stays until newer ones need its
-/// room under the limits.
+/// space under the limits.
 pub(super) struct Assembly {
     limits: Limits,
     /// The partially received messages, oldest first: at most `partials_max` in total and `partials_per_peer_max` per
@@ -77,7 +77,7 @@ impl Assembly {
             self.abandon(at);
             return Err(FrameError::Mismatch { id: frame.id, index: frame.index });
         }
-        let Some(at) = self.make_room(at, frame.payload.len()) else {
+        let Some(at) = self.make_space(at, frame.payload.len()) else {
             return Ok(Progress::Gap);
         };
         let partial = &mut self.partials[at];
@@ -128,7 +128,7 @@ impl Assembly {
 
     /// Grows a partial's body for one more chunk, within the overall byte limit. Doubling keeps copying cheap, and
     /// capping at the total avoids spare capacity. Returns the partial's new index, or `None` if it was itself evicted.
-    fn make_room(&mut self, mut at: usize, len: usize) -> Option<usize> {
+    fn make_space(&mut self, mut at: usize, len: usize) -> Option<usize> {
         let body = &self.partials[at].body;
         let needed = body.len() + len;
         if needed <= body.capacity() {

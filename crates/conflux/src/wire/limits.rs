@@ -5,7 +5,7 @@
 pub struct Limits {
     /// Longer bodies are split into chunks of this length. Nodes need not agree on it.
     pub chunk_bytes: usize,
-    /// The maximum length of a body, sent or received. A channel's inbox must have room for it, because all chunks of a
+    /// The maximum length of a body, sent or received. A channel's inbox must have space for it, because all chunks of a
     /// message are sent at once.
     pub message_bytes_max: usize,
     /// The maximum number of partially received messages per peer. On overflow, that peer's oldest is dropped.

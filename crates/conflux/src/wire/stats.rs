@@ -26,7 +26,7 @@ pub struct Stats {
     pub refused_mismatch: u64,
     /// Chunks dropped because an earlier one of the message was lost.
     pub gaps: u64,
-    /// Messages dropped while partially received: a chunk was lost or inconsistent, or newer messages needed the room.
+    /// Messages dropped while partially received: a chunk was lost or inconsistent, or newer messages needed the space.
     pub partials_abandoned: u64,
     /// Answers, or chunks of answers, that no request was waiting for.
     pub unexpected_answers: u64,

@@ -223,7 +223,7 @@ async fn a_log_without_room_ends_a_node_which_opens_again() {
     assert!(stopped.contains("make room, and open the node again"), "{stopped}");
     nodes.remove(2).close().await;
 
-    // Without any more room it says the same once more; it does not refuse to open.
+    // Without any more space it says the same once more; it does not refuse to open.
     let full = cluster.open(2).await;
     assert!(!full.state().1.is_empty());
     full.close().await;

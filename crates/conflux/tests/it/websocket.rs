@@ -11,9 +11,9 @@ async fn three_nodes_serve_and_go_on_when_the_relay_and_one_of_them_come_back() 
     let relay = Relay::bind(RelayOptions::new("127.0.0.1:0")).await.expect("a port is free");
     let address = relay.local_address();
     let key = ClusterKey::new(*b"the key of all our nodes").expect("it is long enough");
-    let room = || WebsocketOptions::new(format!("ws://{address}/words")).key(key.clone());
+    let group = || WebsocketOptions::new(format!("ws://{address}/words")).key(key.clone());
     let open = async |name: &str, disk: &MemoryDisk| {
-        let channel = WebsocketChannel::new(room()).expect("it is an address");
+        let channel = WebsocketChannel::new(group()).expect("it is an address");
         let builder = Node::builder(Words, name).cluster_size(3).channel(channel).disk(disk.clone());
         builder.open().await.expect("the options are good")
     };

@@ -409,7 +409,7 @@ fn chosen_ids_beyond_the_most_are_not_taken_and_none_is_forgotten_early() {
     assert_eq!(outcomes(now, &[(1, Some("a")), (2, Some("b")), (3, Some("c")), (4, None)]), "12-3");
     // Remembered ids are still answered, and calls without a chosen id are unaffected.
     assert_eq!(outcomes(now, &[(5, Some("a")), (6, Some("c")), (7, None), (8, Some("b"))]), "1-42");
-    // Once ids expire there is room again, also for the calls that were refused.
+    // Once ids expire there is space again, also for the calls that were refused.
     assert_eq!(outcomes(later, &[(9, Some("c")), (10, Some("d")), (11, Some("e"))]), "56-");
     assert_eq!(store.sessions().chosen_count(), 2);
     assert!(store.sessions().find_chosen("a").is_none() && store.sessions().find_chosen("c").is_some());

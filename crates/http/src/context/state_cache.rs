@@ -30,7 +30,7 @@ pub(crate) struct States {
     waiting: AtomicUsize,
     /// Allows one serialization of an unshared state at a time.
     unshared: Mutex<()>,
-    room: Arc<Semaphore>,
+    capacity: Arc<Semaphore>,
     units_max: u32,
     /// The units of all [`Reserved`] bytes for which no permit was free.
     owed: Arc<AtomicUsize>,
@@ -63,7 +63,7 @@ pub(crate) struct Shown {
 
 struct CachedState {
     bytes: Vec<u8>,
-    _room: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl AsRef<[u8]> for CachedState {
@@ -74,7 +74,7 @@ impl AsRef<[u8]> for CachedState {
 
 /// Bytes that count against the limit of bytes in transit until this is dropped.
 pub(crate) struct Reserved {
-    _room: Option<OwnedSemaphorePermit>,
+    _permit: Option<OwnedSemaphorePermit>,
     owes: usize,
     owed: Arc<AtomicUsize>,
 }
@@ -129,7 +129,7 @@ impl States {
             held: Lock::default(),
             waiting: AtomicUsize::new(0),
             unshared: Mutex::default(),
-            room: Arc::new(Semaphore::new(units)),
+            capacity: Arc::new(Semaphore::new(units)),
             units_max: u32::try_from(units).unwrap_or(u32::MAX),
             owed: Arc::default(),
             patience: limits.stall_time,
@@ -139,16 +139,16 @@ impl States {
     /// Counts bytes that exist already, even if they exceed the limit. Check [`States::is_full`] before producing them.
     pub(crate) fn reserve(&self, bytes: usize) -> Reserved {
         let units = bytes / UNIT + 1;
-        let free = u32::try_from(units.min(self.room.available_permits())).unwrap_or(u32::MAX);
-        let room = self.room.clone().try_acquire_many_owned(free).ok();
-        let owes = units - room.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
+        let free = u32::try_from(units.min(self.capacity.available_permits())).unwrap_or(u32::MAX);
+        let permit = self.capacity.clone().try_acquire_many_owned(free).ok();
+        let owes = units - permit.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
         self.owed.fetch_add(owes, Ordering::SeqCst);
-        Reserved { _room: room, owes, owed: self.owed.clone() }
+        Reserved { _permit: permit, owes, owed: self.owed.clone() }
     }
 
     /// Returns whether the bytes in transit have reached the limit.
     pub(crate) fn is_full(&self) -> bool {
-        self.room.available_permits() <= self.owed.load(Ordering::SeqCst)
+        self.capacity.available_permits() <= self.owed.load(Ordering::SeqCst)
     }
 
     /// Returns a state at least as new as the node's at the time of the call. Concurrent callers share it, unless it is
@@ -191,7 +191,7 @@ impl States {
             (index, written(index, &*state))
         })
         .await?;
-        let json = self.with_room(bytes).await?;
+        let json = self.with_permit(bytes).await?;
         Ok(Arc::new(Shown { index, history: era.history, era, json }))
     }
 
@@ -208,14 +208,15 @@ impl States {
 
     /// Waits until `bytes` fit into the limit of bytes in transit. They count against it until the result is dropped.
     pub(crate) async fn counted(&self, bytes: Vec<u8>) -> Result<Bytes, Refused> {
-        Ok(Bytes::from_owner(self.with_room(bytes).await?))
+        Ok(Bytes::from_owner(self.with_permit(bytes).await?))
     }
 
-    async fn with_room(&self, bytes: Vec<u8>) -> Result<CachedState, Refused> {
+    async fn with_permit(&self, bytes: Vec<u8>) -> Result<CachedState, Refused> {
         // A state above the limit takes all permits.
         let units = u32::try_from(bytes.len() / UNIT + 1).unwrap_or(u32::MAX).min(self.units_max);
-        let room = timeout(self.patience, self.room.clone().acquire_many_owned(units)).await.map_err(|_| busy())?;
-        Ok(CachedState { bytes, _room: room.expect("it is never closed") })
+        let permit =
+            timeout(self.patience, self.capacity.clone().acquire_many_owned(units)).await.map_err(|_| busy())?;
+        Ok(CachedState { bytes, _permit: permit.expect("it is never closed") })
     }
 
     fn hold(&self, shown: Option<Arc<Shown>>) {

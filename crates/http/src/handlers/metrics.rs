@@ -23,103 +23,103 @@ pub(crate) async fn metrics(State(front): State<Arc<Front>>) -> impl IntoRespons
     ([("content-type", "text/plain; version=0.0.4; charset=utf-8"), ("cache-control", "no-store")], text)
 }
 
-/// Renders a node's metrics in the Prometheus text format, for an application's own metrics page.
+/// Renders a node's metrics in the Prometheus text format, for an application's own metrics endpoint.
 #[must_use]
 pub fn metrics_text(metrics: &Metrics) -> String {
-    let mut page = Page { text: String::with_capacity(16 << 10), node: metrics.node.to_string() };
-    render_node(&mut page, metrics);
-    render_load(&mut page, metrics);
-    render_effects(&mut page, &metrics.effects);
-    render_busiest(&mut page, &metrics.busiest);
-    render_below(&mut page, metrics);
-    page.text
+    let mut out = Exposition { text: String::with_capacity(16 << 10), node: metrics.node.to_string() };
+    render_node(&mut out, metrics);
+    render_load(&mut out, metrics);
+    render_effects(&mut out, &metrics.effects);
+    render_busiest(&mut out, &metrics.busiest);
+    render_below(&mut out, metrics);
+    out.text
 }
 
 fn render(front: &Front) -> String {
     let metrics = front.node.metrics();
-    let mut page = Page { text: metrics_text(&metrics), node: metrics.node.to_string() };
+    let mut out = Exposition { text: metrics_text(&metrics), node: metrics.node.to_string() };
 
     let Counters { answered, performs, events, resets } = &front.counters;
-    page.family("conflux_http_requests_total", "counter", "Requests that were answered, by path and status.");
+    out.family("conflux_http_requests_total", "counter", "Requests that were answered, by path and status.");
     for ((path, status), count) in &*answered.lock().unwrap_or_else(PoisonError::into_inner) {
-        page.sample("conflux_http_requests_total", &[("path", path), ("status", &status.to_string())], count);
+        out.sample("conflux_http_requests_total", &[("path", path), ("status", &status.to_string())], count);
     }
-    page.family("conflux_http_performs_total", "counter", "Performs over HTTP, by outcome.");
+    out.family("conflux_http_performs_total", "counter", "Performs over HTTP, by outcome.");
     for (outcome, count) in &*performs.lock().unwrap_or_else(PoisonError::into_inner) {
-        page.sample("conflux_http_performs_total", &[("outcome", outcome)], count);
+        out.sample("conflux_http_performs_total", &[("outcome", outcome)], count);
     }
     let busy = front.in_flight.taken();
-    page.gauge("conflux_http_requests_in_flight", "Requests that have not been answered.", busy);
+    out.gauge("conflux_http_requests_in_flight", "Requests that have not been answered.", busy);
     let subscribers = front.options.limits.subscribers_max.saturating_sub(front.subscribers.available_permits());
-    page.gauge("conflux_http_subscribers", "Subscribers that are connected.", subscribers);
+    out.gauge("conflux_http_subscribers", "Subscribers that are connected.", subscribers);
     let events = events.load(Ordering::Relaxed);
-    page.counter("conflux_http_events_total", "Events that were sent to subscribers.", events);
-    page.counter("conflux_http_resets_total", "Resets among those events.", resets.load(Ordering::Relaxed));
-    page.gauge("conflux_http_connections", "HTTP connections of the process.", resources::connections());
-    page.family("conflux_http_refusals_total", "counter", "Clients of the process that exceeded a limit, by code.");
+    out.counter("conflux_http_events_total", "Events that were sent to subscribers.", events);
+    out.counter("conflux_http_resets_total", "Resets among those events.", resets.load(Ordering::Relaxed));
+    out.gauge("conflux_http_connections", "HTTP connections of the process.", resources::connections());
+    out.family("conflux_http_refusals_total", "counter", "Clients of the process that exceeded a limit, by code.");
     for (code, count) in refusals::counts() {
-        page.sample("conflux_http_refusals_total", &[("code", code)], count);
+        out.sample("conflux_http_refusals_total", &[("code", code)], count);
     }
     if let Some(Memory { resident, limited }) = Memory::now() {
-        page.gauge("conflux_process_resident_bytes", "The resident memory of the process.", resident);
+        out.gauge("conflux_process_resident_bytes", "The resident memory of the process.", resident);
         if let Some((used, limit)) = limited {
-            page.gauge("conflux_process_memory_limit_bytes", "The memory limit that the process is closest to.", limit);
-            page.gauge("conflux_process_memory_used_bytes", "The memory that counts towards that limit.", used);
+            out.gauge("conflux_process_memory_limit_bytes", "The memory limit that the process is closest to.", limit);
+            out.gauge("conflux_process_memory_used_bytes", "The memory that counts towards that limit.", used);
         }
     }
-    page.text
+    out.text
 }
 
 /// Renders the node's role and progress.
-fn render_node(page: &mut Page, metrics: &Metrics) {
-    page.family("conflux_node_role", "gauge", "The node's role: 1 for the current role, 0 for the others.");
+fn render_node(out: &mut Exposition, metrics: &Metrics) {
+    out.family("conflux_node_role", "gauge", "The node's role: 1 for the current role, 0 for the others.");
     for each in [Role::Waiting, Role::Leader, Role::Follower, Role::Candidate, Role::Learner, Role::Stopped] {
         let is = u8::from(each == metrics.role);
-        page.sample("conflux_node_role", &[("role", &each.to_string())], is);
+        out.sample("conflux_node_role", &[("role", &each.to_string())], is);
     }
-    page.gauge("conflux_node_term", "The Raft term that the node is in.", metrics.term);
+    out.gauge("conflux_node_term", "The Raft term that the node is in.", metrics.term);
     let known = u8::from(metrics.leader.is_some());
-    page.gauge("conflux_node_leader_known", "Whether the node knows of a leader.", known);
+    out.gauge("conflux_node_leader_known", "Whether the node knows of a leader.", known);
     let help = "Whether a majority of the voters is reachable, as far as the node can tell.";
-    page.gauge("conflux_node_has_quorum", help, u8::from(metrics.has_quorum));
-    page.family("conflux_node_leader", "gauge", "The leader that the node knows of: 1 for its name.");
+    out.gauge("conflux_node_has_quorum", help, u8::from(metrics.has_quorum));
+    out.family("conflux_node_leader", "gauge", "The leader that the node knows of: 1 for its name.");
     if let Some(leader) = &metrics.leader {
-        page.sample("conflux_node_leader", &[("leader", leader)], 1);
+        out.sample("conflux_node_leader", &[("leader", leader)], 1);
     }
-    page.gauge("conflux_node_index", "The index of the node's committed state.", metrics.index);
+    out.gauge("conflux_node_index", "The index of the node's committed state.", metrics.index);
     let help = "The last index at which most voters had the same state.";
-    page.gauge("conflux_node_agreed_index", help, metrics.agreed.unwrap_or_default());
+    out.gauge("conflux_node_agreed_index", help, metrics.agreed.unwrap_or_default());
     let help = "How often the node's state diverged from that of most voters and was replaced by theirs.";
-    page.counter("conflux_node_parted_total", help, metrics.parted);
+    out.counter("conflux_node_parted_total", help, metrics.parted);
     let help = "The format level of the history; 0 before its first batch.";
-    page.gauge("conflux_node_format_level", help, metrics.format_level.unwrap_or(0));
+    out.gauge("conflux_node_format_level", help, metrics.format_level.unwrap_or(0));
     let help = "Whether the node leads and no timer fires, because wake or its call fails.";
-    page.gauge("conflux_node_wake_failing", help, u8::from(metrics.is_wake_failing));
+    out.gauge("conflux_node_wake_failing", help, u8::from(metrics.is_wake_failing));
     let help = "Whether the node leads and cannot record presence or remove an ended room.";
-    page.gauge("conflux_node_presence_failing", help, u8::from(metrics.is_presence_failing));
-    page.gauge("conflux_node_voters", "How many members vote.", metrics.voters);
-    page.gauge("conflux_node_learners", "How many members follow without a vote.", metrics.learners);
+    out.gauge("conflux_node_presence_failing", help, u8::from(metrics.is_presence_failing));
+    out.gauge("conflux_node_voters", "How many members vote.", metrics.voters);
+    out.gauge("conflux_node_learners", "How many members follow without a vote.", metrics.learners);
     if let Some(rooms) = metrics.rooms {
-        page.gauge("conflux_rooms", "Rooms in the node's committed state.", rooms);
+        out.gauge("conflux_rooms", "Rooms in the node's committed state.", rooms);
     }
 
     let LogMetrics { last, committed, applied, snapshot, purged, entries, bytes } = metrics.log;
     let help = "Positions in the log, by kind. These are Raft log indexes, not action indexes.";
-    page.family("conflux_log_index", "gauge", help);
+    out.family("conflux_log_index", "gauge", help);
     for (what, index) in
         [("last", last), ("committed", committed), ("applied", applied), ("snapshot", snapshot), ("purged", purged)]
     {
         if let Some(index) = index {
-            page.sample("conflux_log_index", &[("what", what)], index);
+            out.sample("conflux_log_index", &[("what", what)], index);
         }
     }
-    page.gauge("conflux_log_entries", "Entries in the log.", entries);
-    page.gauge("conflux_log_bytes", "Bytes of the batches in the log.", bytes);
+    out.gauge("conflux_log_entries", "Entries in the log.", entries);
+    out.gauge("conflux_log_bytes", "Bytes of the batches in the log.", bytes);
 }
 
 /// Renders throughput and queue lengths.
-fn render_load(page: &mut Page, metrics: &Metrics) {
-    page.family("conflux_performs_total", "counter", "Performs of this node that were answered, by outcome.");
+fn render_load(out: &mut Exposition, metrics: &Metrics) {
+    out.family("conflux_performs_total", "counter", "Performs of this node that were answered, by outcome.");
     let answers = metrics.answers;
     for (outcome, count) in [
         ("committed", answers.committed),
@@ -132,39 +132,39 @@ fn render_load(page: &mut Page, metrics: &Metrics) {
         ("conflict", answers.conflict),
         ("closed", answers.closed),
     ] {
-        page.sample("conflux_performs_total", &[("outcome", outcome)], count);
+        out.sample("conflux_performs_total", &[("outcome", outcome)], count);
     }
-    page.gauge("conflux_performs_in_flight", "Performs of this node that are in flight.", metrics.calls_in_flight);
+    out.gauge("conflux_performs_in_flight", "Performs of this node that are in flight.", metrics.calls_in_flight);
     let help = "Calls from other nodes that wait for the sequencer here.";
-    page.gauge("conflux_inbound_calls", help, metrics.inbound_calls);
-    page.gauge(
+    out.gauge("conflux_inbound_calls", help, metrics.inbound_calls);
+    out.gauge(
         "conflux_inbound_bytes",
         "Bytes of the calls from other nodes that wait for the sequencer here.",
         metrics.inbound_bytes,
     );
     let help =
         "Messages with calls from other nodes that were dropped because the queue was full. They are sent again.";
-    page.counter("conflux_inbound_dropped_total", help, metrics.inbound_dropped);
+    out.counter("conflux_inbound_dropped_total", help, metrics.inbound_dropped);
     let help = "Batches of this node's sequencer that are in flight in the log.";
-    page.gauge("conflux_batches_in_flight", help, metrics.batches_in_flight);
-    page.histogram("conflux_batch_calls", "Calls in each batch that was proposed here.", &metrics.batch_calls, 1.0);
+    out.gauge("conflux_batches_in_flight", help, metrics.batches_in_flight);
+    out.histogram("conflux_batch_calls", "Calls in each batch that was proposed here.", &metrics.batch_calls, 1.0);
     let help = "How long the methods and reducers of each batch took.";
-    page.histogram("conflux_batch_decide_seconds", help, &metrics.batch_decide_us, MICROS);
+    out.histogram("conflux_batch_decide_seconds", help, &metrics.batch_decide_us, MICROS);
     let help = "How long each batch took from being decided until it was committed and applied here.";
-    page.histogram("conflux_batch_commit_seconds", help, &metrics.batch_commit_us, MICROS);
-    page.counter("conflux_forks_total", "How often the sequencer started again from the applied state.", metrics.forks);
+    out.histogram("conflux_batch_commit_seconds", help, &metrics.batch_commit_us, MICROS);
+    out.counter("conflux_forks_total", "How often the sequencer started again from the applied state.", metrics.forks);
 }
 
 /// Renders the effects, by kind.
-fn render_effects(page: &mut Page, effects: &[EffectMetrics]) {
+fn render_effects(out: &mut Exposition, effects: &[EffectMetrics]) {
     if effects.is_empty() {
         return;
     }
     let mut family = |name: &str, kind: &str, help: &str, value: fn(&EffectMetrics) -> String| {
         let name = format!("conflux_effects_{name}");
-        page.family(&name, kind, help);
+        out.family(&name, kind, help);
         for effect in effects {
-            page.sample(&name, &[("kind", effect.kind.as_str())], value(effect));
+            out.sample(&name, &[("kind", effect.kind.as_str())], value(effect));
         }
     };
     family("open", "gauge", "Effects without an outcome. Only the leader has any.", |it| it.open.to_string());
@@ -178,54 +178,54 @@ fn render_effects(page: &mut Page, effects: &[EffectMetrics]) {
 }
 
 /// Renders the rooms, methods and views that take the most time.
-fn render_busiest(page: &mut Page, busiest: &Busiest) {
+fn render_busiest(out: &mut Exposition, busiest: &Busiest) {
     for (label, list) in [("room", &busiest.rooms), ("method", &busiest.methods), ("view", &busiest.views)] {
         let name = format!("conflux_busiest_{label}_ratio");
-        page.family(&name, "gauge", &format!("The share of one processor that the busiest {label}s took recently."));
+        out.family(&name, "gauge", &format!("The share of one processor that the busiest {label}s took recently."));
         for busy in list.iter().filter(|busy| busy.share >= BUSY_SHARE_MIN) {
-            page.sample(&name, &[(label, &busy.name)], busy.share);
+            out.sample(&name, &[(label, &busy.name)], busy.share);
         }
     }
 }
 
 /// Renders disk, snapshot and connection metrics.
-fn render_below(page: &mut Page, metrics: &Metrics) {
+fn render_below(out: &mut Exposition, metrics: &Metrics) {
     if let Some(disk) = &metrics.disk {
-        page.histogram("conflux_disk_sync_seconds", "How long each sync of the log took.", &disk.sync_us, MICROS);
+        out.histogram("conflux_disk_sync_seconds", "How long each sync of the log took.", &disk.sync_us, MICROS);
         let help = "Changes in each disk write.";
-        page.histogram("conflux_disk_group_changes", help, &disk.group_changes, 1.0);
-        page.gauge("conflux_disk_changes_waiting", "Changes that wait to be written.", disk.changes_waiting);
+        out.histogram("conflux_disk_group_changes", help, &disk.group_changes, 1.0);
+        out.gauge("conflux_disk_changes_waiting", "Changes that wait to be written.", disk.changes_waiting);
     }
     let help = "How long it took to build each snapshot on this node.";
-    page.histogram("conflux_snapshot_build_seconds", help, &metrics.snapshot_build_us, MICROS);
+    out.histogram("conflux_snapshot_build_seconds", help, &metrics.snapshot_build_us, MICROS);
     let help = "How long it took to copy the state, because it changed while something held it.";
-    page.histogram("conflux_state_copy_seconds", help, &metrics.state_copy_us, MICROS);
+    out.histogram("conflux_state_copy_seconds", help, &metrics.state_copy_us, MICROS);
     let help = "How long it took to install each snapshot from the leader.";
-    page.histogram("conflux_snapshot_install_seconds", help, &metrics.snapshot_install_us, MICROS);
-    page.gauge("conflux_snapshot_bytes", "Bytes of the newest snapshot.", metrics.snapshot_bytes);
+    out.histogram("conflux_snapshot_install_seconds", help, &metrics.snapshot_install_us, MICROS);
+    out.gauge("conflux_snapshot_bytes", "Bytes of the newest snapshot.", metrics.snapshot_bytes);
 
     let channel = metrics.channel;
-    page.gauge("conflux_channel_connections", "Connections to other nodes.", channel.connected);
-    page.counter("conflux_channel_reconnects_total", "Connections that were re-established.", channel.reconnects);
-    page.counter(
+    out.gauge("conflux_channel_connections", "Connections to other nodes.", channel.connected);
+    out.counter("conflux_channel_reconnects_total", "Connections that were re-established.", channel.reconnects);
+    out.counter(
         "conflux_channel_frames_sent_total",
         "Frames that were handed to the operating system.",
         channel.frames_sent,
     );
     let help = "Outgoing frames that are known to be lost.";
-    page.counter("conflux_channel_frames_lost_total", help, channel.frames_lost);
-    page.gauge("conflux_channel_frames_waiting", "Outgoing frames that wait to be sent.", channel.frames_waiting);
-    page.counter(
+    out.counter("conflux_channel_frames_lost_total", help, channel.frames_lost);
+    out.gauge("conflux_channel_frames_waiting", "Outgoing frames that wait to be sent.", channel.frames_waiting);
+    out.counter(
         "conflux_channel_inbox_lost_total",
         "Incoming frames that were dropped because the inbox was full.",
         channel.inbox_lost,
     );
     let help = "Incoming frames that were refused: damaged, hostile, or of another version.";
-    page.counter("conflux_wire_frames_refused_total", help, metrics.wire.refused());
+    out.counter("conflux_wire_frames_refused_total", help, metrics.wire.refused());
     let help = "Messages that were dropped half received.";
-    page.counter("conflux_wire_messages_abandoned_total", help, metrics.wire.partials_abandoned);
+    out.counter("conflux_wire_messages_abandoned_total", help, metrics.wire.partials_abandoned);
     let help = "Requests to other nodes that wait for their answer.";
-    page.gauge("conflux_wire_requests_pending", help, metrics.wire.requests_pending);
+    out.gauge("conflux_wire_requests_pending", help, metrics.wire.requests_pending);
 }
 
 /// Among many idle rooms, others are the busiest at each scrape, and each would start a new series.
@@ -234,13 +234,13 @@ const BUSY_SHARE_MIN: f64 = 0.01;
 /// Microseconds in a second.
 const MICROS: f64 = 1e6;
 
-/// A metrics page under construction. Every sample has a `node` label.
-struct Page {
+/// Prometheus text under construction. Every sample has a `node` label.
+struct Exposition {
     text: String,
     node: String,
 }
 
-impl Page {
+impl Exposition {
     fn family(&mut self, name: &str, kind: &str, help: &str) {
         writeln!(self.text, "# HELP {name} {help}\n# TYPE {name} {kind}").expect("a string takes everything");
     }
@@ -290,10 +290,10 @@ mod tests {
 
     #[test]
     fn buckets_add_up() {
-        let mut page = Page { text: String::new(), node: "a".into() };
+        let mut out = Exposition { text: String::new(), node: "a".into() };
         let values = Distribution { bounds: &[50, 2_500], counts: vec![1, 0, 2], sum: 6_000_050 };
-        page.histogram("x_seconds", "Help.", &values, MICROS);
-        let lines: Vec<&str> = page.text.lines().collect();
+        out.histogram("x_seconds", "Help.", &values, MICROS);
+        let lines: Vec<&str> = out.text.lines().collect();
         let expected = [
             "# HELP x_seconds Help.",
             "# TYPE x_seconds histogram",
@@ -308,8 +308,8 @@ mod tests {
 
     #[test]
     fn labels_are_escaped() {
-        let mut page = Page { text: String::new(), node: "a\"\\\nb".into() };
-        page.sample("x", &[("y", "z")], 3);
-        assert_eq!(page.text, "x{node=\"a\\\"\\\\\\nb\",y=\"z\"} 3\n");
+        let mut out = Exposition { text: String::new(), node: "a\"\\\nb".into() };
+        out.sample("x", &[("y", "z")], 3);
+        assert_eq!(out.text, "x{node=\"a\\\"\\\\\\nb\",y=\"z\"} 3\n");
     }
 }

@@ -151,7 +151,7 @@ impl User {
 
 impl Visitor for User {
     const REFUSALS: (&'static str, &'static str) = ("user_message", "user_slow");
-    /// Leaves room for the largest claims in any encoding. `users.js` sends no longer token.
+    /// Leaves space for the largest claims in any encoding. `users.js` sends no longer token.
     const TOKEN_BYTES_MAX: usize = 64 << 10;
 
     fn node(&self) -> &dyn JsonNode {

@@ -18,7 +18,7 @@ use crate::protocol::json::nesting;
 /// The maximum size of a body, before and after decompression.
 const BODY_BYTES_MAX: usize = 64 << 10;
 
-/// The maximum depth of a result. It leaves room for the call, the action and the state that enclose the result.
+/// The maximum depth of a result. It leaves space for the call, the action and the state that enclose the result.
 const RESULT_NESTING_MAX: usize = 32;
 
 /// The body of a failure is only quoted, so an attempt waits no longer than this for it.

@@ -44,7 +44,7 @@ impl Asset {
     /// Hashes and compresses a file, which is slow.
     pub(crate) fn of_bytes(name: &str, bytes: Bytes) -> Asset {
         let mut content_type = content_type(name);
-        // A page in another encoding names that itself.
+        // An HTML file in another encoding names that itself.
         if content_type.starts_with("text/") && str::from_utf8(&bytes).is_ok() {
             content_type += "; charset=utf-8";
         }

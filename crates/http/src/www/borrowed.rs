@@ -1,6 +1,6 @@
 //! The hashed files of other nodes.
 //!
-//! During a rolling deploy, a browser gets its page from one node and asks another for the page's scripts. A node that
+//! During a rolling deploy, a browser gets its HTML from one node and asks another for the page's scripts. A node that
 //! lacks such a file copies it from a node that has it. A starting node copies all that it lacks, so the previous build
 //! outlives its last node. Requests for names that no node has cause only a few listings a second.
 

@@ -45,7 +45,7 @@ fn is_code(extension: &str) -> bool {
     matches!(extension, "js" | "mjs" | "css" | "wasm")
 }
 
-/// Returns the stem and the extension of a file that is not a page.
+/// Returns the stem and the extension of a file that is not HTML.
 fn split(name: &str) -> Option<(&str, &str)> {
     name.rsplit('/').next()?.rsplit_once('.').filter(|(_, extension)| !matches!(*extension, "html" | "htm"))
 }

@@ -64,7 +64,7 @@ impl Site {
             return None;
         }
         if let Some(asset) = self.own(name.clone()).await {
-            return Some(if name == INDEX { page(&asset, headers) } else { asset.respond(headers) });
+            return Some(if name == INDEX { index_response(&asset, headers) } else { asset.respond(headers) });
         }
         if is_shared(&name) {
             return Some(self.borrowed.as_ref()?.get(&name).await?.respond(headers));
@@ -76,22 +76,22 @@ impl Site {
         }
         // Link previews accept anything. So does an operator's tool with a wrong route or port, which needs the error.
         let accept = headers.get(header::ACCEPT).map_or("*/*", |value| value.to_str().unwrap_or_default());
-        let may_be_page = !has_extension && self.borrowed.is_some() && !is_operators_route(&path);
-        let wants_page = accept.contains("text/html") || (accept == "*/*" && may_be_page);
-        if !has_deep_links || !wants_page || name.starts_with(".well-known") {
+        let may_be_deep_link = !has_extension && self.borrowed.is_some() && !is_operators_route(&path);
+        let wants_html = accept.contains("text/html") || (accept == "*/*" && may_be_deep_link);
+        if !has_deep_links || !wants_html || name.starts_with(".well-known") {
             return None;
         }
-        Some(page(&*self.own(INDEX.into()).await?, headers))
+        Some(index_response(&*self.own(INDEX.into()).await?, headers))
     }
 }
 
-fn page(index: &Asset, headers: &HeaderMap) -> Response {
-    let mut page = index.respond(headers);
-    page.headers_mut().append(header::VARY, HeaderValue::from_static("accept"));
+fn index_response(index: &Asset, headers: &HeaderMap) -> Response {
+    let mut response = index.respond(headers);
+    response.headers_mut().append(header::VARY, HeaderValue::from_static("accept"));
     // A script can read this header of its own page, and no other. The client learns from it which build it is.
     let build = format!("conflux-build;desc={:08x}", index.digest.0 as u32);
-    page.headers_mut().insert("server-timing", build.parse().expect("it is ASCII"));
-    page
+    response.headers_mut().insert("server-timing", build.parse().expect("it is ASCII"));
+    response
 }
 
 fn is_operators_route(path: &str) -> bool {

@@ -11,11 +11,11 @@ mod hostile;
 mod javascript;
 mod openapi;
 mod opening;
-mod pages;
 mod perform;
 mod read;
 mod schema;
 mod scripted;
+mod static_files;
 mod subscribe;
 mod users;
 #[cfg(feature = "webhooks")]

@@ -14,7 +14,7 @@ pub struct Options {
     /// Number of bytes that a call, or loading the script, may add to the JavaScript heap. Defaults to 256 MiB.
     pub memory_bytes: usize,
     /// Stack limit for JavaScript, in bytes. Committed actions are applied with twice as much. Defaults to 512 KiB,
-    /// which leaves room on the 2 MiB threads of Rust and tokio.
+    /// which leaves space on the 2 MiB threads of Rust and tokio.
     pub stack_bytes: usize,
     /// Maximum length of an action's JSON, in UTF-16 code units. Defaults to 2^20.
     pub action_length_max: usize,

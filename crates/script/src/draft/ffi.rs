@@ -363,7 +363,7 @@ impl<'a> Engine<'a> {
             return Err(Thrown);
         }
         for (nth, name) in names.into_iter().enumerate() {
-            // SAFETY: the table has room for all names, and takes ownership of them.
+            // SAFETY: the table has space for all names, and takes ownership of them.
             unsafe { table.add(nth).write(qjs::JSPropertyEnum { is_enumerable: true, atom: name.into_raw() }) };
         }
         Ok((table, count))

@@ -74,7 +74,7 @@ impl Values {
         }
     }
 
-    /// Removes and returns the entries of `removed` items at `at`, leaving room for `added` items. The list has
+    /// Removes and returns the entries of `removed` items at `at`, leaving space for `added` items. The list has
     /// `length` items.
     pub(super) fn splice(
         &mut self,

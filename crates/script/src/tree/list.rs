@@ -5,7 +5,7 @@ use triomphe::{Arc, ThinArc};
 
 use super::Tree;
 
-/// Maximum number of items in a `Row`. A vector allocates room for 64 items at once.
+/// Maximum number of items in a `Row`. A vector allocates space for 64 items at once.
 const ROW_MAX: usize = 32;
 
 /// Up to this many items are pushed onto a vector one by one, which is faster than joining two vectors.

@@ -18,7 +18,7 @@ use super::slots::Slots;
 const LEAF_MAX: usize = 16;
 const LEAF_MADE: usize = 14;
 const BRANCH_MAX: usize = 16;
-/// Room for the one extra child that a branch holds just before it is split.
+/// Space for the one extra child that a branch holds just before it is split.
 const BRANCH_ROOM: usize = 17;
 
 #[derive(Clone)]

@@ -50,7 +50,7 @@ impl<V: Clone + Default> Slots<V> {
 
     /// Moves the values out, or clones them if they are shared.
     pub(super) fn take(&mut self) -> Vec<V> {
-        // Reserve room for one insertion.
+        // Reserve space for one insertion.
         let mut values = Vec::with_capacity(self.values().len() + 1);
         let is_taken = self.0.with_arc_mut(|slots| {
             let slots = Arc::get_mut(slots)?;

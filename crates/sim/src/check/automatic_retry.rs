@@ -40,7 +40,7 @@ pub(crate) struct Given {
 
 /// Part of the error with which an overloaded node refuses a call at once. The cluster's limit on caller-chosen request
 /// ids needs no such constant, because a run never reaches it.
-const NO_ROOM: &str = "this node is overloaded";
+const OVERLOADED: &str = "this node is overloaded";
 
 /// The error for a request id that the leader did not accept.
 const PASSED_OVER: &str = "the leader did not accept the request id";
@@ -54,7 +54,7 @@ pub(crate) fn waited_out(number: usize, claim: &Claim, given: Given) -> Checked 
         Claim::NeverProposed { reason } => {
             let session_over = given.session_is_over && reason.contains("its session expired");
             let passed_over = given.may_be_doubted && reason.starts_with(PASSED_OVER);
-            in_time || session_over || passed_over || reason.starts_with(NO_ROOM)
+            in_time || session_over || passed_over || reason.starts_with(OVERLOADED)
         }
         // The outcome of a sent call is unknown if its session has since expired.
         Claim::Unknown { .. } => in_time || given.session_is_over || given.may_be_forgotten,

@@ -2,7 +2,7 @@
 //! no I/O.
 //!
 //! A *life* is a random ID that a node picks each time it attaches to the channel. The *place* is the name of the relay
-//! room or Redis channel. Numbers are little-endian:
+//! group or Redis channel. Numbers are little-endian:
 //!
 //! | bytes | field |
 //! |---:|---|
@@ -109,8 +109,8 @@ pub struct Signer {
 }
 
 impl Signer {
-    /// Derives a signing key from the cluster key and `place`, the name of a relay room or a Redis channel. A signature
-    /// for one room or channel is invalid in any other.
+    /// Derives a signing key from the cluster key and `place`, the name of a relay group or a Redis channel. A signature
+    /// for one group or channel is invalid in any other.
     pub fn new(cluster_key: &[u8], place: &str) -> Signer {
         let cluster = hmac::Key::new(hmac::HMAC_SHA256, cluster_key);
         let mut context = hmac::Context::with_key(&cluster);
@@ -119,7 +119,7 @@ impl Signer {
         Signer { key: hmac::Key::new(hmac::HMAC_SHA256, context.sign().as_ref()), place: place.into() }
     }
 
-    /// The name of the relay room or Redis channel in which the signatures are valid.
+    /// The name of the relay group or Redis channel in which the signatures are valid.
     pub(super) fn place(&self) -> &str {
         &self.place
     }

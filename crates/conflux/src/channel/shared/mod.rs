@@ -1,4 +1,4 @@
-//! Common code for channels on a shared medium, where every participant can hear every other: a relay room or a Redis
+//! Common code for channels on a shared medium, where every participant can hear every other: a relay group or a Redis
 //! channel.
 //!
 //! Outsiders may have access to the medium, so every message is signed with the cluster key, and replayed messages are
@@ -62,7 +62,7 @@ const GOOD_TIME: Duration = Duration::from_secs(1);
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// A transport on which all nodes can hear each other: a relay room or a Redis channel.
+/// A transport on which all nodes can hear each other: a relay group or a Redis channel.
 pub(super) trait Medium: Send + Sync + 'static {
     /// Connects on behalf of the named node. The error message tells the user what to do.
     fn connect<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<Link, String>>;
@@ -559,7 +559,7 @@ pub(super) fn is_loopback(host: &str) -> bool {
     bare == "localhost" || bare.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.to_canonical().is_loopback())
 }
 
-/// Creates the signer for `place`, the name of a relay room or a Redis channel. A key is required unless the host is
+/// Creates the signer for `place`, the name of a relay group or a Redis channel. A key is required unless the host is
 /// loopback or `insecure` is set.
 pub(super) fn signer(key: Option<&ClusterKey>, host: &str, place: &str, insecure: bool) -> Result<Signer, SharedError> {
     match key {

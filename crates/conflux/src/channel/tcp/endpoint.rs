@@ -110,7 +110,7 @@ impl Endpoint {
         forgotten.is_some()
     }
 
-    /// Returns the named peer, adding it at `address` if it is unknown and there is room. `from_itself` is whether the
+    /// Returns the named peer, adding it at `address` if it is unknown and there is space. `from_itself` is whether the
     /// peer announced the address itself, as opposed to another node.
     pub(super) fn learn(self: &Arc<Self>, name: &Name, address: &str, from_itself: bool) -> Result<Arc<Peer>, Refusal> {
         let mut peers = self.write();
@@ -166,7 +166,7 @@ impl Endpoint {
     /// Records the names and addresses of other nodes that a peer sent, and dials those that were unknown.
     pub(super) fn introduced(self: &Arc<Self>, nodes: Vec<(Name, String)>) {
         for (name, address) in nodes {
-            // A node for which there is no room is skipped. Dialling shows whether the address is right.
+            // A node for which there is no space is skipped. Dialling shows whether the address is right.
             if name != self.name && check_address("", &address).is_ok() {
                 let _ = self.learn(&name, &address, false);
             }

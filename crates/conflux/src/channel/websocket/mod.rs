@@ -37,8 +37,8 @@ use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 use tokio_tungstenite::tungstenite::{self, ClientRequestBuilder, Message};
 use tokio_tungstenite::{WebSocketStream, client_async_with_config};
 
+mod groups;
 mod relay;
-mod rooms;
 #[cfg(test)]
 #[expect(clippy::disallowed_methods, reason = "tests begin tasks of no node")]
 mod tests;
@@ -56,7 +56,7 @@ use crate::base::address::shown;
 /// The header with the node's hex-encoded name. It lets the relay skip messages addressed to other nodes.
 const NODE_HEADER: &str = "conflux-node";
 
-const ROOM_BYTES_MAX: usize = 256;
+const GROUP_BYTES_MAX: usize = 256;
 
 /// Options for a [`WebsocketChannel`].
 #[derive(Clone, Debug)]
@@ -104,13 +104,13 @@ impl WebsocketOptions {
 /// channel. See the [module](self).
 #[derive(Clone)]
 pub struct WebsocketChannel {
-    room: Arc<Room>,
+    group: Arc<Group>,
     signer: Signer,
     stations: Arc<Stations>,
 }
 
-/// How to connect to one room of a relay. A room is a group of nodes that receive each other's messages.
-struct Room {
+/// How to connect to one group of a relay. The nodes in a group receive each other's messages.
+struct Group {
     uri: Uri,
     /// `HOST:PORT`.
     address: String,
@@ -139,7 +139,7 @@ impl WebsocketChannel {
         let host = uri.host().filter(|host| !host.is_empty()).ok_or_else(bad)?.to_owned();
         let port = uri.port_u16().unwrap_or(if secure { 443 } else { 80 });
         let place = uri.path().trim_matches('/');
-        if place.is_empty() || uri.path().len() > ROOM_BYTES_MAX || uri.query().is_some() {
+        if place.is_empty() || uri.path().len() > GROUP_BYTES_MAX || uri.query().is_some() {
             return Err(bad());
         }
         let signer = shared::signer(options.key.as_ref(), &host, place, options.insecure)?;
@@ -149,13 +149,13 @@ impl WebsocketChannel {
         } else {
             None
         };
-        let room = Room { address: format!("{host}:{port}"), token: options.token, tls, uri };
-        Ok(WebsocketChannel { room: Arc::new(room), signer, stations: Arc::default() })
+        let group = Group { address: format!("{host}:{port}"), token: options.token, tls, uri };
+        Ok(WebsocketChannel { group: Arc::new(group), signer, stations: Arc::default() })
     }
 
     /// Returns the address of the relay and the room, without any user name or password.
     pub fn address(&self) -> String {
-        let uri = &self.room.uri;
+        let uri = &self.group.uri;
         let authority = uri.authority().map(|authority| authority.as_str()).unwrap_or_default();
         let place = authority.rsplit_once('@').map_or(authority, |(_, place)| place);
         format!("{}://{place}{}", uri.scheme_str().unwrap_or_default(), uri.path())
@@ -175,7 +175,7 @@ impl WebsocketChannel {
 
 impl Channel for WebsocketChannel {
     fn attach(&self, name: Name) -> BoxFuture<'_, Result<Attachment, ChannelError>> {
-        Box::pin(self.stations.attach(self.room.clone(), self.signer.clone(), name))
+        Box::pin(self.stations.attach(self.group.clone(), self.signer.clone(), name))
     }
 }
 
@@ -191,7 +191,7 @@ fn limits() -> WebSocketConfig {
 
 type Socket = WebSocketStream<Box<dyn Stream>>;
 
-impl Room {
+impl Group {
     async fn dial(&self, name: &Name) -> Result<Socket, String> {
         let address = &self.address;
         let stream = connect(address).await?;
@@ -215,7 +215,7 @@ impl Room {
     }
 }
 
-impl Medium for Room {
+impl Medium for Group {
     fn connect<'a>(&'a self, name: &'a Name) -> BoxFuture<'a, Result<Link, String>> {
         Box::pin(async move {
             let (sink, stream) = self.dial(name).await?.split();

@@ -1,4 +1,4 @@
-//! The relay: a server that forwards messages within each room, reading only their recipient.
+//! The relay: a server that forwards messages within each group, reading only their recipient.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -21,8 +21,8 @@ use tokio_tungstenite::tungstenite::protocol::CloseFrame;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 use tokio_tungstenite::tungstenite::{self, Message};
 
-use super::rooms::{Rooms, Seat};
-use super::{NODE_HEADER, ROOM_BYTES_MAX, Socket, limits};
+use super::groups::{Groups, Seat};
+use super::{GROUP_BYTES_MAX, NODE_HEADER, Socket, limits};
 use crate::base::secret;
 use crate::channel::shared::{BEAT, SILENCE_MAX};
 use crate::channel::stream::Stream;
@@ -40,7 +40,7 @@ const GUESTS_MAX: usize = 64;
 
 const WAITING_BYTES_MAX: usize = 1 << 30;
 
-const ROOMS_BYTES_MAX: u64 = 1 << 20;
+const TOKEN_FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The pause after a failed `accept`, such as when the system has run out of sockets.
 const EXHAUSTED_PAUSE: Duration = Duration::from_millis(100);
@@ -91,7 +91,7 @@ impl RelayOptions {
         let path = path.as_ref();
         let file = || secret::shown(path);
         let text =
-            secret::read_text(path, ROOMS_BYTES_MAX).map_err(|error| RelayError::Read { file: file(), error })?;
+            secret::read_text(path, TOKEN_FILE_BYTES_MAX).map_err(|error| RelayError::Read { file: file(), error })?;
         self.tokens.get_or_insert_default();
         for (at, line) in text.lines().enumerate() {
             let bad = |what| RelayError::BadLine { file: file(), line: at + 1, what };
@@ -99,18 +99,18 @@ impl RelayOptions {
                 continue;
             }
             let words: Vec<&str> = line.split_whitespace().collect();
-            let (room, token) = match *words {
+            let (group, token) = match *words {
                 [] => continue,
-                [room, token] => (room, token),
+                [group, token] => (group, token),
                 _ => return Err(bad("it must be a room, a space, and a token")),
             };
             if token.len() < TOKEN_BYTES_MIN {
                 return Err(bad("the token has fewer than 16 characters: generate a longer one"));
             }
-            if self.tokens.as_ref().is_some_and(|tokens| tokens.contains_key(room.trim_matches('/'))) {
+            if self.tokens.as_ref().is_some_and(|tokens| tokens.contains_key(group.trim_matches('/'))) {
                 return Err(bad("the room already has a token: remove one of the two lines"));
             }
-            self = self.room(room, token);
+            self = self.room(group, token);
         }
         if self.tokens.as_ref().is_some_and(BTreeMap::is_empty) {
             let what = "the file lists no rooms: write a line `ROOM TOKEN` for each room";
@@ -207,7 +207,7 @@ pub struct Relay {
 
 struct Server {
     options: RelayOptions,
-    rooms: Arc<Rooms>,
+    groups: Arc<Groups>,
 }
 
 impl Relay {
@@ -218,8 +218,8 @@ impl Relay {
     /// there are neither tokens nor `insecure`.
     pub async fn bind(options: RelayOptions) -> Result<Relay, RelayError> {
         let tokens = options.tokens.iter().flatten();
-        if let Some((room, token)) = tokens.into_iter().find(|(_, token)| token.len() < TOKEN_BYTES_MIN) {
-            return Err(RelayError::ShortToken { room: room.clone(), len: token.len() });
+        if let Some((group, token)) = tokens.into_iter().find(|(_, token)| token.len() < TOKEN_BYTES_MIN) {
+            return Err(RelayError::ShortToken { room: group.clone(), len: token.len() });
         }
         let bad = |error| RelayError::Listen { address: options.listen.clone(), error };
         let addresses: Vec<SocketAddr> = lookup_host(&options.listen).await.map_err(bad)?.collect();
@@ -229,9 +229,9 @@ impl Relay {
         }
         let listener = TcpListener::bind(&*addresses).await.map_err(bad)?;
         let local = listener.local_addr().map_err(bad)?;
-        let rooms = Arc::new(Rooms::new(options.connections_max, options.guests_max, options.waiting_bytes_max));
+        let groups = Arc::new(Groups::new(options.connections_max, options.guests_max, options.waiting_bytes_max));
         #[expect(clippy::disallowed_methods, reason = "a relay is a process of its own")]
-        let task = tokio::spawn(serve(listener, Arc::new(Server { options, rooms })));
+        let task = tokio::spawn(serve(listener, Arc::new(Server { options, groups })));
         Ok(Relay { local, task })
     }
 
@@ -284,25 +284,30 @@ async fn serve(listener: TcpListener, server: Arc<Server>) {
                 Err(_) => tracing::debug!("{from} did not finish the handshake"),
                 Ok(Err(error)) => tracing::info!("{from} was rejected: {error}"),
                 Ok(Ok(None)) => tracing::debug!("answered a plain HTTP request from {from}"),
-                Ok(Ok(Some((socket, Entry { room, name, seat, inbox })))) => {
-                    tracing::info!(room, node = &*name, guests = server.rooms.guests(), "{from} connected");
+                Ok(Ok(Some((socket, Entry { group, name, seat, inbox })))) => {
+                    tracing::info!(room = group, node = &*name, guests = server.groups.guests(), "{from} connected");
                     let end = attend(socket, seat, inbox).await;
-                    tracing::info!(room, node = &*name, "{from} disconnected: {}", end.err().unwrap_or_default());
+                    tracing::info!(
+                        room = group,
+                        node = &*name,
+                        "{from} disconnected: {}",
+                        end.err().unwrap_or_default()
+                    );
                 }
             }
         });
     }
 }
 
-/// A node that the relay has admitted to a room, with the queue of messages to forward to it.
+/// A node that the relay has admitted to a group, with the queue of messages to forward to it.
 struct Entry {
-    room: String,
+    group: String,
     name: Name,
     seat: Seat,
     inbox: Inbox,
 }
 
-/// Checks the room, token and node name in a websocket upgrade request, and stores the admitted node in `entry`.
+/// Checks the group, token and node name in a websocket upgrade request, and stores the admitted node in `entry`.
 struct Doorkeeper<'a> {
     server: &'a Server,
     entry: &'a mut Option<Entry>,
@@ -330,16 +335,16 @@ impl Server {
         if headers.contains_key("Origin") {
             return Err((StatusCode::FORBIDDEN, "connections from browser pages are not allowed"));
         }
-        let room = path.trim_matches('/');
-        if room.is_empty() || path.len() > ROOM_BYTES_MAX {
+        let group = path.trim_matches('/');
+        if group.is_empty() || path.len() > GROUP_BYTES_MAX {
             return Err((StatusCode::NOT_FOUND, "the path must name a room, as in /words"));
         }
         if let Some(tokens) = &self.options.tokens {
             let shown = headers.get("Authorization").and_then(|value| value.to_str().ok());
             let shown = shown.and_then(|value| value.strip_prefix("Bearer ")).unwrap_or_default();
-            let good = tokens.get(room).is_some_and(|token| token.as_bytes().ct_eq(shown.as_bytes()).into());
+            let good = tokens.get(group).is_some_and(|token| token.as_bytes().ct_eq(shown.as_bytes()).into());
             if !good {
-                // An unknown room gets the same answer.
+                // An unknown group gets the same answer.
                 return Err((StatusCode::UNAUTHORIZED, "the token is not valid for this room"));
             }
         }
@@ -349,9 +354,9 @@ impl Server {
         if name.is_empty() {
             return Err((StatusCode::BAD_REQUEST, "the node did not send its name"));
         }
-        let entered = self.rooms.enter(room, name.clone());
+        let entered = self.groups.enter(group, name.clone());
         let (seat, inbox) = entered.map_err(|full| (StatusCode::SERVICE_UNAVAILABLE, full))?;
-        Ok(Entry { room: room.into(), name, seat, inbox })
+        Ok(Entry { group: group.into(), name, seat, inbox })
     }
 
     /// Admits a node, or answers a plain HTTP request from a load balancer or a browser.

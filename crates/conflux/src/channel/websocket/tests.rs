@@ -57,14 +57,14 @@ async fn nodes_come_back_after_the_relay_did() {
 
 #[tokio::test]
 async fn rooms_keep_apart_and_tokens_let_in() {
-    let rooms = RelayOptions::new("127.0.0.1:0").room("/words", WORDS).room("games", GAMES);
-    let relay = Relay::bind(rooms).await.expect("a port is free");
+    let groups = RelayOptions::new("127.0.0.1:0").room("/words", WORDS).room("games", GAMES);
+    let relay = Relay::bind(groups).await.expect("a port is free");
     let address = relay.local_address();
     let words = channel(options(address).token(WORDS).key(key()));
     let games = WebsocketOptions::new(format!("ws://{address}/games")).token(GAMES).key(key());
     let games = channel(games);
     let (a, mut b) = (attach(&words, "a").await, attach(&words, "b").await);
-    // The same name, in another room.
+    // The same name, in another group.
     let (mut other_b, c) = (attach(&games, "b").await, attach(&games, "c").await);
     reach(&a, &mut b).await;
     reach(&c, &mut other_b).await;
@@ -103,9 +103,9 @@ async fn what_was_recorded_is_not_heard_again() {
     let relay = relay().await;
     let ours = channel(options(relay.local_address()).key(key()));
     // An eavesdropper without the key, which replays everything it receives.
-    let room = WebsocketChannel::new(options(relay.local_address())).expect("the options are good").room;
+    let group = WebsocketChannel::new(options(relay.local_address())).expect("the options are good").group;
     // It uses the recipient's name: a client that only listens can choose any name.
-    let (mut sink, mut stream) = room.dial(&"b".into()).await.expect("anybody is let in").split();
+    let (mut sink, mut stream) = group.dial(&"b".into()).await.expect("anybody is let in").split();
     let (a, mut b) = (attach(&ours, "a").await, attach(&ours, "b").await);
     reach(&a, &mut b).await;
     a.port.send(b.port.name(), "once".into());
@@ -170,14 +170,14 @@ async fn senseless_requests_and_bytes_do_no_harm() {
         let mut answer = Vec::new();
         let _ = timeout(PATIENCE, raw.read_to_end(&mut answer)).await.expect("it is ended");
     }
-    let room = channel(options(relay.local_address())).room;
+    let group = channel(options(relay.local_address())).group;
     for message in [Message::Binary(Bytes::new()), Message::Binary(vec![7; 100].into())] {
-        let mut socket = room.dial(&"z".into()).await.expect("anybody is let in");
+        let mut socket = group.dial(&"z".into()).await.expect("anybody is let in");
         socket.send(message).await.expect("the relay is there");
         let ended = async { while let Some(Ok(_)) = socket.next().await {} };
         timeout(PATIENCE, ended).await.expect("it is ended");
     }
-    let mut socket = room.dial(&"z".into()).await.expect("anybody is let in");
+    let mut socket = group.dial(&"z".into()).await.expect("anybody is let in");
     // Larger than the relay's limit.
     let _ = socket.send(Message::Binary(vec![1; ENVELOPE_BYTES_MAX + 1].into())).await;
     let ended = async { while let Some(Ok(_)) = socket.next().await {} };
@@ -347,11 +347,11 @@ async fn a_relay_behind_tls_is_reached_by_its_certificate() {
             });
         }
     });
-    let room = || WebsocketOptions::new(format!("wss://localhost:{}/words", address.port())).key(key());
-    let trusting = channel(room().ca(&ca));
+    let group = || WebsocketOptions::new(format!("wss://localhost:{}/words", address.port())).key(key());
+    let trusting = channel(group().ca(&ca));
     let (a, mut b) = (attach(&trusting, "a").await, attach(&trusting, "b").await);
     reach(&a, &mut b).await;
-    let error = channel(room()).attach("c".into()).await.err().expect("no authority of the web signed it").to_string();
+    let error = channel(group()).attach("c".into()).await.err().expect("no authority of the web signed it").to_string();
     assert!(error.contains("certificate"), "{error}");
     serving.abort();
 }

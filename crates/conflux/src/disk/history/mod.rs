@@ -154,14 +154,14 @@ impl HistoryFiles {
     }
 
     /// Returns whether the queue can take another batch and, with `needs_state`, another state.
-    pub(crate) fn has_room(&self, needs_state: bool) -> bool {
+    pub(crate) fn has_capacity(&self, needs_state: bool) -> bool {
         let Shared { queued_bytes, queued_states, .. } = &*self.shared;
-        let has_room = queued_bytes.load(Ordering::Relaxed) < QUEUED_BYTES_MAX
+        let has_capacity = queued_bytes.load(Ordering::Relaxed) < QUEUED_BYTES_MAX
             && (!needs_state || queued_states.load(Ordering::Relaxed) < QUEUED_STATES_MAX);
-        if !has_room {
+        if !has_capacity {
             self.shared.report("the history has a gap, because its disk was too slow for the calls".into());
         }
-        has_room
+        has_capacity
     }
 
     /// Returns whether a state is waiting to be written.

@@ -247,16 +247,16 @@ async fn a_sync_that_finds_the_disk_full_is_not_tried_again() {
     assert_eq!(journal.failure(), Some(error));
 }
 
-/// A disk that is full loses nothing that was acknowledged, says what it is, and goes on once there is room.
+/// A disk that is full loses nothing that was acknowledged, says what it is, and goes on once there is space.
 #[tokio::test(start_paused = true)]
 async fn a_full_disk_is_told_and_loses_nothing() {
     let mut told = 0;
-    for room in (0..40_000).step_by(113) {
-        let mut random = Random::new(room);
-        let files = SimulatedFiles::new(room);
+    for space in (0..40_000).step_by(113) {
+        let mut random = Random::new(space);
+        let files = SimulatedFiles::new(space);
         let disk = simulated(&files).segment_bytes(2000);
         let mut story = Story::new(Plain::default());
-        files.set_room(room);
+        files.set_room(space);
         if let Ok((found, journal)) = open(&disk) {
             story.go_on(found, "at first");
             for _ in 0..200 {
@@ -272,8 +272,8 @@ async fn a_full_disk_is_told_and_loses_nothing() {
             }
         }
         files.crash(Keep::Everything);
-        let (found, journal) = open(&disk).unwrap_or_else(|error| panic!("room for {room}: {error}"));
-        story.go_on(found, &format!("room for {room}"));
+        let (found, journal) = open(&disk).unwrap_or_else(|error| panic!("room for {space}: {error}"));
+        story.go_on(found, &format!("room for {space}"));
         story.write(&*journal, random_change(&mut random, story.now()));
         journal.close();
         assert_eq!(*story.failed.lock().unwrap(), None);

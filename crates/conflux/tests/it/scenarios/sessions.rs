@@ -155,7 +155,7 @@ async fn a_full_node_says_so_and_takes_no_number_for_it() {
 }
 
 /// Those that hold all places are given up, so nobody waits for them any more; one of them was decided and one was not,
-/// which this node does not know. Had they made room, more and more could be on their way whose outcome nobody has.
+/// which this node does not know. Had they made space, more and more could be on their way whose outcome nobody has.
 #[tokio::test(start_paused = true)]
 async fn a_window_stays_full_until_it_is_known_what_became_of_what_is_in_it() {
     let cluster = Cluster::with(&["a", "b", "c"], |_, builder| builder.in_flight_max(2)).await;
@@ -184,7 +184,7 @@ async fn a_window_stays_full_until_it_is_known_what_became_of_what_is_in_it() {
     assert!(matches!(asked, PastOutcome::Decided(Ok(Done { index, .. })) if index == before.next()), "{asked:?}");
     let asked = b.outcome(&unknown[1]).await.expect("they serve");
     assert!(matches!(asked, PastOutcome::Decided(Err(PerformError::NeverProposed { .. }))), "{asked:?}");
-    // There is room again, and nothing was done twice.
+    // There is space again, and nothing was done twice.
     assert_eq!(b.perform(say("after")).await.expect("they serve").index, Index(3));
     assert_eq!(cluster.words().await, ["before", "one", "after"]);
 }

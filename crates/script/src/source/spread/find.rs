@@ -131,9 +131,9 @@ impl Finder<'_> {
         }
         let mut calls = Vec::new();
         // Number of values that the current call can still take.
-        let mut room = 0;
+        let mut space = 0;
         for (nth, item) in items.iter().enumerate() {
-            if room == 0 || matches!(item, Item::Spread(_)) {
+            if space == 0 || matches!(item, Item::Spread(_)) {
                 let run = items[nth..].iter().take_while(|item| item.has_plain_key(self.text)).count();
                 calls.push(match (item, run) {
                     (Item::Spread(_), _) if nth == 0 => "copy",
@@ -145,16 +145,16 @@ impl Finder<'_> {
                     (_, 2) => "put2",
                     _ => "puts",
                 });
-                room = run.max(1);
+                space = run.max(1);
                 if let Some(before) = nth.checked_sub(1) {
                     self.close_after(&items[before]);
                 }
             }
-            room -= 1;
+            space -= 1;
             match item {
                 Item::Spread(spread) => {
                     self.edit(spread.start_byte()..spread.start_byte() + 3, "");
-                    room = 0;
+                    space = 0;
                 }
                 Item::Value(..) => self.value(item)?,
             }

@@ -22,7 +22,7 @@ use crate::args::rooms::RoomLimits;
 use crate::args::timing::Timing;
 use crate::args::users::UserSettings;
 use crate::args::values::{meet, socket};
-use crate::local_cluster::http_server::check_pages;
+use crate::local_cluster::http_server::check_web_options;
 use crate::ui::exit::Refusal;
 
 const FILE: &str = "conflux.toml";
@@ -130,7 +130,7 @@ fn merge(
     }
     let www = arguments.www.or(file.www);
     let cors = if arguments.cors.is_empty() { file.cors } else { arguments.cors };
-    check_pages(http.is_some(), users.is_some(), &cors, www.is_some())?;
+    check_web_options(http.is_some(), users.is_some(), &cors, www.is_some())?;
     if let Some(users) = &users {
         check_users_port(&users.address, http.as_deref(), &medium)?;
     }

@@ -1,4 +1,6 @@
-//! The rooms of a relay. A room is a group of nodes that receive each other's messages.
+//! The groups of a relay. The nodes in a group receive each other's messages.
+//!
+//! Public names, flags and messages call a group a "room". It is unrelated to the rooms of a container.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -10,25 +12,25 @@ use crate::channel::lock::lock;
 use crate::channel::shared::envelope::addressee;
 use crate::channel::{Deliver, Inbox, InboxLimits, Message, Name};
 
-/// All rooms. A room exists while it has at least one node.
-pub(super) struct Rooms {
+/// All groups. A group exists while it has at least one node.
+pub(super) struct Groups {
     inner: Mutex<Inner>,
-    /// The maximum number of nodes in all rooms together.
+    /// The maximum number of nodes in all groups together.
     connections_max: usize,
-    /// The maximum number of nodes in one room.
+    /// The maximum number of nodes in one group.
     guests_max: usize,
     waiting: Arc<Budget>,
 }
 
 #[derive(Default)]
 struct Inner {
-    rooms: BTreeMap<String, BTreeMap<u64, Guest>>,
+    groups: BTreeMap<String, BTreeMap<u64, Guest>>,
     entered: u64,
 }
 
 impl Inner {
     fn guests(&self) -> usize {
-        self.rooms.values().map(BTreeMap::len).sum()
+        self.groups.values().map(BTreeMap::len).sum()
     }
 }
 
@@ -37,16 +39,16 @@ struct Guest {
     deliver: Deliver,
 }
 
-/// A node's membership in a room. Dropping it leaves the room.
+/// A node's membership in a group. Dropping it leaves the group.
 pub(super) struct Seat {
-    rooms: Arc<Rooms>,
-    room: String,
+    groups: Arc<Groups>,
+    group: String,
     number: u64,
 }
 
-impl Rooms {
-    pub(super) fn new(connections_max: usize, guests_max: usize, waiting_bytes_max: usize) -> Rooms {
-        Rooms {
+impl Groups {
+    pub(super) fn new(connections_max: usize, guests_max: usize, waiting_bytes_max: usize) -> Groups {
+        Groups {
             inner: Mutex::default(),
             connections_max,
             guests_max,
@@ -54,36 +56,36 @@ impl Rooms {
         }
     }
 
-    /// Enters a room. The inbox receives the other nodes' messages. The error says which limit was reached.
-    pub(super) fn enter(self: &Arc<Self>, room: &str, name: Name) -> Result<(Seat, Inbox), &'static str> {
+    /// Enters a group. The inbox receives the other nodes' messages. The error says which limit was reached.
+    pub(super) fn enter(self: &Arc<Self>, group: &str, name: Name) -> Result<(Seat, Inbox), &'static str> {
         let (deliver, inbox) = Inbox::within(InboxLimits::default(), Some(self.waiting.clone()));
         let mut inner = lock(&self.inner);
         if inner.guests() >= self.connections_max {
             return Err("the relay has reached its connection limit");
         }
-        if inner.rooms.get(room).map_or(0, BTreeMap::len) >= self.guests_max {
+        if inner.groups.get(group).map_or(0, BTreeMap::len) >= self.guests_max {
             return Err("the room has reached the relay's limit of nodes per room");
         }
         inner.entered += 1;
         let number = inner.entered;
-        inner.rooms.entry(room.into()).or_default().insert(number, Guest { name, deliver });
+        inner.groups.entry(group.into()).or_default().insert(number, Guest { name, deliver });
         drop(inner);
-        Ok((Seat { rooms: self.clone(), room: room.into(), number }, inbox))
+        Ok((Seat { groups: self.clone(), group: group.into(), number }, inbox))
     }
 
-    /// The number of nodes in all rooms.
+    /// The number of nodes in all groups.
     pub(super) fn guests(&self) -> usize {
         lock(&self.inner).guests()
     }
 }
 
 impl Seat {
-    /// Forwards a node's message within its room: to the nodes with the recipient's name or, for a broadcast, to all
+    /// Forwards a node's message within its group: to the nodes with the recipient's name or, for a broadcast, to all
     /// others. Returns `false` if the recipient cannot be parsed from the bytes.
     pub(super) fn pass_on(&self, bytes: &Bytes) -> bool {
         let Ok((to, _)) = addressee(bytes) else { return false };
-        let inner = lock(&self.rooms.inner);
-        let guests = inner.rooms.get(&self.room).into_iter().flatten();
+        let inner = lock(&self.groups.inner);
+        let guests = inner.groups.get(&self.group).into_iter().flatten();
         for (_, guest) in guests.filter(|(number, _)| **number != self.number) {
             if to.is_empty() || *guest.name == *to {
                 // A message that does not fit is dropped.
@@ -96,11 +98,11 @@ impl Seat {
 
 impl Drop for Seat {
     fn drop(&mut self) {
-        let mut inner = lock(&self.rooms.inner);
-        if let Some(guests) = inner.rooms.get_mut(&self.room) {
+        let mut inner = lock(&self.groups.inner);
+        if let Some(guests) = inner.groups.get_mut(&self.group) {
             guests.remove(&self.number);
             if guests.is_empty() {
-                inner.rooms.remove(&self.room);
+                inner.groups.remove(&self.group);
             }
         }
     }

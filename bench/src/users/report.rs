@@ -21,7 +21,7 @@ pub(super) fn introduction(options: &Options) -> String {
 }
 
 pub(super) fn sockets(rows: &BTreeMap<Subject, Vec<Broadcast>>, options: &Options) -> String {
-    let mut page = format!(
+    let mut report = format!(
         "\n## A shared view on {} sockets\n\n\
          The view changes {CHANGES} times in each round. Times run from sending the call until the sockets have read the new \
          value. Memory is the growth of the nodes' resident memory, and excludes the kernel's buffers. The range over the \
@@ -36,7 +36,7 @@ pub(super) fn sockets(rows: &BTreeMap<Subject, Vec<Broadcast>>, options: &Option
             format!("{} ({} to {})", show(median(all())), show(least), show(greatest))
         };
         let _ = writeln!(
-            page,
+            report,
             "| {subject} | {} | {} | {} | {} |",
             cell(|round| round.bytes_per_socket, |bytes| format!("{:.1} KB", bytes / 1000.0)),
             cell(|round| round.half, time),
@@ -44,11 +44,11 @@ pub(super) fn sockets(rows: &BTreeMap<Subject, Vec<Broadcast>>, options: &Option
             cell(|round| round.slowest, time),
         );
     }
-    page
+    report
 }
 
 pub(super) fn transfers(figures: &Figures<Subject>, callers: usize, options: &Options) -> String {
-    let mut page = format!(
+    let mut report = format!(
         "\n## Transfers of money\n\n\
          The workload and the settings of PostgreSQL are those of [TRANSFER.md](TRANSFER.md), with uniformly drawn accounts \
          and {} s a row. Every subject has {callers} calls in flight: conflux on 64 sockets, and PostgreSQL pipelined on \
@@ -57,18 +57,18 @@ pub(super) fn transfers(figures: &Figures<Subject>, callers: usize, options: &Op
         options.seconds.as_secs_f64()
     );
     for (subject, why) in &figures.lost {
-        let _ = writeln!(page, "\n{subject}: no figures: {why}");
+        let _ = writeln!(report, "\n{subject}: no figures: {why}");
     }
     let subjects = options.selected();
     let postgres = subjects.iter().filter(|subject| matches!(subject, Subject::Postgres { .. }));
     let rates = postgres.filter_map(|&subject| Some((subject, figures.of(subject)?.first()?.1)));
     if let Some((best, _)) = rates.max_by(|one, other| one.1.total_cmp(&other.1)) {
-        page.push_str("\n| answers a second | callers | ratio | least | greatest |\n|-|-|-|-|-|\n");
+        report.push_str("\n| answers a second | callers | ratio | least | greatest |\n|-|-|-|-|-|\n");
         for subject in [Language::Rust, Language::Script].map(Subject::Conflux) {
             let title = format!("{subject} to {best}");
-            figures.ratio(&mut page, &title, (subject, best), callers, |one, other| one.rate / other.rate);
+            figures.ratio(&mut report, &title, (subject, best), callers, |one, other| one.rate / other.rate);
         }
     }
-    figures.tables(&mut page, &subjects);
-    page
+    figures.tables(&mut report, &subjects);
+    report
 }

@@ -135,7 +135,7 @@ A cluster with 100 rooms and a full one take turns, so that changes in the machi
 }
 
 /** @param {Result[]} results */
-export const page = (results) => `# Card tables
+export const report = (results) => `# Card tables
 
 \`cargo xtask bench tables\` writes this page. All subjects run in turns on one machine, which servers and players share. Figures are medians over the
 rounds, with their range in parentheses. A ratio is taken within each round.

@@ -32,9 +32,9 @@ async fn files_are_served_where_no_route_is() {
     let routes = router(node.clone(), &Options::default());
     let server = Server::of(with_pages(routes, directory.path()), Options::default()).await;
     for path in ["/", "/index.html"] {
-        let page = server.get(path).await;
+        let response = server.get(path).await;
         assert_eq!(
-            (page.status, &*page.body, &*page.headers["content-type"]),
+            (response.status, &*response.body, &*response.headers["content-type"]),
             (200, "a page", "text/html; charset=utf-8"),
             "{path}"
         );
@@ -81,8 +81,8 @@ async fn a_private_token_is_hidden_under_any_name() {
         std::fs::write(directory.path().join(name), format!("{text}\n")).expect("there is room");
     }
     let routes = router(Arc::new(Scripted::default()), &Options::default());
-    let pages = with_pages_except(routes, directory.path(), vec![directory.path().join("tokens")]);
-    let server = Server::of(pages, Options::default()).await;
+    let site = with_pages_except(routes, directory.path(), vec![directory.path().join("tokens")]);
+    let server = Server::of(site, Options::default()).await;
     server.get("/copy.txt").await.error(404, "no_such_path");
     assert_eq!(server.get("/verification.txt").await.status, 200);
     server.end().await;

@@ -45,9 +45,9 @@ impl Store {
     }
 }
 
-pub(super) fn page(figures: &Figures<Subject>, subjects: &[Subject], options: &Options) -> String {
+pub(super) fn report(figures: &Figures<Subject>, subjects: &[Subject], options: &Options) -> String {
     let accounts = rounded(f64::from(options.bank.accounts));
-    let mut page = format!(
+    let mut report = format!(
         "# The transfer of money\n\n\
          Each call moves money from one of {accounts} accounts to another. The store reads both balances, refuses if the first is \
          short, and writes both. It answers when that is durable.\n\n\
@@ -59,7 +59,7 @@ pub(super) fn page(figures: &Figures<Subject>, subjects: &[Subject], options: &O
         machine()
     );
     let _ = write!(
-        page,
+        report,
         "\n## Method\n\n\
          - **Uniform**: both accounts are drawn with equal chances.\n\
          - **Hot accounts**: both accounts are drawn by a Zipf distribution with exponent {EXPONENT}. With 100,000 accounts the \
@@ -73,12 +73,12 @@ pub(super) fn page(figures: &Figures<Subject>, subjects: &[Subject], options: &O
         rounded(BALANCE as f64)
     );
     for store in [Store::ConfluxRust, Store::ConfluxScript, Store::Postgres, Store::Sqlite] {
-        let _ = writeln!(page, "- **{}**: {}.", store.title(), store.setting());
+        let _ = writeln!(report, "- **{}**: {}.", store.title(), store.setting());
     }
     for (subject, why) in &figures.lost {
-        let _ = writeln!(page, "\n{subject}: no figures: {why}");
+        let _ = writeln!(report, "\n{subject}: no figures: {why}");
     }
-    page.push_str("\n## Ratios of answers a second\n\n| | callers | ratio | least | greatest |\n|-|-|-|-|-|\n");
+    report.push_str("\n## Ratios of answers a second\n\n| | callers | ratio | least | greatest |\n|-|-|-|-|-|\n");
     let rate = |one: &Measured, other: &Measured| one.rate / other.rate;
     for choice in [Choice::Uniform, Choice::Hot] {
         for (one, other) in [
@@ -90,10 +90,10 @@ pub(super) fn page(figures: &Figures<Subject>, subjects: &[Subject], options: &O
             let [one, other] = [one, other].map(|store| Subject { choice, store });
             let title = format!("{} to {other}", one.store.title());
             for &callers in &options.callers {
-                figures.ratio(&mut page, &title, (one, other), callers, rate);
+                figures.ratio(&mut report, &title, (one, other), callers, rate);
             }
         }
     }
-    figures.tables(&mut page, subjects);
-    page
+    figures.tables(&mut report, subjects);
+    report
 }

@@ -1,5 +1,5 @@
 'use strict'
-// The page that shows the figures.
+// The report that shows the figures.
 
 const os = require('node:os')
 
@@ -28,7 +28,7 @@ const spread = (ratios) => [median(ratios), Math.min(...ratios), Math.max(...rat
 const load = ({ channel, callers }) => `${channel} | ${callers}`
 
 /** @param {Result[]} results @param {string[]} failures @param {Run} run */
-function page(results, failures, { rounds, seconds, rows, subjects }) {
+function report(results, failures, { rounds, seconds, rows, subjects }) {
   const [one] = subjects
 
   /** The figures of each round. @param {Row} row @param {string} subject */
@@ -112,4 +112,4 @@ ${failures.length === 0 ? '' : `\n## Failures\n\nThese rows were measured again.
 `
 }
 
-module.exports = { page }
+module.exports = { report }

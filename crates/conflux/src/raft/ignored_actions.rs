@@ -1,8 +1,8 @@
 //! Detects actions that another version of the application code produced and that the current reducer ignores.
 //!
 //! A reducer returns the state unchanged for an action that it does not know. Renaming an action type, or an operation
-//! named in another field, therefore silently loses state. An action may also legitimately have no effect. A whole kind
-//! of action without effect indicates a loss; a few such actions within a kind may not.
+//! named in another field, therefore silently loses state. An action may also legitimately change nothing. A whole kind
+//! of action that changes nothing indicates a loss; a few such actions within a kind may not.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -14,7 +14,7 @@ use serde_json::{Map, Value};
 /// of the actions.
 const LOOKED_AT_BYTES: u64 = 512 << 20;
 
-/// Once `LOOKED_AT_BYTES` is used up, `look` checks this many actions of each kind for an effect, then ever fewer. It
+/// Once `LOOKED_AT_BYTES` is used up, `look` checks this many actions of each kind for a change, then ever fewer. It
 /// stops checking a kind once one of its actions changes the state.
 const LOOKED_AT: u64 = 32;
 
@@ -40,7 +40,7 @@ const TEXT_BYTES_MAX: usize = 64;
 const FIELDS_MAX: usize = 16;
 
 #[derive(Default)]
-pub(crate) struct Effects {
+pub(crate) struct IgnoredActions {
     types: BTreeMap<String, Type>,
     digested: u64,
 }
@@ -51,7 +51,7 @@ pub(crate) struct Ignored {
     /// The kinds of action that never changed the state, each with its number of actions. A kind is an action type,
     /// optionally narrowed by the value of a string field.
     pub(crate) kinds: Vec<(String, u64)>,
-    /// The action types that were ignored only sometimes, as (type, checked actions without effect, all actions).
+    /// The action types that were ignored only sometimes, as (type, checked actions without a change, all actions).
     pub(crate) some: Vec<(String, u64, u64)>,
     /// The action types that were never run through the reducer, each with its number of actions.
     pub(crate) untried: Vec<(String, u64)>,
@@ -72,25 +72,25 @@ struct Type {
 #[derive(Default)]
 struct Seen {
     actions: u64,
-    with_effect: u64,
+    with_change: u64,
     without: u64,
 }
 
 impl Seen {
-    /// Returns whether the next action of this kind belongs to the sample that is checked for an effect. Sampling ends
-    /// once one action has had an effect.
+    /// Returns whether the next action of this kind belongs to the sample that is checked for a change. Sampling ends
+    /// once one action has changed the state.
     fn is_open(&self) -> bool {
-        self.with_effect == 0 && (self.actions < LOOKED_AT || self.actions.is_power_of_two())
+        self.with_change == 0 && (self.actions < LOOKED_AT || self.actions.is_power_of_two())
     }
 
     fn is_ignored(&self) -> bool {
-        self.with_effect == 0 && self.without > 0
+        self.with_change == 0 && self.without > 0
     }
 
-    fn add(&mut self, has_effect: Option<bool>) {
+    fn add(&mut self, changes_state: Option<bool>) {
         self.actions += 1;
-        self.with_effect += u64::from(has_effect == Some(true));
-        self.without += u64::from(has_effect == Some(false));
+        self.with_change += u64::from(changes_state == Some(true));
+        self.without += u64::from(changes_state == Some(false));
     }
 }
 
@@ -104,8 +104,8 @@ impl Type {
         self.all.is_open() || texts.iter().any(is_open)
     }
 
-    fn add(&mut self, texts: Vec<(String, String)>, has_effect: Option<bool>) {
-        self.all.add(has_effect);
+    fn add(&mut self, texts: Vec<(String, String)>, changes_state: Option<bool>) {
+        self.all.add(changes_state);
         for (field, text) in texts {
             if self.fields.len() == FIELDS_MAX && !self.fields.contains_key(&field) {
                 continue;
@@ -116,7 +116,7 @@ impl Type {
                 *seen = None;
                 continue;
             }
-            by_text.entry(text).or_default().add(has_effect);
+            by_text.entry(text).or_default().add(changes_state);
         }
     }
 
@@ -135,7 +135,7 @@ impl Type {
     }
 }
 
-impl Effects {
+impl IgnoredActions {
     /// Records which actions of `batch`, written by other application code, change the state under the current reducer.
     /// Call this before applying the batch to `store`.
     pub(crate) fn look<C: Container>(&mut self, store: &Store<C>, batch: &Batch<C>) {
@@ -163,7 +163,7 @@ impl Effects {
                 continue;
             }
             let seen = self.types.entry(name).or_default();
-            let mut has_effect = None;
+            let mut changes_state = None;
             if let Some((actions, state)) = &mut open
                 && let Some(action) = actions.get(nth)
             {
@@ -172,9 +172,9 @@ impl Effects {
                 // The store reports a failing reducer later.
                 let reduced = action.reduce(store.container(), state);
                 known = before.is_some().then(|| digest(state, &mut self.digested));
-                has_effect = before.map(|before| reduced.is_err() || Some(before) != known);
+                changes_state = before.map(|before| reduced.is_err() || Some(before) != known);
             }
-            seen.add(texts, has_effect);
+            seen.add(texts, changes_state);
         }
     }
 
@@ -190,11 +190,11 @@ impl Effects {
     ) -> bool {
         let (name, texts) = described(&*action.action);
         let mut untold = Type { digested: TYPE_BYTES, ..Type::default() };
-        let has_room = self.types.len() < TYPES_MAX || self.types.contains_key(&name);
-        let seen = if has_room { self.types.entry(name).or_default() } else { &mut untold };
+        let has_capacity = self.types.len() < TYPES_MAX || self.types.contains_key(&name);
+        let seen = if has_capacity { self.types.entry(name).or_default() } else { &mut untold };
         let budget = if seen.is_open(&texts) || seen.all.is_ignored() { TYPE_BYTES } else { KNOWN_TYPE_BYTES };
         let looks = seen.digested < budget;
-        let mut has_effect = |(container, state): (&C, &mut C::State)| {
+        let mut changes_state = |(container, state): (&C, &mut C::State)| {
             if looks && C::State::shares_parts() {
                 let before = state.clone();
                 let reduced = action.try_reduce(container, state);
@@ -205,7 +205,7 @@ impl Effects {
             let reduced = action.try_reduce(container, state);
             before.map(|before| reduced.is_ok() && before != digest(state, &mut seen.digested))
         };
-        let (had, has) = (has_effect(running), has_effect(other));
+        let (had, has) = (changes_state(running), changes_state(other));
         if had != Some(false) {
             seen.add(texts, has);
         }
