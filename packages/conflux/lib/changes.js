@@ -123,11 +123,11 @@ function scannedKeys(before, after) {
 const own = (object, key) => (Object.hasOwn(object, key) ? object[key] : undefined)
 
 /** @param {any} one @param {any} other */
-const areAlike = (one, other) => isObject(one) && isObject(other) && Array.isArray(one) === Array.isArray(other)
+const areSameKind = (one, other) => isObject(one) && isObject(other) && Array.isArray(one) === Array.isArray(other)
 
 /** Returns `true` only if both have the same JSON text. @param {any} one @param {any} other @returns {boolean} */
 function isSame(one, other) {
-  if (one === other || !areAlike(one, other)) return one === other
+  if (one === other || !areSameKind(one, other)) return one === other
   if (Array.isArray(one)) return one.length === other.length && one.every((item, i) => isSame(item, other[i]))
   for (const [key, isAdded] of changedKeys(one, other)) if (isAdded !== false || !isSame(one[key], own(other, key))) return false
   return true
@@ -145,7 +145,7 @@ class Patch {
   /** @param {any} before @param {any} after @param {string} path */
   compare(before, after, path) {
     if (before === after || this.isTooLarge) return
-    if (!areAlike(before, after)) this.operations.push({ op: 'replace', path, value: after })
+    if (!areSameKind(before, after)) this.operations.push({ op: 'replace', path, value: after })
     else if (Array.isArray(before)) this.#items(before, after, path)
     else this.#entries(before, after, path)
   }
@@ -222,7 +222,7 @@ function hashOfChange(before, after) {
   // Versions of Node differ in the last digit of functions such as `Math.sin`.
   if (typeof after === 'number') return mixed(1, after | 0) + (Number.isInteger(after) ? 0 : mixed(2, Math.fround(after % 1) * 2 ** 16)) << 1 | 1
   if (!isObject(after)) return hashOfText(typeof after === 'string' ? after : `\0${after}`) << 1 | 1
-  let differs = !areAlike(before, after)
+  let differs = !areSameKind(before, after)
   const old = differs ? (Array.isArray(after) ? NO_ITEMS : NO_KEYS) : before
   let hash = 0
   if (Array.isArray(after)) {

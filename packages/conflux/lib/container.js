@@ -78,13 +78,13 @@ function textOf(thrown, name) {
 /** @param {unknown} error */
 function thrownText(error) {
   if (isError(error)) return `${textOf(error, 'name') || 'Error'}: ${textOf(error, 'message')}`
-  let said = typeof error
+  let description = typeof error
   try {
-    said = /** @type {any} */ (String(error))
+    description = /** @type {any} */ (String(error))
   } catch {
     // An object that cannot be a text.
   }
-  return `threw ${said}, which is not an Error; throw an Error instead`
+  return `threw ${description}, which is not an Error; throw an Error instead`
 }
 
 /** The file and line that threw, but for those of Immer and of drafts. @param {unknown} error */
@@ -250,22 +250,22 @@ class Container {
     const { name } = call
     const method = this.#methods.get(name)
     if (method === undefined) return failed(`${name} is not a registered method`)
-    let said
+    let returned
     try {
-      said = this.#call(method, state, call, index, batch, nth)
+      returned = this.#call(method, state, call, index, batch, nth)
     } catch (error) {
       return this.#refused(name, error)
     }
-    if (said === undefined) return SILENT
-    if (said === null) return NOTHING
-    if (isError(said)) return this.#refused(name, said)
-    if (types.isPromise(said)) {
-      said.catch(() => {})
+    if (returned === undefined) return SILENT
+    if (returned === null) return NOTHING
+    if (isError(returned)) return this.#refused(name, returned)
+    if (types.isPromise(returned)) {
+      returned.catch(() => {})
       return failed(`${name} returned a Promise; a method is synchronous: fetch first, then perform with the result`)
     }
     let action
     try {
-      action = copied(said, 'action')
+      action = copied(returned, 'action')
     } catch (error) {
       if (error instanceof Unfit) return failed(`${name} returned ${error.message}`)
       throw error

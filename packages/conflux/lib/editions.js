@@ -151,7 +151,7 @@ class Editions {
   }
 
   /** Returns what `program.rs` reads. */
-  described() {
+  describe() {
     /** @type {string[]} */
     const functions = []
     const editions = this.all.map(({ container, initial, isLegacy }) => {

@@ -9,12 +9,12 @@ const { types } = require('node:util')
 const { Unfit, copied } = require('../cjs/values')
 const { Editions } = require('./editions')
 const { failure } = require('./error')
-const { checkNames, checkUsed, checked, described, named, withoutFlags } = require('./options')
+const { checkNames, checkUsed, checked, describeOptions, named, withoutFlags } = require('./options')
 const { realm } = require('./realm')
 const { Replica } = require('./replica')
 const { checkedRoom } = require('./rooms')
 const { checkOptions, logQuery, momentsOf, valueOf } = require('./timeline')
-const { checkedUser, describedPort, userOfCall, verdict } = require('./users')
+const { checkedUser, describePort, userOfCall, verdict } = require('./users')
 
 /** @typedef {import('./replica').Moment} Moment */
 /** @typedef {{ resolve: (value: any) => void, reject: (error: Error) => void }} Waiting */
@@ -78,7 +78,7 @@ class ConfluxNode {
       id: this.id, checks: this.#checks, onFailure: (why) => this.#broke(why), onDivergence: (why, index) => this.#diverged(why, index),
       divergedAt: file !== undefined && fs.existsSync(file) ? Number(fs.readFileSync(file, 'utf8')) || 0 : 0,
     })
-    this.#number = realm.open(this, this.#replica, described(options, editions.described()))
+    this.#number = realm.open(this, this.#replica, describeOptions(options, editions.describe()))
   }
 
   /** Resolves once the node has opened: its disk is read, and its channel has taken it. */
@@ -138,7 +138,7 @@ class ConfluxNode {
     const promise = new Promise((resolve, reject) => {
       const given = typeof options === 'object' ? options ?? {} : { timeout: options }
       if (given === options) checkNames('perform', given, ['timeout', 'requestId', 'caller', 'claims', ...(room === null ? ['room'] : [])])
-      const call = this.#describedCall(room, name, typeof args === 'function' ? [] : args ?? [], given)
+      const call = this.#describeCall(room, name, typeof args === 'function' ? [] : args ?? [], given)
       if (this.#phase === 'closing' || this.#phase === 'closed') throw failure('closed', 'the node is closed')
       this.#lastCall = (this.#lastCall % TIMEOUT_MS_MAX) + 1
       const number = this.#lastCall
@@ -174,7 +174,7 @@ class ConfluxNode {
   }
 
   /** @param {string | null} room @param {any} name @param {any} args @param {any} options */
-  #describedCall(room, name, args, options) {
+  #describeCall(room, name, args, options) {
     const { timeout, requestId } = options
     const user = userOfCall(options)
     if (typeof name !== 'string') throw failure('invalid', "perform takes the name of a method, as in perform('append', ['foo'])")
@@ -300,8 +300,8 @@ class ConfluxNode {
    * @param {string} requestId
    */
   async outcome(requestId) {
-    const [said, index, action] = await this.#ask({ outcome: text('outcome', 'a requestId', requestId) })
-    if (typeof said === 'string') throw failure(said, `the call ${requestId} is ${said}`, { requestId })
+    const [outcomeKind, index, action] = await this.#ask({ outcome: text('outcome', 'a requestId', requestId) })
+    if (typeof outcomeKind === 'string') throw failure(outcomeKind, `the call ${requestId} is ${outcomeKind}`, { requestId })
     if (typeof index === 'number') return action
     throw failure(index.code, index.message, index)
   }
@@ -420,7 +420,7 @@ class ConfluxNode {
    * @param {any} [options] see `UsersOptions` in index.d.ts
    */
   async listenForUsers(options = {}) {
-    const rules = describedPort(options)
+    const rules = describePort(options)
     const { host = '127.0.0.1', port = 0, www, issuerKey, authenticate } = options
     checkPort(port)
     const { obstacleToUsers } = this.#replica.editions.own
@@ -468,18 +468,18 @@ class ConfluxNode {
     return called(this.#closing.promise, callback)
   }
 
-  /** A state is committed. @param {Moment} moment @param {number} index @param {(tell: () => void) => void} later */
+  /** A state is committed. @param {Moment} moment @param {number} index @param {(notify: () => void) => void} later */
   committed(moment, index, later) {
     if (this.#failure !== null) return
     const events = this.#replica.commit(moment, index)
     if (this.#phase === 'opening' || this.#subscribers.size === 0) return
     later(() => {
-      for (const event of events) this.#tell(event)
+      for (const event of events) this.#notify(event)
     })
   }
 
   /** @param {object} event */
-  #tell(event) {
+  #notify(event) {
     for (const subscriber of new Set(this.#subscribers)) {
       if (!this.#subscribers.has(subscriber)) continue
       try {

@@ -41,8 +41,8 @@ function isNear(one, other) {
   return rest === short.slice(same) || rest === short.slice(same + 1)
 }
 
-/** How a name is said. @param {string} name */
-const spoken = (name) => name.replace(/[_-]/g, '').toLowerCase()
+/** Returns a name in lower case, without separators. @param {string} name */
+const normalized = (name) => name.replace(/[_-]/g, '').toLowerCase()
 
 /**
  * Refuses options that a function does not have: they would be ignored.
@@ -80,7 +80,7 @@ function checkNumbers(options) {
 function checkUnknown(options, known, prefix) {
   for (const name of Object.keys(options)) {
     if (known.includes(name) || name === '__esModule') continue
-    const meant = known.find((other) => spoken(other) === spoken(name))
+    const meant = known.find((other) => normalized(other) === normalized(name))
     if (meant !== undefined && !RECENT.has(meant)) wrong(prefix + name, `is not an option; did you mean "${meant}"?`)
     const near = meant ?? known.find((other) => isNear(other, name))
     warnOnce(`"${prefix}${name}" is not an option${near === undefined ? ', and is ignored' : `; did you mean "${near}"?`}`)
@@ -270,7 +270,7 @@ function address(name, text) {
 }
 
 /** @param {any} channel */
-function describedChannel(channel) {
+function describeChannel(channel) {
   if (typeof channel !== 'object' || channel === null) wrong('channel', `must be an object, as in { name: 'memory' }, not ${shown('channel', channel)}`)
   const { name } = channel
   if (!Object.hasOwn(CHANNELS, String(name))) {
@@ -285,13 +285,13 @@ function describedChannel(channel) {
  * @param {any} options
  * @param {object} program
  */
-function described(options, program) {
+function describeOptions(options, program) {
   const { id, clusterSize, founders, channel, disk, moved, machine, electionTimeout, heartbeatInterval, timeout, requestIdTime, requestIdsMax } = options
   const { runEffects = {}, effectTimeouts = {}, effectsRunningMax, releaseEffects, roomsMax, roomBytesMax, audit, history } = options
   return {
     id, clusterSize, founders, disk, moved: Boolean(moved), machine, electionTimeout, heartbeatInterval, timeout, requestIdTime, requestIdsMax, program,
     effectKinds: Object.keys(runEffects), effectTimeouts: Object.entries(effectTimeouts), effectsRunningMax, releaseEffects, roomsMax, roomBytesMax,
-    channel: describedChannel(channel), audit: audit === true || undefined, history: isLimit(history) ? history : undefined,
+    channel: describeChannel(channel), audit: audit === true || undefined, history: isLimit(history) ? history : undefined,
   }
 }
 
@@ -313,4 +313,4 @@ const named = (text) => withoutFlags(text).replace('default_deadline', 'timeout'
   .replace('see `Recovery::changed`', 'pass changed: true')
   .replace(/\b(?:cluster_size|election_timeout|heartbeat_interval)\b/g, (name) => name.replace(/_(.)/g, (_, letter) => letter.toUpperCase()))
 
-module.exports = { OF_NODE, WAY_FORWARD, checkContainer, checkId, checkNames, checkUsed, checked, described, named, partsOf, warnOnce, withoutFlags, wrong }
+module.exports = { OF_NODE, WAY_FORWARD, checkContainer, checkId, checkNames, checkUsed, checked, describeOptions, named, partsOf, warnOnce, withoutFlags, wrong }

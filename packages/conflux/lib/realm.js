@@ -89,7 +89,7 @@ class Realm {
       if (!isDone) setImmediate(() => this.#run())
     }
     while (this.#news.length > 0) {
-      for (const tell of this.#news.splice(0)) tell()
+      for (const notify of this.#news.splice(0)) notify()
     }
   }
 
@@ -140,7 +140,7 @@ class Realm {
   /** Waiting questions for a provisional state, by ticket. @type {Map<number, (moment: Moment | undefined) => void>} */
   #provisional = new Map()
 
-  /** Other waiting questions, by ticket. @type {Map<number, { told: (answer: any) => void, reject: (error: Error) => void }>} */
+  /** Other waiting questions, by ticket. @type {Map<number, { onAnswer: (answer: any) => void, reject: (error: Error) => void }>} */
   #questions = new Map()
   #lastQuestion = 0
 
@@ -155,7 +155,7 @@ class Realm {
   asked(ask, read) {
     return new Promise((resolve, reject) => {
       this.#lastQuestion = (this.#lastQuestion + 1) % 2 ** 32
-      this.#questions.set(this.#lastQuestion, { told: (answer) => resolve(read(answer)), reject })
+      this.#questions.set(this.#lastQuestion, { onAnswer: (answer) => resolve(read(answer)), reject })
       ask(this.#lastQuestion)
     })
   }
@@ -349,7 +349,7 @@ class Realm {
     /** @param {number} node @param {number} number @param {number} index */
     state: (node, number, index) => {
       const moment = this.#moment(number)
-      if (!moment.isBroken) this.#nodes.get(node)?.committed(moment, index, (tell) => this.#news.push(tell))
+      if (!moment.isBroken) this.#nodes.get(node)?.committed(moment, index, (notify) => this.#news.push(notify))
     },
 
     /** @param {number} ticket @param {number} number */
@@ -366,7 +366,7 @@ class Realm {
     told: (ticket, error, answer) => {
       const asked = this.#questions.get(ticket)
       this.#questions.delete(ticket)
-      if (error === null) asked?.told(answer)
+      if (error === null) asked?.onAnswer(answer)
       else asked?.reject(failure('not_possible', named(error)))
     },
 

@@ -23,7 +23,7 @@ async function startCluster(options, name, own) {
   let cause
   const replica = new Replica(editions, { id, checks: false, isChanged: changed, onFailure: (why) => { cause = why } })
   try {
-    return await realm.recover(replica, { program: editions.described(), id, disk, machine, backup, moved, changed, ignoreActions, dryRun })
+    return await realm.recover(replica, { program: editions.describe(), id, disk, machine, backup, moved, changed, ignoreActions, dryRun })
   } catch (error) {
     throw cause === undefined ? error : failure('not_possible', `nothing was changed: ${cause}`)
   }

@@ -10,7 +10,7 @@ const { Broken, failed } = require('./container')
 const { WAY_FORWARD, warnOnce } = require('./options')
 const { withoutClock } = require('./other-world')
 const { RoomMap } = require('./room-map')
-const { fromPlain, mapStates, misfit, plain, stateIn, withState } = require('./rooms')
+const { fromPlain, mapStates, roomMismatch, plain, stateIn, withState } = require('./rooms')
 
 /** @typedef {import('./container').Batch} Batch */
 /** @typedef {import('./container').Decision} Decision */
@@ -70,7 +70,7 @@ const { now } = Date
 const typeOf = (action) => (typeof action?.type === 'string' ? ` of type ${JSON.stringify(action.type.slice(0, 80))}` : '')
 
 /** @param {any} action @param {Room} room */
-const described = (action, room) => (room === null ? typeOf(action) : `${typeOf(action)} in room ${JSON.stringify(room)}`)
+const describeAction = (action, room) => (room === null ? typeOf(action) : `${typeOf(action)} in room ${JSON.stringify(room)}`)
 
 /** Returns the whole state after a committed action. Throws `Broken` if there is none. @param {Edition} edition @param {any} whole @param {Step} step */
 function applied(edition, whole, { room, action, origin, index, batch, nth, changeHash }) {
@@ -220,7 +220,7 @@ class Replica {
           if (action !== null) {
             next = check === null
               ? edition.next(before, action, origin, index, batch, nth)
-              : check.reducer(edition, before, () => edition.next(before, action, origin, index, batch, nth), `after an action${described(action, room)}`)
+              : check.reducer(edition, before, () => edition.next(before, action, origin, index, batch, nth), `after an action${describeAction(action, room)}`)
             if (!edition.isLegacy) changeHash = changeHashOf(before, next)
           }
           if (changeHash >= 0) line += changeHashText(changeHash)
@@ -251,7 +251,7 @@ class Replica {
    */
   #withoutMethod(edition, whole, room, name, requester) {
     const [{ container }, { own }] = [edition, this.editions]
-    const why = misfit(container.hasRooms, room)
+    const why = roomMismatch(container.hasRooms, room)
     if (why !== undefined) return failed(why)
     if (name === null) return stateIn(whole, room) === undefined ? { line: 'N' } : { line: 'X', action: null }
     if (!container.has(name) && own.has(name)) {
@@ -281,7 +281,7 @@ class Replica {
    */
   view(which, { state }, room, name, args, user) {
     const edition = this.editions.all[which]
-    const why = misfit(this.editions.hasRooms, room)
+    const why = roomMismatch(this.editions.hasRooms, room)
     if (why !== undefined) return `0${failed(why).line}`
     const run = () => edition.container.view(edition.completed(stateIn(state, room, edition.initial)), room, name, args, user)
     return this.#check === null ? run() : withoutClock(run)
@@ -320,7 +320,7 @@ class Replica {
         step.state = applied(edition, moment.state, step)
       } catch (error) {
         if (!(error instanceof Broken)) throw error
-        throw new Broken(`the reducer fails on the committed action${described(action, room)} at index ${index} (${error.message}). ${CAUSES}`)
+        throw new Broken(`the reducer fails on the committed action${describeAction(action, room)} at index ${index} (${error.message}). ${CAUSES}`)
       }
       if (changeHash >= 0 && !this.#options.isChanged) this.#verify(moment, changeHashOf(stateIn(moment.state, room, edition.initial), stateIn(step.state, room)), step)
       else if (edition.isLegacy && this.#storedTypes?.get(typeOf(action)) !== true) this.#storedTypes?.set(typeOf(action), step.state !== moment.state)
@@ -359,7 +359,7 @@ class Replica {
         if (changeHash >= 0 && changeHash !== changeHashOf(before, stateIn(moment.state, room))) throw new Broken('it has a different effect than it had')
       } catch (error) {
         if (!(error instanceof Broken)) throw error
-        const fault = `the action${described(action, room)} at index ${index} cannot be reduced again (${error.message}): reduce may depend on its arguments only`
+        const fault = `the action${describeAction(action, room)} at index ${index} cannot be reduced again (${error.message}): reduce may depend on its arguments only`
         return { ...moment, state: null, step: null, isBroken: true, fault: fault.toWellFormed() }
       }
     }
@@ -375,7 +375,7 @@ class Replica {
   #verify({ line }, changeHash, { changeHash: recorded, room, action, index, batch }) {
     if (changeHash === recorded) return
     const how = changeHash === 0 ? 'has no effect with this code, but had one' : 'has a different effect with this code than it had'
-    const why = `the action${described(action, room)} at index ${index} ${how} when it was committed. ${CAUSES}`
+    const why = `the action${describeAction(action, room)} at index ${index} ${how} when it was committed. ${CAUSES}`
     const isStored = this.#storedTypes !== null || batch.time < this.#startedAt
     if (!line.hasDiverged && index > (this.#options.divergedAt ?? 0) && (isStored || changeHash === 0)) throw new Broken(why)
     line.hasDiverged = true

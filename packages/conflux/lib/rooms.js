@@ -12,14 +12,14 @@ const { RoomMap } = require('./room-map')
 const NAME_BYTES_MAX = 128
 
 /** Returns why a call or view in `room` does not fit a container, or `undefined` if it fits. @param {boolean} hasRooms @param {unknown} room */
-function misfit(hasRooms, room) {
+function roomMismatch(hasRooms, room) {
   if (hasRooms === (room !== null)) return undefined
   return hasRooms ? 'the container has rooms, so name one' : 'the container has no rooms, so leave the room out'
 }
 
 /** Returns the room that the application named, checked as in `RoomName::new`. @param {boolean} hasRooms @param {unknown} [room] @returns {Room} */
 function checkedRoom(hasRooms, room = null) {
-  const why = misfit(hasRooms, room)
+  const why = roomMismatch(hasRooms, room)
   if (why !== undefined) throw failure('invalid', hasRooms ? `${why}: pass { room }, or use node.room(name)` : `${why}, or pass rooms: true to conflux()`)
   if (room === null) return null
   if (typeof room === 'string' && /^(?!\$serde_json::)[^\p{Cc}\p{Cs}]+$/u.test(room) && Buffer.byteLength(room) <= NAME_BYTES_MAX) return room
@@ -68,4 +68,4 @@ function fromPlain(value, hasRooms) {
   return Object.entries(value).reduce((rooms, [room, state]) => rooms.with(room, settled(state, undefined, `state[${JSON.stringify(room)}]`)), new RoomMap())
 }
 
-module.exports = { checkedRoom, fromPlain, mapStates, misfit, plain, stateIn, withState }
+module.exports = { checkedRoom, fromPlain, mapStates, roomMismatch, plain, stateIn, withState }

@@ -80,7 +80,7 @@ function checkSignIn({ guests, audience, issuerKey, authenticate }, issuers) {
 }
 
 /** Checks the options of `listenForUsers`, and returns those of `PortOptions` except for `authenticate`. @param {any} options */
-function describedPort(options) {
+function describePort(options) {
   if (!isRecord(options)) wrong('listenForUsers', `takes an object of options, not ${shown(options)}`)
   checkNames('listenForUsers', options, OF_PORT)
   for (const name of ['host', 'www', 'issuerKey']) {
@@ -115,4 +115,4 @@ async function verdict(authenticate, token) {
   }
 }
 
-module.exports = { checkedUser, describedPort, userOfCall, verdict }
+module.exports = { checkedUser, describePort, userOfCall, verdict }
