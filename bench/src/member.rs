@@ -80,7 +80,7 @@ impl Member {
     }
 
     /// Says a line, and does not wait for the answer.
-    pub(crate) fn say(&mut self, line: &str) -> Result<(), String> {
+    pub(crate) fn send_line(&mut self, line: &str) -> Result<(), String> {
         writeln!(self.input, "{line}").map_err(|error| format!("node {}: {error}", self.name))
     }
 
@@ -95,7 +95,7 @@ impl Member {
     }
 
     pub(crate) fn ask(&mut self, line: &str) -> Result<String, String> {
-        self.say(line)?;
+        self.send_line(line)?;
         self.answer()
     }
 

@@ -117,11 +117,11 @@ pub(crate) fn measure(
 pub(crate) fn row_of(mut command: Command) -> Result<RowOutput, String> {
     let output = command.stdin(Stdio::null()).stderr(Stdio::piped()).output();
     let output = output.map_err(|error| format!("{}: {error}", command.get_program().display()))?;
-    let said = String::from_utf8_lossy(&output.stdout);
-    let value: Option<Value> = said.lines().last().and_then(|line| serde_json::from_str(line).ok());
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    let value: Option<Value> = stdout.lines().last().and_then(|line| serde_json::from_str(line).ok());
     let Some(mut value) = value else {
-        let told = String::from_utf8_lossy(&output.stderr);
-        return Err(told.lines().last().unwrap_or("the process exited without a result").to_owned());
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        return Err(stderr.lines().last().unwrap_or("the process exited without a result").to_owned());
     };
     match value.get_mut("rows").map(|rows| rows[0].take()) {
         Some(row) => Ok((row, value.get_mut("limits").map(Value::take))),

@@ -75,7 +75,7 @@ fuzz_target!(|input: &[u8]| {
         }
         2 => {
             if let Ok(store) = Store::restore(Arc::new(Trees), bytes) {
-                go_on(store);
+                assert_usable(store);
             }
         }
         _ => {
@@ -92,11 +92,11 @@ fn apply(batch: Batch<Trees>) {
     Batch::<Trees>::decode(&again).expect("and read again");
     let mut store = Store::new(Arc::new(Trees));
     if store.apply(&batch, |_, _, _| {}).is_ok() {
-        go_on(store);
+        assert_usable(store);
     }
 }
 
-fn go_on(store: Store<Trees>) {
+fn assert_usable(store: Store<Trees>) {
     // A state may have become too deep to be written; that is an error, and nothing worse.
     let Ok(bytes) = store.save() else { return };
     let mut store = Store::restore(Arc::new(Trees), &bytes).expect("what was saved is restored");
@@ -105,8 +105,8 @@ fn go_on(store: Store<Trees>) {
         let id = SessionId { node: "new".into(), incarnation: Incarnation(9), number: counter };
         let open = Request::Open { id, as_of: store.stamps().elapsed };
         let stamps = fork.stamps(0, Duration::from_secs(seconds));
-        let made = fork.batch(counter, stamps, 0, vec![open], true).expect("the fork is sound");
-        let Some(batch) = made else { continue };
+        let built = fork.batch(counter, stamps, 0, vec![open], true).expect("the fork is sound");
+        let Some(batch) = built else { continue };
         let bytes = batch.encode().expect("it is written");
         let batch = Batch::decode(&bytes).expect("and read");
         store.apply(&batch, |_, _, _| {}).expect("what the fork made is applied");

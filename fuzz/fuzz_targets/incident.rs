@@ -18,7 +18,7 @@ fn part(kind: u8, content: &[u8]) -> Vec<u8> {
     part
 }
 
-fn look(bytes: Vec<u8>) {
+fn read_incident(bytes: Vec<u8>) {
     let bytes = Bytes::from(bytes);
     if let Ok(incident) = Incident::decode(&bytes) {
         assert_eq!(incident.encode(), bytes);
@@ -27,7 +27,7 @@ fn look(bytes: Vec<u8>) {
 }
 
 fuzz_target!(|data: &[u8]| {
-    look(data.to_vec());
+    read_incident(data.to_vec());
     // The first byte of each stretch says what part it is and how long; the end is as it has to be.
     let (mut file, mut digests, mut count, mut data) = (BEGIN.to_vec(), Vec::new(), 0_u64, data);
     while let [kind, length, rest @ ..] = data {
@@ -40,5 +40,5 @@ fuzz_target!(|data: &[u8]| {
     let mut end = count.to_le_bytes().to_vec();
     end.extend(Digest::of_bytes(&digests).0.to_le_bytes());
     file.extend(part(0, &end));
-    look(file);
+    read_incident(file);
 });

@@ -26,18 +26,18 @@ fuzz_target!(|input: &[u8]| {
     // Ids 0 to 3, so that answers to them get through.
     let pending: Vec<_> = (0..4).map(|peer| wire.request(&peer_name(peer), head, Bytes::new())).collect();
     let mut input = input;
-    let mut came = 0;
+    let mut got = 0;
     while let Some(message) = next_message(&mut input) {
-        came += message.frame.len();
+        got += message.frame.len();
         if let Ok(Some(arrival)) = wire.accept(message) {
-            assert!(arrival.body.len() <= came.min(LIMITS.message_bytes_max));
+            assert!(arrival.body.len() <= got.min(LIMITS.message_bytes_max));
             if let Some(reply) = arrival.reply {
                 reply.send(arrival.body);
             }
         }
         let stats = wire.stats();
         assert!(stats.partials <= LIMITS.partials_max);
-        assert!(stats.partial_bytes <= LIMITS.partial_bytes_max.min(2 * came));
+        assert!(stats.partial_bytes <= LIMITS.partial_bytes_max.min(2 * got));
     }
     drop(pending);
     assert_eq!(wire.stats().requests_pending, 0);
@@ -51,12 +51,12 @@ fn next_message(input: &mut &[u8]) -> Option<Message> {
         let len = usize::from(input.try_get_u16_le().ok()?).min(input.len());
         input.copy_to_bytes(len)
     } else {
-        made_frame(how, input)?.encode()
+        build_frame(how, input)?.encode()
     };
     Some(Message { from, frame })
 }
 
-fn made_frame(how: u8, input: &mut &[u8]) -> Option<Frame> {
+fn build_frame(how: u8, input: &mut &[u8]) -> Option<Frame> {
     let role = [Role::Post, Role::Request, Role::Response, Role::Refusal][usize::from(how >> 1 & 3)];
     let id = u64::from(input.try_get_u8().ok()? % 8);
     // Small numbers mostly, as large ones are refused early.

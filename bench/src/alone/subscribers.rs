@@ -15,7 +15,7 @@ const CALLERS: usize = 64;
 
 /// What all subscribers heard.
 #[derive(Default)]
-struct Heard {
+struct Received {
     counts: AtomicBool,
     changes: AtomicU64,
     resets: AtomicU64,
@@ -30,14 +30,15 @@ pub(super) async fn measure(options: &AloneOptions) -> Result<String, String> {
     );
     for subscribers in [1, 10, 100, 1_000, 10_000u32] {
         let bed = Bed::open(3, || Counter).await?;
-        let heard = Arc::new(Heard::default());
+        let received = Arc::new(Received::default());
         let tasks: Vec<_> = (0..subscribers)
             .map(|_| {
-                let (mut subscription, heard) = (bed.leader().subscribe(), heard.clone());
+                let (mut subscription, received) = (bed.leader().subscribe(), received.clone());
                 tokio::spawn(async move {
                     while let Some(event) = subscription.next().await {
-                        if heard.counts.load(Ordering::Relaxed) {
-                            let of = if matches!(event, Event::Change(_)) { &heard.changes } else { &heard.resets };
+                        if received.counts.load(Ordering::Relaxed) {
+                            let of =
+                                if matches!(event, Event::Change(_)) { &received.changes } else { &received.resets };
                             of.fetch_add(1, Ordering::Relaxed);
                         }
                         // Others want to hear, too.
@@ -47,18 +48,18 @@ pub(super) async fn measure(options: &AloneOptions) -> Result<String, String> {
             })
             .collect();
         let begun = Instant::now();
-        heard.counts.store(true, Ordering::Relaxed);
+        received.counts.store(true, Ordering::Relaxed);
         let row = bed.perform(CALLERS, options.seconds, |_| 1).await;
         let elapsed = begun.elapsed().as_secs_f64();
-        heard.counts.store(false, Ordering::Relaxed);
+        received.counts.store(false, Ordering::Relaxed);
         let of = |count: &AtomicU64| rounded(count.load(Ordering::Relaxed) as f64 / elapsed);
         table.row(&[
             subscribers.to_string(),
             rounded(row.rate()),
             time(row.p50()),
             time(row.p99()),
-            of(&heard.changes),
-            of(&heard.resets),
+            of(&received.changes),
+            of(&received.resets),
         ]);
         for task in tasks {
             task.abort();

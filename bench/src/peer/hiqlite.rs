@@ -18,7 +18,7 @@ pub(crate) enum Path {
 }
 
 /// Between two looks whether all nodes have joined.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long the cluster may take until it serves.
 const START_WAIT: Duration = Duration::from_secs(60);
@@ -105,6 +105,6 @@ async fn start(data: &std::path::Path) -> Result<Client, String> {
         if [db, cache].iter().all(|metrics| metrics.membership_config.voter_ids().count() == nodes.len()) {
             return Ok(first);
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

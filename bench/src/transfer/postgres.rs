@@ -49,21 +49,21 @@ pub(crate) async fn measure(
 ) -> Result<(Row, Vec<i64>), String> {
     let server = Server::start(connections + 10)?;
     let control = server.connect().await?;
-    control.batch_execute(SCHEMA).await.map_err(told)?;
+    control.batch_execute(SCHEMA).await.map_err(error_message)?;
     let fill = "INSERT INTO accounts SELECT id, $2 FROM generate_series(0, $1 - 1) AS id";
-    control.execute(fill, &[&(work.accounts as i32), &BALANCE]).await.map_err(told)?;
+    control.execute(fill, &[&(work.accounts as i32), &BALANCE]).await.map_err(error_message)?;
     // Each by itself: a VACUUM is no part of a transaction.
     for line in ["VACUUM ANALYZE accounts", "CHECKPOINT"] {
-        control.batch_execute(line).await.map_err(told)?;
+        control.batch_execute(line).await.map_err(error_message)?;
     }
     let mut clients = Vec::new();
     for _ in 0..connections {
         let client = server.connect().await?;
-        let transfer = client.prepare("SELECT transfer($1, $2, $3)").await.map_err(told)?;
+        let transfer = client.prepare("SELECT transfer($1, $2, $3)").await.map_err(error_message)?;
         clients.push(Arc::new((client, transfer)));
     }
     let pids = "SELECT pid FROM pg_stat_activity WHERE backend_type <> 'autovacuum worker'";
-    let pids = control.query(pids, &[]).await.map_err(told)?;
+    let pids = control.query(pids, &[]).await.map_err(error_message)?;
     let pids: Vec<u32> = pids.iter().map(|row| row.get::<_, i32>(0) as u32).chain([server.process.id()]).collect();
     let row = load(callers, length, &pids, |caller| {
         let client = clients[caller % clients.len()].clone();
@@ -73,12 +73,12 @@ pub(crate) async fn measure(
             async move {
                 let (from, to) = (transfer.from as i32, transfer.to as i32);
                 let answer = client.0.query_one(&client.1, &[&from, &to, &transfer.amount]).await;
-                work.note(&transfer, answer.map(|row| row.get(0)).map_err(told))
+                work.note(&transfer, answer.map(|row| row.get(0)).map_err(error_message))
             }
         }
     })
     .await;
-    let balances = control.query("SELECT balance FROM accounts ORDER BY id", &[]).await.map_err(told)?;
+    let balances = control.query("SELECT balance FROM accounts ORDER BY id", &[]).await.map_err(error_message)?;
     Ok((row, balances.iter().map(|row| row.get(0)).collect()))
 }
 
@@ -178,6 +178,6 @@ fn user(name: &str) -> Option<(u32, u32)> {
 }
 
 /// The server's own words come with their cause only.
-fn told(error: tokio_postgres::Error) -> String {
+fn error_message(error: tokio_postgres::Error) -> String {
     error.as_db_error().map_or_else(|| error.to_string(), ToString::to_string)
 }

@@ -36,7 +36,7 @@ pub(super) async fn measure(work: &Arc<Workload>, callers: usize, length: Length
                 let answer = match connection.lock().await.ask("POST", "/transfer", &body).await {
                     Ok((200, _)) => Ok(true),
                     Ok((409, _)) => Ok(false),
-                    Ok((status, said)) => Err(format!("{status} {said}")),
+                    Ok((status, reply)) => Err(format!("{status} {reply}")),
                     Err(error) => Err(error.to_string()),
                 };
                 work.note(&transfer, answer)

@@ -102,7 +102,7 @@ impl World {
         let crashed = &mut self.nodes[node];
         (crashed.applied, crashed.store, crashed.leading) = (applied, store, None);
         if node < self.lines.len() {
-            self.begin_anew(node);
+            self.restart_origin(node);
         }
     }
 }

@@ -80,12 +80,12 @@ impl<I: Clone + Eq + std::fmt::Debug, S: Clone + Ord + std::fmt::Debug> Ledger<I
         Ledger { head: root, place: 0, elapsed: 0, sessions: BTreeMap::new(), swept_before: 0, chosen: BTreeMap::new() }
     }
 
-    /// Applies a committed batch. Calls `heard` with the position and outcome of each record that decides a call.
+    /// Applies a committed batch. Calls `on_outcome` with the position and outcome of each record that decides a call.
     /// After an error, the ledger must not be used.
     pub(crate) fn apply(
         &mut self,
         batch: &Batch<I, S>,
-        mut heard: impl FnMut(usize, Outcome),
+        mut on_outcome: impl FnMut(usize, Outcome),
     ) -> Result<Applied, Contradiction> {
         if batch.prev != self.head {
             return Ok(Applied::Skipped);
@@ -104,7 +104,7 @@ impl<I: Clone + Eq + std::fmt::Debug, S: Clone + Ord + std::fmt::Debug> Ledger<I
         }
         for (at, record) in batch.records.iter().enumerate() {
             if let Some(outcome) = self.record(record, batch.elapsed)? {
-                heard(at, outcome);
+                on_outcome(at, outcome);
             }
         }
         self.head = batch.id.clone();

@@ -76,9 +76,9 @@ impl World {
             Outcome::Judged { place, .. } => Answer::Rejected { place, seen: seen() },
             Outcome::Void | Outcome::Conflict => Answer::Void,
         };
-        let told = AnsweredCall { call, answer };
-        if !self.told.contains(&told) {
-            self.told.push(told);
+        let answered = AnsweredCall { call, answer };
+        if !self.told.contains(&answered) {
+            self.told.push(answered);
         }
     }
 
@@ -124,9 +124,9 @@ impl World {
 
     /// Restarts a caller after its node crashed. Calls already sent get no answer; an unsent call is treated as one
     /// that begins after the restart.
-    pub(crate) fn begin_anew(&mut self, origin: usize) {
-        let told = self.told.len();
+    pub(crate) fn restart_origin(&mut self, origin: usize) {
+        let answered = self.told.len();
         self.renew(origin, false);
-        self.told.truncate(told);
+        self.told.truncate(answered);
     }
 }

@@ -44,7 +44,7 @@ impl World {
                     ticket.stage = Stage::Looked(applied);
                 }
             }
-            leading.hear();
+            leading.remove_answered();
         }
         for (record, outcome) in outcomes {
             if let Record::Call { session, number, .. } | Record::Void { session, number, .. } =
@@ -112,10 +112,10 @@ impl World {
     }
 
     /// Reports success for the batch that was just appended, for `Mutant::SuccessToldEarly`.
-    pub(crate) fn tell_logged(&mut self, node: usize) {
+    pub(crate) fn answer_logged(&mut self, node: usize) {
         let last = self.nodes[node].log.last().and_then(|entry| entry.batch.clone());
         if let Some(made) = last {
-            self.tell_early(&made, Verdict::Action);
+            self.answer_early(&made, Verdict::Action);
         }
     }
 

@@ -139,13 +139,13 @@ impl World {
         leading.fork = Some(fork);
         leading.in_flight.push(Ticket { made: made.clone(), stage: Stage::Queued });
         if model.mutant == Mutant::RejectionToldEarly {
-            self.tell_early(&made, Verdict::Rejected);
+            self.answer_early(&made, Verdict::Rejected);
         }
     }
 
     /// Reports a batch's outcomes of the given `kind` to their callers before the batch is applied. This is the
     /// deliberate bug of `Mutant::RejectionToldEarly` and `Mutant::SuccessToldEarly`.
-    pub(crate) fn tell_early(&mut self, made: &Made, kind: Verdict) {
+    pub(crate) fn answer_early(&mut self, made: &Made, kind: Verdict) {
         let mut place = made.batch.base;
         for (record, judged) in made.batch.records.iter().zip(&made.judged) {
             let (Record::Call { verdict, .. }, Some((call, seen))) = (record, *judged) else { continue };
@@ -154,7 +154,7 @@ impl World {
                 Verdict::Rejected => Answer::Rejected { place, seen },
                 _ => Answer::Done { place },
             };
-            if *verdict == kind && !self.told.iter().any(|told| told.call == call) {
+            if *verdict == kind && !self.told.iter().any(|answered| answered.call == call) {
                 self.told.push(AnsweredCall { call, answer });
             }
         }
@@ -177,6 +177,6 @@ impl World {
                 leading.limbo.push(ticket.made.clone());
             }
         }
-        leading.hear();
+        leading.remove_answered();
     }
 }

@@ -106,7 +106,7 @@ impl stateright::Model for Model {
             Step::Append { node, at } => {
                 world.append(node, at);
                 if self.mutant == Mutant::SuccessToldEarly {
-                    world.tell_logged(node);
+                    world.answer_logged(node);
                 }
             }
             Step::Refuse { node, at } => world.answer(node, at, Stage::Refused, self.mutant),

@@ -84,13 +84,13 @@ impl Store {
             self.take_gaps(made);
         }
         let mut outcomes = Vec::new();
-        let hear = |at, outcome| outcomes.push((at, outcome));
+        let on_outcome = |at, outcome| outcomes.push((at, outcome));
         let applied = if mutant == Mutant::ChainUnchecked {
             let mut fitting = made.batch.clone();
             (fitting.prev, fitting.base) = (self.ledger.head, self.ledger.place);
-            self.ledger.apply(&fitting, hear)?
+            self.ledger.apply(&fitting, on_outcome)?
         } else {
-            self.ledger.apply(&made.batch, hear)?
+            self.ledger.apply(&made.batch, on_outcome)?
         };
         for (at, _) in &outcomes {
             let (call, seen) = made.judged[*at].expect("only calls are decided");

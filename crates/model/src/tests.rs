@@ -98,12 +98,12 @@ fn seen(before: &World, step: Step, after: &World) -> Vec<Event> {
         Step::Install { to: node, .. } | Step::Crash { node } => events.push(restored(after, node)),
         _ => {}
     }
-    for told in &after.told[before.told.len()..] {
-        let origin = usize::from(told.call.origin);
+    for answered in &after.told[before.told.len()..] {
+        let origin = usize::from(answered.call.origin);
         let line = &before.lines[origin];
-        let at = line.pending.iter().position(|pending| pending.call == told.call).expect("a caller is waiting");
-        let session = session_name(SessionId { origin: told.call.origin, number: line.session });
-        let answer = match told.answer {
+        let at = line.pending.iter().position(|pending| pending.call == answered.call).expect("a caller is waiting");
+        let session = session_name(SessionId { origin: answered.call.origin, number: line.session });
+        let answer = match answered.answer {
             Answer::Done { place } => trace::Answer::Done { place },
             Answer::Rejected { place, .. } => trace::Answer::Rejected { place },
             Answer::NeverProposed => trace::Answer::NeverProposed,
@@ -129,17 +129,17 @@ fn run(model: &Model, mut next: impl FnMut(&World) -> Option<Step>) -> Vec<Event
 }
 
 /// Takes a random walk through the model.
-fn walk(model: &Model, mut chance: u64) -> Vec<Event> {
+fn walk(model: &Model, mut random: u64) -> Vec<Event> {
     let (mut steps, mut left) = (Vec::new(), 80);
     run(model, |world| {
         steps.clear();
         model.actions(world, &mut steps);
         // Xorshift.
-        chance ^= chance << 13;
-        chance ^= chance >> 7;
-        chance ^= chance << 17;
+        random ^= random << 13;
+        random ^= random >> 7;
+        random ^= random << 17;
         left -= 1;
-        steps.get((chance % steps.len().max(1) as u64) as usize).copied().filter(|_| left >= 0)
+        steps.get((random % steps.len().max(1) as u64) as usize).copied().filter(|_| left >= 0)
     })
 }
 

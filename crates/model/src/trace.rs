@@ -250,11 +250,11 @@ struct Proposal {
     batch: Batch,
     /// The number of actions after the batch.
     leads_to: u64,
-    fate: Fate,
+    status: BatchStatus,
 }
 
 #[derive(Clone, Copy)]
-enum Fate {
+enum BatchStatus {
     Open,
     Refused,
     Appended(u64),
@@ -302,7 +302,7 @@ impl Judge {
             Event::Committed { index, batch } => self.commit(*index, batch.as_deref()),
             Event::Applied { node, index, batch, verdict, place } => self.apply(node, *index, batch, *verdict, *place),
             Event::Restored { node, index, place, head } => self.restore(node, *index, *place, head),
-            Event::Told { node, session, number, answer } => self.tell(node, session, *number, *answer),
+            Event::Told { node, session, number, answer } => self.check_answer(node, session, *number, *answer),
         }
     }
 
@@ -334,7 +334,7 @@ impl Judge {
         let takes_place =
             |record: &&Record| matches!(record, Record::Upgrade | Record::Call { verdict: Verdict::Action, .. });
         let leads_to = base + batch.records.iter().filter(takes_place).count() as u64;
-        self.proposed.insert(id.clone(), Proposal { batch: batch.clone(), leads_to, fate: Fate::Open });
+        self.proposed.insert(id.clone(), Proposal { batch: batch.clone(), leads_to, status: BatchStatus::Open });
         self.seen.proposed += 1;
         Ok(())
     }
@@ -348,23 +348,25 @@ impl Judge {
 
     fn refuse(&mut self, id: &str) -> Judged {
         let proposal = self.proposal(id)?;
-        if let Fate::Appended(index) | Fate::Committed(index) = proposal.fate {
+        if let BatchStatus::Appended(index) | BatchStatus::Committed(index) = proposal.status {
             return broken(Rule::RefusedStaysOut, format!("{id} is refused, but is in the log at {index}"));
         }
-        proposal.fate = Fate::Refused;
+        proposal.status = BatchStatus::Refused;
         self.seen.refused += 1;
         Ok(())
     }
 
     fn append(&mut self, index: u64, id: &str) -> Judged {
         let proposal = self.proposal(id)?;
-        match proposal.fate {
-            Fate::Open => {
-                proposal.fate = Fate::Appended(index);
+        match proposal.status {
+            BatchStatus::Open => {
+                proposal.status = BatchStatus::Appended(index);
                 Ok(())
             }
-            Fate::Refused => broken(Rule::RefusedStaysOut, format!("{id} was refused, but is appended at {index}")),
-            Fate::Appended(other) | Fate::Committed(other) => {
+            BatchStatus::Refused => {
+                broken(Rule::RefusedStaysOut, format!("{id} was refused, but is appended at {index}"))
+            }
+            BatchStatus::Appended(other) | BatchStatus::Committed(other) => {
                 broken(Rule::InTheLogOnce, format!("{id} is appended at {index}, but is already in the log at {other}"))
             }
         }
@@ -395,15 +397,15 @@ impl Judge {
             None => None,
             Some(id) => {
                 let proposal = self.proposal(id)?;
-                match proposal.fate {
-                    Fate::Refused => {
+                match proposal.status {
+                    BatchStatus::Refused => {
                         return broken(Rule::RefusedStaysOut, format!("{id} was refused, but is committed at {index}"));
                     }
-                    Fate::Appended(other) | Fate::Committed(other) if other != index => {
+                    BatchStatus::Appended(other) | BatchStatus::Committed(other) if other != index => {
                         let why = format!("{id} is committed at {index}, but is in the log at {other}");
                         return broken(Rule::InTheLogOnce, why);
                     }
-                    _ => proposal.fate = Fate::Committed(index),
+                    _ => proposal.status = BatchStatus::Committed(index),
                 }
                 let batch = proposal.batch.clone();
                 Some((id.to_string(), self.play(index, &batch)?))
@@ -500,11 +502,11 @@ impl Judge {
         Ok(())
     }
 
-    fn tell(&mut self, node: &str, session: &str, number: u64, answer: Answer) -> Judged {
+    fn check_answer(&mut self, node: &str, session: &str, number: u64, answer: Answer) -> Judged {
         self.seen.told += 1;
         let call = (session.to_string(), number);
         let decided = self.decided.get(&call).copied();
-        let told = match answer {
+        let answered = match answer {
             Answer::Unknown => return Ok(()),
             Answer::NeverProposed => {
                 self.denied.insert(call);
@@ -522,10 +524,10 @@ impl Judge {
             Answer::Nothing { place } => Some((Verdict::Nothing, place)),
             Answer::Rejected { place } => Some((Verdict::Rejected, place)),
             Answer::Failed { place } => Some((Verdict::Failed, place)),
-            Answer::NotVisible { place } => return self.tell_not_visible(session, number, place, decided),
+            Answer::NotVisible { place } => return self.check_not_visible(session, number, place, decided),
             Answer::Conflict => None,
         };
-        let outcome = told.map_or(Outcome::Conflict, |(verdict, place)| Outcome::Judged { verdict, place });
+        let outcome = answered.map_or(Outcome::Conflict, |(verdict, place)| Outcome::Judged { verdict, place });
         let Some((index, is)) = decided else {
             let why = format!("call {number} of {session} is reported as {outcome:?}, but is not decided");
             return broken(Rule::ToldWhatWasDecided, why);
@@ -545,7 +547,7 @@ impl Judge {
     }
 
     /// Checks an `Answer::NotVisible`: the call must be decided, at the reported action count `place`.
-    fn tell_not_visible(&self, session: &str, number: u64, place: u64, decided: Option<(u64, Outcome)>) -> Judged {
+    fn check_not_visible(&self, session: &str, number: u64, place: u64, decided: Option<(u64, Outcome)>) -> Judged {
         match decided {
             Some((_, Outcome::Judged { place: is, .. })) if is == place => Ok(()),
             is => broken(

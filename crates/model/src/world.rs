@@ -237,7 +237,7 @@ impl Leading {
     /// Removes answered batches from the front of `in_flight`, and discards `fork` once all are answered after a
     /// failure or an upgrade. Delays need not be modelled: a batch made during the delay could equally have been made
     /// before the answer.
-    pub(crate) fn hear(&mut self) {
+    pub(crate) fn remove_answered(&mut self) {
         while let Some(ticket) = self.in_flight.first()
             && !ticket.stage.is_open()
         {

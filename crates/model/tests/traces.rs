@@ -50,7 +50,7 @@ fn restored(node: &str, index: u64, place: u64, head: &str) -> Event {
     Event::Restored { node: node.into(), index, place, head: head.into() }
 }
 
-fn told(node: &str, session: &str, number: u64, answer: Answer) -> Event {
+fn answered(node: &str, session: &str, number: u64, answer: Answer) -> Event {
     Event::Told { node: node.into(), session: session.into(), number, answer }
 }
 
@@ -74,23 +74,23 @@ fn run() -> Vec<Event> {
         appended(4, "1.4"),
         committed(4, Some("1.4")),
         applied("a", 4, "1.4", Fits, 1),
-        told("a", A, 1, Answer::Rejected { place: 1 }),
-        told("a", A, 2, Answer::NeverProposed),
-        told("a", A, 3, Answer::Unknown),
+        answered("a", A, 1, Answer::Rejected { place: 1 }),
+        answered("a", A, 2, Answer::NeverProposed),
+        answered("a", A, 3, Answer::Unknown),
         // The first entry of the second term commits the inherited entries.
         committed(5, None),
         committed(4, Some("1.4")),
         applied("b", 2, "1.1", Fits, 0),
         applied("b", 3, "1.3", Skipped, 0),
         applied("b", 4, "1.4", Fits, 1),
-        told("b", B, 1, Answer::Done { place: 1 }),
+        answered("b", B, 1, Answer::Done { place: 1 }),
         proposed("b", 2, "2.1", "1.4", 1, vec![void(A, 2), call(A, 3, Verdict::Action), call(A, 4, Verdict::Nothing)]),
         committed(6, Some("2.1")),
         applied("b", 6, "2.1", Fits, 2),
-        told("a", A, 3, Answer::NotVisible { place: 2 }),
+        answered("a", A, 3, Answer::NotVisible { place: 2 }),
         applied("a", 6, "2.1", Fits, 2),
-        told("a", A, 3, Answer::Done { place: 2 }),
-        told("a", A, 4, Answer::Nothing { place: 2 }),
+        answered("a", A, 3, Answer::Done { place: 2 }),
+        answered("a", A, 4, Answer::Nothing { place: 2 }),
         proposed(
             "b",
             2,
@@ -106,9 +106,9 @@ fn run() -> Vec<Event> {
         committed(7, Some("2.2")),
         applied("a", 7, "2.2", Fits, 2),
         // The call gets the outcome of the earlier call with the same id.
-        told("a", A, 5, Answer::Done { place: 1 }),
-        told("a", A, 6, Answer::Conflict),
-        told("a", A, 7, Answer::Failed { place: 2 }),
+        answered("a", A, 5, Answer::Done { place: 1 }),
+        answered("a", A, 6, Answer::Conflict),
+        answered("a", A, 7, Answer::Failed { place: 2 }),
         restored("c", 0, 0, ROOT),
         restored("c", 6, 2, "2.1"),
         applied("c", 7, "2.2", Fits, 2),
@@ -261,25 +261,25 @@ fn a_session_that_has_expired_is_not_opened_again() {
 
 #[test]
 fn a_caller_is_told_what_was_decided() {
-    let rejected = told("a", A, 1, Answer::Rejected { place: 1 });
-    refuses_instead(rejected.clone(), told("a", A, 1, Answer::Rejected { place: 0 }), Rule::ToldWhatWasDecided);
-    refuses_instead(rejected.clone(), told("a", A, 1, Answer::Done { place: 1 }), Rule::ToldWhatWasDecided);
-    refuses_instead(rejected, told("a", A, 4, Answer::Nothing { place: 2 }), Rule::ToldWhatWasDecided);
-    let known = told("a", A, 3, Answer::NotVisible { place: 2 });
-    refuses_instead(known, told("a", A, 3, Answer::NotVisible { place: 1 }), Rule::ToldWhatWasDecided);
+    let rejected = answered("a", A, 1, Answer::Rejected { place: 1 });
+    refuses_instead(rejected.clone(), answered("a", A, 1, Answer::Rejected { place: 0 }), Rule::ToldWhatWasDecided);
+    refuses_instead(rejected.clone(), answered("a", A, 1, Answer::Done { place: 1 }), Rule::ToldWhatWasDecided);
+    refuses_instead(rejected, answered("a", A, 4, Answer::Nothing { place: 2 }), Rule::ToldWhatWasDecided);
+    let known = answered("a", A, 3, Answer::NotVisible { place: 2 });
+    refuses_instead(known, answered("a", A, 3, Answer::NotVisible { place: 1 }), Rule::ToldWhatWasDecided);
 }
 
 #[test]
 fn a_caller_is_told_after_its_own_node_has_applied_it() {
-    let known = told("a", A, 3, Answer::NotVisible { place: 2 });
-    refuses_instead(known, told("a", A, 3, Answer::Done { place: 2 }), Rule::ToldAfterOwnApply);
+    let known = answered("a", A, 3, Answer::NotVisible { place: 2 });
+    refuses_instead(known, answered("a", A, 3, Answer::Done { place: 2 }), Rule::ToldAfterOwnApply);
 }
 
 #[test]
 fn never_proposed_is_never_applied() {
-    let unknown = told("a", A, 3, Answer::Unknown);
-    let run = changed(&unknown, vec![told("a", A, 3, Answer::NeverProposed)]);
+    let unknown = answered("a", A, 3, Answer::Unknown);
+    let run = changed(&unknown, vec![answered("a", A, 3, Answer::NeverProposed)]);
     refuses(&run, &committed(6, Some("2.1")), Rule::NeverMeansNever);
-    let done = told("a", A, 3, Answer::Done { place: 2 });
-    refuses_instead(done, told("a", A, 3, Answer::NeverProposed), Rule::NeverMeansNever);
+    let done = answered("a", A, 3, Answer::Done { place: 2 });
+    refuses_instead(done, answered("a", A, 3, Answer::NeverProposed), Rule::NeverMeansNever);
 }

@@ -12,19 +12,19 @@ use stateright::semantics::{ConsistencyTester, LinearizabilityTester, Sequential
 
 use crate::cluster::World;
 use crate::plan::schedule::{Schedule, Wanted};
-use crate::record::observations::{Claim, Fate};
-use crate::run::{Looked, run_and_look};
+use crate::record::observations::{Claim, OutcomeKind};
+use crate::run::{Looked, run_and_inspect};
 use crate::subject::Subject;
 use crate::subject::observed::Observed;
 use crate::tests::ledger::{Ledger, Method, seeds_of_the_environment};
 
-/// Runs a seed and calls `look` with the final world.
-fn after<R>(seed: u64, look: impl FnOnce(&World<Ledger>) -> R) -> R {
+/// Runs a seed and calls `inspect` with the final world.
+fn after<R>(seed: u64, inspect: impl FnOnce(&World<Ledger>) -> R) -> R {
     let mut subject = Subject::new(|| Ok(Arc::new(Ledger { wakes: true, upgrades: true })));
     subject.draw = Some(Arc::new(Method::draw));
     subject.has_upgrades = true;
     let schedule = Schedule::draw(seed, &Wanted { length: Duration::from_secs(20), ..Wanted::default() });
-    let (run, seen) = run_and_look(&schedule, &subject, Looked::default(), look).expect("it can be run");
+    let (run, seen) = run_and_inspect(&schedule, &subject, Looked::default(), inspect).expect("it can be run");
     assert_eq!(run.wrong, None, "seed {seed}");
     seen
 }
@@ -116,19 +116,19 @@ fn events(world: &World<Ledger>) -> Vec<Event> {
         named.insert(id, batch);
     }
     let mut events = Vec::new();
-    let mut made = BTreeSet::from([BatchId::ROOT.to_string()]);
+    let mut created = BTreeSet::from([BatchId::ROOT.to_string()]);
     for ((name, incarnation), line) in &known.proposed {
         let Some(bytes) = &line.batch else { continue };
         let batch = decoded(bytes);
         let id = batch.header.id.to_string();
         let in_short = named.get(&id).cloned().unwrap_or_else(|| in_short(&batch, &Sessions::new()));
         let (node, term) = (format!("{name}/{incarnation}"), line.id.term);
-        if made.insert(in_short.prev.clone()) {
+        if created.insert(in_short.prev.clone()) {
             // The parent batch is on no disk, so the engine refused it.
             events.push(Event::Proposed { node: node.clone(), term, batch: stand_in(&in_short) });
             events.push(Event::Refused { batch: in_short.prev.clone() });
         }
-        made.insert(id.clone());
+        created.insert(id.clone());
         events.push(Event::Proposed { node, term, batch: in_short });
         events.push(Event::Appended { index: line.id.index, batch: id });
     }
@@ -165,11 +165,11 @@ fn stand_in(child: &model::Batch) -> model::Batch {
 
 fn answer(claim: &Claim) -> Option<Answer> {
     Some(match claim {
-        Claim::Decided { fate, index: place, .. } => match fate {
-            Fate::Action => Answer::Done { place: *place },
-            Fate::Nothing => Answer::Nothing { place: *place },
-            Fate::Rejected => Answer::Rejected { place: *place },
-            Fate::Failed => Answer::Failed { place: *place },
+        Claim::Decided { fate: kind, index: place, .. } => match kind {
+            OutcomeKind::Action => Answer::Done { place: *place },
+            OutcomeKind::Nothing => Answer::Nothing { place: *place },
+            OutcomeKind::Rejected => Answer::Rejected { place: *place },
+            OutcomeKind::Failed => Answer::Failed { place: *place },
         },
         Claim::NotVisible { index, .. } => Answer::NotVisible { place: *index },
         Claim::NeverProposed { .. } => Answer::NeverProposed,
@@ -188,13 +188,13 @@ const SEEDS: std::ops::Range<u64> = 500..512;
 
 #[test]
 fn the_model_allows_what_happens() {
-    let (mut skipped, mut told, mut voids) = (0, 0, 0);
+    let (mut skipped, mut reported, mut voids) = (0, 0, 0);
     for seed in SEEDS {
         let seen: Result<Seen, Refusal> = after(seed, |world| judge(&events(world)));
         let seen = seen.unwrap_or_else(|refusal| panic!("seed {seed}: {refusal}"));
-        (skipped, told, voids) = (skipped + seen.skipped, told + seen.told, voids + seen.voids);
+        (skipped, reported, voids) = (skipped + seen.skipped, reported + seen.told, voids + seen.voids);
     }
-    assert!(skipped > 0 && told > 1000 && voids > 0, "{skipped} skipped, {told} told, {voids} voids");
+    assert!(skipped > 0 && reported > 1000 && voids > 0, "{skipped} skipped, {reported} told, {voids} voids");
 }
 
 /// Validates the seeds of the test with the same name in `tests/seeds.rs`, with this module's run length.
@@ -213,11 +213,11 @@ fn the_model_does_not_allow_everything() {
     assert!(judge(&good).is_ok());
     let position = |wanted: fn(&Event) -> bool| good.iter().rposition(wanted).expect("it happened");
     let mut other = good.clone();
-    let told = position(|event| matches!(event, Event::Told { answer: Answer::Done { .. }, .. }));
-    if let Event::Told { answer: Answer::Done { place }, .. } = &mut other[told] {
+    let reported = position(|event| matches!(event, Event::Told { answer: Answer::Done { .. }, .. }));
+    if let Event::Told { answer: Answer::Done { place }, .. } = &mut other[reported] {
         *place += 1;
     }
-    assert_eq!(judge(&other).map_err(|refusal| refusal.at), Err(told));
+    assert_eq!(judge(&other).map_err(|refusal| refusal.at), Err(reported));
     let mut other = good.clone();
     let applied = position(|event| matches!(event, Event::Applied { .. }));
     if let Event::Applied { verdict, .. } = &mut other[applied] {
@@ -268,7 +268,7 @@ fn intervals(world: &World<Ledger>) -> Vec<Interval> {
     let known = world.known();
     let seen = known.tries.iter().filter(|one| one.chosen.is_none()).filter_map(|one| {
         let seeing = match one.claims.first()? {
-            Claim::Decided { fate: Fate::Action, index, .. } => Seeing::Takes(*index),
+            Claim::Decided { fate: OutcomeKind::Action, index, .. } => Seeing::Takes(*index),
             Claim::Decided { index, .. } => Seeing::At(*index),
             _ => return None,
         };
@@ -285,11 +285,11 @@ fn is_linearizable(intervals: &[Interval]) -> bool {
     ends.sort_unstable();
     for (_, end, call) in ends {
         let seeing = intervals[call].2;
-        let told = match end {
+        let reported = match end {
             0 => tester.on_invoke(call, seeing).map(drop),
             _ => tester.on_return(call, seeing).map(drop),
         };
-        told.expect("each call is a thread of its own");
+        reported.expect("each call is a thread of its own");
     }
     tester.is_consistent()
 }

@@ -22,8 +22,8 @@ use crate::base::names::{name, number};
 use crate::base::random::chance;
 use crate::base::violation::{Checked, Promise, Wrong, hold};
 use crate::check::{
-    BACK_WITHIN, Stand, WITHIN, all_answered, denied_and_done, has_its_part, heard_all, is_on_time, is_one, kept_pace,
-    no_panic, out_of_order, stuck,
+    BACK_WITHIN, Stand, WITHIN, all_answered, all_received, denied_and_done, has_its_part, is_on_time, is_one,
+    kept_pace, no_panic, out_of_order, stuck,
 };
 use crate::cluster::World;
 use crate::cluster::history::Failures;
@@ -37,7 +37,7 @@ use crate::trace::counters::Tally;
 use crate::trace::lane::Lane;
 
 /// The time that the slowest subscriber needs to receive an action once the faults have ended.
-const HEARD_WITHIN: Duration = Duration::from_secs(6);
+const RECEIVED_WITHIN: Duration = Duration::from_secs(6);
 
 /// The time for pages, effects and presence to settle after the faults. An effect's retry may be a minute away.
 const SETTLED_WITHIN: Duration = Duration::from_secs(90);
@@ -127,15 +127,15 @@ pub(crate) fn without_panic_output<R>(work: impl FnOnce() -> R) -> R {
 
 /// Runs a schedule on its own runtime, whose clock only advances when all tasks are idle.
 pub(crate) fn run<C: Container>(schedule: &Schedule, subject: &Subject<C>, looked: Looked) -> Result<Run, String> {
-    run_and_look(schedule, subject, looked, |_| ()).map(|(run, ())| run)
+    run_and_inspect(schedule, subject, looked, |_| ()).map(|(run, ())| run)
 }
 
-/// Like `run`, but also calls `look` with the simulated cluster at the end and returns its result.
-pub(crate) fn run_and_look<C: Container, R>(
+/// Like `run`, but also calls `inspect` with the simulated cluster at the end and returns its result.
+pub(crate) fn run_and_inspect<C: Container, R>(
     schedule: &Schedule,
     subject: &Subject<C>,
     looked: Looked,
-    look: impl FnOnce(&World<C>) -> R,
+    inspect: impl FnOnce(&World<C>) -> R,
 ) -> Result<(Run, R), String> {
     catch_panics();
     PANICS.set(Some(Panics::default()));
@@ -181,15 +181,15 @@ pub(crate) fn run_and_look<C: Container, R>(
             view: world.trace.view(&format!("seed {}", schedule.seed)),
             simulated: begun.elapsed(),
         };
-        Ok::<_, String>((run, look(&world)))
+        Ok::<_, String>((run, inspect(&world)))
     };
     let report = panic::catch_unwind(AssertUnwindSafe(|| runtime.block_on(whole_run)));
     drop(runtime);
     // Dropping the runtime drops its tasks, which may panic too.
     let panics = PANICS.take().unwrap_or_default();
     let (mut run, seen) = report.unwrap_or_else(|_| {
-        let said = panics.all.last().map_or("", String::as_str);
-        Err(format!("seed {}: a bug in the simulation, or in node code that it calls: {said}", schedule.seed))
+        let message = panics.all.last().map_or("", String::as_str);
+        Err(format!("seed {}: a bug in the simulation, or in node code that it calls: {message}", schedule.seed))
     })?;
     if let Err(wrong) = no_panic(&panics.all) {
         run.wrong.get_or_insert(wrong);
@@ -204,10 +204,10 @@ pub(crate) fn run_and_look<C: Container, R>(
 async fn live<C: Container>(world: &Arc<World<C>>, looked: Looked) -> Result<(), Wrong> {
     let settings = &world.schedule.settings;
     let mut random = world.random(7000);
-    world.say(Lane::World, format_args!("seed {}: {settings}", world.schedule.seed));
+    world.log_line(Lane::World, format_args!("seed {}: {settings}", world.schedule.seed));
     let distance = distance(world.schedule.seed);
     if !distance.is_zero() {
-        world.say(Lane::World, format_args!("nodes are {distance:?} from each other"));
+        world.log_line(Lane::World, format_args!("nodes are {distance:?} from each other"));
     }
     let tapped = Arc::downgrade(world);
     world.channel.tap(move |from, to, frame, fate| {
@@ -218,7 +218,7 @@ async fn live<C: Container>(world: &Arc<World<C>>, looked: Looked) -> Result<(),
             world.trace.message((number(from), number(to)), frame, &what, fate);
         }
         if world.has_views && matches!(fate, Fate::Delivered | Fate::Arrived) {
-            world.known().slots[number(to)].heard_at = Instant::now();
+            world.known().slots[number(to)].last_contact = Instant::now();
         }
         // Check on sending: the sender may have a different incarnation by the time the message arrives.
         if fate.is_sending()
@@ -262,7 +262,7 @@ async fn recover<C: Container>(
     callers: JoinHandle<()>,
     operator: JoinHandle<()>,
 ) -> Result<(), Wrong> {
-    world.say(Lane::World, format_args!("the faults end"));
+    world.log_line(Lane::World, format_args!("the faults end"));
     world.known().going = false;
     world.known().weather.clear();
     if timeout(BACK_WITHIN, operator).await.is_err() {
@@ -299,7 +299,7 @@ async fn recover<C: Container>(
     for node in world.open_nodes() {
         serve(world, node, 0, lively + WITHIN).await?;
     }
-    world.say(Lane::World, format_args!("all serve after {:?}", lively.elapsed()));
+    world.log_line(Lane::World, format_args!("all serve after {:?}", lively.elapsed()));
     while world.known().waiting > 0 {
         if lively.elapsed() > Duration::from_secs(60) {
             let waiting = world.known().waiting;
@@ -309,11 +309,11 @@ async fn recover<C: Container>(
     }
     // Let outcome queries finish and slow subscribers catch up. Only pages and the leader can still extend the history.
     let mut answered = world.known().history.index();
-    sleep(HEARD_WITHIN).await;
+    sleep(RECEIVED_WITHIN).await;
     let woken = world.known().history.index();
     if woken > answered {
         answered = woken;
-        sleep(HEARD_WITHIN).await;
+        sleep(RECEIVED_WITHIN).await;
     }
     {
         let known = world.known();
@@ -321,7 +321,7 @@ async fn recover<C: Container>(
         if let Some(wrong) = denied_and_done(tries, once).into_iter().chain(out_of_order(tries, once)).next() {
             return Err(wrong);
         }
-        heard_all(&known.listeners, answered..=known.history.index())?;
+        all_received(&known.listeners, answered..=known.history.index())?;
     }
     settle(world).await?;
     receivers::check_all(world)?;
@@ -454,7 +454,7 @@ async fn one_state<C: Container>(world: &Arc<World<C>>) -> Result<(), Wrong> {
         })?;
         has_its_part(name(at), node.status().role)?;
     }
-    world.say(Lane::World, format_args!("the end, at {}", world.known().history.index()));
+    world.log_line(Lane::World, format_args!("the end, at {}", world.known().history.index()));
     Ok(())
 }
 
@@ -489,7 +489,7 @@ async fn serves<C: Container>(world: &Arc<World<C>>, at: usize, nth: u64, node: 
     let answer = world.perform(node, method).timeout(Duration::from_secs(2)).await;
     let claim = Claim::of::<C>(&answer);
     let decided = matches!(claim, Claim::Decided { .. });
-    world.told(number, tag, claim);
+    world.record_answer(number, tag, claim);
     world.stopped_waiting();
     decided
 }

@@ -266,14 +266,14 @@ impl<C: Container> Simulation<C> {
     }
 
     /// Sets the progress callback.
-    pub fn progress(mut self, told: impl Fn(&Progress) + Send + Sync + 'static) -> Self {
-        self.progress = Some(Arc::new(told));
+    pub fn progress(mut self, on_progress: impl Fn(&Progress) + Send + Sync + 'static) -> Self {
+        self.progress = Some(Arc::new(on_progress));
         self
     }
 
-    fn tell(&self, progress: &Progress) {
-        if let Some(told) = &self.progress {
-            told(progress);
+    fn report_progress(&self, progress: &Progress) {
+        if let Some(on_progress) = &self.progress {
+            on_progress(progress);
         }
     }
 
@@ -285,11 +285,11 @@ impl<C: Container> Simulation<C> {
     /// to reproduce it. Also panics on any other `Failed`, such as a selected fault that never happened.
     pub fn run(mut self) -> Passed {
         self.progress.get_or_insert_with(|| Arc::new(by_the_way));
-        let came = match std::env::var(AGAIN) {
+        let outcome = match std::env::var(AGAIN) {
             Ok(again) => self.again(&again),
             Err(_) => self.try_run(),
         };
-        match came {
+        match outcome {
             Ok(passed) => {
                 for warning in passed.tally.leak_coverage().warnings() {
                     // Bypass the test harness, which hides the output of a test that passes.
@@ -316,13 +316,13 @@ impl<C: Container> Simulation<C> {
                 // The counter must not wrap around.
                 let after = |seed: u64| (seed < self.seeds.end).then(|| seed + 1);
                 let Ok(seed) = next.fetch_update(Ordering::Relaxed, Ordering::Relaxed, after) else { return };
-                let came = self.check_and_run(&self.schedule(seed), Looked::default());
-                let wrong = match came {
+                let outcome = self.check_and_run(&self.schedule(seed), Looked::default());
+                let wrong = match outcome {
                     Ok(Run { wrong: None, .. }) if self.subject.is_stopped() => return,
                     Ok(run @ Run { wrong: None, .. }) => {
                         let mut passed = passed.lock().unwrap_or_else(PoisonError::into_inner);
                         passed.add(&run);
-                        self.tell(&Progress::Seeds { held: passed.seeds, of });
+                        self.report_progress(&Progress::Seeds { held: passed.seeds, of });
                         continue;
                     }
                     Ok(Run { wrong: Some(wrong), .. }) => Ok(wrong),
@@ -351,7 +351,7 @@ impl<C: Container> Simulation<C> {
                 Err(Failed::Broken(Box::new(Broken { seed, wrong, found, kept: Kept::default(), schedule, run })))
             }
             Some((seed, Ok(wrong))) => {
-                self.tell(&Progress::Broken { seed, wrong: wrong.clone() });
+                self.report_progress(&Progress::Broken { seed, wrong: wrong.clone() });
                 Err(Failed::Broken(Box::new(on_its_own_thread(|| self.shrunk(seed, wrong)))))
             }
             Some((_, Err(error))) => Err(Failed::Unusable(error)),
@@ -419,12 +419,13 @@ impl<C: Container> Simulation<C> {
     fn shrunk(&self, seed: u64, wrong: Wrong) -> Broken {
         let whole = self.schedule(seed);
         let breaks = |part: &Schedule| {
-            let came = || run(part, &self.subject, Looked::default());
-            !self.subject.is_stopped() && came().is_ok_and(|came| came.wrong.is_some_and(|came| came.is_like(&wrong)))
+            let outcome = || run(part, &self.subject, Looked::default());
+            !self.subject.is_stopped()
+                && outcome().is_ok_and(|outcome| outcome.wrong.is_some_and(|outcome| outcome.is_like(&wrong)))
         };
         let kept = shrink(&whole, breaks, |tries, part| {
             let (nodes, faults, asks) = (part.settings.nodes, part.faults.len(), part.asks.len());
-            self.tell(&Progress::Shrinking { seed, tries, nodes, faults, asks });
+            self.report_progress(&Progress::Shrinking { seed, tries, nodes, faults, asks });
         });
         let schedule = whole.keep(&kept);
         let looked = Looked { messages: true, view: self.view, print: false };
@@ -455,12 +456,12 @@ fn run_of_leak(leak: Wrong) -> Run {
 /// Reports a failure immediately, and progress after each tenth of the seeds. Bypasses the test harness's output
 /// capture, which shows nothing until the test ends.
 fn by_the_way(progress: &Progress) {
-    let is_told = match progress {
+    let is_reported = match progress {
         Progress::Seeds { held, of } => held.is_multiple_of(of.div_ceil(10)),
         Progress::Broken { .. } => true,
         Progress::Shrinking { .. } => false,
     };
-    if is_told {
+    if is_reported {
         // Progress output is best effort.
         let _ = writeln!(std::io::stderr(), "{progress}");
     }

@@ -97,7 +97,7 @@ impl Caller {
             given: None,
             misuses: None,
             begun,
-            told_before: self.world.told(),
+            reported_before: self.world.reported(),
             asked_in_the_end: false,
             answers: Vec::new(),
         }
@@ -106,7 +106,7 @@ impl Caller {
     /// Performs one call, retrying until it has an outcome or the caller gives up.
     fn call(&mut self, method: Method, named: bool) {
         let mut call = self.new_call(method, named);
-        self.pursue(&mut call);
+        self.drive_call(&mut call);
         self.calls.push(call);
     }
 
@@ -122,7 +122,7 @@ impl Caller {
         done
     }
 
-    fn pursue(&mut self, call: &mut Call) {
+    fn drive_call(&mut self, call: &mut Call) {
         let begun = Instant::now();
         while call.verdict().is_none() && !self.world.is_interrupted() {
             self.attempt(call, None);
@@ -217,7 +217,7 @@ impl Caller {
         let Some(nth) = self.answered() else { return };
         let (id, misuses) = (self.calls[nth].id.clone(), Some(self.calls[nth].tag));
         let mut call = Call { id, misuses, ..self.new_call(Method::Append, false) };
-        self.pursue(&mut call);
+        self.drive_call(&mut call);
         self.calls.push(call);
     }
 
@@ -236,7 +236,7 @@ impl Caller {
 /// Records the index in an answer as a lower bound for later requests.
 fn note(world: &World, slot: &Slot, life: u64, claim: &Claim) {
     let Some(index) = claim.index() else { return };
-    world.tell(index);
+    world.record_reported(index);
     // `NotVisible` means that the index is committed, not that this node has reached it.
     if slot.same(life).is_some() && !matches!(claim, Claim::NotVisible { .. }) {
         slot.raise(life, index);

@@ -19,7 +19,7 @@ use super::programs::Programs;
 use super::random::Random;
 use super::record::{Ending, Life, Record};
 use super::users;
-use super::world::{LOOK_EVERY, Slot, World};
+use super::world::{POLL_INTERVAL, Slot, World};
 
 const NAMES: [&str; 8] = ["a", "b", "c", "d", "e", "f", "g", "h"];
 
@@ -175,13 +175,13 @@ impl Cluster {
     pub(super) fn leader(&self) -> Option<usize> {
         let deadline = Instant::now() + LEADER_PATIENCE;
         loop {
-            let told = (0..self.nodes.len()).filter(|at| self.is_up(*at)).filter_map(|at| {
+            let reported = (0..self.nodes.len()).filter(|at| self.is_up(*at)).filter_map(|at| {
                 let status = self.world.slots[at].client.status()?;
                 let leader = status["leader"].as_str()?;
                 Some((status["term"].as_u64()?, (0..self.nodes.len()).find(|at| NAMES[*at] == leader)?))
             });
-            match told.max() {
-                None if Instant::now() < deadline && self.world.sleep(LOOK_EVERY) => {}
+            match reported.max() {
+                None if Instant::now() < deadline && self.world.sleep(POLL_INTERVAL) => {}
                 found => return found.map(|(_, leader)| leader),
             }
         }
@@ -323,19 +323,19 @@ impl Cluster {
                 self.take(at);
                 return status.code();
             }
-            if Instant::now() >= deadline || !self.world.sleep(LOOK_EVERY) {
+            if Instant::now() >= deadline || !self.world.sleep(POLL_INTERVAL) {
                 return None;
             }
         }
     }
 
     /// Returns whether a node's log file contains `word`.
-    pub(super) fn said(&self, at: usize, word: &str) -> bool {
+    pub(super) fn log_contains(&self, at: usize, word: &str) -> bool {
         !lines_with(&self.log(at), word).is_empty()
     }
 
     /// Records the nodes that have exited unexpectedly.
-    pub(super) fn look(&mut self) {
+    pub(super) fn check_exits(&mut self) {
         for at in 0..self.nodes.len() {
             let status = self.nodes[at].process.as_mut().and_then(Process::ended);
             if let Some(status) = status {
@@ -383,7 +383,7 @@ impl Cluster {
     /// Ends all faults: restores links, resumes paused nodes and starts stopped ones.
     pub(super) fn heal(&mut self) -> Result<(), String> {
         self.network.heal();
-        self.look();
+        self.check_exits();
         if self.server.process.as_mut().is_some_and(|process| process.ended().is_some()) {
             self.server.process = None;
         }

@@ -12,7 +12,7 @@ use super::plan::{Fault, Step, Way, Who};
 use super::proxy::{Counts, Mode};
 use super::record::seconds;
 use super::weather::Weather;
-use super::world::LOOK_EVERY;
+use super::world::POLL_INTERVAL;
 use crate::steps::{Failure, feed};
 
 /// How long a node may take to join, or to be removed, while nothing else is broken.
@@ -130,7 +130,7 @@ impl Faults<'_> {
     pub(super) fn pause(&mut self, duration: Duration) -> Result<(), Halt> {
         let until = Instant::now() + duration;
         loop {
-            self.look()?;
+            self.check_exits()?;
             let left = until.saturating_duration_since(Instant::now());
             if left.is_zero() {
                 return Ok(());
@@ -142,9 +142,9 @@ impl Faults<'_> {
     }
 
     /// Fails if a process has exited unexpectedly since the last check.
-    fn look(&mut self) -> Result<(), Halt> {
+    fn check_exits(&mut self) -> Result<(), Halt> {
         let before = self.cluster.endings.len();
-        self.cluster.look();
+        self.cluster.check_exits();
         match self.cluster.endings.get(before) {
             None => Ok(()),
             Some(ending) => Err(Halt::Failed(format!("{} exited unexpectedly: {}", ending.life, ending.status))),
@@ -252,7 +252,7 @@ impl Faults<'_> {
     }
 
     /// Kills the leader, unless it is `but`, and restarts it immediately with its data.
-    fn jolt(&mut self, kind: Kind, but: usize) -> Result<(), Halt> {
+    fn restart_leader(&mut self, kind: Kind, but: usize) -> Result<(), Halt> {
         if let Some(leader) = self.cluster.leader().filter(|leader| *leader != but) {
             let killed = self.cluster.kill(leader)?;
             self.cluster.start(leader)?;
@@ -272,7 +272,7 @@ impl Faults<'_> {
         self.cluster.start(at)?;
         self.tally.count(Kind::Wipe, "directories deleted", 1);
         if rough {
-            self.jolt(Kind::Wipe, at)?;
+            self.restart_leader(Kind::Wipe, at)?;
         }
         self.await_vote(at)?;
         if self.incarnation(at) == earlier {
@@ -290,7 +290,7 @@ impl Faults<'_> {
         if let Some(spare) = self.cluster.spare() {
             self.cluster.start(spare)?;
             if rough {
-                self.jolt(Kind::Members, spare)?;
+                self.restart_leader(Kind::Members, spare)?;
             }
             self.change("add", spare)?;
             self.await_vote(spare)?;
@@ -304,7 +304,7 @@ impl Faults<'_> {
         self.change("remove", leaves)?;
         let name = self.cluster.name(leaves);
         match self.cluster.await_end(leaves, MEMBER_PATIENCE) {
-            Some(1) if self.cluster.said(leaves, "removed from its cluster") => {}
+            Some(1) if self.cluster.log_contains(leaves, "removed from its cluster") => {}
             None if self.cluster.world.is_interrupted() => return Err(Halt::Interrupted),
             ended => {
                 return Err(Halt::Failed(format!(
@@ -427,19 +427,19 @@ impl Faults<'_> {
     /// Sends a request to each member in turn until one succeeds. Returns the number of failed attempts.
     fn ask_members(&mut self, path: &str, body: &Value, what: &str) -> Result<u64, Halt> {
         let deadline = Instant::now() + MEMBER_PATIENCE;
-        let (mut refused, mut said) = (0, "nothing".to_owned());
+        let (mut refused, mut response) = (0, "nothing".to_owned());
         while Instant::now() < deadline {
             for at in self.cluster.world.members() {
                 match self.cluster.world.slots[at].client.post(path, body, Duration::from_secs(15)) {
                     Ok(reply) if reply.status == 200 => return Ok(refused),
-                    Ok(reply) => said = format!("{}: {}", reply.status, reply.body),
-                    Err(miss) => said = miss.why,
+                    Ok(reply) => response = format!("{}: {}", reply.status, reply.body),
+                    Err(miss) => response = miss.why,
                 }
                 refused += 1;
-                self.pause(LOOK_EVERY * 5)?;
+                self.pause(POLL_INTERVAL * 5)?;
             }
         }
-        Err(Halt::Failed(format!("promise 10: {what} did not succeed within {MEMBER_PATIENCE:?}: {said}")))
+        Err(Halt::Failed(format!("promise 10: {what} did not succeed within {MEMBER_PATIENCE:?}: {response}")))
     }
 
     fn incarnation(&self, at: usize) -> Option<String> {
@@ -450,19 +450,19 @@ impl Faults<'_> {
     /// Waits until a node votes.
     fn await_vote(&mut self, at: usize) -> Result<(), Halt> {
         let deadline = Instant::now() + MEMBER_PATIENCE;
-        let mut said = None;
+        let mut reply = None;
         while Instant::now() < deadline {
             let status = self.cluster.world.slots[at].client.status();
             let role = status.as_ref().and_then(|status| status["role"].as_str());
             if matches!(role, Some("leader" | "follower")) {
                 return Ok(());
             }
-            said = status.or(said);
-            self.pause(LOOK_EVERY * 5)?;
+            reply = status.or(reply);
+            self.pause(POLL_INTERVAL * 5)?;
         }
         let name = self.cluster.name(at);
-        let said = said.map_or_else(|| "nothing".to_owned(), |status| status.to_string());
-        Err(Halt::Failed(format!("promise 10: {name} does not vote after {MEMBER_PATIENCE:?}; last status: {said}")))
+        let reply = reply.map_or_else(|| "nothing".to_owned(), |status| status.to_string());
+        Err(Halt::Failed(format!("promise 10: {name} does not vote after {MEMBER_PATIENCE:?}; last status: {reply}")))
     }
 
     /// Takes the leader away and checks that the other nodes serve without it. The leader is killed, or in one-way
@@ -513,7 +513,7 @@ impl Faults<'_> {
             if reply.is_ok_and(|reply| reply.status == 200) {
                 return Ok(true);
             }
-            self.pause(LOOK_EVERY * 5)?;
+            self.pause(POLL_INTERVAL * 5)?;
         }
         Ok(false)
     }
@@ -527,7 +527,7 @@ impl Faults<'_> {
         if serves {
             return Ok(());
         }
-        self.look()?;
+        self.check_exits()?;
         if self.cluster.world.is_interrupted() {
             return Err(Halt::Interrupted);
         }

@@ -47,7 +47,7 @@ use self::plan::Plan;
 use self::programs::Programs;
 use self::record::seconds;
 use self::run::Run;
-use self::world::LOOK_EVERY;
+use self::world::POLL_INTERVAL;
 use crate::examples;
 use crate::steps::Failure;
 use crate::tools;
@@ -103,8 +103,8 @@ fn one(root: &Path, options: &Options, interrupted: &Arc<AtomicBool>) -> Result<
     };
     let kept = format!("the nodes' logs and data are in {}", directory.display());
     match result {
-        Ok(told) => {
-            print!("{told}");
+        Ok(summary) => {
+            print!("{summary}");
             if options.keep {
                 println!("{kept}");
             } else if let Err(error) = std::fs::remove_dir_all(&directory) {
@@ -166,7 +166,7 @@ fn listen_for_interrupts() -> Result<Arc<AtomicBool>, Failure> {
     let watched = interrupted.clone();
     std::thread::spawn(move || {
         while !watched.load(Ordering::SeqCst) {
-            std::thread::sleep(LOOK_EVERY);
+            std::thread::sleep(POLL_INTERVAL);
         }
         std::thread::sleep(CLEAN_END_MAX);
         process::kill_all();

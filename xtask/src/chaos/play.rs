@@ -74,12 +74,12 @@ pub(super) fn play(directory: &Path, mut cluster: Cluster, options: &Options) ->
     });
     let played = Played::parse(&players.printed());
     drop(players);
-    cluster.look();
+    cluster.check_exits();
     if result.is_ok() {
         cluster.end(&world.members())?;
     }
     cluster.stop();
-    record.parted = watched.parted;
+    record.divergences = watched.divergences;
     cluster.record_failures(&mut record);
 
     let mut wrong: Vec<String> = result.err().map(|halt| halt.failure("the plan was aborted")).into_iter().collect();
@@ -94,7 +94,7 @@ pub(super) fn play(directory: &Path, mut cluster: Cluster, options: &Options) ->
     let phases: Vec<String> = played.phases.iter().map(|(phase, size)| format!("{phase} to {size}")).collect();
     let counts: Vec<String> = played.counts.iter().flatten().map(|(what, count)| format!("{count} {what}")).collect();
     let (faults, elapsed) = (report::faults(options, &tally), seconds(world.begun.elapsed()));
-    let (phases, counts, programs) = (phases.join(", "), counts.join(", "), cluster.programs.told());
+    let (phases, counts, programs) = (phases.join(", "), counts.join(", "), cluster.programs.summary());
     let table = format!("{faults}{phases}\n{counts}; {elapsed}\n{programs}");
     if wrong.is_empty() { Ok(table) } else { Err(format!("{table}\n{}", wrong.join("\n"))) }
 }

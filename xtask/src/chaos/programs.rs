@@ -27,7 +27,7 @@ impl Programs {
     }
 
     /// Describes how often each build was started. Empty if there is only one.
-    pub(super) fn told(&self) -> String {
+    pub(super) fn summary(&self) -> String {
         let [released, present] = self.starts;
         match self.released {
             Some(_) => format!("{released} starts of the release, {present} of the current build\n"),

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use super::weather::Line;
 
 /// The read timeout, after which the proxy checks whether the link was cut.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The maximum size of a forwarded chunk.
 const CHUNK_BYTES: usize = 16 << 10;
@@ -213,7 +213,7 @@ type UnderWay = (Instant, Vec<u8>);
 /// Reads chunks at the link's bandwidth until the stream ends. Returns `true` if the link was cut.
 fn collect(shared: &Shared, mut from: &TcpStream, line: &SyncSender<UnderWay>) -> bool {
     let mut chunk = vec![0; CHUNK_BYTES];
-    if from.set_read_timeout(Some(LOOK_EVERY)).is_err() {
+    if from.set_read_timeout(Some(POLL_INTERVAL)).is_err() {
         return false;
     }
     loop {
@@ -278,7 +278,7 @@ mod tests {
         stream
     }
 
-    fn say(mut stream: &TcpStream, word: &[u8; 2]) -> std::io::Result<[u8; 2]> {
+    fn round_trip(mut stream: &TcpStream, word: &[u8; 2]) -> std::io::Result<[u8; 2]> {
         stream.write_all(word)?;
         let mut back = [0; 2];
         stream.read_exact(&mut back).map(|()| back)
@@ -288,16 +288,16 @@ mod tests {
     fn a_link_passes_stalls_slows_and_cuts() {
         let link = Link::open(echo(), Line::default()).expect("there is a loopback");
         let stream = dial(&link);
-        assert_eq!(say(&stream, b"ab").expect("it passes"), *b"ab");
+        assert_eq!(round_trip(&stream, b"ab").expect("it passes"), *b"ab");
         link.set(Mode::Slow(Duration::from_millis(30)));
         let begun = std::time::Instant::now();
-        assert_eq!(say(&stream, b"cd").expect("it is slow"), *b"cd");
+        assert_eq!(round_trip(&stream, b"cd").expect("it is slow"), *b"cd");
         assert!(begun.elapsed() >= Duration::from_millis(60), "there and back");
         assert!(link.counts().slowed >= 2);
 
         link.set(Mode::Stall);
         stream.set_read_timeout(Some(Duration::from_millis(100))).expect("it is a time");
-        say(&stream, b"ef").expect_err("nothing comes through");
+        round_trip(&stream, b"ef").expect_err("nothing comes through");
         assert_eq!(link.counts().stalled, 1);
         link.set(Mode::Pass);
         stream.set_read_timeout(Some(Duration::from_secs(10))).expect("it is a time");
@@ -307,9 +307,9 @@ mod tests {
 
         link.set(Mode::Cut);
         assert_eq!((&stream).read(&mut late).unwrap_or(0), 0, "the connection is closed");
-        assert!(say(&dial(&link), b"gh").is_err(), "and so is a new one");
+        assert!(round_trip(&dial(&link), b"gh").is_err(), "and so is a new one");
         link.set(Mode::Pass);
-        assert_eq!(say(&dial(&link), b"ij").expect("it passes again"), *b"ij");
+        assert_eq!(round_trip(&dial(&link), b"ij").expect("it passes again"), *b"ij");
         assert!(link.counts().broken >= 2, "{:?}", link.counts());
     }
 
@@ -318,7 +318,7 @@ mod tests {
         let delay = Duration::from_millis(100);
         let link = Link::open(echo(), Line { delay, bytes_per_second: None }).expect("there is a loopback");
         let stream = dial(&link);
-        say(&stream, b"ab").expect("it passes");
+        round_trip(&stream, b"ab").expect("it passes");
         let begun = Instant::now();
         for _ in 0..10 {
             (&stream).write_all(b"cd").expect("it passes");

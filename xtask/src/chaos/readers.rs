@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::client::{Event, Events, Reply};
 use super::random::Random;
-use super::record::{Entry, Heard, Read, ReadKind, State};
+use super::record::{Entry, Read, ReadKind, Received, State};
 use super::world::{Slot, World};
 
 /// The timeout for reads. A linearizable read waits while there is no leader.
@@ -49,7 +49,7 @@ fn read_once(world: &World, slot: &Slot, kind: ReadKind) -> Result<Option<Read>,
         ReadKind::Provisional => "/provisional",
     };
     let life = slot.life();
-    let (told_by_node, told_by_any) = (slot.floor(life), world.told());
+    let (reported_by_node, reported_by_any) = (slot.floor(life), world.reported());
     let Ok(Reply { status, body }) = slot.client.get(path, READ_PATIENCE) else { return Ok(None) };
     match status {
         200 => {}
@@ -63,18 +63,18 @@ fn read_once(world: &World, slot: &Slot, kind: ReadKind) -> Result<Option<Read>,
         if by.is_some() {
             slot.raise(life, state.index);
         }
-        world.tell(state.index);
+        world.record_reported(state.index);
     }
     let sum = state.sum();
-    let committed = if kind == ReadKind::Provisional { state.sum_to(told_by_node) } else { None };
+    let committed = if kind == ReadKind::Provisional { state.sum_to(reported_by_node) } else { None };
     let (node, index) = (slot.name.clone(), state.index);
-    Ok(Some(Read { life: by, node, kind, index, sum, committed, told_by_node, told_by_any }))
+    Ok(Some(Read { life: by, node, kind, index, sum, committed, reported_by_node, reported_by_any }))
 }
 
 /// Follows the log to its end on random nodes. Occasionally replaces the subscriber with one that starts at an earlier
 /// index.
-pub(super) fn listen(world: &Arc<World>, number: usize) -> Vec<Vec<Heard>> {
-    let mut listener = Listener { last: 0, id: "0".to_owned(), heard: Vec::new() };
+pub(super) fn listen(world: &Arc<World>, number: usize) -> Vec<Vec<Received>> {
+    let mut listener = Listener { last: 0, id: "0".to_owned(), received: Vec::new() };
     let mut earlier = Vec::new();
     let mut random = Random::new(world.seed, 300 + number as u64);
     let mut patience: Option<Instant> = None;
@@ -87,20 +87,20 @@ pub(super) fn listen(world: &Arc<World>, number: usize) -> Vec<Vec<Heard>> {
             world.sleep(Duration::from_millis(50));
             continue;
         };
-        listener.heard.push(Heard::Began { node: slot.name.clone(), after: listener.last });
+        listener.received.push(Received::Began { node: slot.name.clone(), after: listener.last });
         // Switch nodes eventually, even without faults.
         let until = Instant::now() + Duration::from_millis(random.within(500..15_000));
-        while !listener.is_done(world) && Instant::now() < until && listener.hear(&mut events) {}
+        while !listener.is_done(world) && Instant::now() < until && listener.receive(&mut events) {}
         // The history's name is only known after the first event.
         let history = listener.id.rsplit_once('-').map(|(history, _)| history.to_owned());
         if let Some(history) = history.filter(|_| world.end().is_none() && random.chance(10)) {
-            listener.heard.push(Heard::Left);
-            earlier.push(listener.heard);
-            let last = random.below(world.told().max(1));
-            listener = Listener { last, id: format!("{history}-{last}"), heard: Vec::new() };
+            listener.received.push(Received::Left);
+            earlier.push(listener.received);
+            let last = random.below(world.reported().max(1));
+            listener = Listener { last, id: format!("{history}-{last}"), received: Vec::new() };
         }
     }
-    earlier.push(listener.heard);
+    earlier.push(listener.received);
     earlier
 }
 
@@ -108,7 +108,7 @@ struct Listener {
     last: u64,
     /// The id of the last event.
     id: String,
-    heard: Vec<Heard>,
+    received: Vec<Received>,
 }
 
 impl Listener {
@@ -117,21 +117,21 @@ impl Listener {
     }
 
     /// Receives one event. Returns `false` if the connection has ended or the event is invalid.
-    fn hear(&mut self, events: &mut Events) -> bool {
+    fn receive(&mut self, events: &mut Events) -> bool {
         let Some(event) = events.next() else { return false };
-        let heard = parse(&event);
-        if let Heard::Change { index, .. } | Heard::Reset { index, .. } = &heard {
+        let received = parse(&event);
+        if let Received::Change { index, .. } | Received::Reset { index, .. } = &received {
             self.last = *index;
             self.id = event.id;
         }
-        let goes_on = !matches!(heard, Heard::Odd(_));
-        self.heard.push(heard);
-        goes_on
+        let should_continue = !matches!(received, Received::Odd(_));
+        self.received.push(received);
+        should_continue
     }
 }
 
-fn parse(event: &Event) -> Heard {
-    let odd = |why: &str| Heard::Odd(format!("{why}: {event:?}"));
+fn parse(event: &Event) -> Received {
+    let odd = |why: &str| Received::Odd(format!("{why}: {event:?}"));
     let Ok(data) = serde_json::from_str::<Value>(&event.data) else { return odd("invalid JSON") };
     let Some(index) = data["index"].as_u64() else { return odd("no index") };
     // A run never restores a backup, so the generation is always 0.
@@ -144,8 +144,10 @@ fn parse(event: &Event) -> Heard {
     }
     match &*event.kind {
         "change" => Entry::of_action(&data["action"])
-            .map_or_else(|| odd("not an action of ledger.js"), |entry| Heard::Change { index, entry }),
-        "reset" => State::parse(&data).map_or_else(|why| odd(&why), |state| Heard::Reset { index, sum: state.sum() }),
+            .map_or_else(|| odd("not an action of ledger.js"), |entry| Received::Change { index, entry }),
+        "reset" => {
+            State::parse(&data).map_or_else(|why| odd(&why), |state| Received::Reset { index, sum: state.sum() })
+        }
         _ => odd("an unknown kind"),
     }
 }
@@ -154,7 +156,7 @@ fn parse(event: &Event) -> Heard {
 #[derive(Default)]
 pub(super) struct Watched {
     pub(super) leaders: BTreeSet<(u64, String)>,
-    pub(super) parted: BTreeMap<String, u64>,
+    pub(super) divergences: BTreeMap<String, u64>,
     pub(super) agreed: u64,
 }
 
@@ -167,8 +169,8 @@ pub(super) fn watch_statuses(world: &World) -> Watched {
             if let (Some(term), Some(leader)) = (status["term"].as_u64(), status["leader"].as_str()) {
                 watched.leaders.insert((term, leader.to_owned()));
             }
-            let parted = watched.parted.entry(world.slots[at].name.clone()).or_default();
-            *parted = status["parted"].as_u64().unwrap_or(0).max(*parted);
+            let divergences = watched.divergences.entry(world.slots[at].name.clone()).or_default();
+            *divergences = status["parted"].as_u64().unwrap_or(0).max(*divergences);
             watched.agreed = status["agreed"].as_u64().unwrap_or(0).max(watched.agreed);
         }
         world.sleep(Duration::from_millis(200));

@@ -82,7 +82,7 @@ pub(super) struct Call {
     /// The start time, relative to the start of the run.
     pub(super) begun: Duration,
     /// The highest index reported to any client before the call began.
-    pub(super) told_before: u64,
+    pub(super) reported_before: u64,
     /// Whether the outcome was queried after all faults were healed, when a node must be able to answer.
     pub(super) asked_in_the_end: bool,
     /// All answers about the call, in order.
@@ -100,7 +100,7 @@ impl Call {
             given: None,
             misuses: None,
             begun,
-            told_before: 0,
+            reported_before: 0,
             asked_in_the_end: false,
             answers,
         }
@@ -271,17 +271,17 @@ pub(super) struct Read {
     pub(super) kind: ReadKind,
     pub(super) index: u64,
     pub(super) sum: Sum,
-    /// For a provisional state: its committed part, up to `told_by_node`, unless that was dropped.
+    /// For a provisional state: its committed part, up to `reported_by_node`, unless that was dropped.
     pub(super) committed: Option<Sum>,
     /// The highest index that this process had reported when the read began.
-    pub(super) told_by_node: u64,
+    pub(super) reported_by_node: u64,
     /// The highest index reported to any client when the read began.
-    pub(super) told_by_any: u64,
+    pub(super) reported_by_any: u64,
 }
 
 /// An event that a subscriber observed.
 #[derive(Clone, Debug)]
-pub(super) enum Heard {
+pub(super) enum Received {
     /// The subscriber connected to `node` and requested the actions after index `after`.
     Began { node: String, after: u64 },
     /// An action with its index.
@@ -368,7 +368,7 @@ pub(super) struct UserReports {
 pub(super) struct Record {
     pub(super) calls: Vec<Call>,
     pub(super) reads: Vec<Read>,
-    pub(super) listeners: Vec<Vec<Heard>>,
+    pub(super) listeners: Vec<Vec<Received>>,
     pub(super) stores: StoreReports,
     pub(super) users: UserReports,
     /// The number of upgrades.
@@ -379,7 +379,7 @@ pub(super) struct Record {
     /// The nodes that have a snapshot at the end.
     pub(super) snapshots: Vec<&'static str>,
     /// How often each node reported that its state had diverged.
-    pub(super) parted: BTreeMap<String, u64>,
+    pub(super) divergences: BTreeMap<String, u64>,
     /// The last index at which the nodes compared their states and found them equal.
     pub(super) agreed: u64,
     /// Panic messages from the log files.

@@ -53,9 +53,9 @@ impl Release {
         let packed = Command::new("git").current_dir(root).args(["archive", "-o", &archive, commit]).output();
         let packed = packed.map_err(|error| format!("cannot run git: {error}"))?;
         if !packed.status.success() {
-            let said = String::from_utf8_lossy(&packed.stderr);
+            let stderr = String::from_utf8_lossy(&packed.stderr);
             let help = "it needs a full clone (`git fetch --unshallow`)";
-            return Err(format!("{} cannot read the commit {commit}; {help}: {}", self.flag(), said.trim()));
+            return Err(format!("{} cannot read the commit {commit}; {help}: {}", self.flag(), stderr.trim()));
         }
         run(root, &format!("tar -x -m -f {archive} -C {}", source.display()), &[])?;
         let (target, shared) = (place.display().to_string(), shared.display().to_string());

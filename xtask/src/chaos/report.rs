@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::faults::Tally;
 use super::options::Options;
 use super::proxy::Counts;
-use super::record::{Call, Claim, Heard, PageOutcome, Read, ReadKind, Record, STORES, seconds};
+use super::record::{Call, Claim, PageOutcome, Read, ReadKind, Received, Record, STORES, seconds};
 use super::released::Release;
 
 /// A shorter run may end before a page has moved, slept and renewed its token.
@@ -42,12 +42,12 @@ pub(super) fn table(options: &Options, tally: &Tally, record: &Record, links: Co
         ReadKind::Provisional => "provisional",
     };
     line(&mut text, "reads", record.reads.len(), record.reads.iter().map(kind));
-    let event = |heard: &Heard| match heard {
-        Heard::Began { .. } => "connections",
-        Heard::Change { .. } => "changes",
-        Heard::Reset { .. } => "resets",
-        Heard::Left => "gone",
-        Heard::Odd(_) => "odd",
+    let event = |received: &Received| match received {
+        Received::Began { .. } => "connections",
+        Received::Change { .. } => "changes",
+        Received::Reset { .. } => "resets",
+        Received::Left => "gone",
+        Received::Odd(_) => "odd",
     };
     line(&mut text, "subscribers", record.listeners.len(), record.listeners.iter().flatten().map(event));
     let (shown, updates) = (record.stores.shown.len(), record.stores.socket_updates);
@@ -71,8 +71,8 @@ pub(super) fn table(options: &Options, tally: &Tally, record: &Record, links: Co
 pub(super) fn calls(record: &Record) -> String {
     let mut text = String::from("call  method  started  last reported index  answers\n");
     for call in &record.calls {
-        let Call { tag, method, begun, told_before, answers, .. } = call;
-        write!(text, "{tag}  {method:?}  {}  {told_before} ", seconds(*begun)).expect("writing to memory");
+        let Call { tag, method, begun, reported_before, answers, .. } = call;
+        write!(text, "{tag}  {method:?}  {}  {reported_before} ", seconds(*begun)).expect("writing to memory");
         for answer in answers {
             write!(text, " {}: {};", answer.node, answer.claim).expect("writing to memory");
         }

@@ -13,9 +13,9 @@ use super::kind::Kind;
 use super::options::Options;
 use super::plan::Plan;
 use super::readers::Watched;
-use super::record::{Call, Heard, Log, Read, Record, State, Tag, UPGRADER, seconds};
+use super::record::{Call, Log, Read, Received, Record, State, Tag, UPGRADER, seconds};
 use super::released::Release;
-use super::world::{LOOK_EVERY, World};
+use super::world::{POLL_INTERVAL, World};
 use super::{check, readers, report, stores, users};
 use crate::steps::Failure;
 
@@ -41,7 +41,7 @@ struct Clients {
     callers: Vec<JoinHandle<Vec<Call>>>,
     archivist: JoinHandle<(Vec<Call>, Log, Vec<String>)>,
     readers: Vec<JoinHandle<(Vec<Read>, Vec<String>)>>,
-    listeners: Vec<JoinHandle<Vec<Vec<Heard>>>>,
+    listeners: Vec<JoinHandle<Vec<Vec<Received>>>>,
     statuses: JoinHandle<Watched>,
 }
 
@@ -92,7 +92,7 @@ impl<'a> Run<'a> {
         record.calls.extend((1..=record.upgrades).map(|number| Call::append(Tag { caller: UPGRADER, number })));
         record.accept_repeats_across_upgrades();
         if healed.is_ok() {
-            self.cluster.look();
+            self.cluster.check_exits();
             let all = self.world.members();
             self.cluster.end(&all)?;
         }
@@ -100,7 +100,7 @@ impl<'a> Run<'a> {
         let links = self.cluster.network.counts();
         record.snapshots = self.cluster.snapshots();
         self.cluster.record_failures(&mut record);
-        let programs = self.cluster.programs.told();
+        let programs = self.cluster.programs.summary();
         let Run { options, directory, world, tally, prober, .. } = self;
         record.calls.extend(prober.into_calls());
         let table = report::table(options, &tally, &record, links, world.begun.elapsed()) + &programs;
@@ -173,7 +173,8 @@ impl Clients {
             record.reads.extend(reads);
             record.odd.extend(odd);
         }
-        Watched { leaders: record.leaders, parted: record.parted, agreed: record.agreed } = joined(self.statuses);
+        Watched { leaders: record.leaders, divergences: record.divergences, agreed: record.agreed } =
+            joined(self.statuses);
         prober.settle(&mut record.calls);
         finals(&mut record)?;
         let end = record.finals.iter().map(|(_, state)| state.index).max();
@@ -204,7 +205,7 @@ fn finals(cluster: &Cluster, world: &World, record: &mut Record) -> Result<(), F
         let name = cluster.name(at);
         match world.slots[at].client.get(path, Duration::from_secs(10)) {
             Ok(reply) if reply.status == 200 => return Ok(reply.body),
-            _ if Instant::now() < deadline && world.sleep(LOOK_EVERY) => {}
+            _ if Instant::now() < deadline && world.sleep(POLL_INTERVAL) => {}
             Ok(reply) => return Err(format!("{name} answered {} to GET {path}: {}", reply.status, reply.body)),
             Err(miss) => return Err(format!("{name} did not answer GET {path}: {}", miss.why)),
         }
@@ -216,7 +217,7 @@ fn finals(cluster: &Cluster, world: &World, record: &mut Record) -> Result<(), F
         // If a node does not catch up, record its stale state so that the checks report it.
         let state = loop {
             let state = read(*at, "/state")?;
-            if state.index >= end || Instant::now() >= deadline || !world.sleep(LOOK_EVERY) {
+            if state.index >= end || Instant::now() >= deadline || !world.sleep(POLL_INTERVAL) {
                 break state;
             }
         };

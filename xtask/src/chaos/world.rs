@@ -10,7 +10,7 @@ use super::record::Life;
 use super::weather::Weather;
 
 /// The polling interval.
-pub(super) const LOOK_EVERY: Duration = Duration::from_millis(20);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(super) struct World {
     pub(super) seed: u64,
@@ -18,7 +18,7 @@ pub(super) struct World {
     pub(super) begun: Instant,
     pub(super) slots: Vec<Slot>,
     /// The highest index reported to any client.
-    told: AtomicU64,
+    reported: AtomicU64,
     /// Set when clients must stop starting calls and reads.
     over: AtomicBool,
     /// The final index, or 0 until it is known.
@@ -41,17 +41,17 @@ pub(super) struct Slot {
 
 impl World {
     pub(super) fn new(seed: u64, weather: Weather, slots: Vec<Slot>, interrupted: Arc<AtomicBool>) -> World {
-        let (told, end, over) = (AtomicU64::new(0), AtomicU64::new(0), AtomicBool::new(false));
-        World { seed, weather, begun: Instant::now(), slots, told, over, end, interrupted }
+        let (reported, end, over) = (AtomicU64::new(0), AtomicU64::new(0), AtomicBool::new(false));
+        World { seed, weather, begun: Instant::now(), slots, reported, over, end, interrupted }
     }
 
-    pub(super) fn told(&self) -> u64 {
-        self.told.load(Ordering::SeqCst)
+    pub(super) fn reported(&self) -> u64 {
+        self.reported.load(Ordering::SeqCst)
     }
 
     /// Records that an index was reported to a client.
-    pub(super) fn tell(&self, index: u64) {
-        self.told.fetch_max(index, Ordering::SeqCst);
+    pub(super) fn record_reported(&self, index: u64) {
+        self.reported.fetch_max(index, Ordering::SeqCst);
     }
 
     pub(super) fn is_over(&self) -> bool {
@@ -92,7 +92,7 @@ impl World {
             if left.is_zero() {
                 return true;
             }
-            std::thread::sleep(left.min(LOOK_EVERY));
+            std::thread::sleep(left.min(POLL_INTERVAL));
         }
         false
     }

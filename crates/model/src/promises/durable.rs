@@ -6,17 +6,17 @@ use crate::model::Model;
 use crate::world::{Answer, World};
 
 pub(super) fn holds(model: &Model, world: &World) -> bool {
-    let mut told = world.told.iter().filter_map(|told| match told.answer {
-        Answer::Done { place } => Some((told.call, place)),
+    let mut answered = world.told.iter().filter_map(|answered| match answered.answer {
+        Answer::Done { place } => Some((answered.call, place)),
         _ => None,
     });
-    let Some(first) = told.next() else { return true };
-    let told: Vec<_> = [first].into_iter().chain(told).collect();
+    let Some(first) = answered.next() else { return true };
+    let answered: Vec<_> = [first].into_iter().chain(answered).collect();
     let log = |node: usize| (world.nodes[node].log.last().map(|entry| entry.term), world.nodes[node].log.len());
     let holds: Vec<bool> = (0..world.nodes.len())
         .map(|node| {
             let state = world.recovered(node, model.mutant).state;
-            told.iter().all(|(call, place)| state.call(*place) == Some(*call))
+            answered.iter().all(|(call, place)| state.call(*place) == Some(*call))
         })
         .collect();
     // With three nodes, any two are a quorum. It elects the node with the newer log, or either if they are equal.

@@ -10,7 +10,10 @@ use crate::world::{Answer, World};
 pub(super) fn holds(_: &Model, world: &World) -> bool {
     let once =
         world.nodes.iter().all(|node| at_most_once(node.store.state) && in_order(&node.store, world.spent.crashes > 0));
-    once && world.told.iter().all(|told| world.nodes.iter().all(|node| is_so(told.call, told.answer, &node.store)))
+    once && world
+        .told
+        .iter()
+        .all(|answered| world.nodes.iter().all(|node| is_so(answered.call, answered.answer, &node.store)))
 }
 
 fn at_most_once(state: History) -> bool {

@@ -5,7 +5,7 @@ use crate::model::Model;
 use crate::world::{Answer, World, by_the_rules};
 
 pub(super) fn holds(_: &Model, world: &World) -> bool {
-    let mut seen = world.told.iter().filter_map(|told| match told.answer {
+    let mut seen = world.told.iter().filter_map(|answered| match answered.answer {
         Answer::Rejected { place, seen } => Some((place, seen)),
         _ => None,
     });

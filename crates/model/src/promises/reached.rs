@@ -13,12 +13,12 @@ pub(super) fn within(bounds: &Bounds) -> Vec<Property<Model>> {
     let several = bounds.in_flight > 1;
     let all: [(&str, bool, Reached); 14] = [
         ("reached: a success is reported", true, |_, world| {
-            told(world, |answer| matches!(answer, Answer::Done { .. }))
+            any_answer(world, |answer| matches!(answer, Answer::Done { .. }))
         }),
         ("reached: a rejection is reported", true, |_, world| {
-            told(world, |answer| matches!(answer, Answer::Rejected { .. }))
+            any_answer(world, |answer| matches!(answer, Answer::Rejected { .. }))
         }),
-        ("reached: every call is answered", true, everything_is_told),
+        ("reached: every call is answered", true, everything_is_answered),
         ("reached: batches are in flight", several, |_, world| in_flight(world).any(|count| count > 1)),
         ("reached: a batch is skipped", bounds.refusals + bounds.losses > 0 && several, |_, world| skips(world)),
         ("reached: a tail is inherited", bounds.terms > 1, |_, world| inherits(world)),
@@ -27,13 +27,17 @@ pub(super) fn within(bounds: &Bounds) -> Vec<Property<Model>> {
                 && in_flight(world).any(|count| count > 0)
         }),
         ("reached: a call is unknown, and then done", bounds.give_ups > 0, |_, world| {
-            let unknown = world.told.iter().filter(|told| told.answer == Answer::Unknown);
-            let done =
-                |call| world.told.iter().any(|told| told.call == call && matches!(told.answer, Answer::Done { .. }));
-            unknown.map(|told| told.call).any(done)
+            let unknown = world.told.iter().filter(|answered| answered.answer == Answer::Unknown);
+            let done = |call| {
+                world
+                    .told
+                    .iter()
+                    .any(|answered| answered.call == call && matches!(answered.answer, Answer::Done { .. }))
+            };
+            unknown.map(|answered| answered.call).any(done)
         }),
         ("reached: a call is unknown, and then void", bounds.give_ups > 0, |_, world| {
-            told(world, |answer| answer == Answer::Void)
+            any_answer(world, |answer| answer == Answer::Void)
         }),
         ("reached: a session is renewed and reopened", bounds.sweeps > 0, |_, world| {
             world.lines.iter().any(|line| line.session > 1 && line.opened)
@@ -60,11 +64,11 @@ pub(super) fn within(bounds: &Bounds) -> Vec<Property<Model>> {
         .collect()
 }
 
-fn told(world: &World, is: impl Fn(Answer) -> bool) -> bool {
-    world.told.iter().any(|told| is(told.answer))
+fn any_answer(world: &World, is: impl Fn(Answer) -> bool) -> bool {
+    world.told.iter().any(|answered| is(answered.answer))
 }
 
-fn everything_is_told(model: &Model, world: &World) -> bool {
+fn everything_is_answered(model: &Model, world: &World) -> bool {
     let calls: u8 = model.bounds.calls.iter().sum();
     world.told.len() >= usize::from(calls) && world.lines.iter().all(|line| line.pending.is_empty())
 }

@@ -26,7 +26,7 @@ use crate::trace::lane::Lane;
 const NAMED: u64 = 16;
 
 /// For one in this many calls with a caller-chosen request id, the caller also sends the time of its first attempt.
-const SAYING_FIRST_TRY: u64 = 4;
+const SENDS_FIRST_TRY: u64 = 4;
 
 /// The task that issues each request at its scheduled time, or as soon after as a node is up.
 pub(crate) async fn call_all<C: Container>(world: Arc<World<C>>) {
@@ -34,13 +34,13 @@ pub(crate) async fn call_all<C: Container>(world: Arc<World<C>>) {
     let asks = world.schedule.asks.clone();
     for ask in asks {
         sleep_until(begun + ask.at).await;
-        let node = somebody(&world, ask.what.node).await;
+        let node = running_node(&world, ask.what.node).await;
         act(&world, &ask, node);
     }
 }
 
 /// Returns `wanted` or the next node that is up, waiting if there is none.
-async fn somebody<C: Container>(world: &World<C>, wanted: usize) -> usize {
+async fn running_node<C: Container>(world: &World<C>, wanted: usize) -> usize {
     let nodes = world.schedule.settings.nodes;
     loop {
         let is_up = |node: &usize| world.node(*node).is_some();
@@ -55,7 +55,7 @@ fn act<C: Container>(world: &Arc<World<C>>, ask: &Timed<Ask>, node: usize) {
     let Ask { deed, chosen, padding, seed, .. } = ask.what;
     match deed {
         Deed::Read => drop(tokio::spawn(read(world.clone(), node))),
-        Deed::Look => look(world, node),
+        Deed::Look => check_provisional(world, node),
         Deed::Perform | Deed::Propose | Deed::Drop => {
             let mut random = Random::new(seed);
             let tag = 2 * ask.number as u64;
@@ -118,11 +118,11 @@ impl<C: Container> Call<C> {
     fn begin(mut self) {
         let world = self.world.clone();
         let Some((node, opening)) = world.node(self.node) else { return };
-        let mut wish = world.perform(&node, self.method.clone()).timeout(self.patience);
+        let mut request = world.perform(&node, self.method.clone()).timeout(self.patience);
         if let Some(id) = &self.chosen {
-            wish = wish.request_id(id.as_str());
-            if self.first_try.is_some() || self.method.tag.is_multiple_of(SAYING_FIRST_TRY) {
-                wish = wish.first_tried(*self.first_try.get_or_insert_with(|| node.time()));
+            request = request.request_id(id.as_str());
+            if self.first_try.is_some() || self.method.tag.is_multiple_of(SENDS_FIRST_TRY) {
+                request = request.first_tried(*self.first_try.get_or_insert_with(|| node.time()));
             }
         }
         drop(node);
@@ -131,7 +131,7 @@ impl<C: Container> Call<C> {
         match self.deed {
             Deed::Propose => {
                 // Poll immediately, so that calls are ordered the same way as their recorded attempts.
-                let mut proposed = Box::pin(wish.proposed());
+                let mut proposed = Box::pin(request.proposed());
                 let predicted = (&mut proposed).now_or_never();
                 tokio::spawn(self.wait_proposed(number, process, async move {
                     match predicted {
@@ -142,15 +142,15 @@ impl<C: Container> Call<C> {
             }
             Deed::Drop => {
                 // After one poll the call is queued and runs even if the future is dropped.
-                let mut wish = Box::pin(wish);
-                match (&mut wish).now_or_never() {
-                    Some(answer) => world.told(number, self.method.tag, Claim::of::<C>(&answer)),
+                let mut request = Box::pin(request);
+                match (&mut request).now_or_never() {
+                    Some(answer) => world.record_answer(number, self.method.tag, Claim::of::<C>(&answer)),
                     None => world.count("call dropped"),
                 }
                 world.stopped_waiting();
             }
             _ => {
-                let started = wish.start();
+                let started = request.start();
                 // A call whose id was taken ends with its session. Other calls continue.
                 if self.method.tag.is_multiple_of(NAMED)
                     && let Some(id) = started.request_id()
@@ -235,7 +235,7 @@ impl<C: Container> Call<C> {
         }
         let question = claim.question();
         let never = matches!(claim, Claim::NeverProposed { .. });
-        self.world.told(number, self.method.tag, claim);
+        self.world.record_answer(number, self.method.tag, claim);
         self.world.stopped_waiting();
         if let Some(id) = question {
             tokio::spawn(ask(self.world.clone(), number, id, Random::new(self.random.next_u64())));
@@ -302,7 +302,7 @@ async fn ask<C: Container>(world: Arc<World<C>>, number: usize, id: RequestId, m
     let tag = world.known().tries[number].tag;
     let is_chosen = matches!(id, RequestId::Chosen(_));
     // Caller-chosen ids expire.
-    let decided = !is_chosen && world.known().history.fates.contains_key(&tag);
+    let decided = !is_chosen && world.known().history.call_outcomes.contains_key(&tag);
     let process = world.process(at);
     let deadline = world.schedule.settings.deadline();
     let asked = answer_within(&world, at, deadline, node.outcome(&id)).await;
@@ -322,7 +322,7 @@ async fn ask<C: Container>(world: Arc<World<C>>, number: usize, id: RequestId, m
                 RequestId::Chosen(_) => false,
             };
             if !is_chosen {
-                world.known().history.told_forgotten(tag);
+                world.known().history.reported_forgotten(tag);
             }
             return world.check(forgotten(tag, may_be));
         }
@@ -332,16 +332,16 @@ async fn ask<C: Container>(world: Arc<World<C>>, number: usize, id: RequestId, m
     };
     let claim = Claim::of::<C>(&performed);
     world.count("asked again: decided");
-    world.say(Lane::Node(at), format_args!("is asked for perform {number}: {claim}"));
+    world.log_line(Lane::Node(at), format_args!("is asked for perform {number}: {claim}"));
     let tag = {
         let known = world.known();
         let Some(tag) = about(&known.tries, number, &claim) else { return };
         tag
     };
-    let checked = crate::check::answered(tag, &claim, &world.known().history.fates);
+    let checked = crate::check::answered(tag, &claim, &world.known().history.call_outcomes);
     world.check(checked);
     let mut known = world.known();
-    known.told = known.told.max(claim.index().unwrap_or(0));
+    known.reported = known.reported.max(claim.index().unwrap_or(0));
     if known.tries[number].tag == tag {
         known.tries[number].claims.push(claim);
     }
@@ -364,7 +364,7 @@ fn about(tries: &[crate::record::observations::Try], asked: usize, claim: &Claim
 /// Runs and checks a linearizable read.
 async fn read<C: Container>(world: Arc<World<C>>, at: usize) {
     let Some((node, _)) = world.node(at) else { return };
-    let told = world.known().told;
+    let reported = world.known().reported;
     let process = world.process(at);
     let deadline = world.schedule.settings.deadline();
     let read = answer_within(&world, at, deadline, node.linearizable_state()).await;
@@ -375,17 +375,17 @@ async fn read<C: Container>(world: Arc<World<C>>, at: usize) {
     if let Some(Ok(state)) = read {
         let (index, trail) = (state.index().0, state.trail);
         world.count("linearizable read");
-        world.say(Lane::Node(at), format_args!("is read at {index}"));
-        let checked = linearizable(name(at), index, told)
+        world.log_line(Lane::Node(at), format_args!("is read at {index}"));
+        let checked = linearizable(name(at), index, reported)
             .and_then(|()| shown(name(at), index, trail, &world.known().history.trails));
         world.check(checked);
         let mut known = world.known();
-        known.told = known.told.max(index);
+        known.reported = known.reported.max(index);
     }
 }
 
 /// Checks that a node's provisional state equals the committed state plus the uncommitted actions in its log.
-fn look<C: Container>(world: &Arc<World<C>>, at: usize) {
+fn check_provisional<C: Container>(world: &Arc<World<C>>, at: usize) {
     let Some((node, _)) = world.node(at) else { return };
     let committed = node.state().index().0;
     let ahead = node.provisional_state();

@@ -21,7 +21,7 @@ const DRAWN_AS: u64 = 4_000_000;
 const PATIENCE: Duration = Duration::from_secs(4);
 
 /// The operator's polling interval.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 struct Operator<C: Container> {
     world: Arc<World<C>>,
@@ -39,7 +39,7 @@ pub(crate) async fn operate<C: Container>(world: Arc<World<C>>) {
     let mut operator = Operator { random: world.random(DRAWN_AS), world: world.clone(), is_script_saved: false };
     // Nodes with different programs cannot found a cluster.
     while world.known().logs.committed.is_empty() {
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
     for number in 1..BROKEN {
         operator.pause(4_000).await;
@@ -102,7 +102,7 @@ impl<C: Container> Operator<C> {
         self.roll(files, usize::MAX).await;
         let slots = world.known().slots.len();
         for node in 0..slots {
-            if world.is_going() && close_for(&world, node, LOOK).await {
+            if world.is_going() && close_for(&world, node, POLL_INTERVAL).await {
                 world.count("reboot with unchanged files");
             }
         }
@@ -137,14 +137,14 @@ impl<C: Container> Operator<C> {
             if self.runs() != Some(next.runs()) {
                 return;
             }
-            self.world.say(Lane::World, format_args!("it is too late to go back to {before:?}"));
+            self.world.log_line(Lane::World, format_args!("it is too late to go back to {before:?}"));
             self.roll(next, usize::MAX).await;
         }
         self.await_upgrade((last > 0).then_some(last), next.runs()).await;
         self.world.count("upgrade of a Rust program");
         // The next program cannot read what was written before this upgrade.
         while !self.have_all_saved() {
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -160,7 +160,7 @@ impl<C: Container> Operator<C> {
             known.logs.committed.last().map(|line| line.id) < held && !known.is_outdated(known.deployed)
         };
         while is_open() {
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -182,14 +182,14 @@ impl<C: Container> Operator<C> {
     /// Restarts up to `nodes_max` nodes with a program, one at a time.
     async fn roll(&mut self, program: Program, nodes_max: usize) {
         let world = self.world.clone();
-        world.say(Lane::World, format_args!("{program:?} is deployed"));
+        world.log_line(Lane::World, format_args!("{program:?} is deployed"));
         world.known().deployed = program;
         let slots = world.known().slots.len();
         let first = self.random.below(slots as u64) as usize;
         for node in (0..slots).map(|nth| (first + nth) % slots).take(nodes_max) {
             // While an old disk is temporarily back in use, its node keeps the program it was opened with.
             while world.known().has_disk_aside {
-                sleep(LOOK).await;
+                sleep(POLL_INTERVAL).await;
             }
             world.known().slots[node].program = program;
             let is_due = || {
@@ -198,8 +198,8 @@ impl<C: Container> Operator<C> {
                 let has_other = slot.life.as_ref().is_some_and(|life| life.program != slot.program);
                 has_other && (slot.node.is_some() || slot.busy)
             };
-            while is_due() && !close_for(&world, node, LOOK).await {
-                sleep(LOOK).await;
+            while is_due() && !close_for(&world, node, POLL_INTERVAL).await {
+                sleep(POLL_INTERVAL).await;
             }
             self.pause(1_500).await;
         }
@@ -218,7 +218,7 @@ impl<C: Container> Operator<C> {
             if asks_at.take_if(|at| *at <= Instant::now()).is_some() {
                 self.ask(NewEdition::started_with()).await;
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
         if self.runs() == Some(edition) {
             self.world.count("upgrade by a deploy");
@@ -240,8 +240,8 @@ impl<C: Container> Operator<C> {
     async fn ask_for(&mut self, number: EditionNumber) {
         let answer = self.ask(NewEdition::new([number].into())).await;
         let checked = match answer {
-            Some(Ok(index)) => self.world.known().history.editions.told_done(index, number),
-            Some(Err(why)) => self.world.known().history.editions.told_refused(number, &why),
+            Some(Ok(index)) => self.world.known().history.editions.reported_done(index, number),
+            Some(Err(why)) => self.world.known().history.editions.reported_refused(number, &why),
             None => Ok(()),
         };
         self.world.check(checked);
@@ -259,17 +259,17 @@ impl<C: Container> Operator<C> {
             true => edition.without(down.map(|node| name(node).into())),
             false => edition,
         };
-        world.say(Lane::World, format_args!("{} asks for {edition:?}", node.id()));
+        world.log_line(Lane::World, format_args!("{} asks for {edition:?}", node.id()));
         // Run inside the node's process. Outside of one, the code would be loaded on a real thread.
         let asked = world.process(at).spawn(async move { timeout(PATIENCE, node.upgrade(edition)).await.ok() });
         match asked.await.ok().flatten() {
             Some(Ok(edition)) => {
-                world.say(Lane::World, format_args!("the upgrade is at {}", edition.index));
+                world.log_line(Lane::World, format_args!("the upgrade is at {}", edition.index));
                 world.count("upgrade");
                 Some(Ok(edition.index.0))
             }
             Some(Err(UpgradeError::Refused(why))) => {
-                world.say(Lane::World, format_args!("the upgrade is refused: {why}"));
+                world.log_line(Lane::World, format_args!("the upgrade is refused: {why}"));
                 world.count("upgrade refused");
                 Some(Err(why))
             }

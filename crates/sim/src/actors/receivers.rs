@@ -37,13 +37,13 @@ pub(crate) fn deliver<C: Container>(
         (known.history.agendas.effects.sent(&call), known.deliveries.attempts)
     };
     let (kind, id, arguments) = (call.kind(), call.id(), cut(call.arguments_json(), ARGUMENT_CHARS));
-    world.say(Lane::Node(node), format_args!("sends the effect {id}{}: {kind} {arguments}", in_room(call.room())));
+    world.log_line(Lane::Node(node), format_args!("sends the effect {id}{}: {kind} {arguments}", in_room(call.room())));
     world.check(checked);
     tokio::spawn(async move {
         let answer = attempt(&world, node, &call, world.random(DRAWN_AS + nth)).await;
         world.known().deliveries.in_flight -= 1;
         if let Err(error) = &answer {
-            world.say(Lane::Node(node), format_args!("gets an error for the effect {}: {error}", call.id()));
+            world.log_line(Lane::Node(node), format_args!("gets an error for the effect {}: {error}", call.id()));
         }
         answer
     })
@@ -56,15 +56,15 @@ async fn attempt<C: Container>(
     mut random: Random,
 ) -> Result<Value, EffectError> {
     delay(world, &mut random).await;
-    let fate = world.is_going().then(|| random.below(100));
-    match fate {
+    let roll = world.is_going().then(|| random.below(100));
+    match roll {
         Some(0..10) => return Err(EffectError::retry("the receiver is down")),
         Some(10..12) => return Err(EffectError::retry_after("too many requests", Duration::from_secs(2))),
         Some(12..17) => return Err(EffectError::permanent("the receiver refused it")),
         _ => {}
     }
     let answer = receive(world, call);
-    match fate {
+    match roll {
         Some(17..27) => return Err(EffectError::retry("the answer was lost")),
         Some(27..35) => {
             world.count(ERROR_AFTER_RECEIPT);
@@ -103,7 +103,7 @@ fn receive<C: Container>(world: &World<C>, call: &EffectCall) -> Result<Value, E
         let receiver = known.receivers.get_mut(call.kind());
         (receiver.map(|receiver| caught("the receiver", || receiver.receive(call))), is_repeat)
     };
-    world.say(
+    world.log_line(
         Lane::World,
         format_args!("the effect {} is received{}", call.id(), if is_repeat { " again" } else { "" }),
     );

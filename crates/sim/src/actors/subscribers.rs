@@ -8,18 +8,18 @@ use tokio::time::sleep;
 
 use crate::base::random::{chance, pick};
 use crate::cluster::World;
-use crate::record::observations::{Heard, Listener};
+use crate::record::observations::{Listener, Received};
 use crate::subject::observed::Observed;
 
-fn heard<C: Container>(event: &Event<Observed<C>>) -> Heard {
+fn to_received<C: Container>(event: &Event<Observed<C>>) -> Received {
     match event {
-        Event::Change(change) => Heard::Change {
+        Event::Change(change) => Received::Change {
             previous: change.previous.0,
             index: change.index.0,
             tag: change.action.tag,
             state: change.state.trail,
         },
-        Event::Reset { state, index } => Heard::Reset { index: index.0, state: state.trail },
+        Event::Reset { state, index } => Received::Reset { index: index.0, state: state.trail },
     }
 }
 
@@ -50,14 +50,14 @@ pub(crate) async fn listen<C: Container>(world: Arc<World<C>>, home: usize, roam
             world.count("subscription: resumed");
         }
         last = Some(after);
-        world.heard(listener, &Heard::Began { after });
+        world.record_event(listener, &Received::Began { after });
         while let Some(event) = subscription.next().await {
-            let heard = heard(&event);
+            let received = to_received(&event);
             drop(event);
-            if let Heard::Change { index, .. } | Heard::Reset { index, .. } = &heard {
+            if let Received::Change { index, .. } | Received::Reset { index, .. } = &received {
                 last = Some(*index);
             }
-            world.heard(listener, &heard);
+            world.record_event(listener, &received);
             if slow && world.is_going() && chance(&mut random, 3) {
                 world.count("subscription: slow");
                 sleep(Duration::from_millis(random.below(2000))).await;

@@ -16,7 +16,7 @@ pub(crate) fn call(method: &impl Payload) -> String {
         Ok(json) => split_room(json),
         Err(error) => return cut(&format!("a call that cannot be written: {error}"), CALL_CHARS),
     };
-    let said = match json {
+    let text = match json {
         Value::String(name) => name,
         value => match value.as_object() {
             Some(parts) if parts.len() == 2 && parts.contains_key("arguments") => {
@@ -30,7 +30,7 @@ pub(crate) fn call(method: &impl Payload) -> String {
             _ => value.to_string(),
         },
     };
-    cut(&said, CALL_CHARS) + &in_room(room.as_ref())
+    cut(&text, CALL_CHARS) + &in_room(room.as_ref())
 }
 
 /// Splits the JSON of a call into its room, if it names one, and the rest.
@@ -69,8 +69,8 @@ pub(crate) fn difference(one: &impl Payload, other: &impl Payload) -> Option<Str
 }
 
 fn json(value: &impl Payload, chars_max: usize) -> String {
-    let said = value.to_json().map_or_else(|error| format!("it cannot be written: {error}"), |value| value.to_string());
-    cut(&said, chars_max)
+    let text = value.to_json().map_or_else(|error| format!("it cannot be written: {error}"), |value| value.to_string());
+    cut(&text, chars_max)
 }
 
 pub(crate) fn cut(text: &str, chars_max: usize) -> String {

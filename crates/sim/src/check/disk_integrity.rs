@@ -22,7 +22,7 @@ pub(crate) fn reopened(name: &str, shelf: &Shelf, found: &Log) -> Checked {
             return Ok(());
         }
     }
-    let told = |log: &Log| {
+    let describe = |log: &Log| {
         let Log { vote, purged, snapshot, .. } = log;
         let vote = vote.as_ref().map(|vote| (vote.term, &vote.candidate.0));
         format!(
@@ -34,8 +34,8 @@ pub(crate) fn reopened(name: &str, shelf: &Shelf, found: &Log) -> Checked {
     };
     let what = format!(
         "{name} reported as durable: {}; but found on reopening: {}; {} changes were not durable yet",
-        told(&shelf.durable),
-        told(found),
+        describe(&shelf.durable),
+        describe(found),
         shelf.waiting.len()
     );
     Err(Wrong::new(Promise::WholeDisks, what))

@@ -51,13 +51,13 @@ impl Editions {
         hold!(Upgrades, !self.refused.contains(&edition), "edition {edition} was refused, and runs since {index}")
     }
 
-    pub(crate) fn told_done(&self, index: u64, edition: EditionNumber) -> Checked {
+    pub(crate) fn reported_done(&self, index: u64, edition: EditionNumber) -> Checked {
         let is_so = self.upgrades.contains(&(index, edition));
         hold!(Upgrades, is_so, "an operator was told that edition {edition} runs since {index}, and it does not")
     }
 
     /// Records that the only request to upgrade to code version `edition` was refused, and checks that it never ran.
-    pub(crate) fn told_refused(&mut self, edition: EditionNumber, why: &str) -> Checked {
+    pub(crate) fn reported_refused(&mut self, edition: EditionNumber, why: &str) -> Checked {
         self.refused.insert(edition);
         hold!(Upgrades, !self.ran(edition), "edition {edition} took effect, and an operator was told: {why}")
     }

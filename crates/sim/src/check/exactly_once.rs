@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use crate::base::violation::{Checked, Promise, Wrong, hold};
-use crate::record::observations::{Claim, Fate, Try};
+use crate::record::observations::{Claim, OutcomeKind, Try};
 
 #[derive(Default)]
 pub(crate) struct ExactlyOnce {
@@ -82,8 +82,8 @@ pub(crate) fn out_of_order(tries: &[Try], done: &ExactlyOnce) -> Vec<Wrong> {
     // If an id was retried, any of its attempts may be the one that counted.
     let alone = |one: &Try| one.chosen.as_deref().is_none_or(|id| of_id[id] == 1);
     for (number, one) in tries.iter().enumerate().filter(|(_, one)| alone(one)) {
-        let told = one.claims.iter().find_map(Claim::index);
-        let Some(index) = done.place(one.tag).or(told) else { continue };
+        let reported = one.claims.iter().find_map(Claim::index);
+        let Some(index) = done.place(one.tag).or(reported) else { continue };
         if let Some((before, place)) = last.insert(one.opening, (number, index))
             && place > index
         {
@@ -111,7 +111,7 @@ pub(crate) fn has_a_rival(number: usize, claim: &Claim, tries: &[Try]) -> Checke
 /// Returns whether an answer says that its attempt had no effect.
 fn denies(claim: &Claim) -> bool {
     match claim {
-        Claim::Decided { fate, .. } => *fate != Fate::Action,
+        Claim::Decided { fate: kind, .. } => *kind != OutcomeKind::Action,
         Claim::NeverProposed { .. } | Claim::Conflict => true,
         Claim::Closed { id } => id.is_none(),
         Claim::Unknown { .. } | Claim::NotVisible { .. } => false,

@@ -4,19 +4,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::base::violation::{Checked, Promise, Wrong, hold};
-use crate::record::observations::{Claim, Fate};
+use crate::record::observations::{Claim, OutcomeKind};
 
 /// The committed outcomes of each call with their history indexes, by the simulation's call id.
-pub(crate) type Fates = BTreeMap<u64, BTreeSet<(Fate, u64)>>;
+pub(crate) type CallOutcomes = BTreeMap<u64, BTreeSet<(OutcomeKind, u64)>>;
 
 /// Checks the answer `claim` to the call with id `tag` against the committed outcomes.
-pub(crate) fn answered(tag: u64, claim: &Claim, fates: &Fates) -> Checked {
-    let known = fates.get(&tag);
+pub(crate) fn answered(tag: u64, claim: &Claim, outcomes: &CallOutcomes) -> Checked {
+    let known = outcomes.get(&tag);
     let (promise, holds) = match claim {
-        Claim::Decided { fate, index, tag: named } => {
-            let promise = if *fate == Fate::Action { Promise::Durable } else { Promise::HonestRejections };
+        Claim::Decided { fate: kind, index, tag: named } => {
+            let promise = if *kind == OutcomeKind::Action { Promise::Durable } else { Promise::HonestRejections };
             let its_own = named.is_none_or(|named| named == tag);
-            (promise, its_own && known.is_some_and(|known| known.contains(&(*fate, *index))))
+            (promise, its_own && known.is_some_and(|known| known.contains(&(*kind, *index))))
         }
         Claim::NotVisible { index, .. } => {
             (Promise::ExactlyOnce, known.is_some_and(|known| known.iter().any(|(_, place)| place == index)))

@@ -17,11 +17,11 @@ pub(crate) struct Stand {
 
 /// Checks that a node shows the committed state.
 pub(crate) fn is_one(name: &str, shown: Stand, committed: Stand) -> Checked {
-    let said = |Stand { index, trail, digest }: Stand| {
+    let describe = |Stand { index, trail, digest }: Stand| {
         let digest = digest.map_or_else(|| "no digest".to_owned(), |digest| format!("digest {digest}"));
         format!("{index}, on trail {trail}, with {digest}")
     };
-    let (node, history) = (said(shown), said(committed));
+    let (node, history) = (describe(shown), describe(committed));
     hold!(OneHistory, shown == committed, "{name} is at {node}; the committed history is at {history}")
 }
 

@@ -4,9 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::honest_answers::Fates;
+use super::honest_answers::CallOutcomes;
 use crate::base::violation::{Checked, hold};
-use crate::record::observations::Fate;
+use crate::record::observations::OutcomeKind;
 use crate::subject::calls::{page_and_number, page_tag};
 
 /// A node ends its pages after 5 s without a leader, and checks that once a second.
@@ -33,16 +33,16 @@ impl PageOrder {
 }
 
 /// Checks a final answer to a page's call against the committed outcomes.
-pub(crate) fn page_answered(tag: u64, outcome: &str, fates: &Fates) -> Checked {
-    let fate = fates.get(&tag).and_then(BTreeSet::first).map(|(fate, _)| *fate);
+pub(crate) fn page_answered(tag: u64, outcome: &str, outcomes: &CallOutcomes) -> Checked {
+    let kind = outcomes.get(&tag).and_then(BTreeSet::first).map(|(kind, _)| *kind);
     let is_true = match outcome {
-        "done" => matches!(fate, Some(Fate::Action | Fate::Nothing)),
-        "rejected" => fate == Some(Fate::Rejected),
+        "done" => matches!(kind, Some(OutcomeKind::Action | OutcomeKind::Nothing)),
+        "rejected" => kind == Some(OutcomeKind::Rejected),
         // A call that is refused has no outcome.
-        "failed" => matches!(fate, None | Some(Fate::Failed)),
+        "failed" => matches!(kind, None | Some(OutcomeKind::Failed)),
         other => other == "unknown",
     };
-    hold!(PageOrder, is_true, "call {tag} was answered {outcome:?}, but its committed outcome is {fate:?}")
+    hold!(PageOrder, is_true, "call {tag} was answered {outcome:?}, but its committed outcome is {kind:?}")
 }
 
 /// Checks that a node, which still serves a page, has not been without messages for too long.

@@ -17,15 +17,15 @@ pub(crate) fn shown(name: &str, index: u64, state: Trail, trails: &[Trail]) -> C
 }
 
 /// Checks that the history index of a node's visible state has not decreased.
-pub(crate) fn went_on(name: &str, before: u64, now: u64) -> Checked {
+pub(crate) fn index_is_monotonic(name: &str, before: u64, now: u64) -> Checked {
     hold!(Reads, before <= now, "{name} showed {before}, and then {now}")
 }
 
-/// Checks that a linearizable read is at least at `told`, the highest index reported before it began.
-pub(crate) fn linearizable(name: &str, index: u64, told: u64) -> Checked {
+/// Checks that a linearizable read is at least at `reported`, the highest index reported before it began.
+pub(crate) fn linearizable(name: &str, index: u64, reported: u64) -> Checked {
     hold!(
         Reads,
-        index >= told,
-        "{name} read {index} by a linearizable read, but index {told} had been reported before it began"
+        index >= reported,
+        "{name} read {index} by a linearizable read, but index {reported} had been reported before it began"
     )
 }

@@ -26,6 +26,6 @@ impl SafeMembership {
 }
 
 /// Checks that a node of a different version received no batches when it tried to join.
-pub(crate) fn not_let_in(name: &str, has_any: bool) -> Checked {
+pub(crate) fn not_admitted(name: &str, has_any: bool) -> Checked {
     hold!(SafeMembership, !has_any, "{name}, of another version, was admitted, and holds batches of this version")
 }

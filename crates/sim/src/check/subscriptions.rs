@@ -3,19 +3,24 @@
 use std::ops::RangeInclusive;
 
 use crate::base::violation::{Checked, hold};
-use crate::record::observations::{Heard, Listener};
+use crate::record::observations::{Listener, Received};
 use crate::subject::tagged::Trail;
 
 /// Checks one event that a subscriber received against the committed history. `actions` holds the call ids of all
 /// committed actions, and `trails` the fingerprints of all states, including the initial one.
-pub(crate) fn heard(listener: &mut Listener, heard: &Heard, actions: &[u64], trails: &[Trail]) -> Checked {
+pub(crate) fn event_received(
+    listener: &mut Listener,
+    received: &Received,
+    actions: &[u64],
+    trails: &[Trail],
+) -> Checked {
     let last = listener.last;
-    let (index, state) = match *heard {
-        Heard::Began { after } => {
+    let (index, state) = match *received {
+        Received::Began { after } => {
             listener.last = Some(after);
             return Ok(());
         }
-        Heard::Change { previous, index, tag, state } => {
+        Received::Change { previous, index, tag, state } => {
             hold!(
                 Subscriptions,
                 last == Some(previous) && index == previous + 1,
@@ -29,7 +34,7 @@ pub(crate) fn heard(listener: &mut Listener, heard: &Heard, actions: &[u64], tra
             )?;
             (index, state)
         }
-        Heard::Reset { index, state } => {
+        Received::Reset { index, state } => {
             hold!(
                 Subscriptions,
                 last.is_none_or(|last| last <= index),
@@ -49,7 +54,7 @@ pub(crate) fn heard(listener: &mut Listener, heard: &Heard, actions: &[u64], tra
 }
 
 /// Checks that all subscribers have caught up. `ends` is the range of committed indexes while they were catching up.
-pub(crate) fn heard_all(listeners: &[Listener], ends: RangeInclusive<u64>) -> Checked {
+pub(crate) fn all_received(listeners: &[Listener], ends: RangeInclusive<u64>) -> Checked {
     let index = ends.end();
     for (number, Listener { last }) in listeners.iter().enumerate() {
         hold!(

@@ -15,7 +15,7 @@ use super::*;
 use crate::base::violation::Promise;
 use crate::check::step::Step;
 use crate::record::disk_logs::{Line, Log, Logs, Noted, Shelf, Taken, Voters};
-use crate::record::observations::{Claim, Fate, Heard, Listener, Try};
+use crate::record::observations::{Claim, Listener, OutcomeKind, Received, Try};
 use crate::subject::observed::Observed;
 use crate::subject::tagged::{Tagged, Trail};
 
@@ -107,18 +107,18 @@ fn a_second_vote_in_one_term_and_a_term_that_goes_back() {
 fn a_vote_that_is_told_before_it_is_durable() {
     let mut checks = RaftChecks::default();
     let vote = |term, candidate: &str, leads| Vote { term, candidate: member(candidate), leads };
-    let told = |checks: &RaftChecks, term, candidate: &str| {
+    let reported = |checks: &RaftChecks, term, candidate: &str| {
         checks.cast("a", Some(&member("a")), &vote(term, candidate, false)).map_err(|wrong| wrong.promise)
     };
-    assert_eq!(told(&checks, 3, "b"), Err(Promise::OneVote));
+    assert_eq!(reported(&checks, 3, "b"), Err(Promise::OneVote));
     assert_eq!(checks.voted(&member("a"), &vote(3, "b", false)), Ok(()));
-    assert_eq!(told(&checks, 3, "b"), Ok(()));
-    assert_eq!(told(&checks, 3, "c"), Err(Promise::OneVote));
-    assert_eq!(told(&checks, 4, "b"), Err(Promise::OneVote));
+    assert_eq!(reported(&checks, 3, "b"), Ok(()));
+    assert_eq!(reported(&checks, 3, "c"), Err(Promise::OneVote));
+    assert_eq!(reported(&checks, 4, "b"), Err(Promise::OneVote));
     // Entering a later term or learning its leader is not a vote. An earlier vote may still be sent late.
     assert_eq!(checks.voted(&member("a"), &vote(5, "c", true)), Ok(()));
-    assert_eq!((told(&checks, 3, "b"), told(&checks, 4, "b")), (Ok(()), Err(Promise::OneVote)));
-    assert_eq!(told(&checks, 5, "c"), Err(Promise::OneVote));
+    assert_eq!((reported(&checks, 3, "b"), reported(&checks, 4, "b")), (Ok(()), Err(Promise::OneVote)));
+    assert_eq!(reported(&checks, 5, "c"), Err(Promise::OneVote));
     assert_breaks(Promise::OneVote, checks.cast("a", None, &vote(3, "b", false)));
 }
 
@@ -253,7 +253,8 @@ fn a_disk_that_lost_what_it_had() {
 
 #[test]
 fn a_subscriber_that_was_forgotten() {
-    let all = |last| heard_all(&[Listener { last: Some(7) }, Listener { last }], 7..=7).map_err(|wrong| wrong.promise);
+    let all =
+        |last| all_received(&[Listener { last: Some(7) }, Listener { last }], 7..=7).map_err(|wrong| wrong.promise);
     assert_eq!(all(Some(7)), Ok(()));
     assert_eq!((all(Some(6)), all(None)), (Err(Promise::Subscriptions), Err(Promise::Subscriptions)));
 }
@@ -273,7 +274,7 @@ fn a_call_that_takes_effect_twice_out_of_order_or_against_its_answer() {
     assert_breaks(Promise::ExactlyOnce, once.took_effect(7, 2, None));
     assert_breaks(Promise::ExactlyOnce, once.took_effect(8, 2, Some((1, 3))));
     let denied = Claim::NeverProposed { reason: "it was full".into() };
-    let told = |tag, claim: &Claim| Try {
+    let reported = |tag, claim: &Claim| Try {
         tag,
         node: 0,
         opening: 1,
@@ -282,34 +283,35 @@ fn a_call_that_takes_effect_twice_out_of_order_or_against_its_answer() {
         answered: None,
         claims: vec![claim.clone()],
     };
-    assert_eq!(denied_and_done(&[told(9, &denied)], &once), []);
-    assert!(!denied_and_done(&[told(7, &denied)], &once).is_empty());
+    assert_eq!(denied_and_done(&[reported(9, &denied)], &once), []);
+    assert!(!denied_and_done(&[reported(7, &denied)], &once).is_empty());
     // Call 6 reuses the id of call 7.
     assert_breaks(Promise::ExactlyOnce, once.took_effect(6, 3, None));
-    let judged = |index| Claim::Decided { fate: Fate::Rejected, index, tag: None };
-    let [one, two] = [told(10, &judged(1)), told(12, &judged(2))];
-    assert_eq!(out_of_order(&[told(7, &denied), one, two], &once), []);
-    assert!(!out_of_order(&[told(10, &judged(2)), told(7, &denied)], &once).is_empty());
+    let judged = |index| Claim::Decided { fate: OutcomeKind::Rejected, index, tag: None };
+    let [one, two] = [reported(10, &judged(1)), reported(12, &judged(2))];
+    assert_eq!(out_of_order(&[reported(7, &denied), one, two], &once), []);
+    assert!(!out_of_order(&[reported(10, &judged(2)), reported(7, &denied)], &once).is_empty());
 }
 
 #[test]
 fn a_call_that_takes_effect_before_what_was_told_before_it_began() {
-    let decided =
-        |fate, index| in_real_time(7, 0, 5, &Claim::Decided { fate, index, tag: None }).map_err(|wrong| wrong.promise);
-    assert_eq!((decided(Fate::Action, 6), decided(Fate::Nothing, 5)), (Ok(()), Ok(())));
-    assert_eq!(decided(Fate::Action, 5), Err(Promise::RealTime));
-    assert_eq!(decided(Fate::Rejected, 4), Err(Promise::RealTime));
+    let decided = |kind, index| {
+        in_real_time(7, 0, 5, &Claim::Decided { fate: kind, index, tag: None }).map_err(|wrong| wrong.promise)
+    };
+    assert_eq!((decided(OutcomeKind::Action, 6), decided(OutcomeKind::Nothing, 5)), (Ok(()), Ok(())));
+    assert_eq!(decided(OutcomeKind::Action, 5), Err(Promise::RealTime));
+    assert_eq!(decided(OutcomeKind::Rejected, 4), Err(Promise::RealTime));
 }
 
 #[test]
 fn an_answer_that_is_not_what_is_committed() {
-    let fates = [(7, [(Fate::Rejected, 3)].into())].into();
-    let told = |fate, index| Claim::Decided { fate, index, tag: None };
-    assert_eq!(answered(7, &told(Fate::Rejected, 3), &fates), Ok(()));
-    let promise = |claim| answered(7, &claim, &fates).map_err(|wrong| wrong.promise);
-    assert_eq!(promise(told(Fate::Rejected, 4)), Err(Promise::HonestRejections));
-    assert_eq!(promise(told(Fate::Action, 3)), Err(Promise::Durable));
-    assert_breaks(Promise::HonestRejections, answered(8, &told(Fate::Nothing, 1), &fates));
+    let outcomes = [(7, [(OutcomeKind::Rejected, 3)].into())].into();
+    let reported = |kind, index| Claim::Decided { fate: kind, index, tag: None };
+    assert_eq!(answered(7, &reported(OutcomeKind::Rejected, 3), &outcomes), Ok(()));
+    let promise = |claim| answered(7, &claim, &outcomes).map_err(|wrong| wrong.promise);
+    assert_eq!(promise(reported(OutcomeKind::Rejected, 4)), Err(Promise::HonestRejections));
+    assert_eq!(promise(reported(OutcomeKind::Action, 3)), Err(Promise::Durable));
+    assert_breaks(Promise::HonestRejections, answered(8, &reported(OutcomeKind::Nothing, 1), &outcomes));
 }
 
 fn trail(length: u64) -> Trail {
@@ -322,7 +324,7 @@ fn a_state_that_is_another_goes_back_or_is_stale() {
     assert_eq!(shown("a", 1, trail(1), &trails), Ok(()));
     assert_breaks(Promise::OneHistory, shown("a", 1, trail(5), &trails));
     assert_breaks(Promise::Reads, shown("a", 2, trail(2), &trails));
-    assert_breaks(Promise::Reads, went_on("a", 4, 3));
+    assert_breaks(Promise::Reads, index_is_monotonic("a", 4, 3));
     assert_breaks(Promise::Reads, linearizable("a", 3, 4));
     assert_breaks(Promise::Provisional, provisional("a", (2, trail(2)), (3, trail(3))));
 }
@@ -330,20 +332,22 @@ fn a_state_that_is_another_goes_back_or_is_stale() {
 #[test]
 fn a_gap_a_double_and_a_way_back() {
     let (actions, trails) = ([7, 8, 9], [trail(0), trail(1), trail(2), trail(3)]);
-    let change = |index: u64| Heard::Change { previous: index - 1, index, tag: 6 + index, state: trail(index) };
-    let reset = |index| Heard::Reset { index, state: trail(index) };
-    let hear = |all: &[Heard]| {
+    let change = |index: u64| Received::Change { previous: index - 1, index, tag: 6 + index, state: trail(index) };
+    let reset = |index| Received::Reset { index, state: trail(index) };
+    let receive = |all: &[Received]| {
         let mut listener = Listener::default();
-        all.iter().try_for_each(|one| heard(&mut listener, one, &actions, &trails)).map_err(|wrong| wrong.promise)
+        all.iter()
+            .try_for_each(|one| event_received(&mut listener, one, &actions, &trails))
+            .map_err(|wrong| wrong.promise)
     };
-    let began = || Heard::Began { after: 0 };
-    assert_eq!(hear(&[began(), change(1), change(2)]), Ok(()));
-    assert_eq!(hear(&[began(), change(1), reset(3)]), Ok(()));
+    let began = || Received::Began { after: 0 };
+    assert_eq!(receive(&[began(), change(1), change(2)]), Ok(()));
+    assert_eq!(receive(&[began(), change(1), reset(3)]), Ok(()));
     for wrong in [[change(1), change(3)], [change(1), change(1)], [change(2), reset(1)]] {
-        assert_eq!(hear(&[&[began()][..], &wrong].concat()), Err(Promise::Subscriptions), "{wrong:?}");
+        assert_eq!(receive(&[&[began()][..], &wrong].concat()), Err(Promise::Subscriptions), "{wrong:?}");
     }
-    let other = Heard::Change { previous: 0, index: 1, tag: 8, state: trail(1) };
-    assert_eq!(hear(&[began(), other]), Err(Promise::Subscriptions));
+    let other = Received::Change { previous: 0, index: 1, tag: 8, state: trail(1) };
+    assert_eq!(receive(&[began(), other]), Err(Promise::Subscriptions));
 }
 
 /// A container that only supplies types: these tests compare recorded verdicts.
@@ -375,8 +379,8 @@ fn a_call_that_was_judged_on_another_state() {
     let tagged = |value: &str| Tagged { tag: 4, seen: trail(3), value: value.to_owned(), padding: 0 };
     let action = |value: &str| Verdict::<Observed<Words>>::Action(conflux::SharedAction::new(tagged(value)));
     let session = || SessionId { node: "a".into(), incarnation: Incarnation(1), number: 1 };
-    let comes = |said: &Verdict<Observed<Words>>, again: &[Again<Words>]| {
-        let judged = [Judged { session: session(), number: CallNumber(9), verdict: said }];
+    let comes = |verdict: &Verdict<Observed<Words>>, again: &[Again<Words>]| {
+        let judged = [Judged { session: session(), number: CallNumber(9), verdict }];
         comes_to_the_same::<Words>(BatchId { term: 1, incarnation: Incarnation(1), counter: 1 }, &judged, again)
             .map_err(|wrong| wrong.promise)
     };
@@ -400,32 +404,32 @@ fn a_perform_that_is_not_answered_or_given_up_early() {
         session_is_over: false,
         node_ended: false,
     };
-    let told = |claim: &Claim, given: Given| waited_out(7, claim, given).map_err(|wrong| wrong.promise);
+    let reported = |claim: &Claim, given: Given| waited_out(7, claim, given).map_err(|wrong| wrong.promise);
     let never = |reason: &str| Claim::NeverProposed { reason: reason.into() };
     let id = || RequestId::Chosen("x".into());
     let (unknown, late_here) = (Claim::Unknown { id: id() }, Claim::NotVisible { id: id(), index: 3 });
     let closed = Claim::Closed { id: None };
     for claim in [&never("no leader"), &unknown, &late_here, &closed, &Claim::Conflict] {
-        assert_eq!(told(claim, at_once), Err(Promise::NothingByHand), "{claim}");
+        assert_eq!(reported(claim, at_once), Err(Promise::NothingByHand), "{claim}");
     }
     for claim in [&never("no leader"), &unknown, &late_here] {
-        assert_eq!(told(claim, Given { after: second, ..at_once }), Ok(()), "{claim}");
+        assert_eq!(reported(claim, Given { after: second, ..at_once }), Ok(()), "{claim}");
     }
-    assert_eq!(told(&never("this node is overloaded: 8 calls are in flight"), at_once), Ok(()));
+    assert_eq!(reported(&never("this node is overloaded: 8 calls are in flight"), at_once), Ok(()));
     let expired = never("this node was cut off for so long that its session expired");
-    assert_eq!(told(&expired, at_once), Err(Promise::NothingByHand));
+    assert_eq!(reported(&expired, at_once), Err(Promise::NothingByHand));
     for claim in [&unknown, &expired] {
-        assert_eq!(told(claim, Given { session_is_over: true, ..at_once }), Ok(()), "{claim}");
+        assert_eq!(reported(claim, Given { session_is_over: true, ..at_once }), Ok(()), "{claim}");
     }
-    assert_eq!(told(&Claim::Conflict, Given { chosen: true, ..at_once }), Ok(()));
-    assert_eq!(told(&unknown, Given { may_be_forgotten: true, ..at_once }), Ok(()));
+    assert_eq!(reported(&Claim::Conflict, Given { chosen: true, ..at_once }), Ok(()));
+    assert_eq!(reported(&unknown, Given { may_be_forgotten: true, ..at_once }), Ok(()));
     let passed_over = never("the leader did not accept the request id, and the call never took effect");
     for (may_be_doubted, fair) in [(true, Ok(())), (false, Err(Promise::NothingByHand))] {
-        assert_eq!(told(&passed_over, Given { may_be_doubted, ..at_once }), fair);
-        assert_eq!(told(&unknown, Given { may_be_doubted, ..at_once }), Err(Promise::NothingByHand));
+        assert_eq!(reported(&passed_over, Given { may_be_doubted, ..at_once }), fair);
+        assert_eq!(reported(&unknown, Given { may_be_doubted, ..at_once }), Err(Promise::NothingByHand));
     }
-    assert_eq!(told(&closed, Given { node_ended: true, ..at_once }), Ok(()));
-    assert_eq!(told(&Claim::Decided { fate: Fate::Nothing, index: 1, tag: None }, at_once), Ok(()));
+    assert_eq!(reported(&closed, Given { node_ended: true, ..at_once }), Ok(()));
+    assert_eq!(reported(&Claim::Decided { fate: OutcomeKind::Nothing, index: 1, tag: None }, at_once), Ok(()));
     assert_eq!(late(7, "answer", second).promise, Promise::NothingByHand);
     assert_eq!(read_late("a", second).promise, Promise::NothingByHand);
     assert_eq!(all_answered(0), Ok(()));
@@ -453,25 +457,26 @@ fn a_conflict_with_nobody() {
         answered: None,
         claims: Vec::new(),
     };
-    let told = |tries: &[Try], claim: &Claim| has_a_rival(tries.len() - 1, claim, tries).map_err(|wrong| wrong.promise);
+    let reported =
+        |tries: &[Try], claim: &Claim| has_a_rival(tries.len() - 1, claim, tries).map_err(|wrong| wrong.promise);
     let rivals = [one(8, Some("x")), one(9, Some("x"))];
-    assert_eq!(told(&rivals, &Claim::Conflict), Ok(()));
-    assert_eq!(told(&rivals[..1], &Claim::NeverProposed { reason: String::new() }), Ok(()));
+    assert_eq!(reported(&rivals, &Claim::Conflict), Ok(()));
+    assert_eq!(reported(&rivals[..1], &Claim::NeverProposed { reason: String::new() }), Ok(()));
     for tries in [
         &[one(9, Some("x"))][..],
         &[one(8, Some("x")), one(8, Some("x"))],
         &[one(8, Some("y")), one(9, Some("x"))],
         &[one(8, None), one(9, None)],
     ] {
-        assert_eq!(told(tries, &Claim::Conflict), Err(Promise::ExactlyOnce));
+        assert_eq!(reported(tries, &Claim::Conflict), Err(Promise::ExactlyOnce));
     }
 }
 
 #[test]
 fn a_node_of_another_version_that_goes_on() {
-    assert_eq!((of_another_version("a", 0), not_let_in("a", false)), (Ok(()), Ok(())));
+    assert_eq!((of_another_version("a", 0), not_admitted("a", false)), (Ok(()), Ok(())));
     assert_breaks(Promise::OneHistory, of_another_version("a", 3));
-    assert_breaks(Promise::SafeMembership, not_let_in("a", true));
+    assert_breaks(Promise::SafeMembership, not_admitted("a", true));
 }
 
 #[test]
@@ -499,8 +504,8 @@ fn a_node_that_ends_with_another_state_or_without_a_part() {
     assert_breaks(Promise::Liveness, has_its_part("a", Role::Learner));
     assert_eq!(stuck("a does not serve", WITHIN, "").promise, Promise::Liveness);
     assert_eq!(stopped("a", "its disk failed").promise, Promise::Liveness);
-    let (index, came, is) = (Index(3), Digest(1), Digest(2));
-    for halt in [Halt::Diverged { index, came, is }, Halt::Divided { index, is }] {
+    let (index, got, is) = (Index(3), Digest(1), Digest(2));
+    for halt in [Halt::Diverged { index, came: got, is }, Halt::Divided { index, is }] {
         assert_eq!(stopped("a", &halt.to_string()).promise, Promise::OneHistory, "{halt}");
     }
 }
@@ -512,11 +517,11 @@ fn upgrades_that_come_early_twice_or_against_their_answer() {
     editions.started("a", 1);
     assert_breaks(Promise::Upgrades, editions.by_itself(1, ["a", "b"].into_iter()));
     assert_eq!((editions.by_itself(1, ["a"].into_iter()), editions.committed(7, 1)), (Ok(()), Ok(())));
-    assert_eq!((editions.told_done(7, 1), editions.new_layout("a")), (Ok(()), Ok(())));
-    assert_breaks(Promise::Upgrades, editions.told_done(8, 1));
+    assert_eq!((editions.reported_done(7, 1), editions.new_layout("a")), (Ok(()), Ok(())));
+    assert_breaks(Promise::Upgrades, editions.reported_done(8, 1));
     assert_breaks(Promise::Upgrades, editions.committed(8, 1));
     assert_breaks(Promise::Upgrades, editions.by_itself(1, ["a"].into_iter()));
-    assert_breaks(Promise::Upgrades, editions.told_refused(1, "b is down"));
-    assert_eq!(editions.told_refused(2, "b is down"), Ok(()));
+    assert_breaks(Promise::Upgrades, editions.reported_refused(1, "b is down"));
+    assert_eq!(editions.reported_refused(2, "b is down"), Ok(()));
     assert_breaks(Promise::Upgrades, editions.committed(9, 2));
 }

@@ -46,7 +46,7 @@ impl<C: Container> DiskWatch<C> {
         match noted {
             Noted::Append(lines) => {
                 if let (Some(first), Some(last)) = (lines.first(), lines.last()) {
-                    world.say(lane, format_args!("appends {} to {}", first.id, last.id));
+                    world.log_line(lane, format_args!("appends {} to {}", first.id, last.id));
                 }
                 for (line, voters) in lines.iter().filter_map(|line| Some((line, line.voters.as_ref()?))) {
                     let names = |group: &BTreeSet<MemberId>| {
@@ -55,16 +55,16 @@ impl<C: Container> DiskWatch<C> {
                         names.collect::<Vec<_>>().join(" ")
                     };
                     let groups: Vec<_> = voters.iter().map(names).collect();
-                    world.say(lane, format_args!("holds that by {} voters are {}", line.id, groups.join(" and ")));
+                    world.log_line(lane, format_args!("holds that by {} voters are {}", line.id, groups.join(" and ")));
                 }
             }
-            Noted::Truncate(from) => world.say(lane, format_args!("truncates its log from {from} on")),
-            Noted::Purge(upto) => world.say(lane, format_args!("purges its log up to {upto}")),
+            Noted::Truncate(from) => world.log_line(lane, format_args!("truncates its log from {from} on")),
+            Noted::Purge(upto) => world.log_line(lane, format_args!("purges its log up to {upto}")),
             Noted::Vote(vote) => {
                 let what = if vote.leads { "follows" } else { "votes for" };
-                world.say(lane, format_args!("{what} {} in term {}", vote.candidate.0, vote.term));
+                world.log_line(lane, format_args!("{what} {} in term {}", vote.candidate.0, vote.term));
             }
-            Noted::Committed(id) => world.say(lane, format_args!("takes {id} for committed")),
+            Noted::Committed(id) => world.log_line(lane, format_args!("takes {id} for committed")),
             Noted::Identity(_) | Noted::Nothing => {}
         }
         let (checked, news) = {
@@ -73,7 +73,7 @@ impl<C: Container> DiskWatch<C> {
             (checked, std::mem::take(&mut known.history.news))
         };
         for news in news {
-            world.say(Lane::World, format_args!("{news}"));
+            world.log_line(Lane::World, format_args!("{news}"));
         }
         world.check(checked);
     }
@@ -118,7 +118,7 @@ impl<C: Container> DiskWatch<C> {
     /// Called when the disk has stored a snapshot.
     pub(crate) fn keeps(&self, taken: &Taken) {
         let Some(world) = self.world.upgrade() else { return };
-        world.say(
+        world.log_line(
             Lane::Node(self.node),
             format_args!("keeps a snapshot up to entry {}", taken.last.map_or(0, |id| id.index)),
         );

@@ -15,12 +15,12 @@ use conflux::{
 use crate::base::display;
 use crate::base::violation::{Checked, Promise, Wrong};
 use crate::check::{
-    Editions, ExactlyOnce, Fates, Judged, PageOrder, RoomDigests, comes_to_the_same, is_public, judged_on, one_by_one,
-    ran_for, stays_over, unreadable, what_was_asked,
+    CallOutcomes, Editions, ExactlyOnce, Judged, PageOrder, RoomDigests, comes_to_the_same, is_public, judged_on,
+    one_by_one, ran_for, stays_over, unreadable, what_was_asked,
 };
 use crate::cluster::agendas::Agendas;
 use crate::record::disk_logs::{Line, Voters};
-use crate::record::observations::Fate;
+use crate::record::observations::OutcomeKind;
 use crate::subject::calls::{Purpose, is_woken};
 use crate::subject::observed::Observed;
 use crate::subject::program::Program;
@@ -43,7 +43,7 @@ pub(crate) struct History<C: Container> {
     /// The id of the call behind each committed action, in order.
     pub(crate) actions: Vec<u64>,
     /// The committed outcomes of each call.
-    pub(crate) fates: Fates,
+    pub(crate) call_outcomes: CallOutcomes,
     /// The ids of calls that a query reported as forgotten while they had no outcome. They must never get one.
     over: BTreeSet<u64>,
     pub(crate) once: ExactlyOnce,
@@ -121,7 +121,7 @@ impl<C: Container> History<C> {
             store,
             trails: vec![Trail::default()],
             actions: Vec::new(),
-            fates: Fates::default(),
+            call_outcomes: CallOutcomes::default(),
             over: BTreeSet::new(),
             once: ExactlyOnce::default(),
             editions: Editions::default(),
@@ -174,8 +174,8 @@ impl<C: Container> History<C> {
 
     /// Records that a query reported call `tag` as forgotten, so that a later first outcome is a violation. Not for
     /// calls with a caller-chosen request id.
-    pub(crate) fn told_forgotten(&mut self, tag: u64) {
-        if !self.fates.contains_key(&tag) {
+    pub(crate) fn reported_forgotten(&mut self, tag: u64) {
+        if !self.call_outcomes.contains_key(&tag) {
             self.over.insert(tag);
         }
     }
@@ -270,10 +270,10 @@ impl<C: Container> History<C> {
         self.keep_state();
         for (session, number, outcome) in &outcomes {
             if let Some(tag) = self.tag_of(&sessions, *session, *number)
-                && let Some(fate) = fate_of(outcome)
+                && let Some(kind) = outcome_kind(outcome)
             {
                 stays_over(tag, self.over.contains(&tag))?;
-                self.fates.entry(tag).or_default().insert(fate);
+                self.call_outcomes.entry(tag).or_default().insert(kind);
             }
             if let Some(method) = self.method_of(&sessions, *session, *number)
                 && let Some(Purpose::Presence { arrived, .. }) = self.container.decided.purpose(method.tag)
@@ -457,12 +457,12 @@ impl<C: Container> History<C> {
     }
 }
 
-fn fate_of<C: Container>(outcome: &Outcome<C>) -> Option<(Fate, u64)> {
+fn outcome_kind<C: Container>(outcome: &Outcome<C>) -> Option<(OutcomeKind, u64)> {
     match outcome {
-        Outcome::Committed { index, .. } => Some((Fate::Action, index.0)),
-        Outcome::Nothing { index } => Some((Fate::Nothing, index.0)),
-        Outcome::Rejected { index, .. } => Some((Fate::Rejected, index.0)),
-        Outcome::Failed { index, .. } => Some((Fate::Failed, index.0)),
+        Outcome::Committed { index, .. } => Some((OutcomeKind::Action, index.0)),
+        Outcome::Nothing { index } => Some((OutcomeKind::Nothing, index.0)),
+        Outcome::Rejected { index, .. } => Some((OutcomeKind::Rejected, index.0)),
+        Outcome::Failed { index, .. } => Some((OutcomeKind::Failed, index.0)),
         Outcome::Void | Outcome::Conflict => None,
     }
 }

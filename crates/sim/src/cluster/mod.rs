@@ -30,7 +30,8 @@ use crate::base::names::{name, number};
 use crate::base::violation::{Checked, Promise, Wrong};
 use crate::check::step::Step;
 use crate::check::{
-    RaftChecks, SafeMembership, Stand, answered, has_a_rival, heard, in_real_time, shown, stopped, went_on,
+    RaftChecks, SafeMembership, Stand, answered, event_received, has_a_rival, in_real_time, index_is_monotonic, shown,
+    stopped,
 };
 use crate::cluster::history::History;
 use crate::cluster::network::{Weather, distance};
@@ -39,7 +40,7 @@ use crate::plan::schedule::{Schedule, TAGS_AT_THE_END};
 #[cfg(test)]
 use crate::record::disk_logs::Line;
 use crate::record::disk_logs::{DiskNumber, Logs, Noted, Shelf};
-use crate::record::observations::{Claim, Deliveries, Heard, Listener, Try};
+use crate::record::observations::{Claim, Deliveries, Listener, Received, Try};
 use crate::subject::Subject;
 use crate::subject::calls::Calls;
 use crate::subject::observed::Observed;
@@ -77,7 +78,7 @@ pub(crate) struct Known<C: Container> {
     /// For each call id, the position of its only attempt in `tries`, or `None` if it has several attempts.
     tried: BTreeMap<u64, Option<usize>>,
     /// For each call id, the highest history index that any caller had seen before the call's first attempt.
-    told_before: BTreeMap<u64, u64>,
+    reported_before: BTreeMap<u64, u64>,
     /// The entries that leaders proposed, each with its proposer.
     #[cfg(test)]
     pub(crate) proposed: Vec<(MemberId, Line)>,
@@ -85,7 +86,7 @@ pub(crate) struct Known<C: Container> {
     pub(crate) tally: Tally,
     pub(crate) wrong: Option<Wrong>,
     /// The highest index reported to any caller.
-    pub(crate) told: u64,
+    pub(crate) reported: u64,
     /// Whether calls and faults are still being generated.
     pub(crate) going: bool,
     /// The number of calls that are waiting for an answer.
@@ -147,13 +148,13 @@ impl<C: Container> World<C> {
             history: History::new(container, subject.clone()),
             tries: Vec::new(),
             tried: BTreeMap::new(),
-            told_before: BTreeMap::new(),
+            reported_before: BTreeMap::new(),
             #[cfg(test)]
             proposed: Vec::new(),
             listeners: Vec::new(),
             tally: Tally::default(),
             wrong: None,
-            told: 0,
+            reported: 0,
             going: true,
             waiting: 0,
             members_change: false,
@@ -200,7 +201,7 @@ impl<C: Container> World<C> {
                 program,
                 unseated: false,
                 index: 0,
-                heard_at: Instant::now(),
+                last_contact: Instant::now(),
             });
         }
         let world = Arc::new(world);
@@ -220,8 +221,8 @@ impl<C: Container> World<C> {
         self.known().tally.count(what);
     }
 
-    pub(crate) fn say(&self, lane: Lane, what: std::fmt::Arguments<'_>) {
-        self.trace.say(lane, what);
+    pub(crate) fn log_line(&self, lane: Lane, what: std::fmt::Arguments<'_>) {
+        self.trace.log_line(lane, what);
     }
 
     /// Records a violation. Only the first is kept, because later ones may just be its consequences.
@@ -233,7 +234,7 @@ impl<C: Container> World<C> {
             }
             known.wrong = Some(wrong.clone());
         }
-        self.say(Lane::World, format_args!("BROKEN: {wrong}"));
+        self.log_line(Lane::World, format_args!("BROKEN: {wrong}"));
         self.alarm.notify_one();
     }
 
@@ -325,12 +326,12 @@ impl<C: Container> World<C> {
         let number = known.tries.len();
         known.waiting += 1;
         known.tried.entry(tag).and_modify(|only| *only = None).or_insert(Some(number));
-        let told = known.told;
-        known.told_before.entry(tag).or_insert(told);
+        let reported = known.reported;
+        known.reported_before.entry(tag).or_insert(reported);
         let began = self.trace.now();
         known.tries.push(Try { tag, node, opening, chosen: chosen.clone(), began, answered: None, claims: Vec::new() });
         drop(known);
-        self.trace.say_begun(
+        self.trace.log_started(
             node,
             number,
             format_args!(
@@ -344,29 +345,29 @@ impl<C: Container> World<C> {
     }
 
     /// Records and checks the answer to attempt `number` of the call with id `tag`.
-    pub(crate) fn told(&self, number: usize, tag: u64, claim: Claim) {
+    pub(crate) fn record_answer(&self, number: usize, tag: u64, claim: Claim) {
         let mut guard = self.known();
         let known = &mut *guard;
         let Try { node, opening, began, .. } = known.tries[number];
         known.tally.count(claim.kind());
-        let before = known.told_before.get(&tag).copied().unwrap_or(0);
-        let checked = answered(tag, &claim, &known.history.fates)
+        let before = known.reported_before.get(&tag).copied().unwrap_or(0);
+        let checked = answered(tag, &claim, &known.history.call_outcomes)
             .and_then(|()| in_real_time(tag, began, before, &claim))
             .and_then(|()| has_a_rival(number, &claim, &known.tries));
-        known.told = known.told.max(claim.index().unwrap_or(0));
+        known.reported = known.reported.max(claim.index().unwrap_or(0));
         let now = self.trace.now();
         known.tries[number].answered.get_or_insert(now);
         known.tries[number].claims.push(claim.clone());
         let shows = known.slots[node].node.as_ref().filter(|_| known.slots[node].opening == opening).cloned();
         drop(guard);
-        self.trace.say_answered(node, number, format_args!("perform {number}: {claim}"));
+        self.trace.log_answered(node, number, format_args!("perform {number}: {claim}"));
         self.check(checked);
         // A node sees the effect of its own perform immediately, unless the answer was `NotVisible`.
-        if let (Some(node), Some(told)) = (shows, claim.index())
+        if let (Some(node), Some(reported)) = (shows, claim.index())
             && !matches!(claim, Claim::NotVisible { .. })
         {
             let index = node.state().index().0;
-            self.check(went_on(node.id(), told, index));
+            self.check(index_is_monotonic(node.id(), reported, index));
         }
     }
 
@@ -385,27 +386,30 @@ impl<C: Container> World<C> {
     }
 
     /// Records and checks an event that a subscriber received.
-    pub(crate) fn heard(&self, listener: usize, what: &Heard) {
+    pub(crate) fn record_event(&self, listener: usize, what: &Received) {
         let mut guard = self.known();
         let known = &mut *guard;
-        let checked = heard(&mut known.listeners[listener], what, &known.history.actions, &known.history.trails);
+        let checked =
+            event_received(&mut known.listeners[listener], what, &known.history.actions, &known.history.trails);
         match what {
-            Heard::Began { .. } => {}
-            Heard::Change { index, .. } => known.told = known.told.max(*index),
-            Heard::Reset { index, .. } => {
-                known.told = known.told.max(*index);
+            Received::Began { .. } => {}
+            Received::Change { index, .. } => known.reported = known.reported.max(*index),
+            Received::Reset { index, .. } => {
+                known.reported = known.reported.max(*index);
                 known.tally.count("subscription: reset");
             }
         }
         drop(guard);
         match what {
-            Heard::Change { index, tag, state, .. } => {
-                self.say(Lane::Listeners, format_args!("{listener} hears {index}: call {tag}, {state}"));
+            Received::Change { index, tag, state, .. } => {
+                self.log_line(Lane::Listeners, format_args!("{listener} hears {index}: call {tag}, {state}"));
             }
-            Heard::Reset { index, state } => {
-                self.say(Lane::Listeners, format_args!("{listener} begins anew at {index}, {state}"));
+            Received::Reset { index, state } => {
+                self.log_line(Lane::Listeners, format_args!("{listener} begins anew at {index}, {state}"));
             }
-            Heard::Began { after } => self.say(Lane::Listeners, format_args!("{listener} listens from {after} on")),
+            Received::Began { after } => {
+                self.log_line(Lane::Listeners, format_args!("{listener} listens from {after} on"))
+            }
         }
         self.check(checked);
     }
@@ -415,7 +419,7 @@ impl<C: Container> World<C> {
         while !self.subject.is_stopped() {
             for node in self.open_nodes() {
                 if let Some((opened, opening)) = self.node(node) {
-                    self.look(node, &opened, opening);
+                    self.check_node(node, &opened, opening);
                 }
             }
             sleep(Duration::from_millis(20)).await;
@@ -423,7 +427,7 @@ impl<C: Container> World<C> {
         self.alarm.notify_one();
     }
 
-    fn look(&self, node: usize, opened: &Node<Observed<C>>, opening: u64) {
+    fn check_node(&self, node: usize, opened: &Node<Observed<C>>, opening: u64) {
         let status = opened.status();
         let state = opened.state();
         let (index, trail) = (state.index().0, state.trail);
@@ -436,8 +440,8 @@ impl<C: Container> World<C> {
             return;
         }
         let before = std::mem::replace(&mut slot.index, index);
-        let checked =
-            went_on(name(node), before, index).and_then(|()| shown(name(node), index, trail, &known.history.trails));
+        let checked = index_is_monotonic(name(node), before, index)
+            .and_then(|()| shown(name(node), index, trail, &known.history.trails));
         let by_itself = status.stopped.filter(|why| !is_excused(&slot.excuses, why));
         let by_itself = by_itself.filter(|why| !known.is_left_behind(node, why));
         let leads = status.role == Role::Leader;
@@ -447,7 +451,7 @@ impl<C: Container> World<C> {
         }
         drop(guard);
         if new_leader {
-            self.say(Lane::Node(node), format_args!("leads term {}", status.term));
+            self.log_line(Lane::Node(node), format_args!("leads term {}", status.term));
         }
         self.check(checked);
         if let Some(why) = by_itself {

@@ -12,7 +12,7 @@ use crate::base::names::{NODES_MAX, name};
 #[derive(Clone, Debug)]
 pub(crate) enum Between {
     /// Only nodes in the same group can communicate. If several partitions are active, the latest applies.
-    Parted(Vec<Vec<&'static str>>),
+    Partitioned(Vec<Vec<&'static str>>),
     /// Messages from the first node to the second are dropped.
     Cut(&'static str, &'static str),
     /// Messages from the first node to the second are delayed by this much.
@@ -27,7 +27,7 @@ impl Between {
     pub(crate) fn links(&self) -> Vec<(&'static str, &'static str)> {
         match self {
             Between::Cut(from, to) | Between::Slow(from, to, _) => vec![(*from, *to)],
-            Between::Parted(groups) => {
+            Between::Partitioned(groups) => {
                 let all: BTreeSet<&'static str> = groups.iter().flatten().copied().collect();
                 let together = |one: &'static str, other: &'static str| {
                     groups.iter().any(|group| group.contains(&one) && group.contains(&other))
@@ -99,7 +99,7 @@ impl Weather {
         }
         for between in self.present.values() {
             match between {
-                Between::Parted(groups) => {
+                Between::Partitioned(groups) => {
                     let groups: Vec<&[&str]> = groups.iter().map(Vec::as_slice).collect();
                     channel.partition(&groups);
                 }
@@ -125,7 +125,7 @@ mod tests {
 
     #[test]
     fn a_partition_is_on_the_links_between_its_sides() {
-        let bridge = Between::Parted(vec![vec!["a", "b"], vec!["b", "c"]]);
+        let bridge = Between::Partitioned(vec![vec!["a", "b"], vec!["b", "c"]]);
         assert_eq!(bridge.links(), [("a", "c"), ("c", "a")]);
         assert_eq!(Between::Cut("a", "b").links(), [("a", "b")]);
     }
@@ -135,25 +135,25 @@ mod tests {
         let channel = MemoryChannel::new();
         let a = channel.attach("a".into()).await.expect("the name is free");
         let mut b = channel.attach("b".into()).await.expect("the name is free");
-        let mut heard = |what: &'static str| {
+        let mut received = |what: &'static str| {
             a.port.send(&"b".into(), what.into());
             b.inbox.try_recv().is_some()
         };
         let mut weather = Weather::new(Duration::ZERO, channel.clone());
-        assert!(heard("nothing is between them"));
-        let parted = weather.put(Between::Parted(vec![vec!["a"], vec!["b"]]));
+        assert!(received("nothing is between them"));
+        let partitioned = weather.put(Between::Partitioned(vec![vec!["a"], vec!["b"]]));
         let cut = weather.put(Between::Cut("a", "b"));
         let loss = weather.put(Between::Rain(Faults { loss: 1.0, ..Faults::default() }));
         let other = weather.put(Between::Rain(Faults { duplicate: 1.0, ..Faults::default() }));
-        for number in [parted, other, cut] {
+        for number in [partitioned, other, cut] {
             weather.lift(number);
-            assert!(!heard("something is left"), "{weather:?}");
+            assert!(!received("something is left"), "{weather:?}");
         }
         weather.lift(loss);
-        assert!(heard("all is lifted"));
+        assert!(received("all is lifted"));
         weather.put(Between::Cut("a", "b"));
         weather.clear();
-        assert!(heard("all is lifted at once"));
+        assert!(received("all is lifted at once"));
     }
 
     #[tokio::test(start_paused = true)]

@@ -39,7 +39,7 @@ pub(crate) struct Slot<C: Container> {
     /// The history index of the state that the node last showed.
     pub(crate) index: u64,
     /// When the node last got a message or resumed from a pause. Only kept up to date if the container has views.
-    pub(crate) heard_at: Instant,
+    pub(crate) last_contact: Instant,
 }
 
 /// An expected reason for a node to stop or fail to open.

@@ -34,12 +34,12 @@ impl<C: Container> World<C> {
             match opened {
                 Ok(Ok(opened)) if life.process.is_dead() => {
                     drop(opened);
-                    self.say(Lane::Node(node), format_args!("dies as it has opened"));
+                    self.log_line(Lane::Node(node), format_args!("dies as it has opened"));
                     self.count("died as it opened");
                 }
                 Ok(Ok(opened)) => {
                     let index = opened.state().index().0;
-                    self.say(Lane::Node(node), format_args!("is open (opening {opening}), at {index}"));
+                    self.log_line(Lane::Node(node), format_args!("is open (opening {opening}), at {index}"));
                     let mut known = self.known();
                     let slot = &mut known.slots[node];
                     (slot.node, slot.opening, slot.busy, slot.index) = (Some(opened), opening, false, index);
@@ -48,16 +48,16 @@ impl<C: Container> World<C> {
                 // The previous process is still shutting down.
                 Ok(Err(OpenError::Disk(DiskError::InUse { .. }) | OpenError::Channel(_))) => {}
                 Ok(Err(_)) | Err(_) if life.process.is_dead() => {
-                    self.say(Lane::Node(node), format_args!("dies as it opens"));
+                    self.log_line(Lane::Node(node), format_args!("dies as it opens"));
                     self.count("died as it opened");
                 }
                 Ok(Err(error)) if self.known().is_left_behind(node, &error.to_string()) => {
-                    self.say(Lane::Node(node), format_args!("needs the new program: {error}"));
+                    self.log_line(Lane::Node(node), format_args!("needs the new program: {error}"));
                     self.count("old program refused");
                     self.known().bring_up_to_date(node);
                 }
                 Ok(Err(error)) => {
-                    self.say(Lane::Node(node), format_args!("does not open: {error}"));
+                    self.log_line(Lane::Node(node), format_args!("does not open: {error}"));
                     if !is_excused(&self.known().slots[node].excuses, &error.to_string()) {
                         self.note(stopped(name(node), &error.to_string()));
                     }
@@ -111,7 +111,7 @@ impl<C: Container> World<C> {
             });
         }
         if let Some(NextDeath { at, nth, keep }) = next_death {
-            self.say(Lane::Node(node), format_args!("is to die as it opens, and its disk keeps {}", kept(keep)));
+            self.log_line(Lane::Node(node), format_args!("is to die as it opens, and its disk keeps {}", kept(keep)));
             *death.keep.lock().unwrap_or_else(PoisonError::into_inner) = keep;
             match (at, &disk.medium) {
                 (Strikes::AtDisk, Medium::Files(files, _)) => files.crash_at(1 + nth, keep),

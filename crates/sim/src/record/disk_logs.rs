@@ -124,8 +124,8 @@ impl Log {
 
     /// Returns the latest voters in the log, or else those of the snapshot.
     pub(crate) fn voters(&self) -> Option<&Voters> {
-        let said = self.lines.iter().rev().find_map(|line| line.voters.as_ref());
-        said.or_else(|| self.snapshot.as_ref().map(|taken| &taken.voters))
+        let recorded = self.lines.iter().rev().find_map(|line| line.voters.as_ref());
+        recorded.or_else(|| self.snapshot.as_ref().map(|taken| &taken.voters))
     }
 }
 

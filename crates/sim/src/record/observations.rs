@@ -26,7 +26,7 @@ pub(crate) struct Try {
 
 /// The actual or reported outcome of a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Fate {
+pub(crate) enum OutcomeKind {
     Action,
     Nothing,
     Rejected,
@@ -37,7 +37,7 @@ pub(crate) enum Fate {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Claim {
     /// The call was decided. `index` is that of its action, or of the state it was decided on.
-    Decided { fate: Fate, index: u64, tag: Option<u64> },
+    Decided { fate: OutcomeKind, index: u64, tag: Option<u64> },
     /// The call will never take effect.
     NeverProposed { reason: String },
     /// The outcome is not known yet.
@@ -52,13 +52,13 @@ pub(crate) enum Claim {
 
 impl Claim {
     pub(crate) fn of<C: Container>(performed: &Performed<Observed<C>>) -> Claim {
-        let decided = |fate, index: &conflux::Index, tag| Claim::Decided { fate, index: index.0, tag };
+        let decided = |kind, index: &conflux::Index, tag| Claim::Decided { fate: kind, index: index.0, tag };
         let tag = |tagged: &Tagged<_>| Some(tagged.tag);
         match performed {
-            Ok(Done { index, action: Some(action) }) => decided(Fate::Action, index, Some(action.tag)),
-            Ok(Done { index, action: None }) => decided(Fate::Nothing, index, None),
-            Err(PerformError::Rejected { rejection, index }) => decided(Fate::Rejected, index, tag(rejection)),
-            Err(PerformError::Failed { index, .. }) => decided(Fate::Failed, index, None),
+            Ok(Done { index, action: Some(action) }) => decided(OutcomeKind::Action, index, Some(action.tag)),
+            Ok(Done { index, action: None }) => decided(OutcomeKind::Nothing, index, None),
+            Err(PerformError::Rejected { rejection, index }) => decided(OutcomeKind::Rejected, index, tag(rejection)),
+            Err(PerformError::Failed { index, .. }) => decided(OutcomeKind::Failed, index, None),
             Err(PerformError::NeverProposed { reason }) => Claim::NeverProposed { reason: reason.clone() },
             Err(PerformError::Unknown { request_id }) => Claim::Unknown { id: request_id.clone() },
             Err(PerformError::NotVisible { request_id, index }) => {
@@ -79,10 +79,10 @@ impl Claim {
 
     pub(crate) fn kind(&self) -> &'static str {
         match self {
-            Claim::Decided { fate: Fate::Action, .. } => "answer: done",
-            Claim::Decided { fate: Fate::Nothing, .. } => "answer: nothing to do",
-            Claim::Decided { fate: Fate::Rejected, .. } => "answer: rejected",
-            Claim::Decided { fate: Fate::Failed, .. } => "answer: failed",
+            Claim::Decided { fate: OutcomeKind::Action, .. } => "answer: done",
+            Claim::Decided { fate: OutcomeKind::Nothing, .. } => "answer: nothing to do",
+            Claim::Decided { fate: OutcomeKind::Rejected, .. } => "answer: rejected",
+            Claim::Decided { fate: OutcomeKind::Failed, .. } => "answer: failed",
             Claim::NeverProposed { .. } => "answer: never proposed",
             Claim::Unknown { .. } => "answer: unknown",
             Claim::NotVisible { .. } => "answer: not visible",
@@ -130,7 +130,7 @@ pub(crate) struct Listener {
 
 /// An event that a subscriber observes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Heard {
+pub(crate) enum Received {
     /// The subscription started after this index.
     Began { after: u64 },
     /// An action, and the state that it led to.

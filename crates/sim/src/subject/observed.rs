@@ -75,7 +75,7 @@ impl<C: Container> Observed<C> {
     }
 
     fn follow(&self, trail: Trail, batch: &BatchContext, reduction: &Reduction<'_, Tagged<C::Action>>) -> Trail {
-        let told = [
+        let input = [
             batch.base.0,
             batch.stamps.time_ms,
             batch.stamps.elapsed.as_nanos() as u64,
@@ -91,7 +91,7 @@ impl<C: Container> Observed<C> {
         let mut bytes = Vec::new();
         // An encoding error would already have failed the call.
         let _ = reduction.action.encode(&mut bytes);
-        trail.after(told.iter().fold(0, |hash, told| mix(hash ^ told)), &bytes)
+        trail.after(input.iter().fold(0, |hash, input| mix(hash ^ input)), &bytes)
     }
 }
 

@@ -106,8 +106,8 @@ impl Container for Ledger {
 
     fn reduce(&self, state: &mut State, action: &Action, context: &Context<'_>) {
         state.length += 1;
-        let told = [action.salt, action.draw, context.index().0, context.random().next_u64(), context.time_ms()];
-        state.hash = told.iter().fold(state.hash, |hash, told| mix(hash ^ told));
+        let input = [action.salt, action.draw, context.index().0, context.random().next_u64(), context.time_ms()];
+        state.hash = input.iter().fold(state.hash, |hash, input| mix(hash ^ input));
         let is_due = state.due.is_some_and(|due| salt_of(due) == action.salt);
         if is_due || state.due.is_none() && action.salt.is_multiple_of(16) {
             let wait = Duration::from_millis(state.hash % 3_000) + Duration::from_nanos(state.length);

@@ -190,18 +190,18 @@ fn of_the_environment() {
     let begun = std::time::Instant::now();
     if let Ok(minutes) = std::env::var("SIM_MINUTES") {
         let minutes: f64 = minutes.parse().expect("SIM_MINUTES is a number");
-        go_on(&ledger(0..0), seeds, begun + Duration::from_secs_f64(minutes * 60.0), PERFORMS_MIN);
+        run_seeds(&ledger(0..0), seeds, begun + Duration::from_secs_f64(minutes * 60.0), PERFORMS_MIN);
         return;
     }
-    let told = |progress: &Progress| eprintln!("{progress}");
-    let passed = ledger(seeds).progress(told).run();
+    let on_progress = |progress: &Progress| eprintln!("{progress}");
+    let passed = ledger(seeds).progress(on_progress).run();
     println!("{passed} in {:?}", begun.elapsed());
     assert!(passed.performs_min >= PERFORMS_MIN, "{} performs in a seed", passed.performs_min);
 }
 
 /// Runs seeds until the range or the time is exhausted. Prints each violation and continues.
 #[expect(clippy::disallowed_methods, clippy::disallowed_types, reason = "how long it takes here")]
-pub(super) fn go_on<C: Container>(
+pub(super) fn run_seeds<C: Container>(
     simulation: &Simulation<C>,
     seeds: Range<u64>,
     until: std::time::Instant,

@@ -10,12 +10,12 @@ use conflux::bugs::{Bug, plant};
 use conflux::{Caller, Rooms};
 
 use super::ledger::seeds_of_the_environment;
-use super::seeds::go_on;
+use super::seeds::run_seeds;
 use super::tables::{Method, Table};
 use crate::{Failed, FaultKind, Kept, Looked, Promise, Schedule, Simulation};
 
 /// Makes a run cheap. Pages make calls of their own, and much of a run only waits for the grace period of presence.
-fn quieten(schedule: &mut Schedule) {
+fn make_cheap(schedule: &mut Schedule) {
     schedule.asks.retain(|ask| ask.number.is_multiple_of(12));
     schedule.asks.iter_mut().enumerate().for_each(|(number, ask)| ask.number = number);
     let settings = &mut schedule.settings;
@@ -24,7 +24,7 @@ fn quieten(schedule: &mut Schedule) {
 
 fn tables(leaks: bool) -> Simulation<Rooms<Table>> {
     let simulation = crate::check(Rooms::new(Table { leaks })).calls(Method::draw);
-    simulation.length(Duration::from_secs(16)).adjusted(quieten).fatal_failures(|_| true)
+    simulation.length(Duration::from_secs(16)).adjusted(make_cheap).fatal_failures(|_| true)
 }
 
 /// Each bug, the fault that exposes it, the seed at which the search starts, and the promises that may be broken.
@@ -111,7 +111,8 @@ fn in_which_everything_happens_without_rooms() {
         Some(Method::Visit(_)) | None => Method::Mail,
         Some(method) => method.clone(),
     };
-    let simulation = crate::check(Table { leaks: false }).calls(draw).length(Duration::from_secs(16)).adjusted(quieten);
+    let simulation =
+        crate::check(Table { leaks: false }).calls(draw).length(Duration::from_secs(16)).adjusted(make_cheap);
     simulation.seeds(100..200).try_run().unwrap_or_else(|failed| panic!("{failed}"));
 }
 
@@ -135,7 +136,12 @@ fn of_the_environment() {
     let seeds = seeds_of_the_environment();
     if let Ok(minutes) = std::env::var("SIM_MINUTES") {
         let minutes: f64 = minutes.parse().expect("SIM_MINUTES is a number");
-        return go_on(&tables(false), seeds, std::time::Instant::now() + Duration::from_secs_f64(minutes * 60.0), 1);
+        return run_seeds(
+            &tables(false),
+            seeds,
+            std::time::Instant::now() + Duration::from_secs_f64(minutes * 60.0),
+            1,
+        );
     }
     println!("{}", tables(false).seeds(seeds).try_run().unwrap_or_else(|failed| panic!("{failed}")));
 }

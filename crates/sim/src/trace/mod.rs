@@ -24,13 +24,13 @@ const TAIL: usize = 40;
 
 pub(crate) struct Trace {
     begun: Instant,
-    told: Mutex<TraceBuffer>,
+    buffer: Mutex<TraceBuffer>,
 }
 
 struct TraceBuffer {
     hash: u64,
     /// The number of lines recorded so far, excluding log output.
-    said: u64,
+    line_count: u64,
     /// The last lines with their line numbers. Messages between nodes are far more frequent than other events, so they
     /// have the second queue to themselves.
     tails: [VecDeque<(u64, String)>; 2],
@@ -62,9 +62,14 @@ impl Trace {
     /// Creates an empty trace. With `view`, all events are kept for [`view`](Self::view). With `print`, they are
     /// printed as they happen.
     pub(crate) fn new(view: bool, print: bool) -> Self {
-        let told =
-            TraceBuffer { hash: fnv(&[]), said: 0, tails: Default::default(), view: view.then(View::default), print };
-        Trace { begun: Instant::now(), told: Mutex::new(told) }
+        let buffer = TraceBuffer {
+            hash: fnv(&[]),
+            line_count: 0,
+            tails: Default::default(),
+            view: view.then(View::default),
+            print,
+        };
+        Trace { begun: Instant::now(), buffer: Mutex::new(buffer) }
     }
 
     /// Simulated microseconds since the run began.
@@ -72,21 +77,21 @@ impl Trace {
         self.begun.elapsed().as_micros() as u64
     }
 
-    pub(crate) fn say(&self, lane: Lane, what: fmt::Arguments<'_>) {
+    pub(crate) fn log_line(&self, lane: Lane, what: fmt::Arguments<'_>) {
         self.put(lane, &what.to_string(), true);
     }
 
     /// Traces the start of the call attempt numbered `perform`. A viewer shows an arrow from here to its answer.
-    pub(crate) fn say_begun(&self, node: usize, perform: usize, what: fmt::Arguments<'_>) {
-        self.say(Lane::Node(node), what);
+    pub(crate) fn log_started(&self, node: usize, perform: usize, what: fmt::Arguments<'_>) {
+        self.log_line(Lane::Node(node), what);
         if let Some(view) = &mut self.lock().view {
             view.begin(Arrow::Perform(perform));
         }
     }
 
     /// Traces the answer to the call attempt numbered `perform`.
-    pub(crate) fn say_answered(&self, node: usize, perform: usize, what: fmt::Arguments<'_>) {
-        self.say(Lane::Node(node), what);
+    pub(crate) fn log_answered(&self, node: usize, perform: usize, what: fmt::Arguments<'_>) {
+        self.log_line(Lane::Node(node), what);
         if let Some(view) = &mut self.lock().view {
             view.end(&Arrow::Perform(perform));
         }
@@ -102,10 +107,10 @@ impl Trace {
             Fate::Arrived => "arrives",
             _ => "finds nobody",
         };
-        self.say(Lane::Network, format_args!("{} to {}: {what}, {becomes}", sender.name(), receiver.name()));
+        self.log_line(Lane::Network, format_args!("{} to {}: {what}, {becomes}", sender.name(), receiver.name()));
         let now = self.now();
-        let mut told = self.lock();
-        let Some(view) = &mut told.view else { return };
+        let mut buffer = self.lock();
+        let Some(view) = &mut buffer.view else { return };
         let arrow = Arrow::Message(from, to, frame.as_ptr() as usize);
         if fate.is_sending() {
             let lost = if fate == Fate::Lost { ", lost" } else { "" };
@@ -121,25 +126,25 @@ impl Trace {
     fn put(&self, lane: Lane, what: &str, counts: bool) {
         let now = self.now();
         let line = format!("{:>9.3} {:>9}  {what}", now as f64 / 1e6, lane.name());
-        let mut told = self.lock();
+        let mut buffer = self.lock();
         if counts {
-            told.hash = (told.hash ^ fnv(line.as_bytes())).wrapping_mul(0x0000_0100_0000_01b3);
+            buffer.hash = (buffer.hash ^ fnv(line.as_bytes())).wrapping_mul(0x0000_0100_0000_01b3);
         }
-        if told.print {
+        if buffer.print {
             // The reader may have closed the pipe.
             let _ = writeln!(std::io::stdout().lock(), "{line}");
         }
         if lane != Lane::Network
-            && let Some(view) = &mut told.view
+            && let Some(view) = &mut buffer.view
         {
             view.put(lane, now, what.to_owned());
         }
         if !counts {
             return;
         }
-        told.said += 1;
-        let number = told.said;
-        let tail = &mut told.tails[usize::from(lane == Lane::Network)];
+        buffer.line_count += 1;
+        let number = buffer.line_count;
+        let tail = &mut buffer.tails[usize::from(lane == Lane::Network)];
         if tail.len() == TAIL {
             tail.pop_front();
         }
@@ -167,8 +172,8 @@ impl Trace {
     }
 
     pub(crate) fn tail(&self) -> Vec<String> {
-        let told = self.lock();
-        let mut lines: Vec<&(u64, String)> = told.tails.iter().flatten().collect();
+        let buffer = self.lock();
+        let mut lines: Vec<&(u64, String)> = buffer.tails.iter().flatten().collect();
         lines.sort_unstable();
         lines.into_iter().map(|(_, line)| line.clone()).collect()
     }
@@ -180,6 +185,6 @@ impl Trace {
     }
 
     fn lock(&self) -> MutexGuard<'_, TraceBuffer> {
-        self.told.lock().unwrap_or_else(PoisonError::into_inner)
+        self.buffer.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -11,7 +11,7 @@ pub(crate) struct Broken {
     /// The value that was checked.
     pub(super) what: String,
     pub(super) expected: String,
-    pub(super) came: String,
+    pub(super) got: String,
 }
 
 impl Broken {
@@ -19,16 +19,16 @@ impl Broken {
         promise: &'static str,
         what: impl Into<String>,
         expected: impl fmt::Display,
-        came: impl fmt::Display,
+        got: impl fmt::Display,
     ) -> Self {
-        Broken { promise, what: what.into(), expected: expected.to_string(), came: came.to_string() }
+        Broken { promise, what: what.into(), expected: expected.to_string(), got: got.to_string() }
     }
 }
 
 impl fmt::Display for Broken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Broken { promise, what, expected, came } = self;
-        write!(f, "{promise}: {what}\n    expected: {expected}\n    got:      {came}")
+        let Broken { promise, what, expected, got } = self;
+        write!(f, "{promise}: {what}\n    expected: {expected}\n    got:      {got}")
     }
 }
 

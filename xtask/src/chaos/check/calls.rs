@@ -32,10 +32,10 @@ pub(super) fn nothing_lost(record: &Record, log: Log<'_>) -> Vec<Broken> {
                 broken.push(Broken::new(DURABLE, what, &answer.claim, &verdict.claim));
             }
             if let Claim::Done { index, entry: Some(entry) } = answer.claim {
-                let (expected, came) = (format!("{entry} at {index}"), at(log, index));
-                if expected != came || entry.tag != call.tag {
+                let (expected, got) = (format!("{entry} at {index}"), at(log, index));
+                if expected != got || entry.tag != call.tag {
                     let what = format!("call {}, reported as done by {}", call.tag, answer.node);
-                    broken.push(Broken::new(DURABLE, what, expected, came));
+                    broken.push(Broken::new(DURABLE, what, expected, got));
                 }
             }
         }
@@ -52,33 +52,35 @@ pub(super) fn exactly_once(record: &Record, log: Log<'_>) -> Vec<Broken> {
     }
     for call in &record.calls {
         let tag = call.tag;
-        let mut told = call.answers.iter().filter(|answer| answer.claim.is_verdict());
-        if let Some(first) = told.next()
-            && let Some(other) = told.find(|other| other.claim != first.claim)
+        let mut reported = call.answers.iter().filter(|answer| answer.claim.is_verdict());
+        if let Some(first) = reported.next()
+            && let Some(other) = reported.find(|other| other.claim != first.claim)
         {
-            let came = format!("{}, by {}", other.claim, other.node);
-            broken.push(Broken::new(ONCE, format!("the outcomes reported for call {tag}"), &first.claim, came));
+            let got = format!("{}, by {}", other.claim, other.node);
+            broken.push(Broken::new(ONCE, format!("the outcomes reported for call {tag}"), &first.claim, got));
         }
         let Some(place) = places.get(&tag).map(|places| places[0]) else { continue };
-        let was_told = |claim: &str| Broken::new(ONCE, format!("the effect of call {tag}"), claim, at(log, place));
+        let broken_claim = |claim: &str| Broken::new(ONCE, format!("the effect of call {tag}"), claim, at(log, place));
         if let Some(answer) = call.verdict()
             && !matches!(answer.claim, Claim::Done { entry: Some(_), .. })
         {
-            broken.push(was_told(&format!("no effect, as {} reported: {}", answer.node, answer.claim)));
+            broken.push(broken_claim(&format!("no effect, as {} reported: {}", answer.node, answer.claim)));
         }
         // Every attempt was reported as having no effect.
         let never = |claim: &Claim| matches!(claim, Claim::NeverProposed | Claim::Busy | Claim::Unreachable);
         if !call.answers.is_empty() && call.answers.iter().all(|answer| never(&answer.claim)) {
-            broken.push(was_told("no effect: it was never proposed"));
+            broken.push(broken_claim("no effect: it was never proposed"));
         }
         if let Some(other) = call.misuses {
-            broken.push(was_told(&format!("no effect: its id is that of call {other}")));
+            broken.push(broken_claim(&format!("no effect: its id is that of call {other}")));
         }
         match call.answers.last().map(|answer| &answer.claim) {
-            Some(Claim::Undecided) => broken.push(was_told("no effect: the final query did not find it in the log")),
+            Some(Claim::Undecided) => {
+                broken.push(broken_claim("no effect: the final query did not find it in the log"))
+            }
             // A failed attempt says nothing about earlier attempts, but a final query of the log does.
             Some(Claim::NeverProposed) if call.asked_in_the_end => {
-                broken.push(was_told("no effect: the final query reported that it was given up"));
+                broken.push(broken_claim("no effect: the final query reported that it was given up"));
             }
             _ => {}
         }
@@ -92,10 +94,10 @@ pub(super) fn in_order(record: &Record, log: Log<'_>) -> Vec<Broken> {
     let mut broken = Vec::new();
     for call in &record.calls {
         if let Some(place) = places.get(&call.tag).map(|places| places[0])
-            && place <= call.told_before
+            && place <= call.reported_before
         {
             let what = format!("the index of call {}", call.tag);
-            let expected = format!("after {}, which was reported before the call began", call.told_before);
+            let expected = format!("after {}, which was reported before the call began", call.reported_before);
             broken.push(Broken::new(ORDER, what, expected, place));
         }
     }
@@ -107,9 +109,9 @@ pub(super) fn honest_rejections(record: &Record, log: Log<'_>) -> Vec<Broken> {
     let mut broken = Vec::new();
     for call in &record.calls {
         for answer in &call.answers {
-            broken.extend(dishonest(call, &answer.claim, log.len() as u64).map(|(expected, came)| {
+            broken.extend(dishonest(call, &answer.claim, log.len() as u64).map(|(expected, got)| {
                 let what = format!("call {}, reported by {}: {}", call.tag, answer.node, answer.claim);
-                Broken::new(HONEST, what, expected, came)
+                Broken::new(HONEST, what, expected, got)
             }));
         }
     }
@@ -117,7 +119,7 @@ pub(super) fn honest_rejections(record: &Record, log: Log<'_>) -> Vec<Broken> {
 }
 
 fn dishonest(call: &Call, claim: &Claim, end: u64) -> Option<(String, String)> {
-    let (index, told) = match claim {
+    let (index, reported) = match claim {
         Claim::Done { index, entry: None } => (*index, Judged::Nothing),
         Claim::Rejected { index, .. } => (*index, Judged::Rejected),
         Claim::Failed if call.method.judge(call.tag, 0) != Judged::Failed => {
@@ -128,9 +130,9 @@ fn dishonest(call: &Call, claim: &Claim, end: u64) -> Option<(String, String)> {
     if index > end {
         return Some((format!("an index up to {end}, where the log ends"), index.to_string()));
     }
-    if index < call.told_before {
+    if index < call.reported_before {
         return Some((
-            format!("decided at {} or later, which was already reported", call.told_before),
+            format!("decided at {} or later, which was already reported", call.reported_before),
             index.to_string(),
         ));
     }
@@ -140,7 +142,7 @@ fn dishonest(call: &Call, claim: &Claim, end: u64) -> Option<(String, String)> {
         return Some((format!("decided on the state at {index}"), format!("decided on the state at {seen:?}")));
     }
     let judged = call.method.judge(call.tag, index);
-    (judged != told).then(|| (format!("{judged:?} at {index}"), format!("{told:?}")))
+    (judged != reported).then(|| (format!("{judged:?} at {index}"), format!("{reported:?}")))
 }
 
 /// Checks that every answer is a documented one, not a "not the leader" error or a proxy's page, and that every call
@@ -233,7 +235,7 @@ mod tests {
     #[test]
     fn a_broken_order_is_found() {
         let mut doctored = record();
-        doctored.calls[2].told_before = 3;
+        doctored.calls[2].reported_before = 3;
         assert_broken(&doctored, "in order", &["call 0.2", "after 3"]);
     }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::broken::{Broken, Log, at, part};
-use crate::chaos::record::{Heard, Judged, Method, ReadKind, Record, Sum, Tag};
+use crate::chaos::record::{Judged, Method, ReadKind, Received, Record, Sum, Tag};
 
 const ONE: &str = "promise 1, one history";
 const EXACT: &str = "promise 2, exact validation";
@@ -33,14 +33,14 @@ pub(super) fn one_history(record: &Record, log: Log<'_>) -> Vec<Broken> {
     for read in record.reads.iter().filter(|read| read.kind != ReadKind::Provisional) {
         broken.extend(differs(ONE, &format!("a state that {} showed", read.node), log, read.index, &read.sum));
     }
-    for (listener, heard) in record.listeners.iter().enumerate() {
-        for heard in heard {
-            match heard {
-                Heard::Change { index, entry } if at(log, *index) != format!("{entry} at {index}") => {
+    for (listener, received) in record.listeners.iter().enumerate() {
+        for received in received {
+            match received {
+                Received::Change { index, entry } if at(log, *index) != format!("{entry} at {index}") => {
                     let what = format!("an action that subscriber {listener} received");
                     broken.push(Broken::new(ONE, what, at(log, *index), format!("{entry} at {index}")));
                 }
-                Heard::Reset { index, sum } => {
+                Received::Reset { index, sum } => {
                     let what = format!("the state that subscriber {listener} received");
                     broken.extend(differs(ONE, &what, log, *index, sum));
                 }
@@ -98,9 +98,11 @@ fn method_name(method: Method) -> String {
 
 /// Checks that no node reported a divergence. A diverged node adopts the majority's state, so the final states would
 /// not show it.
-pub(super) fn none_parted(record: &Record, _: Log<'_>) -> Vec<Broken> {
-    let parted = record.parted.iter().filter(|(_, times)| **times > 0);
-    parted.map(|(node, times)| Broken::new(ONE, format!("how often the state of {node} diverged"), 0, times)).collect()
+pub(super) fn none_diverged(record: &Record, _: Log<'_>) -> Vec<Broken> {
+    let diverged = record.divergences.iter().filter(|(_, times)| **times > 0);
+    diverged
+        .map(|(node, times)| Broken::new(ONE, format!("how often the state of {node} diverged"), 0, times))
+        .collect()
 }
 
 /// A term has one leader.
@@ -117,9 +119,9 @@ pub(super) fn digests(record: &Record, _: Log<'_>) -> Vec<Broken> {
     if different.len() == 1 && all.len() == record.finals.len() {
         return Vec::new();
     }
-    let came: Vec<String> = all.iter().map(|(node, digest)| format!("{node} {digest}")).collect();
+    let got: Vec<String> = all.iter().map(|(node, digest)| format!("{node} {digest}")).collect();
     let expected = format!("the same digest on {} nodes", record.finals.len());
-    vec![Broken::new(ONE, format!("the digests at {index}"), expected, came.join(", "))]
+    vec![Broken::new(ONE, format!("the digests at {index}"), expected, got.join(", "))]
 }
 
 #[cfg(test)]
@@ -139,7 +141,7 @@ mod tests {
     #[test]
     fn a_state_that_parted_on_the_way_is_found() {
         let mut record = record();
-        record.parted.extend([("a".to_owned(), 0), ("b".to_owned(), 2)]);
+        record.divergences.extend([("a".to_owned(), 0), ("b".to_owned(), 2)]);
         assert_broken(&record, "one history", &["the state of b diverged", "got:      2"]);
     }
 
@@ -159,7 +161,7 @@ mod tests {
         doctored.finals[1].1.entries[0].tag.number = 9;
         assert_broken(&doctored, "one history", &["the last state of b"]);
         let mut doctored = record();
-        doctored.listeners[0][1] = Heard::Change { index: 1, entry: entry(7, 1) };
+        doctored.listeners[0][1] = Received::Change { index: 1, entry: entry(7, 1) };
         assert_broken(&doctored, "one history", &["subscriber 0", "0.0@0 at 1", "0.7@0 at 1"]);
         let mut doctored = record();
         let mut other = state(&[entry(0, 1), entry(8, 2)], 0);

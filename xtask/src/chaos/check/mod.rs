@@ -24,7 +24,7 @@ pub(super) fn all(record: &Record) -> Vec<Broken> {
         history::one_history,
         history::exact_validation,
         history::digests,
-        history::none_parted,
+        history::none_diverged,
         history::one_leader,
         calls::nothing_lost,
         calls::exactly_once,
@@ -43,7 +43,7 @@ pub(super) fn all(record: &Record) -> Vec<Broken> {
 
 /// Runs the checks that hold for any container: no node fails, and none diverges.
 pub(super) fn of_nodes(record: &Record) -> Vec<Broken> {
-    [processes::check(record, &[]), history::none_parted(record, &[])].concat()
+    [processes::check(record, &[]), history::none_diverged(record, &[])].concat()
 }
 
 /// The maximum number of violations shown per promise.
@@ -77,7 +77,7 @@ mod sample {
         Entry { tag: Tag { caller: 0, number }, seen: place - 1 }
     }
 
-    pub(super) fn call(number: u64, method: Method, told_before: u64, claims: &[Claim]) -> Call {
+    pub(super) fn call(number: u64, method: Method, reported_before: u64, claims: &[Claim]) -> Call {
         let tag = Tag { caller: 0, number };
         let answers = claims.iter().map(|claim| Answer { node: "a".into(), claim: claim.clone() }).collect();
         Call {
@@ -87,7 +87,7 @@ mod sample {
             given: None,
             misuses: None,
             begun: Duration::ZERO,
-            told_before,
+            reported_before,
             asked_in_the_end: false,
             answers,
         }
@@ -115,11 +115,20 @@ mod sample {
             call(5, Method::Append, 4, &[Claim::Unknown, Claim::Undecided]),
         ];
         let life = Some(Life { node: "a".into(), number: 1 });
-        let read = |kind, index: u64, dropped: u64, told_by_node, told_by_any| {
+        let read = |kind, index: u64, dropped: u64, reported_by_node, reported_by_any| {
             let state = state(&log[..usize::try_from(index).expect("it is small")], dropped);
             let (sum, provisional) = (state.sum(), kind == ReadKind::Provisional);
-            let committed = if provisional { state.sum_to(told_by_node) } else { None };
-            Read { life: life.clone(), node: "a".into(), kind, index, sum, committed, told_by_node, told_by_any }
+            let committed = if provisional { state.sum_to(reported_by_node) } else { None };
+            Read {
+                life: life.clone(),
+                node: "a".into(),
+                kind,
+                index,
+                sum,
+                committed,
+                reported_by_node,
+                reported_by_any,
+            }
         };
         let reads = vec![
             read(ReadKind::Committed, 2, 0, 2, 3),
@@ -127,12 +136,12 @@ mod sample {
             read(ReadKind::Provisional, 4, 0, 2, 3),
         ];
         let change =
-            |place: u64| Heard::Change { index: place, entry: log[usize::try_from(place).expect("small") - 1] };
-        let heard = vec![
-            Heard::Began { node: "a".into(), after: 0 },
+            |place: u64| Received::Change { index: place, entry: log[usize::try_from(place).expect("small") - 1] };
+        let received = vec![
+            Received::Began { node: "a".into(), after: 0 },
             change(1),
-            Heard::Began { node: "b".into(), after: 1 },
-            Heard::Reset { index: 3, sum: state(&log[..3], 1).sum() },
+            Received::Began { node: "b".into(), after: 1 },
+            Received::Reset { index: 3, sum: state(&log[..3], 1).sum() },
             change(4),
         ];
         let mut whole = Log::default();
@@ -140,7 +149,7 @@ mod sample {
         let finals = ["a", "b", "c"].map(|node| (node.to_owned(), state(&log, 1))).into();
         let digests = (4, ["a", "b", "c"].map(|node| (node.to_owned(), "1f".to_owned())).into());
         let leaders = [(1, "a".to_owned()), (3, "b".to_owned())].into();
-        let listeners = vec![heard];
+        let listeners = vec![received];
         Record {
             calls,
             reads,

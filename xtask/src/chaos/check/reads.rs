@@ -14,25 +14,25 @@ pub(super) fn check(record: &Record, log: Log<'_>) -> Vec<Broken> {
     let mut broken = Vec::new();
     for read in &record.reads {
         let index = read.index;
-        if read.kind == ReadKind::Linearizable && index < read.told_by_any {
+        if read.kind == ReadKind::Linearizable && index < read.reported_by_any {
             let what = format!("a linearizable read at {}", read.node);
-            let expected = format!("{} or later, which was reported before the read", read.told_by_any);
+            let expected = format!("{} or later, which was reported before the read", read.reported_by_any);
             broken.push(Broken::new(READS, what, expected, index));
         }
         if let Some(life) = &read.life
-            && index < read.told_by_node
+            && index < read.reported_by_node
         {
             let (promise, kind) = match read.kind {
                 ReadKind::Provisional => (PROVISIONAL, "provisional"),
                 _ => (READS, "committed"),
             };
             let what = format!("a {kind} state of {life}");
-            let expected = format!("{} or later, which this process had already reported", read.told_by_node);
+            let expected = format!("{} or later, which this process had already reported", read.reported_by_node);
             broken.push(Broken::new(promise, what, expected, index));
         }
         if let Some(committed) = &read.committed {
             let what = format!("the committed part of a provisional state of {}", read.node);
-            broken.extend(differs(PROVISIONAL, &what, log, read.told_by_node, committed));
+            broken.extend(differs(PROVISIONAL, &what, log, read.reported_by_node, committed));
         }
         if index != read.sum.dropped + read.sum.length {
             let what = format!("the index of a state of {}", read.node);
@@ -54,14 +54,14 @@ mod tests {
     #[test]
     fn a_stale_read_is_found() {
         let mut doctored = record();
-        doctored.reads[1].told_by_any = 4;
+        doctored.reads[1].reported_by_any = 4;
         assert_broken(&doctored, "reads", &["a linearizable read at a", "4 or later", "got:      3"]);
     }
 
     #[test]
     fn a_state_that_goes_back_is_found() {
         let mut doctored = record();
-        doctored.reads[0].told_by_node = 3;
+        doctored.reads[0].reported_by_node = 3;
         assert_broken(&doctored, "reads", &["a committed state of a (process 1)", "3 or later"]);
         // A different process may be behind.
         doctored.reads[0].life = None;
@@ -72,7 +72,7 @@ mod tests {
     fn a_provisional_state_below_the_committed_one_is_found() {
         let mut doctored = record();
         doctored.reads[0].kind = ReadKind::Provisional;
-        doctored.reads[0].told_by_node = 3;
+        doctored.reads[0].reported_by_node = 3;
         assert_broken(&doctored, "provisional", &["3 or later"]);
         let mut doctored = record();
         let mut other = state(&[entry(0, 1), entry(7, 2), entry(2, 3)], 0);

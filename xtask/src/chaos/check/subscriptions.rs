@@ -2,32 +2,33 @@
 //! are no longer available.
 
 use super::broken::{Broken, Log};
-use crate::chaos::record::{Heard, Record};
+use crate::chaos::record::{Received, Record};
 
 const HOLES: &str = "promise 7, subscriptions have no holes";
 
 pub(super) fn check(record: &Record, log: Log<'_>) -> Vec<Broken> {
     let mut broken = Vec::new();
-    for (listener, heard) in record.listeners.iter().enumerate() {
-        let first = heard.first().map_or(0, |first| if let Heard::Began { after, .. } = first { *after } else { 0 });
+    for (listener, received) in record.listeners.iter().enumerate() {
+        let first =
+            received.first().map_or(0, |first| if let Received::Began { after, .. } = first { *after } else { 0 });
         let (mut last, mut at) = (first, "");
-        for one in heard {
+        for one in received {
             match one {
-                Heard::Began { node, after } => {
+                Received::Began { node, after } => {
                     at = node;
                     if *after != last {
                         let what = format!("the index from which subscriber {listener} resumes at {at}");
                         broken.push(Broken::new(HOLES, what, last, after));
                     }
                 }
-                Heard::Change { index, .. } => {
+                Received::Change { index, .. } => {
                     if *index != last + 1 {
                         let what = format!("the index that subscriber {listener} received at {at} after {last}");
                         broken.push(Broken::new(HOLES, what, last + 1, index));
                     }
                     last = *index;
                 }
-                Heard::Reset { index, .. } => {
+                Received::Reset { index, .. } => {
                     // Only a snapshot or an upgrade can cause a reset: a run never has enough actions to overflow a
                     // node's history.
                     if record.snapshots.is_empty() && record.upgrades == 0 {
@@ -40,14 +41,14 @@ pub(super) fn check(record: &Record, log: Log<'_>) -> Vec<Broken> {
                     }
                     last = *index;
                 }
-                Heard::Left => {}
-                Heard::Odd(what) => {
+                Received::Left => {}
+                Received::Odd(what) => {
                     let event = format!("an event for subscriber {listener} at {at}");
                     broken.push(Broken::new(HOLES, event, "a documented event", what));
                 }
             }
         }
-        if last != log.len() as u64 && !matches!(heard.last(), Some(Heard::Left)) {
+        if last != log.len() as u64 && !matches!(received.last(), Some(Received::Left)) {
             let what = format!("the last index that subscriber {listener} received, at {at}");
             broken.push(Broken::new(HOLES, what, log.len(), last));
         }
@@ -57,7 +58,7 @@ pub(super) fn check(record: &Record, log: Log<'_>) -> Vec<Broken> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::super::record::Heard;
+    use super::super::super::record::Received;
     use super::super::sample::*;
 
     #[test]
@@ -74,7 +75,7 @@ mod tests {
     #[test]
     fn a_reset_that_goes_back_is_found() {
         let mut doctored = record();
-        let back = Heard::Reset { index: 2, sum: state(&[entry(0, 1), entry(1, 2)], 0).sum() };
+        let back = Received::Reset { index: 2, sum: state(&[entry(0, 1), entry(1, 2)], 0).sum() };
         doctored.listeners[0].push(back);
         assert_broken(&doctored, "no holes", &["the reset of subscriber 0 at b", "4 or later"]);
     }
@@ -95,10 +96,10 @@ mod tests {
             "no holes",
             &["the last index that subscriber 0 received", "expected: 4", "got:      3"],
         );
-        doctored.listeners[0].push(Heard::Odd("the id does not match the index".into()));
+        doctored.listeners[0].push(Received::Odd("the id does not match the index".into()));
         assert_broken(&doctored, "no holes", &["the id does not match the index"]);
         doctored.listeners[0].pop();
-        doctored.listeners[0].push(Heard::Left);
+        doctored.listeners[0].push(Received::Left);
         assert_eq!(super::super::all(&doctored), []);
     }
 }

@@ -31,8 +31,8 @@ pub(super) fn calls(record: &Record, log: Log<'_>) -> Vec<Broken> {
         }
     }
     for call in &record.users.calls {
-        let mut report = |promise: &'static str, expected: &str, came: &str| {
-            broken.push(Broken::new(promise, format!("call {} ({})", call.tag, call.outcome.word()), expected, came));
+        let mut report = |promise: &'static str, expected: &str, got: &str| {
+            broken.push(Broken::new(promise, format!("call {} ({})", call.tag, call.outcome.word()), expected, got));
         };
         let (promise, expected) = if call.is_internal {
             (INTERNAL, PageOutcome::Failed)

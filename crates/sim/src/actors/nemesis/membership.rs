@@ -98,7 +98,7 @@ pub(super) async fn replace<C: Container>(world: Arc<World<C>>, fault: Fault) ->
     drop(node);
     if let Err(error) = &removed {
         // The removal may still take effect.
-        world.say(Lane::World, format_args!("{} is not removed, as far as is known: {error}", name(fault.node)));
+        world.log_line(Lane::World, format_args!("{} is not removed, as far as is known: {error}", name(fault.node)));
         sleep(LATE_CHANGE).await;
     }
     sleep(fault.lasts).await;
@@ -123,7 +123,7 @@ pub(super) async fn join<C: Container>(world: Arc<World<C>>, fault: Fault) -> bo
         None => false,
     };
     if seated {
-        world.say(Lane::World, format_args!("{} votes", name(guest)));
+        world.log_line(Lane::World, format_args!("{} votes", name(guest)));
     }
     sleep(fault.lasts).await;
     excuse(&world, guest, Excuse::Removed);
@@ -204,7 +204,7 @@ pub(crate) async fn reseat<C: Container>(world: &Arc<World<C>>, node: usize) {
                 let read = opened.linearizable_index().await;
                 if read.is_ok() && has_it() && opened.status().term == status.term {
                     world.known().slots[node].unseated = false;
-                    return world.say(Lane::Node(node), format_args!("has its seat"));
+                    return world.log_line(Lane::Node(node), format_args!("has its seat"));
                 }
             } else if (status.role == Role::Learner || !is_meant(world, node)) && world.known().slots[node].unseated {
                 // A node that only lost its disk regains its seat automatically.

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::base::names::name;
 use crate::base::random::{chance, pick};
-use crate::check::{Stand, is_one, not_let_in, of_another_version};
+use crate::check::{Stand, is_one, not_admitted, of_another_version};
 use crate::cluster::World;
 use crate::cluster::network::Between;
 use crate::cluster::slot::{Excuse, Medium, NextDeath, Strikes, files_of};
@@ -39,12 +39,12 @@ pub(crate) async fn break_all<C: Container>(world: Arc<World<C>>) {
         if !world.is_going() {
             return;
         }
-        tokio::spawn(befall(world.clone(), fault.what));
+        tokio::spawn(run_fault(world.clone(), fault.what));
     }
 }
 
 /// Runs one fault from start to end, and counts it if it had an effect.
-async fn befall<C: Container>(world: Arc<World<C>>, mut fault: Fault) {
+async fn run_fault<C: Container>(world: Arc<World<C>>, mut fault: Fault) {
     if world.has_views && fault.kind == FaultKind::LeaderAlone && fault.seed.is_multiple_of(2) {
         fault.lasts += LONG_ISOLATION;
     }
@@ -119,8 +119,8 @@ async fn part<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
         }
         _ => {
             let [one, other] = sides.each_ref().map(|side| side.join(", "));
-            world.say(Lane::World, format_args!("parted: {one} | {other}"));
-            Between::Parted(sides.into())
+            world.log_line(Lane::World, format_args!("parted: {one} | {other}"));
+            Between::Partitioned(sides.into())
         }
     };
     let links = between.links();
@@ -131,7 +131,7 @@ async fn part<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
     let before = met();
     let number = world.known().weather.put(between);
     sleep(fault.lasts).await;
-    world.say(Lane::World, format_args!("{} is over", fault.kind));
+    world.log_line(Lane::World, format_args!("{} is over", fault.kind));
     world.known().weather.lift(number);
     met() > before
 }
@@ -265,7 +265,7 @@ pub(crate) async fn close_for<C: Container>(world: &Arc<World<C>>, node: usize, 
     if seize(world, node).is_none() {
         return false;
     }
-    world.say(Lane::Node(node), format_args!("is closed"));
+    world.log_line(Lane::Node(node), format_args!("is closed"));
     close(world, node).await;
     sleep(lasts).await;
     world.open(node).await;
@@ -287,13 +287,13 @@ async fn pause<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
     world.known().slots[fault.node].stands_still = true;
     life.process.pause();
     sleep(fault.lasts).await;
-    world.say(Lane::Node(fault.node), format_args!("goes on"));
+    world.log_line(Lane::Node(fault.node), format_args!("goes on"));
     life.process.resume();
     // Give the node time to deliver overdue answers.
     sleep(Duration::from_millis(20)).await;
     let mut known = world.known();
     known.slots[fault.node].stands_still = false;
-    known.slots[fault.node].heard_at = Instant::now();
+    known.slots[fault.node].last_contact = Instant::now();
     known.slots[fault.node].busy = false;
     true
 }
@@ -401,7 +401,7 @@ async fn other_version<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bo
     sleep(fault.lasts).await;
     let shown = world.node(node).map_or(0, |(node, _)| node.state().index().0);
     if comes {
-        world.check(not_let_in(name(node), has_batches()));
+        world.check(not_admitted(name(node), has_batches()));
     } else if had_batches {
         world.count("another version on data of this one");
         world.check(of_another_version(name(node), shown));
@@ -460,14 +460,14 @@ async fn flip<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
         let (file, mut content, reach) = pick(random, &some);
         let bit = random.below(8 * reach as u64);
         content[(bit / 8) as usize] ^= 1 << (bit % 8);
-        world.say(Lane::Node(fault.node), format_args!("bit {bit} of {} flips", file.display()));
+        world.log_line(Lane::Node(fault.node), format_args!("bit {bit} of {} flips", file.display()));
         files.set_content(&file, content);
     }
     excuse(world, fault.node, Excuse::Damage);
     sleep(fault.lasts).await;
     if world.open(fault.node).await {
         // A snapshot is only verified when it is read, which may be later. Until then the usual checks apply.
-        world.say(Lane::Node(fault.node), format_args!("does not notice, so far"));
+        world.log_line(Lane::Node(fault.node), format_args!("does not notice, so far"));
         sleep(fault.lasts).await;
         if flipped {
             is_whole(world, fault.node).await;

@@ -13,7 +13,7 @@ use crate::plan::fault::{Fault, kept};
 use crate::trace::lane::Lane;
 
 pub(crate) fn announce<C: Container>(world: &World<C>, fault: &Fault) {
-    world.say(Lane::World, format_args!("{fault}"));
+    world.log_line(Lane::World, format_args!("{fault}"));
     world.trace.begin_span(fault.seed, fault.kind.name(), format_args!("{fault}"));
 }
 
@@ -51,7 +51,7 @@ pub(crate) fn excuse<C: Container>(world: &World<C>, node: usize, why: Excuse) {
 
 /// Kills a node immediately.
 pub(crate) fn kill<C: Container>(world: &World<C>, node: usize, life: &Life, keep: Keep) {
-    world.say(Lane::Node(node), format_args!("dies, and its disk keeps {}", kept(keep)));
+    world.log_line(Lane::Node(node), format_args!("dies, and its disk keeps {}", kept(keep)));
     *life.death.keep.lock().unwrap_or_else(PoisonError::into_inner) = keep;
     life.process.kill();
     // Dropping the last clone closes the node, which must not happen while the world is locked.
@@ -68,7 +68,7 @@ pub(crate) async fn dies<C: Container>(world: &Arc<World<C>>, node: usize, life:
         }
         sleep(Duration::from_millis(2)).await;
     }
-    world.say(Lane::Node(node), format_args!("is dead"));
+    world.log_line(Lane::Node(node), format_args!("is dead"));
     let dead = world.known().slots[node].node.take();
     drop(dead);
     true

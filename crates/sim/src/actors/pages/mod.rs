@@ -124,7 +124,7 @@ impl<C: Container> Tab<C> {
                     break end;
                 }
             };
-            self.say(&connection, format_args!("disconnects"));
+            self.log_line(&connection, format_args!("disconnects"));
             self.grant(BTreeSet::new());
             if matches!(end, End::Leave) {
                 self.world.known().unsettled_pages.remove(&self.number);
@@ -154,14 +154,14 @@ impl<C: Container> Tab<C> {
         let port = pages.clone();
         let page = process.spawn(async move { port.open(hello).await }).await.ok()?.ok()?;
         let mut connection = Connection { at, node, process, page, _pages: pages };
-        self.say(&connection, format_args!("connects as {}", self.user.id()));
+        self.log_line(&connection, format_args!("connects as {}", self.user.id()));
         self.views.reopen(&mut connection.page);
         self.calls.values_mut().for_each(|call| call.due = Some(Instant::now()));
         Some(connection)
     }
 
-    fn say(&self, connection: &Connection<C>, what: std::fmt::Arguments<'_>) {
-        self.world.say(Lane::Node(connection.at), format_args!("page {} {what}", self.number));
+    fn log_line(&self, connection: &Connection<C>, what: std::fmt::Arguments<'_>) {
+        self.world.log_line(Lane::Node(connection.at), format_args!("page {} {what}", self.number));
     }
 
     fn grant(&self, rooms: BTreeSet<Option<RoomName>>) {
@@ -182,7 +182,7 @@ impl<C: Container> Tab<C> {
             match update {
                 Ok(text) => self.read(connection, &text)?,
                 Err(why) => {
-                    self.say(connection, format_args!("is ended: {why}"));
+                    self.log_line(connection, format_args!("is ended: {why}"));
                     self.world.count("page: ended by its node");
                     return ControlFlow::Break(End::Reconnect);
                 }
@@ -196,7 +196,7 @@ impl<C: Container> Tab<C> {
         let (silent, is_paused) = {
             let known = self.world.known();
             let slot = &known.slots[connection.at];
-            (slot.heard_at.elapsed(), slot.stands_still)
+            (slot.last_contact.elapsed(), slot.stands_still)
         };
         // A sole voter needs no messages.
         if !is_paused && !connection.process.is_dead() && connection.node.status().voters.len() > 1 {
@@ -239,15 +239,15 @@ impl<C: Container> Tab<C> {
                 self.world.count(if self.calls.is_empty() { "page: moved" } else { "page: moved with open calls" });
                 return ControlFlow::Break(End::Reconnect);
             }
-            95.. if roams => self.doze(connection).await,
+            95.. if roams => self.pause_reading(connection).await,
             _ => {}
         }
         ControlFlow::Continue(())
     }
 
     /// Stops reading for a while.
-    async fn doze(&mut self, connection: &Connection<C>) {
-        self.say(connection, format_args!("sleeps"));
+    async fn pause_reading(&mut self, connection: &Connection<C>) {
+        self.log_line(connection, format_args!("sleeps"));
         self.world.count("page: slept");
         // The page does not learn whether its views are still granted.
         self.grant(BTreeSet::new());
@@ -312,11 +312,11 @@ impl<C: Container> Tab<C> {
             known.history.words(tag).to_owned()
         };
         if is_direct {
-            self.say(connection, format_args!("makes call {tag} directly: {words}"));
+            self.log_line(connection, format_args!("makes call {tag} directly: {words}"));
             drop(connection.node.perform(method).caller(self.user.clone()).start());
             return;
         }
-        self.say(connection, format_args!("makes call {tag}, its number {number}: {words}"));
+        self.log_line(connection, format_args!("makes call {tag}, its number {number}: {words}"));
         self.world.known().history.page_order.open.insert(tag);
         self.world.decided.prepare(method);
         // A call that is held back stands for a copy that is slow at another node, so that later calls overtake it.
@@ -343,7 +343,7 @@ impl<C: Container> Tab<C> {
             return ControlFlow::Break(End::Leave);
         };
         if let Some(answers) = update.get("answers") {
-            self.say(connection, format_args!("gets {answers}"));
+            self.log_line(connection, format_args!("gets {answers}"));
         }
         let checked = self.apply(&update);
         let (page, at) = (self.number, name(connection.at));
@@ -355,9 +355,9 @@ impl<C: Container> Tab<C> {
 
     fn apply(&mut self, update: &Value) -> Checked {
         let [items, answers] = ["views", "answers"].map(|name| update[name].as_array().map_or(&[][..], Vec::as_slice));
-        let is_telling = |part: &Value| part.get("index").or(part.get("action")).is_some();
-        let tells = is_telling(update) || items.iter().chain(answers).any(is_telling);
-        hold!(Views, !tells, "an update has an index or an action: {update}")?;
+        let is_informative = |part: &Value| part.get("index").or(part.get("action")).is_some();
+        let has_information = is_informative(update) || items.iter().chain(answers).any(is_informative);
+        hold!(Views, !has_information, "an update has an index or an action: {update}")?;
         let mut known = self.world.known();
         known.tally.count("page: update");
         let history = &mut known.history;
@@ -374,13 +374,15 @@ impl<C: Container> Tab<C> {
                 continue;
             }
             let tag = page_tag(self.number, number);
-            page_answered(tag, outcome, &history.fates)?;
+            page_answered(tag, outcome, &history.call_outcomes)?;
             history.page_order.open.remove(&tag);
             self.calls.remove(&number);
             included.extend((outcome != "unknown").then_some(number));
         }
         for number in included {
-            if let Some((_, index)) = history.fates.get(&page_tag(self.number, number)).and_then(BTreeSet::first) {
+            if let Some((_, index)) =
+                history.call_outcomes.get(&page_tag(self.number, number)).and_then(BTreeSet::first)
+            {
                 self.views.include(number, *index, history)?;
             }
         }
