@@ -164,7 +164,7 @@ fn run<P: Parser + Send>(name: &str, work: impl FnOnce(P) -> Result<Exit, Refusa
         Err(error) => {
             let given: Vec<String> =
                 std::env::args_os().skip(1).map(|given| given.to_string_lossy().into_owned()).collect();
-            Err(Refusal::new(args::usage::told::<P>(&error, name, &given)))
+            Err(Refusal::new(args::usage::format_error::<P>(&error, name, &given)))
         }
     };
     let exit = done.unwrap_or_else(|refusal| {

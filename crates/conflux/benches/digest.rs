@@ -26,7 +26,7 @@ async fn main() {
     let pairs: usize = numbers.next().unwrap_or(21);
     println!("three nodes in one process, {CALLERS} callers, {pairs} pairs of turns of {TURN:?}");
     println!("{:>8} {:>12} {:>12} {:>8} {:>16}", "state", "compared/s", "never/s", "costs", "quarter to three");
-    for (told, rows) in [("100 B", 1), ("1 MB", 10_000), ("50 MB", 500_000)] {
+    for (label, rows) in [("100 B", 1), ("1 MB", 10_000), ("50 MB", 500_000)] {
         let [compared, never] = [Cluster::open(rows, None).await, Cluster::open(rows, Some(u64::MAX)).await];
         let mut rates = Vec::new();
         for turn in 0..=pairs {
@@ -49,7 +49,7 @@ async fn main() {
         let costs = |part| at(part, rates.iter().map(|(with, without)| (1.0 - with / without) * 100.0).collect());
         let total = |rate: fn(&(f64, f64)) -> f64| rates.iter().map(rate).sum::<f64>();
         println!(
-            "{told:>8} {:>12.0} {:>12.0} {:>6.1} % {:>6.1} to {:>4.1} %",
+            "{label:>8} {:>12.0} {:>12.0} {:>6.1} % {:>6.1} to {:>4.1} %",
             at(0.5, rates.iter().map(|rate| rate.0).collect()),
             at(0.5, rates.iter().map(|rate| rate.1).collect()),
             (1.0 - total(|rate| rate.0) / total(|rate| rate.1)) * 100.0,

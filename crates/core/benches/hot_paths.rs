@@ -14,7 +14,7 @@ mod common;
 use std::hint::black_box;
 use std::time::{Duration, Instant};
 
-use common::{Counter, call, fork, made_at, opened};
+use common::{Counter, call, fork, next_batch_at, opened};
 use conflux_core::*;
 
 const SAMPLES: usize = 31;
@@ -37,7 +37,7 @@ fn main() {
 
     for calls in [1, 64, 1024] {
         let base = opened(Counter);
-        let batch = made_at(&mut fork(&base), STAMPS, requests(calls));
+        let batch = next_batch_at(&mut fork(&base), STAMPS, requests(calls));
         measure(&format!("fork.batch of {calls}"), calls, &mut || {
             let (mut fork, mut requests) = (fork(&base), Some(requests(calls)));
             Box::new(move || drop(black_box(fork.batch(2, STAMPS, 7, requests.take().expect("run once"), false))))

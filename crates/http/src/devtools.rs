@@ -8,7 +8,7 @@ use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 
-use crate::auth::guard::{Door, door};
+use crate::auth::guard::{OriginCheck, check_origin};
 use crate::config::options::Options;
 use crate::protocol::response::Refused;
 
@@ -30,7 +30,7 @@ pub fn page(options: &Options) -> Router {
 
 /// Puts the routes and the fallback of `router` behind the check of peer, host and origin. It checks no token.
 pub fn guarded(router: Router, options: &Options) -> Router {
-    router.layer(from_fn_with_state(Door::new(options), door))
+    router.layer(from_fn_with_state(OriginCheck::new(options), check_origin))
 }
 
 async fn file(request: Request) -> Result<Response, Refused> {

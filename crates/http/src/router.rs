@@ -11,9 +11,9 @@ use axum::{Extension, Router};
 use conflux::JsonNode;
 use tokio::sync::Semaphore;
 
-use crate::auth::guard::{Door, Gate, Need, door, gate};
+use crate::auth::guard::{Gate, Need, OriginCheck, check_origin, gate};
 use crate::config::options::Options;
-use crate::context::Front;
+use crate::context::AppState;
 use crate::context::counters::Counters;
 use crate::context::patch_cache::Follows;
 use crate::context::permits::Places;
@@ -41,7 +41,7 @@ use crate::www::NoSuchPath;
 pub fn router(node: Arc<dyn JsonNode>, options: &Options) -> Router {
     let sockets = Arc::new(Sockets::new(node.clone()));
     let heavy = Arc::new(Semaphore::new(1));
-    let front = Arc::new(Front {
+    let app = Arc::new(AppState {
         timelines: Timelines::new(node.clone(), heavy.clone()),
         node,
         counters: Counters::default(),
@@ -54,7 +54,7 @@ pub fn router(node: Arc<dyn JsonNode>, options: &Options) -> Router {
     });
     let mut router = Router::new();
     for (path, need, handlers) in routes() {
-        let gate_state = Gate { front: front.clone(), need, path };
+        let gate_state = Gate { app: app.clone(), need, path };
         let handlers = if path == "/socket" { handlers.layer(Extension(sockets.clone())) } else { handlers };
         router = router.route(path, handlers.layer(from_fn_with_state(gate_state, gate)));
     }
@@ -64,8 +64,8 @@ pub fn router(node: Arc<dyn JsonNode>, options: &Options) -> Router {
             let message = "this path takes other methods: see the header Allow, or /openapi.json";
             Refused::new(StatusCode::METHOD_NOT_ALLOWED, "no_such_method", message)
         })
-        .layer(from_fn_with_state(Door::new(options), door))
-        .with_state(front)
+        .layer(from_fn_with_state(OriginCheck::new(options), check_origin))
+        .with_state(app)
 }
 
 /// Serves the devtools page. It has no routes, so that an application can merge the router with its own `/`.
@@ -76,7 +76,7 @@ async fn fallback(request: Request) -> impl IntoResponse {
     (Extension(NoSuchPath), response)
 }
 
-type Route = (&'static str, Need, MethodRouter<Arc<Front>>);
+type Route = (&'static str, Need, MethodRouter<Arc<AppState>>);
 
 /// All routes. A test checks that `openapi.json` lists the same ones.
 fn routes() -> Vec<Route> {
@@ -99,9 +99,9 @@ fn routes() -> Vec<Route> {
         ("/inspect/view", Need::READ, post(history::view)),
         ("/inspect/agendas", Need::READ, post(history::agendas)),
         ("/inspect/dry-run", Need::PERFORM, post(history::dry_run)),
-        ("/members", Need::LOOK, get(admin::members)),
+        ("/members", Need::STATUS, get(admin::members)),
         ("/members", Need::ADMIN, post(admin::change)),
-        ("/editions", Need::LOOK, get(editions::editions)),
+        ("/editions", Need::STATUS, get(editions::editions)),
         ("/editions", Need::ADMIN, post(editions::upgrade)),
         ("/format-level", Need::ADMIN, post(editions::raise_level)),
         ("/transfer", Need::ADMIN, post(admin::transfer)),
@@ -112,9 +112,9 @@ fn routes() -> Vec<Route> {
         ("/follow", Need::FOLLOW, get(follow::follow)),
         // A browser cannot send headers with a WebSocket, so the socket checks the token itself.
         ("/socket", Need::NOTHING, get(socket::socket)),
-        ("/status", Need::LOOK, get(read::status)),
-        ("/metrics", Need::LOOK, get(metrics::metrics)),
-        ("/inspect/vitals", Need::LOOK, get(vitals::vitals)),
+        ("/status", Need::STATUS, get(read::status)),
+        ("/metrics", Need::STATUS, get(metrics::metrics)),
+        ("/inspect/vitals", Need::STATUS, get(vitals::vitals)),
         ("/inspect/access", Need::NOTHING, get(read::access)),
         ("/healthz", Need::NOTHING, get(read::health)),
         ("/readyz", Need::NOTHING, get(read::readiness)),
@@ -143,8 +143,8 @@ mod tests {
     #[test]
     fn the_description_has_every_path_and_no_other() {
         let description: serde_json::Value = serde_json::from_str(OPENAPI).expect("it is JSON");
-        let described = description["paths"].as_object().expect("it has paths").keys().cloned();
+        let documented = description["paths"].as_object().expect("it has paths").keys().cloned();
         let routed = routes().into_iter().map(|(path, ..)| path.replace("{*", "{"));
-        assert_eq!(described.collect::<BTreeSet<_>>(), routed.collect::<BTreeSet<_>>());
+        assert_eq!(documented.collect::<BTreeSet<_>>(), routed.collect::<BTreeSet<_>>());
     }
 }

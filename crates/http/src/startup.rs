@@ -15,7 +15,7 @@ use serde_json::json;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tower_service::Service;
 
-use crate::auth::guard::{Door, access_report, door, may_read};
+use crate::auth::guard::{OriginCheck, access_report, check_origin, may_read};
 use crate::config::options::Options;
 use crate::devtools;
 use crate::handlers::events::sse::{KEEP_ALIVE, NOT_READY, stream};
@@ -105,7 +105,7 @@ impl Opening {
         let shared = self.shared.clone();
         Router::new()
             .fallback(move |request: Request| std::future::ready(shared.not_yet(request)))
-            .layer(from_fn_with_state(Door::new(&self.shared.options), door))
+            .layer(from_fn_with_state(OriginCheck::new(&self.shared.options), check_origin))
     }
 }
 

@@ -13,7 +13,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 
 use crate::barrier::{contain, contain_async};
 use crate::container::{JsContainer, quoted};
-use crate::notifier::Teller;
+use crate::notifier::Notifier;
 use crate::outcome;
 use crate::users::User;
 
@@ -30,14 +30,14 @@ struct CallOptions {
 
 /// Submits the calls from `written` to the node in order, and sends their outcomes to JavaScript. Returns once the
 /// channel is closed and all calls are answered.
-pub(crate) async fn perform(node: Node<JsContainer>, mut written: UnboundedReceiver<String>, teller: Arc<Teller>) {
+pub(crate) async fn perform(node: Node<JsContainer>, mut written: UnboundedReceiver<String>, notifier: Arc<Notifier>) {
     let mut performs = FuturesUnordered::new();
     let mut is_open = true;
     while is_open || !performs.is_empty() {
         tokio::select! {
             biased;
             calls = written.recv(), if is_open => match calls {
-                Some(calls) => performs.extend(begun(&node, &calls)),
+                Some(calls) => performs.extend(start_calls(&node, &calls)),
                 None => is_open = false,
             },
             Some(mut answers) = performs.next(), if !performs.is_empty() => {
@@ -46,7 +46,7 @@ pub(crate) async fn perform(node: Node<JsContainer>, mut written: UnboundedRecei
                     answers.push(',');
                     answers.push_str(&answer);
                 }
-                teller.answer(&node.state(), &answers);
+                notifier.answer(&node.state(), &answers);
             }
         }
     }
@@ -55,7 +55,7 @@ pub(crate) async fn perform(node: Node<JsContainer>, mut written: UnboundedRecei
 /// Parses and starts calls. Each call has two lines. The first has its number, its timeout in milliseconds (0 for the
 /// default) and optional [`CallOptions`] as JSON. The second has its name and arguments as a JSON array.
 /// Each future returns its call's [`outcome`].
-fn begun(node: &Node<JsContainer>, written: &str) -> impl Iterator<Item = impl Future<Output = String> + use<>> {
+fn start_calls(node: &Node<JsContainer>, written: &str) -> impl Iterator<Item = impl Future<Output = String> + use<>> {
     let mut lines = written.lines();
     std::iter::from_fn(move || Some((lines.next()?, lines.next()?)))
         .map(move |(head, call)| {

@@ -364,15 +364,16 @@ impl Container for JsContainer {
         let (from, to, base) = (state.number(), next.number(), batch.base.0);
         let requesters = requesters.iter().map(requester_json).collect::<Vec<_>>().join(",");
         let (clocks, written, is_copy) = (clocks(batch), calls_json(&calls), on_copy::is_active());
-        let said = self.ask("decide", format_args!("{from},{to},{base},{clocks},[{written}],[{requesters}],{is_copy}"));
-        let Ok(said) = said else {
+        let reply =
+            self.ask("decide", format_args!("{from},{to},{base},{clocks},[{written}],[{requesters}],{is_copy}"));
+        let Ok(reply) = reply else {
             // Decide nothing: any decision would be committed as if the application's functions had made it.
             long::goes_on();
             std::thread::sleep(PAUSE);
             return Decided { decisions: Vec::new(), damaged: true };
         };
         barrier::trigger("deciding");
-        let (mut decided, mut lines) = (Decided::with_capacity(calls.len()), said.lines());
+        let (mut decided, mut lines) = (Decided::with_capacity(calls.len()), reply.lines());
         // The first line is `whole`, followed by the time of each call.
         let times = lines.next().and_then(|line| line.strip_prefix("whole"));
         decided.damaged = times.is_none();

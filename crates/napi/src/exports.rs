@@ -17,7 +17,7 @@ use tokio::time::{sleep, timeout};
 use crate::barrier::{self, contain, contain_async};
 use crate::container::{JsContainer, quoted};
 use crate::job_queue::Queue;
-use crate::notifier::Teller;
+use crate::notifier::Notifier;
 use crate::options::NotOpened;
 use crate::program::Failed;
 use crate::requests::{OpenNode, Question};
@@ -50,17 +50,17 @@ struct Opened {
     calls: UnboundedSender<String>,
     /// Finishes when `calls` is closed and all calls are answered.
     performing: JoinHandle<()>,
-    telling: AbortHandle,
+    notifying: AbortHandle,
 }
 
 impl Opened {
     /// Waits up to `ANSWER_MAX` for pending calls, then closes the node.
     async fn close(self) {
-        let Opened { asked, calls, mut performing, telling } = self;
+        let Opened { asked, calls, mut performing, notifying } = self;
         drop(calls);
         let is_done = timeout(ANSWER_MAX, &mut performing).await.is_ok();
         asked.close().await;
-        telling.abort();
+        notifying.abort();
         if !is_done {
             // The remaining calls were answered as `closed`.
             let _ = performing.await;
@@ -113,7 +113,7 @@ fn post_answer(queue: &Queue, ticket: u32, answer: Result<&String, &String>) {
 }
 
 /// Notifies JavaScript when a node stops on its own, with the reason.
-async fn tell_stop(queue: Arc<Queue>, number: u32, node: Node<JsContainer>) {
+async fn notify_stop(queue: Arc<Queue>, number: u32, node: Node<JsContainer>) {
     let why = node.stopped().await;
     queue.post(|jobs| jobs.push_str(&format!("[\"stopped\",{number},{}]", quoted(&why))));
 }
@@ -207,14 +207,14 @@ impl Realm {
             };
             let mut states = opened.watch_state();
             let (calls, written) = unbounded_channel();
-            let teller = Arc::new(Teller::new(queue.clone(), node));
+            let notifier = Arc::new(Notifier::new(queue.clone(), node));
             // Send the state before `opened`, so that subscribers see only new changes and not those loaded from disk.
-            teller.tell(&opened.state());
-            let performing = calls::perform(opened.clone(), written, teller.clone());
+            notifier.notify(&opened.state());
+            let performing = calls::perform(opened.clone(), written, notifier.clone());
             let performing = RUNTIME.spawn(perform_calls(queue.clone(), node, performing));
-            let telling = RUNTIME.spawn(tell_stop(queue.clone(), node, opened.clone())).abort_handle();
-            let asked = Arc::new(OpenNode::new(opened, teller.clone()));
-            let opened = Opened { asked, calls, performing, telling };
+            let notifying = RUNTIME.spawn(notify_stop(queue.clone(), node, opened.clone())).abort_handle();
+            let asked = Arc::new(OpenNode::new(opened, notifier.clone()));
+            let opened = Opened { asked, calls, performing, notifying };
             {
                 // The node may have been closed in the meantime.
                 let wanted = lock(&wanted);
@@ -229,7 +229,7 @@ impl Realm {
                 }
             }
             while let Some(state) = states.next().await {
-                teller.tell(&state);
+                notifier.notify(&state);
             }
         });
     }
@@ -296,8 +296,8 @@ impl Realm {
     }
 
     /// Starts a WebSocket relay for messages between nodes, on a loopback port to which a server in this process
-    /// forwards connections. The job `told` delivers the port. `rooms` maps each group to its token; if it is empty, all
-    /// groups are open.
+    /// forwards connections. The job `told` delivers the port. `rooms` maps each group to its token; if it is empty,
+    /// all groups are open.
     #[napi(catch_unwind)]
     pub fn relay(&self, ticket: u32, rooms: HashMap<String, String>) {
         let (queue, relays) = (self.queue.clone(), self.relays.clone());

@@ -184,12 +184,12 @@ impl Queue {
                 Err(TryRecvError::Empty) => std::hint::spin_loop(),
             }
         }
-        let mut said = answer.recv_timeout(SHORT);
-        while said == Err(RecvTimeoutError::Timeout) {
+        let mut reply = answer.recv_timeout(SHORT);
+        while reply == Err(RecvTimeoutError::Timeout) {
             long::goes_on();
-            said = block_in_place(|| answer.recv_timeout(10 * SHORT));
+            reply = block_in_place(|| answer.recv_timeout(10 * SHORT));
         }
-        said.map_err(|_| Ended)
+        reply.map_err(|_| Ended)
     }
 
     /// Like [`ask`](Self::ask), without blocking a thread, for a job that awaits a promise. Safe to cancel.

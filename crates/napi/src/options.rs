@@ -189,51 +189,51 @@ pub(crate) async fn open(
     description: &str,
     failed: Arc<Failed>,
 ) -> Result<Node<JsContainer>, NotOpened> {
-    let described: Description = serde_json::from_str(description).map_err(|error| error.to_string())?;
-    let container = JsContainer::new(Program::new((queue, node), described.program, failed.clone())?);
+    let parsed: Description = serde_json::from_str(description).map_err(|error| error.to_string())?;
+    let container = JsContainer::new(Program::new((queue, node), parsed.program, failed.clone())?);
     let own = (container.version(), container.code());
-    let mut builder = Node::builder(container, described.id).audit(described.audit);
-    if let Some(size) = described.cluster_size {
+    let mut builder = Node::builder(container, parsed.id).audit(parsed.audit);
+    if let Some(size) = parsed.cluster_size {
         builder = builder.cluster_size(size);
     }
-    if let Some(founders) = described.founders {
+    if let Some(founders) = parsed.founders {
         builder = builder.founders(founders);
     }
-    if let Some(Range { min, max }) = described.election_timeout {
+    if let Some(Range { min, max }) = parsed.election_timeout {
         let (min, max) = (milliseconds("electionTimeout.min", min)?, milliseconds("electionTimeout.max", max)?);
         builder = builder.election_timeout(min, max);
     }
-    if let Some(interval) = described.heartbeat_interval {
+    if let Some(interval) = parsed.heartbeat_interval {
         builder = builder.heartbeat_interval(milliseconds("heartbeatInterval", interval)?);
     }
-    if let Some(timeout) = described.timeout {
+    if let Some(timeout) = parsed.timeout {
         builder = builder.default_deadline(milliseconds("timeout", timeout)?);
     }
     let mut retention = conflux::Retention::default();
-    if let Some(time) = described.request_id_time {
+    if let Some(time) = parsed.request_id_time {
         retention.chosen_id = milliseconds("requestIdTime", time)?;
     }
-    retention.chosen_ids_max = described.request_ids_max.unwrap_or(retention.chosen_ids_max);
+    retention.chosen_ids_max = parsed.request_ids_max.unwrap_or(retention.chosen_ids_max);
     builder = builder.retention(retention);
-    for kind in &described.effect_kinds {
+    for kind in &parsed.effect_kinds {
         let queue = queue.clone();
         builder = builder.effect(kind, move |call| effects::run(queue.clone(), node, call));
     }
-    for (kind, time) in &described.effect_timeouts {
+    for (kind, time) in &parsed.effect_timeouts {
         builder = builder.effect_timeout(kind, milliseconds("effectTimeouts", *time)?);
     }
-    builder = described.effects_running_max.into_iter().fold(builder, Builder::effects_running_max);
-    builder = described.release_effects.into_iter().fold(builder, Builder::release_effects);
-    builder = described.rooms_max.into_iter().fold(builder, Builder::rooms_max);
-    builder = described.room_bytes_max.into_iter().fold(builder, Builder::room_bytes_max);
-    if let Some(directory) = described.disk {
-        builder = builder.disk(file_disk(&directory, described.moved, described.machine));
-        if let Some(limit) = described.history {
+    builder = parsed.effects_running_max.into_iter().fold(builder, Builder::effects_running_max);
+    builder = parsed.release_effects.into_iter().fold(builder, Builder::release_effects);
+    builder = parsed.rooms_max.into_iter().fold(builder, Builder::rooms_max);
+    builder = parsed.room_bytes_max.into_iter().fold(builder, Builder::room_bytes_max);
+    if let Some(directory) = parsed.disk {
+        builder = builder.disk(file_disk(&directory, parsed.moved, parsed.machine));
+        if let Some(limit) = parsed.history {
             let limit = limit.parse::<HistoryLimit>().map_err(|error| format!("history: {error}"))?;
             builder = builder.keep_history(Path::new(&directory).join("history"), limit);
         }
     }
-    let builder = described.channel.open(builder).await?;
+    let builder = parsed.channel.open(builder).await?;
     let node = builder.open().await.map_err(|error| match error {
         OpenError::Channel(ChannelError::Unreachable { reason }) => NotOpened::Unreachable(reason),
         error => NotOpened::Wrong(error.to_string()),

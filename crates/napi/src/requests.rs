@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use crate::container::{JsContainer, action_json};
-use crate::notifier::Teller;
+use crate::notifier::Notifier;
 use crate::recovery::write_backup;
 use crate::state::{JsState, room_json};
 use crate::timeline::TimelineQuestion;
@@ -84,7 +84,7 @@ pub(crate) enum Question {
 /// An open node, with its subscriptions and HTTP servers.
 pub(crate) struct OpenNode {
     pub(crate) node: Node<JsContainer>,
-    pub(crate) teller: Arc<Teller>,
+    pub(crate) notifier: Arc<Notifier>,
     streams: Mutex<HashMap<u32, Arc<Stream>>>,
     /// The servers stop when this is set to `true` or dropped.
     closing: watch::Sender<bool>,
@@ -108,10 +108,10 @@ fn effect_status(effects: &EffectMetrics) -> Value {
 }
 
 impl OpenNode {
-    pub(crate) fn new(node: Node<JsContainer>, teller: Arc<Teller>) -> OpenNode {
+    pub(crate) fn new(node: Node<JsContainer>, notifier: Arc<Notifier>) -> OpenNode {
         OpenNode {
             node,
-            teller,
+            notifier,
             streams: Mutex::default(),
             closing: watch::channel(false).0,
             servers: Mutex::default(),
@@ -147,7 +147,7 @@ impl OpenNode {
         match question {
             Question::Linearize => {
                 let state = node.linearizable_state().await.map_err(|error| error.to_string())?;
-                self.teller.tell(&state);
+                self.notifier.notify(&state);
                 Ok("null".into())
             }
             Question::Outcome(id) => self.outcome(&RequestId::parse(&id)).await,
@@ -214,13 +214,13 @@ impl OpenNode {
     }
 
     async fn outcome(&self, id: &RequestId) -> Result<String, String> {
-        let mut said = String::new();
+        let mut reply = String::new();
         match self.node.outcome(id).await.map_err(|error| error.to_string())? {
-            PastOutcome::Decided(performed) => outcome::write(&mut said, 0, &performed),
-            PastOutcome::Undecided => said.push_str("\"undecided\""),
-            PastOutcome::Forgotten => said.push_str("\"forgotten\""),
+            PastOutcome::Decided(performed) => outcome::write(&mut reply, 0, &performed),
+            PastOutcome::Undecided => reply.push_str("\"undecided\""),
+            PastOutcome::Forgotten => reply.push_str("\"forgotten\""),
         }
-        Ok(format!("[{said}]"))
+        Ok(format!("[{reply}]"))
     }
 
     /// Waits for the next changes of subscription `number`, and returns a flat JSON array with `index, room, action,
@@ -237,7 +237,7 @@ impl OpenNode {
         };
         let mut stream = stream.lock().await;
         let mut next = stream.next().await;
-        let (mut said, mut states) = (String::new(), Vec::new());
+        let (mut reply, mut states) = (String::new(), Vec::new());
         while let Some(event) = next {
             let comma = if states.is_empty() { "" } else { "," };
             let (index, room, action, state) = match &event {
@@ -246,14 +246,14 @@ impl OpenNode {
                 }
                 Event::Reset { state, index } => (*index, None, "null", state),
             };
-            let _ = write!(said, "{comma}{index},{},{action},{}", room_json(room), state.number());
+            let _ = write!(reply, "{comma}{index},{},{action},{}", room_json(room), state.number());
             states.push((**state).clone());
             if states.len() == CHANGES_MAX {
                 break;
             }
             next = stream.next().now_or_never().flatten();
         }
-        (format!("[{said}]"), states)
+        (format!("[{reply}]"), states)
     }
 
     /// Serves the node over HTTP and returns the bound address.

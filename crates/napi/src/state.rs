@@ -86,14 +86,15 @@ impl JsState {
     /// converted to the current version's form, which readers see.
     pub(crate) fn text(&self, is_shown: bool, room: Option<&RoomName>) -> Result<String, PayloadError> {
         let (StateHandle { queue, number }, room) = (&*self.handle, room_json(room));
-        let said = queue.ask(|jobs, ticket| jobs.push_str(&format!("[\"write\",{ticket},{number},{is_shown},{room}]")));
-        let said = said.map_err(|_| PayloadError::new("the JavaScript thread has ended"))?;
+        let reply =
+            queue.ask(|jobs, ticket| jobs.push_str(&format!("[\"write\",{ticket},{number},{is_shown},{room}]")));
+        let reply = reply.map_err(|_| PayloadError::new("the JavaScript thread has ended"))?;
         // A past state could not be rebuilt. JSON never starts with this mark.
-        if let Some(why) = said.strip_prefix('!') {
+        if let Some(why) = reply.strip_prefix('!') {
             return Err(PayloadError::new(why));
         }
         // An empty answer means that the state does not exist because its reducer failed.
-        if said.is_empty() { Err(PayloadError::new("the reducer failed here")) } else { Ok(said) }
+        if reply.is_empty() { Err(PayloadError::new("the reducer failed here")) } else { Ok(reply) }
     }
 }
 

@@ -88,7 +88,7 @@ impl ViewHeap {
         let engine = self.engine()?;
         let disguised = engine.script.try_map(state.tree(), |_, own| {
             let mut heap = engine.enter();
-            heap.chance.set(Streams::One(Random::new(random.next_u64())));
+            heap.randomness.set(Streams::One(Random::new(random.next_u64())));
             let text = heap.disguise(&String::from_utf8_lossy(&own.to_json()), caller);
             let text = text.map_err(|cut| cut.into_failure("disguise", &self.options))?;
             let json = text.strip_prefix('S').ok_or_else(|| failure(&text))?;

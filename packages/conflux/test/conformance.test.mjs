@@ -121,7 +121,7 @@ const PLANTED = {
     /differs from its cluster/,
   ],
   'a node accepts a changed reducer': [
-    [['lib/replica.js', /if \(effect === recorded\) return/, 'return']],
+    [['lib/replica.js', /if \(changeHash === recorded\) return/, 'return']],
     /a changed reducer was accepted/,
   ],
 }

@@ -109,13 +109,13 @@ fn an_edited_script_is_refused_with_the_way_and_goes_on_when_it_is_meant() {
     assert_eq!(app.directories(), ["a", "b", "c"]);
 
     app.edit(&with_shout());
-    let told = ["app.js is not the code that wrote the data in", "made by code", "add --changed"];
-    app.dev(&[], "shout \"baz\"\n").refused_with(&told);
+    let expected = ["app.js is not the code that wrote the data in", "made by code", "add --changed"];
+    app.dev(&[], "shout \"baz\"\n").refused_with(&expected);
     assert_eq!(app.directories(), ["a", "b", "c"]);
     let ran = app.dev(&["--changed"], &format!("shout \"baz\"\n{ALL}")).ended_with(0);
     assert_eq!(ran.answers()[0], json!({"method": "shout", "index": 3, "action": {"type": "APPEND", "word": "BAZ"}}));
-    let told = ["all 2 actions are reduced by the current code", ": a.aside-1, b.aside-1, c.aside-1\n"];
-    assert_on_all(ran.says(&told), &["foo", "bar", "BAZ"]);
+    let expected = ["all 2 actions are reduced by the current code", ": a.aside-1, b.aside-1, c.aside-1\n"];
+    assert_on_all(ran.says(&expected), &["foo", "bar", "BAZ"]);
     assert_eq!(app.directories(), ["a", "a.aside-1", "b", "b.aside-1", "c", "c.aside-1"]);
     // From here on it is as ever, and all nodes are what they were.
     assert_on_all(app.dev(&[], ALL).ended_with(0), &["foo", "bar", "BAZ", "b", "c"]);
@@ -181,8 +181,8 @@ fn actions_that_no_longer_do_anything_are_counted_and_refuse_to_go_on() {
 fn some_actions_of_a_kind_without_effect_are_told() {
     let app = App::new("some", &["--nodes", "1"], WORDS, "append \"foo\"\nappend \"bar\"\nappend \"baz\"\n");
     app.edit(&words_after("if (action.word === 'bar') return state"));
-    let told = "1 of 3 actions APPEND does nothing in the current code";
-    app.recover(&["--changed", "--yes"]).ended_with(0).prints(&[told]);
+    let expected = "1 of 3 actions APPEND does nothing in the current code";
+    app.recover(&["--changed", "--yes"]).ended_with(0).prints(&[expected]);
 }
 
 #[test]
@@ -236,12 +236,12 @@ fn recover_and_node_say_what_has_changed_and_what_goes_on_with_it() {
     let way = format!("--id a --data {} --changed --dry-run", app.0.path("data/a"));
     for check in [&["--check"][..], &[]] {
         let flags = [&["--listen", "127.0.0.1:0", "--cluster-size", "3"], check].concat();
-        let told = ["is not the code that wrote the data in", "conflux recover", &way];
-        app.of_node("node", &flags).refused_with(&told);
+        let expected = ["is not the code that wrote the data in", "conflux recover", &way];
+        app.of_node("node", &flags).refused_with(&expected);
     }
-    let told =
+    let expected =
         ["the data was written by different code (version 1, code ", "all 1 actions are reduced by the current code"];
-    app.recover(&["--changed", "--dry-run"]).ended_with(0).prints(&told);
+    app.recover(&["--changed", "--dry-run"]).ended_with(0).prints(&expected);
     app.recover(&["--changed", "--yes"]).ended_with(0);
     let ran = app.recover(&["--changed", "--dry-run"]).ended_with(0);
     assert!(!ran.stdout.contains("different code"), "{}", ran.stdout);

@@ -31,8 +31,8 @@ fn what_is_wrong_is_told_with_its_line() {
     let ran = ran.prints(&["line 2: boom: ", "; the invariant was broken once\n"]);
     assert_eq!(ran.stdout.matches("the invariant does not hold: n is negative").count(), 1, "{}", ran.stdout);
     check("invariant.js", "mend\n").ended_with(0);
-    let told = "false.js: the invariant does not hold: it is false at false.js:4\n";
-    check("false.js", "up\n").ended_with(1).prints(&[told]);
+    let expected = "false.js: the invariant does not hold: it is false at false.js:4\n";
+    check("false.js", "up\n").ended_with(1).prints(&[expected]);
 }
 
 #[test]
@@ -47,8 +47,8 @@ fn an_initial_state_that_breaks_the_invariant_is_found() {
 fn files_that_are_missing_are_named() {
     conflux(&["check", "no/such/app.js"], "").refused_with(&["no/such/app.js"]);
     let directory = TestDir::new("no-lines").path("");
-    for (file, told) in [("no/such/lines.txt", "no/such/lines.txt: No such file"), (&directory, "no-lines/: ")] {
-        conflux(&["check", &container("words.js"), file], "").ended_with(2).says(&[told]);
+    for (file, expected) in [("no/such/lines.txt", "no/such/lines.txt: No such file"), (&directory, "no-lines/: ")] {
+        conflux(&["check", &container("words.js"), file], "").ended_with(2).says(&[expected]);
     }
 }
 

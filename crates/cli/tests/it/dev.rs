@@ -175,11 +175,11 @@ fn ended(by: Option<&str>, app: &str, line: &str) -> (usize, String, Option<i32>
             None
         }
     };
-    let mut said = String::new();
-    dev.0.stderr.take().expect("it is piped").read_to_string(&mut said).expect("it is text");
+    let mut stderr = String::new();
+    dev.0.stderr.take().expect("it is piped").read_to_string(&mut stderr).expect("it is text");
     let (status, took) = (dev.end(), begun.elapsed());
     feed.join().expect("the input does not panic");
-    (1 + rest.map_or(0, |rest| rest.join().expect("answers are read")), said, status, took)
+    (1 + rest.map_or(0, |rest| rest.join().expect("answers are read")), stderr, status, took)
 }
 
 #[cfg(unix)]
@@ -187,18 +187,18 @@ fn ended(by: Option<&str>, app: &str, line: &str) -> (usize, String, Option<i32>
 fn signals_end_it_cleanly() {
     for (signal, how, status) in [("-INT", "interrupted", 130), ("-TERM", "terminated", 143), ("-HUP", "hung up", 129)]
     {
-        let (answers, said, code, _) = ended(Some(signal), "words.js", "append \"a\"");
-        assert_eq!(code, Some(status), "{said}");
-        assert!(said.contains(&format!("{how}: {answers} lines were answered")), "{answers}: {said}");
-        assert!(said.lines().any(|line| line.starts_with("id ")), "{said}");
+        let (answers, stderr, code, _) = ended(Some(signal), "words.js", "append \"a\"");
+        assert_eq!(code, Some(status), "{stderr}");
+        assert!(stderr.contains(&format!("{how}: {answers} lines were answered")), "{answers}: {stderr}");
+        assert!(stderr.lines().any(|line| line.starts_with("id ")), "{stderr}");
     }
 }
 
 #[cfg(unix)]
 #[test]
 fn a_slow_container_is_interrupted_all_the_same() {
-    let (_, said, code, took) = ended(Some("-INT"), "slow.js", "append 400000");
-    assert!(code == Some(130) && said.contains("interrupted: "), "{code:?}: {said}");
+    let (_, stderr, code, took) = ended(Some("-INT"), "slow.js", "append 400000");
+    assert!(code == Some(130) && stderr.contains("interrupted: "), "{code:?}: {stderr}");
     // Two and a half seconds at most, and some for a machine that is busy.
     assert!(took < Duration::from_secs(4), "{took:?}");
 }
@@ -206,9 +206,12 @@ fn a_slow_container_is_interrupted_all_the_same() {
 #[cfg(unix)]
 #[test]
 fn enough_is_enough_for_head() {
-    let (_, said, code, _) = ended(None, "words.js", "append \"again\"");
+    let (_, stderr, code, _) = ended(None, "words.js", "append \"again\"");
     // Quietly, and not as a success: lines took effect whose answers nobody has.
-    assert_eq!(code, Some(141), "{said}");
-    assert!(said.contains("digest at") && !said.contains("did not close cleanly"), "the nodes end as ever: {said}");
-    assert_eq!(said.lines().count(), 5, "only the devtools' address and the table are printed: {said}");
+    assert_eq!(code, Some(141), "{stderr}");
+    assert!(
+        stderr.contains("digest at") && !stderr.contains("did not close cleanly"),
+        "the nodes end as ever: {stderr}"
+    );
+    assert_eq!(stderr.lines().count(), 5, "only the devtools' address and the table are printed: {stderr}");
 }

@@ -28,7 +28,7 @@ struct Dev {
     running: Running,
     input: ChildStdin,
     answers: Lines<BufReader<ChildStdout>>,
-    said: Lines<BufReader<ChildStderr>>,
+    stderr: Lines<BufReader<ChildStderr>>,
 }
 
 impl Dev {
@@ -40,8 +40,8 @@ impl Dev {
         let mut running = Running::start(&mut program(&[&["dev", &app, "--watch"], &*flags].concat()));
         let input = running.0.stdin.take().expect("it is piped");
         let answers = BufReader::new(running.0.stdout.take().expect("it is piped")).lines();
-        let said = BufReader::new(running.0.stderr.take().expect("it is piped")).lines();
-        Dev { place, running, input, answers, said }
+        let stderr = BufReader::new(running.0.stderr.take().expect("it is piped")).lines();
+        Dev { place, running, input, answers, stderr }
     }
 
     fn ask(&mut self, line: &str) -> Value {
@@ -52,18 +52,18 @@ impl Dev {
 
     /// Waits until it says this, and gives what it said on the way.
     fn wait_for(&mut self, text: &str) -> String {
-        let mut said = String::new();
-        while !said.contains(text) {
-            said += &self.said.next().unwrap_or_else(|| panic!("no {text:?} in\n{said}")).expect("it is text");
-            said.push('\n');
+        let mut stderr = String::new();
+        while !stderr.contains(text) {
+            stderr += &self.stderr.next().unwrap_or_else(|| panic!("no {text:?} in\n{stderr}")).expect("it is text");
+            stderr.push('\n');
         }
-        said
+        stderr
     }
 
     fn end(mut self) -> TestDir {
         drop(self.input);
-        let said: Vec<String> = self.said.map(|line| line.expect("it is text")).collect();
-        assert_eq!(self.running.end(), Some(0), "{said:#?}");
+        let stderr: Vec<String> = self.stderr.map(|line| line.expect("it is text")).collect();
+        assert_eq!(self.running.end(), Some(0), "{stderr:#?}");
         self.place
     }
 }
@@ -80,13 +80,13 @@ fn the_state_goes_on_in_the_edited_code() {
     dev.wait_for("keep running the code from before");
     assert_eq!(dev.ask("append \"baz\"")["index"], 3);
     dev.place.write("tag.js", TAG);
-    let said = dev.wait_for("state.tags: nothing | []");
+    let stderr = dev.wait_for("state.tags: nothing | []");
     for part in [
         "app.js was edited and reloaded; continuing with the state at index 3\n",
         "new methods: tag\n",
         "removed methods: clear\n",
     ] {
-        assert!(said.contains(part), "{part:?} is not in\n{said}");
+        assert!(stderr.contains(part), "{part:?} is not in\n{stderr}");
     }
     assert_eq!(dev.ask("tag \"t\""), json!({"method": "tag", "index": 4, "action": {"type": "TAG", "word": "t"}}));
     // Each node has joined, and holds the same.
@@ -108,8 +108,11 @@ fn code_that_cannot_go_on_with_the_state_is_not_taken_up() {
     let mut dev = Dev::start("watched-unfit", &[]);
     assert_eq!(dev.ask("append \"foo\"")["index"], 1);
     dev.place.write("app.js", format!("{BEFORE}\nexport const migrate = () => {{ throw new Error('not this') }}"));
-    let said = dev.wait_for("not this");
-    assert!(!said.contains("snapshot") && !said.contains(".rs:"), "it is no damage, and no bug of conflux: {said}");
+    let stderr = dev.wait_for("not this");
+    assert!(
+        !stderr.contains("snapshot") && !stderr.contains(".rs:"),
+        "it is no damage, and no bug of conflux: {stderr}"
+    );
     dev.wait_for("keep running the code from before");
     assert_eq!(dev.ask("append \"bar\"")["index"], 2);
     dev.place.write("app.js", BEFORE);

@@ -13,26 +13,26 @@ use crate::common::{PATIENCE, Running, TestDir, conflux, container, signal, term
 const END_MAX: Duration = Duration::from_secs(8);
 
 /// A program, and what it says.
-struct Said {
+struct Watched {
     process: Running,
     lines: Receiver<String>,
 }
 
-impl Said {
-    fn start(command: &mut Command) -> Said {
+impl Watched {
+    fn start(command: &mut Command) -> Watched {
         let mut process = Running::start(command.stderr(Stdio::piped()));
-        let said = process.0.stderr.take().expect("it is piped");
+        let stderr = process.0.stderr.take().expect("it is piped");
         let (send, lines) = channel();
         std::thread::spawn(move || {
-            for line in BufReader::new(said).lines().map_while(Result::ok) {
+            for line in BufReader::new(stderr).lines().map_while(Result::ok) {
                 let _ = send.send(line);
             }
         });
-        Said { process, lines }
+        Watched { process, lines }
     }
 
     /// The next line with that in it.
-    fn says(&self, part: &str) -> String {
+    fn line_with(&self, part: &str) -> String {
         let mut before = Vec::new();
         loop {
             match self.lines.recv_timeout(PATIENCE) {
@@ -63,11 +63,11 @@ fn node(before: &[&str], options: &[&str]) -> Command {
 }
 
 /// A node on a terminal, which is gone when the file is dropped.
-fn on_a_terminal(options: &[&str]) -> (Said, File) {
+fn on_a_terminal(options: &[&str]) -> (Watched, File) {
     let (keys, terminal) = terminal();
     let clone = || Stdio::from(terminal.try_clone().expect("a file is cloned"));
     // What it says goes elsewhere: whoever reads the terminal would keep it open.
-    (Said::start(node(&["setsid", "--ctty"], options).stdin(clone()).stdout(clone())), keys)
+    (Watched::start(node(&["setsid", "--ctty"], options).stdin(clone()).stdout(clone())), keys)
 }
 
 /// The address behind this word.
@@ -106,16 +106,16 @@ fn a_limit_of_file_sizes_is_as_a_full_disk() {
     let mut limited = Command::new("sh");
     limited.args(["-c", "ulimit -f 100; exec \"$0\" \"$@\"", env!("CARGO_BIN_EXE_conflux")]);
     limited.args(["recover", &app, "--id", "a", "--data", &place.path("a"), "--yes"]).stdout(Stdio::null());
-    let mut limited = Said::start(&mut limited);
-    limited.says("make room");
+    let mut limited = Watched::start(&mut limited);
+    limited.line_with("make room");
     assert_eq!(limited.end(), Some(2));
 }
 
 /// Reserved memory counts towards `ulimit -d`, and a node warns when it is close to that limit.
 #[test]
 fn an_idle_node_reserves_little_memory() {
-    let node = Said::start(&mut node(&["env", "TOKIO_WORKER_THREADS=2"], &[]));
-    node.says("leader");
+    let node = Watched::start(&mut node(&["env", "TOKIO_WORKER_THREADS=2"], &[]));
+    node.line_with("leader");
     let status = std::fs::read_to_string(format!("/proc/{}/status", node.process.0.id())).expect("it runs");
     let data = status.lines().find_map(|line| line.strip_prefix("VmData:")?.strip_suffix("kB")).expect("Linux has it");
     assert!(data.trim().parse::<u64>().expect("it is a number") < 256 << 10, "{data} kB");
@@ -124,8 +124,8 @@ fn an_idle_node_reserves_little_memory() {
 #[test]
 fn a_node_whose_terminal_is_gone_ends_and_frees_its_port() {
     let (mut node, terminal) = on_a_terminal(&[]);
-    let listens = address(&node.says("listens at"), "listens at ");
-    node.says("leader");
+    let listens = address(&node.line_with("listens at"), "listens at ");
+    node.line_with("leader");
     drop(terminal);
     assert_eq!(node.end(), Some(0));
     TcpListener::bind(&listens).expect("nobody has the port any more");
@@ -137,17 +137,17 @@ fn a_node_with_certificates_reads_them_again_until_its_terminal_is_gone() {
     conflux(&["tls", "init", &tls.path(""), "--names", "a"], "").ended_with(0);
     let (cert, key, ca) = (tls.path("a.pem"), tls.path("a-key.pem"), tls.path("ca.pem"));
     let (mut node, terminal) = on_a_terminal(&["--tls-cert", &cert, "--tls-key", &key, "--tls-ca", &ca]);
-    node.says("leader");
+    node.line_with("leader");
     node.process.signal("-HUP");
-    node.says("the certificates were reloaded");
+    node.line_with("the certificates were reloaded");
     drop(terminal);
     assert_eq!(node.end(), Some(0));
 }
 
 #[test]
 fn behind_nohup_a_node_outlives_its_terminal() {
-    let mut node = Said::start(&mut node(&["nohup"], &[]));
-    let http = address(&node.says("serves http://"), "serves http://");
+    let mut node = Watched::start(&mut node(&["nohup"], &[]));
+    let http = address(&node.line_with("serves http://"), "serves http://");
     node.process.signal("-HUP");
     // Signals that wait together are taken in any order: it must have taken this one.
     let asked = conflux(&["perform", "append", "\"still here\"", "--at", &http], "").ended_with(0);
@@ -159,9 +159,9 @@ fn behind_nohup_a_node_outlives_its_terminal() {
 
 #[test]
 fn a_request_that_never_ends_is_named_and_not_waited_for_too_long() {
-    let mut node = Said::start(&mut node(&[], &[]));
-    let http = address(&node.says("serves http://"), "serves http://");
-    node.says("leader");
+    let mut node = Watched::start(&mut node(&[], &[]));
+    let http = address(&node.line_with("serves http://"), "serves http://");
+    node.line_with("leader");
     let mut request = TcpStream::connect(&http).expect("it serves");
     let head =
         "POST /perform HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\ncontent-length: 100\r\n\r\n{";
@@ -170,8 +170,8 @@ fn a_request_that_never_ends_is_named_and_not_waited_for_too_long() {
     conflux(&["status", "--at", &http], "").ended_with(0);
     node.process.signal("-TERM");
     assert_eq!(node.end(), Some(0));
-    node.says("shutting down, waiting for requests in progress");
+    node.line_with("shutting down, waiting for requests in progress");
     // Not before.
-    assert!(node.says("exiting").ends_with("Z a: exiting"));
+    assert!(node.line_with("exiting").ends_with("Z a: exiting"));
     assert!(node.lines.recv_timeout(PATIENCE).is_err(), "that is its last word");
 }

@@ -49,8 +49,8 @@ fn a_secret_in_place_of_its_file_is_never_shown() {
     let tls = certificates("input-inline", "a");
     let (pem, token) = (tls.read("a-key.pem"), "0123456789abcdef0123456789abcdef");
     let refused = |ran: Ran, option: &str| {
-        let told = format!("{option}: this is a key, not the name of a file that holds one");
-        let ran = ran.ended_with(2).says(&[&told]);
+        let expected = format!("{option}: this is a key, not the name of a file that holds one");
+        let ran = ran.ended_with(2).says(&[&expected]);
         assert!(!ran.stderr.contains("BEGIN") && !ran.stderr.contains(&token[..8]), "{}", ran.stderr);
         assert!(!pem.lines().any(|line| ran.stderr.contains(line)), "{}", ran.stderr);
     };
@@ -70,13 +70,13 @@ fn a_check_refuses_what_a_start_refuses() {
     check(&[&ALONE, &["--deadline", "1h"]]).refused_with(&["--deadline is 1h"]);
 
     let (app, place) = (container("words.js"), TestDir::new("input-data"));
-    let told = ["--data ", "words.js/data cannot be created"];
-    check(&[&ALONE, &["--data", &format!("{app}/data")]]).refused_with(&told);
+    let expected = ["--data ", "words.js/data cannot be created"];
+    check(&[&ALONE, &["--data", &format!("{app}/data")]]).refused_with(&expected);
     check(&[&ALONE, &["--data", &place.path("deep/er")]]).ended_with(0);
     assert!(place.names("").is_empty(), "a check leaves nothing behind");
     let notes = place.write("notes.txt", "mine");
-    let told = ["is not a data directory: it contains \"notes.txt\""];
-    check(&[&ALONE, &["--data", &place.path("")]]).refused_with(&told);
+    let expected = ["is not a data directory: it contains \"notes.txt\""];
+    check(&[&ALONE, &["--data", &place.path("")]]).refused_with(&expected);
     check(&[&ALONE, &["--data", &notes]]).refused_with(&["is not a data directory: it is not a directory"]);
     assert_eq!(place.names(""), ["notes.txt"], "nothing was left there");
 
@@ -142,9 +142,9 @@ fn files_are_read_whatever_saved_them() {
     conflux(&["check", &app, &place.write(test, saved)], "").ended_with(0);
 
     let packed = place.write("monday.gz", b"\x1f\x8b\x08\x00\x00\x00\x00\x00\x00\x03");
-    let told = ["monday.gz: it is compressed with gzip: unpack it first"];
-    conflux(&["restore", &packed, &app, "--id", "a", "--data", &place.path("data")], "").refused_with(&told);
-    conflux(&["replay", &packed, &app], "").refused_with(&told);
+    let expected = ["monday.gz: it is compressed with gzip: unpack it first"];
+    conflux(&["restore", &packed, &app, "--id", "a", "--data", &place.path("data")], "").refused_with(&expected);
+    conflux(&["replay", &packed, &app], "").refused_with(&expected);
 }
 
 #[test]

@@ -189,7 +189,7 @@ fn server(command: &mut Command) -> Running {
 }
 
 /// Nodes and the server they talk by are killed, each while the others run and all at once.
-fn goes_on_whatever_is_killed(place: TestDir, url: &str, mut running: Running, start: impl Fn() -> Running) {
+fn assert_survives_kills(place: TestDir, url: &str, mut running: Running, start: impl Fn() -> Running) {
     let key = key(&place);
     let mut cluster = Cluster::over(place, &["--channel", url, "--cluster-size", "3", "--cluster-key-file", &key]);
     append(&cluster.client(0), "first");
@@ -222,7 +222,7 @@ fn key(place: &TestDir) -> String {
 fn by_a_relay_the_cluster_goes_on_whatever_is_killed() {
     let [address] = free();
     let start = || server(&mut program(&["relay", "--listen", &address]));
-    goes_on_whatever_is_killed(TestDir::new("node-relay"), &format!("ws://{address}/words"), start(), start);
+    assert_survives_kills(TestDir::new("node-relay"), &format!("ws://{address}/words"), start(), start);
 }
 
 #[test]
@@ -234,7 +234,7 @@ fn by_a_redis_server_the_cluster_goes_on_whatever_is_killed() {
         let quiet = ["--port", port, "--bind", "127.0.0.1", "--save", "", "--appendonly", "no"];
         server(Command::new("redis-server").args(quiet).current_dir(&directory))
     };
-    goes_on_whatever_is_killed(place, &format!("redis://{address}/?channel=words"), start(), start);
+    assert_survives_kills(place, &format!("redis://{address}/?channel=words"), start(), start);
 }
 
 #[test]
@@ -243,12 +243,12 @@ fn a_node_that_is_gone_is_named_with_its_address_and_the_cause() {
     append(&cluster.client(0), "first");
     let address = cluster.medium[1].rsplit_once("c=").expect("it is among the peers").1.to_owned();
     cluster.kill(2);
-    let told = format!("no connection to c: {address}: Connection refused");
+    let expected = format!("no connection to c: {address}: Connection refused");
     within(|| {
         let status = conflux(&["status", "--at", &cluster.http[0]], "").ended_with(0).stdout;
-        if status.contains(&told) { Ok(()) } else { Err(status) }
+        if status.contains(&expected) { Ok(()) } else { Err(status) }
     });
-    assert!(cluster.logs().contains(&told));
+    assert!(cluster.logs().contains(&expected));
     cluster.start(2);
     append(&cluster.client(2), "second");
 }

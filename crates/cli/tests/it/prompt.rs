@@ -108,11 +108,11 @@ fn an_interrupt_clears_the_line_and_two_end() {
     let ended = |shown: &str| shown.contains("digest at");
     for times in 1.. {
         terminal.key("\u{3}");
-        let told = |shown: &str| {
+        let output = |shown: &str| {
             let after = shown.rsplit_once("Ctrl-C again").map(|(_, after)| after.contains("a> "));
             shown.matches("Ctrl-C again").count() == times && after == Some(true)
         };
-        terminal.wait("answer to Ctrl-C", |shown| ended(shown) || told(shown));
+        terminal.wait("answer to Ctrl-C", |shown| ended(shown) || output(shown));
         if ended(&terminal.shown()) {
             break;
         }

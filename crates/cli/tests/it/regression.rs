@@ -57,8 +57,8 @@ impl Case {
 #[test]
 fn a_test_of_an_incident_passes_until_the_reducer_is_changed() {
     let case = Case::new("regression", &["one", "", "two", "three"]);
-    let told = ["monday.incident\n", "monday.replay.jsonl: 2 actions after index 1\n", "now: conflux check "];
-    let ran = case.write("app", &[]).ended_with(0).prints(&told);
+    let expected = ["monday.incident\n", "monday.replay.jsonl: 2 actions after index 1\n", "now: conflux check "];
+    let ran = case.write("app", &[]).ended_with(0).prints(&expected);
     assert!(!ran.stderr.contains("warning"), "{}", ran.stderr);
     #[cfg(unix)]
     for file in ["tests/monday.incident", TEST] {
@@ -79,18 +79,19 @@ fn a_test_of_an_incident_passes_until_the_reducer_is_changed() {
     case.check_with("methods", "append: (_, word)", "append: (_, word, more)").ended_with(0);
     case.check_with("four", "word]", "word === 'four' ? 'FOUR' : word]").ended_with(0);
 
-    let told =
+    let expected =
         r#"monday.replay.jsonl:2: at index 2 {"type":"APPEND","word":"two"}: state.words[1] is "TWO", expected "two""#;
-    let told = [told, "if that is intended: delete ", "monday.incident ... --test "];
-    case.check_with("loud", "word]", "word.toUpperCase()]").ended_with(1).prints(&told);
-    let told = r#"monday.replay.jsonl:3: at index 3 {"type":"APPEND","word":"three"}: the reducer fails: "#;
+    let expected = [expected, "if that is intended: delete ", "monday.incident ... --test "];
+    case.check_with("loud", "word]", "word.toUpperCase()]").ended_with(1).prints(&expected);
+    let expected = r#"monday.replay.jsonl:3: at index 3 {"type":"APPEND","word":"three"}: the reducer fails: "#;
     let ran = case.check_with("picky", "({ words", "word === 'three' ? no() : ({ words").ended_with(1);
-    ran.prints(&[told, "picky.js:4"]);
-    let told = "at index 2 {\"type\":\"APPEND\",\"word\":\"two\"}: the invariant does not hold: there is a bad word";
-    case.check_with("strict", "'bad'", "'two'").ended_with(1).prints(&[told]);
+    ran.prints(&[expected, "picky.js:4"]);
+    let expected =
+        "at index 2 {\"type\":\"APPEND\",\"word\":\"two\"}: the invariant does not hold: there is a bad word";
+    case.check_with("strict", "'bad'", "'two'").ended_with(1).prints(&[expected]);
     // The state that it begins with is one that the script of that day saved.
-    let told = "jsonl:1: at index 1, where the replay begins: state.all is [], expected nothing";
-    case.check_with("renamed", "words", "all").ended_with(1).prints(&[told]);
+    let expected = "jsonl:1: at index 1, where the replay begins: state.all is [], expected nothing";
+    case.check_with("renamed", "words", "all").ended_with(1).prints(&[expected]);
 
     // Lines and tests are checked together.
     let lines = case.0.write("lines.txt", "append \"four\"\n");
@@ -102,27 +103,27 @@ fn a_test_of_an_incident_passes_until_the_reducer_is_changed() {
 #[test]
 fn what_broke_is_a_test_that_fails_until_it_is_corrected() {
     let case = Case::new("regression-broken", &["one", "bad", "two"]);
-    let told = r#"at index 2 {"type":"APPEND","word":"bad"} breaks the invariant: there is a bad word"#;
-    case.write("app", &[]).ended_with(1).says(&[told, "records no expected states from that action on"]);
+    let expected = r#"at index 2 {"type":"APPEND","word":"bad"} breaks the invariant: there is a bad word"#;
+    case.write("app", &[]).ended_with(1).says(&[expected, "records no expected states from that action on"]);
     case.check("app").ended_with(1).prints(&["jsonl:3: at index 2 ", "the invariant does not hold"]);
-    let mended = "...state.words, word === 'bad' ? '***' : word";
-    case.check_with("mended", "...state.words, word", mended).ended_with(0);
+    let fixed = "...state.words, word === 'bad' ? '***' : word";
+    case.check_with("mended", "...state.words, word", fixed).ended_with(0);
     // Now that it is right, it is to stay so.
     fs::remove_file(case.0.path(TEST)).expect("it was written");
     let ran =
         case.write("mended", &[]).ended_with(0).says(&["warning: ", "mended.js is not the code that the node ran"]);
     assert!(!ran.stdout.contains("monday.incident\n"), "it was there: {}", ran.stdout);
     case.check("mended").ended_with(0);
-    let told = r####"state.words[1] is "###", expected "***""####;
-    let worse = mended.replace("***", "###");
-    case.check_with("worse", "...state.words, word", &worse).ended_with(1).prints(&[told]);
+    let expected = r####"state.words[1] is "###", expected "***""####;
+    let worse = fixed.replace("***", "###");
+    case.check_with("worse", "...state.words, word", &worse).ended_with(1).prints(&[expected]);
 }
 
 #[test]
 fn a_part_of_an_incident_is_a_test_too() {
     let case = Case::new("regression-part", &["one", "two", "three"]);
-    let told = "--to 4 is not in the incident: it covers indexes 0 to 3; --uncommitted";
-    case.write("app", &["--to", "4"]).ended_with(2).says(&[told]);
+    let expected = "--to 4 is not in the incident: it covers indexes 0 to 3; --uncommitted";
+    case.write("app", &["--to", "4"]).ended_with(2).says(&[expected]);
     assert!(!case.0.0.join("tests").exists());
     case.write("app", &["--to", "2"]).ended_with(0);
     case.check("app").ended_with(0).prints(&["2 actions, all as expected"]);
@@ -139,28 +140,28 @@ fn a_part_of_an_incident_is_a_test_too() {
     edit(r#"["one","zwei"]"#, r#"["one","two"]"#);
     case.check("app").ended_with(0);
     edit(r#""word":"two"}"#, r#""word":"zwei"}"#);
-    let told = r#"{"type":"APPEND","word":"zwei"}: the incident has a different action at this index: {"type":"APPEND","word":"two"}"#;
-    case.check("app").ended_with(1).prints(&[told]);
+    let expected = r#"{"type":"APPEND","word":"zwei"}: the incident has a different action at this index: {"type":"APPEND","word":"two"}"#;
+    case.check("app").ended_with(1).prints(&[expected]);
 }
 
 #[test]
 fn what_is_no_test_and_what_would_be_lost_is_told() {
     let case = Case::new("regression-refused", &["one", "two", ""]);
-    let told =
+    let expected =
         "monday.incident: the incident contains no action after its snapshot at index 2, so there is nothing to test: ";
-    case.write("app", &[]).ended_with(2).says(&[told]);
+    case.write("app", &[]).ended_with(2).says(&[expected]);
     assert!(!case.0.0.join("tests").exists());
     case.write("app", &["--state"]).refused_with(&["cannot be used with"]);
 
     let case = Case::new("regression-refused", &["one"]);
     case.write("app", &[]).ended_with(0);
-    let told = "already exists and is never overwritten; delete it";
-    case.write("app", &[]).refused_with(&["monday.replay.jsonl: ", told]);
+    let expected = "already exists and is never overwritten; delete it";
+    case.write("app", &[]).refused_with(&["monday.replay.jsonl: ", expected]);
     let test = case.0.read(TEST);
     fs::remove_file(case.0.path(TEST)).expect("it was written");
     let kept = case.0.write("tests/monday.incident", "mine");
-    let told = "monday.incident: already exists with other contents and is never overwritten";
-    case.write("app", &[]).refused_with(&[told]);
+    let expected = "monday.incident: already exists with other contents and is never overwritten";
+    case.write("app", &[]).refused_with(&[expected]);
     assert_eq!(case.0.read("tests/monday.incident"), "mine");
 
     let refused = |text: &str, part: &str| {
@@ -179,6 +180,6 @@ fn what_is_no_test_and_what_would_be_lost_is_told() {
     let other = Case::new("regression-other", &["zero", "", "one"]);
     case.0.write(TEST, &test);
     fs::copy(other.0.path("monday.incident"), &kept).expect("it is written");
-    let told = ["jsonl:1: at index 0, where the replay begins: ", "belong to this test?"];
-    case.check("app").ended_with(1).prints(&told);
+    let expected = ["jsonl:1: at index 0, where the replay begins: ", "belong to this test?"];
+    case.check("app").ended_with(1).prints(&expected);
 }

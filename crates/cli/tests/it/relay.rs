@@ -25,7 +25,7 @@ fn nodes_meet_in_a_room_whose_token_they_have() {
         let words = channel("open-sesame-all-of-you");
         let a = words.attach("a".into()).await.expect("the token is right");
         let mut b = words.attach("b".into()).await.expect("the token is right");
-        let heard = async {
+        let received = async {
             loop {
                 a.port.broadcast("hello".into());
                 if tokio::time::timeout(Duration::from_millis(100), b.inbox.recv()).await.is_ok() {
@@ -33,7 +33,7 @@ fn nodes_meet_in_a_room_whose_token_they_have() {
                 }
             }
         };
-        tokio::time::timeout(Duration::from_secs(30), heard).await.expect("it comes");
+        tokio::time::timeout(Duration::from_secs(30), received).await.expect("it comes");
         let error = channel("guess").attach("c".into()).await.err().expect("the token is wrong").to_string();
         assert!(error.contains("401"), "{error}");
     });

@@ -107,8 +107,8 @@ fn another_script_is_refused_with_what_to_do() {
     let text = fs::read_to_string(released("shop.js")).expect("it is there");
     let other = data.write("shop.js", format!("{text}\nexport const other = true\n"));
     let node = ["node", &other, "--id", "a", "--data", &data.path("a"), "--moved", "--cluster-size", "1"];
-    let told = ["is not the code that wrote the data", "conflux upgrade ", "--changed --dry-run"];
-    conflux(&[&node[..], &["--listen", "127.0.0.1:0", "--check"]].concat(), "").refused_with(&told);
+    let expected = ["is not the code that wrote the data", "conflux upgrade ", "--changed --dry-run"];
+    conflux(&[&node[..], &["--listen", "127.0.0.1:0", "--check"]].concat(), "").refused_with(&expected);
 }
 
 #[test]

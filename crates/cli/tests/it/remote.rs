@@ -21,7 +21,7 @@ fn with(words: &[&str], options: &[&str]) -> Node {
 }
 
 /// An address at which nobody listens.
-fn nobody() -> String {
+fn unused_address() -> String {
     let [address] = free();
     address
 }
@@ -158,7 +158,7 @@ fn states_and_methods_are_shown() {
 #[test]
 fn status_shows_every_node_that_is_named() {
     let node = with(&["foo"], &[]);
-    let gone = nobody();
+    let gone = unused_address();
     let shown = node.ask(&["status", "--at", &gone]).ended_with(0).prints(&["voters: a", "refused"]);
     let lines: Vec<Vec<&str>> = shown.stdout.lines().map(|line| line.split_whitespace().collect()).collect();
     assert_eq!(lines[0], ["at", "id", "role", "term", "leader", "index"]);
@@ -166,8 +166,8 @@ fn status_shows_every_node_that_is_named() {
     assert_eq!(lines[2][..3], [&*format!("http://{}", node.at), "a", "leader"]);
     assert_eq!(lines[2][4..], ["a", "1"]);
 
-    let told = node.ask(&["status", "--json", "--at", &gone]).ended_with(0).answers();
-    assert!(told[0][0]["error"].is_string() && told[0][1]["role"] == "leader", "{told:?}");
+    let output = node.ask(&["status", "--json", "--at", &gone]).ended_with(0).answers();
+    assert!(output[0][0]["error"].is_string() && output[0][1]["role"] == "leader", "{output:?}");
 
     // Two addresses of one node: what they hold is the same.
     node.ask(&["status", "--at", &node.at]).ended_with(0).prints(&["digest at 1"]);
@@ -205,15 +205,15 @@ fn read(line: Option<String>) -> Value {
 #[track_caller]
 fn assert_ends_quietly(mut watch: Running) {
     assert_eq!(watch.end(), Some(0));
-    let said = std::io::read_to_string(watch.0.stderr.take().expect("it is piped"));
-    assert_eq!(said.expect("it is text"), "");
+    let stderr = std::io::read_to_string(watch.0.stderr.take().expect("it is piped"));
+    assert_eq!(stderr.expect("it is text"), "");
 }
 
 #[test]
 fn a_watched_status_goes_on_with_the_nodes_and_ends_with_its_reader() {
     let node = with(&["one"], &[]);
-    let (as_json, mut told) = watching(&["status", "--watch", "--json"], &node);
-    let first = read(told.next())[0].take();
+    let (as_json, mut output) = watching(&["status", "--watch", "--json"], &node);
+    let first = read(output.next())[0].take();
     assert!(first["id"] == "a" && first["role"] == "leader" && first["index"] == 1, "{first}");
     let (table, mut shown) = watching(&["status", "--watch"], &node);
     let head = shown.next().expect("a table comes");
@@ -221,12 +221,12 @@ fn a_watched_status_goes_on_with_the_nodes_and_ends_with_its_reader() {
 
     // Both show what has changed, and say it when the node is gone.
     node.ask(&["perform", "append", "\"two\""]).ended_with(0);
-    while read(told.next())[0]["index"] != 2 {}
+    while read(output.next())[0]["index"] != 2 {}
     assert!(shown.any(|line| line.split_whitespace().rev().take(2).eq(["2", "a"])));
     drop(node);
-    while !read(told.next())[0]["error"].is_string() {}
+    while !read(output.next())[0]["error"].is_string() {}
     assert!(shown.any(|line| line.contains("refused")));
-    drop((told, shown));
+    drop((output, shown));
     assert_ends_quietly(as_json);
     assert_ends_quietly(table);
 }
@@ -249,7 +249,7 @@ fn watching_prints_each_action_and_ends_with_its_reader() {
 #[test]
 fn nodes_that_are_gone_are_passed_over_and_said_when_all_are() {
     let node = with(&[], &[]);
-    let gone = nobody();
+    let gone = unused_address();
     let done = conflux(&["perform", "append", "\"foo\"", "--at", &gone, "--at", &node.at], "").ended_with(0);
     assert_eq!(done.answers()[0]["index"], 1);
     for command in
@@ -309,7 +309,7 @@ fn a_backup_is_whole_and_overwrites_nothing() {
     node.ask(&["backup", &file]).refused_with(&["already exists and is never overwritten"]);
     node.ask(&["backup", &place.path("no/such")]).refused_with(&["no/such: "]);
     // One that could not be taken leaves nothing.
-    conflux(&["backup", &place.path("tuesday.backup"), "--at", &nobody()], "").ended_with(5);
+    conflux(&["backup", &place.path("tuesday.backup"), "--at", &unused_address()], "").ended_with(5);
     assert_eq!(place.names(""), ["monday.backup"]);
 
     // It is of one script, and goes on with another when that is meant.
@@ -317,8 +317,8 @@ fn a_backup_is_whole_and_overwrites_nothing() {
     let edited = place.write("edited.js", words + "// edited\n");
     let restore = ["restore", &file, &edited, "--id", "a", "--data", &place.path("a")];
     conflux(&restore, "").refused_with(&["was made with a different script", "add --changed"]);
-    let told = "the state at index 1 is used as saved; no action is reduced";
-    conflux(&[&restore[..], &["--changed"]].concat(), "").ended_with(0).prints(&[told]);
+    let output = "the state at index 1 is used as saved; no action is reduced";
+    conflux(&[&restore[..], &["--changed"]].concat(), "").ended_with(0).prints(&[output]);
     let dev = ["dev", &edited, "--nodes", "1", "--data", &place.path("")];
     assert_eq!(conflux(&dev, "append \"more\"\n").ended_with(0).answers()[0]["index"], 2);
 }
@@ -337,14 +337,14 @@ fn a_snapshot_is_taken_and_an_incident_is_kept() {
     assert!(incident.batches().count() >= 1, "what came behind the snapshot is in the log");
     let status: Value = serde_json::from_str(&incident.status).expect("it is JSON");
     assert!(status["role"] == "leader" && status["index"] == 3, "{status}");
-    for (output, told) in [
+    for (output, printed) in [
         (&["-o", &file][..], "already exists and is never overwritten"),
         (&[], "--output"),
         (&["-o", "-"], "writing to standard output is not supported"),
         (&["-o", &place.path("")], "it is a directory; name a file in it"),
     ] {
-        node.ask(&[&["incident"], output].concat()).refused_with(&[told]);
+        node.ask(&[&["incident"], output].concat()).refused_with(&[printed]);
     }
-    conflux(&["incident", "-o", &place.path("gone.incident"), "--at", &nobody()], "").ended_with(5);
+    conflux(&["incident", "-o", &place.path("gone.incident"), "--at", &unused_address()], "").ended_with(5);
     assert_eq!(place.names(""), ["monday.incident"]);
 }

@@ -110,12 +110,12 @@ fn a_running_node_s_incident_comes_to_the_same_state() {
     let ran = state("2").says(&["at index 2 the state has digest ", "recorded the digest of index 3 only"]);
     assert_eq!(ran.answers(), [json!({"index": 2, "state": ["one", "two"]})]);
     assert_eq!(replay(&file, &app, &["--state"]).ended_with(0).answers()[0]["index"], 3);
-    let told = "--from 3 leaves nothing to print: the replay ends at index 3";
-    assert_eq!(replay(&file, &app, &["--from", "3"]).ended_with(0).says(&[told]).stdout, "");
+    let expected = "--from 3 leaves nothing to print: the replay ends at index 3";
+    assert_eq!(replay(&file, &app, &["--from", "3"]).ended_with(0).says(&[expected]).stdout, "");
     replay(&file, &app, &["--from", "3", "--to", "1"]).ended_with(2);
 
-    let told = "--to 4 is not in the incident: it ends at index 3; --uncommitted";
-    assert_eq!(replay(&file, &app, &["--to", "4", "--state"]).ended_with(2).says(&[told]).stdout, "");
+    let expected = "--to 4 is not in the incident: it ends at index 3; --uncommitted";
+    assert_eq!(replay(&file, &app, &["--to", "4", "--state"]).ended_with(2).says(&[expected]).stdout, "");
     replay(&file, &app, &["--to", "1"]).ended_with(2).says(&["--to 1 is before index 2", "snapshot"]);
 }
 
@@ -125,14 +125,15 @@ fn other_code_is_told_and_shown_at_work() {
     let words = ["one", "two", "three", "four"];
     let file = keep(&place, &recorded(&place.write("plain.js", WORDS), &words, false));
     let loud = place.write("loud.js", WORDS.replace("action.word]", "action.word.toUpperCase()]"));
-    let told =
+    let expected =
         ["loud.js is not the code that the node ran: its code is ", "a recorded ", "the replay used different code"];
-    let ran = replay(&file, &loud, &["--state"]).ended_with(6).says(&told);
+    let ran = replay(&file, &loud, &["--state"]).ended_with(6).says(&expected);
     assert_eq!(ran.answers(), [json!({"index": 4, "state": ["ONE", "TWO", "THREE", "FOUR"]})]);
 
     let picky = place.write("picky.js", picky());
-    let told = ["warning: ", "stopped at index 3: ", r#"{"type":"APPEND","word":"three"}"#, "no three at picky.js:4"];
-    assert_eq!(printed(&replay(&file, &picky, &[]).ended_with(1).says(&told)), numbered(&words[..2]));
+    let expected =
+        ["warning: ", "stopped at index 3: ", r#"{"type":"APPEND","word":"three"}"#, "no three at picky.js:4"];
+    assert_eq!(printed(&replay(&file, &picky, &[]).ended_with(1).says(&expected)), numbered(&words[..2]));
     let ran = replay(&file, &picky, &["--state"]).ended_with(1);
     assert_eq!(ran.answers(), [json!({"index": 2, "state": ["one", "two"]})]);
     // Up to there nothing is wrong with it.
@@ -158,8 +159,8 @@ fn a_node_that_stopped_left_what_stops_a_replay() {
     let file = place.path(&file.unwrap_or_else(|| panic!("no node stopped:\n{}", ran.stderr)));
     ran.says(&[&format!("`conflux replay {file} APP.js`")]);
 
-    let told = ["it stopped: ", "nobody asked here at odd.js:6", "stopped at index 2: ", SAME];
-    assert_eq!(printed(&replay(&file, &app, &[]).ended_with(1).says(&told)), numbered(&["one"]));
+    let expected = ["it stopped: ", "nobody asked here at odd.js:6", "stopped at index 2: ", SAME];
+    assert_eq!(printed(&replay(&file, &app, &[]).ended_with(1).says(&expected)), numbered(&["one"]));
     // The reducer as it should have been: it goes through what the node could not apply.
     let ran = replay(&file, &place.write("plain.js", WORDS), &["--state"]).ended_with(0);
     assert_eq!(ran.answers(), [json!({"index": 2, "state": ["one", "last"]})]);
@@ -197,18 +198,18 @@ fn the_action_that_breaks_the_invariant_is_named() {
     for at_once in [false, true] {
         let words = ["one", "two", "clear", "three"];
         let file = keep(&place, &recorded(&app, &words, at_once));
-        let told = r#"at index 2 {"type":"APPEND","word":"two"}, performed at a and in entry "#;
+        let expected = r#"at index 2 {"type":"APPEND","word":"two"}, performed at a and in entry "#;
         let ran = replay(&file, &app, &[]).ended_with(1);
-        let ran = ran.says(&[told, ", broke the invariant: 2 are too many", SAME]);
+        let ran = ran.says(&[expected, ", broke the invariant: 2 are too many", SAME]);
         assert_eq!(printed(&ran), numbered(&words));
         assert_eq!(ran.stderr.matches("broke the invariant").count(), 1, "{}", ran.stderr);
         replay(&file, &app, &["--to", "1"]).ended_with(0);
-        replay(&file, &app, &["--to", "2", "--state"]).ended_with(1).says(&[told]);
+        replay(&file, &app, &["--to", "2", "--state"]).ended_with(1).says(&[expected]);
     }
     let file = keep(&place, &recorded(&app, &["one", "two"], false));
     let strict = place.write("strict.js", few.replace("< 2", "< 0"));
-    let told = "at index 0, where the replay begins, the state breaks the invariant: 0 are too many";
-    replay(&file, &strict, &[]).ended_with(1).says(&[told, "at index 1 "]);
+    let expected = "at index 0, where the replay begins, the state breaks the invariant: 0 are too many";
+    replay(&file, &strict, &[]).ended_with(1).says(&[expected, "at index 1 "]);
 }
 
 #[test]
@@ -223,8 +224,8 @@ fn what_is_not_known_to_be_committed_is_left_out_or_marked() {
     (incident.committed, incident.applied) = (before, before);
     (incident.index, incident.digest) = (two.index, two.digest);
     let file = keep(&place, &incident);
-    let told = [SAME, "1 batch follows that was not known to be committed", "--uncommitted"];
-    assert_eq!(printed(&replay(&file, &app, &[]).ended_with(0).says(&told)), numbered(&["one", "two"]));
+    let expected = [SAME, "1 batch follows that was not known to be committed", "--uncommitted"];
+    assert_eq!(printed(&replay(&file, &app, &[]).ended_with(0).says(&expected)), numbered(&["one", "two"]));
     let ran = replay(&file, &app, &["--uncommitted"]).ended_with(0);
     assert_eq!(printed(&ran), numbered(&["one", "two", "three"]));
     let marks: Vec<Value> = ran.answers().into_iter().map(|answer| answer["uncommitted"].clone()).collect();
@@ -233,12 +234,12 @@ fn what_is_not_known_to_be_committed_is_left_out_or_marked() {
 
     // It could not be told what its state was.
     incident.digest = None;
-    let told = ["no digest;", "the incident recorded none to compare it with"];
-    replay(&keep(&place, &incident), &app, &[]).ended_with(0).says(&told);
+    let expected = ["no digest;", "the incident recorded none to compare it with"];
+    replay(&keep(&place, &incident), &app, &[]).ended_with(0).says(&expected);
     // The same code comes to another state.
     incident.digest = Some(Digest(7));
-    let told = ["at index 2 the state has digest ", "the container is not deterministic, or what the node held"];
-    let ran = replay(&keep(&place, &incident), &app, &["--uncommitted"]).ended_with(6).says(&told);
+    let expected = ["at index 2 the state has digest ", "the container is not deterministic, or what the node held"];
+    let ran = replay(&keep(&place, &incident), &app, &["--uncommitted"]).ended_with(6).says(&expected);
     assert_eq!(printed(&ran).len(), 3);
 }
 
@@ -273,8 +274,8 @@ fn what_is_no_whole_incident_is_refused() {
     // Whole, and the beginning of the log is not in it.
     let mut holed = incident;
     holed.entries.remove(0);
-    let told = "kept.incident: the incident has a gap: its log begins at entry 1";
-    assert_eq!(replay(&keep(&place, &holed), &app, &[]).ended_with(2).says(&[told]).stdout, "");
+    let expected = "kept.incident: the incident has a gap: its log begins at entry 1";
+    assert_eq!(replay(&keep(&place, &holed), &app, &[]).ended_with(2).says(&[expected]).stdout, "");
 }
 
 #[cfg(unix)]
@@ -312,8 +313,8 @@ fn an_interrupt_ends_it_cleanly() {
     let file = keep(&place, &recorded(&place.write("plain.js", WORDS), &words, false));
     let slow = place.write("slow.js", words_after("for (let n = 0; n < 500000; n += 1);"));
     let mut replay = Running::start(program(&["replay", &file, &slow, "--state"]).stdin(Stdio::null()));
-    let said = replay.0.stderr.take().expect("it is piped");
-    let mut lines = BufReader::new(said).lines().map(|line| line.expect("it is text"));
+    let stderr = replay.0.stderr.take().expect("it is piped");
+    let mut lines = BufReader::new(stderr).lines().map(|line| line.expect("it is text"));
     assert!(lines.any(|line| line.starts_with("warning: ")), "it says that it begins");
     replay.signal("-INT");
     let rest: Vec<String> = lines.collect();

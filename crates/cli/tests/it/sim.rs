@@ -45,7 +45,7 @@ fn a_broken_invariant_is_made_short_and_repeated() {
 #[test]
 fn what_cannot_be_simulated_is_told() {
     let app = container("words.js");
-    for (options, told) in [
+    for (options, expected) in [
         (&["--seeds", "5..5"][..], "there are no seeds in this range"),
         (&["--faults", "plague"], "there is no fault \"plague\"; there are partition, "),
         (&["--nodes", "12"], "the number of nodes must be a number from 1 to 9"),
@@ -60,7 +60,7 @@ fn what_cannot_be_simulated_is_told() {
         (&["--calls", "nowhere.txt"], "nowhere.txt"),
         (&["--trace", "nowhere/trace.json"], "--trace nowhere/trace.json: the trace cannot be written there"),
     ] {
-        sim(&app, options).ended_with(2).says(&[told]);
+        sim(&app, options).ended_with(2).says(&[expected]);
     }
 }
 
@@ -112,8 +112,8 @@ fn a_call_without_an_end_ends_the_run() {
     let script = COUNTER.replace("() => ({ d: 1 })", "() => { for (;;) {} }");
     let app = TestDir::new("sim-endless").write("app.js", script);
     let run = || sim(&app, &["--seed", "3", "--seconds", "1", "--nodes", "1"]).ended_with(1);
-    let told = "the container's calls terminate: up: up ran longer than 500ms and was stopped at ";
-    assert_eq!(run().prints(&[told, "app.js:3"]).stdout, run().stdout, "it is stopped by its steps");
+    let expected = "the container's calls terminate: up: up ran longer than 500ms and was stopped at ";
+    assert_eq!(run().prints(&[expected, "app.js:3"]).stdout, run().stdout, "it is stopped by its steps");
 }
 
 #[test]
@@ -151,9 +151,9 @@ fn a_trace_replaces_nothing_before_it_is_there() {
     short(&["--seeds", "1", "--trace", &trace]).ended_with(0);
     assert_eq!(place.read("trace.json"), "mine", "there was nothing to write");
     let read = "which the simulation reads";
-    for (input, told) in [(&app, read), (&lines, read), (&helper, "it would replace a script")] {
+    for (input, expected) in [(&app, read), (&lines, read), (&helper, "it would replace a script")] {
         let options = ["--seed", "1", "--calls", &lines, "--trace", input];
-        short(&options).refused_with(&["it would replace ", told, "name another file"]);
+        short(&options).refused_with(&["it would replace ", expected, "name another file"]);
     }
     assert_eq!(place.read("app.js"), COUNTER);
     let ran = short(&["--seed", "1", "--trace", &trace]).ended_with(0);
@@ -166,9 +166,11 @@ fn a_trace_replaces_nothing_before_it_is_there() {
 fn what_is_no_call_is_told() {
     let place = TestDir::new("sim-calls");
     let app = place.write("app.js", COUNTER);
-    for (line, told) in [(":kill a", "this is a `dev` command"), ("@z up", "leave out @z"), ("sideways", "sideways")] {
+    for (line, expected) in
+        [(":kill a", "this is a `dev` command"), ("@z up", "leave out @z"), ("sideways", "sideways")]
+    {
         let lines = place.write("lines.txt", format!("up\n{line}\n"));
-        sim(&app, &["--calls", &lines]).refused_with(&["lines.txt:2: ", told]);
+        sim(&app, &["--calls", &lines]).refused_with(&["lines.txt:2: ", expected]);
     }
     place.write("app.js", format!("{COUNTER}export const sample = () => ['sideways']"));
     sim(&app, &["--seeds", "1"]).refused_with(&["seed 0: no call could be generated: ", "sideways"]);
@@ -208,26 +210,26 @@ fn whoever_interrupts_it_is_told_how_far_it_was() {
 
     // Of many seeds it tells now and then.
     let mut sim = begun(&["--seeds", "100000", "--threads", "1"]);
-    let mut told = BufReader::new(sim.0.stderr.take().expect("it is piped"));
+    let mut expected = BufReader::new(sim.0.stderr.take().expect("it is piped"));
     let mut line = String::new();
     while !line.ends_with(" of 100000 seeds hold\n") {
         line.clear();
-        assert!(told.read_line(&mut line).expect("it is text") > 0, "it ended");
+        assert!(expected.read_line(&mut line).expect("it is text") > 0, "it ended");
     }
     ended(sim, "-INT", 130);
     line.clear();
-    told.read_line(&mut line).expect("it is text");
+    expected.read_line(&mut line).expect("it is text");
     assert!(line.starts_with("interrupted: ") && line.ends_with(" of 100000 seeds hold\n"), "{line}");
 
     // One seed is printed as it happens, and its trace is kept as far as it came.
     let mut sim = begun(&["--seed", "1", "--seconds", "3600", "--trace", &place.path("trace.json")]);
-    let mut told = sim.0.stderr.take().expect("it is piped");
+    let mut expected = sim.0.stderr.take().expect("it is piped");
     let mut printed = BufReader::new(sim.0.stdout.take().expect("it is piped"));
     printed.read_line(&mut line).expect("it is text");
     sim.0.stdout = Some(printed.into_inner());
     ended(sim, "-TERM", 143);
     let mut last = String::new();
-    told.read_to_string(&mut last).expect("it is text");
+    expected.read_to_string(&mut last).expect("it is text");
     assert!(last.starts_with("interrupted: seed 1 "), "{last}");
     let trace = place.read("trace.json");
     assert!(trace.starts_with("{\"traceEvents\":[") && trace.ends_with("]}\n"), "it is whole");

@@ -93,12 +93,12 @@ fn data_bring_their_script_along() {
     place.write("app.js", AFTER);
     let node = Node::start(&app, &["--data", &data]);
     node.ask(&["perform", "clear", "--timeout", "10s"]).ended_with(0);
-    let told = within(|| {
+    let output = within(|| {
         let status = node.ask(&["status", "--json"]).ended_with(0).answers()[0].to_string();
-        let told = "does not upgrade by itself: none of the 1 recent actions of type";
-        if status.contains(told) { Ok(status) } else { Err(status) }
+        let output = "does not upgrade by itself: none of the 1 recent actions of type";
+        if status.contains(output) { Ok(status) } else { Err(status) }
     });
-    assert!(told.contains("conflux upgrade"), "{told}");
+    assert!(output.contains("conflux upgrade"), "{output}");
     node.ask(&["upgrade"]).ended_with(0);
     node.ask(&["perform", "clear"]).ended_with(2).says(&["there is no method \"clear\""]);
     drop(node);

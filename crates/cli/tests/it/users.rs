@@ -145,7 +145,7 @@ fn status_for(address: &str, origin: &str) -> u16 {
 fn start_and_check_refuse_the_same_options() {
     let place = TestDir::new("users-refused");
     let (seats, words) = (place.write("seats.js", SEATS), place.write("words.js", WORDS));
-    for (app, options, told) in [
+    for (app, options, expected) in [
         (&seats, "--guests", "--guests requires the users' port"),
         (&seats, "--user-rate 5", "--user-rate requires the users' port"),
         (&seats, "--users 127.0.0.1:0", "pass --guests, or --issuer"),
@@ -170,8 +170,8 @@ fn start_and_check_refuse_the_same_options() {
         (&words, "--users 127.0.0.1:0 --guests", "export const views"),
     ] {
         let start: Vec<&str> = ["node", app.as_str()].into_iter().chain(ALONE).chain(options.split(' ')).collect();
-        conflux(&[&start[..], &["--check"]].concat(), "").refused_with(&[told]);
-        conflux(&start, "").refused_with(&[told]);
+        conflux(&[&start[..], &["--check"]].concat(), "").refused_with(&[expected]);
+        conflux(&start, "").refused_with(&[expected]);
     }
     conflux(&["dev", &words, "--users", "127.0.0.1:0"], "").refused_with(&["export const views"]);
     conflux(&["dev", &seats, "--origin", "*"], "").refused_with(&["--origin requires the users' port"]);

@@ -9,9 +9,9 @@ use conflux::secret::NOT_A_NAME;
 use conflux_core::CallError;
 
 /// Formats a usage error on one line, and points to the help of the given subcommand, if any.
-pub(crate) fn told<P: CommandFactory>(error: &clap::Error, name: &str, arguments: &[String]) -> String {
+pub(crate) fn format_error<P: CommandFactory>(error: &clap::Error, name: &str, arguments: &[String]) -> String {
     let top = P::command();
-    let mut told = in_place_of_name(error, arguments).unwrap_or_else(|| one_line(error));
+    let mut message = in_place_of_name(error, arguments).unwrap_or_else(|| one_line(error));
     if let Some(ContextValue::String(wrong)) = error.get(ContextKind::InvalidSubcommand)
         && error.get(ContextKind::SuggestedSubcommand).is_none()
     {
@@ -20,7 +20,7 @@ pub(crate) fn told<P: CommandFactory>(error: &clap::Error, name: &str, arguments
         if let CallError::UnknownMethod { near, .. } = CallError::unknown_method(wrong, names)
             && let Some(near) = near.first()
         {
-            told += &format!(" tip: a similar subcommand exists: '{near}'");
+            message += &format!(" tip: a similar subcommand exists: '{near}'");
         }
     }
     let (mut command, mut path) = (&top, name.to_owned());
@@ -29,7 +29,7 @@ pub(crate) fn told<P: CommandFactory>(error: &clap::Error, name: &str, arguments
         path += &format!(" {argument}");
         command = named;
     }
-    format!("{told} (see `{path} --help`)")
+    format!("{message} (see `{path} --help`)")
 }
 
 /// Returns the message for a secret passed in place of a file name. clap's message would show the secret.
@@ -52,8 +52,9 @@ fn one_line(error: &clap::Error) -> String {
         Some(ContextValue::String(value)) if value.contains('@') => error.to_string().replace(value, &shown(value)),
         _ => error.to_string(),
     };
-    let told = text.find("\n\nUsage:").or_else(|| text.find("\n\nFor more")).map_or(text.as_str(), |end| &text[..end]);
-    let words: Vec<&str> = told.split_whitespace().collect();
+    let message =
+        text.find("\n\nUsage:").or_else(|| text.find("\n\nFor more")).map_or(text.as_str(), |end| &text[..end]);
+    let words: Vec<&str> = message.split_whitespace().collect();
     words.join(" ").trim_start_matches("error: ").to_owned()
 }
 
@@ -96,9 +97,9 @@ mod tests {
         ] {
             let arguments: Vec<String> = line.split(' ').map(str::to_owned).collect();
             let error = Program::try_parse_from(["conflux"].into_iter().chain(line.split(' ')));
-            let told = told::<Program>(&error.expect_err("the arguments are wrong"), "conflux", &arguments);
-            assert!(parts.iter().all(|part| told.contains(part)), "{told}");
-            assert_eq!(told.lines().count(), 1);
+            let message = format_error::<Program>(&error.expect_err("the arguments are wrong"), "conflux", &arguments);
+            assert!(parts.iter().all(|part| message.contains(part)), "{message}");
+            assert_eq!(message.lines().count(), 1);
         }
     }
 }

@@ -30,15 +30,15 @@ pub(crate) fn node_name(text: &str) -> Result<String, String> {
     }
 }
 
-/// Parses the address text `came`, which may start with `scheme`, into `HOST:PORT`. `listens` is set for an address to
+/// Parses the address text `given`, which may start with `scheme`, into `HOST:PORT`. `listens` is set for an address to
 /// bind rather than dial. `option` is the option's name, for errors.
-pub(crate) fn socket(option: &str, came: &str, scheme: &'static str, listens: bool) -> Result<String, Refusal> {
-    Address::socket(came, scheme, listens).map_err(|error| bad_address(option, came, &error))
+pub(crate) fn socket(option: &str, given: &str, scheme: &'static str, listens: bool) -> Result<String, Refusal> {
+    Address::socket(given, scheme, listens).map_err(|error| bad_address(option, given, &error))
 }
 
 /// Parses the address that peers use to dial this node into `HOST:PORT`.
-pub(crate) fn advertised(option: &str, came: &str) -> Result<String, Refusal> {
-    address::advertised(came, "tcp").map_err(|error| bad_address(option, came, &error))
+pub(crate) fn advertised(option: &str, given: &str) -> Result<String, Refusal> {
+    address::advertised(given, "tcp").map_err(|error| bad_address(option, given, &error))
 }
 
 /// Whether two `HOST:PORT` listen addresses may refer to the same socket.
@@ -49,10 +49,10 @@ pub(crate) fn meet(one: &str, other: &str) -> bool {
     is_one_host && one.port == other.port && one.port != Some(0)
 }
 
-fn bad_address(option: &str, came: &str, error: &AddressError) -> Refusal {
+fn bad_address(option: &str, given: &str, error: &AddressError) -> Refusal {
     match error {
         AddressError::Password => Refusal::new(format!("{option}: {error}")),
-        error => Refusal::new(format!("{option} is {:?}: {error}", shown(came))),
+        error => Refusal::new(format!("{option} is {:?}: {error}", shown(given))),
     }
 }
 

@@ -51,7 +51,7 @@ pub(crate) fn init(directory: &Path, names: &[String], days: u32) -> Result<Exit
             )));
         }
     };
-    let mut made = Vec::new();
+    let mut created = Vec::new();
     for name in names {
         let (certificate, key) = make_certificate(name, &issuer, days)?;
         let stem = file_stem(name);
@@ -59,7 +59,7 @@ pub(crate) fn init(directory: &Path, names: &[String], days: u32) -> Result<Exit
             TlsFiles::new(directory.join(format!("{stem}.pem")), directory.join(format!("{stem}-key.pem")), ca.clone());
         outputs.push(Output { path: files.cert.clone(), content: certificate, secret: false });
         outputs.push(Output { path: files.key.clone(), content: key, secret: true });
-        made.push((name, files));
+        created.push((name, files));
     }
     refuse_overwriting(&outputs)?;
 
@@ -71,7 +71,7 @@ pub(crate) fn init(directory: &Path, names: &[String], days: u32) -> Result<Exit
         Ok(())
     });
     // If the authority's key does not match its certificate, peers would reject everything it signs.
-    let done = done.and_then(|()| made.iter().try_for_each(|(name, files)| files.check(name).map_err(Refusal::new)));
+    let done = done.and_then(|()| created.iter().try_for_each(|(name, files)| files.check(name).map_err(Refusal::new)));
     if let Err(refusal) = done {
         for path in written {
             // Keep the first error. The next attempt will report any files left behind.
@@ -85,7 +85,7 @@ pub(crate) fn init(directory: &Path, names: &[String], days: u32) -> Result<Exit
     }
     say!("\nValid for {days} days. A node needs its own two files and {};", ca.display())?;
     say!("{} stays where certificates are made. Next:\n", ca_key.display())?;
-    for (at, (name, files)) in made.iter().enumerate() {
+    for (at, (name, files)) in created.iter().enumerate() {
         say!("  {}", command(at, name, files, names))?;
     }
     Ok(Exit::Good)

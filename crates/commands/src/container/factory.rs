@@ -68,14 +68,14 @@ pub(crate) fn view_names(container: &impl Container) -> Vec<String> {
 }
 
 /// Tracks the containers of running nodes, and the messages already reported.
-pub(crate) struct Made<C> {
+pub(crate) struct Instances<C> {
     alive: Mutex<Vec<Weak<C>>>,
-    told: Mutex<BTreeSet<String>>,
+    reported: Mutex<BTreeSet<String>>,
 }
 
-impl<C> Made<C> {
+impl<C> Instances<C> {
     pub(crate) fn new() -> Self {
-        Made { alive: Mutex::default(), told: Mutex::default() }
+        Instances { alive: Mutex::default(), reported: Mutex::default() }
     }
 
     pub(crate) fn add(&self, container: C) -> Arc<C> {
@@ -86,13 +86,13 @@ impl<C> Made<C> {
         container
     }
 
-    /// Collects messages from each live container with `say`, and returns those not returned before. Every node finds
-    /// the same problems, so duplicates are dropped.
-    pub(crate) fn news(&self, say: impl Fn(&C) -> Vec<String>) -> Vec<String> {
+    /// Collects messages from each live container with `messages_of`, and returns those not returned before. Every node
+    /// finds the same problems, so duplicates are dropped.
+    pub(crate) fn news(&self, messages_of: impl Fn(&C) -> Vec<String>) -> Vec<String> {
         let alive = self.alive.lock().unwrap_or_else(PoisonError::into_inner);
-        let said = alive.iter().filter_map(Weak::upgrade).flat_map(|container| say(&container));
-        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
-        said.filter(|said| told.insert(said.clone())).collect()
+        let message = alive.iter().filter_map(Weak::upgrade).flat_map(|container| messages_of(&container));
+        let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
+        message.filter(|message| reported.insert(message.clone())).collect()
     }
 }
 

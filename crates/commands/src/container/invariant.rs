@@ -9,20 +9,20 @@ use conflux_core::{
     BatchContext, Container, Failure, Index, NodeName, Payload, PayloadError, Reduction, RoomName, on_copy,
 };
 
-use crate::container::factory::{Factory, Made};
+use crate::container::factory::{Factory, Instances};
 use crate::ui::exit::Refusal;
 
 /// A factory that wraps each container of another factory in `Guarded`, to check its invariant.
 pub(crate) struct Guarding<F: Factory> {
     factory: F,
-    made: Made<Guarded<F::Container>>,
+    instances: Instances<Guarded<F::Container>>,
 }
 
 /// A container that records invariant violations after each applied action.
 ///
 /// A node also reduces past actions again, between new ones, to rebuild earlier states. A finding therefore depends only
-/// on the states before and after its action, so that a repetition yields the same finding, which `Made` drops. Time travel,
-/// dry runs and edited actions bypass the check.
+/// on the states before and after its action, so that a repetition yields the same finding, which `Instances` drops.
+/// Time travel, dry runs and edited actions bypass the check.
 pub(crate) struct Guarded<C> {
     container: C,
     seen: Mutex<Seen>,
@@ -31,7 +31,7 @@ pub(crate) struct Guarded<C> {
 #[derive(Default)]
 struct Seen {
     /// The errors of the invariant that have been recorded.
-    said: BTreeSet<String>,
+    reported: BTreeSet<String>,
     broken: Vec<Broken>,
 }
 
@@ -39,7 +39,7 @@ struct Seen {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Broken {
     pub(crate) by: By,
-    pub(crate) said: String,
+    pub(crate) message: String,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -57,7 +57,7 @@ pub(crate) enum By {
 
 impl<F: Factory> Guarding<F> {
     pub(crate) fn new(factory: F) -> Self {
-        Guarding { factory, made: Made::new() }
+        Guarding { factory, instances: Instances::new() }
     }
 }
 
@@ -65,7 +65,7 @@ impl<F: Factory> Factory for Guarding<F> {
     type Container = Arc<Guarded<F::Container>>;
 
     fn make(&self) -> Result<Self::Container, Refusal> {
-        Ok(self.made.add(Guarded { container: self.factory.make()?, seen: Mutex::default() }))
+        Ok(self.instances.add(Guarded { container: self.factory.make()?, seen: Mutex::default() }))
     }
 
     fn name(&self) -> String {
@@ -74,14 +74,14 @@ impl<F: Factory> Factory for Guarding<F> {
 
     fn findings(&self) -> Vec<String> {
         let name = self.name();
-        let say = |Broken { by, said }| match by {
-            By::Nothing => format!("the initial state broke the invariant ({name}): {said}"),
-            By::Saving => format!("the saved state broke the invariant ({name}): {said}"),
+        let describe = |Broken { by, message }| match by {
+            By::Nothing => format!("the initial state broke the invariant ({name}): {message}"),
+            By::Saving => format!("the saved state broke the invariant ({name}): {message}"),
             By::Action { index, action, .. } => {
-                format!("the action {action} at {index} broke the invariant ({name}): {said}")
+                format!("the action {action} at {index} broke the invariant ({name}): {message}")
             }
         };
-        let broken = self.made.news(|container| container.take_broken().into_iter().map(say).collect());
+        let broken = self.instances.news(|container| container.take_broken().into_iter().map(describe).collect());
         [broken, self.factory.findings()].concat()
     }
 
@@ -115,10 +115,10 @@ impl<C: Container> Guarded<C> {
 
     /// Checks a state that no action has produced here. A known violation is not recorded again.
     fn check_loaded(&self, state: &C::State, by: By) {
-        let Some(said) = self.violation(state, None) else { return };
+        let Some(message) = self.violation(state, None) else { return };
         let mut seen = self.seen();
-        if seen.said.insert(said.clone()) {
-            seen.broken.push(Broken { by, said });
+        if seen.reported.insert(message.clone()) {
+            seen.broken.push(Broken { by, message });
         }
     }
 }
@@ -150,11 +150,11 @@ impl<C: Container> Container for Guarded<C> {
         for reduction in actions {
             let room = self.container.rooms().and_then(|rooms| rooms.room_of_action(reduction.action));
             // Until the first violation, every state is known to satisfy the invariant.
-            let is_sound = self.seen().said.is_empty();
+            let is_sound = self.seen().reported.is_empty();
             let before = if is_sound { None } else { self.violation(state, room) };
             self.container.reduce_batch(state, batch, std::slice::from_ref(reduction))?;
             let after = self.violation(state, room);
-            let Some(said) = after.filter(|said| before.as_ref() != Some(said)) else { continue };
+            let Some(message) = after.filter(|message| before.as_ref() != Some(message)) else { continue };
             let by = By::Action {
                 index: reduction.index,
                 action: reduction
@@ -164,8 +164,8 @@ impl<C: Container> Container for Guarded<C> {
                 origin: reduction.session.node.clone(),
             };
             let mut seen = self.seen();
-            seen.said.insert(said.clone());
-            seen.broken.push(Broken { by, said });
+            seen.reported.insert(message.clone());
+            seen.broken.push(Broken { by, message });
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ use conflux_core::{Container, Digest};
 use conflux_script::{Options, ScriptContainer, ScriptError};
 
 use crate::container::bundle::Bundle;
-use crate::container::factory::{Factory, Made, view_names};
+use crate::container::factory::{Factory, Instances, view_names};
 use crate::ui::exit::Refusal;
 
 /// A script that does nothing. It stands in until the real one is read from a backup or an incident file.
@@ -23,7 +23,7 @@ pub(crate) struct ScriptFactory {
     files: Vec<PathBuf>,
     /// Whether to detect code that copies large parts of the state.
     watches_copies: bool,
-    made: Made<ScriptContainer>,
+    instances: Instances<ScriptContainer>,
 }
 
 impl ScriptFactory {
@@ -41,9 +41,9 @@ impl ScriptFactory {
     pub(crate) fn load_with(path: &Path, options: Options) -> Result<Self, Refusal> {
         // A pipe can be read only once and has no directory for imports. Without a writer, reading it blocks.
         if std::fs::metadata(path).is_ok_and(|found| !found.is_file() && !found.is_dir()) {
-            let told = "it is a pipe or a device; a container must be a regular file, and its imports are resolved \
+            let message = "it is a pipe or a device; a container must be a regular file, and its imports are resolved \
                 relative to it";
-            return Err(Refusal::new(format!("{}: {told}", path.display())));
+            return Err(Refusal::new(format!("{}: {message}", path.display())));
         }
         let (first, files) = match ScriptContainer::load_with(path, options.clone()) {
             Ok(first) => {
@@ -58,7 +58,13 @@ impl ScriptFactory {
             }
             Err(error) => return Err(Refusal::new(error)),
         };
-        Ok(ScriptFactory { first, name: path.display().to_string(), files, watches_copies: false, made: Made::new() })
+        Ok(ScriptFactory {
+            first,
+            name: path.display().to_string(),
+            files,
+            watches_copies: false,
+            instances: Instances::new(),
+        })
     }
 
     /// Loads a script or, without a path, creates a placeholder for the script stored in a backup or an incident file.
@@ -70,7 +76,7 @@ impl ScriptFactory {
                 name: OF_THE_DATA_NAME.into(),
                 files: Vec::new(),
                 watches_copies: false,
-                made: Made::new(),
+                instances: Instances::new(),
             };
             return factory.with_editions();
         };
@@ -116,7 +122,7 @@ impl Factory for ScriptFactory {
         if self.watches_copies {
             container.watch_copies();
         }
-        Ok(self.made.add(container))
+        Ok(self.instances.add(container))
     }
 
     /// Fails if the script's `version` is below that of the saved state. Otherwise the newer state would be labeled
@@ -154,10 +160,10 @@ impl Factory for ScriptFactory {
     }
 
     fn findings(&self) -> Vec<String> {
-        self.made.news(|container| container.reports().iter().map(ToString::to_string).collect())
+        self.instances.news(|container| container.reports().iter().map(ToString::to_string).collect())
     }
 
     fn advice(&self) -> Vec<String> {
-        self.made.news(ScriptContainer::advice)
+        self.instances.news(ScriptContainer::advice)
     }
 }

@@ -141,8 +141,8 @@ fn replay<F: Factory>(
         progress: Progress::new(Some(bytes), "actions", !options.state),
         skipped: 0,
         compared: None,
-        unheld: Vec::new(),
-        unheld_count: 0,
+        violations: Vec::new(),
+        violation_count: 0,
         asked: begin,
     };
     walk.note_beginning();
@@ -218,8 +218,8 @@ struct Walk<'a, F: Factory, W: Write> {
     /// that the node recorded.
     compared: Option<(Index, Result<Digest, String>)>,
     /// Descriptions of the first invariant violations.
-    unheld: Vec<String>,
-    unheld_count: usize,
+    violations: Vec<String>,
+    violation_count: usize,
     /// The index up to which the invariant was checked, so that actions replayed twice are reported once.
     asked: Index,
 }
@@ -401,41 +401,41 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
     /// Records an invariant violation in the starting state.
     fn note_beginning(&mut self) {
         drop(self.store.container().take_broken());
-        if let Err(said) = holds(&**self.store.container(), self.store.state()) {
-            self.unheld_count += 1;
-            self.unheld.push(format!(
+        if let Err(message) = holds(&**self.store.container(), self.store.state()) {
+            self.violation_count += 1;
+            self.violations.push(format!(
                 "at index {}, where the replay begins, the state breaks the invariant: {}",
                 self.asked,
-                shown(&said)
+                shown(&message)
             ));
         }
     }
 
     /// Records the invariant violations caused by an entry's actions.
     fn note(&mut self, id: EntryId) {
-        for Unheld { by, said } in self.store.container().take_broken() {
+        for Unheld { by, message } in self.store.container().take_broken() {
             let By::Action { index, action, origin } = by else { continue };
             if index <= self.asked {
                 continue;
             }
             self.asked = index;
-            self.unheld_count += 1;
-            if self.unheld.len() < BROKEN_MAX {
-                self.unheld.push(format!(
+            self.violation_count += 1;
+            if self.violations.len() < BROKEN_MAX {
+                self.violations.push(format!(
                     "at index {index} {}, performed at {origin} and in entry {id}, broke the invariant: {}",
                     shown(&action),
-                    shown(&said)
+                    shown(&message)
                 ));
             }
         }
         self.asked = self.asked.max(self.store.index());
     }
 
-    fn tell_unheld(&self) {
-        for text in &self.unheld {
+    fn print_violations(&self) {
+        for text in &self.violations {
             tell!("{text}");
         }
-        match self.unheld_count - self.unheld.len() {
+        match self.violation_count - self.violations.len() {
             0 => {}
             1 => tell!("the invariant broke once more"),
             more => tell!("the invariant broke {more} more times"),
@@ -460,7 +460,7 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
     /// Prints the state if requested, and reports the result of the replay.
     fn end(mut self, end: End<F>) -> Result<Exit, Refusal> {
         self.output.flush().map_err(|error| Refusal::of_output(&error))?;
-        self.tell_unheld();
+        self.print_violations();
         if let (Why::Interrupted, Some(exit)) = (&end.why, self.interrupt.exit()) {
             tell!("interrupted at index {}, before the replay was complete", end.index);
             return Ok(exit);
@@ -487,9 +487,9 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
                 None => tell!("there is no state to show"),
             }
         }
-        let agrees = self.tell_compared();
+        let agrees = self.print_comparison();
         if self.compared.as_ref().is_none_or(|(index, _)| *index != end.index) {
-            self.tell_place(&end, digest);
+            self.print_position(&end, digest);
         }
         match self.skipped {
             0 => {}
@@ -515,7 +515,7 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
         Ok(match (agrees, end.why) {
             (Some(false), _) => Exit::Diverged,
             (_, Why::Stopped(_)) => Exit::BadLines,
-            _ if self.unheld_count > 0 => Exit::BadLines,
+            _ if self.violation_count > 0 => Exit::BadLines,
             _ => Exit::Good,
         })
     }
@@ -540,7 +540,7 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
     }
 
     /// Prints and returns whether the state matches the recorded digest. Returns `None` if it was not compared.
-    fn tell_compared(&self) -> Option<bool> {
+    fn print_comparison(&self) -> Option<bool> {
         let ((index, digest), recorded) = (self.compared.as_ref()?, self.incident.digest?);
         let (of, place) = (&self.incident, self.incident.index);
         let digest = match digest {
@@ -560,7 +560,7 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
     }
 
     /// Prints the final index and state hash, and why that hash was not compared with the recorded one.
-    fn tell_place(&self, end: &End<F>, digest: Option<Result<Digest, String>>) {
+    fn print_position(&self, end: &End<F>, digest: Option<Result<Digest, String>>) {
         let digest = match digest {
             Some(Ok(digest)) => format!("the state has digest {digest}"),
             Some(Err(error)) => format!("the state has no digest ({error})"),

@@ -326,14 +326,14 @@ impl Fault {
 /// Returns the JSON parser's message without its position, which is relative to the arguments and not the line.
 fn reason(error: &serde_json::Error) -> String {
     let text = error.to_string();
-    let said = text.rfind(" at line ").map_or(text.as_str(), |end| &text[..end]);
-    match said {
+    let message = text.rfind(" at line ").map_or(text.as_str(), |end| &text[..end]);
+    match message {
         "expected ident" | "expected value" => "no JSON value begins like that",
         "EOF while parsing a value" => "a value is missing",
         "lone leading surrogate in hex escape" | "unexpected end of hex escape" => {
             "\\ud800 to \\udfff are surrogates: a high surrogate must be followed by a low one"
         }
-        said => said,
+        message => message,
     }
     .to_owned()
 }
@@ -550,12 +550,12 @@ mod tests {
             ("@b", r#"nothing follows "@b""#, ""),
             ("@b # c", r#"nothing follows "@b""#, ""),
         ] {
-            let told = error(line);
-            assert!(told.starts_with(beginning) && told.ends_with(end), "{line}: {told}");
+            let message = error(line);
+            assert!(message.starts_with(beginning) && message.ends_with(end), "{line}: {message}");
         }
         for call in ["append(\"foo\")", "append(\"foo\", 1);", "append()"] {
-            let told = "arguments follow the method without parentheses or commas, as in: append \"foo\" 1";
-            assert_eq!(error(call), told);
+            let message = "arguments follow the method without parentheses or commas, as in: append \"foo\" 1";
+            assert_eq!(error(call), message);
         }
         for open in ["append \"c", "append {\"a", "append [\"x", "append [1", "append {\"a\": 1"] {
             assert!(error(open).ends_with("that begins there is not closed"), "{}", error(open));

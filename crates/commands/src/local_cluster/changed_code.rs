@@ -9,8 +9,8 @@ use crate::ui::exit::Refusal;
 /// Fails if the code's version is below that of the saved state. Without a saved state, any version may rebuild the
 /// state from the log.
 pub(crate) fn refuse_older(factory: &impl Factory, planned: &Recovered) -> Result<(), Refusal> {
-    let saved = planned.changed.as_ref().filter(|made| made.saved > Index(0));
-    saved.map_or(Ok(()), |made| factory.check_version(made.version))
+    let saved = planned.changed.as_ref().filter(|changed| changed.saved > Index(0));
+    saved.map_or(Ok(()), |changed| factory.check_version(changed.version))
 }
 
 /// Fails if `ignored` is not empty. It lists the types and counts of old actions that have no effect in the new code.
@@ -45,7 +45,7 @@ pub(crate) fn idle(some: &[(String, u64, u64)]) -> Option<String> {
     (!all.is_empty()).then(|| format!("{}; check whether that was already the case", all.join(", ")))
 }
 
-pub(crate) fn taken_up(changed: &Changed, index: Index) -> String {
+pub(crate) fn migration_note(changed: &Changed, index: Index) -> String {
     let Changed { version, code, saved, reduced } = changed;
     let code = if *code == Digest::default() { String::new() } else { format!(", code {code}") };
     let behind = match reduced {

@@ -13,7 +13,7 @@ use conflux_core::{Container, Index, NodeName};
 
 use crate::args::values::NODES_MAX;
 use crate::container::factory::Factory;
-use crate::local_cluster::changed_code::{idle, lost, refuse_loss, refuse_older, taken_up};
+use crate::local_cluster::changed_code::{idle, lost, migration_note, refuse_loss, refuse_older};
 use crate::local_cluster::names::name_of;
 use crate::ui::exit::Refusal;
 use crate::ui::output::tell;
@@ -28,7 +28,7 @@ pub(crate) enum Allowed {
 }
 
 /// The result of migrating data that other code wrote.
-pub(crate) struct TakenUp {
+pub(crate) struct MigratedData {
     /// The node whose data was migrated and that continues with it.
     pub(crate) node: NodeName,
     pub(crate) index: Index,
@@ -40,10 +40,10 @@ pub(crate) struct TakenUp {
     pub(crate) notes: Vec<String>,
 }
 
-impl TakenUp {
-    fn of<C: Container>(name: &NodeName, preview: &Preview<C>) -> TakenUp {
+impl MigratedData {
+    fn of<C: Container>(name: &NodeName, preview: &Preview<C>) -> MigratedData {
         let planned = preview.recovered();
-        let how = planned.changed.as_ref().map(|made| taken_up(made, planned.index));
+        let how = planned.changed.as_ref().map(|changed| migration_note(changed, planned.index));
         let lost = lost(preview.ignored()).map(|lost| {
             format!(
                 "{lost}: their effects are missing from the state. If that is not intended, go back to the old \
@@ -51,11 +51,11 @@ impl TakenUp {
             )
         });
         let notes = lost.into_iter().chain(idle(preview.partly_ignored())).collect();
-        TakenUp { node: name.clone(), index: planned.index, generation: planned.generation, how, notes }
+        MigratedData { node: name.clone(), index: planned.index, generation: planned.generation, how, notes }
     }
 
     /// Prints which node's data the application `app` continues with, and any notes.
-    pub(crate) fn tell(&self, app: &str) {
+    pub(crate) fn print(&self, app: &str) {
         if let Some(how) = &self.how {
             tell!("{app} continues with the data of node {} up to index {}; {how}", self.node, self.index);
         }
@@ -69,7 +69,7 @@ pub(crate) fn settle<F: Factory>(
     data: &Path,
     size: usize,
     allowed: Allowed,
-) -> Result<Option<TakenUp>, Refusal> {
+) -> Result<Option<MigratedData>, Refusal> {
     let directory = Directory { path: data };
     directory.finish()?;
     let names = directory.names();
@@ -105,7 +105,7 @@ pub(crate) fn settle<F: Factory>(
     if allowed != Allowed::LostActions {
         refuse_loss(preview.ignored())?;
     }
-    let mut taken = TakenUp::of(&name, &preview);
+    let mut taken = MigratedData::of(&name, &preview);
     let here = planned.voters.iter().filter(|voter| names.contains(voter)).count();
     if 2 * here <= planned.voters.len() {
         let voters = planned.voters.len();
@@ -126,14 +126,14 @@ pub(crate) fn settle<F: Factory>(
 pub(crate) fn begin_in_memory<F: Factory>(
     factory: &F,
     disks: &[(NodeName, MemoryDisk)],
-) -> Result<Option<(NodeName, MemoryDisk, TakenUp)>, Refusal> {
+) -> Result<Option<(NodeName, MemoryDisk, MigratedData)>, Refusal> {
     let refusal = |name: &str, error: &dyn Display| Refusal::in_flags(format!("node {name}: {error}"));
     let Some((name, preview)) = fullest(factory, disks.iter().cloned(), refusal)? else { return Ok(None) };
     let (_, disk) = disks.iter().find(|(its, _)| *its == name).expect("the node is in the list");
     let fresh = MemoryDisk::new();
     let recovery = Recovery::new(factory.make()?, &name).changed(true);
     let recovered = recovery.recover_onto(disk, &fresh).map_err(|error| refusal(&name, &error))?;
-    let taken = TakenUp { generation: recovered.generation, ..TakenUp::of(&name, &preview) };
+    let taken = MigratedData { generation: recovered.generation, ..MigratedData::of(&name, &preview) };
     Ok(Some((name, fresh, taken)))
 }
 
@@ -161,7 +161,7 @@ fn aside(name: &str, number: u64) -> String {
 }
 
 /// A node and the preview of a recovery from its disk.
-type Begun<F> = (NodeName, Preview<<F as Factory>::Container>);
+type NodePreview<F> = (NodeName, Preview<<F as Factory>::Container>);
 
 /// Returns the most up-to-date node, by term and then index as in Raft elections. Returns `None` if all disks are
 /// empty.
@@ -169,8 +169,8 @@ fn fullest<F: Factory, D: Disk>(
     factory: &F,
     disks: impl Iterator<Item = (NodeName, D)>,
     refusal: impl Fn(&str, &dyn Display) -> Refusal,
-) -> Result<Option<Begun<F>>, Refusal> {
-    let mut fullest: Option<Begun<F>> = None;
+) -> Result<Option<NodePreview<F>>, Refusal> {
+    let mut fullest: Option<NodePreview<F>> = None;
     for (name, disk) in disks {
         let recovery = Recovery::new(factory.make()?, &name).changed(true);
         let planned = match recovery.preview(&disk) {
@@ -204,9 +204,9 @@ impl Directory<'_> {
     }
 
     fn refusal(&self, name: &str, error: &dyn Display) -> Refusal {
-        let told = Refusal::in_flags(error).to_string();
+        let message = Refusal::in_flags(error).to_string();
         let place = self.path.join(name).display().to_string();
-        if told.contains(&place) { Refusal::new(told) } else { Refusal::new(format!("{place}: {told}")) }
+        if message.contains(&place) { Refusal::new(message) } else { Refusal::new(format!("{place}: {message}")) }
     }
 
     /// Recovers a node's data as a one-node cluster in `<name>.next-<N>`, and returns `N` and the new generation.

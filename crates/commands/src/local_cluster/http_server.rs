@@ -62,13 +62,13 @@ pub(crate) fn check_web_options(
     has_www: bool,
 ) -> Result<(), Refusal> {
     if has_www && !has_http && !has_users {
-        let told = "--www requires HTTP, which is not enabled: pass --http HOST:PORT or --users HOST:PORT";
-        return Err(Refusal::new(told));
+        let message = "--www requires HTTP, which is not enabled: pass --http HOST:PORT or --users HOST:PORT";
+        return Err(Refusal::new(message));
     }
     if !cors.is_empty() && !has_http {
         let instead = if has_users { "; for the users' port, use --origin" } else { "" };
-        let told = "--cors requires HTTP, which is not enabled: pass --http HOST:PORT";
-        return Err(Refusal::new(format!("{told}{instead}")));
+        let message = "--cors requires HTTP, which is not enabled: pass --http HOST:PORT";
+        return Err(Refusal::new(format!("{message}{instead}")));
     }
     check_origins("--cors", cors)
 }

@@ -23,7 +23,7 @@ use futures_util::{StreamExt, future};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use crate::local_cluster::data_migration::TakenUp;
+use crate::local_cluster::data_migration::MigratedData;
 use crate::local_cluster::devtools::ControlRequest;
 use crate::local_cluster::http::DevHttp;
 use crate::local_cluster::names::name_of;
@@ -41,7 +41,7 @@ const FOUNDING_WAIT: Duration = Duration::from_secs(30);
 const SETTLE_WAIT: Duration = Duration::from_secs(5);
 
 /// Replaces `SETTLE_WAIT` during a partition, when nodes are unlikely to catch up.
-const SETTLE_WAIT_PARTED: Duration = Duration::from_millis(500);
+const SETTLE_WAIT_PARTITIONED: Duration = Duration::from_millis(500);
 
 /// The in-process cluster of `dev`, whose nodes can be killed, restarted and partitioned.
 pub(crate) struct Cluster {
@@ -228,7 +228,7 @@ impl Cluster {
     ///
     /// If the new code cannot use the state, the nodes reopen with the old code. A node that fails to open is reported
     /// and stays down.
-    pub(crate) async fn change(&mut self, factory: Box<dyn AnyFactory>) -> Result<Option<TakenUp>, Refusal> {
+    pub(crate) async fn change(&mut self, factory: Box<dyn AnyFactory>) -> Result<Option<MigratedData>, Refusal> {
         if factory.has_rooms() != self.has_rooms() {
             return Err(Refusal::new("an edit cannot add or remove rooms: restart `dev`, without the old data"));
         }
@@ -241,7 +241,7 @@ impl Cluster {
             self.seats.iter().for_each(|seat| devtools.set_node(&seat.name, None, seat.wiped));
         }
         self.close().await;
-        let taken = factory.take_up(&self.ground);
+        let taken = factory.migrate_data(&self.ground);
         if let Ok(taken) = &taken {
             self.factory = factory;
             // An edit starts a new generation, but is not a copy of the cluster: effects that were sent still are.
@@ -345,7 +345,7 @@ impl Cluster {
     }
 
     fn settle_wait(&self) -> Duration {
-        if self.groups.is_some() { SETTLE_WAIT_PARTED } else { SETTLE_WAIT }
+        if self.groups.is_some() { SETTLE_WAIT_PARTITIONED } else { SETTLE_WAIT }
     }
 
     pub(crate) fn is_level(&self) -> bool {
@@ -359,7 +359,7 @@ impl Cluster {
     }
 
     /// Prints new reports of nondeterminism or invariant violations, and advice on the code, to standard error.
-    pub(crate) fn tell_findings(&self) {
+    pub(crate) fn print_findings(&self) {
         for finding in self.factory.findings() {
             tell!("{finding}");
             self.found.store(true, Ordering::Relaxed);

@@ -17,7 +17,7 @@ use crate::args::history::HistoryOptions;
 use crate::args::rooms::RoomLimits;
 use crate::args::timing::Timing;
 use crate::container::factory::Factory;
-use crate::local_cluster::data_migration::{self, Allowed, TakenUp};
+use crate::local_cluster::data_migration::{self, Allowed, MigratedData};
 use crate::ui::exit::Refusal;
 
 /// The timeout for opening a node, which includes replaying its disk.
@@ -99,8 +99,8 @@ impl Ground {
         }
     }
 
-    /// Migrates the disks to other code; see [`AnyFactory::take_up`].
-    fn take_up<F: Factory>(&self, factory: &F) -> Result<Option<TakenUp>, Refusal> {
+    /// Migrates the disks to other code; see [`AnyFactory::migrate_data`].
+    fn migrate_data<F: Factory>(&self, factory: &F) -> Result<Option<MigratedData>, Refusal> {
         if let Some(data) = &self.options.data {
             return data_migration::settle(factory, data, self.cluster_size, Allowed::OtherCode);
         }
@@ -146,7 +146,7 @@ pub(crate) trait AnyFactory: Send + Sync {
 
     /// Converts the data that other code wrote into a one-node cluster, which the other nodes then join. All nodes must
     /// be closed. On error, the disks are unchanged.
-    fn take_up(&self, ground: &Ground) -> Result<Option<TakenUp>, Refusal>;
+    fn migrate_data(&self, ground: &Ground) -> Result<Option<MigratedData>, Refusal>;
 
     fn views(&self) -> Vec<String>;
 
@@ -165,8 +165,8 @@ impl<F: Factory> AnyFactory for F {
         })
     }
 
-    fn take_up(&self, ground: &Ground) -> Result<Option<TakenUp>, Refusal> {
-        ground.take_up(self)
+    fn migrate_data(&self, ground: &Ground) -> Result<Option<MigratedData>, Refusal> {
+        ground.migrate_data(self)
     }
 
     fn views(&self) -> Vec<String> {

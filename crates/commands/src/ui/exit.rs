@@ -94,7 +94,7 @@ impl Refusal {
 
     /// An error from writing standard output. A closed pipe ends the program silently and successfully.
     pub(crate) fn of_output(error: &std::io::Error) -> Refusal {
-        let message = complaint(error);
+        let message = output_error_message(error);
         let exit = if message.is_some() { Exit::BadLines } else { Exit::Good };
         Refusal { message, exit }
     }
@@ -121,7 +121,7 @@ impl fmt::Display for Refusal {
 }
 
 /// Returns the message for an output error, or `None` for a closed pipe, which is normal with `head`.
-pub(crate) fn complaint(error: &io::Error) -> Option<String> {
+pub(crate) fn output_error_message(error: &io::Error) -> Option<String> {
     (error.kind() != ErrorKind::BrokenPipe).then(|| format!("standard output cannot be written: {error}"))
 }
 
@@ -132,8 +132,8 @@ mod tests {
     #[test]
     fn options_are_told_as_they_are_typed() {
         for option in ["heartbeat_interval", "election_timeout_min", "cluster_size"] {
-            let told = Refusal::in_flags(format!("{option} is 600ms: it must be 1s")).to_string();
-            assert_eq!(told, format!("--{} is 600ms: it must be 1s", option.replace('_', "-")));
+            let message = Refusal::in_flags(format!("{option} is 600ms: it must be 1s")).to_string();
+            assert_eq!(message, format!("--{} is 600ms: it must be 1s", option.replace('_', "-")));
         }
     }
 

@@ -29,11 +29,11 @@ const NOTICES: [&str; 5] =
     ["conflux::deploys", "conflux::wake", "conflux::founding", "conflux::quorum", "conflux::unreachable"];
 
 /// Whether the command prints the node's status changes itself, so that `NOTICES` events would be duplicates.
-static STATUS_IS_TOLD: AtomicBool = AtomicBool::new(false);
+static COMMAND_PRINTS_STATUS: AtomicBool = AtomicBool::new(false);
 
 /// Declares that the caller prints the node's status changes, and suppresses log events that would repeat them.
-pub(crate) fn status_is_told() {
-    STATUS_IS_TOLD.store(true, Ordering::Relaxed);
+pub(crate) fn suppress_status_events() {
+    COMMAND_PRINTS_STATUS.store(true, Ordering::Relaxed);
 }
 
 /// Installs the logger, unless the process already has one.
@@ -108,7 +108,7 @@ impl Subscriber for Stderr {
 
     fn event(&self, event: &Event<'_>) {
         // Not in `enabled`, whose result is cached per call site.
-        if STATUS_IS_TOLD.load(Ordering::Relaxed) && NOTICES.contains(&event.metadata().target()) {
+        if COMMAND_PRINTS_STATUS.load(Ordering::Relaxed) && NOTICES.contains(&event.metadata().target()) {
             return;
         }
         if event.metadata().target() == UPGRADES && !is_log() {
@@ -185,14 +185,15 @@ mod tests {
     #[test]
     fn a_line_that_is_said_again_is_summed_up() {
         let (repeats, begun) = (Repeats::default(), Instant::now());
-        let said = |after_ms: u64, line: &str| repeats.sum_up(line.to_owned(), begun + Duration::from_millis(after_ms));
-        assert_eq!(said(0, "b does not answer").as_deref(), Some("b does not answer"));
-        assert_eq!(said(1, "c does not answer").as_deref(), Some("c does not answer"));
+        let summary =
+            |after_ms: u64, line: &str| repeats.sum_up(line.to_owned(), begun + Duration::from_millis(after_ms));
+        assert_eq!(summary(0, "b does not answer").as_deref(), Some("b does not answer"));
+        assert_eq!(summary(1, "c does not answer").as_deref(), Some("c does not answer"));
         for n in 1..200 {
-            assert_eq!(said(n * 50, "b does not answer"), None);
+            assert_eq!(summary(n * 50, "b does not answer"), None);
         }
         let summed_up = "b does not answer (199 more times since it was last logged)";
-        assert_eq!(said(10_000, "b does not answer").as_deref(), Some(summed_up));
-        assert_eq!(said(30_000, "b does not answer").as_deref(), Some("b does not answer"));
+        assert_eq!(summary(10_000, "b does not answer").as_deref(), Some(summed_up));
+        assert_eq!(summary(30_000, "b does not answer").as_deref(), Some("b does not answer"));
     }
 }

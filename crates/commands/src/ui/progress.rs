@@ -58,7 +58,7 @@ pub(crate) struct Progress {
     bytes: u64,
     bytes_total: Option<u64>,
     begun: Instant,
-    told: Instant,
+    printed_at: Instant,
     recent: Arc<Mutex<Recent>>,
 }
 
@@ -91,7 +91,7 @@ impl Progress {
             }))
         });
         let now = Instant::now();
-        Progress { bar, shown: false, count: 0, bytes: 0, bytes_total, begun: now, told: now, recent }
+        Progress { bar, shown: false, count: 0, bytes: 0, bytes_total, begun: now, printed_at: now, recent }
     }
 
     pub(crate) fn advance(&mut self, count: u64, bytes: u64) {
@@ -106,10 +106,10 @@ impl Progress {
             bar.enable_steady_tick(DRAW_EVERY);
         }
         // indicatif limits the rate of drawing, but not the rate of updates.
-        let is_due =
-            before / COUNT_EVERY != self.count / COUNT_EVERY || now.saturating_duration_since(self.told) >= DRAW_EVERY;
+        let is_due = before / COUNT_EVERY != self.count / COUNT_EVERY
+            || now.saturating_duration_since(self.printed_at) >= DRAW_EVERY;
         if self.shown && is_due {
-            self.told = now;
+            self.printed_at = now;
             self.recent.lock().unwrap_or_else(PoisonError::into_inner).add(now, self.bytes);
             bar.set_message(self.count.to_string());
             // A spinner is redrawn by its own ticker.

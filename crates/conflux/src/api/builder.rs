@@ -386,8 +386,8 @@ impl<C: Container> NodeBuilder<C> {
             return Err(BadOption::new("in_flight_max", in_flight_max, format!("it must be 1 to {most}")));
         }
         if compaction.batches_max < 2 || compaction.bytes_max < 1024 {
-            let came = (compaction.batches_max, compaction.bytes_max);
-            return Err(BadOption::new("compaction", came, "it must be at least 2 batches and 1024 bytes"));
+            let got = (compaction.batches_max, compaction.bytes_max);
+            return Err(BadOption::new("compaction", got, "it must be at least 2 batches and 1024 bytes"));
         }
         if *digest_every == 0 {
             return Err(BadOption::new("digest_every", 0, "it must be at least 1"));

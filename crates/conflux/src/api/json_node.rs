@@ -27,7 +27,7 @@ use crate::archive::incident::{Incident, RecordError};
 use crate::base::json::{json, write_json};
 use crate::calls::call_queue::Sender;
 use crate::calls::cluster_time::ClusterTime;
-use crate::calls::outcome::{Done, Forgotten, Heard, PerformError, Performed, Prediction};
+use crate::calls::outcome::{CallAnswer, Done, Forgotten, PerformError, Performed, Prediction};
 use crate::node::export::{CompactError, Compacted, TakeError};
 use crate::node::health::metrics::Metrics;
 use crate::node::health::status::Status;
@@ -61,8 +61,8 @@ impl<A: Payload, R: Payload + Debug + Display> From<Result<Done<A>, PerformError
     }
 }
 
-pub(super) fn heard<C: Container>(heard: Heard<C>) -> JsonOutcome {
-    heard.map_or_else(|Forgotten| JsonOutcome::Forgotten, JsonOutcome::from)
+pub(super) fn to_json_outcome<C: Container>(answer: CallAnswer<C>) -> JsonOutcome {
+    answer.map_or_else(|Forgotten| JsonOutcome::Forgotten, JsonOutcome::from)
 }
 
 fn prediction<C: Container>(prediction: Prediction<C>) -> JsonPrediction {
@@ -156,7 +156,7 @@ impl<C: Container> Node<C> {
 }
 
 /// Builds the future for a method call from its name and JSON arguments, without starting it.
-fn described<C: Container>(
+fn prepare_call<C: Container>(
     node: &Node<C>,
     method: &str,
     arguments: Vec<Value>,
@@ -230,8 +230,8 @@ impl<C: Container> JsonNode for Node<C> {
         arguments: Vec<Value>,
         options: JsonPerform,
     ) -> Result<BoxFuture<'static, JsonOutcome>, CallError> {
-        let perform = described(self, method, arguments, options)?;
-        Ok(perform.start().heard().map(heard::<C>).boxed())
+        let perform = prepare_call(self, method, arguments, options)?;
+        Ok(perform.start().into_answer().map(to_json_outcome::<C>).boxed())
     }
 
     fn perform_again(
@@ -241,8 +241,8 @@ impl<C: Container> JsonNode for Node<C> {
         options: JsonPerform,
         first_try: ClusterTime,
     ) -> Result<BoxFuture<'static, JsonOutcome>, CallError> {
-        let perform = described(self, method, arguments, options)?.first_tried(first_try);
-        Ok(perform.start().heard().map(heard::<C>).boxed())
+        let perform = prepare_call(self, method, arguments, options)?.first_tried(first_try);
+        Ok(perform.start().into_answer().map(to_json_outcome::<C>).boxed())
     }
 
     fn propose(
@@ -251,7 +251,7 @@ impl<C: Container> JsonNode for Node<C> {
         arguments: Vec<Value>,
         options: JsonPerform,
     ) -> Result<BoxFuture<'static, Result<JsonProposal, JsonOutcome>>, CallError> {
-        let perform = described(self, method, arguments, options)?;
+        let perform = prepare_call(self, method, arguments, options)?;
         let proposed = async move {
             let (predicted, started) =
                 perform.proposed().await.map_err(|error| JsonOutcome::from(Performed::<C>::Err(error)))?;

@@ -15,7 +15,7 @@ use futures_util::{FutureExt, StreamExt};
 use serde_json::Value;
 
 use crate::api::json::{JsonOutcome, JsonState, JsonUsers, JsonViews, OnChanges, PageOrder, StateVersion};
-use crate::api::json_node::{comparable, heard};
+use crate::api::json_node::{comparable, to_json_outcome};
 use crate::api::node::Node;
 use crate::base::usage::{Stopwatch, Usage};
 use crate::calls::call_queue::Sender;
@@ -97,11 +97,11 @@ impl<C: Container> JsonUsers for Node<C> {
         if let Some(PageOrder { call, first_try, .. }) = order {
             perform = perform.request_id(call.to_string()).first_tried(first_try);
         }
-        let outcome = perform.start().heard().map(move |mut outcome| {
+        let outcome = perform.start().into_answer().map(move |mut outcome| {
             if let (Ok(Ok(done)), false) = (&mut outcome, wants_action) {
                 done.action = None;
             }
-            heard::<C>(outcome)
+            to_json_outcome::<C>(outcome)
         });
         Ok(outcome.boxed())
     }

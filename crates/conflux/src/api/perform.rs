@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use crate::api::thread_handle::ThreadHandle;
 use crate::calls::call_queue::Sender;
 use crate::calls::cluster_time::ClusterTime;
-use crate::calls::outcome::{Done, Forgotten, Heard, Numbers, PerformError, Performed, Prediction};
+use crate::calls::outcome::{CallAnswer, Done, Forgotten, Numbers, PerformError, Performed, Prediction};
 
 /// A future that performs a method.
 ///
@@ -228,10 +228,10 @@ pub struct PerformHandle<C: Container> {
     /// updates the reference count of the node's name, which all threads share.
     request_id: OnceLock<RequestId>,
     numbers: Option<(ThreadHandle<C>, Numbers)>,
-    answer: oneshot::Receiver<Heard<C>>,
+    answer: oneshot::Receiver<CallAnswer<C>>,
 }
 
-fn answered<C: Container>(performed: Performed<C>) -> oneshot::Receiver<Heard<C>> {
+fn answered<C: Container>(performed: Performed<C>) -> oneshot::Receiver<CallAnswer<C>> {
     let (sender, answer) = oneshot::channel();
     let _ = sender.send(Ok(performed));
     answer
@@ -256,15 +256,15 @@ impl<C: Container> PerformHandle<C> {
         }
     }
 
-    fn poll_heard(&mut self, context: &mut Context<'_>) -> Poll<Heard<C>> {
-        Pin::new(&mut self.answer).poll(context).map(|heard| {
-            heard.unwrap_or_else(|_| Ok(Err(PerformError::Closed { request_id: self.request_id().cloned() })))
+    fn poll_answer(&mut self, context: &mut Context<'_>) -> Poll<CallAnswer<C>> {
+        Pin::new(&mut self.answer).poll(context).map(|answer| {
+            answer.unwrap_or_else(|_| Ok(Err(PerformError::Closed { request_id: self.request_id().cloned() })))
         })
     }
 
     /// Waits for the outcome. Unlike awaiting the handle, this distinguishes `Forgotten` from `Unknown`.
-    pub(crate) async fn heard(mut self) -> Heard<C> {
-        poll_fn(|context| self.poll_heard(context)).await
+    pub(crate) async fn into_answer(mut self) -> CallAnswer<C> {
+        poll_fn(|context| self.poll_answer(context)).await
     }
 }
 
@@ -272,8 +272,8 @@ impl<C: Container> Future for PerformHandle<C> {
     type Output = Performed<C>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Performed<C>> {
-        self.poll_heard(context).map(|heard| {
-            heard.unwrap_or_else(|Forgotten| {
+        self.poll_answer(context).map(|answer| {
+            answer.unwrap_or_else(|Forgotten| {
                 let request_id = self.request_id().cloned().expect("only an id that was chosen can be forgotten");
                 Err(PerformError::Unknown { request_id })
             })

@@ -229,9 +229,9 @@ impl Regression {
         let store = incident.store_by(container, scope.code).map_err(ReplayError::from)?;
         let container = store.container().clone();
         let start = store.index();
-        let mut broken = holds(&*container, store.state())
-            .err()
-            .map(|said| format!("at index {start}, where the replay begins, the state breaks the invariant: {said}"));
+        let mut broken = holds(&*container, store.state()).err().map(|message| {
+            format!("at index {start}, where the replay begins, the state breaks the invariant: {message}")
+        });
         let begin = match broken {
             Some(_) => Expected::bare(start, None),
             None => Expected::of(start, None, &**store.state())?,
@@ -256,9 +256,9 @@ impl Regression {
             if broken.is_none() {
                 let at = || format!("at index {index} {}", shown(&action));
                 broken = match step.reduced {
-                    Ok(state) => {
-                        holds(&*container, state).err().map(|said| format!("{} breaks the invariant: {said}", at()))
-                    }
+                    Ok(state) => holds(&*container, state)
+                        .err()
+                        .map(|message| format!("{} breaks the invariant: {message}", at())),
                     Err(failure) => Some(format!("{}: the reducer fails: {failure}", at())),
                 };
             }
@@ -541,8 +541,8 @@ impl fmt::Display for Unmet {
         }
         match what {
             Wrong::Replay(error) => write!(f, "{error}"),
-            Wrong::Action(Some(came)) => {
-                write!(f, "the incident has a different action at this index: {}", shown(came))
+            Wrong::Action(Some(got)) => {
+                write!(f, "the incident has a different action at this index: {}", shown(got))
             }
             Wrong::Action(None) => {
                 f.write_str("the incident has no action at this index: does it belong to this test?")
@@ -553,7 +553,7 @@ impl fmt::Display for Unmet {
                 write!(f, "the state differs from the expected state: its digest is {is}")
             }
             Wrong::State { is: Err(error), .. } => write!(f, "the state cannot be compared: {error}"),
-            Wrong::Invariant(said) => write!(f, "the invariant does not hold: {said}"),
+            Wrong::Invariant(message) => write!(f, "the invariant does not hold: {message}"),
         }
     }
 }

@@ -293,7 +293,7 @@ impl<C: Container> Node<C> {
         let begun = Instant::now();
         let new = load::<C>(running, code)?;
         let loading = begun.elapsed();
-        let taken_up = store.taken_up_by(&new, true).map_err(|failure| failure.to_string())?;
+        let converted = store.taken_up_by(&new, true).map_err(|failure| failure.to_string())?;
         let converting = begun.elapsed().saturating_sub(loading);
         // The leader loads the code in advance, then converts the state. Followers then do both, and their callers wait
         // for that too.
@@ -305,12 +305,12 @@ impl<C: Container> Node<C> {
         let (calls_tried, rejected_calls, untried_calls) =
             on_copy::run(|| rehearsal::try_calls(self.core().clone(), self.local().clone(), &store, &new));
         let warnings = [
-            fit::version_mismatch(&store, &new, &taken_up),
-            fit::missing_fields(&store, &new, &taken_up),
+            fit::version_mismatch(&store, &new, &converted),
+            fit::missing_fields(&store, &new, &converted),
             rejected_calls,
         ];
-        let views = on_copy::run(|| view_fit::warnings((&**running, &**state), (&new, &*taken_up)));
-        let mut passing = on_copy::run(|| fit::lost_work(&store, &new, &taken_up));
+        let views = on_copy::run(|| view_fit::warnings((&**running, &**state), (&new, &*converted)));
+        let mut passing = on_copy::run(|| fit::lost_work(&store, &new, &converted));
         passing.extend(untried_calls);
         let ignored = self.local().ignored_by(&store, &new);
         Ok(UpgradeTrial {
@@ -319,13 +319,13 @@ impl<C: Container> Node<C> {
             took,
             new_methods: without(&after, &before),
             gone_methods: without(&before, &after),
-            differences: fit::differences(&**state, &*taken_up),
+            differences: fit::differences(&**state, &*converted),
             tried: ignored.tried,
             calls_tried,
             ignored: ignored.kinds,
             untried: ignored.untried,
-            broken: holds(&new, &taken_up).err(),
-            wake_failure: check_agendas(&new, &taken_up, store.stamps().elapsed)
+            broken: holds(&new, &converted).err(),
+            wake_failure: check_agendas(&new, &converted, store.stamps().elapsed)
                 .err()
                 .map(|failure| failure.to_string()),
             obstacle: None,

@@ -95,14 +95,14 @@ impl Backup {
         }
         match reader.u8("the format of a backup").map_err(foreign)? {
             VERSION => {}
-            came => return Err(BackupError::Version { came }),
+            got => return Err(BackupError::Version { came: got }),
         }
         // Verify the digest before trusting any field. A truncated backup does not end with its digest.
         let body = bytes.len().saturating_sub(16);
-        let came = Digest::of_bytes(&bytes[..body]);
+        let got = Digest::of_bytes(&bytes[..body]);
         let is = Reader::new(&bytes[body..]).digest("the digest of a backup").map_err(foreign)?;
-        if came != is {
-            return Err(BackupError::Damaged { came, is });
+        if got != is {
+            return Err(BackupError::Damaged { came: got, is });
         }
         let cluster = reader.u64("a cluster's id").map_err(foreign)?;
         let generation = reader.u64("a generation").map_err(foreign)?;

@@ -267,7 +267,7 @@ impl Incident {
         }
         match bytes.get(INCIDENT.len()) {
             Some(&VERSION) => {}
-            Some(&came) => return Err(IncidentError::Version { came }),
+            Some(&got) => return Err(IncidentError::Version { came: got }),
             None => return Err(IncidentError::Cut { what: "the format", at: 8, needed: 1, left: 0 }),
         }
         let mut walk = Walk { bytes, at: INCIDENT.len() + 1, digests: Vec::new() };
@@ -452,8 +452,8 @@ impl Walk<'_> {
     }
 
     fn expect(&mut self, kind: u8) -> Result<(u64, Bytes), IncidentError> {
-        let (at, came, content) = self.next()?;
-        if came == kind { Ok((at, content)) } else { Err(IncidentError::Misplaced { what: name_of(came), at }) }
+        let (at, got, content) = self.next()?;
+        if got == kind { Ok((at, content)) } else { Err(IncidentError::Misplaced { what: name_of(got), at }) }
     }
 }
 
@@ -625,11 +625,8 @@ mod tests {
             (&[HEAD, STATUS, ENTRY, ENTRY], "an entry"),
             (&[HEAD, STATUS, 9], "a part of unknown kind"),
         ] {
-            let came = begin(kinds);
-            assert!(
-                matches!(came, Err(IncidentError::Misplaced { what: is, .. }) if is == what),
-                "{kinds:?}: {came:?}"
-            );
+            let got = begin(kinds);
+            assert!(matches!(got, Err(IncidentError::Misplaced { what: is, .. }) if is == what), "{kinds:?}: {got:?}");
         }
         // Remove a whole part and leave the others intact.
         let mut pieces = incident().pieces();

@@ -333,7 +333,7 @@ impl<C: Container> Recovery<C> {
         // The generation is random, so that restoring a backup twice gives two different generations.
         let generation = (random.next_u64() & GENERATION_MAX).max(1);
         let index = held.store.index();
-        let changed = held.made_by.map(|Source { version, code }| Changed {
+        let changed = held.written_by.map(|Source { version, code }| Changed {
             version,
             code,
             saved: held.saved,

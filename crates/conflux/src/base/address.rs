@@ -99,8 +99,8 @@ impl Address {
     /// Fails if the address is invalid or has another scheme.
     pub fn parse(text: &str, scheme: &'static str) -> Result<Address, AddressError> {
         let text = trimmed(text);
-        let (came, rest) = match text.split_once("://") {
-            Some((came, rest)) => (Some(came.to_ascii_lowercase()), rest),
+        let (got, rest) = match text.split_once("://") {
+            Some((got, rest)) => (Some(got.to_ascii_lowercase()), rest),
             None => (None, text),
         };
         let (authority, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
@@ -111,10 +111,10 @@ impl Address {
         if list(text).nth(1).is_some() {
             return Err(AddressError::Several);
         }
-        if let Some(came) = came.as_ref().filter(|came| *came != scheme) {
+        if let Some(got) = got.as_ref().filter(|got| *got != scheme) {
             // Some address formats have a token in the query.
             let rest = rest.split(['?', '#']).next().unwrap_or_default().to_owned();
-            return Err(AddressError::Scheme { came: came.clone(), wanted: scheme, rest });
+            return Err(AddressError::Scheme { came: got.clone(), wanted: scheme, rest });
         }
         if authority.is_empty() {
             return Err(AddressError::Empty);
@@ -129,7 +129,7 @@ impl Address {
         if host.is_empty() || host.len() > HOST_BYTES_MAX || !host.chars().all(is_host) {
             return Err(AddressError::BadHost);
         }
-        Ok(Address { scheme: came, host: host.to_owned(), port, path: path.trim_end_matches('/').to_owned() })
+        Ok(Address { scheme: got, host: host.to_owned(), port, path: path.trim_end_matches('/').to_owned() })
     }
 
     /// Parses a socket address and returns it as `HOST:PORT`. Port 0, meaning any free port, is allowed only if
@@ -252,7 +252,7 @@ mod tests {
 
     #[test]
     fn what_is_no_address_is_refused_with_what_to_write() {
-        for (text, told) in [
+        for (text, expected) in [
             ("", "it is empty"),
             ("tcp://", "it is empty"),
             ("7001", "write 127.0.0.1:7001 for this machine alone, 0.0.0.0:7001 for all"),
@@ -280,7 +280,7 @@ mod tests {
             ("ws://node-b:7001/words?token=hunter2", "write tcp://node-b:7001/words, or"),
         ] {
             let error = Address::socket(text, "tcp", false).expect_err(text).to_string();
-            assert!(error.contains(told) && !error.contains("hunter2"), "{text}: {error}");
+            assert!(error.contains(expected) && !error.contains("hunter2"), "{text}: {error}");
         }
     }
 

@@ -45,8 +45,8 @@ fn about(time: Duration) -> String {
 
 /// Warns through `notice` while this node leads and the log's latest timestamp is `ahead` of its clock by at least
 /// `AHEAD_MIN`. Clears the warning otherwise, and logs each change.
-pub(crate) fn look(notice: &Notice, node: &str, ahead: Duration, leads: bool) {
-    let news = notice.say_while(leads && ahead >= AHEAD_MIN, || {
+pub(crate) fn check_skew(notice: &Notice, node: &str, ahead: Duration, leads: bool) {
+    let news = notice.set_while(leads && ahead >= AHEAD_MIN, || {
         format!(
             "the cluster's time is {} ahead of this leader's clock, and stands still until the clock reaches it. \
              Check the clocks of all nodes; `restore` and `recover` start from the current time",

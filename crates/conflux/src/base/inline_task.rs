@@ -67,7 +67,7 @@ impl<T: Send + 'static> InlineTask<T> {
 impl<T: Send + 'static> Wake for Shared<T> {
     fn wake(self: Arc<Self>) {
         if process::current() == self.process {
-            return self.go_on();
+            return self.resume();
         }
         // This is a simulation, so there is one thread. If the task is being polled, the poller rechecks `woken`.
         self.woken.store(true, Ordering::SeqCst);
@@ -80,7 +80,7 @@ impl<T: Send + 'static> Wake for Shared<T> {
 }
 
 impl<T: Send + 'static> Shared<T> {
-    fn go_on(self: Arc<Self>) {
+    fn resume(self: Arc<Self>) {
         self.woken.store(true, Ordering::SeqCst);
         // If the task is already being polled, that poller rechecks `woken` when it is done.
         while self.woken.load(Ordering::SeqCst) {
@@ -115,7 +115,7 @@ impl<T: Send + 'static> Future for InlineTask<T> {
             Stage::Over(done) => return Poll::Ready(done.take().expect("polled after it was ready")),
             Stage::Running(_, waiting) => waiting.clone_from(context.waker()),
         }
-        shared.clone().go_on();
+        shared.clone().resume();
         match &mut *shared.stage.lock().unwrap_or_else(PoisonError::into_inner) {
             Stage::Over(done) => Poll::Ready(done.take().expect("it has just come to its end")),
             Stage::Running(..) => Poll::Pending,
@@ -146,22 +146,22 @@ mod tests {
 
     fn waiting() -> (oneshot::Sender<()>, InlineTask<u8>, Arc<AtomicBool>) {
         let (sender, receiver) = oneshot::channel();
-        let heard = Arc::new(AtomicBool::new(false));
-        let told = heard.clone();
+        let flag = Arc::new(AtomicBool::new(false));
+        let shared_flag = flag.clone();
         let task = InlineTask::new(async move {
             receiver.await.expect("it is woken");
-            told.store(true, Ordering::SeqCst);
+            shared_flag.store(true, Ordering::SeqCst);
             7
         });
-        (sender, task, heard)
+        (sender, task, flag)
     }
 
     #[tokio::test]
     async fn it_has_gone_on_when_whoever_woke_it_does() {
-        let (sender, mut task, heard) = waiting();
+        let (sender, mut task, flag) = waiting();
         assert!((&mut task).now_or_never().is_none());
         sender.send(()).expect("it waits");
-        assert!(heard.load(Ordering::SeqCst));
+        assert!(flag.load(Ordering::SeqCst));
         assert_eq!(task.await, 7);
     }
 
@@ -182,11 +182,11 @@ mod tests {
 
     #[tokio::test]
     async fn one_that_was_ended_is_not_woken() {
-        let (sender, mut task, heard) = waiting();
+        let (sender, mut task, flag) = waiting();
         assert!((&mut task).now_or_never().is_none());
         drop(task);
         assert!(sender.send(()).is_err());
-        assert!(!heard.load(Ordering::SeqCst));
+        assert!(!flag.load(Ordering::SeqCst));
     }
 
     #[tokio::test]
@@ -194,9 +194,9 @@ mod tests {
         let process = Process::new(|| ());
         let (sender, receiver) = oneshot::channel::<oneshot::Sender<()>>();
         let task = process.spawn(async move {
-            let (wakes, task, heard) = waiting();
+            let (wakes, task, flag) = waiting();
             let _ = sender.send(wakes);
-            (task.await, heard)
+            (task.await, flag)
         });
         let wakes = receiver.await.expect("it says how to wake it");
         yield_now().await;

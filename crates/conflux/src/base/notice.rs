@@ -21,32 +21,32 @@ impl Notice {
     }
 
     /// Sets or clears the notice. Returns `true` if it changed.
-    pub(crate) fn say(&self, notice: Option<String>) -> bool {
-        self.0.modify(|said| {
-            let is_news = *said != notice;
-            *said = notice;
+    pub(crate) fn set(&self, notice: Option<String>) -> bool {
+        self.0.modify(|current| {
+            let is_news = *current != notice;
+            *current = notice;
             is_news
         })
     }
 
     /// Sets the notice and wakes all watchers, even if it is unchanged.
-    pub(crate) fn say_again(&self, notice: String) {
-        self.0.modify(|said| {
-            *said = Some(notice);
+    pub(crate) fn set_and_wake(&self, notice: String) {
+        self.0.modify(|current| {
+            *current = Some(notice);
             true
         });
     }
 
     /// Sets the notice to `words()` when `is_so` becomes true, and clears it when `is_so` becomes false. Returns `Some`
     /// of the new value if this call changed it.
-    pub(crate) fn say_while(&self, is_so: bool, words: impl FnOnce() -> String) -> Option<Option<String>> {
+    pub(crate) fn set_while(&self, is_so: bool, words: impl FnOnce() -> String) -> Option<Option<String>> {
         let mut news = None;
-        self.0.modify(|said| {
-            if said.is_some() == is_so {
+        self.0.modify(|current| {
+            if current.is_some() == is_so {
                 return false;
             }
-            *said = is_so.then(words);
-            news = Some(said.clone());
+            *current = is_so.then(words);
+            news = Some(current.clone());
             true
         });
         news

@@ -32,7 +32,7 @@ impl Offload {
     }
 
     /// Declares that all later callers are Tokio tasks, which allows `block_in_place`.
-    pub(crate) fn let_go(&self) {
+    pub(crate) fn allow_blocking(&self) {
         self.in_tasks.store(true, Ordering::Relaxed);
     }
 
@@ -51,7 +51,7 @@ impl Offload {
             return self.run(true, work);
         }
         let begun = Instant::now();
-        let done = if self.may_go_elsewhere() { long::watched(let_others_go_on, work) } else { work() };
+        let done = if self.may_go_elsewhere() { long::watched(release_worker, work) } else { work() };
         self.was_long.store(begun.elapsed() > SHORT, Ordering::Relaxed);
         done
     }
@@ -79,7 +79,7 @@ impl Offload {
     clippy::disallowed_methods,
     reason = "on a runtime of several threads, which no simulation has; the task takes long"
 )]
-fn let_others_go_on() {
+fn release_worker() {
     tokio::task::block_in_place(|| std::thread::sleep(Duration::from_micros(50)));
 }
 

@@ -36,12 +36,12 @@ pub struct BadOption {
 }
 
 impl BadOption {
-    pub(crate) fn new(option: &'static str, came: impl std::fmt::Debug, allowed: impl Into<String>) -> Self {
-        BadOption { option, came: format!("{came:?}"), allowed: allowed.into() }
+    pub(crate) fn new(option: &'static str, got: impl std::fmt::Debug, allowed: impl Into<String>) -> Self {
+        BadOption { option, came: format!("{got:?}"), allowed: allowed.into() }
     }
 
-    pub(crate) fn time(option: &'static str, came: Duration, allowed: impl Into<String>) -> Self {
-        BadOption { option, came: written(came), allowed: allowed.into() }
+    pub(crate) fn time(option: &'static str, got: Duration, allowed: impl Into<String>) -> Self {
+        BadOption { option, came: written(got), allowed: allowed.into() }
     }
 
     pub(crate) fn missing(option: &'static str, allowed: impl Into<String>) -> Self {
@@ -153,9 +153,9 @@ mod tests {
 
     #[test]
     fn times_are_told_as_people_write_them() {
-        let told = |millis| written(Duration::from_millis(millis));
-        assert_eq!([0, 300, 1_500, 45_000, 90_000].map(told), ["0", "300ms", "1.5s", "45s", "90s"]);
-        assert_eq!([60_000, 900_000, 5_400_000, 7_200_000].map(told), ["1m", "15m", "90m", "2h"]);
+        let formatted = |millis| written(Duration::from_millis(millis));
+        assert_eq!([0, 300, 1_500, 45_000, 90_000].map(formatted), ["0", "300ms", "1.5s", "45s", "90s"]);
+        assert_eq!([60_000, 900_000, 5_400_000, 7_200_000].map(formatted), ["1m", "15m", "90m", "2h"]);
     }
 
     #[test]

@@ -190,7 +190,7 @@ impl Process {
     }
 
     /// Whether a task may be polled now. If the process is paused, registers the task to be woken on resume.
-    fn may_go_on(&self, context: &Context<'_>) -> bool {
+    fn may_run(&self, context: &Context<'_>) -> bool {
         match &mut self.lock().life {
             Life::Running => true,
             Life::Paused(wakers) => {
@@ -248,7 +248,7 @@ impl<T> Future for Within<T> {
     type Output = T;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
-        if !self.process.may_go_on(context) {
+        if !self.process.may_run(context) {
             return Poll::Pending;
         }
         let restore = Restore(CURRENT.replace(Some(self.process.clone())));
@@ -296,9 +296,9 @@ mod tests {
     #[tokio::test]
     async fn a_killed_one_takes_along_what_its_tasks_began() {
         let dead = Arc::new(AtomicU64::new(0));
-        let (count, told) = (Arc::new(AtomicU64::new(0)), dead.clone());
+        let (count, shared_flag) = (Arc::new(AtomicU64::new(0)), dead.clone());
         let process = Process::new(move || {
-            told.fetch_add(1, Ordering::Relaxed);
+            shared_flag.fetch_add(1, Ordering::Relaxed);
         });
         let (sender, receiver) = tokio::sync::oneshot::channel();
         process.spawn({

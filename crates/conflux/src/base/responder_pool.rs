@@ -127,7 +127,7 @@ mod tests {
 
     use super::*;
 
-    async fn told(receiver: Option<oneshot::Receiver<()>>) {
+    async fn wait_for_signal(receiver: Option<oneshot::Receiver<()>>) {
         if let Some(receiver) = receiver {
             let _ = receiver.await;
         }
@@ -135,7 +135,7 @@ mod tests {
 
     #[tokio::test]
     async fn neither_count_nor_bytes_grow_beyond_their_bounds() {
-        let mut answers = ResponderPool::new(|| responding(told));
+        let mut answers = ResponderPool::new(|| responding(wait_for_signal));
         let mut waiting = Vec::new();
         for _ in 0..ANSWERS_MAX {
             assert!(answers.has_capacity(1));

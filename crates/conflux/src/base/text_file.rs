@@ -31,8 +31,8 @@ pub fn read_bytes(path: impl AsRef<Path>, bytes_max: u64) -> io::Result<Vec<u8>>
 /// Reads all bytes of a file, which may be a pipe. Checks the length before allocating.
 pub(crate) fn bytes_of(file: &File, bytes_max: u64) -> io::Result<Vec<u8>> {
     let too_long = || {
-        let told = format!("it is longer than {bytes_max} bytes: is it the right file?");
-        io::Error::new(io::ErrorKind::FileTooLarge, told)
+        let message = format!("it is longer than {bytes_max} bytes: is it the right file?");
+        io::Error::new(io::ErrorKind::FileTooLarge, message)
     };
     if file.metadata()?.len() > bytes_max {
         return Err(too_long());
@@ -55,14 +55,14 @@ mod tests {
     fn a_file_is_read_as_text_whatever_saved_it() {
         let directory = tempfile::tempdir().expect("there is a place");
         let path = directory.path().join("calls");
-        let told = |bytes: &[u8]| {
+        let message = |bytes: &[u8]| {
             std::fs::write(&path, bytes).expect("it is ours");
             read(&path, 12).map_err(|error| (error.kind(), error.to_string()))
         };
-        assert_eq!(told(b"\xef\xbb\xbfappend 1\n"), Ok("append 1\n".into()));
-        assert_eq!(told(b"\xff\xfea\0\n\0"), Ok("a\n".into()));
-        let (kind, error) = told(b"a\ncaf\xe9").expect_err("it is no UTF-8");
+        assert_eq!(message(b"\xef\xbb\xbfappend 1\n"), Ok("append 1\n".into()));
+        assert_eq!(message(b"\xff\xfea\0\n\0"), Ok("a\n".into()));
+        let (kind, error) = message(b"a\ncaf\xe9").expect_err("it is no UTF-8");
         assert!(kind == io::ErrorKind::InvalidData && error.contains("line 2, column 4"), "{error}");
-        assert_eq!(told(b"0123456789abc").expect_err("it is longer").0, io::ErrorKind::FileTooLarge);
+        assert_eq!(message(b"0123456789abc").expect_err("it is longer").0, io::ErrorKind::FileTooLarge);
     }
 }

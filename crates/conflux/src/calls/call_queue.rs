@@ -16,7 +16,7 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
 use crate::calls::cluster_time::ClusterTime;
-use crate::calls::outcome::{Answers, Heard, Numbers, PerformError, Prediction, prediction, request_id};
+use crate::calls::outcome::{Answers, CallAnswer, Numbers, PerformError, Prediction, prediction, request_id};
 use crate::calls::trace;
 use crate::calls::window::{PendingCall, Window, send};
 use crate::message::Calls;
@@ -54,7 +54,7 @@ pub(crate) trait AnyCalls: Send + Sync {
 
     /// A deliberate bug for testing the simulator: abandons the calls already sent, and queues them again as new calls.
     #[cfg(feature = "bugs")]
-    fn send_anew(&self);
+    fn resend_as_new(&self);
 
     /// Records the leader's report that the calls numbered from `first` on are committed. `places` holds the index at
     /// which each was decided.
@@ -96,7 +96,7 @@ pub(crate) struct Sender {
 }
 
 /// The parts of a newly queued call's request id, and the receiver of its outcome.
-pub(crate) type Begun<C> = (Numbers, oneshot::Receiver<Heard<C>>);
+pub(crate) type QueuedCall<C> = (Numbers, oneshot::Receiver<CallAnswer<C>>);
 
 impl<C: Container> CallQueue<C> {
     pub(crate) fn new(
@@ -129,7 +129,7 @@ impl<C: Container> CallQueue<C> {
         from: Option<Box<Sender>>,
         deadline: Instant,
         predict: Option<oneshot::Sender<Prediction<C>>>,
-    ) -> Result<Begun<C>, PerformError<C::Rejection>> {
+    ) -> Result<QueuedCall<C>, PerformError<C::Rejection>> {
         let (sender, receiver) = oneshot::channel();
         let mut guard = self.lock();
         let Queued { window, earliest, closed, wake_at } = &mut *guard;
@@ -194,8 +194,8 @@ impl<C: Container> CallQueue<C> {
         if queued.closed {
             return;
         }
-        let mut told = Vec::with_capacity(outcomes.len());
-        told.extend(
+        let mut answers = Vec::with_capacity(outcomes.len());
+        answers.extend(
             outcomes
                 .into_iter()
                 .filter_map(|(number, outcome)| queued.window.resolve(number, outcome, chosen_forgotten)),
@@ -206,7 +206,7 @@ impl<C: Container> CallQueue<C> {
         if has_released {
             self.wake.notify_one();
         }
-        told.into_iter().for_each(send::<C>);
+        answers.into_iter().for_each(send::<C>);
     }
 
     /// Answers the calls that `store` shows as decided, or restarts the call numbering (the session) if it has expired.
@@ -227,7 +227,7 @@ impl<C: Container> CallQueue<C> {
                 (Some(Ok(fingerprint)), Some(chosen)) => chosen.call = fingerprint,
                 (Some(Err(error)), _) => {
                     let reason = format!("the call cannot be sent: {error}");
-                    call.tell(answers, Err(PerformError::NeverProposed { reason }));
+                    call.answer_caller(answers, Err(PerformError::NeverProposed { reason }));
                     call.method = None;
                 }
                 _ => {}
@@ -288,14 +288,14 @@ impl<C: Container> CallQueue<C> {
 
     /// A deliberate bug for testing the simulator: answers a caller before the log has the outcome.
     #[cfg(feature = "bugs")]
-    pub(crate) fn tell_early(&self, session: &SessionId, number: CallNumber, outcome: Outcome<C>) {
+    pub(crate) fn answer_early(&self, session: &SessionId, number: CallNumber, outcome: Outcome<C>) {
         let window = &mut self.lock().window;
         let mut answers = window.answers;
         if window.session == *session
             && let Some(pending) = window.call(number)
         {
             let id = request_id(session, number, pending.chosen.as_deref());
-            pending.tell(&mut answers, crate::calls::outcome::answer(outcome, || id));
+            pending.answer_caller(&mut answers, crate::calls::outcome::answer(outcome, || id));
             window.answers = answers;
         }
     }
@@ -358,10 +358,10 @@ impl<C: Container> AnyCalls for CallQueue<C> {
     }
 
     #[cfg(feature = "bugs")]
-    fn send_anew(&self) {
+    fn resend_as_new(&self) {
         let window = &mut self.lock().window;
         let left = window.pending.iter_mut().filter(|pending| pending.left && pending.answer.is_some());
-        let anew: Vec<_> = left
+        let resent: Vec<_> = left
             .map(|pending| PendingCall {
                 method: pending.method.take(),
                 chosen: pending.chosen.take(),
@@ -378,7 +378,7 @@ impl<C: Container> AnyCalls for CallQueue<C> {
                 turn: pending.turn.take(),
             })
             .collect();
-        window.pending.extend(anew);
+        window.pending.extend(resent);
     }
 
     fn decided(&self, session: &SessionId, first: CallNumber, places: &[Option<Index>]) {

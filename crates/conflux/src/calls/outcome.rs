@@ -109,7 +109,7 @@ pub type Performed<C> = Result<Done<<C as Container>::Action>, PerformError<<C a
 pub(crate) struct Forgotten;
 
 /// The answer delivered to a caller: the call's result, or `Forgotten` for a retry that came too late.
-pub(crate) type Heard<C> = Result<Performed<C>, Forgotten>;
+pub(crate) type CallAnswer<C> = Result<Performed<C>, Forgotten>;
 
 /// Counts of the calls that were made on a node and answered, by outcome.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -136,8 +136,8 @@ pub struct Answers {
 
 impl Answers {
     /// Counts an answer, and returns its label for tracing.
-    pub(super) fn count<C: Container>(&mut self, heard: &Heard<C>) -> &'static str {
-        let (count, word) = match heard {
+    pub(super) fn count<C: Container>(&mut self, answer: &CallAnswer<C>) -> &'static str {
+        let (count, word) = match answer {
             Err(Forgotten) => (&mut self.unknown, "forgotten"),
             Ok(Ok(done)) if done.action.is_some() => (&mut self.committed, "committed"),
             Ok(Ok(_)) => (&mut self.nothing, "nothing"),

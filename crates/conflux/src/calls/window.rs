@@ -14,7 +14,7 @@ use tracing::Span;
 use crate::calls::cluster_time::ClusterTime;
 use crate::calls::held::{HeldCalls, Turn};
 use crate::calls::outcome::{
-    Answers, Forgotten, Heard, Numbers, PerformError, Performed, Prediction, answer, request_id,
+    Answers, CallAnswer, Forgotten, Numbers, PerformError, Performed, Prediction, answer, request_id,
 };
 use crate::calls::trace;
 use crate::message::{Calls, SentCall};
@@ -46,7 +46,7 @@ const SESSION_OVER: &str = "this node was cut off for so long that its session e
      perform it again";
 
 /// An answer, and the sender that delivers it to the caller.
-pub(super) type PendingAnswer<C> = (oneshot::Sender<Heard<C>>, Heard<C>);
+pub(super) type PendingAnswer<C> = (oneshot::Sender<CallAnswer<C>>, CallAnswer<C>);
 
 /// This node's pending calls, numbered `first..first + pending.len()`. The log decides them in this order, so they are
 /// answered from the front.
@@ -73,7 +73,7 @@ pub(super) struct PendingCall<C: Container> {
     pub(super) chosen: Option<Box<ChosenId>>,
     pub(super) first_try: Option<Box<ClusterTime>>,
     pub(super) user: Option<Box<UserCall>>,
-    pub(super) answer: Option<oneshot::Sender<Heard<C>>>,
+    pub(super) answer: Option<oneshot::Sender<CallAnswer<C>>>,
     pub(super) predict: Option<oneshot::Sender<Prediction<C>>>,
     pub(super) deadline: Instant,
     /// Whether the call was sent to a leader. After that, only the log determines whether it takes effect.
@@ -106,18 +106,18 @@ impl<C: Container> PendingCall<C> {
     }
 
     /// Answers the caller, unless it already has an answer.
-    pub(super) fn tell(&mut self, answers: &mut Answers, performed: Performed<C>) {
+    pub(super) fn answer_caller(&mut self, answers: &mut Answers, performed: Performed<C>) {
         if let Some(sender) = self.answer.take() {
-            let heard = Ok(performed);
-            trace::answered(self.span.take(), answers.count::<C>(&heard));
-            send::<C>((sender, heard));
+            let answer = Ok(performed);
+            trace::answered(self.span.take(), answers.count::<C>(&answer));
+            send::<C>((sender, answer));
         }
     }
 }
 
-pub(super) fn send<C: Container>((sender, heard): PendingAnswer<C>) {
+pub(super) fn send<C: Container>((sender, answer): PendingAnswer<C>) {
     // The receiver may have been dropped, which does not affect the outcome.
-    let _ = sender.send(heard);
+    let _ = sender.send(answer);
 }
 
 impl<C: Container> Window<C> {
@@ -205,7 +205,7 @@ impl<C: Container> Window<C> {
                 }
                 // The call cannot be encoded, so it never takes effect. A void keeps the numbers contiguous.
                 Some(Err(reason)) => {
-                    pending.tell(&mut self.answers, Err(PerformError::NeverProposed { reason }));
+                    pending.answer_caller(&mut self.answers, Err(PerformError::NeverProposed { reason }));
                     pending.method = None;
                     SentCall::Void
                 }
@@ -256,7 +256,7 @@ impl<C: Container> Window<C> {
             }
             return None;
         };
-        let heard = match (outcome, &pending.chosen) {
+        let call_answer = match (outcome, &pending.chosen) {
             (outcome, _) if outcome.is_forgotten() => Err(Forgotten),
             // The caller is still waiting, so the void came from the leader and this try had no effect. The result of
             // any earlier try is known, unless the id may have been forgotten.
@@ -268,8 +268,8 @@ impl<C: Container> Window<C> {
             },
             (outcome, chosen) => Ok(answer(outcome, || request_id(&self.session, number, chosen.as_deref()))),
         };
-        trace::answered(pending.span, self.answers.count::<C>(&heard));
-        Some((sender, heard))
+        trace::answered(pending.span, self.answers.count::<C>(&call_answer));
+        Some((sender, call_answer))
     }
 
     /// Answers the calls that `store` shows as decided. If the session has expired, starts a new one instead and
@@ -293,8 +293,8 @@ impl<C: Container> Window<C> {
         while self.first < session.next() && !self.pending.is_empty() {
             // Unreachable: an outcome is dropped only after a later call from this node has acknowledged it.
             let Found::Decided(outcome) = session.find(self.first) else { break };
-            if let Some(told) = self.resolve(self.first, outcome, sessions.chosen_forgotten()) {
-                send::<C>(told);
+            if let Some(answer) = self.resolve(self.first, outcome, sessions.chosen_forgotten()) {
+                send::<C>(answer);
             }
         }
         false
@@ -316,9 +316,10 @@ impl<C: Container> Window<C> {
             let never = !pending.left || snapshot.is_none_or(|sessions| pending.never_took_effect(sessions));
             if !never {
                 let request_id = request_id(&self.session, number, pending.chosen.as_deref());
-                pending.tell(&mut self.answers, Err(PerformError::Unknown { request_id }));
+                pending.answer_caller(&mut self.answers, Err(PerformError::Unknown { request_id }));
             } else if pending.is_named && pending.chosen.is_none() {
-                pending.tell(&mut self.answers, Err(PerformError::NeverProposed { reason: SESSION_OVER.into() }));
+                pending
+                    .answer_caller(&mut self.answers, Err(PerformError::NeverProposed { reason: SESSION_OVER.into() }));
             } else if pending.method.is_some() {
                 // Abandoned calls are dropped, because the new session needs no void for them.
                 pending.left = false;
@@ -358,7 +359,7 @@ impl<C: Container> Window<C> {
             };
             pending.method = None;
             pending.predict = None;
-            pending.tell(&mut self.answers, Err(error));
+            pending.answer_caller(&mut self.answers, Err(error));
         }
         self.held.retain(|held| {
             if held.deadline > now {
@@ -371,7 +372,7 @@ impl<C: Container> Window<C> {
                 Some(chosen) => PerformError::Unknown { request_id: RequestId::Chosen(chosen.id.clone()) },
                 None => PerformError::NeverProposed { reason },
             };
-            held.tell(&mut self.answers, Err(error));
+            held.answer_caller(&mut self.answers, Err(error));
             false
         });
         earliest
@@ -381,10 +382,10 @@ impl<C: Container> Window<C> {
         let numbers = (self.first.0..).map(CallNumber);
         for (number, mut pending) in numbers.zip(std::mem::take(&mut self.pending)) {
             let request_id = pending.left.then(|| request_id(&self.session, number, pending.chosen.as_deref()));
-            pending.tell(&mut self.answers, Err(PerformError::Closed { request_id }));
+            pending.answer_caller(&mut self.answers, Err(PerformError::Closed { request_id }));
         }
         std::mem::take(&mut self.held).retain(|held| {
-            held.tell(&mut self.answers, Err(PerformError::Closed { request_id: None }));
+            held.answer_caller(&mut self.answers, Err(PerformError::Closed { request_id: None }));
             false
         });
     }

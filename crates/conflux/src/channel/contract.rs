@@ -85,10 +85,13 @@ pub async fn keeps_order(fresh: impl AsyncFn() -> Arc<dyn Channel>) {
     for number in 0..1000 {
         a.port.send(b.port.name(), numbered(number));
     }
-    let heard = settle(&a.port, &mut b, "after").await;
-    assert!(!heard.is_empty(), "none of 1000 messages on a live link arrived");
-    assert_in_order(&heard);
-    assert!(heard.iter().all(|message| message.from == *a.port.name()), "a message arrived under another node's name");
+    let received = settle(&a.port, &mut b, "after").await;
+    assert!(!received.is_empty(), "none of 1000 messages on a live link arrived");
+    assert_in_order(&received);
+    assert!(
+        received.iter().all(|message| message.from == *a.port.name()),
+        "a message arrived under another node's name"
+    );
 }
 
 /// Checks that a node can send to itself.
@@ -106,23 +109,26 @@ pub async fn broadcasts_to_all_others(fresh: impl AsyncFn() -> Arc<dyn Channel>)
     for other in &mut others {
         settle(&a.port, other, "before").await;
     }
-    let mut heard = vec![Vec::new(); others.len()];
+    let mut received = vec![Vec::new(); others.len()];
     for attempt in 0.. {
         assert!(attempt < ATTEMPTS, "a broadcast did not reach every other node in {ATTEMPTS} attempts");
         a.port.broadcast(numbered(attempt as u32));
-        for (other, heard) in others.iter_mut().zip(&mut heard) {
-            heard.extend(settle(&a.port, other, &format!("after {attempt}")).await);
+        for (other, received) in others.iter_mut().zip(&mut received) {
+            received.extend(settle(&a.port, other, &format!("after {attempt}")).await);
         }
-        if heard.iter().all(|heard| !heard.is_empty()) {
+        if received.iter().all(|received| !received.is_empty()) {
             break;
         }
     }
-    for heard in &heard {
-        assert_in_order(heard);
-        assert!(heard.iter().all(|message| message.from == *a.port.name()), "a broadcast arrived under another name");
+    for received in &received {
+        assert_in_order(received);
+        assert!(
+            received.iter().all(|message| message.from == *a.port.name()),
+            "a broadcast arrived under another name"
+        );
     }
-    let heard = settle(&a.port.clone(), &mut a, "itself").await;
-    assert!(heard.is_empty(), "a node heard its own broadcast: {heard:?}");
+    let received = settle(&a.port.clone(), &mut a, "itself").await;
+    assert!(received.is_empty(), "a node heard its own broadcast: {received:?}");
 }
 
 /// Checks that a node receives no message addressed to another node.
@@ -139,10 +145,10 @@ pub async fn keeps_messages_apart(fresh: impl AsyncFn() -> Arc<dyn Channel>) {
         a.port.send(&"nobody".into(), numbered(number));
     }
     settle(&a.port, &mut b, "after").await;
-    let heard = settle(&a.port, &mut c, "after").await;
-    assert!(heard.is_empty(), "a node received a message addressed to another node: {heard:?}");
-    let heard = settle(&a.port.clone(), &mut a, "after").await;
-    assert!(heard.is_empty(), "the sender received a message addressed to another node: {heard:?}");
+    let received = settle(&a.port, &mut c, "after").await;
+    assert!(received.is_empty(), "a node received a message addressed to another node: {received:?}");
+    let received = settle(&a.port.clone(), &mut a, "after").await;
+    assert!(received.is_empty(), "the sender received a message addressed to another node: {received:?}");
 }
 
 /// Checks that a name can be reused, for sending and receiving, after its node was closed or dropped.
@@ -188,8 +194,8 @@ pub async fn closes(fresh: impl AsyncFn() -> Arc<dyn Channel>) {
     a.port.send(b.port.name(), numbered(2));
     a.port.broadcast(numbered(3));
     let c = attach(&channel, "c").await;
-    let heard = settle(&c.port, &mut a, "after").await;
-    assert!(heard.is_empty(), "a closed node was heard: {heard:?}");
+    let received = settle(&c.port, &mut a, "after").await;
+    assert!(received.is_empty(), "a closed node was heard: {received:?}");
     assert!(b.inbox.try_recv().is_none(), "a closed node heard something");
 }
 
@@ -236,9 +242,9 @@ pub async fn carries_large_frames(fresh: impl AsyncFn() -> Arc<dyn Channel>) {
         loop {
             assert!(attempt < ATTEMPTS, "a frame of {len} bytes did not arrive in {ATTEMPTS} attempts");
             a.port.send(b.port.name(), frame.clone());
-            let heard = settle(&a.port, &mut b, &format!("{len}, attempt {attempt}")).await;
-            assert!(heard.iter().all(|message| message.frame == frame), "a frame of {len} bytes arrived changed");
-            if !heard.is_empty() {
+            let received = settle(&a.port, &mut b, &format!("{len}, attempt {attempt}")).await;
+            assert!(received.iter().all(|message| message.frame == frame), "a frame of {len} bytes arrived changed");
+            if !received.is_empty() {
                 break;
             }
             attempt += 1;
@@ -272,13 +278,13 @@ pub async fn takes_many_senders(fresh: impl AsyncFn() -> Arc<dyn Channel>) {
     for task in tasks {
         task.await.expect("a sender panicked");
     }
-    let mut heard = Vec::new();
+    let mut received = Vec::new();
     for sender in &senders {
-        heard.extend(settle(&sender.port, &mut hub, "after").await);
+        received.extend(settle(&sender.port, &mut hub, "after").await);
     }
     for sender in &senders {
         let name = sender.port.name();
-        let own: Vec<_> = heard.iter().filter(|message| message.from == *name).cloned().collect();
+        let own: Vec<_> = received.iter().filter(|message| message.from == *name).cloned().collect();
         assert!(!own.is_empty(), "none of the 200 messages of {name:?} arrived");
         assert_in_order(&own);
     }
@@ -294,16 +300,16 @@ async fn attach(channel: &Arc<dyn Channel>, name: &str) -> Attachment {
 /// Sends a probe frame, labelled with `mark`, until `to` receives it. Returns the other messages that `to` received in
 /// the meantime. Links are ordered, so every earlier frame on this link has then been either received or lost.
 pub(super) async fn settle(from: &Arc<dyn Port>, to: &mut Attachment, mark: &str) -> Vec<Message> {
-    let mut heard = Vec::new();
+    let mut received = Vec::new();
     let probe = Bytes::from(format!("{PROBE}{mark} from {:?}", from.name()));
     for _ in 0..ATTEMPTS {
         from.send(to.port.name(), probe.clone());
         while let Ok(message) = timeout(AGAIN, to.inbox.recv()).await {
             match message {
                 None => panic!("the inbox of {:?} ended although it is attached", to.port.name()),
-                Some(message) if message.frame == probe => return heard,
+                Some(message) if message.frame == probe => return received,
                 Some(message) if is_probe(&message.frame) => {}
-                Some(message) => heard.push(message),
+                Some(message) => received.push(message),
             }
         }
     }
@@ -323,8 +329,8 @@ fn numbered(number: u32) -> Bytes {
     frame.freeze()
 }
 
-fn assert_in_order(heard: &[Message]) {
-    for pair in heard.windows(2) {
+fn assert_in_order(received: &[Message]) {
+    for pair in received.windows(2) {
         let [earlier, later] = pair else { unreachable!("windows of two") };
         // Frames from `numbered` have equal length and are big-endian, so they compare like their numbers.
         assert!(earlier.frame < later.frame, "out of order, or twice: {:?} then {:?}", earlier.frame, later.frame);

@@ -56,8 +56,8 @@ mod of_tcp {
     use crate::channel::tcp::{QueueLimits, TlsError};
 
     /// Describes why an address was rejected.
-    fn address_problem(came: &str) -> String {
-        match advertised(came, SCHEME) {
+    fn address_problem(given: &str) -> String {
+        match advertised(given, SCHEME) {
             Err(error) => error.to_string(),
             Ok(_) => format!("it has more than {ADDRESS_BYTES_MAX} bytes"),
         }

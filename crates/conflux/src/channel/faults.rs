@@ -48,14 +48,14 @@ impl Faults {
         !self.delay.start.is_zero() || self.delay.start < self.delay.end
     }
 
-    fn delay(&self, chance: &mut Random) -> Duration {
+    fn delay(&self, random: &mut Random) -> Duration {
         let spread = self.delay.end.saturating_sub(self.delay.start);
         if spread.is_zero() {
             return self.delay.start;
         }
         // Microseconds are finer than any timer used here, and 64 bits of them outlast any test.
         let micros = u64::try_from(spread.as_micros()).unwrap_or(u64::MAX).max(1);
-        self.delay.start + Duration::from_micros(chance.below(micros))
+        self.delay.start + Duration::from_micros(random.below(micros))
     }
 }
 
@@ -112,7 +112,7 @@ pub(super) struct Weather {
 }
 
 struct Link {
-    chance: Random,
+    random: Random,
     /// The due time of the latest message put in flight. No later message is due before it.
     last_due: Option<Instant>,
     /// On a bandwidth-limited link, the time at which the latest message finishes transmitting.
@@ -224,12 +224,12 @@ impl Weather {
         if from == to {
             return false;
         }
-        let parted = match (self.groups.get(from), self.groups.get(to)) {
+        let partitioned = match (self.groups.get(from), self.groups.get(to)) {
             (None, None) => false,
             (Some(from), Some(to)) => from.is_disjoint(to),
             _ => true,
         };
-        parted || self.cuts.contains(&(from.clone(), to.clone()))
+        partitioned || self.cuts.contains(&(from.clone(), to.clone()))
     }
 
     /// Applies the faults to a message as it is sent.
@@ -243,7 +243,7 @@ impl Weather {
         let blocked = self.blocks(&flight.from, &flight.to);
         let seed = self.seed;
         let link = self.links.entry(between).or_insert_with(|| Link {
-            chance: chance_of(seed, &flight.from, &flight.to),
+            random: link_random(seed, &flight.from, &flight.to),
             last_due: None,
             free_at: None,
             flying: 0,
@@ -254,18 +254,18 @@ impl Weather {
             counts.blocked += 1;
             return Sent { frame: flight.frame, at_once: 0, under_way: 0 };
         }
-        if happens(&mut link.chance, self.faults.loss) {
+        if happens(&mut link.random, self.faults.loss) {
             counts.lost += 1;
             return Sent { frame: flight.frame, at_once: 0, under_way: 0 };
         }
-        if happens(&mut link.chance, self.faults.corrupt) && !flight.frame.is_empty() {
+        if happens(&mut link.random, self.faults.corrupt) && !flight.frame.is_empty() {
             let mut bytes = flight.frame.to_vec();
-            let bit = link.chance.below(8 * bytes.len() as u64);
+            let bit = link.random.below(8 * bytes.len() as u64);
             bytes[(bit / 8) as usize] ^= 1 << (bit % 8);
             flight.frame = bytes.into();
             counts.corrupted += 1;
         }
-        let copies = if happens(&mut link.chance, self.faults.duplicate) { 2 } else { 1 };
+        let copies = if happens(&mut link.random, self.faults.duplicate) { 2 } else { 1 };
         counts.duplicated += copies - 1;
         let (mut at_once, mut under_way) = (0, 0);
         for _ in 0..copies {
@@ -275,7 +275,7 @@ impl Weather {
                 link.free_at = Some(left);
                 left
             });
-            let due = left + slow + self.faults.delay(&mut link.chance);
+            let due = left + slow + self.faults.delay(&mut link.random);
             if due == now && link.flying == 0 {
                 at_once += 1;
                 continue;
@@ -313,7 +313,7 @@ impl Weather {
 
 /// Creates the random number generator of one link. Each link has its own, so that its faults do not depend on how its
 /// traffic interleaves with that of other links.
-fn chance_of(seed: u64, from: &str, to: &str) -> Random {
+fn link_random(seed: u64, from: &str, to: &str) -> Random {
     // FNV-1a over "from 0xff to". The byte 0xff never occurs in UTF-8, so different pairs give different inputs.
     let bytes = from.bytes().chain([0xff]).chain(to.bytes());
     let hash = bytes
@@ -323,6 +323,6 @@ fn chance_of(seed: u64, from: &str, to: &str) -> Random {
 
 /// Returns `true` with the given probability. Zero draws no random number, so a disabled fault does not affect the
 /// other faults.
-fn happens(chance: &mut Random, probability: f64) -> bool {
-    probability > 0.0 && chance.unit() < probability
+fn happens(random: &mut Random, probability: f64) -> bool {
+    probability > 0.0 && random.unit() < probability
 }

@@ -81,7 +81,7 @@ impl Inbox {
 
     /// Like `new`, with an optional byte budget shared with other inboxes.
     pub(crate) fn within(limits: InboxLimits, budget: Option<Arc<Budget>>) -> (Deliver, Inbox) {
-        let queue = Arc::new(Queue { limits, budget, door: OnceLock::new(), waiting: Mutex::default() });
+        let queue = Arc::new(Queue { limits, budget, inline_handler: OnceLock::new(), waiting: Mutex::default() });
         (Deliver { end: Arc::new(DeliverEnd { queue: queue.clone() }) }, Inbox { queue })
     }
 
@@ -120,10 +120,10 @@ impl Inbox {
         lock(&self.queue.waiting).lost
     }
 
-    /// Installs `door`, a handler that the delivering task calls for each message. The handler consumes the message, or
+    /// Installs `handler`, which the delivering task calls for each message. The handler consumes the message, or
     /// returns it to be queued, and must not block. Only the first handler is installed.
-    pub(crate) fn handle_inline(&self, door: impl Fn(Message) -> Option<Message> + Send + Sync + 'static) {
-        let _ = self.queue.door.set(Box::new(door));
+    pub(crate) fn handle_inline(&self, handler: impl Fn(Message) -> Option<Message> + Send + Sync + 'static) {
+        let _ = self.queue.inline_handler.set(Box::new(handler));
     }
 }
 
@@ -171,12 +171,12 @@ impl Drop for DeliverEnd {
 }
 
 /// Handles a message on the delivering task, or returns it to be queued.
-type Door = Box<dyn Fn(Message) -> Option<Message> + Send + Sync>;
+type InlineHandler = Box<dyn Fn(Message) -> Option<Message> + Send + Sync>;
 
 struct Queue {
     limits: InboxLimits,
     budget: Option<Arc<Budget>>,
-    door: OnceLock<Door>,
+    inline_handler: OnceLock<InlineHandler>,
     waiting: Mutex<InboxQueue>,
 }
 
@@ -192,9 +192,9 @@ struct InboxQueue {
 
 impl Queue {
     fn push(&self, message: Message) -> bool {
-        let message = match self.door.get() {
+        let message = match self.inline_handler.get() {
             None => message,
-            Some(door) => match door(message) {
+            Some(handler) => match handler(message) {
                 None => return true,
                 Some(message) => message,
             },

@@ -123,11 +123,11 @@ impl MemoryChannel {
         }
     }
 
-    /// Calls `hear` with the sender, recipient, frame and outcome of every message between two different nodes: when it
+    /// Calls `tap` with the sender, recipient, frame and outcome of every message between two different nodes: when it
     /// is sent and, if it is delayed, again when it arrives. Intended for simulations: it slows down all later sends.
-    pub fn tap(&self, hear: impl Fn(&Name, &Name, &Bytes, Fate) + Send + Sync + 'static) {
+    pub fn tap(&self, tap: impl Fn(&Name, &Name, &Bytes, Fate) + Send + Sync + 'static) {
         let mut state = self.hub.write();
-        state.tap = Some(Arc::new(hear));
+        state.tap = Some(Arc::new(tap));
         state.calm = false;
     }
 
@@ -215,7 +215,7 @@ impl Port for MemoryPort {
             return;
         }
         drop(state);
-        self.hub.weathered(|state| {
+        self.hub.with_faults(|state| {
             if self.is_open() {
                 state.send(&self.name, to, frame);
             }
@@ -233,7 +233,7 @@ impl Port for MemoryPort {
             return;
         }
         drop(state);
-        self.hub.weathered(|state| {
+        self.hub.with_faults(|state| {
             if self.is_open() {
                 let others: Vec<Name> = state.nodes.keys().filter(|to| **to != self.name).cloned().collect();
                 for to in others {
@@ -365,7 +365,7 @@ impl Hub {
 
     /// Runs `send` under the write lock, and wakes the task that delivers delayed messages if the next due time
     /// changed.
-    fn weathered(&self, send: impl FnOnce(&mut State)) {
+    fn with_faults(&self, send: impl FnOnce(&mut State)) {
         let mut state = self.write();
         let before = state.weather.next_due();
         send(&mut state);
@@ -381,7 +381,7 @@ impl Hub {
         let mut state = self.write();
         while let Some(Flight { from, to, attachment, frame }) = state.weather.land(now) {
             let node = state.nodes.get(&to).filter(|node| node.attachment == attachment);
-            state.hear(&from, &to, &frame, if node.is_some() { Fate::Arrived } else { Fate::Missed });
+            state.notify_tap(&from, &to, &frame, if node.is_some() { Fate::Arrived } else { Fate::Missed });
             if let Some(node) = node {
                 node.deliver.deliver(Message { from, frame });
             }
@@ -408,11 +408,11 @@ impl Drop for Hub {
 impl State {
     fn send(&mut self, from: &Name, to: &Name, frame: Bytes) {
         let Some(node) = self.nodes.get(to) else {
-            return self.hear(from, to, &frame, Fate::Lost);
+            return self.notify_tap(from, to, &frame, Fate::Lost);
         };
         let flight = Flight { from: from.clone(), to: to.clone(), attachment: node.attachment, frame };
         let Sent { frame, at_once, under_way } = self.weather.send(flight, Instant::now());
-        self.hear(
+        self.notify_tap(
             from,
             to,
             &frame,
@@ -427,7 +427,7 @@ impl State {
         }
     }
 
-    fn hear(&self, from: &Name, to: &Name, frame: &Bytes, fate: Fate) {
+    fn notify_tap(&self, from: &Name, to: &Name, frame: &Bytes, fate: Fate) {
         if let Some(tap) = self.tap.as_ref().filter(|_| from != to) {
             tap(from, to, frame, fate);
         }

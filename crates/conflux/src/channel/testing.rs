@@ -23,11 +23,11 @@ pub(super) async fn reach(from: &Attachment, to: &mut Attachment) -> Vec<Bytes> 
     contract::settle(&from.port, to, &mark).await.into_iter().map(|message| message.frame).collect()
 }
 
-/// Polls `look` until its result satisfies `wanted`.
-pub(super) async fn until<T: Debug>(look: impl Fn() -> T, wanted: impl Fn(&T) -> bool) -> T {
+/// Polls `read` until its result satisfies `wanted`.
+pub(super) async fn until<T: Debug>(read: impl Fn() -> T, wanted: impl Fn(&T) -> bool) -> T {
     let deadline = Instant::now() + PATIENCE;
     loop {
-        let seen = look();
+        let seen = read();
         if wanted(&seen) {
             return seen;
         }

@@ -235,11 +235,14 @@ pub fn keeps_the_newest_snapshot(disk: &dyn Disk) {
     let mut dropped = journal.draft(head.clone()).expect("nothing is wrong with the disk");
     dropped.write(&content).expect("nothing is wrong with the disk");
     drop(dropped);
-    let mut unkept = journal.draft(head).expect("nothing is wrong with the disk");
-    unkept.write(&content).expect("nothing is wrong with the disk");
-    let unkept = unkept.finish().expect("nothing is wrong with the disk");
-    assert!(unkept.bytes().read_all().expect("it can be read").as_ref() == &content[..], "it is not what was written");
-    drop(unkept);
+    let mut discarded = journal.draft(head).expect("nothing is wrong with the disk");
+    discarded.write(&content).expect("nothing is wrong with the disk");
+    let discarded = discarded.finish().expect("nothing is wrong with the disk");
+    assert!(
+        discarded.bytes().read_all().expect("it can be read").as_ref() == &content[..],
+        "it is not what was written"
+    );
+    drop(discarded);
     assert!(journal.snapshot().is_none(), "a snapshot that was not kept became the disk's snapshot");
 
     assert!(keep(&*journal, &mut model, early, &content), "the first one was not kept");

@@ -132,7 +132,7 @@ impl Disk for FileDisk {
         let directory = Directory { files: self.files.for_process(), path: self.path.clone() };
         let Directory { files, path } = &directory;
         let files = &**files;
-        let made = missing(files, path);
+        let created = missing(files, path);
         files.create_directory(path).map_err(|error| match error.kind() {
             std::io::ErrorKind::AlreadyExists => {
                 DiskError::Foreign { disk: self.path.clone(), what: "it is not a directory".into() }
@@ -196,7 +196,7 @@ impl Disk for FileDisk {
         let segments = if is_new {
             let segments = Segments::create(directory.clone(), place.disk, self.segment_bytes)?;
             // Sync before writing the file `disk`, which marks the directory as initialized.
-            sync_names(files, path, &made)?;
+            sync_names(files, path, &created)?;
             place.write(&directory)?;
             segments
         } else if numbers.is_empty() {
@@ -257,15 +257,15 @@ fn missing<'a>(files: &dyn Files, directory: &'a Path) -> Vec<&'a Path> {
     directory.ancestors().take_while(is_missing).collect()
 }
 
-/// Makes the directory entries of a new data directory and all its ancestors durable. `made` lists those created by
+/// Makes the directory entries of a new data directory and all its ancestors durable. `created` lists those created by
 /// this call to `open`; an earlier, interrupted call may have created others.
-fn sync_names(files: &dyn Files, directory: &Path, made: &[&Path]) -> Result<(), DiskError> {
+fn sync_names(files: &dyn Files, directory: &Path, created: &[&Path]) -> Result<(), DiskError> {
     for above in directory.ancestors() {
         let Some(parent) = above.parent() else { break };
         let parent = if parent.as_os_str().is_empty() { Path::new(".") } else { parent };
         match files.sync_directory(parent) {
             // Ignore errors for ancestors that already existed: their parent may be inaccessible to this user.
-            Err(error) if above == directory || made.contains(&above) => {
+            Err(error) if above == directory || created.contains(&above) => {
                 return Err(DiskError::io("sync", parent)(error));
             }
             Ok(()) | Err(_) => {}

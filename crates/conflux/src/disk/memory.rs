@@ -69,12 +69,12 @@ struct OpenMemory {
 }
 
 impl OpenMemory {
-    fn with<R>(&self, look: impl FnOnce(&mut Shelf) -> R) -> Result<R, DiskError> {
+    fn with<R>(&self, inspect: impl FnOnce(&mut Shelf) -> R) -> Result<R, DiskError> {
         let closed = self.closed.lock().unwrap_or_else(PoisonError::into_inner);
         if *closed {
             return Err(DiskError::Closed);
         }
-        Ok(look(&mut self.shelf.lock().unwrap_or_else(PoisonError::into_inner)))
+        Ok(inspect(&mut self.shelf.lock().unwrap_or_else(PoisonError::into_inner)))
     }
 }
 

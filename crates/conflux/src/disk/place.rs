@@ -45,19 +45,19 @@ impl DiskIdentity {
         named: Option<&str>,
     ) -> Result<DiskIdentity, DiskError> {
         let Directory { files, path } = directory;
-        let looked = DiskError::io("read the metadata of", path);
+        let metadata_error = DiskError::io("read the metadata of", path);
         let digest = |id: &str| Digest::of_bytes(format!("conflux {id}").as_bytes()).0;
         let written = match files.born(&directory.file(NAME)) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => None,
-            born => born.map_err(&looked)?,
+            born => born.map_err(&metadata_error)?,
         };
         Ok(DiskIdentity {
             disk,
             node: node.to_owned(),
             machine: files.machine().as_deref().map(digest),
             named: named.map(digest),
-            inode: files.inode(path).map_err(&looked)?,
-            born: files.born(path).map_err(&looked)?,
+            inode: files.inode(path).map_err(&metadata_error)?,
+            born: files.born(path).map_err(&metadata_error)?,
             written,
         })
     }
@@ -114,8 +114,8 @@ impl DiskIdentity {
         match value["format"].as_u64() {
             Some(format) if format == u64::from(VERSION) => {}
             Some(format) => {
-                let came = u32::try_from(format).unwrap_or(u32::MAX);
-                return Err(DiskError::Version { file: file.to_owned(), came, allowed: VERSION });
+                let got = u32::try_from(format).unwrap_or(u32::MAX);
+                return Err(DiskError::Version { file: file.to_owned(), came: got, allowed: VERSION });
             }
             None => return Err(damaged("it has no format version")),
         }
@@ -174,21 +174,21 @@ mod tests {
     #[test]
     fn what_is_not_known_is_not_held_against_a_directory() {
         let (machine, inode, born, written) = (Some(2), Some(3), Some(4), Some(5));
-        let made = DiskIdentity { disk: 1, node: "a".into(), machine, named: None, inode, born, written };
-        assert_eq!(made.differs(&made), None);
-        assert_eq!(made.differs(&DiskIdentity { disk: 1, node: "a".into(), ..DiskIdentity::default() }), None);
-        assert_eq!(made.differs(&DiskIdentity { machine: Some(9), ..made.clone() }), Some("on another machine"));
-        assert_eq!(made.differs(&DiskIdentity { inode: Some(9), ..made.clone() }), Some("as another directory"));
-        assert_eq!(made.differs(&DiskIdentity { born: Some(9), ..made.clone() }), Some("as another directory"));
-        let copied = made.differs(&DiskIdentity { written: Some(9), ..made.clone() });
+        let created = DiskIdentity { disk: 1, node: "a".into(), machine, named: None, inode, born, written };
+        assert_eq!(created.differs(&created), None);
+        assert_eq!(created.differs(&DiskIdentity { disk: 1, node: "a".into(), ..DiskIdentity::default() }), None);
+        assert_eq!(created.differs(&DiskIdentity { machine: Some(9), ..created.clone() }), Some("on another machine"));
+        assert_eq!(created.differs(&DiskIdentity { inode: Some(9), ..created.clone() }), Some("as another directory"));
+        assert_eq!(created.differs(&DiskIdentity { born: Some(9), ..created.clone() }), Some("as another directory"));
+        let copied = created.differs(&DiskIdentity { written: Some(9), ..created.clone() });
         assert_eq!(copied, Some("with other files, of which these are copies"));
     }
 
     #[test]
     fn a_machine_with_a_name_may_change_its_id() {
-        let made = DiskIdentity { machine: Some(2), ..DiskIdentity::default() };
+        let created = DiskIdentity { machine: Some(2), ..DiskIdentity::default() };
         let here = DiskIdentity { machine: Some(9), named: Some(1), ..DiskIdentity::default() };
-        assert_eq!((made.differs(&here), here.differs(&here)), (None, None));
+        assert_eq!((created.differs(&here), here.differs(&here)), (None, None));
         assert_eq!(here.differs(&DiskIdentity { named: Some(8), ..here.clone() }), Some("on another machine"));
         assert_eq!(here.differs(&DiskIdentity { named: None, ..here.clone() }), None);
     }

@@ -82,7 +82,7 @@ fn name_of(number: u64) -> String {
 
 /// The work that `Segments::settle` must still do after a write: syncing, and removing obsolete files.
 #[must_use]
-pub(super) struct Owed {
+pub(super) struct PendingWork {
     /// Whether the write contains a change that must be synced.
     lasting: bool,
     /// Whether the write contains a purge, so that older files may be obsolete.
@@ -270,7 +270,7 @@ impl Segments {
     /// [`settle`](Self::settle).
     ///
     /// Nothing may be written after an error.
-    pub(super) fn write(&mut self, changes: &[Change]) -> Result<Owed, DiskError> {
+    pub(super) fn write(&mut self, changes: &[Change]) -> Result<PendingWork, DiskError> {
         if self.present.end >= self.segment_bytes {
             self.roll()?;
         }
@@ -291,7 +291,7 @@ impl Segments {
         self.buffer = buffer;
         // Release the memory that an unusually large group needed.
         self.buffer.shrink_to(4 * AHEAD_BYTES);
-        Ok(Owed {
+        Ok(PendingWork {
             lasting: changes.iter().any(|change| !matches!(change, Change::Committed(_))),
             purges: changes.iter().any(|change| matches!(change, Change::Purge(_))),
         })
@@ -337,7 +337,7 @@ impl Segments {
     /// purged.
     ///
     /// Nothing may be written after an error.
-    pub(super) fn settle(&mut self, Owed { lasting, purges }: Owed) -> Result<(), DiskError> {
+    pub(super) fn settle(&mut self, PendingWork { lasting, purges }: PendingWork) -> Result<(), DiskError> {
         if lasting {
             self.sync()?;
         }
@@ -448,7 +448,7 @@ impl Source {
         let (path, bytes) = (directory.file(&name_of(number)), directory.read(&name_of(number), FILE_BYTES_MAX)?);
         let header = match Header::decode(&bytes) {
             Ok(header) => header,
-            Err(BadHeader::Version(came)) => return Err(DiskError::Version { file: path, came, allowed: VERSION }),
+            Err(BadHeader::Version(got)) => return Err(DiskError::Version { file: path, came: got, allowed: VERSION }),
             Err(BadHeader::Damaged(what)) => return Err(DiskError::damaged(&path, 0, None, what)),
         };
         if header.disk != disk {

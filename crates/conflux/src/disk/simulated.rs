@@ -294,12 +294,12 @@ impl World {
 
     /// Creates a directory. Returns `false` if it already existed.
     fn make_directory(&mut self, directory: &Path) -> bool {
-        let made = !self.directories.contains_key(directory);
-        if made {
+        let created = !self.directories.contains_key(directory);
+        if created {
             self.directories.insert(directory.to_owned(), self.next_inode);
             self.next_inode += 1;
         }
-        made
+        created
     }
 
     fn rename(&mut self, gone: Option<&Path>, come: Option<(&Path, u64)>) -> io::Result<()> {
@@ -444,8 +444,8 @@ impl Files for SimulatedFiles {
         if !world.directories.contains_key(directory) {
             world.operate()?;
             for above in directory.ancestors() {
-                let made = world.make_directory(above);
-                if made && above.parent().is_some() {
+                let created = world.make_directory(above);
+                if created && above.parent().is_some() {
                     world.fresh_directories.insert(above.to_owned());
                 }
             }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use conflux_core::Failure;
 
 use super::directory::Directory;
-use super::segments::{Owed, Segments};
+use super::segments::{PendingWork, Segments};
 use super::{Change, DiskError, Done, KeptSnapshot};
 use crate::base::histogram::Histogram;
 use crate::base::process;
@@ -43,7 +43,7 @@ pub(super) struct Writer {
     pub(super) groups: Histogram,
     store: Mutex<Segments>,
     /// The changes that have been written but not yet synced and reported.
-    begun: Mutex<Option<Begun>>,
+    unsynced: Mutex<Option<UnsyncedWrite>>,
     /// The current snapshot. Locked during replacement, so that an older snapshot never replaces a newer one.
     pub(super) snapshot: Mutex<Option<KeptSnapshot>>,
     /// Held while a snapshot replaces the last. Tasks read `snapshot`, so its lock must not wait for the disk.
@@ -52,8 +52,8 @@ pub(super) struct Writer {
 }
 
 /// A write that has not yet been synced and reported, with the callbacks of its changes.
-struct Begun {
-    owed: Result<Owed, DiskError>,
+struct UnsyncedWrite {
+    pending: Result<PendingWork, DiskError>,
     dones: Vec<Done>,
 }
 
@@ -108,7 +108,7 @@ impl Writer {
             syncs: store.syncs.clone(),
             groups: Histogram::of_counts(),
             store: Mutex::new(store),
-            begun: Mutex::default(),
+            unsynced: Mutex::default(),
             snapshot: Mutex::new(snapshot),
             keeping: Mutex::default(),
         })
@@ -151,8 +151,8 @@ impl Writer {
         }
     }
 
-    fn begun(&self) -> MutexGuard<'_, Option<Begun>> {
-        self.begun.lock().unwrap_or_else(PoisonError::into_inner)
+    fn unsynced(&self) -> MutexGuard<'_, Option<UnsyncedWrite>> {
+        self.unsynced.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Writes up to about `GROUP_BYTES` of queued changes at once, without syncing. Returns `false` if the queue is
@@ -167,25 +167,25 @@ impl Writer {
             return false;
         }
         let failed = self.queue().failure.clone();
-        let owed = match failed {
+        let pending = match failed {
             Some(failure) => Err(failure),
             None => {
                 self.groups.record(changes.len() as u64);
                 self.touch(|store| store.write(&changes))
             }
         };
-        *self.begun() = Some(Begun { owed, dones });
+        *self.unsynced() = Some(UnsyncedWrite { pending, dones });
         true
     }
 
     /// Syncs the changes that `begin_group` wrote, if they need it, and runs their callbacks.
     fn end_group(&self) {
-        let Some(Begun { owed, dones }) = self.begun().take() else { return };
-        let result = owed.and_then(|owed| self.touch(|store| store.settle(owed)));
+        let Some(UnsyncedWrite { pending, dones }) = self.unsynced().take() else { return };
+        let result = pending.and_then(|pending| self.touch(|store| store.settle(pending)));
         for done in dones {
-            let told = result.clone();
+            let outcome = result.clone();
             // A panic leaves the callback's work in an unknown state, but does not affect the other callbacks.
-            if let Err(panic) = std::panic::catch_unwind(AssertUnwindSafe(|| done(told))) {
+            if let Err(panic) = std::panic::catch_unwind(AssertUnwindSafe(|| done(outcome))) {
                 let reason = Failure::of_panic("the completion callback", &*panic).message;
                 self.fail(&DiskError::Unheard { disk: self.directory.path.clone(), reason });
             }
@@ -227,7 +227,7 @@ impl Writer {
         let before = Duration::from_millis(latency.as_millis() as u64 / 2);
         tokio::time::sleep(before).await;
         // If another group is in flight, `drain` writes this one after it.
-        if self.begun().is_none() {
+        if self.unsynced().is_none() {
             self.begin_group();
         }
         tokio::task::yield_now().await;

@@ -23,7 +23,7 @@ impl Core {
             let Some(core) = core else { return Some(message) };
             let from = message.from.clone();
             if core.node.wire.accept(message).is_ok() {
-                core.health.quorum.hear(&from);
+                core.health.quorum.record_contact(&from);
             }
             None
         });
@@ -47,8 +47,8 @@ impl Core {
                         Ok(Some(_)) => continue,
                         Ok(None) => {
                             // Responses count as contact too: in an idle cluster, a leader receives nothing else.
-                            self.health.quorum.hear(&from);
-                            if chunk_of.is_some_and(|kind| self.node.engine.hear_chunk(&from, kind)) {
+                            self.health.quorum.record_contact(&from);
+                            if chunk_of.is_some_and(|kind| self.node.engine.on_chunk(&from, kind)) {
                                 self.node.post(&from, kind::RECEIVING, Bytes::new());
                             }
                             continue;
@@ -58,7 +58,7 @@ impl Core {
                             continue;
                         }
                     };
-                    self.health.quorum.hear(&from);
+                    self.health.quorum.record_contact(&from);
                     self.discovery.welcome(arrival.head.cluster);
                     let bytes = arrival.body.len();
                     if !Engine::answers(arrival.head.kind) {
@@ -82,10 +82,10 @@ impl Core {
             // All other messages are only for members of the same cluster.
             _ if cluster == 0 || arrival.head.cluster != cluster => {}
             kind::EDITION => self.upgrades.answer_edition(arrival),
-            kind::DEPLOY => self.upgrades.hear_deploy(&arrival),
+            kind::DEPLOY => self.upgrades.on_deploy_news(&arrival),
             kind::RECEIVING => self.node.engine.is_receiving(&arrival.from),
             kind::RESUME => self.membership.answer_resume(arrival),
-            kind::OLDER => self.membership.hear_older(&arrival),
+            kind::OLDER => self.membership.on_outdated(&arrival),
             kind::ROSTER | kind::HAND_OVER => self.requests.serve(self.membership.clone(), arrival),
             kind::UPGRADE | kind::LEVEL => self.requests.serve(self.upgrades.clone(), arrival),
             kind::CALLS => {
@@ -120,14 +120,14 @@ impl Core {
             }
             kind::PRESENCE => {
                 if let Ok(report) = PresenceReport::decode(&arrival.body) {
-                    self.attendance.hear_report(&arrival.from, report);
+                    self.attendance.on_presence_report(&arrival.from, report);
                 }
             }
             kind::PRESENCE_WANTED => self.attendance.send_whole_list(),
             kind::FILES => self.files.answer(arrival),
             kind::COMPARED => {
                 if let Ok(compared) = Compared::decode(&arrival.body) {
-                    self.divergence.hear_compared(arrival.from, compared);
+                    self.divergence.on_compared(arrival.from, compared);
                 }
             }
             kind::DIGEST_AT => self.divergence.answer_digest(arrival),
@@ -138,7 +138,7 @@ impl Core {
             }
             kind::RESHAPED => {
                 if let Ok(StateWanted { incarnation }) = StateWanted::decode(&arrival.body) {
-                    self.divergence.hear_reshaped(arrival.from, incarnation);
+                    self.divergence.on_reshaped(arrival.from, incarnation);
                 }
             }
             other => tracing::debug!("got a message of unknown kind {other:?} from {}", arrival.from),

@@ -109,7 +109,7 @@ impl Core {
         }
         let (taken_ms, source) = (self.node.options.wall_clock.now_ms(), self.node.source());
         let (me, cluster) = (self.node.me().clone(), self.node.cluster());
-        let told = json!({
+        let summary = json!({
             "id": &*status.id, "incarnation": status.incarnation.to_string(), "role": status.role.to_string(),
             "term": status.term, "leader": status.leader.as_deref(), "index": status.index.0,
             "generation": status.generation, "cluster": status.cluster.map(|cluster| format!("{cluster:x}")),
@@ -147,7 +147,7 @@ impl Core {
                 applied,
                 committed,
                 purged,
-                status: format!("{told:#}"),
+                status: format!("{summary:#}"),
                 snapshot,
                 entries,
             })

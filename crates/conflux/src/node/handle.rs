@@ -146,7 +146,7 @@ impl Handle {
         if self.cluster() == 0 { self.program.source } else { self.published.running().source }
     }
 
-    pub(crate) fn is_heard(&self, member: &Member) -> bool {
+    pub(crate) fn is_responsive(&self, member: &Member) -> bool {
         let silent = self.engine.progress(member).and_then(|progress: Progress| progress.silent);
         *member == *self.me() || silent.is_some_and(|silent| silent < self.options.timing.silence())
     }
@@ -154,7 +154,7 @@ impl Handle {
     /// Stops serving because of a fatal error.
     pub(crate) fn halt(&self, stop: &Stop) {
         if self.begin_halt(stop) {
-            self.say_stopped(stop.explained(None));
+            self.report_stopped(stop.explained(None));
         }
     }
 
@@ -184,7 +184,7 @@ impl Handle {
         }
     }
 
-    pub(super) fn say_stopped(&self, why: String) {
+    pub(super) fn report_stopped(&self, why: String) {
         self.stopped.modify(|stopped| {
             let first = stopped.is_none();
             stopped.get_or_insert(why);

@@ -129,7 +129,7 @@ impl<C: Container> Instance<C> {
         }
         core.discovery.finish_founding().await?;
         // From here on everything runs in tasks.
-        local.let_go_aside();
+        local.allow_blocking();
         let sequencer = Sequencer { proposer: core.proposer.clone(), local: local.clone(), calls: calls.clone() };
         core.start(inbox, Box::pin(sequencer.propose_batches()));
         Ok(Instance { core, local, calls })

@@ -38,7 +38,7 @@ impl Core {
         }
         let cluster = self.node.cluster();
         let StateInfo { index, generation, .. } = self.node.published.news_now();
-        let Known { agreed, parted, .. } = *self.divergence.comparison.lock();
+        let Known { agreed, divergences, .. } = *self.divergence.comparison.lock();
         Status {
             id: self.node.me().name.clone(),
             incarnation: self.node.me().incarnation,
@@ -48,7 +48,7 @@ impl Core {
             has_quorum: cluster != 0 && self.health.quorum.notice.get().is_none(),
             index,
             agreed,
-            parted,
+            parted: divergences,
             is_mending: self.node.engine.is_diverged(),
             generation,
             cluster: (cluster != 0).then_some(cluster),
@@ -68,7 +68,8 @@ impl Core {
     }
 
     pub(crate) fn metrics(&self) -> Metrics {
-        let Status { role, term, leader, has_quorum, index, agreed, parted, voters, learners, .. } = self.status();
+        let Status { role, term, leader, has_quorum, index, agreed, parted: divergences, voters, learners, .. } =
+            self.status();
         let (answers, calls_in_flight) = self.node.calls.metrics();
         let (inbound_calls, inbound_bytes, inbound_dropped) = self.mailbox.inbound.metrics();
         let meters = &self.proposer.meters;
@@ -83,7 +84,7 @@ impl Core {
             learners: learners.len(),
             index,
             agreed,
-            parted,
+            parted: divergences,
             format_level: self.node.published.news_now().level,
             is_wake_failing: self.proposer.is_wake_failing.load(Ordering::Relaxed),
             is_presence_failing: self.proposer.is_presence_failing.load(Ordering::Relaxed),

@@ -27,7 +27,7 @@ impl Core {
                 let file = recorded.unwrap_or_else(|_| Err("the recording panicked".into())).inspect_err(|why| {
                     tracing::error!("the incident of {} could not be recorded: {why}", core.node.me());
                 });
-                core.node.say_stopped(stop.explained(file.ok().as_deref()));
+                core.node.report_stopped(stop.explained(file.ok().as_deref()));
             });
         }
     }
@@ -94,6 +94,6 @@ impl Core {
         let _ = off_task(self.node.keeper.journal(), move || journal.close()).await;
         // Set this last, so that the next call finishes a shutdown that was cancelled.
         *closed = true;
-        self.node.say_stopped("it was closed".into());
+        self.node.report_stopped("it was closed".into());
     }
 }

@@ -74,13 +74,13 @@ impl Core {
                 // node makes no write that would fail.
                 return;
             }
-            self.health.look_for_unreachable();
+            self.health.check_unreachable();
             match self.node.cluster() {
                 0 => self.discovery.seek_cluster(heartbeat * 2).await,
                 cluster => {
                     self.discovery.keep_contact(cluster).await;
                     self.divergence.report_reshaped();
-                    self.health.look_around(|patience| meeting.elsewhere(patience));
+                    self.health.check_health(|patience| meeting.elsewhere(patience));
                     tokio::time::sleep(heartbeat * 10).await;
                 }
             }

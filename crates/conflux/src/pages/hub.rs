@@ -162,10 +162,10 @@ impl Hub {
                     None => return,
                 },
                 command = self.commands.recv() => match command {
-                    Some(command) => self.obey(command),
+                    Some(command) => self.handle_command(command),
                     None => return,
                 },
-                Some(answer) = self.answers.next() => self.obey(Command::Answer(answer)),
+                Some(answer) = self.answers.next() => self.handle_command(Command::Answer(answer)),
                 () = sleep_until(again.unwrap_or_else(Instant::now)), if again.is_some() => {}
                 () = std::future::ready(()), if !self.backlog.is_empty() => {}
             }
@@ -182,11 +182,11 @@ impl Hub {
     fn collect(&mut self) {
         for _ in 0..self.commands.len() {
             let Ok(command) = self.commands.try_recv() else { break };
-            self.obey(command);
+            self.handle_command(command);
         }
         // Unconstrained, so that an answer is not held back by the runtime's budget and sent in an update of its own.
         while let Some(Some(answer)) = tokio::task::unconstrained(self.answers.next()).now_or_never() {
-            self.obey(Command::Answer(answer));
+            self.handle_command(Command::Answer(answer));
         }
         let due = ..=(Instant::now(), PageId::MAX);
         let mut resumed = Vec::from_iter(self.postponed.extract_if(due, |_| true).map(|(_, id)| id));
@@ -214,7 +214,7 @@ impl Hub {
         }
     }
 
-    fn obey(&mut self, command: Command) {
+    fn handle_command(&mut self, command: Command) {
         match command {
             Command::Open { id, link, caller } => drop(self.tabs.insert(id, Tab::new(link, caller))),
             Command::Close { id } => self.close(id),
@@ -277,7 +277,7 @@ impl Hub {
     fn end_pages(&mut self) {
         self.commands.close();
         while let Ok(command) = self.commands.try_recv() {
-            self.obey(command);
+            self.handle_command(command);
         }
         while let Some((&id, tab)) = self.tabs.first_key_value() {
             tab.link.end(self.end);

@@ -26,7 +26,7 @@ pub(crate) struct DiskImage<C: Container> {
     /// The names of the voters in the newest membership.
     pub(crate) voters: BTreeSet<NodeName>,
     /// The version and digest of the application code that wrote the data, or `None` if the same code is loading it.
-    pub(crate) made_by: Option<Source>,
+    pub(crate) written_by: Option<Source>,
     /// The index of the last action in the snapshot or backup, before any log entry was applied on top.
     pub(crate) saved: Index,
     /// A report on the logged actions that other application code wrote and that the current reducer ignores.
@@ -83,13 +83,13 @@ impl Unfit {
 }
 
 impl<C: Container> DiskImage<C> {
-    fn of(store: Store<C>, made_by: Option<Source>) -> DiskImage<C> {
+    fn of(store: Store<C>, written_by: Option<Source>) -> DiskImage<C> {
         let (index, ignored) = (store.index(), Ignored::default());
         DiskImage {
             store,
             committed: index,
             voters: BTreeSet::new(),
-            made_by,
+            written_by,
             saved: index,
             ignored,
             last: None,
@@ -99,9 +99,9 @@ impl<C: Container> DiskImage<C> {
 
     /// Loads the serialized state in `bytes`, taken from a snapshot or a backup, without any log entries.
     pub(crate) fn restored(container: Arc<C>, bytes: &[u8], code: Code) -> Result<DiskImage<C>, Unfit> {
-        let Origins { version, code: made_with, index } = Origins::of_snapshot(bytes)?;
+        let Origins { version, code: written_with, index } = Origins::of_snapshot(bytes)?;
         // Data that carries its own code is run by that code.
-        let is_other = code == Code::Changed && Halt::maker(&*container, version, made_with).is_err();
+        let is_other = code == Code::Changed && Halt::maker(&*container, version, written_with).is_err();
         let store = Store::restore_by(container, bytes, code).map_err(|error| match error {
             // A running node's message for this error would suggest corruption here.
             RestoreError::Payload(BatchError::Payload { what, error }) if is_other => {
@@ -109,7 +109,7 @@ impl<C: Container> DiskImage<C> {
             }
             error => Unfit::at(code, index, error),
         })?;
-        Ok(DiskImage::of(store, is_other.then_some(Source { version, code: made_with })))
+        Ok(DiskImage::of(store, is_other.then_some(Source { version, code: written_with })))
     }
 
     /// Loads a disk's snapshot and applies every later log entry.
@@ -146,7 +146,7 @@ impl<C: Container> DiskImage<C> {
                     let behind = image.store.index();
                     let batch = Batch::decode(&proposal.bytes).map_err(|error| Unfit::at(code, behind, error))?;
                     if is_other {
-                        detector.look(&image.store, &batch);
+                        detector.check_batch(&image.store, &batch);
                     }
                     let applied = image.store.apply_by(&batch, code, |_, _, _| {}).map_err(|halt| match halt {
                         // A running node's message for this error would be wrong here.
@@ -156,7 +156,7 @@ impl<C: Container> DiskImage<C> {
                         halt => halt.into(),
                     })?;
                     if is_other && !matches!(applied, Applied::Skipped) {
-                        image.made_by = Some(Source { version: header.version, code: header.code });
+                        image.written_by = Some(Source { version: header.version, code: header.code });
                     }
                 }
                 Payload::Membership(changed) => membership = StoredMembership::new(Some(entry.log_id), changed),

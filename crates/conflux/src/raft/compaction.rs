@@ -83,7 +83,7 @@ impl Postponed {
         );
         tracing::warn!("{notice}");
         // Notify even if the message is unchanged, because `next` waits for every failure.
-        self.notice.say_again(notice);
+        self.notice.set_and_wake(notice);
     }
 
     /// Records a successful snapshot, which ends the retries and clears the warning.
@@ -95,7 +95,7 @@ impl Postponed {
         };
         if last.is_some() {
             tracing::info!("a snapshot was written successfully after earlier failures");
-            self.notice.say(None);
+            self.notice.set(None);
         }
     }
 

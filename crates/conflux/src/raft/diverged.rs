@@ -104,7 +104,7 @@ impl Engine {
             install();
             there.stand_at(&meta);
             // Unlock between runs, so that other tasks can read the position and the engine can skip more entries.
-            while there.go_on(&*replica, &log)? {
+            while there.apply_skipped(&*replica, &log)? {
                 drop(there);
                 there = position.lock().unwrap_or_else(PoisonError::into_inner);
             }

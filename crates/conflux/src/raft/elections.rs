@@ -31,7 +31,7 @@ pub(super) struct Elections {
     /// The end of the leader's lease. openraft tracks this too, but only for completely received appends.
     leased_until: Option<Instant>,
     /// When this node last told the leader that a chunk of a large message had arrived.
-    part_told: Option<Instant>,
+    chunk_acked_at: Option<Instant>,
     /// When this node starts an election, unless a message postpones it.
     due: Instant,
     /// The number of elections triggered since this node last heard from a leader.
@@ -56,7 +56,7 @@ impl Elections {
             lots: timing.lots(),
             lot: Duration::ZERO,
             leased_until: None,
-            part_told: None,
+            chunk_acked_at: None,
             due: now,
             asked: 0,
             asks_until: None,
@@ -87,7 +87,7 @@ impl Elections {
         self.due
     }
 
-    pub(super) fn heard_leader(&mut self, now: Instant) {
+    pub(super) fn on_leader_contact(&mut self, now: Instant) {
         (self.asked, self.asks_until, self.stands) = (0, None, None);
         (self.failed, self.promised) = (0, None);
         self.leased_until = Some(now + self.lease);
@@ -95,11 +95,11 @@ impl Elections {
     }
 
     /// Records that part of a large message arrived from the leader. Returns whether an acknowledgement is due.
-    pub(super) fn hear_part(&mut self, now: Instant) -> bool {
-        self.heard_leader(now);
-        let is_due = self.part_told.is_none_or(|told| now - told >= self.lease / 4);
+    pub(super) fn on_leader_chunk(&mut self, now: Instant) -> bool {
+        self.on_leader_contact(now);
+        let is_due = self.chunk_acked_at.is_none_or(|acked_at| now - acked_at >= self.lease / 4);
         if is_due {
-            self.part_told = Some(now);
+            self.chunk_acked_at = Some(now);
         }
         is_due
     }
@@ -138,7 +138,7 @@ impl Elections {
         if term <= self.forgotten {
             return false;
         }
-        if self.stands.is_none_or(|(stood, _)| stood < term) {
+        if self.stands.is_none_or(|(candidate_term, _)| candidate_term < term) {
             self.stands = Some((term, now + self.patience()));
             self.due = now + self.patience() + self.lot;
             self.failed += 1;
@@ -202,7 +202,7 @@ mod tests {
         let now = Instant::now();
         let mut elections = Elections::new(&Timing::default(), now);
         for _ in 0..100 {
-            elections.heard_leader(now);
+            elections.on_leader_contact(now);
             assert!((at(310)..=at(500)).contains(&(elections.due() - now)), "{elections:?}");
             assert!(!elections.begin(now + at(309)) && elections.begin(now + at(500)));
         }

@@ -13,12 +13,12 @@ use openraft::impls::ProgressResponder;
 use openraft::{Config, EmptyNode, LinearizerOption, LogIdOptionExt, Precondition, Raft, ServerState, SnapshotPolicy};
 
 use super::compaction::Compaction;
-use super::door::Door;
 use super::incoming_snapshot::Receiving;
 use super::log::{self, Log, LogMetrics, SnapshotMeters};
 use super::machine::{Machine, Position, Replica};
 use super::network::{ClusterId, Peers};
 use super::pace::Pace;
+use super::restart_gate::RestartGate;
 use super::types::{CommittedLeaderId, LogId, Proposal, Types, Verdict};
 use super::view::{View, Watcher, view};
 use crate::base::options::Timing;
@@ -56,9 +56,9 @@ pub(crate) struct Engine {
     /// Held while a snapshot is built or a diverged state is replaced.
     pub(super) compacting: tokio::sync::Mutex<()>,
     /// Whether a leader has replicated to this member since the flag was last read.
-    pub(super) heard_leader: AtomicBool,
+    pub(super) leader_contact: AtomicBool,
     pub(super) compaction: Compaction,
-    pub(super) door: Door,
+    pub(super) restart_gate: RestartGate,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -129,7 +129,7 @@ impl Engine {
                 ..Config::default()
             };
             let config = config.validate().map_err(|error| Stop::Engine(error.to_string()))?;
-            let applied = position.lock().unwrap_or_else(PoisonError::into_inner).told.clone();
+            let applied = position.lock().unwrap_or_else(PoisonError::into_inner).shared_applied.clone();
             let (pace, flow, seen) = (Arc::new(Pace::new(timing)), Arc::default(), Arc::default());
             let peers = Peers { wire, cluster, journal, commit_updates: Arc::default(), pace, flow, seen };
             let raft = Raft::new(me.clone(), Arc::new(config), peers.clone(), log.clone(), machine);
@@ -146,9 +146,9 @@ impl Engine {
                 diverged,
                 sending: Mutex::default(),
                 compacting: tokio::sync::Mutex::default(),
-                heard_leader: AtomicBool::new(false),
+                leader_contact: AtomicBool::new(false),
                 compaction,
-                door: Door::new(!resumes),
+                restart_gate: RestartGate::new(!resumes),
             })
         })
     }
@@ -223,8 +223,8 @@ impl Engine {
 
     /// Returns whether a leader has replicated to this member since the last call. The leader that openraft reports
     /// comes from the stored vote, which may be stale.
-    pub(crate) fn heard_leader(&self) -> bool {
-        self.heard_leader.swap(false, Ordering::Relaxed)
+    pub(crate) fn take_leader_contact(&self) -> bool {
+        self.leader_contact.swap(false, Ordering::Relaxed)
     }
 
     pub(crate) fn applied_id(&self) -> Option<LogId> {
@@ -312,8 +312,8 @@ impl Engine {
         let metrics = self.raft.data_metrics();
         let metrics = metrics.borrow();
         let matched = metrics.replication.as_ref()?.get(member)?.index();
-        let heard = metrics.heartbeat.as_ref().and_then(|all| all.get(member).copied().flatten());
-        let silent = heard.map(|heard| openraft::Instant::elapsed(&*heard));
+        let last_contact = metrics.heartbeat.as_ref().and_then(|all| all.get(member).copied().flatten());
+        let silent = last_contact.map(|last_contact| openraft::Instant::elapsed(&*last_contact));
         let committed = metrics.cluster_committed.index();
         Some(Progress { caught_up: matched.is_some() && matched >= committed, silent })
     }
@@ -329,15 +329,15 @@ impl Engine {
         tokio::time::timeout_at(until, metrics.changed()).await.unwrap_or(Ok(()))
     }
 
-    /// Returns a copy of the log and the snapshot, together with the result of `look`. No entry is applied meanwhile,
-    /// so `look` sees the application state that matches the copy.
-    pub(crate) fn record<R>(&self, look: impl FnOnce() -> R) -> (Recorded, R) {
+    /// Returns a copy of the log and the snapshot, together with the result of `inspect`. No entry is applied
+    /// meanwhile, so `inspect` sees the application state that matches the copy.
+    pub(crate) fn record<R>(&self, inspect: impl FnOnce() -> R) -> (Recorded, R) {
         let position = self.position.lock().unwrap_or_else(PoisonError::into_inner);
         // Read the log first, so that the snapshot read afterwards covers every purged entry.
         let (entries, committed, purged) = self.log.contents();
         let snapshot = self.log.journal.snapshot();
         let applied = position.applied.map(log::entry_id);
-        (Recorded { applied, committed, purged, entries, snapshot }, look())
+        (Recorded { applied, committed, purged, entries, snapshot }, inspect())
     }
 
     pub(crate) fn log_metrics(&self) -> LogMetrics {

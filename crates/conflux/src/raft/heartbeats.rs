@@ -81,7 +81,7 @@ impl Engine {
                 Some(()) = asked.next(), if !asked.is_empty() => continue,
                 _ = beats.tick() => {}
             }
-            let is_alone = !self.pace().hears_majority(&self.me, groups, since);
+            let is_alone = !self.pace().majority_responds(&self.me, groups, since);
             if is_alone != self.pace().is_alone.swap(is_alone, Ordering::Relaxed) {
                 match is_alone {
                     true => tracing::warn!(
@@ -103,7 +103,7 @@ impl Engine {
 
     /// Triggers an election whenever the election timer expires.
     async fn follow(&self, is_only_voter: bool) -> Infallible {
-        self.door.may_stand().await;
+        self.restart_gate.may_stand().await;
         loop {
             let due = if is_only_voter { Instant::now() } else { self.pace().elections().due() };
             tokio::select! {

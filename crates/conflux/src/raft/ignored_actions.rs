@@ -10,15 +10,15 @@ use std::io::Write;
 use conflux_core::{Batch, Committed, Container, Digest, Payload, Record, Store, Verdict};
 use serde_json::{Map, Value};
 
-/// How many bytes of state `look` may hash to detect actions that change nothing. Beyond this, it checks only a sample
-/// of the actions.
-const LOOKED_AT_BYTES: u64 = 512 << 20;
+/// How many bytes of state `check_batch` may hash to detect actions that change nothing. Beyond this, it checks only a
+/// sample of the actions.
+const CHECKED_BYTES: u64 = 512 << 20;
 
-/// Once `LOOKED_AT_BYTES` is used up, `look` checks this many actions of each kind for a change, then ever fewer. It
-/// stops checking a kind once one of its actions changes the state.
-const LOOKED_AT: u64 = 32;
+/// Once `CHECKED_BYTES` is used up, `check_batch` checks this many actions of each kind for a change, then ever fewer.
+/// It stops checking a kind once one of its actions changes the state.
+const CHECKED_PER_KIND: u64 = 32;
 
-/// How many bytes of state `look_beside` may hash per action type. The budget is per type so that a frequent type
+/// How many bytes of state `compare_action` may hash per action type. The budget is per type so that a frequent type
 /// cannot use up the checks of a rare one.
 const TYPE_BYTES: u64 = 128 << 20;
 
@@ -80,7 +80,7 @@ impl Seen {
     /// Returns whether the next action of this kind belongs to the sample that is checked for a change. Sampling ends
     /// once one action has changed the state.
     fn is_open(&self) -> bool {
-        self.with_change == 0 && (self.actions < LOOKED_AT || self.actions.is_power_of_two())
+        self.with_change == 0 && (self.actions < CHECKED_PER_KIND || self.actions.is_power_of_two())
     }
 
     fn is_ignored(&self) -> bool {
@@ -127,38 +127,38 @@ impl Type {
             let actions: u64 = seen.values().map(|seen| seen.actions).sum();
             seen.len() > 1 && 2 * seen.len() as u64 <= actions + 1
         };
-        let told_apart = self
+        let distinguished = self
             .fields
             .iter()
             .filter_map(move |(field, seen)| Some((field, seen.as_ref().filter(|seen| is_few(seen))?)));
-        told_apart.flat_map(|(field, seen)| seen.iter().map(move |(text, seen)| (&**field, &**text, seen)))
+        distinguished.flat_map(|(field, seen)| seen.iter().map(move |(text, seen)| (&**field, &**text, seen)))
     }
 }
 
 impl IgnoredActions {
     /// Records which actions of `batch`, written by other application code, change the state under the current reducer.
     /// Call this before applying the batch to `store`.
-    pub(crate) fn look<C: Container>(&mut self, store: &Store<C>, batch: &Batch<C>) {
+    pub(crate) fn check_batch<C: Container>(&mut self, store: &Store<C>, batch: &Batch<C>) {
         if batch.header.prev != store.head() {
             return;
         }
         let actions = batch.records.iter().filter_map(|record| match record {
-            Record::Call { verdict: Verdict::Action(action), .. } => Some(described(&**action)),
+            Record::Call { verdict: Verdict::Action(action), .. } => Some(name_and_fields(&**action)),
             _ => None,
         });
-        let described: Vec<(String, Vec<(String, String)>)> = actions.collect();
-        let looks_at_all = self.digested < LOOKED_AT_BYTES;
+        let summaries: Vec<(String, Vec<(String, String)>)> = actions.collect();
+        let checks_all = self.digested < CHECKED_BYTES;
         let is_open = |name: &String, texts: &[(String, String)]| {
-            looks_at_all || self.types.get(name).is_none_or(|seen| seen.is_open(texts))
+            checks_all || self.types.get(name).is_none_or(|seen| seen.is_open(texts))
         };
         // Checking actions one by one requires a copy of the state.
-        let mut open = described
+        let mut open = summaries
             .iter()
             .any(|(name, texts)| is_open(name, texts))
             .then(|| (store.actions_in(batch).unwrap_or_default(), (**store.state()).clone()));
         // The digest of the current state, if already computed.
         let mut known = None;
-        for (nth, (name, texts)) in described.into_iter().enumerate() {
+        for (nth, (name, texts)) in summaries.into_iter().enumerate() {
             if self.types.len() == TYPES_MAX && !self.types.contains_key(&name) {
                 continue;
             }
@@ -167,7 +167,7 @@ impl IgnoredActions {
             if let Some((actions, state)) = &mut open
                 && let Some(action) = actions.get(nth)
             {
-                let is_open = looks_at_all || seen.is_open(&texts);
+                let is_open = checks_all || seen.is_open(&texts);
                 let before = is_open.then(|| known.take().unwrap_or_else(|| digest(state, &mut self.digested)));
                 // The store reports a failing reducer later.
                 let reduced = action.reduce(store.container(), state);
@@ -182,26 +182,26 @@ impl IgnoredActions {
     /// state, to detect actions that the new reducer ignores. Returns whether only the `running` state changed. A
     /// failing reducer counts as no change, and an action known to leave the `running` state unchanged is not held
     /// against `other`.
-    pub(crate) fn look_beside<C: Container>(
+    pub(crate) fn compare_action<C: Container>(
         &mut self,
         action: &Committed<C>,
         running: (&C, &mut C::State),
         other: (&C, &mut C::State),
     ) -> bool {
-        let (name, texts) = described(&*action.action);
-        let mut untold = Type { digested: TYPE_BYTES, ..Type::default() };
+        let (name, texts) = name_and_fields(&*action.action);
+        let mut untracked = Type { digested: TYPE_BYTES, ..Type::default() };
         let has_capacity = self.types.len() < TYPES_MAX || self.types.contains_key(&name);
-        let seen = if has_capacity { self.types.entry(name).or_default() } else { &mut untold };
+        let seen = if has_capacity { self.types.entry(name).or_default() } else { &mut untracked };
         let budget = if seen.is_open(&texts) || seen.all.is_ignored() { TYPE_BYTES } else { KNOWN_TYPE_BYTES };
-        let looks = seen.digested < budget;
+        let should_check = seen.digested < budget;
         let mut changes_state = |(container, state): (&C, &mut C::State)| {
-            if looks && C::State::shares_parts() {
+            if should_check && C::State::shares_parts() {
                 let before = state.clone();
                 let reduced = action.try_reduce(container, state);
                 seen.digested += COMPARISON_BYTES;
                 return Some(reduced.is_ok() && state.patch_from(&before).is_none_or(|patch| patch != b"[]"));
             }
-            let before = looks.then(|| digest(state, &mut seen.digested));
+            let before = should_check.then(|| digest(state, &mut seen.digested));
             let reduced = action.try_reduce(container, state);
             before.map(|before| reduced.is_ok() && before != digest(state, &mut seen.digested))
         };
@@ -214,7 +214,7 @@ impl IgnoredActions {
 
     /// Counts an action that the caller did not run through the reducers, for example because time ran out.
     pub(crate) fn skip<C: Container>(&mut self, action: &Committed<C>) {
-        let (name, _) = described(&*action.action);
+        let (name, _) = name_and_fields(&*action.action);
         if self.types.len() < TYPES_MAX || self.types.contains_key(&name) {
             self.types.entry(name).or_default().skipped += 1;
         }
@@ -232,14 +232,14 @@ impl IgnoredActions {
                 ignored.kinds.push((name, seen.all.actions));
                 continue;
             }
-            let mut told = 0;
+            let mut reported = 0;
             for (field, text, kind) in seen.kinds().filter(|(_, _, kind)| kind.is_ignored()) {
                 let parts = [&*name, "with", field, text];
                 let words = parts.into_iter().filter(|part| !part.is_empty());
                 ignored.kinds.push((words.collect::<Vec<_>>().join(" "), kind.actions));
-                told += kind.without;
+                reported += kind.without;
             }
-            if seen.all.without > told {
+            if seen.all.without > reported {
                 ignored.some.push((name, seen.all.without, seen.all.actions));
             }
         }
@@ -264,7 +264,7 @@ fn digest(state: &impl Payload, digested: &mut u64) -> Option<Digest> {
 }
 
 /// Returns an action's name (its Redux `type` or its serde variant) and its string fields.
-fn described(action: &impl Payload) -> (String, Vec<(String, String)>) {
+fn name_and_fields(action: &impl Payload) -> (String, Vec<(String, String)>) {
     let json = action.to_json().unwrap_or_default();
     match &json {
         Value::String(variant) => (variant.clone(), Vec::new()),

@@ -45,7 +45,7 @@ pub(crate) trait Replica: Send + Sync + 'static {
 
     /// Records the error that stops this replica, for reporting to the user. openraft stops on the same error, but
     /// reports it in its own terms.
-    fn say(&self, stop: &Stop);
+    fn report_stop(&self, stop: &Stop);
 }
 
 /// The number of snapshot bytes read at a time.
@@ -67,7 +67,7 @@ pub(super) struct Machine {
 pub(super) struct Position {
     pub(super) applied: Option<LogId>,
     /// A copy of `applied` for readers that must not wait for reducers.
-    pub(super) told: Arc<Mutex<Option<LogId>>>,
+    pub(super) shared_applied: Arc<Mutex<Option<LogId>>>,
     pub(super) membership: StoredMembership,
     /// The last committed entry that was not applied because the replica's state had diverged from the others'. Raft
     /// keeps running meanwhile, as this node's log counts towards the quorum.
@@ -90,7 +90,7 @@ impl Machine {
 impl Position {
     /// After a diverged state was replaced, applies up to `RUN_MAX` of the entries that were skipped meanwhile. Returns
     /// `false` when none remain, which means that the replica has caught up.
-    pub(super) fn go_on(&mut self, replica: &dyn Replica, log: &Log) -> Result<bool, Stop> {
+    pub(super) fn apply_skipped(&mut self, replica: &dyn Replica, log: &Log) -> Result<bool, Stop> {
         let run = log.entries_between(self.applied, self.passed, RUN_MAX);
         if run.is_empty() {
             self.passed = None;
@@ -114,11 +114,11 @@ impl Position {
     pub(super) fn stand_at(&mut self, meta: &SnapshotMeta) {
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
-        self.tell();
+        self.publish_applied();
     }
 
-    fn tell(&self) {
-        *self.told.lock().unwrap_or_else(PoisonError::into_inner) = self.applied;
+    fn publish_applied(&self) {
+        *self.shared_applied.lock().unwrap_or_else(PoisonError::into_inner) = self.applied;
     }
 
     /// Updates the last applied entry and the membership after `entries` were applied.
@@ -129,7 +129,7 @@ impl Position {
                 self.membership = StoredMembership::new(Some(entry.log_id), membership.clone());
             }
         }
-        self.tell();
+        self.publish_applied();
     }
 }
 
@@ -313,8 +313,9 @@ impl RaftStateMachine<Types> for Machine {
         let begun = Instant::now();
         // Decode the snapshot, make it durable, and only then publish it. The first two steps may be slow.
         let installed = off_task_if(self.log.journal.takes_states_off_tasks(), move || {
-            let install =
-                restored(replica.clone(), &*bytes).inspect_err(|stop| replica.say(stop)).map_err(io::Error::other)?;
+            let install = restored(replica.clone(), &*bytes)
+                .inspect_err(|stop| replica.report_stop(stop))
+                .map_err(io::Error::other)?;
             let finished = finished.map_or_else(|| copy(&*journal, head, &*bytes), Ok);
             finished.and_then(|finished| finished.keep()).map_err(io::Error::other)?;
             Ok::<_, io::Error>(install)

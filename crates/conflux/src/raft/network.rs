@@ -69,7 +69,7 @@ impl Peers {
     pub(super) async fn send_commit_updates(&self) -> Infallible {
         loop {
             for (target, request) in self.commit_updates.next().await {
-                self.link(&target).tell(request);
+                self.link(&target).send_one_way(request);
             }
         }
     }
@@ -175,8 +175,8 @@ impl Link {
 
     /// Probes whether the member is reachable without affecting it, by requesting a pre-vote that is never granted.
     pub(super) fn ask_whether_there(&self) -> impl Future<Output = ()> + Send + use<> {
-        let nobody = LeaderId { term: 0, voted_for: self.target.clone() };
-        let nothing = VoteRequest::new(EngineVote { leader_id: nobody, committed: false }, None);
+        let no_leader = LeaderId { term: 0, voted_for: self.target.clone() };
+        let nothing = VoteRequest::new(EngineVote { leader_id: no_leader, committed: false }, None);
         let patience = self.peers.pace.timing.patience();
         let answer = self.ask::<VoteResponse, _>(kind::PRE_VOTE, nothing, patience);
         // `ask` has already recorded any response.
@@ -184,7 +184,7 @@ impl Link {
     }
 
     /// Sends an append that needs no response.
-    pub(super) fn tell(&self, request: AppendRequest) {
+    pub(super) fn send_one_way(&self, request: AppendRequest) {
         if !self.peers.pace.is_alone() {
             self.peers.wire.post(&self.target.name, self.head(kind::APPEND), self.addressed(request));
         }

@@ -20,7 +20,7 @@ use crate::channel::Name;
 use crate::member::{Member, is_quorum};
 
 /// The minimum interval between warnings about a slow member.
-const SAY_AGAIN: Duration = Duration::from_secs(60);
+const WARN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Incoming data from a member counts as a sign of life only for this long after the last request that it answered,
 /// because the member may be able to send but no longer receive.
@@ -48,7 +48,7 @@ struct Answers {
     trip: Duration,
     /// The round-trip time of the last heartbeat. Only metrics use it; the average starts at zero and lags.
     last_trip: Option<Duration>,
-    told: Option<Instant>,
+    warned_at: Option<Instant>,
 }
 
 impl Pace {
@@ -101,7 +101,7 @@ impl Pace {
 
     /// Treats a chunk of a large message from `name` as a sign of life, because that member's Raft responses queue
     /// behind the message.
-    pub(super) fn hear(&self, name: &Name) {
+    pub(super) fn record_contact(&self, name: &Name) {
         self.change(name, |answers| {
             if answers.asked.is_some_and(|asked| asked.elapsed() < ANSWERS_LATE) {
                 answers.last = Some(Instant::now());
@@ -147,8 +147,8 @@ impl Pace {
         answers.last_trip = Some(trip);
         answers.trip = (answers.trip * 15 + trip) / 16;
         let limit = self.timing.election_timeout_max;
-        if answers.trip > limit && answers.told.is_none_or(|told| told.elapsed() > SAY_AGAIN) {
-            answers.told = Some(Instant::now());
+        if answers.trip > limit && answers.warned_at.is_none_or(|warned_at| warned_at.elapsed() > WARN_INTERVAL) {
+            answers.warned_at = Some(Instant::now());
             let (min, max) = (answers.trip.as_millis(), 2 * answers.trip.as_millis());
             tracing::warn!(
                 "{member} takes {:?} to answer a heartbeat (a far or busy link, or a slow disk), which is longer than the \
@@ -169,15 +169,15 @@ impl Pace {
 
     /// Returns whether a majority of the voters responded within `Timing::patience`. `since` is when this node became
     /// leader; the result is always `true` for that long afterwards.
-    pub(crate) fn hears_majority(&self, me: &Member, groups: &[BTreeSet<Member>], since: Instant) -> bool {
+    pub(crate) fn majority_responds(&self, me: &Member, groups: &[BTreeSet<Member>], since: Instant) -> bool {
         let patience = self.timing.patience();
         if since.elapsed() < patience {
             return true;
         }
         let mut members = self.members();
-        let is_heard = |answers: &Answers| answers.last.is_some_and(|last| last.elapsed() < SAY_AGAIN);
-        members.retain(|member, answers| is_heard(answers) || groups.iter().any(|group| group.contains(member)));
-        let heard = |member: &Member| members.get(member).and_then(|answers| answers.last);
-        is_quorum(groups, |member| member == me || heard(member).is_some_and(|last| last.elapsed() < patience))
+        let is_responsive = |answers: &Answers| answers.last.is_some_and(|last| last.elapsed() < WARN_INTERVAL);
+        members.retain(|member, answers| is_responsive(answers) || groups.iter().any(|group| group.contains(member)));
+        let last_contact = |member: &Member| members.get(member).and_then(|answers| answers.last);
+        is_quorum(groups, |member| member == me || last_contact(member).is_some_and(|last| last.elapsed() < patience))
     }
 }

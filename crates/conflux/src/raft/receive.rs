@@ -127,12 +127,12 @@ impl Engine {
             current.stage = Stage::Collecting(draft);
             return Ok(None);
         }
-        let (said, outcome) = watch::channel(None);
+        let (sender, outcome) = watch::channel(None);
         let engine = self.clone();
         // Use a separate task, because installing may take longer than any response timeout.
         let task = process::spawn(async move {
             let installed = engine.install(piece.vote, piece.meta, draft).await;
-            said.send(Some(installed.map_err(|Refusal(reason)| reason)));
+            sender.send(Some(installed.map_err(|Refusal(reason)| reason)));
         });
         current.stage = Stage::Installing(task, outcome.clone());
         Ok(Some(outcome))

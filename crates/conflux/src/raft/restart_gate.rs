@@ -17,7 +17,7 @@ use crate::disk::EntryId;
 use crate::wire::{Head, kind};
 
 /// Blocks incoming Raft messages while this restarted node's disk may be an outdated copy, such as a restored backup.
-pub(super) struct Door {
+pub(super) struct RestartGate {
     is_open: watch::Sender<bool>,
     /// Whether this node may stand for election.
     stands: watch::Sender<bool>,
@@ -39,9 +39,9 @@ struct Known {
     forgotten: (u64, u64),
 }
 
-impl Door {
-    pub(super) fn new(is_open: bool) -> Door {
-        Door {
+impl RestartGate {
+    pub(super) fn new(is_open: bool) -> RestartGate {
+        RestartGate {
             is_open: watch::channel(is_open).0,
             stands: watch::channel(is_open).0,
             callers: Mutex::default(),
@@ -116,11 +116,11 @@ mod tests {
 
     #[test]
     fn a_node_that_cannot_know_the_question_is_not_waited_for() {
-        let door = Door::new(false);
+        let gate = RestartGate::new(false);
         let head = |group| Head { kind: kind::PRE_VOTE, group, cluster: 1 };
-        door.turn_away(&"old".into(), head(0));
-        door.turn_away(&"new".into(), head(1));
-        let strangers = door.strangers.lock().expect("nobody panicked");
+        gate.turn_away(&"old".into(), head(0));
+        gate.turn_away(&"new".into(), head(1));
+        let strangers = gate.strangers.lock().expect("nobody panicked");
         assert_eq!(*strangers, BTreeSet::from(["old".into()]));
     }
 }

@@ -38,7 +38,7 @@ impl Link {
         let acknowledged = acknowledged.map(|prev| (prev, self.peers.link(&self.target)));
         async move {
             match (answer.await, acknowledged) {
-                (Ok(AppendResponse::Conflict), Some((prev, link))) => Err(link.tell_older(prev)),
+                (Ok(AppendResponse::Conflict), Some((prev, link))) => Err(link.notify_outdated(prev)),
                 (answer, _) => answer,
             }
         }
@@ -46,7 +46,7 @@ impl Link {
 
     /// Notifies a member that its disk holds outdated data, because it lacks `entry`, which it had acknowledged.
     /// Returns the error to report to openraft.
-    fn tell_older(&self, entry: LogId) -> RpcError {
+    fn notify_outdated(&self, entry: LogId) -> RpcError {
         let why = format!("it had acknowledged entry {}, and lacks it", entry_id(entry));
         if self.peers.seen.lacks(&self.target) {
             tracing::warn!("{} has an older copy of its data: {why}. It gives up its vote", self.target);
@@ -61,20 +61,20 @@ impl Engine {
     /// Returns whether this node participates in Raft. A restarted node does so only after its peers have confirmed
     /// that it lost no acknowledged data.
     pub(crate) fn takes_part(&self) -> bool {
-        self.door.is_open()
+        self.restart_gate.is_open()
     }
 
     pub(crate) async fn taken_part(&self) {
-        self.door.opened().await;
+        self.restart_gate.opened().await;
     }
 
     pub(crate) fn callers(&self) -> LiteMap<NodeName, Instant> {
-        self.door.callers.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.restart_gate.callers.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Returns the peers that run a conflux release too old to confirm that this restarted node's data is complete.
     pub(crate) fn strangers(&self) -> BTreeSet<NodeName> {
-        self.door.strangers.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.restart_gate.strangers.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Returns whether the nodes selected by `has` are a majority of the voters. During a membership change, they must
@@ -96,17 +96,17 @@ impl Engine {
     /// Lets this restarted node handle Raft messages, given the highest term and the last committed entry known to its
     /// peers. Call [`stand`](Self::stand) afterwards to let it start elections too.
     pub(crate) fn take_part(&self, term: u64, committed: Option<EntryId>) {
-        self.door.know(committed, (self.log.extent().term, term));
+        self.restart_gate.know(committed, (self.log.extent().term, term));
         self.pace().elections().forget(term);
-        self.door.open();
+        self.restart_gate.open();
     }
 
     /// Lets the engine stand for election once its log contains the committed entry passed to `take_part`.
     pub(crate) async fn stand(&self) {
-        let committed = self.door.committed();
+        let committed = self.restart_gate.committed();
         let mut metrics = self.raft.data_metrics();
         // An error means that the engine has stopped.
         let _ = metrics.find(|metrics| (metrics.last_log.map(entry_id) >= committed).then_some(())).await;
-        self.door.let_stand();
+        self.restart_gate.let_stand();
     }
 }

@@ -40,13 +40,13 @@ impl Seen {
 
     /// Records that a member acknowledged the log up to `last` in `term`, or voted in `term`.
     pub(super) fn acknowledged(&self, member: &Member, term: u64, last: Option<LogId>) {
-        let came = (term, last.map(entry_id));
+        let received = (term, last.map(entry_id));
         let mut members = self.lock();
         match members.get_mut(member) {
-            Some(data) if came <= (data.term, data.last) => {}
-            Some(data) => (data.term, data.last) = came,
+            Some(data) if received <= (data.term, data.last) => {}
+            Some(data) => (data.term, data.last) = received,
             None => {
-                members.insert(member.clone(), Data { term: came.0, last: came.1, ..Data::default() });
+                members.insert(member.clone(), Data { term: received.0, last: received.1, ..Data::default() });
             }
         }
     }

@@ -45,8 +45,8 @@ impl Engine {
         match reply {
             Some(reply) if is_foreign => reply.refuse("this node belongs to another cluster, or to none yet"),
             None if is_foreign => {}
-            _ if !self.door.is_open() => {
-                self.door.turn_away(&from, head);
+            _ if !self.restart_gate.is_open() => {
+                self.restart_gate.turn_away(&from, head);
                 if let Some(reply) = reply {
                     reply.refuse("this node has restarted, and is still checking whether its data are complete");
                 }
@@ -66,15 +66,15 @@ impl Engine {
     /// Treats a chunk of a large message as a sign of life from its sender, since on a slow link nothing else may
     /// arrive for a long time. Returns whether to acknowledge the chunk, so that a sending leader does not time out
     /// either.
-    pub(crate) fn hear_chunk(&self, from: &Name, kind: Kind) -> bool {
-        self.pace().hear(from);
+    pub(crate) fn on_chunk(&self, from: &Name, kind: Kind) -> bool {
+        self.pace().record_contact(from);
         let is_leading = |leader: &Member| leader.name == *from;
         if !matches!(kind, kind::APPEND | kind::SNAPSHOT)
             || !self.raft.server_metrics().borrow().current_leader.as_ref().is_some_and(is_leading)
         {
             return false;
         }
-        self.pace().elections().hear_part(Instant::now())
+        self.pace().elections().on_leader_chunk(Instant::now())
     }
 
     pub(crate) fn is_receiving(&self, member: &Name) {
@@ -97,8 +97,8 @@ impl Engine {
         #[cfg(feature = "bugs")]
         self.run_ahead()?;
         if !matches!(response, AppendResponse::HigherVote(_)) {
-            self.heard_leader.store(true, Ordering::Relaxed);
-            self.pace().elections().heard_leader(Instant::now());
+            self.leader_contact.store(true, Ordering::Relaxed);
+            self.pace().elections().on_leader_contact(Instant::now());
         }
         Ok(response.encode())
     }
@@ -109,7 +109,7 @@ impl Engine {
                 let request: VoteRequest = self.addressed(body)?;
                 #[cfg(feature = "bugs")]
                 let request = self.up_to_date(request);
-                self.door.may_vote(&request, true)?;
+                self.restart_gate.may_vote(&request, true)?;
                 let response = self.raft.vote(request).await?;
                 if response.vote_granted {
                     self.pace().elections().vote(Instant::now());
@@ -122,7 +122,7 @@ impl Engine {
                 let request = self.up_to_date(request);
                 let candidate = request.vote.leader_id.voted_for.clone();
                 let has_longer_log = request.last_log_id > self.log.last();
-                let may_vote = self.door.may_vote(&request, false).is_ok();
+                let may_vote = self.restart_gate.may_vote(&request, false).is_ok();
                 let mut response = self.raft.pre_vote(request).await?;
                 response.vote_granted = response.vote_granted
                     && may_vote

@@ -79,15 +79,15 @@ impl Engine {
     }
 
     /// Snapshots all applied entries and purges the log, regardless of its limits. Returns the snapshot's size in
-    /// bytes, the number of log entries left, and the result of `look`. `look` runs first, so the snapshot includes
-    /// everything it observed.
+    /// bytes, the number of log entries left, and the result of `inspect`. `inspect` runs first, so the snapshot
+    /// includes everything it observed.
     ///
     /// At least the first entry is purged, so that a new member receives the snapshot instead of replaying the log.
-    pub(crate) async fn compact_now<R>(&self, look: impl FnOnce() -> R) -> Result<(u64, usize, R), Stop> {
+    pub(crate) async fn compact_now<R>(&self, inspect: impl FnOnce() -> R) -> Result<(u64, usize, R), Stop> {
         let _alone = self.compacting.lock().await;
         let (applied, seen) = {
             let position = self.position.lock().unwrap_or_else(PoisonError::into_inner);
-            (position.applied, look())
+            (position.applied, inspect())
         };
         self.snapshot_upto(applied).await?;
         if let Some(built) = self.log.snapshot_id() {

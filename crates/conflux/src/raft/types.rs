@@ -16,29 +16,29 @@ use crate::member::Member;
 #[derive(Clone)]
 pub(crate) struct Proposal {
     pub(crate) bytes: Bytes,
-    made: Option<Arc<Mutex<Option<Made>>>>,
+    decoded: Option<Arc<Mutex<Option<DecodedBatch>>>>,
 }
 
-type Made = Arc<dyn Any + Send + Sync>;
+type DecodedBatch = Arc<dyn Any + Send + Sync>;
 
 impl Proposal {
     pub(crate) fn received(bytes: Bytes) -> Proposal {
-        Proposal { bytes, made: None }
+        Proposal { bytes, decoded: None }
     }
 
-    pub(crate) fn made_here(bytes: Bytes, batch: Made) -> Proposal {
-        Proposal { bytes, made: Some(Arc::new(Mutex::new(Some(batch)))) }
+    pub(crate) fn with_decoded(bytes: Bytes, batch: DecodedBatch) -> Proposal {
+        Proposal { bytes, decoded: Some(Arc::new(Mutex::new(Some(batch)))) }
     }
 
-    /// Returns the decoded batch, or `None` if another node created the batch or `take_made` has removed it.
-    pub(crate) fn made(&self) -> Option<Made> {
-        self.made.as_ref()?.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    /// Returns the decoded batch, or `None` if another node created the batch or `take_decoded` has removed it.
+    pub(crate) fn decoded(&self) -> Option<DecodedBatch> {
+        self.decoded.as_ref()?.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Removes and returns the decoded batch, to free memory: it is several times larger than the encoded bytes, which
     /// stay in the log for a long time.
-    pub(crate) fn take_made(&self) -> Option<Made> {
-        self.made.as_ref()?.lock().unwrap_or_else(PoisonError::into_inner).take()
+    pub(crate) fn take_decoded(&self) -> Option<DecodedBatch> {
+        self.decoded.as_ref()?.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 }
 

@@ -48,7 +48,7 @@ pub(crate) struct Present<C: Container> {
 const HISTORY_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Copying the state is logged if it takes this long, because no caller is answered meanwhile.
-const COPY_TOLD: Duration = Duration::from_millis(50);
+const SLOW_COPY: Duration = Duration::from_millis(50);
 
 /// Approximate limit on holding the store's write lock, which blocks readers.
 const HOLD_MAX: Duration = Duration::from_millis(5);
@@ -57,7 +57,7 @@ const HOLD_MAX: Duration = Duration::from_millis(5);
 const REHEARSAL_MAX: Duration = Duration::from_secs(10);
 
 /// The state after a batch, computed in advance so that applying the batch need not run the reducer again.
-pub(crate) struct Made<C: Container> {
+pub(crate) struct Precomputed<C: Container> {
     pub(crate) batch: BatchId,
     pub(crate) state: Arc<C::State>,
     /// How often the replica's state had been replaced as a whole when this computation began. A further replacement
@@ -84,7 +84,7 @@ pub(crate) struct Local<C: Container> {
     pub(crate) published: Arc<Published>,
     applying: Offload,
     /// The precomputed states of batches that are not applied yet.
-    made: Mutex<VecDeque<Made<C>>>,
+    precomputed: Mutex<VecDeque<Precomputed<C>>>,
     /// The latest state sampled for comparison with other replicas.
     sample: Mutex<Option<Sample<C>>>,
     #[cfg(feature = "bugs")]
@@ -110,7 +110,7 @@ impl<C: Container> Local<C> {
             published,
             sample: Mutex::default(),
             applying: Offload::default(),
-            made: Mutex::default(),
+            precomputed: Mutex::default(),
             #[cfg(feature = "bugs")]
             opened: Instant::now(),
         }
@@ -121,30 +121,30 @@ impl<C: Container> Local<C> {
     }
 
     /// Registers the resulting state of a batch in flight, so that applying it need not run the reducer.
-    pub(crate) fn expect(&self, made: Made<C>) {
-        self.made.lock().unwrap_or_else(PoisonError::into_inner).push_back(made);
+    pub(crate) fn expect(&self, precomputed: Precomputed<C>) {
+        self.precomputed.lock().unwrap_or_else(PoisonError::into_inner).push_back(precomputed);
     }
 
     /// Discards the precomputed states when the leader drops its working copy of the state. Batches still in flight are
     /// then reduced normally.
     pub(crate) fn expect_nothing(&self) {
-        self.made.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.precomputed.lock().unwrap_or_else(PoisonError::into_inner).clear();
     }
 
     /// Takes the precomputed state of a batch, if there is a valid one.
-    fn take_made(&self, batch: BatchId) -> Option<Arc<C::State>> {
-        let made = {
-            let mut all = self.made.lock().unwrap_or_else(PoisonError::into_inner);
-            let at = all.iter().position(|made| made.batch == batch)?;
+    fn take_precomputed(&self, batch: BatchId) -> Option<Arc<C::State>> {
+        let precomputed = {
+            let mut all = self.precomputed.lock().unwrap_or_else(PoisonError::into_inner);
+            let at = all.iter().position(|it| it.batch == batch)?;
             all.drain(..=at).next_back()?
         };
-        (made.resets == self.resets()).then_some(made.state)
+        (precomputed.resets == self.resets()).then_some(precomputed.state)
     }
 
     /// Lets slow reducers run under `block_in_place`, so that they do not stall other tasks. Call this only when every
     /// later batch will be applied from a Tokio task.
-    pub(crate) fn let_go_aside(&self) {
-        self.applying.let_go();
+    pub(crate) fn allow_blocking(&self) {
+        self.applying.allow_blocking();
     }
 
     pub(crate) fn container(&self) -> Arc<C> {
@@ -165,8 +165,8 @@ impl<C: Container> Local<C> {
         Some(Past { container, state, action: path.into_iter().next_back() })
     }
 
-    pub(crate) fn history<R>(&self, look: impl FnOnce(&History<C>) -> R) -> R {
-        look(&self.history.lock().unwrap_or_else(PoisonError::into_inner))
+    pub(crate) fn history<R>(&self, inspect: impl FnOnce(&History<C>) -> R) -> R {
+        inspect(&self.history.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     pub(crate) fn recent_calls(&self) -> MutexGuard<'_, RecentCalls<C>> {
@@ -211,11 +211,11 @@ impl<C: Container> Local<C> {
             (store.goes_back_to(new) || new.take_over(running, &mut state, true).is_ok()).then_some(state)
         };
         let (mut by_running, by_new) = (C::State::clone(&begins), converted(&begins));
-        let (is_taken_up, mut by_new) = (by_new.is_some(), by_new.unwrap_or_else(|| by_running.clone()));
+        let (is_converted, mut by_new) = (by_new.is_some(), by_new.unwrap_or_else(|| by_running.clone()));
         let (mut detector, begun, mut converting) = (IgnoredActions::default(), Instant::now(), Duration::ZERO);
         for action in &actions {
-            if is_taken_up && begun.elapsed() <= REHEARSAL_MAX {
-                let is_lost = detector.look_beside(action, (running, &mut by_running), (new, &mut by_new));
+            if is_converted && begun.elapsed() <= REHEARSAL_MAX {
+                let is_lost = detector.compare_action(action, (running, &mut by_running), (new, &mut by_new));
                 // Later actions may depend on the lost change. They get a state that has it, so that they are not
                 // reported.
                 if is_lost && converting < REHEARSAL_MAX / 4 {
@@ -236,7 +236,7 @@ impl<C: Container> Local<C> {
         let mut store = self.store().clone();
         for proposal in uncommitted {
             // An invalid batch stops the node only when it is committed. Here it just ends the preview.
-            let Ok(batch) = batch::<C>(proposal, Proposal::made) else { break };
+            let Ok(batch) = batch::<C>(proposal, Proposal::decoded) else { break };
             if store.apply(&batch, |_, _, _| {}).is_err() {
                 break;
             }
@@ -248,9 +248,9 @@ impl<C: Container> Local<C> {
 /// Returns the batch in a Raft proposal: the original if this node proposed it, or else a decoded one.
 fn batch<C: Container>(
     proposal: &Proposal,
-    made: impl FnOnce(&Proposal) -> Option<Arc<dyn Any + Send + Sync>>,
+    decoded: impl FnOnce(&Proposal) -> Option<Arc<dyn Any + Send + Sync>>,
 ) -> Result<Arc<Batch<C>>, Stop> {
-    match made(proposal).map(Arc::downcast::<Batch<C>>) {
+    match decoded(proposal).map(Arc::downcast::<Batch<C>>) {
         Some(Ok(batch)) => Ok(batch),
         _ => Ok(Arc::new(Batch::decode(&proposal.bytes)?)),
     }
@@ -265,7 +265,7 @@ impl<C: Container> Replica for Local<C> {
             self.put_back(&mut store);
             Err(Halt::Reducer { index: store.index(), failure }.into())
         });
-        applied.inspect_err(|stop| self.say(stop))
+        applied.inspect_err(|stop| self.report_stop(stop))
     }
 
     fn can_run(&self, first: &Proposal) -> bool {
@@ -276,7 +276,7 @@ impl<C: Container> Replica for Local<C> {
                 .is_ok_and(|header| Halt::check_code(&**store.container(), header.version, header.code).is_ok())
     }
 
-    fn say(&self, stop: &Stop) {
+    fn report_stop(&self, stop: &Stop) {
         self.published.stop(stop);
     }
 
@@ -306,7 +306,7 @@ impl<C: Container> Local<C> {
         // Decode before locking, so that readers wait only for reducers.
         let mut batches = Vec::with_capacity(proposals.len());
         let decoded = proposals.iter().try_for_each(|proposal| {
-            batch::<C>(proposal, Proposal::take_made).map(|batch| batches.push((batch, proposal.bytes.len())))
+            batch::<C>(proposal, Proposal::take_decoded).map(|batch| batches.push((batch, proposal.bytes.len())))
         });
         let mut verdicts = Vec::with_capacity(batches.len());
         while verdicts.len() < batches.len() {
@@ -325,7 +325,8 @@ impl<C: Container> Local<C> {
     /// Converts the state for an upgrade batch in advance. This may be slow, and would otherwise block readers on the
     /// lock.
     fn convert(&self, batch: &Batch<C>) {
-        if self.made.lock().unwrap_or_else(PoisonError::into_inner).iter().any(|made| made.batch == batch.header.id) {
+        if self.precomputed.lock().unwrap_or_else(PoisonError::into_inner).iter().any(|it| it.batch == batch.header.id)
+        {
             // This node made the batch as leader, and already has the result.
             return;
         }
@@ -335,7 +336,7 @@ impl<C: Container> Local<C> {
         };
         // Ignore errors: they recur and are reported when the batch is applied.
         if let Ok(Applied::Changes(_)) = next.apply(batch, |_, _, _| {}) {
-            self.expect(Made { batch: batch.header.id, state: next.state().clone(), resets });
+            self.expect(Precomputed { batch: batch.header.id, state: next.state().clone(), resets });
         }
     }
 
@@ -359,16 +360,16 @@ impl<C: Container> Local<C> {
             }
             let is_next = batch.header.prev == store.head();
             let recorder = self.recorder.as_ref().filter(|recorder| is_next && recorder.prepare(&store, &batch.header));
-            let made = self.take_made(batch.header.id);
+            let precomputed = self.take_precomputed(batch.header.id);
             // If the state is shared, even with the sample above, the first action would copy it. Copy it here to
             // measure the time.
-            let is_held = made.is_none() && Arc::strong_count(store.state()) > 1;
+            let is_held = precomputed.is_none() && Arc::strong_count(store.state()) > 1;
             if is_held && is_next && batch.actions() > 0 {
                 let copying = Instant::now();
                 store.unshare();
-                self.tell_of_copy(copying.elapsed());
+                self.log_slow_copy(copying.elapsed());
             }
-            let applied = match made {
+            let applied = match precomputed {
                 Some(state) => store.apply_made(batch, state, mine, &mut resolved),
                 None => store.apply_for(batch, mine, &mut resolved),
             };
@@ -441,9 +442,9 @@ impl<C: Container> Local<C> {
         Ok(())
     }
 
-    fn tell_of_copy(&self, took: Duration) {
+    fn log_slow_copy(&self, took: Duration) {
         self.published.state_copy_time.record_time(took);
-        if took >= COPY_TOLD {
+        if took >= SLOW_COPY {
             tracing::warn!(
                 node = &**self.calls.node(),
                 "calls were blocked for {took:?} while the state was copied, because a snapshot, a state comparison \
@@ -581,7 +582,7 @@ mod tests {
         let mut newer = fork.tick(1, Stamps::default(), 0).expect("it fits");
         newer.header.version += 1;
         let run = [newer.encode().expect("it is written"), vec![0xff]];
-        let stop = local.try_apply(&run.map(|bytes| Proposal::made_here(bytes.into(), Arc::new(())))).err();
+        let stop = local.try_apply(&run.map(|bytes| Proposal::with_decoded(bytes.into(), Arc::new(())))).err();
         assert!(stop.as_ref().is_some_and(Stop::is_other_code), "{stop:?}");
     }
 }

@@ -48,9 +48,9 @@ impl Watchdog {
 
     /// Updates the status warning about a slow batch, and logs changes. On a single-threaded node, this cannot run
     /// until the batch is applied.
-    pub(crate) fn look(&self, node: &str, timing: &Timing, index: impl FnOnce() -> Index) {
+    pub(crate) fn check(&self, node: &str, timing: &Timing, index: impl FnOnce() -> Index) {
         let patience = timing.election_timeout_max * 10;
-        let news = self.notice.say_while(self.is_late(patience), || {
+        let news = self.notice.set_while(self.is_late(patience), || {
             format!(
                 "applying the batch after index {} has taken more than {patience:?}; later changes are not visible \
                  on this node until the reducer returns",

@@ -73,7 +73,7 @@ impl Assembly {
             self.abandon(at);
             return Ok(Progress::Gap);
         }
-        if !partial.goes_on_with(&frame) {
+        if !partial.continues_with(&frame) {
             self.abandon(at);
             return Err(FrameError::Mismatch { id: frame.id, index: frame.index });
         }
@@ -184,7 +184,7 @@ impl Partial {
 
     /// Whether the frame, which has the next index, agrees with the first chunk's header and leaves a valid length for
     /// the remaining chunks: at least one byte each, and nothing after the last.
-    fn goes_on_with(&self, frame: &Frame) -> bool {
+    fn continues_with(&self, frame: &Frame) -> bool {
         let after = u64::from(self.first.count - 1 - self.next);
         let rest = self.first.total.checked_sub(self.body.len() as u64 + frame.payload.len() as u64);
         let fits = rest.is_some_and(|rest| if after == 0 { rest == 0 } else { rest >= after });

@@ -249,15 +249,15 @@ impl Frame {
     /// Decodes and validates a frame. The payload is a slice of `bytes`; nothing is allocated.
     pub fn decode(bytes: Bytes, limits: &Limits) -> Result<Frame, FrameError> {
         // Magic and version come first: in another version the rest may mean something else.
-        if let Some(&came) = bytes.first()
-            && came != MAGIC
+        if let Some(&got) = bytes.first()
+            && got != MAGIC
         {
-            return Err(FrameError::Magic { came });
+            return Err(FrameError::Magic { came: got });
         }
-        if let Some(&came) = bytes.get(1)
-            && came != VERSION
+        if let Some(&got) = bytes.get(1)
+            && got != VERSION
         {
-            return Err(FrameError::Version { came, supported: VERSION });
+            return Err(FrameError::Version { came: got, supported: VERSION });
         }
         if bytes.len() < HEADER_BYTES {
             return Err(FrameError::TooShort { len: bytes.len() });

@@ -10,14 +10,14 @@ use super::*;
 
 /// The fault applied to a frame in transit.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Fate {
+enum FrameFault {
     Arrives,
     Lost,
     Doubled,
 }
 
-fn fate() -> impl Strategy<Value = Fate> {
-    prop_oneof![8 => Just(Fate::Arrives), 1 => Just(Fate::Lost), 1 => Just(Fate::Doubled)]
+fn frame_fault() -> impl Strategy<Value = FrameFault> {
+    prop_oneof![8 => Just(FrameFault::Arrives), 1 => Just(FrameFault::Lost), 1 => Just(FrameFault::Doubled)]
 }
 
 /// Encodes each body as frames. With `restarts`, each is sent by a new wire that reuses the same ids, so only the
@@ -74,17 +74,17 @@ proptest! {
     fn a_message_arrives_exactly_or_not_at_all(
         bodies in vec(vec(any::<u8>(), 0..400), 1..6),
         chunk_bytes in 1..150usize,
-        fates in vec(fate(), 1..200),
+        faults in vec(frame_fault(), 1..200),
     ) {
         let wire = Wire::new(Tape::new("b"), LIMITS);
-        let mut fates = fates.into_iter().cycle();
+        let mut faults = faults.into_iter().cycle();
         for (number, frames) in encode(&bodies, chunk_bytes, false).into_iter().enumerate() {
             let (mut arrived, mut spoiled) = (0, false);
             let single = frames.len() == 1;
             for (index, frame) in frames.into_iter().enumerate() {
-                let fate = fates.next().unwrap();
-                spoiled |= fate == Fate::Lost;
-                for _ in 0..[1, 0, 2][fate as usize] {
+                let fault = faults.next().unwrap();
+                spoiled |= fault == FrameFault::Lost;
+                for _ in 0..[1, 0, 2][fault as usize] {
                     if let Some(arrival) = wire.accept(message("a", frame.clone())).unwrap() {
                         prop_assert_eq!(arrival.head.group as usize, number);
                         prop_assert_eq!(&arrival.body, &bodies[number]);
@@ -103,17 +103,17 @@ proptest! {
         bodies in (1..120usize).prop_flat_map(|len| vec(vec(any::<u8>(), len), 2..5)),
         chunk_bytes in 1..40usize,
         restarts: bool,
-        picks in vec((any::<Index>(), fate()), 0..400),
+        picks in vec((any::<Index>(), frame_fault()), 0..400),
     ) {
         let wire = Wire::new(Tape::new("b"), LIMITS);
         let mut frames = encode(&bodies, chunk_bytes, restarts);
         for message in &mut frames {
             message.reverse();
         }
-        for (pick, fate) in picks {
+        for (pick, fault) in picks {
             let pick = pick.index(frames.len());
             let Some(frame) = frames[pick].pop() else { continue };
-            for _ in 0..[1, 0, 2][fate as usize] {
+            for _ in 0..[1, 0, 2][fault as usize] {
                 if let Ok(Some(arrival)) = wire.accept(message("a", frame.clone())) {
                     let number = arrival.head.group as usize;
                     let possible = if restarts { &bodies[..] } else { &bodies[number..=number] };
@@ -129,17 +129,17 @@ proptest! {
         let tape = Tape::new("b");
         let wire = Wire::new(tape.clone(), LIMITS);
         let mut pending: Vec<_> = (0..3).map(|peer| wire.request(&format!("{peer}").into(), HEAD, Bytes::new())).collect();
-        let mut came = 0;
+        let mut got = 0;
         for (number, (peer, frame)) in frames.into_iter().enumerate() {
-            came += frame.len();
+            got += frame.len();
             if let Ok(Some(arrival)) = wire.accept(message(&format!("{peer}"), frame)) {
-                prop_assert!(arrival.body.len() <= came.min(LIMITS.message_bytes_max));
+                prop_assert!(arrival.body.len() <= got.min(LIMITS.message_bytes_max));
                 if let Some(reply) = arrival.reply {
                     reply.refuse("no");
                 }
             }
             let stats = wire.stats();
-            prop_assert!(stats.partial_bytes <= LIMITS.partial_bytes_max.min(2 * came));
+            prop_assert!(stats.partial_bytes <= LIMITS.partial_bytes_max.min(2 * got));
             prop_assert!(stats.partials <= LIMITS.partials_max);
             if number == 30 {
                 pending.clear();

@@ -5,8 +5,8 @@
 pub struct Limits {
     /// Longer bodies are split into chunks of this length. Nodes need not agree on it.
     pub chunk_bytes: usize,
-    /// The maximum length of a body, sent or received. A channel's inbox must have space for it, because all chunks of a
-    /// message are sent at once.
+    /// The maximum length of a body, sent or received. A channel's inbox must have space for it, because all chunks of
+    /// a message are sent at once.
     pub message_bytes_max: usize,
     /// The maximum number of partially received messages per peer. On overflow, that peer's oldest is dropped.
     pub partials_per_peer_max: usize,
@@ -49,9 +49,9 @@ impl Limits {
             ("partial_bytes_max", self.partial_bytes_max, self.message_bytes_max, usize::MAX),
             ("requests_max", self.requests_max, 1, usize::MAX),
         ];
-        for (name, came, least, most) in bounds {
-            if !(least..=most).contains(&came) {
-                return Err(LimitsError { name, came, least, most });
+        for (name, got, least, most) in bounds {
+            if !(least..=most).contains(&got) {
+                return Err(LimitsError { name, came: got, least, most });
             }
         }
         Ok(())

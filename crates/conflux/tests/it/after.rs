@@ -7,7 +7,7 @@ use std::time::Duration;
 use conflux::{After, Container, MemoryChannel, MemoryDisk, NewEdition, Node, PerformError, Role, Status};
 use serde::{Deserialize, Serialize};
 
-use crate::common::{Program, close, runs, says};
+use crate::common::{Program, close, runs, wait_for_notice};
 
 mod v1 {
     use super::*;
@@ -108,7 +108,7 @@ async fn restarted_one_after_the_other_they_serve_throughout_and_upgrade_with_th
         c.perform(add("foo")).await.expect("it serves beside the old ones");
         assert_eq!(**c.state(), counts(&[("foo", 2)]), "callers see the new version's state");
         old[0].perform(v1::Act::Add("bar".into())).await.expect("the old ones serve");
-        says(&c, "missing: a, b").await;
+        wait_for_notice(&c, "missing: a, b").await;
         let failed = c.perform(Act::Drop("foo".into())).timeout(Duration::from_secs(2)).await;
         assert!(matches!(failed, Err(PerformError::Failed { .. } | PerformError::NeverProposed { .. })), "{failed:?}");
 
@@ -154,8 +154,8 @@ async fn a_cluster_upgrades_without_a_member_that_is_gone() {
     assert!(refused.contains("a was started with") || refused.contains("a: no answer"), "{refused}");
     old.pop().expect("there is one").close().await;
     let a = start(both(), &channel, "a", &disks[0]).await;
-    says(&b, "missing: c").await;
-    says(&b, "conflux upgrade --without ID").await;
+    wait_for_notice(&b, "missing: c").await;
+    wait_for_notice(&b, "conflux upgrade --without ID").await;
 
     let refused = b.upgrade(NewEdition::started_with()).await.expect_err("c may come back").to_string();
     assert!(refused.contains("--without c"), "{refused}");

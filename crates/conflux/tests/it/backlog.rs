@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::time::sleep;
 
-use crate::common::{close, leading, open_each, says, serving};
+use crate::common::{close, leading, open_each, serving, wait_for_notice};
 
 /// Counts the effects that it lists. A mail to "nobody" cannot be listed, and the outcome of one to "forever" is ignored.
 #[derive(Clone, Default)]
@@ -122,7 +122,7 @@ async fn an_effect_that_cannot_proceed_is_counted_and_stuck_alone() {
         leader.perform(method).await.unwrap();
         leader.perform(Method::Queue(100, "anna".into())).await.unwrap();
         until_open(leader, 1).await;
-        says(leader, why).await;
+        wait_for_notice(leader, why).await;
         assert_eq!(counts(leader), (1, 1));
         leader.perform(Method::Cancel(to.into())).await.unwrap();
         sleep(Duration::from_secs(1)).await;
@@ -137,7 +137,7 @@ async fn a_list_that_cannot_be_read_counts_as_stuck_until_it_can() {
     let leader = &nodes[leading(&nodes)];
     leader.perform(Method::Queue(1, "nobody".into())).await.unwrap();
     leader.perform(Method::Queue(5, "anna".into())).await.unwrap();
-    says(leader, "a mail has no address").await;
+    wait_for_notice(leader, "a mail has no address").await;
     assert_eq!(counts(leader), (1, 1));
     leader.perform(Method::Cancel("nobody".into())).await.unwrap();
     until_open(leader, 0).await;

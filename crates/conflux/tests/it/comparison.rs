@@ -52,7 +52,7 @@ async fn agree(cluster: &Cluster<Numbers>, last: u64) {
     }
 }
 
-fn parted(cluster: &Cluster<Numbers>) -> Vec<u64> {
+fn divergences(cluster: &Cluster<Numbers>) -> Vec<u64> {
     cluster.nodes().map(|node| node.status().parted).collect()
 }
 
@@ -63,7 +63,7 @@ async fn a_follower_that_parts_names_the_action_and_goes_on_with_the_state_of_th
     let mut changes = cluster.node("b").subscribe();
     perform(cluster.node("a"), 1..=100).await;
     agree(&cluster, 100).await;
-    assert_eq!(parted(&cluster), [0, 1, 0]);
+    assert_eq!(divergences(&cluster), [0, 1, 0]);
     let text = log.text();
     assert!(text.contains("b diverged from the others at action 25: 25"), "{text}");
     assert!(text.contains("that differs from the majority's"), "{text}");
@@ -94,7 +94,7 @@ async fn an_idle_cluster_compares_its_last_actions_even_without_a_member() {
     let mut cluster = open(&NAMES, "b", |index| index == 2).await;
     perform(cluster.node("a"), 1..=2).await;
     pass_ms(10_000).await;
-    assert_eq!(parted(&cluster), [0, 1, 0]);
+    assert_eq!(divergences(&cluster), [0, 1, 0]);
     assert_eq!(*cluster.node("b").state(), [1, 2]);
     cluster.kill("c").await;
     perform(cluster.node("a"), 3..=3).await;
@@ -110,19 +110,19 @@ async fn a_subscriber_from_elsewhere_hears_that_the_state_was_replaced_at_the_pl
     cluster.channel.slow("b", "a", Duration::from_millis(100));
     let mut watch = node.watch_status();
     let mut last = 0;
-    let mending = loop {
+    let repairing = loop {
         last += 1;
         cluster.node("a").perform(last).await.expect("it serves");
-        let mending = watch.find(|status| status.is_mending.then_some(status.index));
-        match timeout(Duration::from_millis(20), mending).await {
-            Ok(mending) => break mending.expect("it is open"),
+        let repairing = watch.find(|status| status.is_mending.then_some(status.index));
+        match timeout(Duration::from_millis(20), repairing).await {
+            Ok(repairing) => break repairing.expect("it is open"),
             Err(_) => assert!(last < 100, "it is noticed"),
         }
     };
     // Nothing comes behind, so the other state stands at the same place.
-    assert_eq!(mending, Index(last));
+    assert_eq!(repairing, Index(last));
     assert!(node.status().is_mending);
-    let mut changes = node.subscribe_from(mending);
+    let mut changes = node.subscribe_from(repairing);
     let reset = timeout(Duration::from_secs(30), changes.next()).await;
     match reset.expect("it is mended").expect("the node is open") {
         Event::Reset { state, index } => assert_eq!((index, &*state), (Index(last), &Vec::from_iter(1..=last))),
@@ -142,7 +142,7 @@ async fn a_leader_that_parts_hands_over_and_follows() {
     let cluster = open(&NAMES, "a", move |index| index == 25 && times.fetch_add(1, Ordering::Relaxed) == 1).await;
     perform(cluster.node("b"), 1..=100).await;
     agree(&cluster, 100).await;
-    assert_eq!(parted(&cluster), [1, 0, 0]);
+    assert_eq!(divergences(&cluster), [1, 0, 0]);
     assert_ne!(cluster.node("b").status().leader.as_deref(), Some("a"));
     let text = log.text();
     assert!(text.contains("it does not depend on its actions alone"), "{text}");
@@ -237,10 +237,10 @@ async fn a_reducer_that_remembers_something_is_found_though_leaders_reduce_once(
     let cluster = Cluster::founded(&NAMES, numbers, compared_often).await;
     for performed in 0.. {
         assert!(performed < 1000, "it is noticed");
-        // One that parted cannot answer for a while.
+        // A diverged node cannot answer for a while.
         let _ = cluster.node("a").perform(1).timeout(Duration::from_secs(1)).await;
         pass_ms(20).await;
-        if parted(&cluster).iter().any(|parted| *parted > 0) {
+        if divergences(&cluster).iter().any(|count| *count > 0) {
             break;
         }
     }

@@ -72,7 +72,7 @@ async fn until<C: Container>(node: &Node<C>, what: &str, is: impl Fn(&Status) ->
     found.unwrap_or_else(|_| panic!("{} until {what}: {:?}", node.id(), node.status())).expect("it is open");
 }
 
-fn says(status: &Status, what: &[&str]) -> bool {
+fn mentions(status: &Status, what: &[&str]) -> bool {
     status.notice.as_ref().is_some_and(|notice| what.iter().all(|what| notice.contains(what)))
 }
 
@@ -114,8 +114,8 @@ async fn a_rolling_restart_is_refused_until_most_run_the_new_program() {
     // The first one is refused: both sides say what differs, and the others serve.
     nodes.pop().expect("there are three").close().await;
     let c = machines.start(counts::program(), 2).await.expect("it opens, and waits");
-    until(&c, "it says why", |status| says(status, &["c has the state field `count`", "restart"])).await;
-    until(&nodes[0], "it says why", |status| says(status, &["refused c", "`count`"])).await;
+    until(&c, "it says why", |status| mentions(status, &["c has the state field `count`", "restart"])).await;
+    until(&nodes[0], "it says why", |status| mentions(status, &["refused c", "`count`"])).await;
     nodes[1].perform(old::Act::Add).await.expect("the former program serves");
     // The new reducer will count another part of the past on each node.
     nodes[1].compact().await.expect("it is written");
@@ -136,7 +136,7 @@ async fn a_rolling_restart_is_refused_until_most_run_the_new_program() {
     c.perform(counts::Act::Take).await.expect("the new program serves");
     assert_eq!(b.linearizable_state().await.expect("it serves").done, ["Add", "Add", "Add", "Take"]);
     let a = nodes.pop().expect("there is one");
-    until(&a, "it says why", |status| says(status, &["refused", "`count`"])).await;
+    until(&a, "it says why", |status| mentions(status, &["refused", "`count`"])).await;
     a.close().await;
     let a = machines.start(counts::program(), 0).await.expect("it opens");
     a.perform(counts::Act::Add).await.expect("all three serve");
@@ -161,7 +161,7 @@ async fn the_first_node_of_a_new_program_serves_though_nobody_called_it_before()
         nodes[0].perform(old::Act::Add).await.expect("they serve");
         nodes.pop().expect("there are three").close().await;
         let c = machines.start(counts::program(), 2).await.expect("it opens, and waits");
-        until(&c, "it says why", |status| says(status, &["`count`"])).await;
+        until(&c, "it says why", |status| mentions(status, &["`count`"])).await;
         nodes.pop().expect("there are two").close().await;
         let b = machines.start(counts::program(), 1).await.expect("it opens");
         b.perform(counts::Act::Add).await.expect("the new program serves");
@@ -182,7 +182,7 @@ async fn a_new_variant_never_reaches_those_who_cannot_read_it() {
     nodes[0].perform(old::Act::Add).await.expect("they serve");
     nodes.pop().expect("there are three").close().await;
     let c = machines.start(clears::program(), 2).await.expect("it opens, and waits");
-    until(&c, "it says why", |status| says(status, &["c has the action variant `Clear`, which "])).await;
+    until(&c, "it says why", |status| mentions(status, &["c has the action variant `Clear`, which "])).await;
     nodes[0].transfer_leadership(Some("c")).await.expect_err("it cannot lead");
     c.perform(clears::Act::Clear).timeout(Duration::from_secs(2)).await.expect_err("it is refused");
     nodes[1].perform(old::Act::Take).await.expect("the others serve");

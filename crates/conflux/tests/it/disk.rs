@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crate::common::containers::LoudWords;
-use crate::common::wrapped::{Meddler, Wrapped};
+use crate::common::wrapped::{Interceptor, Wrapped};
 use crate::common::{Words, append, close};
 use conflux::disk::{DiskError, Done, Keep, SimulatedFiles};
 use conflux::{Disk, FileDisk, MemoryChannel, MemoryDisk, Node, OpenError, PastOutcome, Role};
@@ -211,7 +211,7 @@ async fn a_node_whose_disk_fails_stops_and_says_why() {
 #[derive(Default)]
 struct Breaks(AtomicBool);
 
-impl Meddler for Breaks {
+impl Interceptor for Breaks {
     fn done(&self, done: Done) -> Done {
         match self.0.load(Ordering::Relaxed) {
             true => Box::new(|_| panic!("it cannot bear it")),
@@ -230,10 +230,10 @@ async fn a_node_that_breaks_on_hearing_of_its_disk_stops_and_says_why() {
     let node = node.expect("the options are good");
     node.perform(append("before")).await.expect("it serves");
     breaks.0.store(true, Ordering::Relaxed);
-    let unheard = node.perform(append("unheard")).timeout(Duration::from_secs(30)).start();
+    let unanswered = node.perform(append("unheard")).timeout(Duration::from_secs(30)).start();
     let why = node.watch_status().find(|status| status.stopped.clone()).await.expect("its disk has ended");
     assert!(why.contains("could not be delivered") && why.contains("it cannot bear it"), "{why}");
-    unheard.await.expect_err("nobody knows what became of it");
+    unanswered.await.expect_err("nobody knows what became of it");
     node.close().await;
     let again = FileDisk::new(directory.path().join("a"));
     let again = Node::builder(Words, "a").cluster_size(1).channel(MemoryChannel::new()).disk(again).open().await;

@@ -167,9 +167,9 @@ async fn a_snapshot_that_does_not_fit_costs_nothing() {
     cluster.files.iter().for_each(|files| files.set_room(900_000));
     perform(&nodes[0], 15..200).await;
     for node in &nodes {
-        let told = node.watch_status().find(|status| status.notice.clone()).await.expect("it goes on");
-        assert!(told.contains("no snapshot can be written, so the log grows"), "{told}");
-        assert!(told.contains("No space left") || told.contains("bytes are free"), "{told}");
+        let notice = node.watch_status().find(|status| status.notice.clone()).await.expect("it goes on");
+        assert!(notice.contains("no snapshot can be written, so the log grows"), "{notice}");
+        assert!(notice.contains("No space left") || notice.contains("bytes are free"), "{notice}");
     }
     close(nodes).await;
 
@@ -247,8 +247,8 @@ async fn a_clock_that_ran_ahead_is_told_and_left_behind_by_recovery() {
     node.close().await;
 
     let node = builder().wall_clock(|| IN_2099 - 86_400_000 * 3).open().await.expect("the options are good");
-    let told = node.watch_status().find(|status| status.notice.clone()).await.expect("it is open");
-    assert!(told.contains("the cluster's time is 3 days ahead of this leader's clock"), "{told}");
+    let notice = node.watch_status().find(|status| status.notice.clone()).await.expect("it is open");
+    assert!(notice.contains("the cluster's time is 3 days ahead of this leader's clock"), "{notice}");
     node.close().await;
 
     Recovery::new(padded(0), "a").recover(&disk).expect("it holds everything");

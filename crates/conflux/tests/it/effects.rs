@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use crate::common::table::{Method, Table, Tables, perform, say, three, until};
-use crate::common::{close, leading, says};
+use crate::common::{close, leading, wait_for_notice};
 
 /// Records the key of every attempt.
 #[derive(Clone, Default)]
@@ -71,14 +71,14 @@ async fn a_failing_effect_is_shown_delays_no_other_and_ends_at_its_deadline() {
     let leader = &nodes[leading(&nodes)];
     let until = leader.elapsed() + Duration::from_secs(20);
     perform(leader, "a", Method::Send("mail".into(), "down".into(), Some(until))).await.unwrap();
-    says(leader, "1 effect is stuck, of the kind \"mail\": the last attempt failed: no route").await;
+    wait_for_notice(leader, "1 effect is stuck, of the kind \"mail\": the last attempt failed: no route").await;
     perform(leader, "b", send("mail", "refused")).await.unwrap();
     assert_eq!(outcomes(leader, "b").await, [EffectOutcome::Error("no such address".into())]);
     assert!(leader.elapsed() < until);
     let late = EffectOutcome::Error("no result in time; the last attempt failed: no route".into());
     assert_eq!(outcomes(leader, "a").await, [late]);
     perform(leader, "c", send("fax", 1)).await.unwrap();
-    says(leader, "of the kind \"fax\": this node has no function").await;
+    wait_for_notice(leader, "of the kind \"fax\": this node has no function").await;
     close(&nodes).await;
 }
 
@@ -92,7 +92,7 @@ async fn a_rejected_outcome_is_retried_without_the_effect_and_a_closed_one_is_dr
     let (first, second) =
         tokio::join!(perform(leader, "a", send("race", "x")), perform(leader, "a", send("race", "x")));
     first.and(second).unwrap();
-    says(leader, "it was rejected: not now").await;
+    wait_for_notice(leader, "it was rejected: not now").await;
     sleep(Duration::from_secs(5)).await;
     perform(leader, "a", say("relent")).await.unwrap();
     assert_eq!((outcomes(leader, "a").await.len(), receiver.keys().len()), (1, 2));
@@ -128,7 +128,7 @@ async fn each_kind_has_its_own_timeout() {
     perform(leader, "b", send("fax", 1)).await.unwrap();
     sleep(Duration::from_secs(36)).await;
     assert_eq!(outcomes(leader, "a").await, [EffectOutcome::Result(json!([1, 25.0]))]);
-    says(leader, "of the kind \"fax\": the last attempt failed: no answer within 30s").await;
+    wait_for_notice(leader, "of the kind \"fax\": the last attempt failed: no answer within 30s").await;
     close(&nodes).await;
 
     for (kind, timeout) in [("male", minute), ("room", minute), ("mail", Duration::ZERO), ("mail", Duration::MAX)] {
@@ -182,7 +182,7 @@ async fn a_restored_backup_sends_nothing_until_its_generation_is_released() {
         receiver.attach(builder).disk(disk.clone()).release_effects(released).open()
     };
     let held = open(generation + 1).await.unwrap();
-    says(&held, &format!("--release-effects {generation}")).await;
+    wait_for_notice(&held, &format!("--release-effects {generation}")).await;
     held.close().await;
     assert_eq!(receiver.keys().len(), 0);
     let released = open(generation).await.unwrap();

@@ -49,7 +49,7 @@ fn killed_at_any_moment() {
     let mut random = Random::new(1);
     let (mut next, mut votes, mut snapshots) = (0, 0, 0);
     for round in 0..ROUNDS {
-        let told = run_and_kill(&path, Duration::from_micros(random.below(60_000)));
+        let reported = run_and_kill(&path, Duration::from_micros(random.below(60_000)));
         let (contents, _journal) = disk(&path).open("a").unwrap_or_else(|error| panic!("round {round}: {error}"));
         let Contents { vote, purged, entries, snapshot, .. } = contents;
         let first = purged.map_or(0, |purged| purged.index + 1);
@@ -57,17 +57,25 @@ fn killed_at_any_moment() {
             assert_eq!(*found, entry(index), "round {round}");
         }
         let found = first + entries.len() as u64;
-        assert!(found >= told.next.max(next), "round {round}: {} were durable, {found} are there", told.next);
+        assert!(found >= reported.next.max(next), "round {round}: {} were durable, {found} are there", reported.next);
         next = found;
         let vote = vote.map_or(0, |vote| number(&vote));
-        assert!(vote >= told.votes.max(votes), "round {round}: vote {} was durable, {vote} is there", told.votes);
+        assert!(
+            vote >= reported.votes.max(votes),
+            "round {round}: vote {} was durable, {vote} is there",
+            reported.votes
+        );
         votes = vote;
         let last = snapshot.map_or(0, |snapshot| {
             let index = snapshot.head.last.expect("it has one").index;
             assert!(snapshot.bytes.read_all().expect("it is whole") == content(index), "round {round}");
             index
         });
-        assert!(last >= told.snapshots.max(snapshots), "round {round}: snapshot {}, not {last}", told.snapshots);
+        assert!(
+            last >= reported.snapshots.max(snapshots),
+            "round {round}: snapshot {}, not {last}",
+            reported.snapshots
+        );
         snapshots = last;
     }
     assert!(next > 1000 && votes > 50 && snapshots > 500, "{next} entries, {votes} votes, a snapshot of {snapshots}");
@@ -91,20 +99,20 @@ fn run_and_kill(path: &Path, after: Duration) -> Durable {
     let stdout = child.stdout.take().expect("it is piped");
     let (begun, begins) = mpsc::channel();
     let reader = std::thread::spawn(move || {
-        let mut told = Durable::default();
+        let mut reported = Durable::default();
         for line in BufReader::new(stdout).lines() {
             let line = line.expect("it is text");
             let mut words = line.split(' ');
             let (Some(what), Some(Ok(number))) = (words.next(), words.next().map(str::parse)) else { continue };
             match what {
-                "next" => told.next = number,
-                "vote" => told.votes = number,
-                "snapshot" => told.snapshots = number,
+                "next" => reported.next = number,
+                "vote" => reported.votes = number,
+                "snapshot" => reported.snapshots = number,
                 _ => continue,
             }
             let _ = begun.send(());
         }
-        told
+        reported
     });
     begins.recv_timeout(Duration::from_secs(60)).expect("it writes");
     std::thread::sleep(after);
@@ -114,7 +122,7 @@ fn run_and_kill(path: &Path, after: Duration) -> Durable {
 }
 
 /// Says what is durable.
-fn tell(what: &str, number: u64) {
+fn report_durable(what: &str, number: u64) {
     let mut out = std::io::stdout().lock();
     // Whoever listens is gone when this process is killed.
     let _ = writeln!(out, "{what} {number}").and_then(|()| out.flush());
@@ -133,28 +141,28 @@ fn write_until_killed(path: &Path) {
             0 => {
                 votes += 1;
                 let vote = votes.to_le_bytes().to_vec().into();
-                let told = move |result: Result<(), _>| {
+                let reported = move |result: Result<(), _>| {
                     result.expect("nothing is wrong with the disk");
-                    tell("vote", votes);
+                    report_durable("vote", votes);
                     drop(done);
                 };
-                journal.write(Change::Vote(vote), Box::new(told));
+                journal.write(Change::Vote(vote), Box::new(reported));
             }
             1 if next > 0 && random.below(5) == 0 => {
                 compact(&*journal, next - 1);
-                tell("snapshot", next - 1);
+                report_durable("snapshot", next - 1);
                 drop(done);
             }
             _ => {
                 let count = 1 + random.below(8);
                 let entries = (next..next + count).map(entry).collect();
                 next += count;
-                let told = move |result: Result<(), _>| {
+                let reported = move |result: Result<(), _>| {
                     result.expect("nothing is wrong with the disk");
-                    tell("next", next);
+                    report_durable("next", next);
                     drop(done);
                 };
-                journal.write(Change::Append(entries), Box::new(told));
+                journal.write(Change::Append(entries), Box::new(reported));
             }
         }
         journal.write(Change::Committed(EntryId { term: 1, index: next.saturating_sub(1) }), Box::new(|_| ()));

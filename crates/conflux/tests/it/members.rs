@@ -56,16 +56,16 @@ async fn a_removed_node_says_so_and_stops_and_comes_back_only_as_a_new_one() {
     let mut cluster = Cluster::of(&THREE).await;
     cluster.node("a").remove_member("b").await.expect("two are left");
     assert_eq!(voters(cluster.node("a")), "a c");
-    let is_told = async |cluster: &Cluster| {
+    let is_reported = async |cluster: &Cluster| {
         let why = until(cluster.node("b"), |status| status.stopped.clone()).await;
         assert!(why.starts_with("this node was removed from its cluster"), "{why}");
     };
-    is_told(&cluster).await;
+    is_reported(&cluster).await;
     cluster.kill("b").await;
 
     // With the disk it had, it is told again; with an empty one it joins as a learner, and votes once it has a seat.
     cluster.open("b").await;
-    is_told(&cluster).await;
+    is_reported(&cluster).await;
     cluster.kill("b").await;
     cluster.wipe("b");
     cluster.open("b").await;
@@ -214,14 +214,14 @@ async fn a_leader_that_is_parted_from_the_others_does_not_say_that_a_node_is_rem
     cluster.node("b").remove_member("d").await.expect("there are others");
     cluster.kill("d").await;
     cluster.wipe("d");
-    let parted = cluster.node("a").clone();
+    let partitioned = cluster.node("a").clone();
     cluster.channel.partition(&[&["a"]]);
     let meanwhile = async {
         until(cluster.node("b"), |status| status.leader.clone().filter(|leader| &**leader != "a")).await;
         cluster.open("d").await;
         cluster.node("b").add_member("d").await.expect("it has caught up");
     };
-    let (removed, ()) = tokio::join!(parted.remove_member("d"), meanwhile);
+    let (removed, ()) = tokio::join!(partitioned.remove_member("d"), meanwhile);
     assert!(matches!(removed, Err(MemberError::Deadline(..))), "{removed:?}");
     assert_eq!(voters(cluster.node("b")), "a b c d");
 }

@@ -17,8 +17,8 @@ async fn what_is_committed_and_not_visible_here_is_told_so() {
     behind.perform(say("first")).await.expect("the cluster serves");
     let before = behind.state().index();
     cluster.post.order("a", "c", APPEND, Order::Lose);
-    let told = behind.perform(say("seen by the others")).timeout(Duration::from_secs(2)).await;
-    let Err(PerformError::NotVisible { request_id, index }) = told else { panic!("{told:?}") };
+    let outcome = behind.perform(say("seen by the others")).timeout(Duration::from_secs(2)).await;
+    let Err(PerformError::NotVisible { request_id, index }) = outcome else { panic!("{outcome:?}") };
     assert_eq!(index, before.next());
     assert_eq!(behind.state().index(), before);
     // Any other node tells at once what it came to, and this one once its own log has come so far.
@@ -41,8 +41,8 @@ async fn a_lost_majority_is_said_and_taken_back() {
     let notice = watch.find(|status| status.notice.clone()).await.expect("it is open");
     assert!(notice.starts_with("no quorum: 1 of 3 voters reachable, 2 needed (no contact with b, c)"), "{notice}");
     assert!(!nodes[0].status().has_quorum && !nodes[0].metrics().has_quorum);
-    let told = nodes[0].perform(append("lost")).timeout(Duration::from_secs(1)).await;
-    assert!(matches!(told, Err(PerformError::Unknown { .. } | PerformError::NeverProposed { .. })), "{told:?}");
+    let outcome = nodes[0].perform(append("lost")).timeout(Duration::from_secs(1)).await;
+    assert!(matches!(outcome, Err(PerformError::Unknown { .. } | PerformError::NeverProposed { .. })), "{outcome:?}");
     sleep(Duration::from_secs(20)).await;
     channel.heal();
     let begun = Instant::now();

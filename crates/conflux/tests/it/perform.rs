@@ -46,12 +46,12 @@ async fn a_chosen_id_is_performed_once_from_whichever_node() {
 async fn subscribers_hear_every_action_in_order_with_its_state() {
     let nodes = open(&MemoryChannel::new(), &["a", "b", "c"]).await;
     let mut changes = nodes[1].subscribe();
-    let heard = Arc::new(Mutex::new(Vec::new()));
+    let received = Arc::new(Mutex::new(Vec::new()));
     let guard = nodes[2].on_event({
-        let heard = heard.clone();
+        let received = received.clone();
         move |event| {
             if let Event::Change(change) = event {
-                heard.lock().expect("nothing panics").push(change.index.0);
+                received.lock().expect("nothing panics").push(change.index.0);
             }
         }
     });
@@ -71,10 +71,10 @@ async fn subscribers_hear_every_action_in_order_with_its_state() {
 
     nodes[2].linearizable_state().await.expect("the cluster serves");
     guard.unsubscribe();
-    let count = heard.lock().expect("nothing panics").len();
+    let count = received.lock().expect("nothing panics").len();
     nodes[0].perform(append("unheard")).await.expect("the cluster serves");
     nodes[2].linearizable_state().await.expect("the cluster serves");
-    let after = heard.lock().expect("nothing panics").len();
+    let after = received.lock().expect("nothing panics").len();
     assert!(after <= count.max(50), "{after} events after unsubscribing at {count}");
     nodes[1].close().await;
     while changes.next().await.is_some() {}

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use crate::common::containers::LoudWords;
-use crate::common::wrapped::{Meddler, Wrapped};
+use crate::common::wrapped::{Interceptor, Wrapped};
 use crate::common::{Words, append, close, open_one, serving};
 use conflux::disk::{Disk, Keep, SimulatedFiles};
 use conflux::{
@@ -98,9 +98,9 @@ async fn a_backup_is_restored_onto_an_empty_disk_only_and_knows_what_was_done() 
     let place = tempfile::tempdir().expect("there is room");
     let channel = MemoryChannel::new();
     let nodes = open_all(&channel, place.path()).await;
-    let told = nodes[1].perform(append("one")).start();
-    let id: RequestId = told.request_id().expect("it has its place").clone();
-    let Done { index, .. } = told.await.expect("it serves");
+    let outcome = nodes[1].perform(append("one")).start();
+    let id: RequestId = outcome.request_id().expect("it has its place").clone();
+    let Done { index, .. } = outcome.await.expect("it serves");
     nodes[0].perform(append("")).request_id("order").await.expect("there is nothing to do");
     let backup = nodes[2].backup().await.expect("it serves").encode();
     nodes[0].perform(append("after the backup")).await.expect("it serves");
@@ -160,7 +160,7 @@ async fn used(seed: u64) -> (SimulatedFiles, Vec<String>, Backup) {
     (files, words, backup)
 }
 
-fn begin_anew(files: &SimulatedFiles) -> Result<Recovered, RecoverError> {
+fn recover_from(files: &SimulatedFiles) -> Result<Recovered, RecoverError> {
     recover(Words, "a", &simulated(files), false)
 }
 
@@ -174,7 +174,7 @@ async fn a_recovery_that_is_cut_off_anywhere_serves_nothing_else_and_is_done_aga
             let (files, words, _) = used(nth).await;
             let before = served(simulated(&files)).await.expect("it serves alone");
             files.crash_at(nth, keep);
-            if begin_anew(&files).is_ok() {
+            if recover_from(&files).is_ok() {
                 break;
             }
             cut_off += 1;
@@ -185,7 +185,7 @@ async fn a_recovery_that_is_cut_off_anywhere_serves_nothing_else_and_is_done_aga
                 assert_eq!(*state, words, "{context}");
                 began += u32::from(*generation != before.1);
             }
-            let done = begin_anew(&files).unwrap_or_else(|error| panic!("{context}: {error}"));
+            let done = recover_from(&files).unwrap_or_else(|error| panic!("{context}: {error}"));
             assert_eq!(done.index, Index(5), "{context}");
             files.crash(Keep::Nothing);
             let again = served(simulated(&files)).await;
@@ -258,9 +258,9 @@ async fn a_changed_container_goes_on_with_its_data_when_that_is_meant() {
     let picky = Recovery::new(LoudWords { refused: "t", ..LoudWords::default() }, "b").changed(true);
     let refused = picky.recover(&at("b")).expect_err("it will have no two");
     assert!(matches!(&refused, RecoverError::Unfit { index: Index(1), .. }), "{refused:?}");
-    let told = refused.to_string();
-    assert!(told.contains("after index 1") && told.contains("a word begins with t"), "{told}");
-    assert!(told.contains("Nothing was changed"), "{told}");
+    let outcome = refused.to_string();
+    assert!(outcome.contains("after index 1") && outcome.contains("a word begins with t"), "{outcome}");
+    assert!(outcome.contains("Nothing was changed"), "{outcome}");
     let still = recover(Words, "b", &at("b"), true).expect("nothing was changed");
     assert_eq!((still.index, still.changed), (Index(3), None));
 
@@ -318,7 +318,7 @@ async fn a_backup_of_other_code_is_restored_when_that_is_meant() {
 #[derive(Default)]
 struct Closes(AtomicU64);
 
-impl Meddler for Closes {
+impl Interceptor for Closes {
     fn close(&self) {
         self.0.fetch_add(1, Ordering::Relaxed);
     }

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use crate::common::containers::Program;
 use crate::common::table::{Method, Table, perform, room, say, three, until};
-use crate::common::{close, leading, says};
+use crate::common::{close, leading, wait_for_notice};
 
 #[tokio::test(start_paused = true)]
 async fn only_an_action_creates_a_room_and_an_ended_one_is_removed() {
@@ -46,7 +46,7 @@ async fn timers_of_idle_rooms_share_batches_under_a_new_leader_and_one_failure_b
     assert!(nodes[0].elapsed() < due + Duration::from_secs(1));
     let leader = &nodes[leading(&nodes)];
     assert!(leader.metrics().batch_calls.count() < 50);
-    says(leader, "room \"0\": the call").await;
+    wait_for_notice(leader, "room \"0\": the call").await;
     perform(leader, "0", say("relent")).await.unwrap();
     until(leader, |rooms| rooms.get("0").unwrap().alarm.is_none()).await;
     close(&nodes).await;
@@ -61,7 +61,7 @@ async fn users_cannot_exceed_the_limits_of_rooms_but_operators_can() {
     let [a, b, c] = [as_user("a", &long), as_user("b", "hello"), as_user("c", "hello")];
     assert!(a.await.is_ok() && b.await.is_ok());
     assert!(matches!(c.await, Err(PerformError::Failed { failure, .. }) if failure.message.contains("--rooms-max")));
-    says(&nodes[leading(&nodes)], "room \"a\" has more than 1000 bytes").await;
+    wait_for_notice(&nodes[leading(&nodes)], "room \"a\" has more than 1000 bytes").await;
     assert!(as_user("a", "more").await.is_err() && as_user("b", "more").await.is_ok());
     perform(&nodes[0], "a", say("more")).await.unwrap();
     perform(&nodes[0], "c", say("hello")).await.unwrap();

@@ -6,7 +6,7 @@ use conflux::{Backup, MemoryChannel, MemoryDisk, Node, Random, Recovery, Role};
 use tokio::time::{advance, sleep};
 
 use crate::common::adding::{Adding, FEWER_METHODS, LOSES, NEWER, RELEASED, STRICT, to};
-use crate::common::{close, runs, says, serving};
+use crate::common::{close, runs, serving, wait_for_notice};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
@@ -62,9 +62,9 @@ impl Machines {
         }
     }
 
-    async fn all_say(&self, what: &str) {
+    async fn all_report(&self, what: &str) {
         for node in &self.nodes {
-            says(node, what).await;
+            wait_for_notice(node, what).await;
         }
     }
 
@@ -137,7 +137,7 @@ async fn old_files_do_not_undo_a_command() {
     machines.nodes[0].upgrade(to(2)).await.expect("it loads");
     machines.stay_with(2).await;
     machines.restart(0..3, 1).await;
-    machines.all_say("the cluster ran before").await;
+    machines.all_report("the cluster ran before").await;
     machines.stay_with(2).await;
 }
 
@@ -145,11 +145,11 @@ async fn old_files_do_not_undo_a_command() {
 async fn a_late_deploy_does_not_undo_a_command() {
     let mut machines = Machines::founded_by(1).await;
     machines.restart(0..2, 2).await;
-    machines.all_say("missing: c").await;
+    machines.all_report("missing: c").await;
     machines.nodes[0].upgrade(to(3)).await.expect("it loads");
     machines.restart([2], 2).await;
-    says(&machines.nodes[0], "the cluster was upgraded to files other than").await;
-    says(&machines.nodes[2], "no restart deploys them").await;
+    wait_for_notice(&machines.nodes[0], "the cluster was upgraded to files other than").await;
+    wait_for_notice(&machines.nodes[2], "no restart deploys them").await;
     machines.restart(0..3, 2).await;
     machines.stay_with(3).await;
 }
@@ -158,10 +158,10 @@ async fn a_late_deploy_does_not_undo_a_command() {
 async fn only_the_last_start_of_a_node_counts() {
     let mut machines = Machines::founded_by(1).await;
     machines.restart([0, 2], 2).await;
-    machines.all_say("missing: b)").await;
+    machines.all_report("missing: b)").await;
     machines.restart([2], 1).await;
     machines.restart([1], 2).await;
-    machines.all_say("missing: c").await;
+    machines.all_report("missing: c").await;
     machines.stay_with(1).await;
     machines.restart([2], 2).await;
     machines.stay_with(2).await;
@@ -172,10 +172,10 @@ async fn only_the_last_start_of_a_node_counts() {
 async fn status_tells_of_different_new_files() {
     let mut machines = Machines::founded_by(1).await;
     machines.restart(0..2, 2).await;
-    machines.all_say("(missing: c). The cluster").await;
+    machines.all_report("(missing: c). The cluster").await;
     machines.restart([2], 3).await;
-    says(&machines.nodes[0], "a and c were started with different code").await;
-    says(&machines.nodes[2], "c and a were started with different code").await;
+    wait_for_notice(&machines.nodes[0], "a and c were started with different code").await;
+    wait_for_notice(&machines.nodes[2], "c and a were started with different code").await;
     machines.stay_with(1).await;
 }
 
@@ -189,7 +189,7 @@ async fn a_loss_waits_for_a_command() {
         let mut machines = Machines::founded_by(1).await;
         machines.nodes[0].perform(1).await.expect("it serves");
         machines.restart(0..3, files).await;
-        machines.all_say(why).await;
+        machines.all_report(why).await;
         machines.stay_with(1).await;
         machines.nodes[0].perform(1).await.expect("it serves");
         assert_eq!(machines.nodes[0].state().0, 2);
@@ -205,7 +205,7 @@ async fn the_first_batch_ever_suits_the_last_release() {
     machines.restart([0], 1).await;
     machines.nodes[0].transfer_leadership(Some("a")).await.expect("it has caught up");
     machines.nodes[1].perform(1).await.expect("the last release reads the batch");
-    says(&machines.nodes[0], "not on this release: b, c").await;
+    wait_for_notice(&machines.nodes[0], "not on this release: b, c").await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -213,15 +213,15 @@ async fn the_way_back_is_open_for_a_day() {
     let mut machines = Machines::founded_by(RELEASED).await;
     machines.nodes[0].perform(1).await.expect("it serves");
     machines.restart(0..3, 1).await;
-    machines.all_say("ends in about 24 h").await;
+    machines.all_report("ends in about 24 h").await;
     advance(Duration::from_secs(600)).await;
     machines.restart(0..3, RELEASED).await;
     machines.restart(0..3, 1).await;
-    machines.all_say("ends in about 24 h").await;
+    machines.all_report("ends in about 24 h").await;
 
     // New files have to wait: no node could give this one the script that runs.
     let early = machines.start("d", MemoryDisk::new(), 2).await;
-    says(&early, "do not contain its script").await;
+    wait_for_notice(&early, "do not contain its script").await;
     assert_eq!(early.status().role, Role::Waiting);
 
     advance(Duration::from_secs(24 * 3600)).await;
@@ -235,7 +235,7 @@ async fn what_cannot_be_taken_back_waits_for_a_command() {
     let mut machines = Machines::founded_by(1).await;
     machines.nodes[0].perform(0).await.expect("it serves");
     machines.restart(0..3, LOSES).await;
-    machines.all_say("there is no way back").await;
+    machines.all_report("there is no way back").await;
     machines.stay_with(1).await;
 }
 
@@ -254,7 +254,7 @@ async fn newer_features_wait_for_the_format_level() {
     let refusal = machines.nodes[0].upgrade(partly()).await.expect_err("c may run an earlier release").to_string();
     assert!(refusal.contains("uses `uuid()`") && obstacle.as_ref() == Some(&refusal), "{refusal}");
     machines.restart(0..3, NEWER).await;
-    machines.all_say("uses `uuid()`").await;
+    machines.all_report("uses `uuid()`").await;
     machines.stay_with(1).await;
     machines.nodes[0].raise_format_level().await.expect("all run this release");
     sleep(LONG * 6).await;

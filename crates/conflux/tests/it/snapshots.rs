@@ -8,7 +8,7 @@ use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 
 use crate::common::containers::Numbers;
-use crate::common::wrapped::{Meddler, Wrapped};
+use crate::common::wrapped::{Interceptor, Wrapped};
 use crate::common::{Words, append, close, open_each};
 use conflux::{FileDisk, MemoryChannel, Node, Status};
 
@@ -91,7 +91,7 @@ impl Gate {
 }
 
 /// Snapshots cannot be begun until it is opened.
-impl Meddler for Gate {
+impl Interceptor for Gate {
     fn draft(&self) {
         self.pass();
     }
@@ -157,8 +157,8 @@ async fn a_reducer_that_does_not_come_back_is_told_of() {
     assert!(notice.contains("has taken more than 5s"), "{notice}");
     nodes[0].perform(2).await.expect("two of three serve");
     gate.open();
-    let goes_on = |status: &Status| (status.notice.is_none() && status.index.0 == 3).then_some(());
-    watch.find(goes_on).await.expect("it is open");
+    let progress = |status: &Status| (status.notice.is_none() && status.index.0 == 3).then_some(());
+    watch.find(progress).await.expect("it is open");
     for node in &nodes {
         assert_eq!(*node.linearizable_state().await.expect("they serve"), [0, 1, 2]);
     }
@@ -178,8 +178,8 @@ async fn a_new_leader_that_has_still_to_apply_what_it_holds_judges_once_it_has()
     let performed = nodes[0].perform(10).start();
     let asking = nodes[2].clone();
     let demoted = tokio::spawn(async move { asking.demote_member("c").await });
-    let heard = nodes[2].watch_status().find(|status| status.leader.clone().filter(|leader| &**leader == "b")).await;
-    assert!(heard.is_some() && !demoted.is_finished());
+    let received = nodes[2].watch_status().find(|status| status.leader.clone().filter(|leader| &**leader == "b")).await;
+    assert!(received.is_some() && !demoted.is_finished());
     gate.open();
     assert_eq!(performed.await.expect("they serve").index.0, 11);
     demoted.await.expect("nothing panics").expect("two are left to vote");

@@ -25,12 +25,13 @@ async fn one_id_goes_through_all_of_them() {
 
         let text = log.text();
         let of_perform = |line: &&str| line.contains("conflux::perform: ") && line.contains(&request_id);
-        let said: Vec<&str> = text.lines().filter(of_perform).collect();
+        let lines: Vec<&str> = text.lines().filter(of_perform).collect();
         // The first line that has all of that.
         let find = |node: &str, parts: &[&str]| {
             let id = format!("request_id={request_id} node=\"{node}\"");
-            let found = said.iter().position(|line| line.contains(&id) && parts.iter().all(|part| line.contains(part)));
-            found.unwrap_or_else(|| panic!("{parts:?} at {node} is not among {said:#?}"))
+            let found =
+                lines.iter().position(|line| line.contains(&id) && parts.iter().all(|part| line.contains(part)));
+            found.unwrap_or_else(|| panic!("{parts:?} at {node} is not among {lines:#?}"))
         };
         let decided = format!("term={} batch=", leader.status().term);
         let way = [
@@ -40,7 +41,7 @@ async fn one_id_goes_through_all_of_them() {
             find(leader.id(), &["decide{", ": through "]),
             find(origin.id(), &["perform{", ": answered outcome=\"committed\""]),
         ];
-        assert!(way[..3].is_sorted() && way[2] < way[3] && way[2] < way[4], "{said:#?}");
+        assert!(way[..3].is_sorted() && way[2] < way[3] && way[2] < way[4], "{lines:#?}");
         for node in &nodes {
             find(node.id(), &[": applied ", &format!("verdict=\"action\" index={}", done.index)]);
         }

@@ -98,9 +98,9 @@ async fn what_cannot_be_done_changes_nothing() {
     assert_eq!(nodes[leader].editions().len(), 1);
     let up = &nodes[(down + 1) % 3];
     for node in [up, &nodes[leader]] {
-        let foreseen = async |edition| node.try_upgrade(edition).await.expect("it loads").obstacle;
-        assert_eq!(foreseen(to(2)).await.as_ref(), Some(&why));
-        assert_eq!(foreseen(to(2).without([name.clone()])).await, None);
+        let dry_run = async |edition| node.try_upgrade(edition).await.expect("it loads").obstacle;
+        assert_eq!(dry_run(to(2)).await.as_ref(), Some(&why));
+        assert_eq!(dry_run(to(2).without([name.clone()])).await, None);
     }
     let edition = up.upgrade(to(2).without([name])).await.expect("the others can");
     assert_eq!(up.upgrade(to(2)).await.as_ref(), Ok(&edition), "asked again, it is done");
@@ -157,8 +157,8 @@ async fn a_node_of_another_application_is_not_let_in() {
     let nodes = opened(&channel, &["a", "b", "c"], 1).await;
     serving(&nodes).await;
     let other = opened(&channel, &["d"], OTHER_APPLICATION).await.remove(0);
-    let is_told = |notice: &str| notice.contains("they have no method in common");
-    other.watch_status().find(|status| status.notice.as_deref().is_some_and(is_told).then_some(())).await;
+    let is_reported = |notice: &str| notice.contains("they have no method in common");
+    other.watch_status().find(|status| status.notice.as_deref().is_some_and(is_reported).then_some(())).await;
     assert_eq!((other.status().role, nodes[0].status().learners.len()), (Role::Waiting, 0));
     let like = opened(&channel, &["e"], 2).await.remove(0);
     like.perform(1).await.expect("it is one of them, with other files");

@@ -5,7 +5,7 @@ use std::time::Duration;
 use conflux::{Container, Context, MemoryChannel, Never, Node, Wake};
 use serde::{Deserialize, Serialize};
 
-use crate::common::{close, leading, open_each, says, serving};
+use crate::common::{close, leading, open_each, serving, wait_for_notice};
 
 /// Reminders: each is due at a time, and given once.
 struct Reminders;
@@ -192,7 +192,7 @@ async fn a_deposed_leader_does_not_repeat_its_wake() {
 async fn a_flood_is_slowed_and_shown() {
     let nodes = three().await;
     nodes[0].perform(remind(0, "again")).await.expect("it serves");
-    says(&nodes[leading(&nodes)], "100 a second").await;
+    wait_for_notice(&nodes[leading(&nodes)], "100 a second").await;
     tokio::time::sleep(Duration::from_secs(3)).await;
     let index = nodes[1].perform(Method::Cancel("again".into())).await.expect("calls go first").index.0;
     assert!((1_250..1_350).contains(&index), "{index}");

@@ -33,8 +33,8 @@ pub enum CodecError {
 
 impl CodecError {
     /// Creates an [`Invalid`](CodecError::Invalid) error.
-    pub fn invalid(what: &'static str, came: impl ToString) -> Self {
-        CodecError::Invalid { what, came: came.to_string() }
+    pub fn invalid(what: &'static str, got: impl ToString) -> Self {
+        CodecError::Invalid { what, came: got.to_string() }
     }
 }
 

@@ -20,9 +20,10 @@ impl Failure {
     /// Creates a failure from a caught panic. `what` names the code that panicked.
     #[must_use]
     pub fn of_panic(what: &str, panic: &(dyn Any + Send)) -> Failure {
-        let said = panic.downcast_ref::<&str>().copied().or_else(|| panic.downcast_ref::<String>().map(String::as_str));
-        let said = said.unwrap_or("with no message");
-        let said = &said[..said.floor_char_boundary(PANIC_BYTES_MAX)];
-        Failure { message: format!("{what} panicked: {said}"), at: None }
+        let message =
+            panic.downcast_ref::<&str>().copied().or_else(|| panic.downcast_ref::<String>().map(String::as_str));
+        let message = message.unwrap_or("with no message");
+        let message = &message[..message.floor_char_boundary(PANIC_BYTES_MAX)];
+        Failure { message: format!("{what} panicked: {message}"), at: None }
     }
 }

@@ -77,11 +77,11 @@ impl Nesting {
         decisions: &[Decision<C::Action, C::Rejection>],
     ) -> bool {
         self.calls_max = self.calls_max.saturating_mul(2);
-        self.is_endless && self.look(container, state, decisions)
+        self.is_endless && self.check_depth(container, state, decisions)
     }
 
     #[inline(never)]
-    fn look<C: Container>(
+    fn check_depth<C: Container>(
         &mut self,
         container: &C,
         state: &C::State,

@@ -169,7 +169,7 @@ impl<C: Container> Fork<C> {
     }
 
     /// Replaces the working copy after a code upgrade, or to undo one, and measures the state's depth again.
-    pub(crate) fn go_on_with(&mut self, store: Store<C>) {
+    pub(crate) fn replace_store(&mut self, store: Store<C>) {
         self.nesting = Nesting::of::<C>(&store.state);
         self.store = store;
     }

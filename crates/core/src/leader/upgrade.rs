@@ -122,24 +122,24 @@ impl<C: Container> Store<C> {
         Err(Failure { message, at: None })
     }
 
-    /// Applies an upgrade batch: switches to the new code and migrates the state. `made` is the migrated state, if
+    /// Applies an upgrade batch: switches to the new code and migrates the state. `migrated` is the migrated state, if
     /// already known. `is_trial` is true when the leader tests the upgrade before proposing it.
-    pub(crate) fn go_on_by(
+    pub(crate) fn apply_upgrade(
         &mut self,
         batch: &Batch<C>,
         upgrade: &Upgrade,
-        made: Option<Arc<C::State>>,
+        migrated: Option<Arc<C::State>>,
         is_trial: bool,
     ) -> Result<Changes<C>, Halt> {
         let base = self.index;
         let failed = |failure| Halt::Reducer { index: base, failure };
         let container =
             upgrade.container(&*self.container).map_err(|message| match edition::version(upgrade.code()) {
-                Some(came) => Halt::Version { came, is: self.container.version() },
+                Some(got) => Halt::Version { came: got, is: self.container.version() },
                 None => failed(Failure { message, at: None }),
             })?;
-        let state = match made {
-            Some(made) => made,
+        let state = match migrated {
+            Some(migrated) => migrated,
             None => self.taken_up_by(&container, is_trial).map_err(failed)?,
         };
         self.advance(batch, |_, _, _| {})?;
@@ -188,11 +188,11 @@ impl<C: Container> Fork<C> {
         let batch = self.complete(header, vec![Record::Roster(Roster::of_upgrade(upgrade))]);
         let mut next = self.store.clone();
         let upgrade = batch.upgrade().expect("it was put in");
-        next.go_on_by(&batch, upgrade, None, true).map_err(|halt| match halt {
+        next.apply_upgrade(&batch, upgrade, None, true).map_err(|halt| match halt {
             Halt::Reducer { failure, .. } => failure,
             halt => Failure { message: halt.to_string(), at: None },
         })?;
-        self.go_on_with(next);
+        self.replace_store(next);
         Ok(batch)
     }
 
@@ -226,7 +226,7 @@ impl<C: Container> Fork<C> {
                 Err(broken) => format!("the invariant would not hold: {broken}"),
             },
         };
-        self.go_on_with(before);
+        self.replace_store(before);
         Err(Failure {
             message: format!("{lost}. If that is intended, upgrade with `conflux upgrade APP.js`"),
             at: None,

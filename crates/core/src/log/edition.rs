@@ -37,7 +37,7 @@ pub struct Upgrade {
     by: Arc<str>,
     note: Arc<str>,
     /// The cached container for `code`, so that the leader does not load it again when the upgrade is committed.
-    made: OnceLock<Arc<dyn Any + Send + Sync>>,
+    loaded: OnceLock<Arc<dyn Any + Send + Sync>>,
 }
 
 impl Upgrade {
@@ -46,7 +46,7 @@ impl Upgrade {
     #[must_use]
     pub fn new(code: Arc<[u8]>, by: &str, note: &str) -> Upgrade {
         let cut = |text: &str| Arc::from(&text[..text.floor_char_boundary(NOTE_BYTES_MAX)]);
-        Upgrade { code, by: cut(by), note: cut(note), made: OnceLock::new() }
+        Upgrade { code, by: cut(by), note: cut(note), loaded: OnceLock::new() }
     }
 
     /// Returns the new container code.
@@ -73,12 +73,12 @@ impl Upgrade {
     /// # Errors
     /// Returns the reason the code cannot be loaded.
     pub fn container<C: Container>(&self, before: &C) -> Result<Arc<C>, String> {
-        if let Some(Ok(made)) = self.made.get().cloned().map(Arc::downcast::<C>) {
-            return Ok(made);
+        if let Some(Ok(loaded)) = self.loaded.get().cloned().map(Arc::downcast::<C>) {
+            return Ok(loaded);
         }
-        let made = Arc::new(before.of_edition(&self.code)?);
-        let _ = self.made.set(made.clone());
-        Ok(made)
+        let loaded = Arc::new(before.of_edition(&self.code)?);
+        let _ = self.loaded.set(loaded.clone());
+        Ok(loaded)
     }
 
     pub(crate) fn encode(&self, bytes: &mut Vec<u8>) {
@@ -91,7 +91,7 @@ impl Upgrade {
         let code = reader.bytes("an edition")?.into();
         let by = reader.text("who upgraded", NOTE_BYTES_MAX)?.into();
         let note = reader.text("the note of an upgrade", NOTE_BYTES_MAX)?.into();
-        Ok(Upgrade { code, by, note, made: OnceLock::new() })
+        Ok(Upgrade { code, by, note, loaded: OnceLock::new() })
     }
 }
 

@@ -301,7 +301,7 @@ mod tests {
     #[test]
     fn a_change_says_what_is_to_be() {
         let remove = RosterChange::Remove { name: "a".into(), incarnations: BTreeSet::new() };
-        let said = [RosterChange::Seat("a".into()), RosterChange::Unseat("a".into()), remove].map(|it| it.to_string());
-        assert_eq!(said, ["a is to vote", "a is not to vote", "a is to leave"]);
+        let texts = [RosterChange::Seat("a".into()), RosterChange::Unseat("a".into()), remove].map(|it| it.to_string());
+        assert_eq!(texts, ["a is to vote", "a is not to vote", "a is to leave"]);
     }
 }

@@ -38,33 +38,33 @@ const ODD_WORDS: [&str; 7] = ["", " ", "A", "ß", "e\u{301}", "日本語", "\u{1
 /// Generates a value. The same stream produces the same value. If all attempts fail, the error includes the last
 /// failure.
 pub(crate) fn sample<T: DeserializeOwned>(random: &mut Random) -> Result<T, PayloadError> {
-    LEARNT.take();
-    let mut makings =
-        Makings { random, drawn: Vec::new(), next: 0, begun: Vec::new(), deepest: 0, heights: BTreeMap::new() };
-    let mut said = String::new();
+    LEARNED.take();
+    let mut generator =
+        Generator { random, drawn: Vec::new(), next: 0, begun: Vec::new(), deepest: 0, heights: BTreeMap::new() };
+    let mut message = String::new();
     for _ in 0..TRIES_MAX {
-        let sampler = Sampler { makings: &mut makings, depth: 0, key: None, field: None };
+        let sampler = Sampler { generator: &mut generator, depth: 0, key: None, field: None };
         match panics::caught("reading it", || T::deserialize(sampler)) {
             Ok(Ok(value)) => return Ok(value),
-            Ok(Err(Refused(why))) => said = why,
-            Err(failure) => said = failure.to_string(),
+            Ok(Err(Refused(why))) => message = why,
+            Err(failure) => message = failure.to_string(),
         }
-        makings.go_back();
-        LEARNT.with_borrow_mut(|learnt| learnt.given.clear());
+        generator.go_back();
+        LEARNED.with_borrow_mut(|learned| learned.given.clear());
     }
     Err(PayloadError(format!(
-        "cannot generate a value of this type: all {TRIES_MAX} attempts were rejected, the last one with: {said}"
+        "cannot generate a value of this type: all {TRIES_MAX} attempts were rejected, the last one with: {message}"
     )))
 }
 
 thread_local! {
     /// Facts about the type, learned from errors. They are stored outside the errors because many errors are discarded,
     /// such as those of an untagged enum.
-    static LEARNT: RefCell<Learnt> = RefCell::default();
+    static LEARNED: RefCell<Learned> = RefCell::default();
 }
 
 #[derive(Default)]
-struct Learnt {
+struct Learned {
     /// Fields reported as missing.
     fields: Vec<&'static str>,
     /// Variants reported as expected.
@@ -112,9 +112,9 @@ impl Kind {
     }
 }
 
-fn learn<T: PartialEq>(of: impl FnOnce(&mut Learnt) -> &mut Vec<T>, new: impl IntoIterator<Item = T>) {
-    LEARNT.with_borrow_mut(|learnt| {
-        let known = of(learnt);
+fn learn<T: PartialEq>(of: impl FnOnce(&mut Learned) -> &mut Vec<T>, new: impl IntoIterator<Item = T>) {
+    LEARNED.with_borrow_mut(|learned| {
+        let known = of(learned);
         for new in new {
             if !known.contains(&new) {
                 known.push(new);
@@ -135,39 +135,39 @@ impl de::Error for Refused {
 
     fn invalid_type(unexpected: Unexpected<'_>, expected: &dyn de::Expected) -> Self {
         let text = expected.to_string();
-        let came = unexpected.to_string();
+        let got = unexpected.to_string();
         if let Some(kind) = Kind::expected(&text) {
-            learn(|learnt| &mut learnt.kinds, [kind]);
-            LEARNT.with_borrow_mut(|Learnt { fits, given, .. }| {
-                let fields = given.iter().filter(|(_, given)| *given == came);
+            learn(|learned| &mut learned.kinds, [kind]);
+            LEARNED.with_borrow_mut(|Learned { fits, given, .. }| {
+                let fields = given.iter().filter(|(_, given)| *given == got);
                 fits.extend(fields.map(|(field, _)| (field.clone(), kind)));
             });
         }
-        Refused(format!("invalid type: {came}, expected {text}"))
+        Refused(format!("invalid type: {got}, expected {text}"))
     }
 
     fn unknown_variant(variant: &str, expected: Names) -> Self {
-        learn(|learnt| &mut learnt.variants, expected.iter().copied());
-        let came = Unexpected::Str(variant).to_string();
-        LEARNT.with_borrow_mut(|Learnt { choices, given, .. }| {
-            let fields = given.iter().filter(|(_, given)| *given == came);
+        learn(|learned| &mut learned.variants, expected.iter().copied());
+        let got = Unexpected::Str(variant).to_string();
+        LEARNED.with_borrow_mut(|Learned { choices, given, .. }| {
+            let fields = given.iter().filter(|(_, given)| *given == got);
             choices.extend(fields.map(|(field, _)| (field.clone(), expected)));
         });
         Refused(format!("unknown variant `{variant}`"))
     }
 
     fn unknown_field(field: &str, expected: Names) -> Self {
-        learn(|learnt| &mut learnt.fields, expected.iter().copied());
+        learn(|learned| &mut learned.fields, expected.iter().copied());
         Refused(format!("unknown field `{field}`"))
     }
 
     fn missing_field(field: &'static str) -> Self {
-        learn(|learnt| &mut learnt.fields, [field]);
+        learn(|learned| &mut learned.fields, [field]);
         Refused(format!("missing field `{field}`"))
     }
 
     fn duplicate_field(field: &'static str) -> Self {
-        LEARNT.with_borrow_mut(|learnt| learnt.has_aliases = true);
+        LEARNED.with_borrow_mut(|learned| learned.has_aliases = true);
         Refused(format!("duplicate field `{field}`"))
     }
 }
@@ -176,7 +176,7 @@ impl de::Error for Refused {
 type Variants = (Name, Names);
 
 /// Generator state shared by all parts of a value.
-struct Makings<'r> {
+struct Generator<'r> {
     random: &'r mut Random,
     /// The random numbers drawn for this value, and the read position. A prefix may be reused from the previous
     /// attempt.
@@ -190,7 +190,7 @@ struct Makings<'r> {
     heights: BTreeMap<Variants, BTreeMap<u32, u32>>,
 }
 
-impl Makings<'_> {
+impl Generator<'_> {
     fn draw(&mut self) -> u64 {
         let drawn = self.drawn.get(self.next).copied().unwrap_or_else(|| {
             let new = self.random.next_u64();
@@ -217,7 +217,7 @@ impl Makings<'_> {
 
 /// A deserializer that generates one random value, or one nested part of it.
 struct Sampler<'a, 'r> {
-    makings: &'a mut Makings<'r>,
+    generator: &'a mut Generator<'r>,
     depth: u32,
     /// For a map key, the name to use if the type accepts arbitrary names.
     key: Option<&'static str>,
@@ -227,7 +227,7 @@ struct Sampler<'a, 'r> {
 
 impl<'r> Sampler<'_, 'r> {
     fn again(&mut self) -> Sampler<'_, 'r> {
-        Sampler { makings: self.makings, depth: self.depth, key: None, field: None }
+        Sampler { generator: self.generator, depth: self.depth, key: None, field: None }
     }
 
     /// Returns a sampler for a nested part.
@@ -235,18 +235,18 @@ impl<'r> Sampler<'_, 'r> {
         if self.depth >= DEPTH_MAX {
             return Err(Refused(format!("it nests deeper than {DEPTH_MAX}")));
         }
-        self.makings.begun.push(self.makings.next);
-        self.makings.deepest = self.makings.deepest.max(self.depth + 1);
-        Ok(Sampler { makings: self.makings, depth: self.depth + 1, key: None, field: None })
+        self.generator.begun.push(self.generator.next);
+        self.generator.deepest = self.generator.deepest.max(self.depth + 1);
+        Ok(Sampler { generator: self.generator, depth: self.depth + 1, key: None, field: None })
     }
 
     fn is_deep(&self) -> bool {
-        self.depth >= DEEP || self.makings.begun.len() >= PARTS_MAX
+        self.depth >= DEEP || self.generator.begun.len() >= PARTS_MAX
     }
 
     /// Returns a number in `0..bound`, computed as in [`Random::below`].
     fn below(&mut self, bound: u64) -> u64 {
-        ((u128::from(self.makings.draw()) * u128::from(bound)) >> 64) as u64
+        ((u128::from(self.generator.draw()) * u128::from(bound)) >> 64) as u64
     }
 
     /// Returns `true` with probability `1 / times`.
@@ -268,7 +268,7 @@ impl<'r> Sampler<'_, 'r> {
         match self.below(32) {
             0 => max,
             1 => {
-                let wide = u128::from(self.makings.draw()) << 64 | u128::from(self.makings.draw());
+                let wide = u128::from(self.generator.draw()) << 64 | u128::from(self.generator.draw());
                 wide % max.saturating_add(1).max(1)
             }
             2..=5 => 0,
@@ -288,7 +288,7 @@ impl<'r> Sampler<'_, 'r> {
 
     fn float(&mut self) -> f64 {
         match self.below(8) {
-            0 => Random::new(self.makings.draw()).unit(),
+            0 => Random::new(self.generator.draw()).unit(),
             1 => self.one_of(&[-1.0, 1e9, 1e-9, -0.5]),
             _ => self.below(20) as f64 / 2.0,
         }
@@ -303,9 +303,9 @@ impl<'r> Sampler<'_, 'r> {
     }
 
     fn kind(&mut self) -> Kind {
-        let (kinds, has_names, fits) = LEARNT.with_borrow(|learnt| {
-            let fits = self.field.as_ref().and_then(|field| learnt.fits.get(field));
-            (learnt.kinds.clone(), !learnt.fields.is_empty(), fits.copied())
+        let (kinds, has_names, fits) = LEARNED.with_borrow(|learned| {
+            let fits = self.field.as_ref().and_then(|field| learned.fits.get(field));
+            (learned.kinds.clone(), !learned.fields.is_empty(), fits.copied())
         });
         let mut kind = match self.below(20) {
             0..=7 => Kind::Word,
@@ -331,13 +331,13 @@ impl<'r> Sampler<'_, 'r> {
     /// Records the value generated for the current field, so that a later error about that value identifies the field.
     fn give(&mut self, given: Unexpected<'_>) {
         if let Some(field) = self.field.take() {
-            LEARNT.with_borrow_mut(|learnt| learnt.given.push((field, given.to_string())));
+            LEARNED.with_borrow_mut(|learned| learned.given.push((field, given.to_string())));
         }
     }
 
     /// Returns all or a random subset of the fields reported as missing.
     fn names(&mut self) -> Vec<&'static str> {
-        let mut names = LEARNT.with_borrow(|learnt| learnt.fields.clone());
+        let mut names = LEARNED.with_borrow(|learned| learned.fields.clone());
         if self.once_in(2) {
             names.retain(|_| !self.once_in(3));
         }
@@ -388,9 +388,9 @@ impl<'de> de::Deserializer<'de> for Sampler<'_, '_> {
             }
             Kind::Word => {
                 // The string may have to name a unit variant.
-                let (choices, variants) = LEARNT.with_borrow(|learnt| {
-                    let choices = self.field.as_ref().and_then(|field| learnt.choices.get(field));
-                    (choices.copied(), learnt.variants.clone())
+                let (choices, variants) = LEARNED.with_borrow(|learned| {
+                    let choices = self.field.as_ref().and_then(|field| learned.choices.get(field));
+                    (choices.copied(), learned.variants.clone())
                 });
                 let word = match choices {
                     Some(choices) if !self.once_in(8) => self.one_of(choices).to_owned(),
@@ -494,7 +494,7 @@ impl<'de> de::Deserializer<'de> for Sampler<'_, '_> {
 
     fn deserialize_struct<V: Visitor<'de>>(mut self, _: Name, fields: Names, visitor: V) -> Result<V::Value, Refused> {
         let mut names: Vec<String> = fields.iter().map(|field| (*field).to_owned()).collect();
-        if LEARNT.with_borrow(|learnt| learnt.has_aliases) {
+        if LEARNED.with_borrow(|learned| learned.has_aliases) {
             names.retain(|_| !self.once_in(2));
         }
         visitor.visit_map(Fields { sampler: self, names: names.into_iter(), name: None })
@@ -510,7 +510,7 @@ impl<'de> de::Deserializer<'de> for Sampler<'_, '_> {
             return Err(Refused(format!("{name} has no variants")));
         }
         let mut chosen = self.below(variants.len() as u64) as u32;
-        let heights = self.makings.heights.get(&(name, variants));
+        let heights = self.generator.heights.get(&(name, variants));
         if let Some(lowest) = heights.and_then(|heights| heights.iter().min_by_key(|(_, height)| **height))
             && self.is_deep()
         {
@@ -520,7 +520,7 @@ impl<'de> de::Deserializer<'de> for Sampler<'_, '_> {
     }
 
     fn deserialize_identifier<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, Refused> {
-        let variants = LEARNT.with_borrow(|learnt| learnt.variants.clone());
+        let variants = LEARNED.with_borrow(|learned| learned.variants.clone());
         match self.key {
             Some(name) => visitor.visit_str(name),
             None if !variants.is_empty() => visitor.visit_str(self.one_of(&variants)),
@@ -621,15 +621,15 @@ struct Variant<'a, 'r> {
 
 impl<'r> Variant<'_, 'r> {
     /// Generates the variant's contents and records their depth.
-    fn made<T>(mut self, make: impl FnOnce(Sampler<'_, 'r>) -> Result<T, Refused>) -> Result<T, Refused> {
+    fn generate<T>(mut self, make: impl FnOnce(Sampler<'_, 'r>) -> Result<T, Refused>) -> Result<T, Refused> {
         let depth = self.sampler.depth;
-        let deepest = std::mem::replace(&mut self.sampler.makings.deepest, depth);
-        let made = make(self.sampler.again())?;
-        let makings = self.sampler.makings;
-        let height = makings.heights.entry(self.of).or_default().entry(self.chosen).or_insert(u32::MAX);
-        *height = (*height).min(makings.deepest - depth);
-        makings.deepest = makings.deepest.max(deepest);
-        Ok(made)
+        let deepest = std::mem::replace(&mut self.sampler.generator.deepest, depth);
+        let generated = make(self.sampler.again())?;
+        let generator = self.sampler.generator;
+        let height = generator.heights.entry(self.of).or_default().entry(self.chosen).or_insert(u32::MAX);
+        *height = (*height).min(generator.deepest - depth);
+        generator.deepest = generator.deepest.max(deepest);
+        Ok(generated)
     }
 }
 
@@ -647,18 +647,18 @@ impl<'de> VariantAccess<'de> for Variant<'_, '_> {
     type Error = Refused;
 
     fn unit_variant(self) -> Result<(), Refused> {
-        self.made(|_| Ok(()))
+        self.generate(|_| Ok(()))
     }
 
     fn newtype_variant_seed<T: DeserializeSeed<'de>>(self, seed: T) -> Result<T::Value, Refused> {
-        self.made(|mut sampler| seed.deserialize(sampler.inside()?))
+        self.generate(|mut sampler| seed.deserialize(sampler.inside()?))
     }
 
     fn tuple_variant<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value, Refused> {
-        self.made(|sampler| de::Deserializer::deserialize_tuple(sampler, len, visitor))
+        self.generate(|sampler| de::Deserializer::deserialize_tuple(sampler, len, visitor))
     }
 
     fn struct_variant<V: Visitor<'de>>(self, fields: Names, visitor: V) -> Result<V::Value, Refused> {
-        self.made(|sampler| de::Deserializer::deserialize_struct(sampler, "", fields, visitor))
+        self.generate(|sampler| de::Deserializer::deserialize_struct(sampler, "", fields, visitor))
     }
 }

@@ -63,8 +63,8 @@ impl Shape {
         // Number the types in breadth-first order from the root, following the sorted parts.
         let mut places = BTreeMap::from([(classes[0], 0)]);
         let mut order = vec![0];
-        let mut made = Vec::new();
-        while let Some(at) = order.get(made.len()).copied() {
+        let mut built = Vec::new();
+        while let Some(at) = order.get(built.len()).copied() {
             let Type { kind, parts } = &types[at];
             let part = |(name, part): &(String, usize)| {
                 let next = places.len();
@@ -74,9 +74,9 @@ impl Shape {
                 }
                 (name.clone(), place)
             };
-            made.push(Type { kind: kind.clone(), parts: parts.iter().map(part).collect() });
+            built.push(Type { kind: kind.clone(), parts: parts.iter().map(part).collect() });
         }
-        Shape { types: made }
+        Shape { types: built }
     }
 
     /// Returns a hash of the schema, so that nodes can cheaply check that their types match. Returns 0 if the schema is
@@ -168,11 +168,11 @@ impl Shape {
             }
             let noun = if mine.kind == "enum" { "variant" } else { "field" };
             let at = |it: &Type, name: &str| it.parts.iter().find(|(part, _)| part == name).map(|(_, at)| *at);
-            for (has, lacks, who, whom) in [(mine, theirs, here, there), (theirs, mine, there, here)] {
+            for (has, lacks, who, other_side) in [(mine, theirs, here, there), (theirs, mine, there, here)] {
                 let missing = has.parts.iter().filter(|(name, _)| at(lacks, name).is_none());
                 found.extend(missing.map(|(name, _)| {
                     let path = [path.as_slice(), &[name.as_str()]].concat();
-                    format!("{who} has the {}, which {whom} lacks", place(&path, noun))
+                    format!("{who} has the {}, which {other_side} lacks", place(&path, noun))
                 }));
             }
             for (name, mine) in &mine.parts {

@@ -27,7 +27,7 @@ const PATH_MAX: usize = 100;
 const DEPTH_MAX: u32 = 32;
 
 /// The placeholder type index of a field or variant whose name appeared in a serde error, and whose type is unknown.
-const TOLD: usize = usize::MAX;
+const FROM_ERROR: usize = usize::MAX;
 
 /// The maximum number of fields discovered through missing-field errors.
 const MISSING_MAX: usize = 256;
@@ -67,7 +67,7 @@ fn ask<T: DeserializeOwned>() -> Shape {
     let mut known: BTreeMap<(&'static str, &'static str), usize> = BTreeMap::new();
     let mut next: VecDeque<Unseen> = VecDeque::from([(Vec::new(), None)]);
     while let Some((path, part)) = next.pop_front() {
-        let found = if path.len() <= PATH_MAX && types.len() < TYPES_MAX { look::<T>(&path) } else { None };
+        let found = if path.len() <= PATH_MAX && types.len() < TYPES_MAX { probe_at::<T>(&path) } else { None };
         let at = types.len();
         let number = found.as_ref().and_then(|found| known.get(&(found.identity?, found.kind))).copied();
         if let Some((parent, nth)) = part {
@@ -83,23 +83,23 @@ fn ask<T: DeserializeOwned>() -> Shape {
         if let Some(identity) = found.identity {
             known.insert((identity, found.kind), at);
         }
-        let mut made = Type::of_kind(found.kind);
+        let mut built = Type::of_kind(found.kind);
         // Sort by name, so that the result does not depend on declaration order.
         found.parts.sort_unstable();
         for (nth, (name, step)) in found.parts.into_iter().enumerate() {
-            made.parts.push((name.to_owned(), at));
+            built.parts.push((name.to_owned(), at));
             next.push_back(([path.as_slice(), &[step]].concat(), Some((at, nth))));
         }
         if matches!(found.kind, "any" | "map") {
-            let told = told::<T>(&path, found.kind);
-            made.parts.extend(told.into_iter().map(|name| (name, TOLD)));
+            let revealed = names_from_errors::<T>(&path, found.kind);
+            built.parts.extend(revealed.into_iter().map(|name| (name, FROM_ERROR)));
         }
-        types.push(made);
+        types.push(built);
     }
     // For parts discovered through errors, only the name is known.
     let unknown = types.len();
-    let told = types.iter_mut().flat_map(|it| &mut it.parts).filter(|(_, part)| *part == TOLD);
-    if told.map(|(_, part)| *part = unknown).count() > 0 {
+    let revealed = types.iter_mut().flat_map(|it| &mut it.parts).filter(|(_, part)| *part == FROM_ERROR);
+    if revealed.map(|(_, part)| *part = unknown).count() > 0 {
         types.push(Type::of_kind(UNKNOWN));
     }
     Shape::new(types)
@@ -141,7 +141,7 @@ struct Walk<'a> {
     nth: usize,
 }
 
-fn look<T: DeserializeOwned>(path: &[Step]) -> Option<Found> {
+fn probe_at<T: DeserializeOwned>(path: &[Step]) -> Option<Found> {
     (0..TEXTS.len()).find_map(|nth| {
         let mut walk = Walk { path, offer: Offer::Nothing, found: None, nth };
         go::<T>(&mut walk);
@@ -150,8 +150,8 @@ fn look<T: DeserializeOwned>(path: &[Step]) -> Option<Found> {
 }
 
 /// Returns the field and variant names that the type at `path` reveals in its errors when it is given various inputs.
-fn told<T: DeserializeOwned>(path: &[Step], kind: &str) -> Vec<String> {
-    let mut told = Vec::new();
+fn names_from_errors<T: DeserializeOwned>(path: &[Step], kind: &str) -> Vec<String> {
+    let mut revealed = Vec::new();
     let offered = |offer: Offer<'_>| {
         LESSONS.take();
         go::<T>(&mut Walk { path, offer, found: None, nth: 0 });
@@ -169,23 +169,23 @@ fn told<T: DeserializeOwned>(path: &[Step], kind: &str) -> Vec<String> {
         }
     };
     let (fields, variants) = missing(None);
-    told.extend(fields.iter().map(|field| (*field).to_owned()));
+    revealed.extend(fields.iter().map(|field| (*field).to_owned()));
     if kind == "map" {
-        return told;
+        return revealed;
     }
     let names = offered(Offer::Name).variants;
-    told.extend(offered(Offer::List(None)).lengths.into_iter().map(|length| format!("{length} elements")));
+    revealed.extend(offered(Offer::List(None)).lengths.into_iter().map(|length| format!("{length} elements")));
     for variant in variants.iter().chain(&names).copied().flatten().copied() {
-        told.push(variant.to_owned());
+        revealed.push(variant.to_owned());
         let tag = fields.first().map(|tag| (*tag, variant));
-        told.extend(missing(tag).0.into_iter().map(|field| format!("{variant}.{field}")));
+        revealed.extend(missing(tag).0.into_iter().map(|field| format!("{variant}.{field}")));
         // The length also counts optional fields.
         let lengths = offered(Offer::List(Some(variant))).lengths;
-        told.extend(lengths.into_iter().map(|length| format!("{variant} with {length} fields")));
+        revealed.extend(lengths.into_iter().map(|length| format!("{variant} with {length} fields")));
     }
-    told.sort_unstable();
-    told.dedup();
-    told
+    revealed.sort_unstable();
+    revealed.dedup();
+    revealed
 }
 
 fn go<T: DeserializeOwned>(walk: &mut Walk<'_>) {

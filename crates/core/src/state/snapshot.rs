@@ -159,9 +159,9 @@ impl<C: Container> Store<C> {
     ) -> Result<Self, RestoreError> {
         let begin = read(input, (BEGIN_BYTES as u64).min(length))?;
         let mut reader = Reader::new(&begin);
-        let (layout, Origins { version, code: came, index }, generation) = origins(&mut reader)?;
-        let check = |container: &C| Halt::check_code(container, version, came);
-        let maker = match Halt::maker(&*container, version, came) {
+        let (layout, Origins { version, code: got, index }, generation) = origins(&mut reader)?;
+        let check = |container: &C| Halt::check_code(container, version, got);
+        let maker = match Halt::maker(&*container, version, got) {
             Ok(earlier) => Ok(earlier.map_or_else(|| container.clone(), Arc::new)),
             Err(halt) if code == Code::Same && !carries_code(&begin) => return Err(halt.into()),
             Err(halt) => Err(halt),
@@ -201,7 +201,7 @@ impl<C: Container> Store<C> {
             Err(halt) if carried.is_empty() => return Err(halt.into()),
             // Use the code in the snapshot, regardless of the code this node was started with.
             Err(halt) => match C::of_edition(&container, &carried) {
-                Ok(made) => Arc::new(made),
+                Ok(loaded) => Arc::new(loaded),
                 Err(_) if container.edition().is_none() => return Err(halt.into()),
                 Err(why) => {
                     return Err(BatchError::Payload { what: "an edition", error: PayloadError::new(why) }.into());
@@ -221,9 +221,9 @@ impl<C: Container> Store<C> {
         if unread > 0 {
             return Err(CodecError::invalid("bytes that follow the state of a snapshot", unread).into());
         }
-        let came_with = Reader::new(&read(input, DIGEST_BYTES as u64)?).digest("the digest of a snapshot")?;
+        let stored_digest = Reader::new(&read(input, DIGEST_BYTES as u64)?).digest("the digest of a snapshot")?;
         let container = if code == Code::Same { maker } else { container };
-        let known_by = if code == Code::Same { came } else { container.code() };
+        let known_by = if code == Code::Same { got } else { container.code() };
         if check(&container).is_err() {
             let migrated = panics::caught("migrate", || container.migrate(version, &mut restored));
             migrated.map_err(|failure| unreadable(PayloadError::new(failure)))?;
@@ -246,11 +246,11 @@ impl<C: Container> Store<C> {
         };
         store.raise(level);
         let is = store.digest()?;
-        if code == Code::Same && is != came_with {
+        if code == Code::Same && is != stored_digest {
             // Accept the mismatch only if the bytes are intact and the new digest is stable. The state was then merely
             // read into a different shape.
-            if saved != Some(came_with) || store.digest_read_back()? != is {
-                return Err(RestoreError::Halt(Halt::Diverged { index, came: came_with, is }));
+            if saved != Some(stored_digest) || store.digest_read_back()? != is {
+                return Err(RestoreError::Halt(Halt::Diverged { index, came: stored_digest, is }));
             }
             store.reshaped = true;
         }

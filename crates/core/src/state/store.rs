@@ -167,15 +167,15 @@ impl Halt {
     /// # Errors
     /// Returns `Halt::Version` or `Halt::Code` on a mismatch.
     pub fn check_code<C: Container>(container: &C, version: u32, code: Digest) -> Result<(), Halt> {
-        let (is, came) = (container.version(), version);
-        if is != came {
-            return Err(Halt::Version { came, is });
+        let (is, got) = (container.version(), version);
+        if is != got {
+            return Err(Halt::Version { came: got, is });
         }
-        let (is, came) = (container.code(), code);
-        if is == came || container.earlier_codes().contains(&came) {
+        let (is, got) = (container.code(), code);
+        if is == got || container.earlier_codes().contains(&got) {
             return Ok(());
         }
-        Err(Halt::Code { came, is })
+        Err(Halt::Code { came: got, is })
     }
 
     /// Selects the container that can run data with this version and code digest. Returns `None` if `container` itself
@@ -353,7 +353,7 @@ impl<C: Container> Store<C> {
     }
 
     /// Like `apply_for`, for a batch that this node built as leader. Instead of reducing the actions again, the store
-    /// adopts `made`, the [state that the leader already computed](crate::Fork::made).
+    /// adopts `precomputed`, the [state that the leader already computed](crate::Fork::made).
     ///
     /// One batch in 16 is reduced anyway. A reducer that keeps data outside the state then diverges from nodes that
     /// reduced the batch only once, and state comparison detects it.
@@ -363,22 +363,22 @@ impl<C: Container> Store<C> {
     pub fn apply_made(
         &mut self,
         batch: &Batch<C>,
-        made: Arc<C::State>,
+        precomputed: Arc<C::State>,
         session: Option<SessionKey>,
         decided: &mut Vec<(CallNumber, Outcome<C>)>,
     ) -> Result<Applied<C>, Halt> {
-        self.take_for(batch, Some(made), session, decided)
+        self.take_for(batch, Some(precomputed), session, decided)
     }
 
     fn take_for(
         &mut self,
         batch: &Batch<C>,
-        made: Option<Arc<C::State>>,
+        precomputed: Option<Arc<C::State>>,
         session: Option<SessionKey>,
         decided: &mut Vec<(CallNumber, Outcome<C>)>,
     ) -> Result<Applied<C>, Halt> {
         let before = decided.len();
-        let taken = self.take(batch, Code::Same, made, |key, run| {
+        let taken = self.take(batch, Code::Same, precomputed, |key, run| {
             if Some(key) == session {
                 decided.extend(run.outcomes());
             }
@@ -413,7 +413,7 @@ impl<C: Container> Store<C> {
         &mut self,
         batch: &Batch<C>,
         code: Code,
-        made: Option<Arc<C::State>>,
+        precomputed: Option<Arc<C::State>>,
         decided: impl FnMut(SessionKey, &Run<C>),
     ) -> Result<Applied<C>, Halt> {
         let header = &batch.header;
@@ -432,10 +432,10 @@ impl<C: Container> Store<C> {
                 // With changed code, the caller has already converted the state.
                 return Ok(Applied::Changes(self.changes(batch, decided)?));
             }
-            return self.go_on_by(batch, upgrade, made, false).map(Applied::Changes);
+            return self.apply_upgrade(batch, upgrade, precomputed, false).map(Applied::Changes);
         }
         let changes = self.changes(batch, decided)?;
-        if made.is_none() || header.id.counter.is_multiple_of(REDUCED_AGAIN) {
+        if precomputed.is_none() || header.id.counter.is_multiple_of(REDUCED_AGAIN) {
             let reductions = changes.reductions();
             if !reductions.is_empty() {
                 let state = Arc::make_mut(&mut self.state);
@@ -444,8 +444,8 @@ impl<C: Container> Store<C> {
                     .map_err(|failure| Halt::Reducer { index: header.base, failure })?;
             }
         }
-        if let Some(made) = made {
-            self.state = made;
+        if let Some(precomputed) = precomputed {
+            self.state = precomputed;
         }
         Ok(Applied::Changes(changes))
     }

@@ -73,7 +73,7 @@ fn pair_up(a: &[&str], b: &[&str], in_a: Range<usize>, in_b: Range<usize>) -> im
     let count = in_a.len().max(in_b.len());
     let is_from_end = !in_a.is_empty()
         && !in_b.is_empty()
-        && likeness(a[in_a.end - 1], b[in_b.end - 1]) > likeness(a[in_a.start], b[in_b.start]);
+        && similarity(a[in_a.end - 1], b[in_b.end - 1]) > similarity(a[in_a.start], b[in_b.start]);
     let place = move |range: &Range<usize>, nth: usize| {
         let skipped = if is_from_end { count - range.len() } else { 0 };
         Some(range.start + nth.checked_sub(skipped)?).filter(|place| *place < range.end)
@@ -82,7 +82,7 @@ fn pair_up(a: &[&str], b: &[&str], in_a: Range<usize>, in_b: Range<usize>) -> im
 }
 
 /// Returns the share of bytes, in percent, that two texts have in common at their start and end.
-fn likeness(a: &str, b: &str) -> usize {
+fn similarity(a: &str, b: &str) -> usize {
     let start = a.bytes().zip(b.bytes()).take_while(|(a, b)| a == b).count();
     let end = a.bytes().rev().zip(b.bytes().rev()).take_while(|(a, b)| a == b).count();
     100 * (start + end).min(a.len()).min(b.len()) / a.len().max(b.len()).max(1)

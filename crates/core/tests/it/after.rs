@@ -8,7 +8,7 @@ use std::sync::Arc;
 use conflux_core::*;
 use serde::{Deserialize, Serialize};
 
-use crate::common::{Program, apply, call, fork, made, opened};
+use crate::common::{Program, apply, call, fork, next_batch, opened};
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 enum Old {
@@ -63,7 +63,7 @@ fn both_versions_take_the_same_history_through_the_upgrade() {
     let after = || After::new(old(), new::<More>(2), counted).expect("it reads all");
     let alone = opened(old());
     let mut leader = fork(&alone);
-    let first = made(&mut leader, vec![call(1, 1, None, Old::Take)]);
+    let first = next_batch(&mut leader, vec![call(1, 1, None, Old::Take)]);
     let mut alone = alone;
     apply(&mut alone, &first);
     let snapshot = alone.save().expect("it is written");
@@ -75,7 +75,7 @@ fn both_versions_take_the_same_history_through_the_upgrade() {
     assert_eq!(***both.state(), (BTreeMap::from([("first".to_owned(), 1)]), 1), "it is seen as that of the new one");
     let mut leader = fork(&both);
     let calls = vec![call(2, 1, None, More::Add { word: "b".into(), by: None }), call(3, 1, None, More::Clear)];
-    let batch = made(&mut leader, calls);
+    let batch = next_batch(&mut leader, calls);
     let Record::Call { verdict: Verdict::Failed(failure), .. } = &batch.records[1] else { panic!("{batch:?}") };
     assert!(failure.message.contains("needs version 2") && failure.message.contains("runs version 1"), "{failure}");
     let bytes = batch.encode().expect("it is written");
@@ -87,7 +87,7 @@ fn both_versions_take_the_same_history_through_the_upgrade() {
     let to = after().edition().expect("it can be upgraded to");
     let upgrade = Upgrade::new(to, "ops", "");
     let upgrade = leader.upgrade(101, leader.stamps(1, Default::default()), 1, upgrade).expect("it takes the state up");
-    let batch = made(&mut leader, vec![call(4, 1, None, More::Clear)]);
+    let batch = next_batch(&mut leader, vec![call(4, 1, None, More::Clear)]);
     apply(&mut both, &upgrade);
     apply(&mut both, &batch);
     assert_eq!((both.container().version(), both.state().1, both.index()), (2, 4, Index(4)));
@@ -117,7 +117,7 @@ fn a_call_is_the_same_by_either_program_and_none_loses_a_part() {
     let refused = before.fingerprint(&by(Some("anna"))).unwrap_err().to_string();
     assert!(refused.contains("needs version 2"), "{refused}");
     let mut leader = fork(&opened(before));
-    let batch = made(&mut leader, vec![call(1, 1, None, by(Some("anna"))), call(2, 1, None, by(None))]);
+    let batch = next_batch(&mut leader, vec![call(1, 1, None, by(Some("anna"))), call(2, 1, None, by(None))]);
     assert_eq!(batch.actions(), 1, "{batch:?}");
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::common::{Counter, apply, call, commit, fork, made, open, opened, session};
+use crate::common::{Counter, apply, call, commit, fork, next_batch, open, opened, session};
 use conflux_core::bugs::{self, Bug};
 use conflux_core::*;
 
@@ -22,7 +22,8 @@ fn each_is_planted_alone() {
 fn a_chain_that_is_not_checked_takes_what_does_not_fit() {
     let mut store = opened(Counter);
     let mut leader = fork(&store);
-    let (_refused, behind) = (made(&mut leader, vec![open("b", 1)]), made(&mut leader, vec![call(1, 1, None, 5)]));
+    let (_refused, behind) =
+        (next_batch(&mut leader, vec![open("b", 1)]), next_batch(&mut leader, vec![call(1, 1, None, 5)]));
     assert!(matches!(store.apply(&behind, |_, _, _| {}), Ok(Applied::Skipped)));
     bugs::plant(Some(Bug::NoChainCheck));
     apply(&mut store, &behind);

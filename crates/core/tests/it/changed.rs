@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::common::{Program, apply, call, commit, fork, made, open, opened, quiet_planned_panics, restored};
+use crate::common::{Program, apply, call, commit, fork, next_batch, open, opened, quiet_planned_panics, restored};
 use conflux_core::*;
 use serde::{Deserialize, Serialize};
 
@@ -47,7 +47,7 @@ fn after() -> After {
 fn saved(first: u64, second: u64) -> (Vec<u8>, Vec<u8>) {
     let mut store = opened(before());
     commit(&mut store, vec![call(1, 1, None, Action::Added(first))]);
-    let behind = made(&mut fork(&store), vec![call(2, 1, None, Action::Added(second))]);
+    let behind = next_batch(&mut fork(&store), vec![call(2, 1, None, Action::Added(second))]);
     (store.save().expect("it is written"), behind.encode().expect("it is written"))
 }
 
@@ -167,7 +167,7 @@ fn releases_that_know_code_by_other_digests_share_a_history() {
         ..Program::new(0, |sum: &mut u64, n: &u64| *sum += n)
     };
     let (released, today) = (Arc::new(script(5, vec![])), Arc::new(script(9, vec![Digest(5)])));
-    let led = |store: &Store<_>, number| made(&mut fork(store), vec![open("a", number)]);
+    let led = |store: &Store<_>, number| next_batch(&mut fork(store), vec![open("a", number)]);
     let mut old = Store::new(released.clone());
     let first = led(&old, 1);
     apply(&mut old, &first);

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::common::{
-    Action, Board, Counter, Method, Program, apply, bytes_of, call, commit, fork, made, made_at, open, opened,
-    quiet_planned_panics, restored, session,
+    Action, Board, Counter, Method, Program, apply, bytes_of, call, commit, fork, next_batch, next_batch_at, open,
+    opened, quiet_planned_panics, restored, session,
 };
 use conflux_core::codec::Writer;
 use conflux_core::*;
@@ -60,7 +60,7 @@ fn a_batch_can_be_gone_through_action_by_action() {
     let methods = [Method::Claim(1), Method::Claim(1), Method::Panic, Method::Claim(2), Method::Release(1)];
     let calls = (1..).zip(methods).map(|(number, method)| call(number, 1, None, method)).collect();
     let stamps = Stamps { time_ms: 5, elapsed: Duration::from_secs(1) };
-    let batch = made_at(&mut fork(&store), stamps, calls);
+    let batch = next_batch_at(&mut fork(&store), stamps, calls);
     assert_eq!(batch.actions(), 3);
 
     let before = (store.index(), store.head(), bytes_of(&**store.state()));
@@ -75,8 +75,8 @@ fn a_batch_can_be_gone_through_action_by_action() {
         action.reduce(&Board, &mut state).expect("it passed on the leader");
     }
     let mut places = Vec::new();
-    let heard = |_, _, outcome: &Outcome<Board>| places.push(outcome.index());
-    let Ok(Applied::Changes(changes)) = store.apply(&batch, heard) else { panic!("it fits") };
+    let on_outcome = |_, _, outcome: &Outcome<Board>| places.push(outcome.index());
+    let Ok(Applied::Changes(changes)) = store.apply(&batch, on_outcome) else { panic!("it fits") };
     assert_eq!((&state, changes.len()), (&**store.state(), 3));
     assert_eq!(
         places,
@@ -111,7 +111,7 @@ fn what_a_batch_made_here_led_to_is_not_reduced_again() {
     let mut leader = fork(&store);
     let mut outcomes = Vec::new();
     let add = |leader: &mut Fork<Counter>, number| {
-        let batch = made(leader, vec![call(number, 1, None, 5)]);
+        let batch = next_batch(leader, vec![call(number, 1, None, 5)]);
         (batch, leader.made().expect("a copy takes no time"))
     };
     let [(first, five), (second, ten)] = [1, 2].map(|number| add(&mut leader, number));
@@ -119,9 +119,9 @@ fn what_a_batch_made_here_led_to_is_not_reduced_again() {
     let applied = store.apply_made(&second, ten.clone(), Some(SessionKey(1)), &mut outcomes).expect("it is sound");
     assert!(matches!(applied, Applied::Skipped), "it follows another one");
     assert_eq!((**store.state(), outcomes.len()), (0, 0));
-    for (batch, made) in [(first, five), (second, ten)] {
-        store.apply_made(&batch, made.clone(), Some(SessionKey(1)), &mut outcomes).expect("it is sound");
-        assert!(Arc::ptr_eq(store.state(), &made));
+    for (batch, built) in [(first, five), (second, ten)] {
+        store.apply_made(&batch, built.clone(), Some(SessionKey(1)), &mut outcomes).expect("it is sound");
+        assert!(Arc::ptr_eq(store.state(), &built));
     }
     assert_eq!((store.index(), outcomes.len()), (Index(2), 2));
     assert!(fork(&opened(Board)).made().is_none(), "the next batch would copy the whole state");
@@ -151,7 +151,7 @@ fn a_session_opens_however_long_the_cluster_was_idle() {
 fn an_expired_session_stays_expired_under_a_leader_that_keeps_sessions_longer() {
     let mut store = opened(Counter);
     let short = Retention { session: Duration::from_secs(10), ..Retention::default() };
-    let sweep = made_at(&mut fork_that_keeps(&store, short), at(Duration::from_secs(20)), vec![]);
+    let sweep = next_batch_at(&mut fork_that_keeps(&store, short), at(Duration::from_secs(20)), vec![]);
     apply(&mut store, &sweep);
     assert!(store.sessions().key(&session("a", 1)).is_none());
 
@@ -174,7 +174,7 @@ fn only_what_was_open_has_expired() {
     for (from, to, seconds) in [(2, 2 + most, 20), (0, 0, 40)] {
         let as_of = Duration::from_secs(seconds);
         let opens = (from..to).map(|number| Request::Open { id: session("a", number), as_of }).collect();
-        apply(&mut store, &made_at(&mut leader, at(as_of), opens));
+        apply(&mut store, &next_batch_at(&mut leader, at(as_of), opens));
         assert_eq!(known(&store, 1), seconds == 20);
         assert_eq!(known(&store, 2), seconds == 40);
         store = restored(&store);
@@ -185,14 +185,14 @@ fn only_what_was_open_has_expired() {
 #[test]
 fn an_idle_leader_is_asked_whether_something_is_due() {
     let mut store = opened(Counter);
-    let last = made_at(&mut fork(&store), at(HOUR), vec![call(1, 1, chosen("x"), 5)]);
+    let last = next_batch_at(&mut fork(&store), at(HOUR), vec![call(1, 1, chosen("x"), 5)]);
     apply(&mut store, &last);
     let mut leader = Fork::new(store, 3, Incarnation(1), Retention::default());
     assert_eq!(leader.term(), 3);
     let forgets = |leader: &mut Fork<Counter>, counter, elapsed| {
         let due = leader.is_due(elapsed);
-        let made = leader.batch(counter, at(elapsed), 0, vec![], false).expect("sound");
-        assert_eq!(made.is_some(), due, "{elapsed:?}");
+        let built = leader.batch(counter, at(elapsed), 0, vec![], false).expect("sound");
+        assert_eq!(built.is_some(), due, "{elapsed:?}");
         due
     };
     // Just after each retention period: first the chosen id expires, then the session.
@@ -214,8 +214,8 @@ fn an_origin_that_never_says_what_it_has_is_not_served_for_ever() {
             number: CallNumber(number),
             floor: CallNumber(1),
         });
-        let made = leader.batch(counter, at(Duration::ZERO), 0, voids.collect(), false).expect("sound");
-        let Some(batch) = made else { break };
+        let built = leader.batch(counter, at(Duration::ZERO), 0, voids.collect(), false).expect("sound");
+        let Some(batch) = built else { break };
         store.apply(&batch, |_, _, _| {}).expect("it fits");
         next = last;
         assert!(next as usize <= 2 * conflux_core::session::OUTCOMES_MAX, "nothing bounds what is held");
@@ -246,13 +246,13 @@ fn who_is_meant_to_vote_is_part_of_the_history() {
     let remove = RosterChange::Remove { name: "a".into(), incarnations: [Incarnation(3)].into() };
     // Two changes in one batch build on each other. A change that would leave no voter is omitted.
     let requests = vec![ask(remove), ask(RosterChange::Seat("c".into())), ask(RosterChange::Unseat("b".into()))];
-    apply(&mut store, &made(&mut leader, requests));
+    apply(&mut store, &next_batch(&mut leader, requests));
     let store = restored(&store);
     assert_eq!(store.roster().seats(), Some(&["c".into()].into()));
     assert!(store.roster().is_removed(&"a".into(), Incarnation(3)));
     for nothing in [RosterChange::Seat("c".into()), RosterChange::Unseat("c".into()), RosterChange::Seat("".into())] {
-        let made = leader.batch(3, at(Duration::ZERO), 0, vec![ask(nothing.clone())], false).expect("sound");
-        assert!(made.is_none(), "{nothing}");
+        let built = leader.batch(3, at(Duration::ZERO), 0, vec![ask(nothing.clone())], false).expect("sound");
+        assert!(built.is_none(), "{nothing}");
     }
 }
 
@@ -261,9 +261,9 @@ fn what_is_swept_in_a_batch_is_not_called_in_it() {
     let mut store = opened(Counter);
     let now = at(HOUR + Duration::from_secs(1));
     let fresh = Request::Open { id: session("a", 2), as_of: now.elapsed };
-    let made = made_at(&mut fork(&store), now, vec![open("a", 1), fresh, call(1, 1, None, 5)]);
-    assert!(matches!(&made.records[..], [Record::Sweep { .. }, Record::Open(id)] if id.number == 2));
-    apply(&mut store, &made);
+    let built = next_batch_at(&mut fork(&store), now, vec![open("a", 1), fresh, call(1, 1, None, 5)]);
+    assert!(matches!(&built.records[..], [Record::Sweep { .. }, Record::Open(id)] if id.number == 2));
+    apply(&mut store, &built);
     assert_eq!(store.sessions().key(&session("a", 1)), None);
     assert_eq!(store.sessions().key(&session("a", 2)), Some(SessionKey(2)), "keys are never used again");
 }
@@ -281,14 +281,14 @@ fn what_stands_behind_a_broken_reducer_is_told_or_left_out() {
         call(4, 1, None, Method::Claim(1)),
         call(5, 1, chosen("x"), Method::PanicInReducer),
     ];
-    let made = made(&mut leader, requests);
+    let built = next_batch(&mut leader, requests);
     assert!(leader.is_damaged());
-    assert_eq!(made.records.len(), 3, "{:?}", made.records);
-    assert!(matches!(made.records[1], Record::Call { verdict: Verdict::Repeated, .. }));
-    let mut told = Vec::new();
-    store.apply(&made, |_, number, outcome| told.push((number.0, outcome.clone()))).expect("it fits");
-    assert!(matches!(&*told, [(1, Outcome::Failed { .. }), (2, Outcome::Failed { .. }), (3, Outcome::Void)]));
-    assert_eq!(told[2].1.index(), None);
+    assert_eq!(built.records.len(), 3, "{:?}", built.records);
+    assert!(matches!(built.records[1], Record::Call { verdict: Verdict::Repeated, .. }));
+    let mut reported = Vec::new();
+    store.apply(&built, |_, number, outcome| reported.push((number.0, outcome.clone()))).expect("it fits");
+    assert!(matches!(&*reported, [(1, Outcome::Failed { .. }), (2, Outcome::Failed { .. }), (3, Outcome::Void)]));
+    assert_eq!(reported[2].1.index(), None);
     assert_eq!(**store.state(), Board.initial());
 }
 
@@ -308,7 +308,7 @@ fn a_request_that_no_replica_could_read_back_is_left_out() {
     // A value at the size limit is accepted and can be decoded.
     let fits = "x".repeat(256);
     let requests = vec![call(1, 1, chosen(&fits), 1), Request::Open { id: session(&fits, 1), as_of: Duration::MAX }];
-    assert_eq!(made(&mut fork(&store), requests).records.len(), 2);
+    assert_eq!(next_batch(&mut fork(&store), requests).records.len(), 2);
 }
 
 #[test]
@@ -392,18 +392,18 @@ fn chosen_ids_beyond_the_most_are_not_taken_and_none_is_forgotten_early() {
     // Ids chosen within the same batch also count towards the limit.
     let mut outcomes = |elapsed, calls: &[(u64, Option<&str>)]| {
         let requests = calls.iter().map(|(number, id)| call(*number, 1, id.and_then(chosen), 1)).collect();
-        let made = made_at(&mut fork_that_keeps(&store, retention), at(elapsed), requests);
-        let mut told = String::new();
-        let heard = |_, _, outcome: &Outcome<Counter>| {
-            told.push(match outcome {
+        let built = next_batch_at(&mut fork_that_keeps(&store, retention), at(elapsed), requests);
+        let mut reported = String::new();
+        let on_outcome = |_, _, outcome: &Outcome<Counter>| {
+            reported.push(match outcome {
                 Outcome::Committed { index, .. } => char::from(b'0' + u8::try_from(index.0).expect("few")),
                 Outcome::Void => '-',
                 Outcome::Conflict => 'x',
                 _ => '?',
             });
         };
-        store.apply(&made, heard).expect("it fits");
-        told
+        store.apply(&built, on_outcome).expect("it fits");
+        reported
     };
     let (now, later) = (Duration::ZERO, Duration::from_secs(301));
     assert_eq!(outcomes(now, &[(1, Some("a")), (2, Some("b")), (3, Some("c")), (4, None)]), "12-3");
@@ -426,8 +426,8 @@ fn a_call_that_may_have_been_forgotten_is_not_decided_again() {
         let first_tries = FirstTries::from([((SessionKey(1), CallNumber(number)), first_try)]);
         let before = store.index();
         let requests = vec![call(number, 1, chosen(id), 1)];
-        let made = fork(store).batch_of_tries(counter, at(now), 0, requests, &first_tries, false).expect("sound");
-        store.apply(&made.expect("something to log"), |_, _, _| {}).expect("it fits");
+        let built = fork(store).batch_of_tries(counter, at(now), 0, requests, &first_tries, false).expect("sound");
+        store.apply(&built.expect("something to log"), |_, _, _| {}).expect("it fits");
         store.index() > before
     };
     // The clock does not advance between the time that the caller observed and the decision.
@@ -467,7 +467,7 @@ fn the_clock_stops_at_its_end() {
     store.apply(&end, |_, _, _| {}).expect("it fits");
     let mut leader = fork(&store);
     let stamps = leader.stamps(u64::MAX, Duration::MAX);
-    made_at(&mut leader, stamps, vec![]);
+    next_batch_at(&mut leader, stamps, vec![]);
 }
 
 /// The fields of a snapshot of a [`Counter`], for tests to corrupt.
@@ -642,11 +642,11 @@ fn an_action_that_cannot_be_written_fails_its_call_alone() {
     let store = opened(Program::new(0, |sum: &mut u64, _: &Nested| *sum += 1));
     let too_deep = (0..257).fold(Nested::Leaf, |nested, _| Nested::In(Box::new(nested)));
     let mut leader = fork(&store);
-    let made = made(&mut leader, vec![call(1, 1, None, too_deep), call(2, 1, None, Nested::Leaf)]);
+    let built = next_batch(&mut leader, vec![call(1, 1, None, too_deep), call(2, 1, None, Nested::Leaf)]);
     assert!(!leader.is_damaged());
-    let verdicts: Vec<_> = made.records.iter().map(|record| format!("{record:?}")).collect();
+    let verdicts: Vec<_> = built.records.iter().map(|record| format!("{record:?}")).collect();
     assert!(verdicts[0].contains("the action cannot be written"), "{verdicts:?}");
-    assert_eq!((made.actions(), **leader.store().state()), (1, 1));
+    assert_eq!((built.actions(), **leader.store().state()), (1, 1));
 }
 
 #[test]
@@ -656,7 +656,7 @@ fn a_batch_stays_small_enough_for_a_heartbeat_to_pass() {
     // Each string also has a five-byte length header.
     let decide = |sizes: &[usize]| {
         let calls = (1..).zip(sizes).map(|(number, size)| call(number, 1, None, "x".repeat(size - 5))).collect();
-        let records = made(&mut fork(&store), calls).records;
+        let records = next_batch(&mut fork(&store), calls).records;
         let verdict = |record| if let Record::Call { verdict, .. } = record { verdict } else { panic!("it is a call") };
         records.iter().cloned().map(verdict).collect::<Vec<_>>()
     };

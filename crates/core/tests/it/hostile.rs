@@ -94,16 +94,16 @@ fn feed(store: &Store<Board>, bytes: &[u8]) {
             ..batch
         };
         if store.apply(&fits, |_, _, _| {}).is_ok() {
-            go_on(store);
+            assert_usable(store);
         }
     }
     if let Ok(store) = Store::restore(Arc::new(Board), bytes) {
-        go_on(store);
+        assert_usable(store);
     }
 }
 
 /// Checks that a store that was accepted keeps working.
-fn go_on(store: Store<Board>) {
+fn assert_usable(store: Store<Board>) {
     let mut store = restored(&store);
     let mut fork = Fork::new(store.clone(), u64::MAX, Incarnation(9), Retention::default());
     for (counter, seconds) in [(1, 0), (2, 1_000), (3, 10_000)] {

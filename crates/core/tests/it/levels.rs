@@ -7,12 +7,12 @@ use conflux_core::session::OUTCOME_BYTES_MAX;
 use conflux_core::{Addendum, Batch, ChosenId, Container, Digest, Outcome, RandomKey, Request, Stamps, Store};
 use proptest::prelude::*;
 
-use crate::common::{Board, Method, Program, apply, call, fork, made_at, opened, restored};
+use crate::common::{Board, Method, Program, apply, call, fork, next_batch_at, opened, restored};
 
 fn keyed<C: Container>(store: &Store<C>, key: u8, seconds: u64, requests: Vec<Request<C>>) -> Batch<C> {
     let mut leader = fork(store);
     leader.attach(Some(Addendum::new(RandomKey([key; 32]), Vec::new())));
-    made_at(&mut leader, Stamps { time_ms: 0, elapsed: Duration::from_secs(seconds) }, requests)
+    next_batch_at(&mut leader, Stamps { time_ms: 0, elapsed: Duration::from_secs(seconds) }, requests)
 }
 
 fn id(text: &str) -> Option<Box<ChosenId>> {

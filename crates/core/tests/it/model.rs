@@ -37,7 +37,7 @@ enum Op {
         asks: Vec<Ask>,
         seconds: u64,
         compare: bool,
-        fate: Fate,
+        delivery: Delivery,
     },
     /// A delayed batch reaches the log, or one that is in it reaches it again.
     Deliver {
@@ -63,7 +63,7 @@ enum Op {
 
 /// The fate of a batch on its way to the log.
 #[derive(Clone, Copy, Debug)]
-enum Fate {
+enum Delivery {
     Logged,
     Refused,
     Delayed,
@@ -125,12 +125,12 @@ fn ask() -> impl Strategy<Value = Ask> {
 
 fn op() -> impl Strategy<Value = Op> {
     let seconds = prop_oneof![10 => 0..3u64, 3 => 15..40u64, 1 => 55..70u64, 1 => 95..140u64];
-    let fate = prop_oneof![8 => Just(Fate::Logged), 1 => Just(Fate::Refused), 1 => Just(Fate::Delayed)];
+    let delivery = prop_oneof![8 => Just(Delivery::Logged), 1 => Just(Delivery::Refused), 1 => Just(Delivery::Delayed)];
     prop_oneof![
         2 => (0..REPLICAS).prop_map(Op::Elect),
         5 => Just(Op::Refork),
-        14 => (prop::collection::vec(ask(), 0..7), seconds, any::<bool>(), fate)
-            .prop_map(|(asks, seconds, compare, fate)| Op::Make { asks, seconds, compare, fate }),
+        14 => (prop::collection::vec(ask(), 0..7), seconds, any::<bool>(), delivery)
+            .prop_map(|(asks, seconds, compare, delivery)| Op::Make { asks, seconds, compare, delivery }),
         2 => (any::<usize>(), any::<bool>()).prop_map(|(which, again)| Op::Deliver { which, again }),
         5 => (0..REPLICAS, 1..6usize).prop_map(|(replica, entries)| Op::Apply { replica, entries }),
         1 => (0..REPLICAS).prop_map(Op::Restart),
@@ -151,7 +151,7 @@ struct Seen {
     digest: Digest,
     /// The session table's answer for every call ever requested.
     table: Vec<String>,
-    told: Vec<(SessionKey, CallNumber, String)>,
+    answers: Vec<(SessionKey, CallNumber, String)>,
 }
 
 struct Replica {
@@ -160,10 +160,10 @@ struct Replica {
     history: History<Board>,
     /// A subscriber's index and the events that it received.
     subscriber: Index,
-    heard: Vec<Heard>,
+    received: Vec<Received>,
 }
 
-enum Heard {
+enum Received {
     Change(Index, Vec<u8>),
     Reset(Index, State),
 }
@@ -198,7 +198,7 @@ impl World {
         let replica = || {
             let store = Store::new(Arc::new(Board));
             let history = History::new(store.index(), store.state().clone(), actions_max, usize::MAX);
-            Replica { store, entries: 0, history, subscriber: Index(0), heard: Vec::new() }
+            Replica { store, entries: 0, history, subscriber: Index(0), received: Vec::new() }
         };
         World {
             log: Vec::new(),
@@ -228,7 +228,7 @@ impl World {
                 let replica = self.leader.as_ref().map_or(0, |leader| leader.replica);
                 self.lead(replica);
             }
-            Op::Make { asks, seconds, compare, fate } => self.make(asks, seconds, compare, fate),
+            Op::Make { asks, seconds, compare, delivery } => self.make(asks, seconds, compare, delivery),
             Op::Deliver { which, again } => {
                 let batch = if again && !self.log.is_empty() {
                     self.log[which % self.log.len()].clone()
@@ -272,7 +272,7 @@ impl World {
         self.leader = Some(Leader { fork, replica, base, tail: Vec::new() });
     }
 
-    fn make(&mut self, asks: Vec<Ask>, seconds: u64, compare: bool, fate: Fate) {
+    fn make(&mut self, asks: Vec<Ask>, seconds: u64, compare: bool, delivery: Delivery) {
         if self.leader.as_ref().is_none_or(|leader| leader.fork.is_damaged()) {
             let replica = self.leader.as_ref().map_or(0, |leader| leader.replica);
             self.lead(replica);
@@ -333,10 +333,10 @@ impl World {
             assert_eq!(alone.state(), fork.state());
             assert_eq!(alone.save(), fork.save(), "the tables agree too");
         }
-        match fate {
-            Fate::Logged => self.log.push(bytes),
-            Fate::Refused => self.count("refused"),
-            Fate::Delayed => self.delayed.push(bytes),
+        match delivery {
+            Delivery::Logged => self.log.push(bytes),
+            Delivery::Refused => self.count("refused"),
+            Delivery::Delayed => self.delayed.push(bytes),
         }
     }
 
@@ -405,14 +405,14 @@ impl World {
         while self.replicas[replica].entries < to {
             let it = &mut self.replicas[replica];
             let batch = Batch::decode(&self.log[it.entries]).expect("what was written is read");
-            let mut told = Vec::new();
+            let mut answers = Vec::new();
             let applied = it
                 .store
-                .apply(&batch, |session, number, outcome| told.push((session, number, format!("{outcome:?}"))))
+                .apply(&batch, |session, number, outcome| answers.push((session, number, format!("{outcome:?}"))))
                 .expect("a batch that a fork made halts no node");
             it.entries += 1;
             match applied {
-                Applied::Skipped => assert!(told.is_empty(), "nothing of a skipped batch is told"),
+                Applied::Skipped => assert!(answers.is_empty(), "nothing of a skipped batch is told"),
                 Applied::Changes(changes) => it.history.extend([changes], 0, it.store.state()),
             }
             let seen = Seen {
@@ -422,7 +422,7 @@ impl World {
                 stamps: it.store.stamps(),
                 digest: it.store.digest().expect("a state can be written"),
                 table: table(&it.store, &self.opens),
-                told,
+                answers,
             };
             self.seen.push((it.entries, seen));
         }
@@ -437,13 +437,13 @@ impl World {
                 assert!(changes.len() <= max);
                 for change in changes {
                     it.subscriber = change.index;
-                    it.heard.push(Heard::Change(change.index, bytes_of(&*change.action)));
+                    it.received.push(Received::Change(change.index, bytes_of(&*change.action)));
                 }
             }
             Owed::Reset => {
                 assert!(it.subscriber < it.history.first(), "a reset only where the past is gone");
                 it.subscriber = it.store.index();
-                it.heard.push(Heard::Reset(it.store.index(), (**it.store.state()).clone()));
+                it.received.push(Received::Reset(it.store.index(), (**it.store.state()).clone()));
             }
         }
     }
@@ -514,8 +514,8 @@ struct Model {
 }
 
 impl Model {
-    /// Returns the expected observation of a replica at this point, which reported `told` in its last step.
-    fn seen(&self, told: Vec<(SessionKey, CallNumber, String)>) -> Seen {
+    /// Returns the expected observation of a replica at this point, which reported `answers` in its last step.
+    fn seen(&self, answers: Vec<(SessionKey, CallNumber, String)>) -> Seen {
         Seen {
             state: self.state.clone(),
             index: Index(self.index),
@@ -523,7 +523,7 @@ impl Model {
             stamps: self.stamps,
             digest: self.state.digest().expect("a state can be written"),
             table: self.table(),
-            told,
+            answers,
         }
     }
 
@@ -537,7 +537,7 @@ impl Model {
         assert_eq!(header.base, Index(self.index), "a batch begins where its predecessor ended");
         assert!(header.stamps.elapsed >= self.stamps.elapsed);
         let now = header.stamps.elapsed;
-        let mut told = Vec::new();
+        let mut answers = Vec::new();
         let mut broken = false;
         let mut nth = 0;
         for record in records.iter().cloned() {
@@ -564,7 +564,7 @@ impl Model {
                 }
                 Record::Void { session, number, floor } => {
                     self.decided(session, number, floor, now, "Void".into());
-                    told.push((session, number, "Void".into()));
+                    answers.push((session, number, "Void".into()));
                 }
                 Record::Call { session, number, floor, chosen, audit, verdict } => {
                     let method = Method::decode(&audit.expect("every call is audited")).expect("it was written");
@@ -598,7 +598,7 @@ impl Model {
                         }
                     };
                     self.decided(session, number, floor, now, outcome.clone());
-                    told.push((session, number, outcome));
+                    answers.push((session, number, outcome));
                 }
             }
         }
@@ -607,7 +607,7 @@ impl Model {
         assert!(overdue.is_none(), "what is due is forgotten by the next batch");
         self.stamps = header.stamps;
         self.head = header.id;
-        told
+        answers
     }
 
     /// Runs the method on the current state and applies its action.
@@ -691,8 +691,8 @@ fn check(world: &World) -> Tally {
     let mut model = Model::default();
     let mut after = vec![model.seen(Vec::new())];
     for bytes in &world.log {
-        let told = model.entry(bytes);
-        after.push(model.seen(told));
+        let answers = model.entry(bytes);
+        after.push(model.seen(answers));
     }
 
     // Promises 1, 4 and 5: every observation of a replica matches the log.
@@ -707,14 +707,14 @@ fn check(world: &World) -> Tally {
     };
     for replica in &world.replicas {
         let mut last = Index(0);
-        for heard in &replica.heard {
-            match heard {
-                Heard::Change(index, action) => {
+        for received in &replica.received {
+            match received {
+                Received::Change(index, action) => {
                     assert_eq!(*index, last.next(), "subscriptions have no holes");
                     assert_eq!(*action, model.places[index.0 as usize - 1].0);
                     last = *index;
                 }
-                Heard::Reset(index, state) => {
+                Received::Reset(index, state) => {
                     assert!(*index > last, "a reset only goes forward");
                     assert_eq!(*state, state_at(*index));
                     last = *index;
@@ -732,7 +732,7 @@ fn check(world: &World) -> Tally {
         }
         assert!(history.path_to(history.last().next()).is_none());
         assert!(history.first().0 == 0 || history.path_to(Index(history.first().0 - 1)).is_none());
-        let resets = replica.heard.iter().filter(|heard| matches!(heard, Heard::Reset(..))).count();
+        let resets = replica.received.iter().filter(|received| matches!(received, Received::Reset(..))).count();
         *model.tally.entry("resets").or_default() += resets as u64;
     }
     model.tally

@@ -48,15 +48,15 @@ impl Cluster {
 
     fn commit(&mut self, requests: Vec<Request<Grows>>) -> Option<Batch<Grows>> {
         let counter = self.leader.store().head().counter + 1;
-        let made = self.leader.batch(counter, Stamps::default(), 0, requests, false).expect("sound");
-        if let Some(made) = &made {
-            apply(&mut self.store, made);
+        let built = self.leader.batch(counter, Stamps::default(), 0, requests, false).expect("sound");
+        if let Some(built) = &built {
+            apply(&mut self.store, built);
         }
         if self.leader.is_damaged() {
             self.leader = fork(&self.store);
             self.leader.find_out();
         }
-        made
+        built
     }
 
     /// Performs calls in batches of at most `at_once`, and returns each call's failure message, if any.

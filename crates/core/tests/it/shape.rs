@@ -111,13 +111,13 @@ mod chrono_like {
 fn what_differs_is_named() {
     assert_eq!(between::<old::Act, old::Act>(), "");
     assert_eq!(between::<old::Item, BTreeSet<u8>>(), "the value is struct in a and list in b");
-    let said = between::<old::Act, new::Act>();
-    assert!(said.contains("b has the value variant `Clear`, which a lacks"), "{said}");
-    assert!(said.contains("b has the value field `Both.1.note`, which a lacks"), "{said}");
-    let said = between::<old::Tagged, new::Tagged>();
-    assert!(said.contains("Undo") && said.contains("Add with 2 fields"), "{said}");
-    let said = between::<old::Flat, new::Flat>();
-    assert!(said.contains("b has the value field `more`, which a lacks"), "{said}");
+    let message = between::<old::Act, new::Act>();
+    assert!(message.contains("b has the value variant `Clear`, which a lacks"), "{message}");
+    assert!(message.contains("b has the value field `Both.1.note`, which a lacks"), "{message}");
+    let message = between::<old::Tagged, new::Tagged>();
+    assert!(message.contains("Undo") && message.contains("Add with 2 fields"), "{message}");
+    let message = between::<old::Flat, new::Flat>();
+    assert!(message.contains("b has the value field `more`, which a lacks"), "{message}");
 }
 
 /// The same encoding, from a program that orders everything differently and names and shares its types differently.

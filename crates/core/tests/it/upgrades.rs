@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::common::{apply, call, fork, made, opened};
+use crate::common::{apply, call, fork, next_batch, opened};
 use conflux_core::*;
 
 /// Adds, and each edition multiplies first by its own factor. Its code is the factor; 0 does not load.
@@ -98,9 +98,9 @@ fn forks_and_stores_go_on_alike_and_so_does_who_reads_the_snapshot() {
     let before = opened(Adding::of(1));
     let mut leader = fork(&before);
     let batches = [
-        made(&mut leader, vec![call(1, 1, None, 5)]),
+        next_batch(&mut leader, vec![call(1, 1, None, 5)]),
         upgrade(&mut leader, 101, 3).expect("it loads"),
-        made(&mut leader, vec![call(2, 1, None, 5)]),
+        next_batch(&mut leader, vec![call(2, 1, None, 5)]),
     ];
     let mut follower = before.clone();
     for batch in &batches {
@@ -110,8 +110,8 @@ fn forks_and_stores_go_on_alike_and_so_does_who_reads_the_snapshot() {
     assert_eq!(leader.store().digest(), follower.digest());
     assert_eq!((follower.container().factor, follower.code()), (3, Digest(3)));
     let editions = follower.editions();
-    let told: Vec<_> = editions.iter().map(|it| (it.version, it.index.0, it.time_ms, &*it.by, &*it.note)).collect();
-    assert_eq!(told, [(1, 0, 0, "", ""), (3, 2, 5_000, "ops", "because")]);
+    let reported: Vec<_> = editions.iter().map(|it| (it.version, it.index.0, it.time_ms, &*it.by, &*it.note)).collect();
+    assert_eq!(reported, [(1, 0, 0, "", ""), (3, 2, 5_000, "ops", "because")]);
     assert_eq!(follower.former_edition().map(|code| &**code), Some(&[1][..]));
 
     // The snapshot's code applies, regardless of the code the node was started with.
@@ -133,7 +133,7 @@ fn what_does_not_load_or_take_up_the_state_changes_nothing() {
     let failure = upgrade(&mut leader, 102, 13).unwrap_err();
     assert!(failure.message.contains("planned: no 13"), "{failure}");
     assert_eq!((leader.store().digest(), leader.store().index()), (before, Index(0)));
-    let batch = made(&mut leader, vec![call(1, 1, None, 5)]);
+    let batch = next_batch(&mut leader, vec![call(1, 1, None, 5)]);
     assert_eq!((batch.actions(), &**leader.store().state()), (1, &vec![5]));
 }
 
@@ -141,11 +141,11 @@ fn what_does_not_load_or_take_up_the_state_changes_nothing() {
 #[test]
 fn a_request_id_from_before_names_its_call_alone() {
     let mut leader = fork(&opened(Adding::of(1)));
-    made(&mut leader, vec![call(1, 1, named("order", 5), 5)]);
+    next_batch(&mut leader, vec![call(1, 1, named("order", 5), 5)]);
     upgrade(&mut leader, 101, 2).expect("it loads");
-    let again = made(&mut leader, vec![call(2, 1, named("order", 6), 6), call(3, 1, named("other", 1), 1)]);
+    let again = next_batch(&mut leader, vec![call(2, 1, named("order", 6), 6), call(3, 1, named("other", 1), 1)]);
     assert!(matches!(again.records[0], Record::Call { verdict: Verdict::Repeated, .. }), "{again:?}");
-    let another = made(&mut leader, vec![call(4, 1, named("other", 2), 2)]);
+    let another = next_batch(&mut leader, vec![call(4, 1, named("other", 2), 2)]);
     assert!(matches!(another.records[0], Record::Call { verdict: Verdict::Conflict, .. }), "{another:?}");
 }
 
@@ -154,7 +154,7 @@ fn a_request_id_from_before_names_its_call_alone() {
 fn a_history_of_an_earlier_release_carries_no_code_until_the_first_upgrade() {
     let store = opened(Adding::of(2));
     assert_eq!(store.carried().as_deref(), Some(&[2][..]));
-    let mut batch = made(&mut fork(&store), vec![call(1, 1, None, 5)]);
+    let mut batch = next_batch(&mut fork(&store), vec![call(1, 1, None, 5)]);
     batch.header.code = Digest(1002);
     let mut earlier = store;
     apply(&mut earlier, &batch);

@@ -19,7 +19,7 @@ use tokio::sync::SemaphorePermit;
 use crate::config::options::{Access, Cors, Options};
 use crate::config::origin::is_same;
 use crate::config::tokens::Role;
-use crate::context::Front;
+use crate::context::AppState;
 use crate::context::permits::PermitKind;
 use crate::protocol::response::{self, Refused};
 
@@ -38,23 +38,24 @@ impl Need {
     pub(crate) const READ: Need = Need { role: Some(Role::Read), place: Some(PermitKind::Reads) };
     /// For status requests. They use the permit pool of admin requests, so that blocked calls and reads cannot starve
     /// them.
-    pub(crate) const LOOK: Need = Need { role: Some(Role::Read), place: Some(PermitKind::Operating) };
+    pub(crate) const STATUS: Need = Need { role: Some(Role::Read), place: Some(PermitKind::Operating) };
     /// For event streams. They need no permit here, because subscribers have their own limit.
     pub(crate) const FOLLOW: Need = Need { role: Some(Role::Read), place: None };
     pub(crate) const ADMIN: Need = Need { role: Some(Role::Admin), place: Some(PermitKind::Operating) };
     pub(crate) const PERFORM: Need = Need { role: Some(Role::Perform), place: Some(PermitKind::Performs) };
 }
 
-/// The state of the `door` middleware, which checks the peer and the web origin on every path, even unknown ones.
+/// The state of the `check_origin` middleware, which checks the peer and the web origin on every path, even unknown
+/// ones.
 #[derive(Clone)]
-pub(crate) struct Door {
+pub(crate) struct OriginCheck {
     loopback: bool,
     cors: Arc<Cors>,
 }
 
-impl Door {
-    pub(crate) fn new(options: &Options) -> Door {
-        Door { loopback: matches!(options.access, Access::Loopback), cors: Arc::new(options.cors.clone()) }
+impl OriginCheck {
+    pub(crate) fn new(options: &Options) -> OriginCheck {
+        OriginCheck { loopback: matches!(options.access, Access::Loopback), cors: Arc::new(options.cors.clone()) }
     }
 
     /// Whether CORS allows this origin.
@@ -186,11 +187,11 @@ fn is_loopback_origin(origin: &HeaderValue) -> bool {
 }
 
 /// The outermost middleware: checks the peer, host and origin, and answers CORS preflight requests.
-pub(crate) async fn door(State(door): State<Door>, request: Request, next: Next) -> Response<Body> {
-    if let Err(refused) = door.check(&request) {
+pub(crate) async fn check_origin(State(check): State<OriginCheck>, request: Request, next: Next) -> Response<Body> {
+    if let Err(refused) = check.check(&request) {
         return refused.into_response();
     }
-    let origin = request.headers().get(ORIGIN).filter(|origin| door.admits(origin)).cloned();
+    let origin = request.headers().get(ORIGIN).filter(|origin| check.admits(origin)).cloned();
     let Some(origin) = origin else { return next.run(request).await };
     let asks_before =
         request.method() == Method::OPTIONS && request.headers().contains_key(ACCESS_CONTROL_REQUEST_METHOD);
@@ -214,33 +215,33 @@ pub(crate) async fn door(State(door): State<Door>, request: Request, next: Next)
 /// The state of one route's middleware.
 #[derive(Clone)]
 pub(crate) struct Gate {
-    pub(crate) front: Arc<Front>,
+    pub(crate) app: Arc<AppState>,
     pub(crate) need: Need,
     pub(crate) path: &'static str,
 }
 
 /// The per-route middleware: checks the token, limits requests in flight and counts responses.
 pub(crate) async fn gate(State(gate): State<Gate>, request: Request, next: Next) -> Response<Body> {
-    let Gate { front, need, path } = gate;
-    let response = match pass(&front, need, request.headers()) {
+    let Gate { app, need, path } = gate;
+    let response = match pass(&app, need, request.headers()) {
         // Held until the response headers are ready. A subscriber holds a separate permit while it is connected.
         Ok(_permit) => next.run(request).await,
         Err(refused) => refused.into_response(),
     };
-    front.counters.answered(path, response.status());
+    app.counters.answered(path, response.status());
     response
 }
 
-fn pass<'a>(front: &'a Front, need: Need, headers: &HeaderMap) -> Result<Option<SemaphorePermit<'a>>, Refused> {
+fn pass<'a>(app: &'a AppState, need: Need, headers: &HeaderMap) -> Result<Option<SemaphorePermit<'a>>, Refused> {
     if let Some(needed) = need.role {
-        check_role(&front.options.access, headers, needed)?;
+        check_role(&app.options.access, headers, needed)?;
     }
     let Some(place) = need.place else { return Ok(None) };
     let busy = || Refused::busy("too many requests are under way; try again in a moment");
-    let body_bytes_max = front.options.limits.body_bytes_max;
+    let body_bytes_max = app.options.limits.body_bytes_max;
     let declared = headers.get("content-length").and_then(|length| length.to_str().ok()?.parse().ok());
-    let permits = front.in_flight.permits(place, declared.unwrap_or(body_bytes_max).min(body_bytes_max));
-    front.in_flight.of(place).try_acquire_many(permits).map(Some).map_err(|_| busy())
+    let permits = app.in_flight.permits(place, declared.unwrap_or(body_bytes_max).min(body_bytes_max));
+    app.in_flight.of(place).try_acquire_many(permits).map(Some).map_err(|_| busy())
 }
 
 /// Checks that the request has a token with at least the `needed` role, if tokens are configured.
@@ -265,7 +266,7 @@ fn check_role(access: &Access, headers: &HeaderMap, needed: Role) -> Result<(), 
 pub fn guard<S: Clone + Send + Sync + 'static>(routes: Router<S>, role: Role, options: &Options) -> Router<S> {
     routes
         .route_layer(from_fn_with_state((options.access.clone(), role), own_gate))
-        .route_layer(from_fn_with_state(Door::new(options), door))
+        .route_layer(from_fn_with_state(OriginCheck::new(options), check_origin))
 }
 
 async fn own_gate(

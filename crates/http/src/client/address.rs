@@ -21,7 +21,7 @@ impl Address {
             AddressError::Password => {
                 bad("it has a user name or password before @; pass a token with --token-file instead")
             }
-            AddressError::Scheme { came, .. } if came == "https" => {
+            AddressError::Scheme { came: got, .. } if got == "https" => {
                 bad("https is not supported; connect to the node over http, through a tunnel if necessary")
             }
             error => bad(&error.to_string()),

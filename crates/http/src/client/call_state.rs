@@ -13,7 +13,7 @@ use crate::client::is_outcome;
 ///
 /// A refused attempt says nothing about earlier ones. Once a call may have arrived or is committed, it counts as such
 /// until a node reports the outcome.
-pub(super) struct Fate {
+pub(super) struct CallState {
     request_id: String,
     known: Known,
     deadline: Instant,
@@ -33,9 +33,9 @@ enum Known {
     Committed(Index),
 }
 
-impl Fate {
-    pub(super) fn new(request_id: String, deadline: Instant, under_way_max: Duration) -> Fate {
-        Fate { request_id, known: Known::Nothing, deadline, since: Watch::start(), under_way_max }
+impl CallState {
+    pub(super) fn new(request_id: String, deadline: Instant, under_way_max: Duration) -> CallState {
+        CallState { request_id, known: Known::Nothing, deadline, since: Watch::start(), under_way_max }
     }
 
     pub(super) fn deadline(&self) -> Instant {
@@ -76,12 +76,12 @@ impl Fate {
     ///
     /// `is_spoiled` means that the HTTP status was 2xx or 5xx, so the call may have taken effect even if the body is
     /// not a conflux response.
-    pub(super) fn hear(
+    pub(super) fn record_response(
         &mut self,
-        said: Result<Performed, ClientError>,
+        response: Result<Performed, ClientError>,
         is_spoiled: bool,
     ) -> ControlFlow<Result<Performed, ClientError>, Option<ClientError>> {
-        let error = match said {
+        let error = match response {
             Err(error) if !is_outcome(&error) => error,
             outcome => return ControlFlow::Break(outcome),
         };

@@ -37,16 +37,16 @@ pub(super) struct FirstTry {
 
 /// The cached cluster time. All clones of a client share it, because they have the same addresses.
 #[derive(Clone, Debug, Default)]
-pub(super) struct ToldTime(Arc<Mutex<Option<(FirstTry, Watch)>>>);
+pub(super) struct CachedTime(Arc<Mutex<Option<(FirstTry, Watch)>>>);
 
-impl ToldTime {
+impl CachedTime {
     pub(crate) fn fresh(&self) -> Option<FirstTry> {
-        let told = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        told.as_ref().filter(|(_, watch)| watch.elapsed() < FRESH).map(|(first_try, _)| first_try.clone())
+        let cached = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        cached.as_ref().filter(|(_, watch)| watch.elapsed() < FRESH).map(|(first_try, _)| first_try.clone())
     }
 
-    pub(crate) fn set(&self, told: Option<(FirstTry, Watch)>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = told;
+    pub(crate) fn set(&self, cached: Option<(FirstTry, Watch)>) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = cached;
     }
 
     /// Clears a cached failure, because the node may report the time by now.

@@ -79,7 +79,7 @@ struct Source {
     address: String,
     lines: BufReader<BodyReader<'static>>,
     /// Whether an event id has arrived. Until then, the node may only be reporting that it is not ready.
-    has_told: bool,
+    has_event_id: bool,
     /// Whether the node reported that it is not ready.
     waits: bool,
     /// Whether the stream has only the actions of one room, so that its indexes have gaps.
@@ -123,7 +123,7 @@ impl Events {
                 Ok(response) if response.status() == StatusCode::OK => {
                     let lines = BufReader::new(response.into_body().into_with_config().limit(u64::MAX).reader());
                     let (address, is_room) = (address.to_string(), self.client.room.is_some());
-                    self.source = Some(Source { address, lines, has_told: false, waits: false, is_room });
+                    self.source = Some(Source { address, lines, has_event_id: false, waits: false, is_room });
                     return Ok(());
                 }
                 Ok(response) => {
@@ -138,7 +138,7 @@ impl Events {
                         tried.push((address.to_string(), error.to_string()));
                         continue;
                     }
-                    if !super::may_go_on(&error) {
+                    if !super::should_try_next(&error) {
                         return Err(error);
                     }
                     refused = Some(error);
@@ -163,7 +163,7 @@ impl Events {
             }
             match self.connect() {
                 Err(ClientError::Unreachable { .. }) if !is_over => {}
-                Err(error) if super::may_go_on(&error) && !is_over => {}
+                Err(error) if super::should_try_next(&error) && !is_over => {}
                 done => return done,
             }
         }
@@ -176,7 +176,7 @@ impl Events {
                 continue;
             };
             let frame = source.frame(&mut self.last_id, &mut self.last)?;
-            if source.has_told {
+            if source.has_event_id {
                 self.silence = None;
             }
             match frame {
@@ -268,7 +268,7 @@ impl Source {
                     if let Some(id) = id.take() {
                         *last = Some(self.place_of(&id)?);
                         *last_id = id;
-                        self.has_told = true;
+                        self.has_event_id = true;
                     }
                     if let Some(event) = event {
                         return Ok(Frame::Event(event));

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use serde::Deserialize;
 
-use super::{Address, Backoff, Client, ClientError, Miss, Turn, answer_of, may_go_on, read_good};
+use super::{Address, Backoff, Client, ClientError, Miss, Turn, answer_of, read_good, should_try_next};
 use crate::client::cluster_clock::{FirstTry, Watch};
 
 #[derive(Deserialize)]
@@ -19,7 +19,7 @@ impl Client {
     /// Returns a recent reading of the cluster's clock for a new call, from the cache or from the first node that
     /// responds.
     pub(super) fn first_try(&self, deadline: Instant) -> Result<FirstTry, ClientError> {
-        if let Some(first_try) = self.told_time.fresh() {
+        if let Some(first_try) = self.cached_time.fresh() {
             return Ok(first_try);
         }
         let mut backoff = Backoff::default();
@@ -40,21 +40,21 @@ impl Client {
                 };
                 let time = match read_good(address, &answer) {
                     Ok(Time { time }) => Ok(time),
-                    Err(error) if may_go_on(&error) => {
+                    Err(error) if should_try_next(&error) => {
                         refused = Some(error);
                         continue;
                     }
                     // A gateway responded. Another address may reach a node.
                     Err(error) if answer.status.is_server_error() => {
-                        hidden = hidden.or(Some(FirstTry { time: Err(untold(address, error)), turn }));
+                        hidden = hidden.or(Some(FirstTry { time: Err(explain_unsupported(address, error)), turn }));
                         continue;
                     }
                     // Older nodes lack this path, and a gateway may answer it itself. The call will report any other
                     // problem.
-                    Err(error) => Err(untold(address, error)),
+                    Err(error) => Err(explain_unsupported(address, error)),
                 };
                 let first_try = FirstTry { time, turn };
-                self.told_time.set(Some((first_try.clone(), begun)));
+                self.cached_time.set(Some((first_try.clone(), begun)));
                 return Ok(first_try);
             }
             // Not cached: a gateway may respond like this only while its node is down.
@@ -63,8 +63,8 @@ impl Client {
             }
             let left = deadline.saturating_duration_since(Instant::now());
             // Retry if a node is still opening or a request was lost.
-            let goes_on = refused.as_ref().map_or(lost, |error| error.code() == Some("not_ready"));
-            if !goes_on || !backoff.pause(left) {
+            let should_retry = refused.as_ref().map_or(lost, |error| error.code() == Some("not_ready"));
+            if !should_retry || !backoff.pause(left) {
                 return Err(refused.unwrap_or(ClientError::Unreachable { tried }));
             }
         }
@@ -73,7 +73,7 @@ impl Client {
 
 /// If `error` shows that the node does not support `first_try`, rewrites it to explain that a retry would be unsafe.
 /// Returns other errors unchanged.
-pub(super) fn untold(address: &Address, error: ClientError) -> ClientError {
+pub(super) fn explain_unsupported(address: &Address, error: ClientError) -> ClientError {
     let why = match error {
         ClientError::BadAnswer { problem, .. } => problem,
         ClientError::Refused { refusal, .. } if matches!(refusal.code.as_str(), "no_such_path" | "bad_body") => {

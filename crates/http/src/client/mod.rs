@@ -44,7 +44,7 @@ use ureq::http::{Response, StatusCode};
 use ureq::{Agent, Body, RequestBuilder};
 
 use self::address::{Address, escaped};
-use self::cluster_clock::ToldTime;
+use self::cluster_clock::CachedTime;
 use self::error::is_outcome;
 use crate::protocol::status::{EditionReport, MemberReport, NodeReport, SnapshotReport, StatusReport, TrialReport};
 
@@ -93,7 +93,7 @@ pub struct Client {
     read_time: Duration,
     /// The time limit for all attempts of a call without `first_try`: `UNDER_WAY_TIME`, except in tests.
     under_way: Duration,
-    told_time: ToldTime,
+    cached_time: CachedTime,
     /// The generated request ids of earlier calls, shared between clones. A new call may reuse one with the next
     /// sequence number, which saves memory because nodes remember only the latest call of each sequence.
     last_calls: Arc<Mutex<Vec<NumberedCall>>>,
@@ -250,7 +250,7 @@ impl Client {
             read_time: READ_TIME,
             under_way: UNDER_WAY_TIME,
             last_calls: Arc::default(),
-            told_time: ToldTime::default(),
+            cached_time: CachedTime::default(),
         })
     }
 
@@ -290,7 +290,7 @@ impl Client {
         let alone = |address: &Address| Client {
             addresses: vec![address.clone()],
             // Not shared: the cache refers to an address by its position.
-            told_time: ToldTime::default(),
+            cached_time: CachedTime::default(),
             ..self.clone()
         };
         self.addresses.iter().map(alone)
@@ -636,8 +636,10 @@ impl Client {
             let turn = Turn { head: share(whole, to_ask), whole };
             match answer_of(ask(address, turn)) {
                 Ok(answer) => match read(address, &answer) {
-                    Err(error) if may_go_on(&error) || (is_committed(refused.as_ref()) && !is_outcome(&error)) => {
-                        refused = Some(more_telling(refused, error));
+                    Err(error)
+                        if should_try_next(&error) || (is_committed(refused.as_ref()) && !is_outcome(&error)) =>
+                    {
+                        refused = Some(more_informative(refused, error));
                     }
                     // One node's error must not hide a later node that holds the state.
                     Err(error) if refused.as_ref().is_some_and(ClientError::is_not_held) => {
@@ -669,7 +671,7 @@ fn may_be_asked_again(_: &Address, why: String) -> Result<String, ClientError> {
 }
 
 /// Whether the request should be tried at the next address after this error.
-fn may_go_on(error: &ClientError) -> bool {
+fn should_try_next(error: &ClientError) -> bool {
     match error {
         ClientError::Refused { refusal, .. } => refusal.is_of_the_node() || error.is_not_held(),
         // The node could not reach a leader, or got no reply in time.
@@ -679,13 +681,13 @@ fn may_go_on(error: &ClientError) -> bool {
 }
 
 /// Whether a node reported the call as committed. A refusal from another node cannot override that.
-fn is_committed(said: Option<&ClientError>) -> bool {
-    matches!(said, Some(ClientError::NotVisible { .. }))
+fn is_committed(previous: Option<&ClientError>) -> bool {
+    matches!(previous, Some(ClientError::NotVisible { .. }))
 }
 
 /// Returns the error that says more about the call's outcome or comes from the longer history. On a tie, returns
 /// the later one.
-fn more_telling(said: Option<ClientError>, error: ClientError) -> ClientError {
+fn more_informative(previous: Option<ClientError>, error: ClientError) -> ClientError {
     let rank = |error: &ClientError| match error {
         ClientError::NotVisible { .. } => (3, 0),
         ClientError::Unknown { .. } => (2, 0),
@@ -695,7 +697,7 @@ fn more_telling(said: Option<ClientError>, error: ClientError) -> ClientError {
         }
         _ => (0, 0),
     };
-    said.filter(|said| rank(said) > rank(&error)).unwrap_or(error)
+    previous.filter(|previous| rank(previous) > rank(&error)).unwrap_or(error)
 }
 
 fn read_good<T: DeserializeOwned>(address: &Address, answer: &Answer) -> Result<T, ClientError> {

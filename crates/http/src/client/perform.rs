@@ -13,12 +13,12 @@ use ureq::http::StatusCode;
 
 use super::address::Address;
 use super::error::is_outcome;
-use super::first_try::untold;
+use super::first_try::explain_unsupported;
 use super::{
     Answer, Backoff, Client, ClientError, MARGIN, Miss, PerformOptions, Performed, Refusal, SHARE_MIN, Turn, answer_of,
-    may_go_on, parse, read_good, share,
+    parse, read_good, share, should_try_next,
 };
-use crate::client::call_state::Fate;
+use crate::client::call_state::CallState;
 use crate::client::cluster_clock::FirstTry;
 
 /// The default timeout of a call. It matches the node's default.
@@ -27,7 +27,7 @@ const PERFORM_TIME: Duration = Duration::from_secs(10);
 const TIME_MAX: Duration = Duration::from_secs(365 * 86_400);
 
 /// The largest timeout sent to a node. Nodes refuse more than an hour, and each has its own limit too.
-const TOLD_MAX: Duration = Duration::from_secs(240);
+const NODE_TIMEOUT_MAX: Duration = Duration::from_secs(240);
 
 /// Which submission of a call this is. A caller may submit the same call several times through `perform_again`.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -43,7 +43,7 @@ enum Run {
 /// The timeouts of one attempt.
 struct Try {
     /// The timeout sent to the node.
-    told: Duration,
+    node_timeout: Duration,
     turn: Turn,
 }
 
@@ -51,13 +51,13 @@ impl Try {
     /// Divides the remaining time among the addresses. With several, none gets all of it, because it may hang. The
     /// node's timeout is shorter than the client's, so that it can still report the outcome.
     fn new(left: Duration, addresses: usize) -> Try {
-        let left = left.min(TOLD_MAX);
+        let left = left.min(NODE_TIMEOUT_MAX);
         let whole = left + MARGIN;
         match addresses {
-            1 => Try { told: left, turn: Turn { head: whole, whole } },
+            1 => Try { node_timeout: left, turn: Turn { head: whole, whole } },
             several => {
                 let head = share(left, several);
-                Try { told: head * 4 / 5, turn: Turn { head, whole } }
+                Try { node_timeout: head * 4 / 5, turn: Turn { head, whole } }
             }
         }
     }
@@ -109,9 +109,9 @@ impl Client {
         options: &PerformOptions,
     ) -> Result<Performed, ClientError> {
         let body = self.body_of(method, args, &request_id);
-        let mut fate = self.fate(request_id, options);
-        let begun = self.first_try(fate.deadline())?;
-        self.perform_from(begun, Run::Only, body, &mut fate).1
+        let mut call_state = self.call_state(request_id, options);
+        let begun = self.first_try(call_state.deadline())?;
+        self.perform_from(begun, Run::Only, body, &mut call_state).1
     }
 
     /// Like `perform`, for a caller that may repeat the call more than five minutes later or from another process.
@@ -157,10 +157,10 @@ impl Client {
             return Err(ClientError::Refused { address: self.addresses[0].to_string(), refusal });
         };
         let body = self.body_of(method, args, request_id);
-        let mut fate = self.fate(request_id.clone(), options);
+        let mut call_state = self.call_state(request_id.clone(), options);
         if let Some(time) = first_try {
             let begun = FirstTry { time: Ok(time.clone()), turn: 0 };
-            return self.perform_from(begun, Run::Later, body, &mut fate).1.map_err(|error| match error {
+            return self.perform_from(begun, Run::Later, body, &mut call_state).1.map_err(|error| match error {
                 ClientError::Unknown { .. } | ClientError::NotVisible { .. } => error,
                 error if is_outcome(&error) => error,
                 error => {
@@ -169,10 +169,10 @@ impl Client {
                 }
             });
         }
-        self.told_time.forget_refusal();
-        let begun = self.first_try(fate.deadline())?;
-        let (begun, done) = self.perform_from(begun, Run::First, body, &mut fate);
-        let took_no_effect = done.as_ref().is_err_and(|error| !fate.may_have_arrived() && !is_outcome(error));
+        self.cached_time.forget_refusal();
+        let begun = self.first_try(call_state.deadline())?;
+        let (begun, done) = self.perform_from(begun, Run::First, body, &mut call_state);
+        let took_no_effect = done.as_ref().is_err_and(|error| !call_state.may_have_arrived() && !is_outcome(error));
         *first_try = if took_no_effect { None } else { begun.time.ok() };
         done
     }
@@ -191,9 +191,9 @@ impl Client {
         body
     }
 
-    fn fate(&self, request_id: String, options: &PerformOptions) -> Fate {
+    fn call_state(&self, request_id: String, options: &PerformOptions) -> CallState {
         let time = options.timeout.unwrap_or(PERFORM_TIME).min(TIME_MAX);
-        Fate::new(request_id, Instant::now() + time, self.under_way)
+        CallState::new(request_id, Instant::now() + time, self.under_way)
     }
 
     /// Sends the call to each address in turn, with retries, until it has a result or time runs out. Also returns the
@@ -204,7 +204,7 @@ impl Client {
         mut begun: FirstTry,
         run: Run,
         mut body: Value,
-        fate: &mut Fate,
+        call_state: &mut CallState,
     ) -> (FirstTry, Result<Performed, ClientError>) {
         let mut backoff = Backoff::default();
         'rounds: loop {
@@ -220,21 +220,21 @@ impl Client {
             };
             let (before, after) = self.addresses.split_at(begun.turn);
             for address in after.iter().chain(before) {
-                let left = fate.left(is_judged).max(Duration::from_millis(1));
-                if refused.is_some() && !fate.may_have_arrived() && self.is_too_late(left) {
+                let left = call_state.left(is_judged).max(Duration::from_millis(1));
+                if refused.is_some() && !call_state.may_have_arrived() && self.is_too_late(left) {
                     break;
                 }
-                let Try { told, turn } = Try::new(left, self.addresses.len());
-                body["timeout_ms"] = u64::try_from(told.as_millis()).unwrap_or(u64::MAX).max(1).into();
+                let Try { node_timeout, turn } = Try::new(left, self.addresses.len());
+                body["timeout_ms"] = u64::try_from(node_timeout.as_millis()).unwrap_or(u64::MAX).max(1).into();
                 if let Ok(time) = &begun.time {
                     body["first_try"] = time.as_str().into();
                 }
-                fate.begin();
+                call_state.begin();
                 let sent = Instant::now();
                 let error = match answer_of(self.post(address, "/perform", &body, turn)) {
                     Ok(answer) => {
                         let is_spoiled = answer.status.is_success() || answer.status.is_server_error();
-                        match fate.hear(self.performed(address, &answer), is_spoiled) {
+                        match call_state.record_response(self.performed(address, &answer), is_spoiled) {
                             ControlFlow::Break(outcome) => return (begun, outcome),
                             ControlFlow::Continue(error) => error,
                         }
@@ -244,13 +244,13 @@ impl Client {
                         None
                     }
                     Err(Miss::Lost(cause)) => {
-                        fate.lose(format!("{address}: {cause}"));
+                        call_state.lose(format!("{address}: {cause}"));
                         None
                     }
                 };
                 if let Some(error) = error {
                     match error.code() {
-                        _ if fate.may_have_arrived() => {}
+                        _ if call_state.may_have_arrived() => {}
                         Some("forgotten") if run != Run::Later => {
                             refused = Some(error);
                             break;
@@ -260,42 +260,44 @@ impl Client {
                         }
                         // The node that returned the time was replaced by an older release that lacks this field.
                         Some("bad_body") if is_judged && run != Run::Later => {
-                            self.told_time.forget();
-                            begun.time = Err(untold(address, error));
+                            self.cached_time.forget();
+                            begun.time = Err(explain_unsupported(address, error));
                             body.as_object_mut().expect("it was made as one").remove("first_try");
                             continue 'rounds;
                         }
-                        _ if !may_go_on(&error) => return (begun, Err(error)),
-                        code => waited |= code == Some("never_proposed") && sent.elapsed() >= told.min(SHARE_MIN),
+                        _ if !should_try_next(&error) => return (begun, Err(error)),
+                        code => {
+                            waited |= code == Some("never_proposed") && sent.elapsed() >= node_timeout.min(SHARE_MIN)
+                        }
                     }
                     refused = Some(error);
                 }
-                if fate.left(is_judged).is_zero() {
+                if call_state.left(is_judged).is_zero() {
                     break;
                 }
             }
-            let left = fate.left(is_judged);
-            if fate.may_have_arrived() {
+            let left = call_state.left(is_judged);
+            if call_state.may_have_arrived() {
                 if left.is_zero() {
-                    return (begun, Err(fate.end()));
+                    return (begun, Err(call_state.end()));
                 }
                 std::thread::sleep(backoff.next().min(left));
                 continue;
             }
             let Some(error) = refused else { return (begun, Err(ClientError::Unreachable { tried })) };
-            let goes_on = match error.code() {
+            let should_retry = match error.code() {
                 _ if waited => !left.is_zero() && !self.is_too_late(left),
                 // An opening node will soon be ready, and a fresh cluster time is quick to fetch.
                 Some("not_ready" | "forgotten") => backoff.pause(left),
                 _ => false,
             };
-            if !goes_on {
+            if !should_retry {
                 return (begun, Err(error));
             }
             if error.code() == Some("forgotten") {
-                self.told_time.forget();
-                match self.first_try(fate.deadline()) {
-                    Ok(anew) => begun = anew,
+                self.cached_time.forget();
+                match self.first_try(call_state.deadline()) {
+                    Ok(restarted) => begun = restarted,
                     Err(error) => return (begun, Err(error)),
                 }
             }
@@ -345,9 +347,9 @@ mod tests {
     fn several_addresses_share_the_time() {
         let seconds = Duration::from_secs;
         let one = Try::new(seconds(9), 1);
-        assert_eq!((one.told, one.turn.head), (seconds(9), seconds(9) + MARGIN));
+        assert_eq!((one.node_timeout, one.turn.head), (seconds(9), seconds(9) + MARGIN));
         let one_of_three = Try::new(seconds(9), 3);
-        assert_eq!((one_of_three.told, one_of_three.turn.head), (Duration::from_millis(2400), seconds(3)));
+        assert_eq!((one_of_three.node_timeout, one_of_three.turn.head), (Duration::from_millis(2400), seconds(3)));
         // At least the minimum share, but never more than the remaining time.
         assert_eq!(Try::new(seconds(2), 9).turn.head, seconds(1));
         assert_eq!(Try::new(Duration::from_millis(300), 9).turn.head, Duration::from_millis(300));

@@ -29,7 +29,7 @@ impl Server {
     /// Starts a server that responds with `answer`, or closes the connection if it returns `None`.
     fn start(answer: impl Fn(&ReceivedRequest) -> Option<String> + Send + 'static) -> Server {
         let (listener, url) = listen();
-        let (tell, asked) = mpsc::channel();
+        let (sender, asked) = mpsc::channel();
         thread::spawn(move || {
             let mut counts = BTreeMap::<String, usize>::new();
             while let Ok((mut stream, _)) = listener.accept() {
@@ -39,7 +39,7 @@ impl Server {
                 *count += 1;
                 let answer = answer(&asked).unwrap_or_default();
                 // Record the request before the client sees the response.
-                drop(tell.send(asked));
+                drop(sender.send(asked));
                 drop(stream.write_all(answer.as_bytes()));
             }
         });
@@ -59,7 +59,7 @@ fn listen() -> (TcpListener, String) {
 }
 
 /// Returns an address with no listener.
-fn nobody() -> String {
+fn unused_address() -> String {
     listen().1
 }
 
@@ -151,7 +151,7 @@ const SECOND: Duration = Duration::from_secs(1);
 
 #[test]
 fn nodes_that_cannot_be_reached_are_passed_over() {
-    let (gone, other) = (nobody(), nobody());
+    let (gone, other) = (unused_address(), unused_address());
     let good = node(|_| Some(done()));
     let all = Client::new([&gone, &good.url, &other]).expect("the addresses are good");
     perform(&all, SECOND).expect("the second one serves");
@@ -265,8 +265,8 @@ fn what_tells_no_time_of_a_cluster_holds_no_perform_up() {
 #[test]
 fn a_call_that_may_come_again_is_not_sent_without_the_clusters_time() {
     let older = error(404, "no_such_path");
-    for (time, said) in [(answer(502, "No!"), done()), (older, done()), (time(), error(422, "bad_body"))] {
-        let server = node_at(time, move |_| Some(said.clone()));
+    for (time, message) in [(answer(502, "No!"), done()), (older, done()), (time(), error(422, "bad_body"))] {
+        let server = node_at(time, move |_| Some(message.clone()));
         let mut first_try = None;
         let error = client([&server]).perform_again("pay", vec![], &within(SECOND), &mut first_try);
         let error = error.expect_err("there is no time");
@@ -284,13 +284,15 @@ fn a_call_that_may_come_again_is_not_sent_without_the_clusters_time() {
 #[test]
 fn a_later_run_that_comes_to_nothing_says_nothing_of_the_earlier_one() {
     let leaderless = node(|_| Some(error(503, "never_proposed")));
-    for (url, said) in [(nobody(), "no node can be reached"), (leaderless.url.clone(), "never_proposed it is")] {
+    for (url, message) in
+        [(unused_address(), "no node can be reached"), (leaderless.url.clone(), "never_proposed it is")]
+    {
         let client = Client::new([url]).expect("the address is good");
         let mut first_try = Some("1-1".to_owned());
         let error = client.perform_again("pay", vec![], &within(SECOND), &mut first_try);
         let error = error.expect_err("no node performs");
         assert_unknown(&error);
-        assert!(error.to_string().contains(said), "{error}");
+        assert!(error.to_string().contains(message), "{error}");
         assert_eq!(first_try.as_deref(), Some("1-1"));
     }
 }
@@ -325,7 +327,7 @@ fn what_the_node_may_have_forgotten_is_not_performed_again() {
 fn a_transfer_whose_answer_is_lost_is_not_asked_for_again() {
     let (lost, other) = (Server::start(|_| None), Server::start(|_| None));
     // An unreachable node is skipped.
-    let client = Client::new([&nobody(), &lost.url, &other.url]).expect("the addresses are good");
+    let client = Client::new([&unused_address(), &lost.url, &other.url]).expect("the addresses are good");
     let error = client.transfer(None).expect_err("no answer comes");
     assert!(matches!(&error, ClientError::Lost { address, .. } if *address == lost.url), "{error}");
     assert_eq!(other.asked.try_iter().count(), 0);
@@ -439,6 +441,6 @@ fn nodes_that_are_all_being_opened_are_given_up_with_their_reason() {
     let error = events.next().expect("it ends with an error").expect_err("no node serves");
     assert_eq!(error.code(), Some("not_ready"));
     assert!(error.to_string().contains("not_ready it is"), "{error}");
-    let came = nodes.iter().flat_map(|node| node.asked.try_iter()).filter(|asked| asked.what == "GET /subscribe");
-    assert!(came.count() < 12, "they were stormed");
+    let received = nodes.iter().flat_map(|node| node.asked.try_iter()).filter(|asked| asked.what == "GET /subscribe");
+    assert!(received.count() < 12, "they were stormed");
 }

@@ -23,7 +23,7 @@ use crate::context::state_cache::States;
 use crate::context::timeline_cache::Timelines;
 
 /// The router's shared state.
-pub(crate) struct Front {
+pub(crate) struct AppState {
     pub(crate) node: Arc<dyn JsonNode>,
     pub(crate) options: Options,
     pub(crate) counters: Counters,

@@ -80,7 +80,7 @@ impl FollowEvent {
     }
 
     /// Advances to the next state and records its patch, if any. Returns the previous state.
-    fn go_on(&mut self, (history, index, state): Read, patch: Option<Bytes>) -> Arc<dyn JsonState> {
+    fn advance(&mut self, (history, index, state): Read, patch: Option<Bytes>) -> Arc<dyn JsonState> {
         self.number += 1;
         (self.history, self.index) = (history, index);
         let old = std::mem::replace(&mut self.state, state);
@@ -127,8 +127,8 @@ impl Followed {
         let reader = node.clone();
         let (history, index, state) = blocking(move || read(&*reader)).await.ok()?;
         let series = History { cluster: rand::rng().random(), generation: 0 };
-        let told = FollowEvent { number: 0, history, index, state, patches: VecDeque::new(), patches_bytes: 0 };
-        let (sender, state) = watch::channel(told);
+        let published = FollowEvent { number: 0, history, index, state, patches: VecDeque::new(), patches_bytes: 0 };
+        let (sender, state) = watch::channel(published);
         let followed = Arc::new(Followed { series, state, whole: Mutex::default() });
         tokio::spawn(keep(node, news, followed.clone(), sender));
         Some(followed)
@@ -138,11 +138,11 @@ impl Followed {
     pub(crate) async fn whole(&self, states: &States) -> Result<Arc<Whole>, Refused> {
         let mut shared = self.whole.lock().await;
         let (number, history, index, state) = {
-            let told = self.state.borrow();
-            if let Some(whole) = shared.upgrade().filter(|whole| told.after(whole.number).is_some()) {
+            let published = self.state.borrow();
+            if let Some(whole) = shared.upgrade().filter(|whole| published.after(whole.number).is_some()) {
                 return Ok(whole);
             }
-            (told.number, told.history, told.index, told.state.clone())
+            (published.number, published.history, published.index, published.state.clone())
         };
         let text = states.unshared(async { Ok((index, state)) }).await?;
         let whole = Arc::new(Whole { number, history, text });
@@ -156,20 +156,20 @@ async fn keep(
     node: Arc<dyn JsonNode>,
     mut news: BoxStream<'static, JsonNews>,
     followed: Arc<Followed>,
-    told: watch::Sender<FollowEvent>,
+    published: watch::Sender<FollowEvent>,
 ) {
     let mut statuses = node.watch_status();
     let mut last_use = Instant::now();
     loop {
         // `followed` itself holds one receiver.
-        if told.receiver_count() > 1 {
+        if published.receiver_count() > 1 {
             last_use = Instant::now();
         }
         let is_over = tokio::select! {
             event = news.next() => event.is_none(),
             // A new history can start without an action.
             Some(status) = statuses.next() => {
-                if History::of(&status) == told.borrow().history {
+                if History::of(&status) == published.borrow().history {
                     continue;
                 }
                 false
@@ -186,14 +186,14 @@ async fn keep(
         }
         let begun = Instant::now();
         while let Some(Some(_)) = news.next().now_or_never() {}
-        let (before, reader) = (told.borrow().state.clone(), node.clone());
+        let (before, reader) = (published.borrow().state.clone(), node.clone());
         let done = blocking(move || {
             let read = read(&*reader);
             let patch = read.2.patch_from(&*before);
             (read, patch)
         });
         let Ok((read, patch)) = done.await else { return };
-        let number = told.borrow().number + 1;
+        let number = published.borrow().number + 1;
         let event = patch.map(|patch| {
             let (history, index, ..) = &read;
             let mut text = format!(
@@ -205,7 +205,7 @@ async fn keep(
             Bytes::from(text)
         });
         let mut old = None;
-        told.send_modify(|told| old = Some(told.go_on(read, event)));
+        published.send_modify(|published| old = Some(published.advance(read, event)));
         // Dropping a large state is slow.
         let _ = blocking(move || drop(old)).await;
         sleep((begun.elapsed() * PAUSES).min(PAUSE_MAX)).await;
@@ -247,27 +247,27 @@ mod tests {
     fn only_so_many_patches_are_kept() {
         let history = History { cluster: 1, generation: 0 };
         let state = Arc::new(Value::Null);
-        let mut told =
+        let mut published =
             FollowEvent { number: 0, history, index: Index(0), state, patches: VecDeque::new(), patches_bytes: 0 };
-        let count = |told: &FollowEvent, after| told.after(after).map(|patches| patches.len());
-        assert_eq!([count(&told, 0), count(&told, 1)], [Some(0), None]);
-        let mut go_on = |patch: Option<&'static [u8]>| {
-            told.go_on((history, Index(0), Arc::new(Value::Null)), patch.map(Bytes::from_static));
-            [0, 1, told.number - 1, told.number, told.number + 1].map(|after| count(&told, after))
+        let count = |published: &FollowEvent, after| published.after(after).map(|patches| patches.len());
+        assert_eq!([count(&published, 0), count(&published, 1)], [Some(0), None]);
+        let mut advance = |patch: Option<&'static [u8]>| {
+            published.advance((history, Index(0), Arc::new(Value::Null)), patch.map(Bytes::from_static));
+            [0, 1, published.number - 1, published.number, published.number + 1].map(|after| count(&published, after))
         };
-        assert_eq!(go_on(Some(b"x")), [Some(1), Some(0), Some(1), Some(0), None]);
-        assert_eq!(go_on(Some(b"x")), [Some(2), Some(1), Some(1), Some(0), None]);
+        assert_eq!(advance(Some(b"x")), [Some(1), Some(0), Some(1), Some(0), None]);
+        assert_eq!(advance(Some(b"x")), [Some(2), Some(1), Some(1), Some(0), None]);
         // Without a patch, existing clients need the full state.
-        assert_eq!(go_on(None), [None, None, None, Some(0), None]);
+        assert_eq!(advance(None), [None, None, None, Some(0), None]);
         for _ in 0..PATCHES_MAX {
-            go_on(Some(b"x"));
+            advance(Some(b"x"));
         }
-        assert_eq!(go_on(Some(b"x")), [None, None, Some(1), Some(0), None]);
-        assert_eq!((told.patches.len(), told.patches_bytes), (PATCHES_MAX, PATCHES_MAX));
+        assert_eq!(advance(Some(b"x")), [None, None, Some(1), Some(0), None]);
+        assert_eq!((published.patches.len(), published.patches_bytes), (PATCHES_MAX, PATCHES_MAX));
         let large = Bytes::from(vec![0; PATCHES_BYTES_MAX / 2]);
         for _ in 0..3 {
-            told.go_on((history, Index(0), Arc::new(Value::Null)), Some(large.clone()));
+            published.advance((history, Index(0), Arc::new(Value::Null)), Some(large.clone()));
         }
-        assert_eq!((told.patches.len(), told.patches_bytes), (2, PATCHES_BYTES_MAX));
+        assert_eq!((published.patches.len(), published.patches_bytes), (2, PATCHES_BYTES_MAX));
     }
 }

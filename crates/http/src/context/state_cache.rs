@@ -33,7 +33,7 @@ pub(crate) struct States {
     capacity: Arc<Semaphore>,
     units_max: u32,
     /// The units of all [`Reserved`] bytes for which no permit was free.
-    owed: Arc<AtomicUsize>,
+    total_deficit: Arc<AtomicUsize>,
     /// How long to wait for permits. A client that stalls for this long is disconnected, which frees its permits.
     patience: Duration,
 }
@@ -75,13 +75,13 @@ impl AsRef<[u8]> for CachedState {
 /// Bytes that count against the limit of bytes in transit until this is dropped.
 pub(crate) struct Reserved {
     _permit: Option<OwnedSemaphorePermit>,
-    owes: usize,
-    owed: Arc<AtomicUsize>,
+    deficit: usize,
+    total_deficit: Arc<AtomicUsize>,
 }
 
 impl Drop for Reserved {
     fn drop(&mut self) {
-        self.owed.fetch_sub(self.owes, Ordering::SeqCst);
+        self.total_deficit.fetch_sub(self.deficit, Ordering::SeqCst);
     }
 }
 
@@ -131,7 +131,7 @@ impl States {
             unshared: Mutex::default(),
             capacity: Arc::new(Semaphore::new(units)),
             units_max: u32::try_from(units).unwrap_or(u32::MAX),
-            owed: Arc::default(),
+            total_deficit: Arc::default(),
             patience: limits.stall_time,
         }
     }
@@ -141,14 +141,14 @@ impl States {
         let units = bytes / UNIT + 1;
         let free = u32::try_from(units.min(self.capacity.available_permits())).unwrap_or(u32::MAX);
         let permit = self.capacity.clone().try_acquire_many_owned(free).ok();
-        let owes = units - permit.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
-        self.owed.fetch_add(owes, Ordering::SeqCst);
-        Reserved { _permit: permit, owes, owed: self.owed.clone() }
+        let deficit = units - permit.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
+        self.total_deficit.fetch_add(deficit, Ordering::SeqCst);
+        Reserved { _permit: permit, deficit, total_deficit: self.total_deficit.clone() }
     }
 
     /// Returns whether the bytes in transit have reached the limit.
     pub(crate) fn is_full(&self) -> bool {
-        self.capacity.available_permits() <= self.owed.load(Ordering::SeqCst)
+        self.capacity.available_permits() <= self.total_deficit.load(Ordering::SeqCst)
     }
 
     /// Returns a state at least as new as the node's at the time of the call. Concurrent callers share it, unless it is

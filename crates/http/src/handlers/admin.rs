@@ -13,19 +13,19 @@ use serde::Deserialize;
 use serde_json::json;
 
 use crate::client::MemberChange;
-use crate::context::Front;
+use crate::context::AppState;
 use crate::context::blocking::blocking;
 use crate::context::body;
 use crate::protocol::response::{self, Refused};
 use crate::protocol::status::{MemberReport, SnapshotReport};
 
 /// `GET /members`.
-pub(crate) async fn members(State(front): State<Arc<Front>>) -> Response<Body> {
-    answer_members(&front)
+pub(crate) async fn members(State(app): State<Arc<AppState>>) -> Response<Body> {
+    answer_members(&app)
 }
 
-fn answer_members(front: &Front) -> Response<Body> {
-    let members: Vec<MemberReport> = front.node.members().into_iter().map(MemberReport::from).collect();
+fn answer_members(app: &AppState) -> Response<Body> {
+    let members: Vec<MemberReport> = app.node.members().into_iter().map(MemberReport::from).collect();
     response::value(StatusCode::OK, &json!({"members": members}))
 }
 
@@ -38,17 +38,17 @@ struct MemberRequest {
 }
 
 /// `POST /members`: adds, promotes, demotes or removes a member.
-pub(crate) async fn change(State(front): State<Arc<Front>>, request: Request) -> Result<Response<Body>, Refused> {
+pub(crate) async fn change(State(app): State<Arc<AppState>>, request: Request) -> Result<Response<Body>, Refused> {
     let form = "change (add, promote, demote or remove) and name (a node's id)";
-    let MemberRequest { change, name } = body::read(request, &front.options.limits, form).await?;
+    let MemberRequest { change, name } = body::read(request, &app.options.limits, form).await?;
     let done = match change {
         // Both grant a seat. If the node has not joined yet, the seat waits for it.
-        MemberChange::Add | MemberChange::Promote => front.node.add_member(&name),
-        MemberChange::Demote => front.node.demote_member(&name),
-        MemberChange::Remove => front.node.remove_member(&name),
+        MemberChange::Add | MemberChange::Promote => app.node.add_member(&name),
+        MemberChange::Demote => app.node.demote_member(&name),
+        MemberChange::Remove => app.node.remove_member(&name),
     };
     match done.await {
-        Ok(()) => Ok(answer_members(&front)),
+        Ok(()) => Ok(answer_members(&app)),
         Err(error) => not_changed(&error),
     }
 }
@@ -62,10 +62,10 @@ struct Transfer {
 }
 
 /// `POST /transfer`: makes another voter the leader.
-pub(crate) async fn transfer(State(front): State<Arc<Front>>, request: Request) -> Result<Response<Body>, Refused> {
+pub(crate) async fn transfer(State(app): State<Arc<AppState>>, request: Request) -> Result<Response<Body>, Refused> {
     let form = "the optional field `to` (a node's id; by default, the most up-to-date node)";
-    let Transfer { to } = body::read(request, &front.options.limits, form).await?;
-    match front.node.transfer_leadership(to.as_deref()).await {
+    let Transfer { to } = body::read(request, &app.options.limits, form).await?;
+    match app.node.transfer_leadership(to.as_deref()).await {
         Ok(leader) => Ok(response::value(StatusCode::OK, &json!({"leader": &*leader}))),
         Err(error) => not_changed(&error),
     }
@@ -84,8 +84,8 @@ fn not_changed(error: &MemberError) -> Result<Response<Body>, Refused> {
 }
 
 /// `GET /backup`.
-pub(crate) async fn backup(State(front): State<Arc<Front>>) -> Result<Response<Body>, Refused> {
-    let backup = front.node.backup().await.map_err(|error| match error {
+pub(crate) async fn backup(State(app): State<Arc<AppState>>) -> Result<Response<Body>, Refused> {
+    let backup = app.node.backup().await.map_err(|error| match error {
         TakeError::Read(error) => Refused::new(StatusCode::SERVICE_UNAVAILABLE, "not_readable", error.to_string()),
         TakeError::Save(_) => Refused::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", error.to_string()),
     })?;
@@ -111,9 +111,9 @@ fn file(name: &str, content: Body) -> Response<Body> {
 struct Snapshot {}
 
 /// `POST /snapshot`.
-pub(crate) async fn snapshot(State(front): State<Arc<Front>>, request: Request) -> Result<Response<Body>, Refused> {
-    let Snapshot {} = body::read(request, &front.options.limits, "no fields: {}").await?;
-    match front.node.compact().await {
+pub(crate) async fn snapshot(State(app): State<Arc<AppState>>, request: Request) -> Result<Response<Body>, Refused> {
+    let Snapshot {} = body::read(request, &app.options.limits, "no fields: {}").await?;
+    match app.node.compact().await {
         Ok(compacted) => {
             let report = serde_json::to_value(SnapshotReport::from(compacted)).expect("it is made of numbers");
             Ok(response::value(StatusCode::OK, &report))
@@ -125,8 +125,8 @@ pub(crate) async fn snapshot(State(front): State<Arc<Front>>, request: Request) 
 }
 
 /// `GET /incident`: downloads the node's snapshot, log and status as one file, for replaying a failure.
-pub(crate) async fn incident(State(front): State<Arc<Front>>) -> Result<Response<Body>, Refused> {
-    let incident = front.node.incident().await.map_err(|error| {
+pub(crate) async fn incident(State(app): State<Arc<AppState>>) -> Result<Response<Body>, Refused> {
+    let incident = app.node.incident().await.map_err(|error| {
         tracing::error!("an incident could not be recorded: {error}");
         Refused::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", error.to_string())
     })?;

@@ -12,7 +12,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::config::options::Limits;
-use crate::context::Front;
+use crate::context::AppState;
 use crate::context::body;
 use crate::protocol::response::{self, Refused};
 use crate::protocol::status::{EditionReport, TrialReport};
@@ -21,9 +21,9 @@ use crate::protocol::status::{EditionReport, TrialReport};
 const AROUND_BYTES: usize = 2 << 20;
 
 /// `GET /editions`: lists the versions of the code that the cluster has run.
-pub(crate) async fn editions(State(front): State<Arc<Front>>) -> Response<Body> {
-    let editions: Vec<EditionReport> = front.node.editions().into_iter().map(EditionReport::from).collect();
-    response::value(StatusCode::OK, &json!({"editions": editions, "can_upgrade": front.node.edition().is_some()}))
+pub(crate) async fn editions(State(app): State<Arc<AppState>>) -> Response<Body> {
+    let editions: Vec<EditionReport> = app.node.editions().into_iter().map(EditionReport::from).collect();
+    response::value(StatusCode::OK, &json!({"editions": editions, "can_upgrade": app.node.edition().is_some()}))
 }
 
 /// The body of `POST /editions`.
@@ -51,11 +51,11 @@ struct UpgradeRequest {
 }
 
 /// `POST /editions`: switches the cluster to other code or, with `dry_run`, reports what that would change.
-pub(crate) async fn upgrade(State(front): State<Arc<Front>>, request: Request) -> Result<Response<Body>, Refused> {
+pub(crate) async fn upgrade(State(app): State<Arc<AppState>>, request: Request) -> Result<Response<Body>, Refused> {
     let form = "edition (an object with entry and files; by default, the edition that the node was started with) or \
         back, and optionally tested_on, since, by, note, without, dry_run";
-    let body_bytes_max = front.options.limits.body_bytes_max.max(EDITION_BYTES_MAX + AROUND_BYTES);
-    let limits = Limits { body_bytes_max, ..front.options.limits.clone() };
+    let body_bytes_max = app.options.limits.body_bytes_max.max(EDITION_BYTES_MAX + AROUND_BYTES);
+    let limits = Limits { body_bytes_max, ..app.options.limits.clone() };
     let UpgradeRequest { edition, back, tested_on, since, by, note, without, dry_run } =
         body::read(request, &limits, form).await?;
     let mut new = match edition {
@@ -80,7 +80,7 @@ pub(crate) async fn upgrade(State(front): State<Arc<Front>>, request: Request) -
     }
     new = new.note(&by, &note).without(without.iter().map(|name| NodeName::from(&**name)));
     let report = if dry_run {
-        let tried = front.node.try_upgrade(new).await.map_err(refused)?;
+        let tried = app.node.try_upgrade(new).await.map_err(refused)?;
         let (warnings, calls_tried) = (json!(tried.warnings), tried.calls_tried);
         serde_json::to_value(TrialReport::from(tried)).map(|mut report| {
             report["warnings"] = warnings;
@@ -88,15 +88,15 @@ pub(crate) async fn upgrade(State(front): State<Arc<Front>>, request: Request) -
             report
         })
     } else {
-        let edition = front.node.upgrade(new).await.map_err(refused)?;
+        let edition = app.node.upgrade(new).await.map_err(refused)?;
         serde_json::to_value(EditionReport::from(edition))
     };
     Ok(response::value(StatusCode::OK, &report.expect("it is made of texts and numbers")))
 }
 
 /// `POST /format-level`: switches the cluster to the newest disk and wire formats of this release.
-pub(crate) async fn raise_level(State(front): State<Arc<Front>>) -> Result<Response<Body>, Refused> {
-    front.node.raise_format_level().await.map_err(refused)?;
+pub(crate) async fn raise_level(State(app): State<Arc<AppState>>) -> Result<Response<Body>, Refused> {
+    app.node.raise_format_level().await.map_err(refused)?;
     Ok(response::value(StatusCode::OK, &json!({"format_level": conflux::FORMAT_LEVEL})))
 }
 

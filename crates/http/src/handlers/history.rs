@@ -15,7 +15,7 @@ use serde_json::json;
 
 use crate::auth::guard::role_of;
 use crate::config::tokens::Role;
-use crate::context::Front;
+use crate::context::AppState;
 use crate::context::body;
 use crate::context::query::{flag, number, parameters};
 use crate::context::scope::Scope;
@@ -31,16 +31,16 @@ fn to_json(answer: impl Serialize) -> Result<Vec<u8>, TimelineError> {
 }
 
 /// `GET /inspect/history`: returns how far back the history reaches.
-pub(crate) async fn reach(State(front): State<Arc<Front>>, uri: Uri) -> Reply {
+pub(crate) async fn reach(State(app): State<Arc<AppState>>, uri: Uri) -> Reply {
     let [] = parameters(&uri, [])?;
-    front.timelines.with_fresh(|timeline| to_json(timeline.reach())).await
+    app.timelines.with_fresh(|timeline| to_json(timeline.reach())).await
 }
 
 /// `GET /inspect/log`: returns decided calls.
-pub(crate) async fn log(State(front): State<Arc<Front>>, uri: Uri, headers: HeaderMap) -> Reply {
+pub(crate) async fn log(State(app): State<Arc<AppState>>, uri: Uri, headers: HeaderMap) -> Reply {
     let names = ["method", "caller", "room", "rejected", "search", "after", "before", "index", "oldest", "limit"];
     let [method, caller, room, rejected, search, after, before, index, oldest, limit] = parameters(&uri, names)?;
-    Scope::new(&front.node, room.as_deref())?;
+    Scope::new(&app.node, room.as_deref())?;
     let mut query = LogQuery::default();
     (query.method, query.caller, query.room) = (method, caller, room);
     (query.search, query.after, query.before) = (search, after, before);
@@ -49,12 +49,12 @@ pub(crate) async fn log(State(front): State<Arc<Front>>, uri: Uri, headers: Head
     query.index = number("index", index)?.map(Index);
     query.limit = number("limit", limit)?;
     // Arguments and claims may hold secrets that never reach the state.
-    query.hides_arguments = role_of(&front.options.access, &headers) != Some(Role::Admin);
-    front.timelines.with_fresh(move |timeline| to_json(timeline.log(&query)?)).await
+    query.hides_arguments = role_of(&app.options.access, &headers) != Some(Role::Admin);
+    app.timelines.with_fresh(move |timeline| to_json(timeline.log(&query)?)).await
 }
 
 /// `GET /state?index=N`: returns a past state.
-pub(crate) async fn past_state(front: &Front, at: Moment) -> Reply {
+pub(crate) async fn past_state(app: &AppState, at: Moment) -> Reply {
     let write = move |timeline: &mut Timeline| -> Result<Vec<u8>, TimelineError> {
         let past = timeline.state(&at)?;
         // The state is JSON text already, and may be large.
@@ -62,20 +62,20 @@ pub(crate) async fn past_state(front: &Front, at: Moment) -> Reply {
         let tail = format!(",\"history\":{}}}", json!(past.history));
         Ok([head.as_bytes(), past.json.as_bytes(), tail.as_bytes()].concat())
     };
-    front.timelines.with_shared(&front.states, write).await
+    app.timelines.with_shared(&app.states, write).await
 }
 
 /// `GET /inspect/diff`: compares the states at two indexes.
-pub(crate) async fn diff_indexes(State(front): State<Arc<Front>>, uri: Uri) -> Reply {
+pub(crate) async fn diff_indexes(State(app): State<Arc<AppState>>, uri: Uri) -> Reply {
     let [from, to, room] = parameters(&uri, ["from", "to", "room"])?;
-    Scope::new(&front.node, room.as_deref())?;
+    Scope::new(&app.node, room.as_deref())?;
     let (Some(from), Some(to)) = (number::<u64>("from", from)?, number::<u64>("to", to)?) else {
         return Err(Refused::bad("bad_query", "from or to is missing: pass the indexes of both states"));
     };
     let mut query = DiffQuery::default();
     query.from = Moment::new(Some(Index(from)), room.as_deref());
     query.to = Moment::new(Some(Index(to)), room.as_deref());
-    front.timelines.with_shared(&front.states, move |timeline| to_json(timeline.diff(&query)?)).await
+    app.timelines.with_shared(&app.states, move |timeline| to_json(timeline.diff(&query)?)).await
 }
 
 /// No method has validated an edited action, so it can keep the reducer, and with it the node, busy for any time.
@@ -89,65 +89,65 @@ fn check_edits(at: &Moment, role: Option<Role>) -> Result<(), Refused> {
 
 /// Answers the query in the request's body. `form` lists its fields for error messages.
 async fn inspect<Q: DeserializeOwned + Send + 'static, A: Serialize + 'static>(
-    front: &Front,
+    app: &AppState,
     request: Request,
     form: &str,
     moments: fn(&Q) -> Vec<&Moment>,
     answer: fn(&mut Timeline, &Q) -> Result<A, TimelineError>,
 ) -> Reply {
-    let role = role_of(&front.options.access, request.headers());
-    let query: Q = body::read(request, &front.options.limits, form).await?;
+    let role = role_of(&app.options.access, request.headers());
+    let query: Q = body::read(request, &app.options.limits, form).await?;
     moments(&query).into_iter().try_for_each(|at| check_edits(at, role))?;
-    front.timelines.with_shared(&front.states, move |timeline| to_json(answer(timeline, &query)?)).await
+    app.timelines.with_shared(&app.states, move |timeline| to_json(answer(timeline, &query)?)).await
 }
 
 /// `POST /inspect/tree`.
-pub(crate) async fn tree(State(front): State<Arc<Front>>, request: Request) -> Reply {
+pub(crate) async fn tree(State(app): State<Arc<AppState>>, request: Request) -> Reply {
     let form = format!("at (a state), path (an array of strings), offset, limit; {MOMENT}");
-    inspect(&front, request, &form, |it: &TreeQuery| vec![&it.at], Timeline::tree).await
+    inspect(&app, request, &form, |it: &TreeQuery| vec![&it.at], Timeline::tree).await
 }
 
 /// `POST /inspect/search`.
-pub(crate) async fn search(State(front): State<Arc<Front>>, request: Request) -> Reply {
+pub(crate) async fn search(State(app): State<Arc<AppState>>, request: Request) -> Reply {
     let form = format!("at (a state), text (a string); {MOMENT}");
-    inspect(&front, request, &form, |it: &SearchQuery| vec![&it.at], Timeline::search).await
+    inspect(&app, request, &form, |it: &SearchQuery| vec![&it.at], Timeline::search).await
 }
 
 /// `POST /inspect/diff`.
-pub(crate) async fn diff(State(front): State<Arc<Front>>, request: Request) -> Reply {
+pub(crate) async fn diff(State(app): State<Arc<AppState>>, request: Request) -> Reply {
     let form = format!("from (a state), to (a state); {MOMENT}");
-    inspect(&front, request, &form, |it: &DiffQuery| vec![&it.from, &it.to], Timeline::diff).await
+    inspect(&app, request, &form, |it: &DiffQuery| vec![&it.from, &it.to], Timeline::diff).await
 }
 
 /// `POST /inspect/watch`.
-pub(crate) async fn watch(State(front): State<Arc<Front>>, request: Request) -> Reply {
+pub(crate) async fn watch(State(app): State<Arc<AppState>>, request: Request) -> Reply {
     let form = "room (a string), path (an array of strings), from (an index), to (an index)";
-    inspect(&front, request, form, |_| Vec::new(), Timeline::watch).await
+    inspect(&app, request, form, |_| Vec::new(), Timeline::watch).await
 }
 
 /// `POST /inspect/view`.
-pub(crate) async fn view(State(front): State<Arc<Front>>, request: Request) -> Reply {
+pub(crate) async fn view(State(app): State<Arc<AppState>>, request: Request) -> Reply {
     let form =
         format!("at (a state), view (a string), args (an array), caller (a string), claims (an object); {MOMENT}");
-    inspect(&front, request, &form, |it: &ViewQuery| vec![&it.at], Timeline::view).await
+    inspect(&app, request, &form, |it: &ViewQuery| vec![&it.at], Timeline::view).await
 }
 
 /// `POST /inspect/agendas`.
-pub(crate) async fn agendas(State(front): State<Arc<Front>>, request: Request) -> Reply {
+pub(crate) async fn agendas(State(app): State<Arc<AppState>>, request: Request) -> Reply {
     let form = format!("at (a state), prefix (a string), after (a string), limit; {MOMENT}");
-    inspect(&front, request, &form, |it: &AgendaQuery| vec![&it.at], Timeline::agendas).await
+    inspect(&app, request, &form, |it: &AgendaQuery| vec![&it.at], Timeline::agendas).await
 }
 
 /// `POST /inspect/dry-run`: runs a method without committing its action.
-pub(crate) async fn dry_run(State(front): State<Arc<Front>>, request: Request) -> Reply {
+pub(crate) async fn dry_run(State(app): State<Arc<AppState>>, request: Request) -> Reply {
     let form =
         format!("at (a state), method (a string), args (an array), caller (a string), claims (an object); {MOMENT}");
-    let role = role_of(&front.options.access, request.headers());
-    let query: DryRunQuery = body::read(request, &front.options.limits, &form).await?;
+    let role = role_of(&app.options.access, request.headers());
+    let query: DryRunQuery = body::read(request, &app.options.limits, &form).await?;
     check_edits(&query.at, role)?;
     if query.at.index.is_none() {
         // A real call runs on the leader's state, so a follower must catch up first.
-        front.node.linearizable_index().await?;
+        app.node.linearizable_index().await?;
     }
-    front.timelines.with_shared(&front.states, move |timeline| to_json(timeline.dry_run(&query)?)).await
+    app.timelines.with_shared(&app.states, move |timeline| to_json(timeline.dry_run(&query)?)).await
 }

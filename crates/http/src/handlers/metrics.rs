@@ -9,15 +9,15 @@ use axum::response::IntoResponse;
 use conflux::metrics::{Busiest, Distribution, EffectMetrics, LogMetrics};
 use conflux::{Metrics, Role};
 
-use crate::context::Front;
+use crate::context::AppState;
 use crate::context::counters::Counters;
 use crate::protocol::refusals;
 use crate::server::resources::{self, Memory};
 
 /// `GET /metrics`.
-pub(crate) async fn metrics(State(front): State<Arc<Front>>) -> impl IntoResponse {
-    let mut text = render(&front);
-    if let Some(more) = &front.options.metrics {
+pub(crate) async fn metrics(State(app): State<Arc<AppState>>) -> impl IntoResponse {
+    let mut text = render(&app);
+    if let Some(more) = &app.options.metrics {
         more(&mut text);
     }
     ([("content-type", "text/plain; version=0.0.4; charset=utf-8"), ("cache-control", "no-store")], text)
@@ -35,11 +35,11 @@ pub fn metrics_text(metrics: &Metrics) -> String {
     out.text
 }
 
-fn render(front: &Front) -> String {
-    let metrics = front.node.metrics();
+fn render(app: &AppState) -> String {
+    let metrics = app.node.metrics();
     let mut out = Exposition { text: metrics_text(&metrics), node: metrics.node.to_string() };
 
-    let Counters { answered, performs, events, resets } = &front.counters;
+    let Counters { answered, performs, events, resets } = &app.counters;
     out.family("conflux_http_requests_total", "counter", "Requests that were answered, by path and status.");
     for ((path, status), count) in &*answered.lock().unwrap_or_else(PoisonError::into_inner) {
         out.sample("conflux_http_requests_total", &[("path", path), ("status", &status.to_string())], count);
@@ -48,9 +48,9 @@ fn render(front: &Front) -> String {
     for (outcome, count) in &*performs.lock().unwrap_or_else(PoisonError::into_inner) {
         out.sample("conflux_http_performs_total", &[("outcome", outcome)], count);
     }
-    let busy = front.in_flight.taken();
+    let busy = app.in_flight.taken();
     out.gauge("conflux_http_requests_in_flight", "Requests that have not been answered.", busy);
-    let subscribers = front.options.limits.subscribers_max.saturating_sub(front.subscribers.available_permits());
+    let subscribers = app.options.limits.subscribers_max.saturating_sub(app.subscribers.available_permits());
     out.gauge("conflux_http_subscribers", "Subscribers that are connected.", subscribers);
     let events = events.load(Ordering::Relaxed);
     out.counter("conflux_http_events_total", "Events that were sent to subscribers.", events);

@@ -12,7 +12,7 @@ use conflux::{Caller, ClusterTime, ClusterTimeError, JsonPerform, RequestId};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use crate::context::Front;
+use crate::context::AppState;
 use crate::context::body;
 use crate::context::scope::Scope;
 use crate::protocol::response::{self, Refused};
@@ -83,11 +83,11 @@ impl PerformRequest {
         if let Some(id) = &self.request_id {
             check_chosen(id)?;
         }
-        if let Some(came) = self.timeout_ms
-            && !(1..=TIMEOUT_MS_MAX).contains(&came)
+        if let Some(got) = self.timeout_ms
+            && !(1..=TIMEOUT_MS_MAX).contains(&got)
         {
             let message =
-                format!("timeout_ms is {came}: it must be a number of milliseconds from 1 to {TIMEOUT_MS_MAX}");
+                format!("timeout_ms is {got}: it must be a number of milliseconds from 1 to {TIMEOUT_MS_MAX}");
             return Err(Refused::bad("bad_timeout", message));
         }
         Ok(())
@@ -110,37 +110,37 @@ fn check_chosen(id: &str) -> Result<(), Refused> {
 }
 
 /// `POST /perform`: calls a method through the cluster, and responds with the outcome.
-pub(crate) async fn perform(State(front): State<Arc<Front>>, request: Request) -> Response<Body> {
-    let (code, response) = match try_perform(&front, request).await {
+pub(crate) async fn perform(State(app): State<Arc<AppState>>, request: Request) -> Response<Body> {
+    let (code, response) = match try_perform(&app, request).await {
         Ok(answer) => answer,
         Err(refused) => (refused.code(), refused.into_response()),
     };
-    front.counters.performed(code);
+    app.counters.performed(code);
     response
 }
 
 /// If `method` is unknown here, briefly waits for this node to catch up: an upgrade that it has not applied yet may add
 /// the method.
-async fn await_edition(front: &Front, method: &str) {
-    if front.node.edition().is_some() && !front.node.methods().iter().any(|known| known == method) {
+async fn await_edition(app: &AppState, method: &str) {
+    if app.node.edition().is_some() && !app.node.methods().iter().any(|known| known == method) {
         // Without a leader, fall back to the methods known locally.
-        let _ = tokio::time::timeout(EDITION_TIME, front.node.linearizable_index()).await;
+        let _ = tokio::time::timeout(EDITION_TIME, app.node.linearizable_index()).await;
     }
 }
 
-async fn try_perform(front: &Front, request: Request) -> Result<(&'static str, Response<Body>), Refused> {
-    let asked: PerformRequest = body::read(request, &front.options.limits, PerformRequest::FORM).await?;
+async fn try_perform(app: &AppState, request: Request) -> Result<(&'static str, Response<Body>), Refused> {
+    let asked: PerformRequest = body::read(request, &app.options.limits, PerformRequest::FORM).await?;
     asked.check()?;
     let first_try = asked.first_try()?;
     let caller = asked.caller()?;
     let PerformRequest { method, args, room, request_id, timeout_ms, proposed, .. } = asked;
-    let mut node = Scope::new(&front.node, room.as_deref())?.node;
+    let mut node = Scope::new(&app.node, room.as_deref())?.node;
     if let Some(caller) = caller {
         let unsupported = || Refused::bad("bad_caller", "this node cannot perform as a user: omit caller");
         node = node.as_caller(&caller).ok_or_else(unsupported)?;
     }
     let args = args.unwrap_or_default();
-    await_edition(front, &method).await;
+    await_edition(app, &method).await;
     let options = JsonPerform { timeout: timeout_ms.map(Duration::from_millis), request_id };
     if proposed.unwrap_or_default() {
         return Ok(match node.propose(&method, args, options)?.await {
@@ -159,13 +159,13 @@ async fn try_perform(front: &Front, request: Request) -> Result<(&'static str, R
 
 /// `GET /outcome/{request_id}`: looks up the outcome of an earlier call.
 pub(crate) async fn outcome(
-    State(front): State<Arc<Front>>,
+    State(app): State<Arc<AppState>>,
     path: Result<Path<String>, axum::extract::rejection::PathRejection>,
 ) -> Response<Body> {
     // The longest id that conflux generates: a node name and three numbers of 16 to 20 digits.
     let bytes_max = (NODE_NAME_BYTES_MAX + 64).max(REQUEST_ID_BYTES_MAX);
     match path {
-        Ok(Path(id)) if id.len() <= bytes_max => response::outcome(front.node.outcome(&id).await).1,
+        Ok(Path(id)) if id.len() <= bytes_max => response::outcome(app.node.outcome(&id).await).1,
         Ok(Path(id)) => {
             let message = format!("the request id has {} bytes, at most {bytes_max} are allowed", id.len());
             Refused::bad("bad_request_id", message).into_response()

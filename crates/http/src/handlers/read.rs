@@ -12,7 +12,7 @@ use conflux::{Index, Role, Status};
 use serde_json::json;
 
 use crate::auth::guard::{access_report, may_read};
-use crate::context::Front;
+use crate::context::AppState;
 use crate::context::blocking::blocking;
 use crate::context::query::{flag, number, parameters};
 use crate::context::scope::Scope;
@@ -21,36 +21,36 @@ use crate::protocol::response::{self, Refused};
 use crate::protocol::status::{NodeReport, RoomList};
 
 /// `GET /methods`.
-pub(crate) async fn methods(State(front): State<Arc<Front>>) -> Response<Body> {
-    response::value(StatusCode::OK, &json!({"methods": front.node.methods()}))
+pub(crate) async fn methods(State(app): State<Arc<AppState>>) -> Response<Body> {
+    response::value(StatusCode::OK, &json!({"methods": app.node.methods()}))
 }
 
 /// `GET /state`.
-pub(crate) async fn state(State(front): State<Arc<Front>>, uri: Uri) -> Result<Response<Body>, Refused> {
+pub(crate) async fn state(State(app): State<Arc<AppState>>, uri: Uri) -> Result<Response<Body>, Refused> {
     let [linearizable, room, index] = parameters(&uri, ["linearizable", "room", "index"])?;
-    let scope = Scope::new(&front.node, room.as_deref())?;
+    let scope = Scope::new(&app.node, room.as_deref())?;
     let linearizable = flag("linearizable", linearizable)?;
     if let Some(index) = number::<u64>("index", index)? {
         if linearizable {
             return Err(Refused::bad("bad_query", "index and linearizable cannot be combined"));
         }
-        return past_state(&front, Moment::new(Some(Index(index)), room.as_deref())).await;
+        return past_state(&app, Moment::new(Some(Index(index)), room.as_deref())).await;
     }
     if linearizable {
         // After this, the node's state is at least as new as the linearizable index.
-        front.node.linearizable_index().await?;
+        app.node.linearizable_index().await?;
     }
-    let shown = front.states.newest(&scope).await?;
+    let shown = app.states.newest(&scope).await?;
     Ok(response::written(StatusCode::OK, shown.bytes()))
 }
 
 /// `GET /provisional`: returns the committed state with the node's uncommitted actions applied.
-pub(crate) async fn provisional(State(front): State<Arc<Front>>, uri: Uri) -> Result<Response<Body>, Refused> {
+pub(crate) async fn provisional(State(app): State<Arc<AppState>>, uri: Uri) -> Result<Response<Body>, Refused> {
     // Earlier releases ignored the query here, so other parameters are accepted unless there is a room.
     let has_room = uri.query().is_some_and(|query| query.split('&').any(|pair| pair.starts_with("room=")));
     let [room] = if has_room { parameters(&uri, ["room"])? } else { [None] };
-    let node = Scope::new(&front.node, room.as_deref())?.node;
-    let bytes = front.states.unshared(heavy(&front, move || node.writable_state(true))).await?;
+    let node = Scope::new(&app.node, room.as_deref())?.node;
+    let bytes = app.states.unshared(heavy(&app, move || node.writable_state(true))).await?;
     Ok(response::written(StatusCode::OK, bytes))
 }
 
@@ -59,10 +59,10 @@ const ROOMS_DEFAULT: usize = 1_000;
 const ROOMS_MAX: usize = 10_000;
 
 /// `GET /rooms`: returns one part of the sorted list of rooms.
-pub(crate) async fn rooms(State(front): State<Arc<Front>>, uri: Uri) -> Result<Response<Body>, Refused> {
+pub(crate) async fn rooms(State(app): State<Arc<AppState>>, uri: Uri) -> Result<Response<Body>, Refused> {
     let [prefix, after, limit] = parameters(&uri, ["prefix", "after", "limit"])?;
     let limit = number("limit", limit)?.unwrap_or(ROOMS_DEFAULT);
-    let (node, prefix, after) = (front.node.clone(), prefix.unwrap_or_default(), after.unwrap_or_default());
+    let (node, prefix, after) = (app.node.clone(), prefix.unwrap_or_default(), after.unwrap_or_default());
     let list = move || {
         let (index, mut names) = node.rooms()?;
         names.retain(|name| name.starts_with(prefix.as_str()));
@@ -70,14 +70,14 @@ pub(crate) async fn rooms(State(front): State<Arc<Front>>, uri: Uri) -> Result<R
         let rooms: Vec<String> = rest.iter().take(limit.min(ROOMS_MAX)).map(ToString::to_string).collect();
         Some(RoomList { index: index.0, count: names.len(), more: rooms.len() < rest.len(), rooms })
     };
-    let list = heavy(&front, list).await?.ok_or_else(|| Refused::bad("bad_room", "the container has no rooms"))?;
+    let list = heavy(&app, list).await?.ok_or_else(|| Refused::bad("bad_room", "the container has no rooms"))?;
     Ok(response::value(StatusCode::OK, &json!(list)))
 }
 
 /// Like [`blocking`], for work that may occupy the container. Runs one job at a time, so that readers cannot starve
 /// calls.
-async fn heavy<T: Send + 'static>(front: &Front, work: impl FnOnce() -> T + Send + 'static) -> Result<T, Refused> {
-    let turn = front.heavy.clone().acquire_owned().await.expect("it is never closed");
+async fn heavy<T: Send + 'static>(app: &AppState, work: impl FnOnce() -> T + Send + 'static) -> Result<T, Refused> {
+    let turn = app.heavy.clone().acquire_owned().await.expect("it is never closed");
     // The work continues if the client disconnects, so it must keep the permit.
     blocking(move || {
         let done = work();
@@ -88,13 +88,13 @@ async fn heavy<T: Send + 'static>(front: &Front, work: impl FnOnce() -> T + Send
 }
 
 /// `GET /digest`: returns the hash of the state at an index, for comparing nodes.
-pub(crate) async fn digest(State(front): State<Arc<Front>>, uri: Uri) -> Result<Response<Body>, Refused> {
+pub(crate) async fn digest(State(app): State<Arc<AppState>>, uri: Uri) -> Result<Response<Body>, Refused> {
     let [index] = parameters(&uri, ["index"])?;
     let index = index.and_then(|text| text.parse().ok()).map(Index).ok_or_else(|| {
         Refused::bad("bad_query", "index is missing or not a number: pass the index of the state whose digest you want")
     })?;
-    let node = front.node.clone();
-    match heavy(&front, move || node.digest_at(index)).await? {
+    let node = app.node.clone();
+    match heavy(&app, move || node.digest_at(index)).await? {
         Some(digest) => Ok(response::value(StatusCode::OK, &json!({"index": index, "digest": digest.to_string()}))),
         None => {
             let message =
@@ -105,8 +105,8 @@ pub(crate) async fn digest(State(front): State<Arc<Front>>, uri: Uri) -> Result<
 }
 
 /// `GET /time`: returns the time on the cluster's own clock, which clients send with a call as `first_try`.
-pub(crate) async fn time(State(front): State<Arc<Front>>) -> Result<Response<Body>, Refused> {
-    let (Some(time), Some(elapsed)) = (front.node.time(), front.node.elapsed()) else {
+pub(crate) async fn time(State(app): State<Arc<AppState>>) -> Result<Response<Body>, Refused> {
+    let (Some(time), Some(elapsed)) = (app.node.time(), app.node.elapsed()) else {
         return Err(Refused::new(
             StatusCode::NOT_FOUND,
             "no_such_path",
@@ -118,23 +118,23 @@ pub(crate) async fn time(State(front): State<Arc<Front>>) -> Result<Response<Bod
 }
 
 /// `GET /status`.
-pub(crate) async fn status(State(front): State<Arc<Front>>) -> Response<Body> {
-    let report = NodeReport::of(&*front.node);
+pub(crate) async fn status(State(app): State<Arc<AppState>>) -> Response<Body> {
+    let report = NodeReport::of(&*app.node);
     let value = serde_json::to_value(report).expect("it is made of texts and numbers");
     response::value(StatusCode::OK, &value)
 }
 
 /// `GET /inspect/access`: returns the role of the request's token.
-pub(crate) async fn access(State(front): State<Arc<Front>>, headers: HeaderMap) -> Response<Body> {
-    access_report(&front.options.access, &headers)
+pub(crate) async fn access(State(app): State<Arc<AppState>>, headers: HeaderMap) -> Response<Body> {
+    access_report(&app.options.access, &headers)
 }
 
 /// `GET /healthz`: the liveness probe. Fails only if the node has stopped.
-pub(crate) async fn health(State(front): State<Arc<Front>>, headers: HeaderMap) -> Response<Body> {
-    match front.node.status() {
+pub(crate) async fn health(State(app): State<Arc<AppState>>, headers: HeaderMap) -> Response<Body> {
+    match app.node.status() {
         Status { role: Role::Stopped, stopped, .. } => {
             let why = stopped.unwrap_or_else(|| "the node stopped".into());
-            not_well(&front, &headers, "stopped", why)
+            not_well(&app, &headers, "stopped", why)
         }
         _ => response::value(StatusCode::OK, &json!({"status": "ok"})),
     }
@@ -144,8 +144,8 @@ pub(crate) async fn health(State(front): State<Arc<Front>>, headers: HeaderMap) 
 pub(crate) const READY_WITHIN: Duration = Duration::from_millis(800);
 
 /// `GET /readyz`: whether calls should be sent to this node.
-pub(crate) async fn readiness(State(front): State<Arc<Front>>, headers: HeaderMap) -> Response<Body> {
-    let status = front.node.status();
+pub(crate) async fn readiness(State(app): State<Arc<AppState>>, headers: HeaderMap) -> Response<Body> {
+    let status = app.node.status();
     let why = match status.role {
         Role::Stopped => status.stopped.unwrap_or_else(|| "the node stopped".into()),
         Role::Waiting => status.notice.unwrap_or_else(|| "the node has not been admitted to a cluster yet".into()),
@@ -153,20 +153,20 @@ pub(crate) async fn readiness(State(front): State<Arc<Front>>, headers: HeaderMa
         _ if !status.has_quorum => status.notice.unwrap_or_else(|| "no contact with a majority of the voters".into()),
         _ if status.leader.is_none() => "there is no leader".into(),
         // The status may be stale or loaded from disk. Only a reply from a leader with a quorum proves readiness.
-        _ => match front.node.serves(READY_WITHIN).await {
+        _ => match app.node.serves(READY_WITHIN).await {
             Ok(()) => return response::value(StatusCode::OK, &json!({"status": "ok"})),
             Err(why) => why,
         },
     };
-    not_well(&front, &headers, "not_ready", why)
+    not_well(&app, &headers, "not_ready", why)
 }
 
 /// Builds a 503 response. The reason may name nodes, files and addresses, so it requires read access.
-fn not_well(front: &Front, headers: &HeaderMap, code: &'static str, why: String) -> Response<Body> {
-    let told = if may_read(&front.options, headers) {
+fn not_well(app: &AppState, headers: &HeaderMap, code: &'static str, why: String) -> Response<Body> {
+    let visible = if may_read(&app.options, headers) {
         why
     } else {
         "the check failed; send a token with read access to see why".into()
     };
-    Refused::new(StatusCode::SERVICE_UNAVAILABLE, code, told).into_response()
+    Refused::new(StatusCode::SERVICE_UNAVAILABLE, code, visible).into_response()
 }

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 use crate::config::options::{Access, Cors};
 use crate::config::tokens::{Role, TOKEN_BYTES_MAX};
-use crate::context::Front;
+use crate::context::AppState;
 use crate::context::state_cache::Reserved;
 use crate::protocol::refusals;
 use crate::protocol::response::Refused;
@@ -53,13 +53,13 @@ impl Sockets {
 
 /// `GET /socket`.
 pub(crate) async fn socket(
-    State(front): State<Arc<Front>>,
+    State(app): State<Arc<AppState>>,
     Extension(sockets): Extension<Arc<Sockets>>,
     ending: Option<Extension<Ending>>,
     headers: HeaderMap,
     upgrade: Result<WebSocketUpgrade, WebSocketUpgradeRejection>,
 ) -> Result<Response, Refused> {
-    let foreign = match &front.options.cors {
+    let foreign = match &app.options.cors {
         Cors::Off => foreign_origin(&headers, &[]),
         Cors::Origins(listed) => foreign_origin(&headers, listed),
         Cors::Any => None,
@@ -73,15 +73,15 @@ pub(crate) async fn socket(
         let message = format!("this path is a WebSocket, and a proxy must pass the upgrade on: {rejection}");
         Refused::new(StatusCode::BAD_REQUEST, "not_websocket", message)
     })?;
-    let upgrade = limited(upgrade, front.options.limits.body_bytes_max);
-    let operator = Operator::admit(front, sockets, headers.contains_key(header::AUTHORIZATION));
+    let upgrade = limited(upgrade, app.options.limits.body_bytes_max);
+    let operator = Operator::admit(app, sockets, headers.contains_key(header::AUTHORIZATION));
     let ending = ending.map(|it| it.0).unwrap_or_default();
     Ok(upgrade.on_upgrade(move |socket| session::serve(socket, operator, ending)))
 }
 
 /// A socket's place among the subscribers, and its use of the time for views and of the bytes in transit.
 struct Subscriber {
-    front: Arc<Front>,
+    app: Arc<AppState>,
     sockets: Arc<Sockets>,
     /// The update that has not been sent yet.
     unsent: Mutex<Option<Reserved>>,
@@ -90,18 +90,18 @@ struct Subscriber {
 
 impl Account for Subscriber {
     fn charge_views(&self, spent: Duration) -> Option<Instant> {
-        let until = self.front.states.is_full().then(|| Instant::now() + FULL_PAUSE);
+        let until = self.app.states.is_full().then(|| Instant::now() + FULL_PAUSE);
         self.sockets.views.add(spent * TIME_SHARES).max(until)
     }
 
     fn hold_update(&self, bytes: usize) {
-        let reserved = (bytes > 0).then(|| self.front.states.reserve(bytes));
+        let reserved = (bytes > 0).then(|| self.app.states.reserve(bytes));
         *self.unsent.lock().unwrap_or_else(PoisonError::into_inner) = reserved;
     }
 }
 
 struct Operator {
-    front: Arc<Front>,
+    app: Arc<AppState>,
     sockets: Arc<Sockets>,
     /// Whether the request for the socket had the header `Authorization`.
     has_header: bool,
@@ -128,12 +128,12 @@ fn unsupported(why: &str) -> End {
 }
 
 impl Operator {
-    fn admit(front: Arc<Front>, sockets: Arc<Sockets>, has_header: bool) -> Result<Operator, End> {
+    fn admit(app: Arc<AppState>, sockets: Arc<Sockets>, has_header: bool) -> Result<Operator, End> {
         // Count the socket now: the connection's own permit ends with the response.
         let place = sockets.strangers.clone().try_acquire_owned().ok().zip(Counted::within(connections_allowed()));
         let (stranger, counted) = place.ok_or_else(|| busy("too many sockets are open; try again in a moment"))?;
         Ok(Operator {
-            front,
+            app,
             sockets,
             has_header,
             may_perform: false,
@@ -145,7 +145,7 @@ impl Operator {
 
     /// Checks a token, and adopts its role.
     fn authorize(&mut self, token: Option<&str>) -> Result<(), End> {
-        self.may_perform = match (&self.front.options.access, token) {
+        self.may_perform = match (&self.app.options.access, token) {
             (Access::Loopback, _) => true,
             // An application may allow every `GET`, and guard only `POST /perform`. It would not see a socket's calls.
             (Access::Application, _) => return Err(unsupported("the application controls access to this node")),
@@ -171,11 +171,11 @@ impl Visitor for Operator {
     const TOKEN_BYTES_MAX: usize = TOKEN_BYTES_MAX;
 
     fn node(&self) -> &dyn JsonNode {
-        &*self.front.node
+        &*self.app.node
     }
 
     fn limits(&self) -> (usize, usize) {
-        (VIEWS_MAX, self.front.options.limits.body_bytes_max)
+        (VIEWS_MAX, self.app.options.limits.body_bytes_max)
     }
 
     async fn sign_in(&mut self, greeting: Greeting) -> Result<Page, End> {
@@ -185,18 +185,18 @@ impl Visitor for Operator {
         }
         self.authorize(token.as_deref())?;
         drop(self.stranger.take());
-        if self.front.node.users().is_none() {
+        if self.app.node.users().is_none() {
             return Err(unsupported("this node has no socket"));
         }
-        let permit = self.front.subscribers.clone().try_acquire_owned();
+        let permit = self.app.subscribers.clone().try_acquire_owned();
         let permit = permit.map_err(|_| busy("too many subscribers are connected; try again in a moment"))?;
-        let (front, sockets) = (self.front.clone(), self.sockets.clone());
-        let account = Arc::new(Subscriber { front, sockets, unsent: Mutex::default(), _permit: permit });
+        let (app, sockets) = (self.app.clone(), self.sockets.clone());
+        let account = Arc::new(Subscriber { app, sockets, unsent: Mutex::default(), _permit: permit });
         self.key = page_key(None, &page);
         let hello = Hello { key: self.key, caller: None, sent, source: 0, account };
         let page = self.sockets.pages.open(hello).await.map_err(End::unavailable)?;
         // The node has caught up now, so it knows the level.
-        if self.front.node.metrics().format_level.is_some_and(|level| level < FORMAT_LEVEL) {
+        if self.app.node.metrics().format_level.is_some_and(|level| level < FORMAT_LEVEL) {
             return Err(unsupported("the socket needs format level 3 (`conflux upgrade --format-level`)"));
         }
         Ok(page)
@@ -208,12 +208,12 @@ impl Visitor for Operator {
 
     fn extend_welcome(&self, welcome: &mut Value) {
         welcome["requestPrefix"] = json!(format!("page:{:032x}:", self.key));
-        welcome["generation"] = json!(self.front.node.status().generation);
-        welcome["elapsed"] = json!(self.front.node.elapsed().map(|elapsed| elapsed.as_millis() as u64));
+        welcome["generation"] = json!(self.app.node.status().generation);
+        welcome["elapsed"] = json!(self.app.node.elapsed().map(|elapsed| elapsed.as_millis() as u64));
     }
 
     fn check_room(&self, room: &RoomName) -> Result<(), End> {
-        self.front.node.in_room(room).map(drop).ok_or_else(|| End::bad_message(HAS_NO_ROOMS))
+        self.app.node.in_room(room).map(drop).ok_or_else(|| End::bad_message(HAS_NO_ROOMS))
     }
 
     fn call(&mut self, page: &mut Page, call: Call) -> Option<String> {

@@ -9,20 +9,20 @@ use axum::http::{Response, StatusCode};
 use conflux::{MemberStatus, Metrics};
 use serde_json::{Value, json};
 
-use crate::context::Front;
+use crate::context::AppState;
 use crate::protocol::response;
 use crate::protocol::status::{MemberReport, NodeReport};
 
 /// `GET /inspect/vitals`. The counters are cumulative, so any number of clients can derive rates from them.
-pub(crate) async fn vitals(State(front): State<Arc<Front>>) -> Response<Body> {
-    let metrics = front.node.metrics();
-    let members: Vec<Value> = front.node.members().into_iter().map(|it| member(it, &metrics)).collect();
+pub(crate) async fn vitals(State(app): State<Arc<AppState>>) -> Response<Body> {
+    let metrics = app.node.metrics();
+    let members: Vec<Value> = app.node.members().into_iter().map(|it| member(it, &metrics)).collect();
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let syncs = metrics.disk.as_ref().map(|disk| &disk.sync_us);
     let body = json!({
-        "node": front.node.id(),
+        "node": app.node.id(),
         "time_ms": u64::try_from(now.as_millis()).unwrap_or(u64::MAX),
-        "status": NodeReport::of(&*front.node),
+        "status": NodeReport::of(&*app.node),
         "calls_in_flight": metrics.calls_in_flight,
         "log": {"last": metrics.log.last, "committed": metrics.log.committed, "applied": metrics.log.applied},
         "members": members,

@@ -74,7 +74,7 @@ impl Ending {
     pub(crate) async fn begins(&mut self) {
         match &mut self.0 {
             // A dropped sender also means shutdown.
-            Some(told) => drop(told.wait_for(|ending| *ending).await),
+            Some(shutdown) => drop(shutdown.wait_for(|ending| *ending).await),
             None => std::future::pending().await,
         }
     }
@@ -242,9 +242,9 @@ pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 async fn requests(stream: Box<dyn Stream>, peer: SocketAddr, router: Router, limits: Limits, mut ending: Ending) {
-    let told = ending.clone();
+    let shutdown = ending.clone();
     let service = service_fn(move |mut request: Request<Incoming>| {
-        request.extensions_mut().insert(told.clone());
+        request.extensions_mut().insert(shutdown.clone());
         // Provide the peer address to the application's handlers, as axum's own server does.
         request.extensions_mut().insert(ConnectInfo(peer));
         router.clone().call(request.map(Body::new))

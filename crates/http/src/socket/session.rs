@@ -25,7 +25,7 @@ pub(crate) const SIGN_IN_TIME: Duration = Duration::from_secs(5);
 const PING_PAUSE: Duration = Duration::from_secs(5);
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 /// The time allowed for delivering the error that ends a socket.
-const FAREWELL_TIME: Duration = Duration::from_secs(1);
+const CLOSE_TIME: Duration = Duration::from_secs(1);
 /// For rate limiting, a large message counts as one more message per this many bytes.
 const BYTES_PER_MESSAGE: usize = 4 << 10;
 /// The maximum size of `hello`, apart from its token. Its sender is unknown, and parsing multiplies its size.
@@ -90,27 +90,27 @@ pub(crate) async fn serve<V: Visitor>(mut socket: WebSocket, mut visitor: Result
     match end {
         End::Gone => {}
         // The library has queued the answer to the Close frame.
-        End::Closed => drop(Box::pin(timeout(FAREWELL_TIME, socket.flush())).await),
+        End::Closed => drop(Box::pin(timeout(CLOSE_TIME, socket.flush())).await),
         End::Stalled => refusals::record(V::REFUSALS.1, &format!("a page read nothing for {WRITE_TIME:?}")),
         End::Error(code, message) => {
             if code == "bad_message" {
                 refusals::record(V::REFUSALS.0, &message);
             }
             let is_admitted = visitor.is_ok();
-            Box::pin(say_why(&mut socket, code, message, is_admitted)).await;
+            Box::pin(send_final_error(&mut socket, code, message, is_admitted)).await;
         }
     }
 }
 
 /// Sends the error that ends a socket.
-async fn say_why(socket: &mut WebSocket, code: &str, message: String, is_admitted: bool) {
+async fn send_final_error(socket: &mut WebSocket, code: &str, message: String, is_admitted: bool) {
     let text = json!({"type": "error", "code": code, "message": message}).to_string();
     let status = match code {
         "unavailable" | "busy" => close_code::AGAIN,
         "timeout" => close_code::AWAY,
         _ => close_code::POLICY,
     };
-    let farewell = async {
+    let closing = async {
         socket.send(text.into()).await?;
         socket.send(Message::Close(Some(CloseFrame { code: status, reason: code.into() }))).await?;
         // Closing with unread input would reset the connection, and the page could lose the error. A socket that was
@@ -118,14 +118,14 @@ async fn say_why(socket: &mut WebSocket, code: &str, message: String, is_admitte
         while is_admitted && socket.recv().await.is_some_and(|message| message.is_ok()) {}
         Ok::<(), axum::Error>(())
     };
-    let _ = timeout(FAREWELL_TIME, farewell).await;
+    let _ = timeout(CLOSE_TIME, closing).await;
 }
 
 /// Signs the visitor in, and exchanges messages. It returns only with an error.
 async fn converse<V: Visitor>(socket: &mut WebSocket, visitor: &mut V) -> Result<(), End> {
     // Boxed, so that the large state of signing in is freed afterwards.
     let (mut page, mut output) = Box::pin(begin(socket, visitor)).await?;
-    let (mut heard, mut ping_at) = (Instant::now(), Instant::now() + PING_PAUSE);
+    let (mut last_contact, mut ping_at) = (Instant::now(), Instant::now() + PING_PAUSE);
     // A message that exceeds the rate limit, and the time at which it is handled. Later ones wait behind it.
     let mut held: Option<(Instant, Box<FromPage>)> = None;
     let (mut timer, mut input) = (pin!(sleep_until(ping_at)), Input::default());
@@ -147,7 +147,9 @@ async fn converse<V: Visitor>(socket: &mut WebSocket, visitor: &mut V) -> Result
                 if visitor.expires().is_some_and(|expires| expires <= now) {
                     return Err(End::Error("expired", "the token has expired".into()));
                 }
-                if now.saturating_duration_since(heard) > SILENCE_MAX || output.pace.as_ref().is_some_and(Pace::is_abandoned) {
+                if now.saturating_duration_since(last_contact) > SILENCE_MAX
+                    || output.pace.as_ref().is_some_and(Pace::is_abandoned)
+                {
                     return Err(End::Error("timeout", "the page did not answer".into()));
                 }
                 if let Some((_, message)) = held.take_if(|(until, _)| *until <= now) {
@@ -162,7 +164,7 @@ async fn converse<V: Visitor>(socket: &mut WebSocket, visitor: &mut V) -> Result
                 if let (FromPage::Pong, 1, Some(pace)) = (&message, cost, &mut output.pace)
                     && pace.add_pong(Instant::now(), page.is_behind())
                 {
-                    heard = heard.max(Instant::now());
+                    last_contact = last_contact.max(Instant::now());
                     continue;
                 }
                 if let (FromPage::Call(_, Some(taken)), Some(pace)) = (&message, &mut output.pace) {
@@ -170,10 +172,10 @@ async fn converse<V: Visitor>(socket: &mut WebSocket, visitor: &mut V) -> Result
                 }
                 // Charging first also delays the message for the failures of earlier calls.
                 if let Some(until) = visitor.charge(Some(&message), cost) {
-                    (heard, held) = (until, Some((until, Box::new(message))));
+                    (last_contact, held) = (until, Some((until, Box::new(message))));
                     continue;
                 }
-                heard = Instant::now();
+                last_contact = Instant::now();
                 handle(message, &mut page, visitor)?
             }
             () = std::future::ready(()), if wants_part => Step::Part,

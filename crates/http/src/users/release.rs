@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use crate::www::site::Site;
 
 /// Open sockets cause at most one look at the disk in this time.
-const LOOK_PAUSE: Duration = Duration::from_secs(2);
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(super) struct Release {
     node: Arc<dyn JsonNode>,
@@ -23,7 +23,7 @@ pub(super) struct Release {
 struct Known {
     /// 0 without a page.
     build: u32,
-    looked_at: Option<Instant>,
+    checked_at: Option<Instant>,
     /// The upper half, and the version and code for which it was computed.
     hash: Option<(u32, (u32, Digest))>,
 }
@@ -48,8 +48,8 @@ impl Release {
     pub(super) fn get(self: &Arc<Self>) -> Option<u64> {
         let users = self.node.users()?;
         let (code, mut known) = (users.running_code(), self.lock());
-        if self.site.is_some() && known.looked_at.is_none_or(|at| at.elapsed() > LOOK_PAUSE) {
-            known.looked_at = Some(Instant::now());
+        if self.site.is_some() && known.checked_at.is_none_or(|at| at.elapsed() > CHECK_INTERVAL) {
+            known.checked_at = Some(Instant::now());
             tokio::spawn(self.clone().refresh());
         }
         if known.hash.is_none_or(|(_, of)| of != code) {

@@ -43,7 +43,7 @@ async fn a_token_allows_what_its_role_does() {
 
 #[tokio::test]
 async fn why_a_node_is_not_well_is_for_those_who_may_read() {
-    for (options, token, is_told) in [
+    for (options, token, is_reported) in [
         (with_tokens(), "", false),
         (with_tokens(), "x", false),
         (with_tokens(), &READ[1..], false),
@@ -58,7 +58,7 @@ async fn why_a_node_is_not_well_is_for_those_who_may_read() {
         for (path, code) in [("/healthz", "stopped"), ("/readyz", "not_ready")] {
             let answer = server.ask("GET", path, &[("authorization", &authorization)], "").await;
             let why = answer.error(503, code)["message"].to_string();
-            assert_eq!(why.contains("the disk is full"), is_told, "{path} with {token:?}: {why}");
+            assert_eq!(why.contains("the disk is full"), is_reported, "{path} with {token:?}: {why}");
         }
         server.end().await;
     }
@@ -66,15 +66,15 @@ async fn why_a_node_is_not_well_is_for_those_who_may_read() {
 
 #[tokio::test]
 async fn nothing_is_sent_to_a_node_that_is_alive_and_cannot_serve() {
-    let mending = Scripted { is_mending: true, ..Scripted::default() };
+    let repairing = Scripted { is_mending: true, ..Scripted::default() };
     let alone = Scripted { is_alone: true, ..Scripted::default() };
-    for (node, told, field, value) in
-        [(mending, "being replaced", "mending", true), (alone, "majority", "quorum", false)]
+    for (node, reported, field, value) in
+        [(repairing, "being replaced", "mending", true), (alone, "majority", "quorum", false)]
     {
         let server = Server::start(node, Options::default()).await;
         server.get("/healthz").await.json(200);
         let why = server.get("/readyz").await.error(503, "not_ready");
-        assert!(why["message"].as_str().is_some_and(|why| why.contains(told)), "{why}");
+        assert!(why["message"].as_str().is_some_and(|why| why.contains(reported)), "{why}");
         assert_eq!(server.get("/status").await.json(200)[field], value);
         server.end().await;
     }

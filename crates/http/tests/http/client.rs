@@ -290,8 +290,8 @@ async fn events_go_on_when_the_server_is_another_one() {
     let listener = TcpListener::bind(address).await.expect("the port is free again");
     let options = Options::default();
     let again = Server::on(listener, router(Arc::new(world.nodes[0].clone()), &options), options);
-    let said = aside(move || words(&mut events, 1)).await;
-    assert_eq!(said, ["four"]);
+    let received = aside(move || words(&mut events, 1)).await;
+    assert_eq!(received, ["four"]);
     again.end().await;
     world.close().await;
 }

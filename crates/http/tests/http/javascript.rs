@@ -90,8 +90,8 @@ async fn in_chromium() {
     let performs = Server::of(proxy, admitting).await;
     let closed = Server::start(shut.clone(), Options::default()).await;
 
-    let (told, verdict) = oneshot::channel::<String>();
-    let told = Arc::new(Mutex::new(Some(told)));
+    let (sender, verdict) = oneshot::channel::<String>();
+    let sender = Arc::new(Mutex::new(Some(sender)));
     let place =
         json!({"elsewhere": elsewhere.url(), "performs": performs.url(), "token": PERFORM, "closed": closed.url()})
             .to_string();
@@ -102,8 +102,8 @@ async fn in_chromium() {
         .route(
             "/verdict",
             post(move |text: String| async move {
-                let told = told.lock().expect("nobody panics with it").take();
-                told.expect("there is one verdict").send(text).expect("the test waits");
+                let sender = sender.lock().expect("nobody panics with it").take();
+                sender.expect("there is one verdict").send(text).expect("the test waits");
             }),
         )
         .nest("/conflux", router(Arc::new(own.clone()), &options));

@@ -16,10 +16,10 @@ use crate::world::{READ, Response, Server, World, tight, with_tokens};
 type Seen = (String, String, String, String);
 
 /// What a description refers to, or itself.
-fn resolved<'a>(document: &'a Value, described: &'a Value) -> &'a Value {
-    match described["$ref"].as_str() {
+fn resolved<'a>(document: &'a Value, documented: &'a Value) -> &'a Value {
+    match documented["$ref"].as_str() {
         Some(name) => document.pointer(&name[1..]).unwrap_or_else(|| panic!("{name} leads nowhere")),
-        None => described,
+        None => documented,
     }
 }
 
@@ -73,10 +73,10 @@ impl Walk {
     #[track_caller]
     fn check(&mut self, path: &str, method: &str, response: &Response) {
         let status = response.status.to_string();
-        let described = resolved(&self.document, &self.document["paths"][path][method]["responses"][&status]);
-        assert!(described.is_object(), "{method} {path} answers what is not described: {response:?}");
+        let documented = resolved(&self.document, &self.document["paths"][path][method]["responses"][&status]);
+        assert!(documented.is_object(), "{method} {path} answers what is not described: {response:?}");
         let kind = response.headers["content-type"].split(';').next().unwrap_or_default();
-        let schema = &described["content"][kind]["schema"];
+        let schema = &documented["content"][kind]["schema"];
         assert!(schema.is_object(), "{method} {path} {status} is {kind}, which is not described");
         let mut code = String::new();
         if kind == "application/json" {
@@ -324,10 +324,10 @@ async fn every_answer_that_is_described_is_given_and_no_other() {
 async fn no_path_takes_a_method_that_is_not_described() {
     let walk = Walk::new();
     let server = Server::start(Scripted::default(), Options::default()).await;
-    for (path, described) in walk.document["paths"].as_object().expect("it has paths") {
+    for (path, documented) in walk.document["paths"].as_object().expect("it has paths") {
         for method in ["GET", "POST", "PUT", "PATCH", "DELETE", "OPTIONS", "TRACE"] {
             let response = server.ask(method, &path.replace("{request_id}", "x"), &[], "").await;
-            let known = described.get(method.to_lowercase()).is_some();
+            let known = documented.get(method.to_lowercase()).is_some();
             assert_eq!(response.status != 405, known, "{method} {path}: {response:?}");
         }
     }

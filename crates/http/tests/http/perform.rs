@@ -85,7 +85,7 @@ async fn what_is_no_perform_is_told_why_and_does_nothing() {
     assert_eq!(wrong["message"], "append: invalid type: integer `1`, expected a string");
     ask(json!({"method": "append", "args": []})).await.error(422, "bad_arguments");
 
-    for (body, told) in [
+    for (body, expected) in [
         (json!({"args": []}), "missing field `method`"),
         (json!({"method": 1}), "expected a string"),
         (json!({"method": "append", "args": "foo"}), "expected a sequence"),
@@ -97,7 +97,7 @@ async fn what_is_no_perform_is_told_why_and_does_nothing() {
         (json!("append"), "expected an object"),
     ] {
         let error = ask(body.clone()).await.error(422, "bad_body");
-        assert!(error["message"].as_str().is_some_and(|message| message.contains(told)), "{body}: {error}");
+        assert!(error["message"].as_str().is_some_and(|message| message.contains(expected)), "{body}: {error}");
     }
     for timeout_ms in [0_u64, 3_600_001, u64::MAX] {
         ask(json!({"method": "clear", "timeout_ms": timeout_ms})).await.error(422, "bad_timeout");

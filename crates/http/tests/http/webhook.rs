@@ -40,13 +40,13 @@ async fn describe(ConnectInfo(peer): ConnectInfo<SocketAddr>, headers: HeaderMap
 }
 
 /// Answers with the status in the path, and with the effect's arguments as the body.
-async fn obey(Path(status): Path<u16>, body: String) -> (StatusCode, [(&'static str, &'static str); 2], String) {
+async fn echo_status(Path(status): Path<u16>, body: String) -> (StatusCode, [(&'static str, &'static str); 2], String) {
     let text = serde_json::from_str::<Value>(&body).unwrap()["data"].as_str().unwrap().to_owned();
     (StatusCode::from_u16(status).unwrap(), [("retry-after", "7"), ("location", "/status/200")], text)
 }
 
 async fn receiver() -> Server {
-    let routes = Router::new().route("/describe", post(describe)).route("/status/{status}", post(obey));
+    let routes = Router::new().route("/describe", post(describe)).route("/status/{status}", post(echo_status));
     Server::of(routes, Options::default()).await
 }
 

@@ -91,7 +91,7 @@ mod tests {
 
     use super::*;
 
-    fn said(argument: &str) -> Result<(), String> {
+    fn check_text(argument: &str) -> Result<(), String> {
         let arguments: Value = serde_json::from_str(&format!("[0,{argument}]")).unwrap();
         check("add", arguments.as_array().unwrap()).map_err(|error| error.to_string())
     }
@@ -100,25 +100,25 @@ mod tests {
     fn numbers_that_would_change_are_refused() {
         for good in ["9007199254740991", "-9007199254740991", "\"9007199254740993\"", "1e300", "0.1", "1.5e17", "-0.0"]
         {
-            assert_eq!(said(good), Ok(()), "{good}");
+            assert_eq!(check_text(good), Ok(()), "{good}");
         }
         assert_eq!(
-            said("9007199254740993").unwrap_err(),
+            check_text("9007199254740993").unwrap_err(),
             "add: argument 2 has the number 9007199254740993: JavaScript changes whole numbers beyond 9007199254740991, so write it \
              in quotes"
         );
         for bad in ["-9007199254740993", "1097452337651531801", "18446744073709551615", "89014103211118510720"] {
-            assert!(said(bad).unwrap_err().contains("write it in quotes"), "{bad}");
+            assert!(check_text(bad).unwrap_err().contains("write it in quotes"), "{bad}");
         }
-        let deep = said(r#"{"order":{"lines":[1,{"id":1097452337651531801}]}}"#).unwrap_err();
+        let deep = check_text(r#"{"order":{"lines":[1,{"id":1097452337651531801}]}}"#).unwrap_err();
         assert!(deep.contains(r#"1097452337651531801 at ["order"]["lines"][1]["id"]: "#), "{deep}");
     }
 
     #[test]
     fn what_is_made_up_is_taken() {
-        let mut made_up = json!([u64::MAX, { "n": i64::MIN }, [1e20], 7, "x"]);
-        shorten(&mut made_up);
-        assert_eq!(made_up, json!([WHOLE_MAX, { "n": 0 }, [0], 7, "x"]));
+        let mut generated = json!([u64::MAX, { "n": i64::MIN }, [1e20], 7, "x"]);
+        shorten(&mut generated);
+        assert_eq!(generated, json!([WHOLE_MAX, { "n": 0 }, [0], 7, "x"]));
     }
 
     #[test]

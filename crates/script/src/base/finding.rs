@@ -34,7 +34,7 @@ impl fmt::Display for Report {
         let Report { file, what, .. } = self;
         let place = self.at.as_ref().unwrap_or(file);
         let differences = match &self.finding {
-            Finding::Broken(said) => return write!(f, "{what} broke the invariant ({place}): {said}"),
+            Finding::Broken(message) => return write!(f, "{what} broke the invariant ({place}): {message}"),
             Finding::Differs(differences) => differences,
         };
         write!(

@@ -14,10 +14,10 @@ pub(crate) const DEPTH_MAX: usize = 500;
 /// Rejects JSON that a script could not be given: nesting deeper than a call allows and, as `serde_json` does, numbers
 /// outside the range of a double and lone surrogates.
 pub(crate) fn check(text: &str) -> Result<(), PayloadError> {
-    look(text).map_err(PayloadError::new)
+    check_text(text).map_err(PayloadError::new)
 }
 
-fn look(text: &str) -> Result<(), serde_json::Error> {
+fn check_text(text: &str) -> Result<(), serde_json::Error> {
     read(text, &mut Nothing)
 }
 
@@ -26,9 +26,9 @@ pub(crate) fn read<M: Maker>(text: &str, maker: &mut M) -> Result<M::Value, serd
     let mut input = serde_json::Deserializer::from_str(text);
     input.disable_recursion_limit();
     // A call wraps its arguments in an array, which adds one level.
-    let made = Walk { maker, levels: DEPTH_MAX + 1 }.deserialize(&mut input)?;
+    let built = Walk { maker, levels: DEPTH_MAX + 1 }.deserialize(&mut input)?;
     input.end()?;
-    Ok(made)
+    Ok(built)
 }
 
 /// Parses already validated JSON into a `Value`.
@@ -47,7 +47,7 @@ pub(crate) fn text(bytes: &[u8]) -> Result<&str, PayloadError> {
 
 /// Describes the syntax error in a JSON file and its location. Returns `None` if the file is valid.
 pub(crate) fn fault_in_file(text: &str) -> Option<String> {
-    let error = look(text).err()?;
+    let error = check_text(text).err()?;
     let line = text.lines().nth(error.line().saturating_sub(1)).unwrap_or_default().trim_start();
     let hint = if line.starts_with("//") || line.starts_with("/*") { "; JSON has no comments" } else { "" };
     Some(format!("it is not JSON: {error}{hint}"))
@@ -72,17 +72,17 @@ pub(crate) trait Maker {
     type Object;
     type Name;
 
-    fn scalar(&mut self, scalar: Scalar<'_>) -> Made<Self::Value>;
-    fn list(&mut self, items: Vec<Self::Value>) -> Made<Self::Value>;
-    fn begin(&mut self) -> Made<Self::Object>;
+    fn scalar(&mut self, scalar: Scalar<'_>) -> BuildResult<Self::Value>;
+    fn list(&mut self, items: Vec<Self::Value>) -> BuildResult<Self::Value>;
+    fn begin(&mut self) -> BuildResult<Self::Object>;
     /// Receives a property's name, before its value is parsed.
-    fn name(&mut self, object: &mut Self::Object, name: &str) -> Made<Self::Name>;
-    fn add(&mut self, object: &mut Self::Object, name: Self::Name, value: Self::Value) -> Made<()>;
-    fn finish(&mut self, object: Self::Object) -> Made<Self::Value>;
+    fn name(&mut self, object: &mut Self::Object, name: &str) -> BuildResult<Self::Name>;
+    fn add(&mut self, object: &mut Self::Object, name: Self::Name, value: Self::Value) -> BuildResult<()>;
+    fn finish(&mut self, object: Self::Object) -> BuildResult<Self::Value>;
 }
 
 /// A built value, or an error message.
-pub(crate) type Made<T> = Result<T, &'static str>;
+pub(crate) type BuildResult<T> = Result<T, &'static str>;
 
 pub(crate) enum Scalar<'a> {
     Null,
@@ -222,27 +222,27 @@ impl Maker for Nothing {
     type Object = ();
     type Name = ();
 
-    fn scalar(&mut self, _: Scalar<'_>) -> Made<()> {
+    fn scalar(&mut self, _: Scalar<'_>) -> BuildResult<()> {
         Ok(())
     }
 
-    fn list(&mut self, _: Vec<()>) -> Made<()> {
+    fn list(&mut self, _: Vec<()>) -> BuildResult<()> {
         Ok(())
     }
 
-    fn begin(&mut self) -> Made<()> {
+    fn begin(&mut self) -> BuildResult<()> {
         Ok(())
     }
 
-    fn name(&mut self, (): &mut (), _: &str) -> Made<()> {
+    fn name(&mut self, (): &mut (), _: &str) -> BuildResult<()> {
         Ok(())
     }
 
-    fn add(&mut self, (): &mut (), (): (), (): ()) -> Made<()> {
+    fn add(&mut self, (): &mut (), (): (), (): ()) -> BuildResult<()> {
         Ok(())
     }
 
-    fn finish(&mut self, (): ()) -> Made<()> {
+    fn finish(&mut self, (): ()) -> BuildResult<()> {
         Ok(())
     }
 }
@@ -281,8 +281,8 @@ mod tests {
         for good in ["{}", "[9007199254740991, 1e300, \"1097452337651531801\"]"] {
             assert_eq!(long_number_in_file(good), None, "{good}");
         }
-        let said = long_number_in_file("{\n\"id\": 1097452337651531801}").expect("it is changed");
-        assert!(said.starts_with("line 2 has the number 1097452337651531801: JavaScript changes"), "{said}");
+        let message = long_number_in_file("{\n\"id\": 1097452337651531801}").expect("it is changed");
+        assert!(message.starts_with("line 2 has the number 1097452337651531801: JavaScript changes"), "{message}");
         assert!(long_number_in_file("[123456789012345678901234567890]").is_some());
     }
 }

@@ -24,13 +24,13 @@ struct Account {
     calls: usize,
     kept: Duration,
     /// Checking time that was spent beyond the budget, and must be earned back before the next check.
-    owed: Duration,
+    debt: Duration,
     at: Instant,
 }
 
 impl Allowance {
     pub(crate) fn one_in(part: u32) -> Allowance {
-        let account = Account { calls: 0, kept: Duration::ZERO, owed: Duration::ZERO, at: Instant::now() };
+        let account = Account { calls: 0, kept: Duration::ZERO, debt: Duration::ZERO, at: Instant::now() };
         Allowance { part, account: Mutex::new(account) }
     }
 
@@ -44,19 +44,19 @@ impl Allowance {
         let mut account = self.account.lock().unwrap_or_else(PoisonError::into_inner);
         let paid = account.kept.min(spent);
         account.kept -= paid;
-        account.owed = account.owed.saturating_add(spent - paid);
+        account.debt = account.debt.saturating_add(spent - paid);
     }
 
     fn permits_at(&self, calls: usize, now: Instant) -> bool {
         let mut account = self.account.lock().unwrap_or_else(PoisonError::into_inner);
         let earned = now.saturating_duration_since(account.at) / self.part;
         account.at = now;
-        let repaid = account.owed.min(earned);
-        account.owed -= repaid;
+        let repaid = account.debt.min(earned);
+        account.debt -= repaid;
         account.kept = (account.kept + (earned - repaid)).min(KEPT_MAX);
         let is_first = account.calls < FIRST;
         account.calls = account.calls.saturating_add(calls);
-        is_first || account.owed.is_zero()
+        is_first || account.debt.is_zero()
     }
 }
 

@@ -154,12 +154,12 @@ impl Check {
             let started = Instant::now();
             // Near a limit, two runs may differ. After a call has failed the check, the node's heap is already one
             // call ahead of a fresh one, so priming is not needed.
-            let parted = match !is_cut && clock.left() >= took * 2 {
+            let divergence = match !is_cut && clock.left() >= took * 2 {
                 true => self.compare(state, batch, at, &rest[..steps.len()], &steps, done.is_empty(), clock),
                 false => self.give_up(),
             };
             spent += started.elapsed();
-            let Some(Parted { nth, is_state, differences }) = parted else {
+            let Some(Divergence { nth, is_state, differences }) = divergence else {
                 done.append(&mut steps);
                 break;
             };
@@ -197,21 +197,21 @@ impl Check {
         done: &[Step],
         is_primed: bool,
         clock: &Clock,
-    ) -> Option<Parted> {
+    ) -> Option<Divergence> {
         let fresh = self.fresh()?;
         if is_primed {
             let backwards: Vec<_> = calls.iter().rev().take(PRIMING).cloned().collect();
             fresh.decide(&mut before.clone(), batch, at, &backwards, clock.whole());
         }
         let (again, is_cut) = steps(&fresh, before, batch, at, calls, clock.whole());
-        if is_cut { self.give_up() } else { parted(done, &again) }
+        if is_cut { self.give_up() } else { find_divergence(done, &again) }
     }
 
     /// Checks the invariant on the final state of a room. If it is violated, looks for the first action that broke it.
     fn check_invariant(&self, engine: &Engine, room: Option<&RoomName>, before: &Tree, base: Index, done: &[Step]) {
         let script = &engine.script;
         let last = script.state_of(last_of(done, before), room);
-        let Some(mut said) = self.news(engine, room, last) else { return };
+        let Some(mut message) = self.news(engine, room, last) else { return };
         let of_room = room.map(|room| format!(" of the room {room:?}")).unwrap_or_default();
         let mut what = format!("the state{of_room} at {}", base.plus(actions_of(done)));
         if !self.is_invariant_off() && self.ask(engine, script.state_of(before, room)).is_none() {
@@ -222,20 +222,20 @@ impl Check {
                 if action.room() == room
                     && let Some(first) = self.ask(engine, script.state_of(&step.after, room))
                 {
-                    (what, said) = (format!("the action {action:?} at {index}"), first);
+                    (what, message) = (format!("the action {action:?} at {index}"), first);
                     break;
                 }
             }
         }
         if !self.is_invariant_off() && self.fresh().is_some_and(|fresh| fresh.holds(last).is_ok()) {
-            said += "; but in a second heap that state holds: the invariant looks at more than the state";
+            message += "; but in a second heap that state holds: the invariant looks at more than the state";
         }
-        self.report(&engine.script.invariant_place, what, Finding::Broken(said));
+        self.report(&engine.script.invariant_place, what, Finding::Broken(message));
     }
 
     pub(crate) fn check_initial(&self, engine: &Engine) {
-        if let Some(said) = self.news(engine, None, &engine.script.initial) {
-            self.report(&engine.script.invariant_place, "the initial state".into(), Finding::Broken(said));
+        if let Some(message) = self.news(engine, None, &engine.script.initial) {
+            self.report(&engine.script.invariant_place, "the initial state".into(), Finding::Broken(message));
         }
     }
 
@@ -245,13 +245,13 @@ impl Check {
         if self.is_invariant_off() {
             return None;
         }
-        let said = self.ask(engine, state);
+        let message = self.ask(engine, state);
         let mut broken = self.broken.lock().unwrap_or_else(PoisonError::into_inner);
-        let before = match &said {
-            Some(said) => broken.insert(room.cloned(), said.clone()),
+        let before = match &message {
+            Some(message) => broken.insert(room.cloned(), message.clone()),
             None => broken.remove(&room.cloned()),
         };
-        said.filter(|said| before.as_ref() != Some(said))
+        message.filter(|message| before.as_ref() != Some(message))
     }
 
     fn ask(&self, engine: &Engine, state: &Tree) -> Option<String> {
@@ -448,7 +448,7 @@ fn actions_of(steps: &[Step]) -> u64 {
 }
 
 /// The point at which two runs diverged.
-struct Parted {
+struct Divergence {
     /// The position of the first call whose results differ.
     nth: usize,
     /// Whether the call's two results agree and only the states after it differ.
@@ -457,18 +457,18 @@ struct Parted {
 }
 
 /// Finds the first call at which two runs of the same calls diverge.
-fn parted(done: &[Step], again: &[Step]) -> Option<Parted> {
+fn find_divergence(done: &[Step], again: &[Step]) -> Option<Divergence> {
     let pairs = || done.iter().zip(again);
-    let is_said_alike = pairs().all(|(one, other)| differing_decisions(&one.decision, &other.decision).is_empty());
+    let decisions_match = pairs().all(|(one, other)| differing_decisions(&one.decision, &other.decision).is_empty());
     // Comparing all states is slow, and hidden state usually affects the last one too.
-    if is_said_alike && pairs().next_back().is_none_or(|(one, other)| one.after.has_same_json(&other.after)) {
+    if decisions_match && pairs().next_back().is_none_or(|(one, other)| one.after.has_same_json(&other.after)) {
         return None;
     }
     pairs().enumerate().find_map(|(nth, (one, other))| {
-        let said = differing_decisions(&one.decision, &other.decision);
-        let is_state = said.is_empty();
-        let differences = if is_state { differing_states(&one.after, &other.after) } else { said };
-        (!differences.is_empty()).then_some(Parted { nth, is_state, differences })
+        let message = differing_decisions(&one.decision, &other.decision);
+        let is_state = message.is_empty();
+        let differences = if is_state { differing_states(&one.after, &other.after) } else { message };
+        (!differences.is_empty()).then_some(Divergence { nth, is_state, differences })
     })
 }
 

@@ -25,8 +25,8 @@ pub(super) struct Advice {
 
 #[derive(Default)]
 struct Seen {
-    told: BTreeSet<String>,
-    said: Vec<String>,
+    reported: BTreeSet<String>,
+    warnings: Vec<String>,
     /// The `file:line` at which the current reducer run last iterated over a large value.
     walked_at: Option<String>,
     /// The `file:line` at which the current reducer run first changed a copy of an object.
@@ -66,8 +66,8 @@ impl Advice {
         let mut seen = self.seen();
         seen.walked_at = None;
         let Some(at) = seen.copy_changed_at.take().filter(|_| did_nothing) else { return };
-        if seen.told.insert(at.clone()) {
-            seen.tell(format!("reduce changed a copy, {at}, and returned nothing, so the state is as it was: return the copy, or change the state in place"));
+        if seen.reported.insert(at.clone()) {
+            seen.warn(format!("reduce changed a copy, {at}, and returned nothing, so the state is as it was: return the copy, or change the state in place"));
         }
     }
 
@@ -77,9 +77,9 @@ impl Advice {
         self.seen().walked_at = at;
     }
 
-    /// Warns if the new object or list `made`, stored at `path`, is mostly a copy of the large value at that path in
+    /// Warns if the new object or list `built`, stored at `path`, is mostly a copy of the large value at that path in
     /// the state `before`.
-    pub(super) fn look(&self, engine: Engine<'_>, before: &Tree, path: &[Atom], made: &Tree) {
+    pub(super) fn check(&self, engine: Engine<'_>, before: &Tree, path: &[Atom], built: &Tree) {
         let mut old = before;
         for name in path {
             match find(engine, old, name) {
@@ -87,18 +87,18 @@ impl Advice {
                 _ => return,
             }
         }
-        if old.len() < LARGE || old.is_list() != made.is_list() {
+        if old.len() < LARGE || old.is_list() != built.is_list() {
             return;
         }
-        let Difference { kept, changed, added, removed } = difference(old, made);
+        let Difference { kept, changed, added, removed } = difference(old, built);
         let touched = changed + added + removed;
         let path = path.iter().fold("state".to_owned(), |path, name| path + &step(engine, name));
         let mut seen = self.seen();
         let at = seen.walked_at.as_ref().map_or_else(String::new, |at| format!(", {at}"));
-        if touched * KEPT_TIMES > kept || !seen.told.insert(format!("{path}{at}")) {
+        if touched * KEPT_TIMES > kept || !seen.reported.insert(format!("{path}{at}")) {
             return;
         }
-        let instead = match (made.is_list(), added, removed) {
+        let instead = match (built.is_list(), added, removed) {
             (true, 1.., 0) => format!("{path}.push(item)"),
             (true, _, 1..) => format!("{path}.splice(index, 1)"),
             (true, ..) => format!("{path}[index] = item"),
@@ -107,12 +107,12 @@ impl Advice {
         };
         let what = if touched == 0 { "nothing".to_owned() } else { touched.to_string() };
         let advice = format!("reduce copied {path} ({} entries) to change {what}{at}; write: {instead}", old.len());
-        seen.tell(advice);
+        seen.warn(advice);
     }
 
     /// Returns all warnings so far.
-    pub(super) fn said(&self) -> Vec<String> {
-        self.seen().said.clone()
+    pub(super) fn warnings(&self) -> Vec<String> {
+        self.seen().warnings.clone()
     }
 
     fn seen(&self) -> std::sync::MutexGuard<'_, Seen> {
@@ -121,9 +121,9 @@ impl Advice {
 }
 
 impl Seen {
-    fn tell(&mut self, advice: String) {
+    fn warn(&mut self, advice: String) {
         tracing::warn!(target: "conflux_script::check", "{advice}");
-        self.said.push(advice);
+        self.warnings.push(advice);
     }
 }
 

@@ -75,25 +75,25 @@ impl<'a> Settling<'a> {
         Settling { engine, drafts, is_limited, keeps_surrogates: false, steps: 0, bytes: 0, path: None, seen: 0 }
     }
 
-    /// Computes the next state from the reducer's return value `said`, or from `draft`, its writable state argument, if
-    /// it returned nothing. If the value is not a valid state, the error contains `said`.
-    pub(super) fn finish(&mut self, draft: &OwnedValue, said: OwnedValue) -> Result<Tree, (Refused, OwnedValue)> {
+    /// Computes the next state from the reducer's return value `returned`, or from `draft`, its writable state
+    /// argument, if it returned nothing. If the value is not a valid state, the error contains `returned`.
+    pub(super) fn finish(&mut self, draft: &OwnedValue, returned: OwnedValue) -> Result<Tree, (Refused, OwnedValue)> {
         let root = self.drafts.view(draft);
         self.path = self.drafts.advice.is_watched().then(|| Path::new(root));
-        let said_nothing = said.kind() == Kind::Undefined;
-        let is_draft = said.is(draft) || said_nothing && root.is_some();
-        let left = if is_draft { draft } else { &said };
+        let returned_nothing = returned.kind() == Kind::Undefined;
+        let is_draft = returned.is(draft) || returned_nothing && root.is_some();
+        let left = if is_draft { draft } else { &returned };
         let (mut tree, changes) = match self.left(left, is_draft) {
             Ok(left) => left,
-            Err(why) => return Err((why, said)),
+            Err(why) => return Err((why, returned)),
         };
         // Nothing fails from here on. Release the views' references, so that unshared parts are changed in place.
-        drop(said);
+        drop(returned);
         self.path = None;
-        let before = root.and_then(|root| let_go(self.drafts, root));
+        let before = root.and_then(|root| release_state(self.drafts, root));
         let is_as_before = before.is_none_or(|before| before.is_same(&tree));
         if self.drafts.advice.is_watched() {
-            self.drafts.advice.action_ends(said_nothing && changes.is_empty() && is_as_before);
+            self.drafts.advice.action_ends(returned_nothing && changes.is_empty() && is_as_before);
         }
         // Decoding names may allocate. Rollback is no longer possible, so the memory limit is lifted.
         match self.drafts.memory.without_bound(|| apply(self.engine, &mut tree, changes)) {
@@ -155,12 +155,12 @@ impl<'a> Settling<'a> {
         }
         let Changed { mut tree, changes, .. } = self.changes(view, depth)?;
         if self.is_limited && depth > view.depth {
-            let mut looked = Ok(());
+            let mut checked = Ok(());
             let is_deeper = tree.is_deeper_than(DEPTH_MAX - depth, &mut |values| {
-                looked = self.steps(values);
-                looked.is_err()
+                checked = self.steps(values);
+                checked.is_err()
             });
-            looked?;
+            checked?;
             if is_deeper {
                 return Err(Refused::NotJson);
             }
@@ -177,7 +177,7 @@ impl<'a> Settling<'a> {
             items.push(self.value(&item, depth + 1)?);
         }
         let list = Tree::list(items);
-        self.look(&list);
+        self.lint_copy(&list);
         Ok(list)
     }
 
@@ -193,7 +193,7 @@ impl<'a> Settling<'a> {
             self.named(&name, |name| properties.add(name, value))?;
         }
         let object = properties.build();
-        self.look(&object);
+        self.lint_copy(&object);
         Ok(object)
     }
 
@@ -209,13 +209,13 @@ impl<'a> Settling<'a> {
         gone
     }
 
-    /// Warns if the new object or list `made` is mostly a copy of a large part of the state, provided such warnings are
-    /// enabled.
-    fn look(&self, made: &Tree) {
+    /// Warns if the new object or list `built` is mostly a copy of a large part of the state, provided such warnings
+    /// are enabled.
+    fn lint_copy(&self, built: &Tree) {
         if let Some(path) = &self.path
-            && made.len() >= LARGE / 2
+            && built.len() >= LARGE / 2
         {
-            self.drafts.advice.look(self.engine, &path.before, &path.names, made);
+            self.drafts.advice.check(self.engine, &path.before, &path.names, built);
         }
     }
 
@@ -225,7 +225,8 @@ impl<'a> Settling<'a> {
         let length = names.len().saturating_sub(1);
         let is_plain = self.engine.prototype(list)?.is(&self.engine.class_prototype(self.drafts.classes.list))
             && self.engine.property(list, &self.engine.length())?.kind() == self.engine.number(length).kind()
-            && (!self.drafts.looks_closely() || self.is_plain(list, names.iter().filter(|name| !name.is_length()))?);
+            && (!self.drafts.checks_properties()
+                || self.is_plain(list, names.iter().filter(|name| !name.is_length()))?);
         if is_plain { Ok(length) } else { Err(Refused::NotJson) }
     }
 
@@ -235,7 +236,7 @@ impl<'a> Settling<'a> {
         let names = self.engine.names(object)?;
         let of_literals = self.engine.class_prototype(self.drafts.classes.object);
         let is_plain = (prototype.kind() == Kind::Null || prototype.is(&of_literals))
-            && (!self.drafts.looks_closely() || self.is_plain(object, names.iter())?);
+            && (!self.drafts.checks_properties() || self.is_plain(object, names.iter())?);
         if is_plain { Ok(names) } else { Err(Refused::NotJson) }
     }
 
@@ -307,16 +308,16 @@ impl<'a> Settling<'a> {
         let before = self.steps;
         self.steps += count;
         self.bytes += count * size_of::<Tree>();
-        if self.steps / 1024 > before / 1024 { self.look_at_limits() } else { Ok(()) }
+        if self.steps / 1024 > before / 1024 { self.check_limits() } else { Ok(()) }
     }
 
     /// Counts a string of `length` bytes toward the memory limit, and checks the limits if it is long.
     pub(super) fn takes(&mut self, length: usize) -> Result<(), Refused> {
         self.bytes += length;
-        if length > TEXT_LONG { self.look_at_limits() } else { Ok(()) }
+        if length > TEXT_LONG { self.check_limits() } else { Ok(()) }
     }
 
-    fn look_at_limits(&self) -> Result<(), Refused> {
+    fn check_limits(&self) -> Result<(), Refused> {
         if !self.drafts.memory.grants(self.bytes) {
             self.engine.throw_out_of_memory();
         } else if self.drafts.watch.stops() {
@@ -357,7 +358,7 @@ fn change_at<R>(tree: &mut Tree, key: Key<'_>, change: impl FnOnce(&mut Tree) ->
 
 /// Releases the references to the state that `view` and its nested views hold, once the reducer has returned. Returns
 /// the view's original value, or `None` if it was not the reducer's to change.
-fn let_go(drafts: &Drafts, view: &View) -> Option<Tree> {
+fn release_state(drafts: &Drafts, view: &View) -> Option<Tree> {
     if !matches!(view.lent(), Lent::Draft(_)) {
         return None;
     }
@@ -367,7 +368,7 @@ fn let_go(drafts: &Drafts, view: &View) -> Option<Tree> {
     };
     values.each_held(|value| {
         if let Some(part) = drafts.view(value) {
-            drop(let_go(drafts, part));
+            drop(release_state(drafts, part));
         }
     });
     Some(before.unwrap_or(tree))

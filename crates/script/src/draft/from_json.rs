@@ -9,7 +9,7 @@ use std::sync::{Mutex, PoisonError};
 use rquickjs::qjs::{self, JSAtom};
 use serde::de::{DeserializeSeed, Deserializer, SeqAccess, Visitor};
 
-use crate::base::json::{DEPTH_MAX, Made, Maker, Scalar, Walk};
+use crate::base::json::{BuildResult, DEPTH_MAX, Maker, Scalar, Walk};
 use crate::draft::ffi::{Atom, Engine, OwnedValue, Thrown};
 use crate::tree::Tree;
 
@@ -113,7 +113,7 @@ impl Maker for Values<'_, '_> {
     type Object = OwnedValue;
     type Name = Atom;
 
-    fn scalar(&mut self, scalar: Scalar<'_>) -> Made<OwnedValue> {
+    fn scalar(&mut self, scalar: Scalar<'_>) -> BuildResult<OwnedValue> {
         Ok(match scalar {
             Scalar::Null => self.engine.scalar(&Tree::Null),
             Scalar::Bool(flag) => self.engine.scalar(&Tree::Bool(flag)),
@@ -122,7 +122,7 @@ impl Maker for Values<'_, '_> {
         }?)
     }
 
-    fn list(&mut self, items: Vec<OwnedValue>) -> Made<OwnedValue> {
+    fn list(&mut self, items: Vec<OwnedValue>) -> BuildResult<OwnedValue> {
         let list = self.engine.new_list(items)?;
         if self.flags == FROZEN {
             self.engine.freeze(&list)?;
@@ -130,21 +130,21 @@ impl Maker for Values<'_, '_> {
         Ok(list)
     }
 
-    fn begin(&mut self) -> Made<OwnedValue> {
+    fn begin(&mut self) -> BuildResult<OwnedValue> {
         Ok(self.engine.new_object()?)
     }
 
-    fn name(&mut self, _: &mut OwnedValue, name: &str) -> Made<Atom> {
+    fn name(&mut self, _: &mut OwnedValue, name: &str) -> BuildResult<Atom> {
         Ok(self.known.atom(self.engine, name.as_bytes())?)
     }
 
-    fn add(&mut self, object: &mut OwnedValue, name: Atom, value: OwnedValue) -> Made<()> {
+    fn add(&mut self, object: &mut OwnedValue, name: Atom, value: OwnedValue) -> BuildResult<()> {
         // A duplicate key cannot be redefined. Leave it to the engine's parser.
         let is_new = self.engine.define(object, &name, &value, self.flags)?;
         if is_new { Ok(()) } else { Err("a name comes twice") }
     }
 
-    fn finish(&mut self, object: OwnedValue) -> Made<OwnedValue> {
+    fn finish(&mut self, object: OwnedValue) -> BuildResult<OwnedValue> {
         if self.flags == FROZEN {
             self.engine.close(&object);
         }

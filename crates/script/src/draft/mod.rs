@@ -202,7 +202,7 @@ impl Drafts {
     }
 
     pub(crate) fn advice(&self) -> Vec<String> {
-        self.advice.said()
+        self.advice.warnings()
     }
 
     /// Converts a large initial state to a tree-backed value, so that it is stored only once. The script may still
@@ -236,7 +236,7 @@ impl Drafts {
     }
 
     /// Makes later conversions of script values check every property for getters and non-enumerability.
-    pub(crate) fn look_closely(&self) {
+    pub(crate) fn enable_property_checks(&self) {
         self.closely.store(true, Relaxed);
     }
 
@@ -260,7 +260,7 @@ impl Drafts {
         true
     }
 
-    fn looks_closely(&self) -> bool {
+    fn checks_properties(&self) -> bool {
         self.closely.load(Relaxed)
     }
 
@@ -303,19 +303,19 @@ impl Drafts {
 
 /// Conversions from JSON text to engine values, and from engine values to trees and JSON.
 impl Drafts {
-    /// Computes the next state from `draft`, a reducer's writable state argument, and its return value `said`. On
-    /// error, returns `said` and leaves the draft unchanged.
+    /// Computes the next state from `draft`, a reducer's writable state argument, and its return value `returned`. On
+    /// error, returns `returned` and leaves the draft unchanged.
     pub(crate) fn finish<'js>(
         &self,
         draft: &Value<'js>,
-        said: Value<'js>,
+        returned: Value<'js>,
         is_limited: bool,
     ) -> Result<Tree, (Refused, Value<'js>)> {
         let ctx = &draft.ctx().clone();
         let engine = Engine::of(ctx);
-        let (draft, said) = (engine.hold_value(draft), engine.take_value(said));
-        let finished = Settling::new(engine, self, is_limited).finish(&draft, said);
-        finished.map_err(|(why, said)| (why, engine.value(ctx, said)))
+        let (draft, returned) = (engine.hold_value(draft), engine.take_value(returned));
+        let finished = Settling::new(engine, self, is_limited).finish(&draft, returned);
+        finished.map_err(|(why, returned)| (why, engine.value(ctx, returned)))
     }
 
     pub(crate) fn tree(&self, value: &Value<'_>) -> Result<Tree, Refused> {

@@ -18,7 +18,7 @@ use crate::base::json::quoted;
 use crate::draft::Refused;
 use crate::draft::types::Drafts;
 use crate::runtime::exports::{Hook, Script, failure, function, placed, thrown, world};
-use crate::runtime::host::Chance;
+use crate::runtime::host::Randomness;
 use crate::runtime::rooms::{key, named};
 use crate::tree::{Builder, Tree};
 use crate::world::watchdog::Turn;
@@ -39,7 +39,7 @@ pub(crate) struct Running<'js, 'a> {
     ctx: Ctx<'js>,
     world: Object<'js>,
     script: &'a Script,
-    chance: &'a Chance,
+    randomness: &'a Randomness,
     seal_text: Function<'js>,
     /// The state after the calls and actions so far. While a reducer or `migrate` runs in a room, it is that room's.
     pub(crate) state: Tree,
@@ -60,7 +60,7 @@ impl<'js, 'a> Running<'js, 'a> {
     pub(crate) fn new(
         ctx: &Ctx<'js>,
         script: &'a Script,
-        (chance, drafts): (&'a Chance, &'a Arc<Drafts>),
+        (randomness, drafts): (&'a Randomness, &'a Arc<Drafts>),
         is_limited: bool,
         batch: &BatchContext,
     ) -> rquickjs::Result<Self> {
@@ -70,7 +70,7 @@ impl<'js, 'a> Running<'js, 'a> {
         Ok(Running {
             ctx: ctx.clone(),
             script,
-            chance,
+            randomness,
             drafts,
             is_limited,
             seal_text: world.get("sealText")?,
@@ -145,7 +145,7 @@ impl<'js, 'a> Running<'js, 'a> {
             return Ok((Decision::Failed(Failure { message, at: None }), 0));
         };
         let origin = self.name_of(call.origin.node())?;
-        self.chance.begin(Turn::Method, nth);
+        self.randomness.begin(Turn::Method, nth);
         let arguments = self.read_arguments(call.method.arguments())?;
         let user = match call.method.requester().caller() {
             Some(caller) => {
@@ -175,10 +175,10 @@ impl<'js, 'a> Running<'js, 'a> {
             Some(known) => known,
             unknown => unknown.insert(self.world.get::<_, Array>("methods")?.get(method)?),
         };
-        let said: Result<Value, _> = known.call_arg(args);
+        let returned: Result<Value, _> = known.call_arg(args);
         // Release the view, so that the state is unshared and can be changed in place.
         lent.object.set(lent.state.clone(), ())?;
-        let said = match said {
+        let returned = match returned {
             Ok(action) if action.is_undefined() || action.is_null() => return Ok((Decision::Nothing, 0)),
             Ok(action) => match self.drafts.json(&action) {
                 Ok(json) => return Ok(self.of_length(method, &json, room, length_max)),
@@ -187,7 +187,7 @@ impl<'js, 'a> Running<'js, 'a> {
             },
             Err(error) => Err(error),
         };
-        let line: String = match said {
+        let line: String = match returned {
             Ok(action) => function(&self.ctx, "returned")?.call((name, action))?,
             Err(error) => function(&self.ctx, "threw")?.call((name, thrown(&self.ctx, error)?))?,
         };
@@ -216,8 +216,9 @@ impl<'js, 'a> Running<'js, 'a> {
         let Some(state) = self.script.existing(&self.state, room).filter(|_| self.script.has_hooks[hook]) else {
             return Ok(Some(Decision::Nothing));
         };
-        let said: String = function(&self.ctx, "consult")?.call((hook, self.drafts.lend(&self.ctx, state)?, &**id))?;
-        Ok(match said.as_str() {
+        let returned: String =
+            function(&self.ctx, "consult")?.call((hook, self.drafts.lend(&self.ctx, state)?, &**id))?;
+        Ok(match returned.as_str() {
             "S" => None,
             "" => Some(Decision::Nothing),
             line => Some(Decision::Failed(placed(failure(line), &self.script.hook_places[hook]))),
@@ -309,11 +310,11 @@ impl<'js, 'a> Running<'js, 'a> {
         node: &'a NodeName,
     ) -> rquickjs::Result<Result<(), Failure>> {
         let origin = self.name_of(node)?;
-        self.chance.begin(Turn::Reducer, nth);
+        self.randomness.begin(Turn::Reducer, nth);
         let action = self.read_action(action.json())?;
-        let (draft, said) =
+        let (draft, returned) =
             self.on_draft(nth, |it, draft| it.reduce.call((draft, action.clone(), number(place.0), origin.clone())))?;
-        let next = said.map(|said| self.drafts.finish(&draft, said, self.is_limited));
+        let next = returned.map(|returned| self.drafts.finish(&draft, returned, self.is_limited));
         self.settle("reduce", &draft, next)
     }
 
@@ -338,12 +339,12 @@ impl<'js, 'a> Running<'js, 'a> {
 
     fn run_migrate(&mut self, version: u32) -> rquickjs::Result<Result<(), Failure>> {
         let Some(migrate) = self.world.get::<_, Option<Function>>("migrate")? else { return Ok(Ok(())) };
-        self.chance.begin(Turn::Reducer, 0);
-        let (draft, said) = self.on_draft(0, |_, draft| migrate.call((draft, version)))?;
-        let next = said.map(|said| match said.is_undefined() && !self.drafts.are_changed() {
+        self.randomness.begin(Turn::Reducer, 0);
+        let (draft, returned) = self.on_draft(0, |_, draft| migrate.call((draft, version)))?;
+        let next = returned.map(|returned| match returned.is_undefined() && !self.drafts.are_changed() {
             // `migrate` forgot to return the state.
-            true => Err((Refused::NotJson, said)),
-            false => self.drafts.finish(&draft, said, self.is_limited),
+            true => Err((Refused::NotJson, returned)),
+            false => self.drafts.finish(&draft, returned, self.is_limited),
         });
         self.settle("migrate", &draft, next)
     }
@@ -358,21 +359,21 @@ impl<'js, 'a> Running<'js, 'a> {
         let immer = &self.drafts.immer;
         immer.start(false);
         let draft = self.drafts.draft(&self.ctx, &mut self.state)?;
-        let said = call(self, draft.clone());
-        if !immer.allows_second_run() || said.as_ref().is_ok_and(|said| !said.is_undefined()) {
-            return Ok((draft, said));
+        let returned = call(self, draft.clone());
+        if !immer.allows_second_run() || returned.as_ref().is_ok_and(|returned| !returned.is_undefined()) {
+            return Ok((draft, returned));
         }
-        if let Err(stopped) = said.or_else(|error| thrown(&self.ctx, error)) {
+        if let Err(stopped) = returned.or_else(|error| thrown(&self.ctx, error)) {
             return Ok((draft, Err(stopped)));
         }
         self.drafts.take_back(&self.ctx, &draft, &mut self.state);
         self.drafts.over();
-        self.chance.begin(Turn::Reducer, nth);
+        self.randomness.begin(Turn::Reducer, nth);
         let draft = self.drafts.draft(&self.ctx, &mut self.state)?;
         immer.start(true);
-        let said = call(self, draft.clone());
+        let returned = call(self, draft.clone());
         immer.start(false);
-        Ok((draft, said))
+        Ok((draft, returned))
     }
 
     /// Stores the state that the script's function `name` produced. If the function failed, restores the previous
@@ -389,8 +390,8 @@ impl<'js, 'a> Running<'js, 'a> {
                 self.drafts.over();
                 return Ok(Ok(()));
             }
-            Ok(Err((Refused::NotJson, said))) => {
-                let state = if said.is_undefined() && self.drafts.are_changed() { draft.clone() } else { said };
+            Ok(Err((Refused::NotJson, returned))) => {
+                let state = if returned.is_undefined() && self.drafts.are_changed() { draft.clone() } else { returned };
                 function(&self.ctx, "unsettled").and_then(|unsettled| unsettled.call((name, state)))
             }
             Ok(Err((Refused::ChangeIsLost, _))) => {

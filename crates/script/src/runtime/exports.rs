@@ -148,7 +148,7 @@ pub(crate) fn function<'js>(ctx: &Ctx<'js>, name: &str) -> rquickjs::Result<Func
 /// Returns whether a call failed by exceeding its time or memory limit. Such calls are slow to repeat.
 #[must_use]
 pub fn went_over_a_limit(failure: &Failure) -> bool {
-    let is_limit = [RAN_LONGER, NEEDED_MORE].iter().any(|said| failure.message.contains(said));
+    let is_limit = [RAN_LONGER, NEEDED_MORE].iter().any(|message| failure.message.contains(message));
     is_limit && failure.message.ends_with("and was stopped")
 }
 

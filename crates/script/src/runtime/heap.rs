@@ -16,8 +16,8 @@ use crate::draft::Refused;
 use crate::draft::types::Drafts;
 use crate::runtime::batch::{Outcomes, Running};
 use crate::runtime::exports::{Cut, Hook, Script, function, name, thrown, world};
-use crate::runtime::host::{Chance, Purpose};
-use crate::runtime::load::{Files, load_script, went_on};
+use crate::runtime::host::{Purpose, Randomness};
+use crate::runtime::load::{Files, caught_limit_message, load_script};
 use crate::source::Sources;
 use crate::tree::Tree;
 use crate::world::memory::{Counting, Memory};
@@ -30,7 +30,7 @@ pub(crate) struct Heap {
     options: Options,
     watch: Arc<Watch>,
     pub(crate) memory: Arc<Memory>,
-    pub(crate) chance: Arc<Chance>,
+    pub(crate) randomness: Arc<Randomness>,
     pub(crate) drafts: Arc<Drafts>,
     pub(crate) script: Script,
     is_limited: bool,
@@ -125,7 +125,7 @@ impl Heap {
         });
         let context = context.map_err(|panic| panicked(panic.failure))?.map_err(engine)?;
         let mut quickjs = QuickJs { context: Some(context) };
-        let chance = Arc::<Chance>::default();
+        let randomness = Arc::<Randomness>::default();
 
         // The file is untrusted from its first line on.
         memory.allow(options.memory_bytes);
@@ -133,7 +133,7 @@ impl Heap {
         let loaded = quickjs.with(|context| {
             context.with(|ctx| {
                 let drafts = Drafts::install(&ctx, (&memory, &watch)).map_err(engine)?;
-                let script = load_script(&ctx, options, sources, (&chance, &watch, &drafts), (shown, purpose))?;
+                let script = load_script(&ctx, options, sources, (&randomness, &watch, &drafts), (shown, purpose))?;
                 Ok((drafts, script))
             })
         });
@@ -143,12 +143,15 @@ impl Heap {
         let (drafts, script) = loaded.map_err(panicked)??;
         // The script caught the limit's exception, so it could behave differently on another machine.
         if let Some(hit) = hit {
-            return Err(ScriptError::Limit { at: shown(sources.entry()), message: went_on(hit.limit, options) });
+            return Err(ScriptError::Limit {
+                at: shown(sources.entry()),
+                message: caught_limit_message(hit.limit, options),
+            });
         }
         quickjs.with(|context| context.runtime().set_max_stack_size(options.stack_bytes * 2)).map_err(panicked)?;
         let options = options.clone();
         let (is_limited, counted) = (false, Duration::ZERO);
-        Ok(Heap { quickjs, options, watch, memory, chance, drafts, script, is_limited, counted })
+        Ok(Heap { quickjs, options, watch, memory, randomness, drafts, script, is_limited, counted })
     }
 
     /// Returns whether a panic has ended this heap. All work in it then fails.
@@ -224,12 +227,12 @@ impl Heap {
     ) -> Result<(), Cut> {
         self.enter(is_limited.then_some(self.options.method_time));
         let before = is_limited.then(|| state.clone());
-        let (said, hit, _) = self.run(state, batch, is_limited, |running| running.apply(actions));
+        let (returned, hit, _) = self.run(state, batch, is_limited, |running| running.apply(actions));
         if let Some(before) = before.filter(|_| self.is_broken()) {
             *state = before;
         }
         // Memory and stack can run out even without limits.
-        unless_hit(said, hit)?.map_err(Cut::Other)
+        unless_hit(returned, hit)?.map_err(Cut::Other)
     }
 
     /// Runs calls or actions on a state. Also returns the limit that was hit and the kind of function that ran
@@ -241,17 +244,17 @@ impl Heap {
         is_limited: bool,
         run: impl for<'js> FnOnce(&mut Running<'js, 'a>) -> rquickjs::Result<T>,
     ) -> (Result<T, Cut>, Option<Hit>, Turn) {
-        let Heap { quickjs, watch, chance, drafts, script, .. } = self;
-        let (chance, drafts, script): (&'a Chance, &'a Arc<Drafts>, &'a Script) = (chance, drafts, script);
+        let Heap { quickjs, watch, randomness, drafts, script, .. } = self;
+        let (randomness, drafts, script): (&'a Randomness, &'a Arc<Drafts>, &'a Script) = (randomness, drafts, script);
         let (done, hit) = watched(quickjs, watch, |ctx| {
-            let mut running = Running::new(ctx, script, (chance, drafts), is_limited, batch)?;
+            let mut running = Running::new(ctx, script, (randomness, drafts), is_limited, batch)?;
             running.state = std::mem::take(state);
             let done = run(&mut running);
             *state = running.state;
             done
         });
-        let turn = chance.turn();
-        chance.begin(Turn::Unknown, 0);
+        let turn = randomness.turn();
+        randomness.begin(Turn::Unknown, 0);
         (done, hit, turn)
     }
 
@@ -270,9 +273,9 @@ impl Heap {
         }
         let batch = BatchContext { base: Index(0), stamps: Stamps::default(), seed: 0 };
         let before = state.clone();
-        let (said, hit, _) = self.run(state, &batch, false, |running| running.migrate(version));
+        let (returned, hit, _) = self.run(state, &batch, false, |running| running.migrate(version));
         // A script that catches a limit's error may compute a different result on each node.
-        let done = unless_hit(said, hit).and_then(|said| said.map_err(Cut::Other));
+        let done = unless_hit(returned, hit).and_then(|returned| returned.map_err(Cut::Other));
         if done.is_err() {
             *state = before;
         }
@@ -316,7 +319,7 @@ impl Heap {
         arguments: Option<&str>,
     ) -> Result<Viewed, Cut> {
         let drafts = self.drafts.clone();
-        self.chance.begin(Turn::Invariant, 0);
+        self.randomness.begin(Turn::Invariant, 0);
         self.ask(|ctx| run_view(ctx, &drafts, (nth, state), viewer, arguments))
     }
 
@@ -329,9 +332,9 @@ impl Heap {
     /// Runs script code that is not part of a call, such as the invariant, within the resource limits of a call.
     fn ask<T>(&mut self, run: impl FnOnce(&Ctx<'_>) -> rquickjs::Result<T>) -> Result<T, Cut> {
         self.enter(Some(self.options.method_time));
-        let (said, hit) = watched(&mut self.quickjs, &self.watch, run);
+        let (returned, hit) = watched(&mut self.quickjs, &self.watch, run);
         self.enter(None);
-        unless_hit(said, hit)
+        unless_hit(returned, hit)
     }
 
     /// Collects garbage and returns the number of bytes in use.
@@ -378,12 +381,12 @@ fn run_view<'js>(
     let (world, caller) = (world(ctx)?, viewer.peek());
     let room: Option<&str> = viewer.room().map(|room| &**room);
     let arguments = (nth, drafts.lend(ctx, state)?, room, arguments, caller.id(), caller.claims_json());
-    let said: rquickjs::Result<Value<'js>> = world.get::<_, Function>("runView")?.call(arguments);
+    let returned: rquickjs::Result<Value<'js>> = world.get::<_, Function>("runView")?.call(arguments);
     let threw = |error: rquickjs::Error| -> rquickjs::Result<String> {
         let error = thrown(ctx, error)?;
         function(ctx, "viewThrew")?.call((nth, error))
     };
-    let json = match said {
+    let json = match returned {
         Ok(value) => match drafts.lossy_json(&value) {
             Ok(json) => Ok(json),
             Err(Refused::Thrown) => Err(threw(rquickjs::Error::Exception)?),
@@ -395,10 +398,10 @@ fn run_view<'js>(
 }
 
 /// Discards the result if a limit was hit, even if the script caught the error.
-fn unless_hit<T>(said: Result<T, Cut>, hit: Option<Hit>) -> Result<T, Cut> {
+fn unless_hit<T>(returned: Result<T, Cut>, hit: Option<Hit>) -> Result<T, Cut> {
     match hit {
-        Some(hit) => Err(Cut::Limit(hit.limit, said.err().and_then(Cut::into_place))),
-        None => said,
+        Some(hit) => Err(Cut::Limit(hit.limit, returned.err().and_then(Cut::into_place))),
+        None => returned,
     }
 }
 

@@ -81,11 +81,12 @@ impl Engine {
         if !self.script.has_hooks[hook as usize] {
             return Ok(None);
         }
-        let said = self.enter().consult(hook, state, id).map_err(|cut| cut.into_failure(hook.name(), &self.options));
-        let answer = said.and_then(|said| match said.strip_prefix('S') {
+        let returned =
+            self.enter().consult(hook, state, id).map_err(|cut| cut.into_failure(hook.name(), &self.options));
+        let answer = returned.and_then(|returned| match returned.strip_prefix('S') {
             Some(json) => read(json).map(Some),
-            None if said.is_empty() => Ok(None),
-            None => Err(failure(&said)),
+            None if returned.is_empty() => Ok(None),
+            None => Err(failure(&returned)),
         });
         answer.map_err(|failure| placed(failure, &self.script.hook_places[hook as usize]))
     }

@@ -28,7 +28,7 @@ pub(crate) enum Streams {
 
 /// Tracks which script function is running, and supplies its deterministic random numbers.
 #[derive(Debug)]
-pub(crate) struct Chance(Mutex<Drawing>);
+pub(crate) struct Randomness(Mutex<Drawing>);
 
 #[derive(Debug)]
 struct Drawing {
@@ -40,15 +40,15 @@ struct Drawing {
     stream: Option<Random>,
 }
 
-impl Default for Chance {
+impl Default for Randomness {
     fn default() -> Self {
         // While loading, every node draws the same names for Redux's private action types.
         let streams = Streams::One(Random::new(0));
-        Chance(Mutex::new(Drawing { streams, turn: Turn::Unknown, nth: 0, stream: None }))
+        Randomness(Mutex::new(Drawing { streams, turn: Turn::Unknown, nth: 0, stream: None }))
     }
 }
 
-impl Chance {
+impl Randomness {
     pub(crate) fn set(&self, streams: Streams) {
         self.drawing().streams = streams;
     }
@@ -77,14 +77,14 @@ impl Streams {
     /// Returns the random number generator for the method or reducer of the batch's `nth` call.
     fn seed(&self, turn: Turn, nth: usize) -> Random {
         // A stream depends only on the batch and the call's position in it, not on the origin or the index.
-        let nobody = Origin {
+        let no_origin = Origin {
             session: SessionId { node: "".into(), incarnation: Incarnation(0), number: 0 },
             number: CallNumber::FIRST,
         };
         match (self, turn) {
             (Streams::One(random), _) => random.clone(),
-            (Streams::Batch(batch), Turn::Reducer) => batch.reducing(nth, Index(0), &nobody).random(),
-            (Streams::Batch(batch), _) => batch.deciding(nth, Index(0), &nobody).random(),
+            (Streams::Batch(batch), Turn::Reducer) => batch.reducing(nth, Index(0), &no_origin).random(),
+            (Streams::Batch(batch), _) => batch.deciding(nth, Index(0), &no_origin).random(),
         }
     }
 }
@@ -93,7 +93,7 @@ impl Streams {
 pub(crate) fn object<'js>(
     ctx: &Ctx<'js>,
     sources: &Arc<Sources>,
-    (chance, watch, drafts): (&Arc<Chance>, &Arc<Watch>, &Arc<Drafts>),
+    (randomness, watch, drafts): (&Arc<Randomness>, &Arc<Watch>, &Arc<Drafts>),
     (purpose, length_max): (Purpose, usize),
 ) -> Result<Object<'js>> {
     let host = Object::new(ctx.clone())?;
@@ -113,7 +113,7 @@ pub(crate) fn object<'js>(
     host.set("text", barrier::function(ctx, move |value: Value<'js>| known.text(&value))?)?;
     host.set("placeOf", barrier::function(ctx, |stack: String| source_location::of_stack(&stack))?)?;
     let known = drafts.clone();
-    host.set("lookClosely", barrier::function(ctx, move || known.look_closely())?)?;
+    host.set("lookClosely", barrier::function(ctx, move || known.enable_property_checks())?)?;
     let known = drafts.clone();
     host.set("slice", barrier::function(ctx, move |list: Value<'js>, from, to| known.slice(&list, from, to))?)?;
     let known = drafts.clone();
@@ -130,15 +130,15 @@ pub(crate) fn object<'js>(
     host.set("isFrozen", barrier::function(ctx, move |value: Value<'js>| known.is_frozen(&value))?)?;
     let known = drafts.clone();
     host.set("freeze", barrier::function(ctx, move |value: Value<'js>| known.freeze(&value))?)?;
-    let begun = chance.clone();
+    let begun = randomness.clone();
     host.set("begin", barrier::function(ctx, move |turn: u8| begun.begin(Turn::of(turn), 0))?)?;
-    let running = chance.clone();
+    let running = randomness.clone();
     host.set("turn", barrier::function(ctx, move || running.turn() as u8)?)?;
-    let drawn = chance.clone();
+    let drawn = randomness.clone();
     host.set("random", barrier::function(ctx, move || drawn.draw(Random::unit))?)?;
-    let drawn = chance.clone();
+    let drawn = randomness.clone();
     host.set("uuid", barrier::function(ctx, move || drawn.draw(Random::uuid))?)?;
-    let (watching, running, files) = (watch.clone(), chance.clone(), sources.clone());
+    let (watching, running, files) = (watch.clone(), randomness.clone(), sources.clone());
     let prepare = move |ctx: Ctx<'js>, error: Value<'js>, sites: Value<'js>| {
         let stack = prepare_stack(&ctx, &error, sites, (&watching, running.turn()))?;
         match stack.as_string().and_then(|stack| files.unbundled(&stack.to_string().ok()?)) {
@@ -211,7 +211,7 @@ fn prepare_stack<'js>(
     let written = trace.get("text");
     trace.set("error", ())?;
     trace.set("sites", ())?;
-    if message.as_deref().is_ok_and(tells_of_the_stack) {
+    if message.as_deref().is_ok_and(is_stack_overflow) {
         watch.stack_was_hit(turn);
     }
     if (message.is_err() || written.is_err()) && watch.hit().is_none() {
@@ -222,7 +222,7 @@ fn prepare_stack<'js>(
 
 /// Returns whether `message` is one of the engine's stack overflow errors. The last one comes from regular
 /// expressions.
-fn tells_of_the_stack(message: &str) -> bool {
+fn is_stack_overflow(message: &str) -> bool {
     matches!(message, "Maximum call stack size exceeded" | "stack overflow" | "out of memory in regexp execution")
 }
 
@@ -236,10 +236,10 @@ pub(crate) fn json<'js>(ctx: &Ctx<'js>, sources: &Sources, name: &str) -> Result
     let text = read(ctx, sources, name)?;
     let refused = |why: String| Exception::throw_message(ctx, &format!("cannot import {name}: {why}"));
     let value = ctx.json_parse(&*text).map_err(|error| {
-        let said = ctx.catch();
+        let thrown = ctx.catch();
         // The engine's error has no location.
-        match (json::fault_in_file(&text), said.is_uncatchable_error()) {
-            (_, true) => ctx.throw(said),
+        match (json::fault_in_file(&text), thrown.is_uncatchable_error()) {
+            (_, true) => ctx.throw(thrown),
             (Some(why), _) => refused(why),
             (None, _) => refused(format!("it is not JSON: {error}")),
         }

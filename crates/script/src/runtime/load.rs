@@ -18,7 +18,7 @@ use crate::base::source_location;
 use crate::draft::Refused;
 use crate::draft::types::Drafts;
 use crate::runtime::exports::{Script, function, name, over};
-use crate::runtime::host::{self, Chance, Purpose};
+use crate::runtime::host::{self, Purpose, Randomness};
 use crate::source::Sources;
 use crate::tree::Tree;
 use crate::world;
@@ -29,11 +29,11 @@ pub(crate) fn load_script(
     ctx: &Ctx<'_>,
     options: &Options,
     sources: &Arc<Sources>,
-    (chance, watch, drafts): (&Arc<Chance>, &Arc<Watch>, &Arc<Drafts>),
+    (randomness, watch, drafts): (&Arc<Randomness>, &Arc<Watch>, &Arc<Drafts>),
     (shown, purpose): (&dyn Fn(&str) -> String, Purpose),
 ) -> Result<Script, ScriptError> {
     let threw = |error: CaughtError<'_>| load_error(&error, sources, watch.hit(), options, shown);
-    make_world(ctx, sources, (chance, watch, drafts), (purpose, options.action_length_max))
+    make_world(ctx, sources, (randomness, watch, drafts), (purpose, options.action_length_max))
         .catch(ctx)
         .map_err(threw)?;
     let entry = sources.entry();
@@ -118,14 +118,14 @@ fn adopt<'js>(
 fn make_world<'js>(
     ctx: &Ctx<'js>,
     sources: &Arc<Sources>,
-    (chance, watch, drafts): (&Arc<Chance>, &Arc<Watch>, &Arc<Drafts>),
+    (randomness, watch, drafts): (&Arc<Randomness>, &Arc<Watch>, &Arc<Drafts>),
     (purpose, length_max): (Purpose, usize),
 ) -> rquickjs::Result<()> {
     let mut named = EvalOptions::default();
     named.filename = Some(source_location::WORLD.into());
     let make: Function<'js> = ctx.eval_with_options(world::TEXT, named)?;
     let world: Object<'js> =
-        make.call((host::object(ctx, sources, (chance, watch, drafts), (purpose, length_max))?,))?;
+        make.call((host::object(ctx, sources, (randomness, watch, drafts), (purpose, length_max))?,))?;
     // This cannot fail: no user data exists yet, so none is borrowed.
     ctx.store_userdata(world).map_err(|_| rquickjs::Error::Unknown)?;
     Ok(())
@@ -169,7 +169,7 @@ fn evaluate_module<'js>(ctx: &Ctx<'js>, sources: &Sources, text: &str) -> rquick
 }
 
 /// Returns the error message for a script that exceeded a resource limit while loading, but caught the exception.
-pub(crate) fn went_on(limit: Limit, options: &Options) -> String {
+pub(crate) fn caught_limit_message(limit: Limit, options: &Options) -> String {
     format!("while it loaded, it {}", over(limit, options, options.load_time))
 }
 
@@ -212,7 +212,9 @@ fn load_error(
     };
     let message = exception.message().unwrap_or_default();
     match message.as_str() {
-        "interrupted" if hit.is_some() => ScriptError::Limit { at, message: went_on(Limit::Stack, options) },
+        "interrupted" if hit.is_some() => {
+            ScriptError::Limit { at, message: caught_limit_message(Limit::Stack, options) }
+        }
         _ if message.starts_with("cannot import ") => ScriptError::Unsupported { at, message },
         _ if name(exception) == "SyntaxError" => {
             ScriptError::Syntax { at, message: format!("it does not parse: {message}") }
@@ -271,9 +273,9 @@ impl Files {
     fn declare<'js>(&self, ctx: &Ctx<'js>, name: &str) -> rquickjs::Result<Module<'js, Declared>> {
         let text = host::read(ctx, &self.0, name)?;
         if name.ends_with(".json") {
-            let made = Object::new(ctx.clone())?;
-            made.set("value", host::json(ctx, &self.0, name)?)?;
-            return module_of(ctx, name, &made);
+            let created = Object::new(ctx.clone())?;
+            created.set("value", host::json(ctx, &self.0, name)?)?;
+            return module_of(ctx, name, &created);
         }
         if uses_commonjs(&text) && form(ctx, name, &text) == Form::CommonJs {
             return module_of(ctx, name, &function(ctx, "exported")?.call((name,))?);
@@ -289,9 +291,9 @@ fn uses_commonjs(text: &str) -> bool {
 
 /// Declares an ES module for existing values. It exports `made.value` as the default, and the properties of
 /// `made.named` that are listed in `made.names`.
-fn module_of<'js>(ctx: &Ctx<'js>, name: &str, made: &Object<'js>) -> rquickjs::Result<Module<'js, Declared>> {
+fn module_of<'js>(ctx: &Ctx<'js>, name: &str, created: &Object<'js>) -> rquickjs::Result<Module<'js, Declared>> {
     let mut text = "const { value, named } = import.meta; export default value;".to_owned();
-    for (nth, name) in made.get::<_, Option<Vec<String>>>("names")?.unwrap_or_default().iter().enumerate() {
+    for (nth, name) in created.get::<_, Option<Vec<String>>>("names")?.unwrap_or_default().iter().enumerate() {
         // The bindings are numbered because a name may be a reserved word.
         write!(text, "const _{nth} = named.{name}; export {{ _{nth} as {name} }};")
             .expect("writing to memory cannot fail");
@@ -299,7 +301,7 @@ fn module_of<'js>(ctx: &Ctx<'js>, name: &str, made: &Object<'js>) -> rquickjs::R
     let module = Module::declare(ctx.clone(), name, text)?;
     let meta = module.meta()?;
     for part in ["value", "named"] {
-        meta.set(part, made.get::<_, Value>(part)?)?;
+        meta.set(part, created.get::<_, Value>(part)?)?;
     }
     Ok(module)
 }

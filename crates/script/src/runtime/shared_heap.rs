@@ -97,7 +97,7 @@ impl Engine {
             let alone = is_retried || singly || calls.len() - done == 1;
             let taken = if alone { &calls[done..=done] } else { &calls[done..] };
             self.replace_broken(&mut heap);
-            heap.chance.set(Streams::Batch(*batch));
+            heap.randomness.set(Streams::Batch(*batch));
             let used = heap.memory.used();
             let time = if alone { pace.alone } else { left };
             let ended = heap.decide(state, batch, (place, first + done), taken, true, time);
@@ -157,7 +157,7 @@ impl Engine {
         call: &Call<Method>,
     ) -> ScriptDecision {
         let mut heap = self.enter();
-        heap.chance.set(Streams::One(random));
+        heap.randomness.set(Streams::One(random));
         // `index` is that of the next action.
         let base = Index(index.0.saturating_sub(1));
         let calls = std::slice::from_ref(call);
@@ -178,7 +178,7 @@ impl Engine {
         actions: &[Reduction<'_, Action>],
     ) -> Result<(), Failure> {
         let mut heap = self.enter();
-        heap.chance.set(streams);
+        heap.randomness.set(streams);
         heap.reduce(state, batch, actions, false).map_err(|cut| match cut {
             Cut::Limit(limit, at) => {
                 placed(Failure { message: exhausted(limit, &self.options), at }, &self.script.reducer_place)
@@ -195,7 +195,7 @@ impl Engine {
         actions: &[Reduction<'_, Action>],
     ) -> Result<(), Cut> {
         let mut heap = self.enter();
-        heap.chance.set(Streams::Batch(*batch));
+        heap.randomness.set(Streams::Batch(*batch));
         heap.reduce(state, batch, actions, true)
     }
 
@@ -205,7 +205,7 @@ impl Engine {
             return Ok(());
         }
         match self.enter().holds(state) {
-            Ok(said) if said.is_empty() => Ok(()),
+            Ok(returned) if returned.is_empty() => Ok(()),
             Ok(message) => Err(Broken { failure: Failure { message, at: None }, is_cut: false }),
             Err(cut) => {
                 let is_cut = matches!(cut, Cut::Limit(..));
@@ -217,8 +217,8 @@ impl Engine {
     pub(crate) fn migrate(&self, state: &mut Tree, version: u32, is_limited: bool) -> Result<(), Failure> {
         self.enter().migrate(state, version, is_limited).map_err(|cut| match cut {
             Cut::Limit(Limit::Time, at) => {
-                let told = over(Limit::Time, &self.options, MIGRATION_TIME);
-                Failure { message: format!("migrate {told}: an endless loop?"), at }
+                let message = over(Limit::Time, &self.options, MIGRATION_TIME);
+                Failure { message: format!("migrate {message}: an endless loop?"), at }
             }
             cut => cut.into_failure("migrate", &self.options),
         })
@@ -248,16 +248,16 @@ impl Engine {
 
     fn invented(&self, random: Random) -> Result<Option<Method>, Failure> {
         let mut heap = self.enter();
-        heap.chance.set(Streams::One(random));
-        let said = heap.invent().map_err(|cut| cut.into_failure("sample", &self.options));
-        let made = said.and_then(|said| match said.strip_prefix('S') {
-            _ if said.is_empty() => Ok(None),
+        heap.randomness.set(Streams::One(random));
+        let returned = heap.invent().map_err(|cut| cut.into_failure("sample", &self.options));
+        let created = returned.and_then(|returned| match returned.strip_prefix('S') {
+            _ if returned.is_empty() => Ok(None),
             Some(json) => Method::decode(json.as_bytes())
                 .map(Some)
                 .map_err(|error| Failure { message: format!("sample returned {error}"), at: None }),
-            None => Err(failure(&said)),
+            None => Err(failure(&returned)),
         });
-        made.map_err(|failure| placed(failure, &self.script.sampler_place))
+        created.map_err(|failure| placed(failure, &self.script.sampler_place))
     }
 
     pub(crate) fn enter(&self) -> MutexGuard<'_, Heap> {

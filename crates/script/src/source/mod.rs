@@ -86,7 +86,7 @@ impl Text {
 impl Sources {
     /// Uses the file at `path` as the entry file, and its directory as the root.
     pub(crate) fn on_disk(path: &Path) -> Result<Sources, String> {
-        let path = path.canonicalize().map_err(|error| said(&error))?;
+        let path = path.canonicalize().map_err(|error| error_message(&error))?;
         let entry = path
             .file_name()
             .and_then(|name| name.to_str())
@@ -274,8 +274,8 @@ impl Sources {
         let path = self.path(name).ok_or_else(|| format!("there is no file {name}"))?;
         let mut bytes = Vec::new();
         // A special file reports no length and may be endless.
-        let file = std::fs::File::open(&path).map_err(|error| said(&error))?;
-        file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(|error| said(&error))?;
+        let file = std::fs::File::open(&path).map_err(|error| error_message(&error))?;
+        file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(|error| error_message(&error))?;
         if bytes.len() as u64 > FILE_BYTES_MAX {
             return Err(format!("it has more than {FILE_BYTES_MAX} bytes, which is the limit for a file"));
         }
@@ -377,7 +377,7 @@ pub(crate) fn supported(name: &str) -> Result<(), String> {
     }
 }
 
-fn said(error: &std::io::Error) -> String {
+fn error_message(error: &std::io::Error) -> String {
     match error.kind() {
         std::io::ErrorKind::NotFound => "there is no such file".into(),
         _ => format!("it cannot be read: {error}"),

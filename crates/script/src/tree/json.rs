@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use super::{Builder, Tree};
-use crate::base::json::{self, Made, Maker, Scalar};
+use crate::base::json::{self, BuildResult, Maker, Scalar};
 
 /// Number of bytes that are buffered before a write.
 const PIECE: usize = 64 << 10;
@@ -122,7 +122,7 @@ impl Maker for Trees {
     type Object = Builder;
     type Name = ();
 
-    fn scalar(&mut self, scalar: Scalar<'_>) -> Made<Tree> {
+    fn scalar(&mut self, scalar: Scalar<'_>) -> BuildResult<Tree> {
         Ok(match scalar {
             Scalar::Null => Tree::Null,
             Scalar::Bool(flag) => Tree::Bool(flag),
@@ -131,25 +131,25 @@ impl Maker for Trees {
         })
     }
 
-    fn list(&mut self, items: Vec<Tree>) -> Made<Tree> {
+    fn list(&mut self, items: Vec<Tree>) -> BuildResult<Tree> {
         Ok(Tree::list(items))
     }
 
-    fn begin(&mut self) -> Made<Builder> {
+    fn begin(&mut self) -> BuildResult<Builder> {
         Ok(Builder::default())
     }
 
-    fn name(&mut self, object: &mut Builder, name: &str) -> Made<()> {
+    fn name(&mut self, object: &mut Builder, name: &str) -> BuildResult<()> {
         object.begin(name.as_bytes());
         Ok(())
     }
 
-    fn add(&mut self, object: &mut Builder, (): (), value: Tree) -> Made<()> {
+    fn add(&mut self, object: &mut Builder, (): (), value: Tree) -> BuildResult<()> {
         object.finish(value);
         Ok(())
     }
 
-    fn finish(&mut self, object: Builder) -> Made<Tree> {
+    fn finish(&mut self, object: Builder) -> BuildResult<Tree> {
         Ok(object.build())
     }
 }

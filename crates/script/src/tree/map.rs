@@ -16,7 +16,7 @@ use super::slots::Slots;
 
 /// Maximum number of properties in a leaf. Leaves of a newly built map have slightly fewer.
 const LEAF_MAX: usize = 16;
-const LEAF_MADE: usize = 14;
+const LEAF_INITIAL: usize = 14;
 const BRANCH_MAX: usize = 16;
 /// Space for the one extra child that a branch holds just before it is split.
 const BRANCH_ROOM: usize = 17;
@@ -67,15 +67,15 @@ impl<V: Clone + Default> Map<V> {
             is_double
         });
         let length = sorted.len();
-        let mut nodes = Vec::with_capacity(length / LEAF_MADE + 1);
+        let mut nodes = Vec::with_capacity(length / LEAF_INITIAL + 1);
         let mut rest = sorted.into_iter().peekable();
         while let Some(((first, _), _)) = rest.peek() {
             let least = first.hash;
             let (mut names, mut values, mut last) =
-                (Vec::with_capacity(LEAF_MADE), Vec::with_capacity(LEAF_MADE), least);
+                (Vec::with_capacity(LEAF_INITIAL), Vec::with_capacity(LEAF_INITIAL), least);
             // Names with the same hash stay in one leaf.
             while let Some(((name, value), order)) =
-                rest.next_if(|((name, _), _)| names.len() < LEAF_MADE || name.hash == last)
+                rest.next_if(|((name, _), _)| names.len() < LEAF_INITIAL || name.hash == last)
             {
                 last = name.hash;
                 names.push((name, order));

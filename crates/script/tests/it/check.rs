@@ -49,10 +49,10 @@ fn state_that_hides_is_found_in_the_first_call() {
             "{hidden}; export const initialState = {initial}; export const methods = {{ go: () => {go} }}; \
              export const reduce = {reduce}"
         ));
-        let said = found(&container);
+        let message = found(&container);
         let start =
             "the call go() had another result in a second heap, from the same state, but after other calls (app.js:1)";
-        assert!(said.starts_with(start) && said.contains(place), "{said}");
+        assert!(message.starts_with(start) && message.contains(place), "{message}");
     }
 }
 
@@ -89,9 +89,9 @@ fn applying_is_checked_too() {
     // The action is reported but still applied, because other nodes may have checked other batches.
     apply(&container, &mut state, &[one], 0).unwrap();
     assert_eq!(&*state.json().unwrap(), r#"{"a":null}"#);
-    let said = container.reports()[0].to_string();
-    assert!(said.contains("the action 1 at 1 had another result in a second heap"), "{said}");
-    assert!(said.contains("state.a: the running heap has null, the second heap has 1"), "{said}");
+    let message = container.reports()[0].to_string();
+    assert!(message.contains("the action 1 at 1 had another result in a second heap"), "{message}");
+    assert!(message.contains("state.a: the running heap has null, the second heap has 1"), "{message}");
 }
 
 #[test]
@@ -104,8 +104,8 @@ fn what_was_kept_of_an_old_state_is_found_when_the_state_has_moved_on() {
     let mut state = container.initial();
     action(decide(&container, &mut state, "go", &json!([])));
     action(decide(&container, &mut state, "set", &json!([5])));
-    let said = failure(decide(&container, &mut state, "go", &json!([]))).message;
-    assert!(said.contains("state.sum: the running heap has 2, the second heap has 6."), "{said}");
+    let message = failure(decide(&container, &mut state, "go", &json!([]))).message;
+    assert!(message.contains("state.sum: the running heap has 2, the second heap has 6."), "{message}");
 }
 
 #[test]
@@ -190,14 +190,14 @@ fn a_reducer_is_named_by_its_place() {
     let mut state = container.initial();
     let lines = [("go", json!([1])), ("none", json!([])), ("go", json!([2])), ("go", json!([3]))];
     assert_eq!(kinds(&container, &mut state, &lines), ["Act", "Not", "Fai", "Act"]);
-    let said = container.reports().pop().unwrap();
-    assert_eq!((said.what.as_str(), said.at.as_deref()), ("the call go(2)", Some("app.js:4")));
-    assert!(said.to_string().contains("state.n: the running heap has 7, the second heap has 14."), "{said}");
+    let message = container.reports().pop().unwrap();
+    assert_eq!((message.what.as_str(), message.at.as_deref()), ("the call go(2)", Some("app.js:4")));
+    assert!(message.to_string().contains("state.n: the running heap has 7, the second heap has 14."), "{message}");
 }
 
 #[test]
 fn an_invariant_says_true_false_or_why() {
-    for (returned, said) in [
+    for (returned, message) in [
         ("true", None),
         ("undefined", None),
         ("''", None),
@@ -215,13 +215,13 @@ fn an_invariant_says_true_false_or_why() {
             export const reduce = (s, a) => s + a\nexport const invariant = () => {returned}"
         ));
         let holds = container.invariant(&container.initial());
-        assert_eq!(holds.err().as_deref(), said, "{returned}");
+        assert_eq!(holds.err().as_deref(), message, "{returned}");
     }
 }
 
 #[test]
 fn an_invariant_that_breaks_is_reported_once_with_its_action() {
-    for (invariant, said) in [
+    for (invariant, message) in [
         ("(s) => s.n < 5", "it is false"),
         ("(s) => s.n < 5 ? '' : 'n is ' + s.n", "n is 6"),
         ("(s) => { if (s.n >= 5) throw new Error('n is ' + s.n) }", "n is 6"),
@@ -238,7 +238,7 @@ fn an_invariant_that_breaks_is_reported_once_with_its_action() {
         assert_eq!(reports.len(), 1);
         assert_eq!(
             reports[0].to_string(),
-            format!("the action {{\"x\":3}} at 13 broke the invariant (app.js:4): {said}")
+            format!("the action {{\"x\":3}} at 13 broke the invariant (app.js:4): {message}")
         );
         // While the invariant stays violated, it is reported again only if its message changes.
         action(decide(&container, &mut state, "add", &json!([0])));
@@ -266,12 +266,13 @@ fn an_invariant_is_asked_about_the_state_and_nothing_else() {
     }
     let reports = counting.reports();
     assert_eq!(reports.len(), 1, "{reports:?}");
-    let told = "it is false; but in a second heap that state holds: the invariant looks at more than the state";
-    assert!(reports[0].to_string().ends_with(told), "{}", reports[0]);
-    for (call, told) in [("Math.random()", "Math.random()"), ("Date.now()", "Date.now()"), ("new Date()", "new Date()")]
+    let expected = "it is false; but in a second heap that state holds: the invariant looks at more than the state";
+    assert!(reports[0].to_string().ends_with(expected), "{}", reports[0]);
+    for (call, expected) in
+        [("Math.random()", "Math.random()"), ("Date.now()", "Date.now()"), ("new Date()", "new Date()")]
     {
-        let said = container(&format!("() => {call} > 0")).invariant(&state).unwrap_err();
-        assert!(said.contains(&format!("{told} in an invariant: it is asked about the state")), "{said}");
+        let message = container(&format!("() => {call} > 0")).invariant(&state).unwrap_err();
+        assert!(message.contains(&format!("{expected} in an invariant: it is asked about the state")), "{message}");
     }
 }
 
@@ -287,7 +288,7 @@ fn an_invariant_that_does_not_end_is_reported_and_left_alone() {
     }
     let reports = container.reports();
     assert_eq!(reports.len(), 1);
-    let said = "invariant ran longer than 100ms and was stopped";
-    assert!(reports[0].to_string().contains(said), "{}", reports[0]);
-    assert_eq!(container.invariant(&state).unwrap_err(), format!("{said} at app.js:2"));
+    let message = "invariant ran longer than 100ms and was stopped";
+    assert!(reports[0].to_string().contains(message), "{}", reports[0]);
+    assert_eq!(container.invariant(&state).unwrap_err(), format!("{message} at app.js:2"));
 }

@@ -102,11 +102,11 @@ fn both(bodies: &[String]) -> Vec<[String; 2]> {
     let container = programs(bodies, reduce);
     let run = |nth: usize, is_plain: bool| {
         let mut state = container.initial();
-        let said = match crate::common::decide(&container, &mut state, "go", &json!([nth, is_plain])) {
+        let outcome = match crate::common::decide(&container, &mut state, "go", &json!([nth, is_plain])) {
             Decision::Action(_) => String::new(),
             other => format!("{other:?}"),
         };
-        format!("{said} {}", state.json().unwrap())
+        format!("{outcome} {}", state.json().unwrap())
     };
     (0..bodies.len()).map(|nth| [run(nth, false), run(nth, true)]).collect()
 }
@@ -256,7 +256,7 @@ impl Program<'_> {
 
 /// Generates programs from seeds, 200 at a time. For a long manual run, set `PROGRAMS` to their number and `SEED`
 /// to the first seed.
-fn made_up() -> impl Iterator<Item = (u64, Vec<String>)> {
+fn generated_programs() -> impl Iterator<Item = (u64, Vec<String>)> {
     let given = |name: &str, otherwise| std::env::var(name).map_or(otherwise, |text| text.parse().unwrap());
     let (seed, programs) = (given("SEED", 1), given("PROGRAMS", 600));
     let bodies = |seed| (seed..seed + 200).map(|seed| Program(&mut Random::new(seed)).body()).collect();
@@ -265,7 +265,7 @@ fn made_up() -> impl Iterator<Item = (u64, Vec<String>)> {
 
 #[test]
 fn any_program_does_the_same_on_a_draft() {
-    for (_, bodies) in made_up() {
+    for (_, bodies) in generated_programs() {
         assert!(compare(&bodies) < bodies.len() / 5, "most of them are compared");
     }
 }
@@ -273,7 +273,7 @@ fn any_program_does_the_same_on_a_draft() {
 /// Each program continues from the previous one's state, and must behave the same on that state restored from JSON.
 #[test]
 fn any_program_does_the_same_on_a_restored_state() {
-    for (seed, bodies) in made_up() {
+    for (seed, bodies) in generated_programs() {
         let container = programs(&bodies, "return bodies[nth](state)");
         let mut grown = container.initial();
         for (nth, body) in bodies.iter().enumerate() {
@@ -281,11 +281,11 @@ fn any_program_does_the_same_on_a_restored_state() {
                 grown = container.initial();
             }
             let mut restored = container.restore(&mut grown.json().unwrap().as_bytes()).unwrap();
-            let said = [&mut grown, &mut restored].map(|state| {
-                let said = crate::common::decide(&container, state, "go", &json!([nth]));
-                format!("{said:?} {}", state.json().unwrap())
+            let outcome = [&mut grown, &mut restored].map(|state| {
+                let outcome = crate::common::decide(&container, state, "go", &json!([nth]));
+                format!("{outcome:?} {}", state.json().unwrap())
             });
-            assert!(said[0] == said[1], "{body}\n     grown: {}\n  restored: {}", said[0], said[1]);
+            assert!(outcome[0] == outcome[1], "{body}\n     grown: {}\n  restored: {}", outcome[0], outcome[1]);
         }
         // The same in batches, and as a follower applies them.
         for ten in 0..20 {
@@ -338,8 +338,8 @@ fn what_is_returned_beside_a_change_must_hold_it() {
         ("(s) => { s.list.sort(); return s }", false),
     ] {
         let container = container("{ a: { n: 0 }, b: {}, list: [2, 1] }", reduce);
-        let (mut said, state) = after(&container, 1);
-        let Decision::Failed(failure) = said.remove(0) else {
+        let (mut outcome, state) = after(&container, 1);
+        let Decision::Failed(failure) = outcome.remove(0) else {
             assert!(!is_refused, "{reduce}");
             continue;
         };
@@ -360,8 +360,8 @@ fn a_draft_that_is_kept_is_over_with_its_action() {
         ("(s, n) => { if (n) return { seen: kept === s.a }; kept = s.a }", false),
         ("(s, n) => { if (n) return { seen: kept.x }; kept = structuredClone(s.a) }", false),
     ] {
-        let (mut said, _) = after(&container("{ a: { x: 1 } }", reduce), 2);
-        match said.remove(1) {
+        let (mut outcome, _) = after(&container("{ a: { x: 1 } }", reduce), 2);
+        match outcome.remove(1) {
             Decision::Failed(failure) => {
                 assert!(
                     is_over && failure.message.contains("lent for one action, which is over"),
@@ -379,8 +379,8 @@ fn what_a_method_reads_stays_as_it_was() {
         export const initialState = { n: 0, list: [{ n: 0 }] }
         export const methods = { go({ state }) { kept ??= state; return { n: kept.n, of: kept.list[0].n, now: state.n } } }
         export function reduce(state) { state.n++; state.list[0].n++ }";
-    let (said, state) = after(&ScriptContainer::from_source("t.js", text).unwrap(), 3);
-    let last = crate::common::action(said.into_iter().next_back().unwrap());
+    let (outcome, state) = after(&ScriptContainer::from_source("t.js", text).unwrap(), 3);
+    let last = crate::common::action(outcome.into_iter().next_back().unwrap());
     assert_eq!((&*last, &*state.json().unwrap()), (r#"{"n":0,"of":0,"now":2}"#, r#"{"n":3,"list":[{"n":3}]}"#));
 }
 

@@ -23,25 +23,25 @@ fn patient() -> Options {
 
 /// Decides all calls in as few batches as possible, and describes each outcome.
 fn together(container: &ScriptContainer, state: &mut ScriptState, calls: &[serde_json::Value]) -> Vec<String> {
-    let mut said = Vec::new();
-    while said.len() < calls.len() {
-        let rest = calls[said.len()..].iter().map(|a| call(container, "go", &json!([a]))).collect();
+    let mut outcome = Vec::new();
+    while outcome.len() < calls.len() {
+        let rest = calls[outcome.len()..].iter().map(|a| call(container, "go", &json!([a]))).collect();
         let decided = container.decide_batch(state, &batch(0), rest);
         assert!(!decided.decisions.is_empty());
-        said.extend(decided.decisions.iter().map(|decision| match decision {
+        outcome.extend(decided.decisions.iter().map(|decision| match decision {
             Decision::Action(_) => "done".to_owned(),
             Decision::Failed(failure) => failure.to_string(),
             other => format!("{other:?}"),
         }));
     }
-    said
+    outcome
 }
 
 fn one(container: &ScriptContainer) -> (String, String) {
     let mut state = container.initial();
-    let said = together(container, &mut state, &[json!(null)]).remove(0);
+    let outcome = together(container, &mut state, &[json!(null)]).remove(0);
     let state = state.json().unwrap();
-    (said, state.chars().take(300).collect())
+    (outcome, state.chars().take(300).collect())
 }
 
 /// Each row has a memory limit in MiB, an initial state, a reducer, and the expected start of the resulting state.
@@ -80,8 +80,8 @@ fn drafts_may_be_copied_and_written_many_times() {
         ),
         (16, "{ n: 0 }", "for (let i = 0; i < 1000000; i++) state.n++", r#"{"n":1000000}"#),
     ] {
-        let (said, state) = one(&container(initial, reduce, Options { memory_bytes: memory << 20, ..patient() }));
-        assert_eq!(said, "done", "{reduce}");
+        let (outcome, state) = one(&container(initial, reduce, Options { memory_bytes: memory << 20, ..patient() }));
+        assert_eq!(outcome, "done", "{reduce}");
         assert!(state.starts_with(left), "{reduce}: {state}");
     }
 }
@@ -98,8 +98,8 @@ fn what_nests_too_deep_is_refused() {
             "const l = state.l; for (let i = 1; i < l.length; i++) l[i - 1].c = l[i]; return { l: l[0] }",
         ),
     ] {
-        let (said, _) = one(&container(initial, reduce, patient()));
-        assert!(said.contains("deep"), "{said}");
+        let (outcome, _) = one(&container(initial, reduce, patient()));
+        assert!(outcome.contains("deep"), "{outcome}");
     }
 }
 
@@ -123,8 +123,8 @@ fn a_proxy_changes_the_state_while_it_is_read() {
             r#"{"x":0,"l":[1,2,3],"o":{"x":1,"y":{"z":1}},"p":0}"#,
         ),
     ] {
-        let (said, state) = one(&container("{ x: 0, l: [1, 2, 3], o: { x: 0 }, p: 0 }", body, patient()));
-        assert_eq!((said.as_str(), state.as_str()), ("done", left), "{body}");
+        let (outcome, state) = one(&container("{ x: 0, l: [1, 2, 3], o: { x: 0 }, p: 0 }", body, patient()));
+        assert_eq!((outcome.as_str(), state.as_str()), ("done", left), "{body}");
     }
 }
 
@@ -167,8 +167,8 @@ fn parts_that_were_one_are_two() {
     let mut grown = container.initial();
     together(&container, &mut grown, &[json!(0)]);
     let mut restored = container.restore(&mut grown.json().unwrap().as_bytes()).unwrap();
-    let said = together(&container, &mut grown, &[json!(1)]);
-    assert_eq!(said, together(&container, &mut restored, &[json!(1)]));
+    let outcome = together(&container, &mut grown, &[json!(1)]);
+    assert_eq!(outcome, together(&container, &mut restored, &[json!(1)]));
     assert_eq!(grown.json().unwrap(), restored.json().unwrap());
 }
 
@@ -195,13 +195,13 @@ fn a_batch_comes_to_what_its_calls_come_to_one_by_one() {
         let calls: Vec<_> = (0..5).map(|_| json!(kinds[random.below(kinds.len() as u64) as usize])).collect();
         let (mut all, mut single) = (container.initial(), container.initial());
         // Whether a limit's error has a line depends on when the limit was hit.
-        let limit = |said: String| {
+        let limit = |outcome: String| {
             let limits = ["needed more than", "ran longer than", "recursed deeper than"];
-            limits.into_iter().find(|limit| said.contains(limit)).map_or(said.clone(), str::to_owned)
+            limits.into_iter().find(|limit| outcome.contains(limit)).map_or(outcome.clone(), str::to_owned)
         };
-        let said: Vec<_> = together(&container, &mut all, &calls).into_iter().map(limit).collect();
+        let outcome: Vec<_> = together(&container, &mut all, &calls).into_iter().map(limit).collect();
         let alone = calls.iter().flat_map(|a| together(&container, &mut single, std::slice::from_ref(a)));
-        assert_eq!(said, alone.map(limit).collect::<Vec<_>>(), "{calls:?}");
+        assert_eq!(outcome, alone.map(limit).collect::<Vec<_>>(), "{calls:?}");
         assert_eq!(all.json().unwrap(), single.json().unwrap(), "{calls:?}");
     }
 }
@@ -243,8 +243,12 @@ fn a_state_cannot_double_for_ever() {
         let options = Options { memory_bytes: 8 << 20, ..patient() };
         let container = container(initial, reduce, options);
         let mut state = container.initial();
-        let said = (0..50).map(|_| together(&container, &mut state, &[json!(0)]).remove(0)).find(|said| said != "done");
-        assert!(said.as_ref().is_some_and(|said| said.contains("needed more than 8 MiB")), "{reduce}: {said:?}");
+        let outcome =
+            (0..50).map(|_| together(&container, &mut state, &[json!(0)]).remove(0)).find(|outcome| outcome != "done");
+        assert!(
+            outcome.as_ref().is_some_and(|outcome| outcome.contains("needed more than 8 MiB")),
+            "{reduce}: {outcome:?}"
+        );
     }
 }
 

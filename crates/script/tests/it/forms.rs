@@ -165,8 +165,8 @@ fn commonjs_written_by_hand_gets_arguments_only() {
             format!("module.exports = {{ initialState: [], methods: {{ {methods} }}, reduce: (s, a) => [...s, a] }}");
         let words = load(&[("words.js", &text)]).unwrap();
         let argument = json!({ "word": "x", "time": "x", "state": 1 });
-        let made = action(decide(&words, &mut words.initial(), "add", &json!([argument])));
-        assert!(["\"x\"", r#"{"word":"x","time":"x","state":1}"#].contains(&made.as_str()), "{methods}: {made}");
+        let created = action(decide(&words, &mut words.initial(), "add", &json!([argument])));
+        assert!(["\"x\"", r#"{"word":"x","time":"x","state":1}"#].contains(&created.as_str()), "{methods}: {created}");
     }
 }
 
@@ -250,7 +250,7 @@ fn imported_json_is_what_the_file_says() {
     // This only logs a warning, so that a script that already ran with such a file keeps running.
     assert!(import("{\"id\": 1097452337651531801}").is_ok());
 
-    for (json, said) in [
+    for (json, message) in [
         (
             "{\n  // Grenze\n  \"longest\": 80\n}",
             "main.js: cannot import data.json: it is not JSON: key must be a string at line 2 column 3; JSON has no comments",
@@ -259,10 +259,10 @@ fn imported_json_is_what_the_file_says() {
         ("", "it is not JSON: EOF while parsing a value"),
     ] {
         let error = import(json).err().unwrap();
-        assert!(error.contains(said), "{error}");
+        assert!(error.contains(message), "{error}");
         let required =
             load(&[("main.js", "module.exports = require('./data.json')"), ("data.json", json)]).err().unwrap();
-        assert!(required.contains(said.trim_start_matches("main.js: ")), "{required}");
+        assert!(required.contains(message.trim_start_matches("main.js: ")), "{required}");
     }
 }
 

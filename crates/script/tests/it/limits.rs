@@ -53,8 +53,8 @@ fn an_action_that_shares_much_is_written_under_the_limits() {
 #[test]
 fn a_stack_that_does_not_show_is_no_part_of_an_action() {
     let text = "() => { const o = { type: 'A' }; Error.captureStackTrace(o); return o }";
-    let said = go(&script_with(text, "(s, a) => s", Options::default()));
-    assert!(!format!("{said:?}").contains("at go"), "{said:?}");
+    let outcome = go(&script_with(text, "(s, a) => s", Options::default()));
+    assert!(!format!("{outcome:?}").contains("at go"), "{outcome:?}");
 }
 
 /// The number of iterations that fit is the same in every run, regardless of machine load.
@@ -153,8 +153,8 @@ fn applying_has_no_limits() {
         Options { method_time: Duration::from_millis(1), ..tight() },
     );
     let mut state = container.initial();
-    let said = decide(&container, &mut state, "go", &json!([1_000_000]));
-    assert!(matches!(said, Decision::Failed(_)));
+    let outcome = decide(&container, &mut state, "go", &json!([1_000_000]));
+    assert!(matches!(outcome, Decision::Failed(_)));
     crate::common::apply(&container, &mut state, &[Action::decode(b"1000000").unwrap()], 0).unwrap();
     assert_eq!(&*state.json().unwrap(), r#"{"n":1000000}"#);
 }
@@ -203,9 +203,9 @@ fn what_is_too_large_is_never_reduced_and_what_is_said_is_bounded() {
         "(s, a) => ({ n: s.n + 1 })",
     );
     let mut state = container.initial();
-    let said = [0, 1, 2, 3].map(|kind| failure(decide(&container, &mut state, "go", &json!([kind]))).message);
-    assert_eq!(said[0], "go returned an action of 2000002 characters of JSON; at most 1048576 are allowed");
-    assert!(said.iter().all(|said| said.len() < 5000), "{said:?}");
+    let outcome = [0, 1, 2, 3].map(|kind| failure(decide(&container, &mut state, "go", &json!([kind]))).message);
+    assert_eq!(outcome[0], "go returned an action of 2000002 characters of JSON; at most 1048576 are allowed");
+    assert!(outcome.iter().all(|outcome| outcome.len() < 5000), "{outcome:?}");
     assert_eq!(state, container.initial());
 }
 
@@ -220,7 +220,7 @@ fn catching_a_limit_does_not_help() {
     let hog = "const a = []; for (;;) a.push(new Array(1000).fill(0));";
     let stack = "recursed deeper than its 512 KiB of stack";
     let memory = "needed more than 16 MiB of memory and was stopped";
-    for (code, said) in [
+    for (code, outcome) in [
         (format!("{deep} try {{ f(1e5) }} catch {{}}"), stack),
         (format!("{deep} new Promise(() => f(1e5))"), stack),
         (format!("{deep} (async () => f(1e5))()"), stack),
@@ -245,7 +245,7 @@ fn catching_a_limit_does_not_help() {
         ] {
             let mut state = container.initial();
             let Decision::Failed(failed) = go(&container) else { panic!("{who} {code}") };
-            assert!(failed.message.contains(said), "{who} {code}: {failed}");
+            assert!(failed.message.contains(outcome), "{who} {code}: {failed}");
             assert!(failed.message.starts_with("go") || failed.message.starts_with(who), "{who} {code}: {failed}");
             assert!(failed.at.as_deref().is_some_and(|at| at.starts_with("t.js:")), "{who} {code}: {failed}");
             // In a batch, each call is decided as if it were alone.
@@ -253,7 +253,7 @@ fn catching_a_limit_does_not_help() {
             let decided = container.decide_batch(&mut state, &batch(0), calls);
             assert!(!decided.decisions.is_empty());
             for decision in decided.decisions {
-                assert!(failure(decision).message.contains(said), "{who} {code}");
+                assert!(failure(decision).message.contains(outcome), "{who} {code}");
             }
             assert_eq!(state, container.initial());
         }
@@ -424,7 +424,7 @@ fn loops_of_the_engine_and_in_promises_are_stopped() {
 #[test]
 fn limits_bind_while_a_script_loads() {
     // If there is no memory even for the error, the line is unknown.
-    for (text, seconds, said) in [
+    for (text, seconds, outcome) in [
         ("for (;;) {}", 1, "x.js:1: it did not finish loading within 1s: an endless loop?"),
         (
             "module.exports = { methods: { a() {} }, reduce() { for (;;) {} } }",
@@ -447,6 +447,6 @@ fn limits_bind_while_a_script_loads() {
     ] {
         let options = Options { load_time: Duration::from_secs(seconds), memory_bytes: 16 << 20, ..Options::default() };
         let error = ScriptContainer::from_sources("x.js", [("x.js", text)], options).err().unwrap().to_string();
-        assert!(error.starts_with("x.js") && error.contains(said), "{text}: {error}");
+        assert!(error.starts_with("x.js") && error.contains(outcome), "{text}: {error}");
     }
 }

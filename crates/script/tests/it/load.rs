@@ -99,9 +99,9 @@ fn every_error_names_the_file_and_says_what_to_do() {
             "",
         ),
     ] {
-        let said = error(text).to_string();
-        assert!(said.starts_with(start), "{text}\n{said}");
-        assert!(said.contains(part), "{text}\n{said}");
+        let message = error(text).to_string();
+        assert!(message.starts_with(start), "{text}\n{message}");
+        assert!(message.contains(part), "{text}\n{message}");
     }
     assert!(matches!(error("export const a = ;"), ScriptError::Syntax { .. }));
     assert!(matches!(error("throw new Error('x')"), ScriptError::Threw { .. }));
@@ -118,27 +118,27 @@ fn files_on_disk() {
         fs::write(&path, text).unwrap();
         path
     };
-    let said = |path: &std::path::Path| ScriptContainer::load(path).err().unwrap().to_string();
+    let message = |path: &std::path::Path| ScriptContainer::load(path).err().unwrap().to_string();
     let shown = |path: &std::path::Path| path.display().to_string();
 
     let missing = directory.join("missing.js");
-    assert_eq!(said(&missing), format!("{}: there is no such file", shown(&missing)));
-    assert!(said(&directory).contains("it is a directory"));
-    assert!(said(&write("bytes.js", b"\xff\xfd")).contains("not UTF-8"));
-    assert!(said(&write("zero.js", b"a\0b")).contains("byte 0"));
+    assert_eq!(message(&missing), format!("{}: there is no such file", shown(&missing)));
+    assert!(message(&directory).contains("it is a directory"));
+    assert!(message(&write("bytes.js", b"\xff\xfd")).contains("not UTF-8"));
+    assert!(message(&write("zero.js", b"a\0b")).contains("byte 0"));
     let typed = write("app.ts", b"const a: number = 1");
-    assert!(said(&typed).ends_with(
+    assert!(message(&typed).ends_with(
         "npm package, or compile it to JavaScript with: npx esbuild app.ts --bundle --format=esm --outfile=app.bundle.js"
     ));
     let broken = write("broken.js", b"\n\nlet let = 1");
-    assert!(said(&broken).starts_with(&format!("{}:3: it does not parse", shown(&broken))), "{}", said(&broken));
+    assert!(message(&broken).starts_with(&format!("{}:3: it does not parse", shown(&broken))), "{}", message(&broken));
 
     write("secret.js", b"export const x = 1");
     let outside = write("app/outside.js", format!("import {{ x }} from '../secret.js'\n{REST}").as_bytes());
-    assert!(said(&outside).contains("it lies outside the directory of the script"), "{}", said(&outside));
+    assert!(message(&outside).contains("it lies outside the directory of the script"), "{}", message(&outside));
     std::os::unix::fs::symlink(directory.join("secret.js"), directory.join("app/link.js")).unwrap();
     let linked = write("app/linked.js", format!("import {{ x }} from './link.js'\n{REST}").as_bytes());
-    assert!(said(&linked).contains("there is no file link.js"), "{}", said(&linked));
+    assert!(message(&linked).contains("there is no file link.js"), "{}", message(&linked));
 
     // The script runs, but is too large for a cluster to upgrade to.
     let large = write("large.js", format!("{REST}\n// {}", "x".repeat(4 << 20)).as_bytes());
@@ -149,7 +149,7 @@ fn files_on_disk() {
     write("app/lib/inner.js", b"export const x = 1\nthrow new Error('inner')\n");
     let outer = write("app/outer.js", format!("import {{ x }} from './lib/inner.js'\n{REST}").as_bytes());
     assert_eq!(
-        said(&outer),
+        message(&outer),
         format!("{}: threw while it loaded: Error: inner", shown(&directory.join("app/lib/inner.js:2")))
     );
 

@@ -22,9 +22,9 @@ fn words_go_through_a_batch() {
         call(&words, "append", &json!(["bar"])),
     ];
     let decided = words.decide_batch(&mut fork, &batch(0), calls);
-    let said: Vec<_> = decided.decisions.iter().map(|decision| format!("{decision:?}")).collect();
+    let outcome: Vec<_> = decided.decisions.iter().map(|decision| format!("{decision:?}")).collect();
     assert_eq!(
-        said,
+        outcome,
         [
             r#"Action({"type":"APPEND","word":"foo"})"#,
             r#"Rejected(Reject { message: "too long", data: None })"#,
@@ -196,11 +196,11 @@ fn a_state_is_migrated_or_left_as_it_was() {
         let container = ScriptContainer::from_source("t.js", &text).unwrap();
         let mut state = container.initial();
         let done = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| container.migrate(3, &mut state)));
-        let said = done.map_err(|panic| panic.downcast::<Failure>().unwrap().to_string());
+        let outcome = done.map_err(|panic| panic.downcast::<Failure>().unwrap().to_string());
         match expected {
-            Ok(left) => assert_eq!((said, &*state.json().unwrap()), (Ok(()), left), "{migrate}"),
+            Ok(left) => assert_eq!((outcome, &*state.json().unwrap()), (Ok(()), left), "{migrate}"),
             Err(start) => {
-                assert!(said.as_ref().is_err_and(|said| said.starts_with(start)), "{migrate}: {said:?}");
+                assert!(outcome.as_ref().is_err_and(|outcome| outcome.starts_with(start)), "{migrate}: {outcome:?}");
                 assert_eq!(state, container.initial(), "{migrate}");
             }
         }

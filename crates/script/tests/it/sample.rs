@@ -69,12 +69,14 @@ fn a_script_makes_its_own() {
     let container = sampling(body);
     let mut random = Random::new(3);
     container.initial();
-    let made: BTreeSet<_> = (0..300).map(|_| format!("{:?}", container.sample(&mut random).unwrap())).collect();
+    let generated: BTreeSet<_> = (0..300).map(|_| format!("{:?}", container.sample(&mut random).unwrap())).collect();
     assert!(
-        made.contains("None") && made.contains("Some(add(4,{\"at\":0}))") && made.contains("Some(take(true))"),
-        "{made:?}"
+        generated.contains("None")
+            && generated.contains("Some(add(4,{\"at\":0}))")
+            && generated.contains("Some(take(true))"),
+        "{generated:?}"
     );
-    assert_eq!(made.len(), 8, "{made:?}");
+    assert_eq!(generated.len(), 8, "{generated:?}");
     // The result depends only on the random stream, not on what ran before.
     let other = sampling(body);
     crate::common::decide(&container, &mut container.initial(), "add", &serde_json::json!([]));
@@ -85,7 +87,7 @@ fn a_script_makes_its_own() {
 
 #[test]
 fn what_is_wrong_with_it_is_told() {
-    for (body, said) in [
+    for (body, message) in [
         ("throw new Error('no idea')", "sample: Error: no idea at app.js:4"),
         ("return [nothing]", "sample: ReferenceError: nothing is not defined at app.js:4"),
         (
@@ -104,7 +106,7 @@ fn what_is_wrong_with_it_is_told() {
         ("const f = () => f(); f()", "sample recursed deeper than its 512 KiB of stack"),
     ] {
         let error = sampling(body).sample(&mut Random::new(1)).unwrap_err();
-        assert!(error.starts_with(said), "{body}: {error}");
+        assert!(error.starts_with(message), "{body}: {error}");
     }
     let asynchronous = container("export const methods = { a() {} }\nexport async function sample() { return ['a'] }");
     let error = asynchronous.sample(&mut Random::new(1)).unwrap_err();
@@ -114,6 +116,6 @@ fn what_is_wrong_with_it_is_told() {
     assert_eq!(error, "app.js: \"sample\" is 1, but must be a function");
     // Sampling still works after a run was stopped.
     let container = sampling("if (random() < 0.5) for (;;) {} return ['add']");
-    let made: Vec<_> = (0..6).map(|seed| container.sample(&mut Random::new(seed)).is_ok()).collect();
-    assert!(made.contains(&true) && made.contains(&false), "{made:?}");
+    let generated: Vec<_> = (0..6).map(|seed| container.sample(&mut Random::new(seed)).is_ok()).collect();
+    assert!(generated.contains(&true) && generated.contains(&false), "{generated:?}");
 }

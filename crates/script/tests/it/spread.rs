@@ -283,9 +283,9 @@ fn rewritten_expressions_do_as_they_are_written() {
 }
 
 /// A seeded generator of expressions.
-struct Made(u64);
+struct Generator(u64);
 
-impl Made {
+impl Generator {
     fn below(&mut self, end: usize) -> usize {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (self.0 >> 33) as usize % end
@@ -356,8 +356,8 @@ impl Made {
 #[test]
 fn random_nested_copies_do_as_they_are_written() {
     for seed in 0..15 {
-        let mut made = Made(seed);
-        let functions: Vec<_> = (0..100).map(|nth| format!("() => ({})", made.any(1 + nth % 4))).collect();
+        let mut generated = Generator(seed);
+        let functions: Vec<_> = (0..100).map(|nth| format!("() => ({})", generated.any(1 + nth % 4))).collect();
         assert_same(&functions);
         let quiet: Vec<_> = functions.iter().map(|function| function.replace("toString", "text")).collect();
         assert_same_in(QUIET, &quiet);
@@ -376,8 +376,8 @@ fn commonjs_and_its_first_line_come_through() {
     let text = "#!/usr/bin/env node {...a\nconst é = { ...{ ü: 'ß' }, x: 1 }\n\
         module.exports = { methods: { go(...all) { return { type: 'X', é: { ...é, y: [...all, 1] } } } }, reduce: (s) => ({ ...s }) }";
     let container = ScriptContainer::from_source("t.js", text).unwrap();
-    let made: Value = serde_json::from_str(&action(go(&container))).unwrap();
-    assert_eq!(made, json!({ "type": "X", "é": { "ü": "ß", "x": 1, "y": [1] } }));
+    let generated: Value = serde_json::from_str(&action(go(&container))).unwrap();
+    assert_eq!(generated, json!({ "type": "X", "é": { "ü": "ß", "x": 1, "y": [1] } }));
 }
 
 #[test]

@@ -62,7 +62,7 @@ fn a_view_is_shared_unless_it_reads_the_user() {
     assert_eq!(run("empty", &anna()).0, Err(ViewError::Rejected("Error without a message".into())), "no file is named");
     let stranger = run("hand", &Caller::new("eve").unwrap());
     assert!(matches!(&stranger, (Err(ViewError::Rejected(it)), false) if it.data == Some(json!(7))), "{stranger:?}");
-    for (name, says) in [
+    for (name, expected) in [
         ("clock", "in a view"),
         ("dice", "in a view"),
         ("write", "TypeError"),
@@ -70,7 +70,7 @@ fn a_view_is_shared_unless_it_reads_the_user() {
         ("huge", "bytes"),
     ] {
         let (value, _) = run(name, &anna());
-        assert!(matches!(&value, Err(ViewError::Failed(it)) if it.message.contains(says)), "{name}: {value:?}");
+        assert!(matches!(&value, Err(ViewError::Failed(it)) if it.message.contains(expected)), "{name}: {value:?}");
     }
     assert_eq!(run("hand", &anna()).0, Ok(r#"["QH"]"#.into()), "failures leave nothing behind");
 }

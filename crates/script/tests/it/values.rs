@@ -69,8 +69,8 @@ fn minus_zero_and_undefined_go() {
           g: Object.freeze({ h: undefined, i: -0, j: 1 }), k: Object.assign(Object.create(null), { l: 1 }) })",
     );
     let mut state = container.initial();
-    let said = crate::common::decide(&container, &mut state, "go", &json!([]));
-    assert_eq!(action(said), r#"{"a":0,"c":[0]}"#);
+    let outcome = crate::common::decide(&container, &mut state, "go", &json!([]));
+    assert_eq!(action(outcome), r#"{"a":0,"c":[0]}"#);
     assert_eq!(&*state.json().unwrap(), r#"{"a":0,"c":[0],"same":true,"d":0,"f":[0],"g":{"i":0,"j":1},"k":{"l":1}}"#);
     // The script sees the same values as it would in a restored state.
     let looking = script(
@@ -138,21 +138,21 @@ fn mutation_says_what_to_do() {
 
 #[test]
 fn ways_to_say_no() {
-    let said = |text: &str| rejection(go(&script(text, "s => s")));
-    assert_eq!(said("({ reject }) => reject('too long')").message, "too long");
-    assert_eq!(said("({ reject }) => reject('x', { a: [1] })").data, Some(json!({"a": [1]})));
-    assert_eq!(said("() => { throw new Error('no') }").message, "no");
-    assert_eq!(said("() => new Error('no')").message, "no");
-    assert_eq!(said("() => { throw Object.assign(new Error('no'), { data: 7 }) }").data, Some(json!(7)));
-    assert_eq!(said("() => { class Full extends Error { constructor() { super('full'); this.name = 'Full' } } throw new Full() }").message, "full");
-    assert_eq!(said("({ reject }) => reject({ a: 1 })").message, "{\"a\":1}");
+    let outcome = |text: &str| rejection(go(&script(text, "s => s")));
+    assert_eq!(outcome("({ reject }) => reject('too long')").message, "too long");
+    assert_eq!(outcome("({ reject }) => reject('x', { a: [1] })").data, Some(json!({"a": [1]})));
+    assert_eq!(outcome("() => { throw new Error('no') }").message, "no");
+    assert_eq!(outcome("() => new Error('no')").message, "no");
+    assert_eq!(outcome("() => { throw Object.assign(new Error('no'), { data: 7 }) }").data, Some(json!(7)));
+    assert_eq!(outcome("() => { class Full extends Error { constructor() { super('full'); this.name = 'Full' } } throw new Full() }").message, "full");
+    assert_eq!(outcome("({ reject }) => reject({ a: 1 })").message, "{\"a\":1}");
     assert_eq!(
-        said("({ reject }) => reject([1, 'x'], 7)"),
+        outcome("({ reject }) => reject([1, 'x'], 7)"),
         Reject { message: "[1,\"x\"]".into(), data: Some(json!(7)) }
     );
-    assert_eq!(said("() => { throw new Error() }").message, "Error without a message, at t.js:3");
+    assert_eq!(outcome("() => { throw new Error() }").message, "Error without a message, at t.js:3");
     assert_eq!(
-        said("() => Object.assign(new Error(''), { data: 7 })"),
+        outcome("() => Object.assign(new Error(''), { data: 7 })"),
         Reject { message: "Error without a message, at t.js:3".into(), data: Some(json!(7)) }
     );
     for nothing in ["() => null", "() => {}"] {
@@ -350,19 +350,19 @@ fn an_action_looked_at_closely_comes_to_the_same() {
     let odd = odd_values();
     let [quick, closely] = both(&format!("({{ state }}, nth) => [{}][nth](state)", odd.join(",\n")), "s => s");
     for (nth, value) in odd.iter().enumerate() {
-        let said = [&quick, &closely].map(|container| {
+        let outcome = [&quick, &closely].map(|container| {
             format!("{:?}", crate::common::decide(container, &mut container.initial(), "go", &json!([nth])))
         });
-        assert_eq!(said[0], said[1], "{value}");
+        assert_eq!(outcome[0], outcome[1], "{value}");
     }
     let [quick, closely] = both("(_, value) => value", "s => s");
     let mut random = Random::new(1);
     for _ in 0..500 {
         let arguments = json!([Value::sample(&mut random).unwrap()]);
-        let said = [&quick, &closely].map(|container| {
+        let outcome = [&quick, &closely].map(|container| {
             format!("{:?}", crate::common::decide(container, &mut container.initial(), "go", &arguments))
         });
-        assert_eq!(said[0], said[1], "{arguments}");
+        assert_eq!(outcome[0], outcome[1], "{arguments}");
     }
 }
 
@@ -382,8 +382,8 @@ fn numbers_are_written_as_the_engine_writes_them() {
         "s => s",
     );
     for kind in 0..3 {
-        let said = action(crate::common::decide(&container, &mut container.initial(), "go", &json!([kind])));
-        let (numbers, texts) = said.split_once(",\"text\":").unwrap();
+        let outcome = action(crate::common::decide(&container, &mut container.initial(), "go", &json!([kind])));
+        let (numbers, texts) = outcome.split_once(",\"text\":").unwrap();
         let texts: Vec<String> = serde_json::from_str(texts.strip_suffix('}').unwrap()).unwrap();
         let numbers: Vec<_> = numbers.strip_prefix("{\"n\":[").unwrap().strip_suffix(']').unwrap().split(',').collect();
         assert_eq!(numbers, texts);
@@ -413,8 +413,8 @@ fn an_action_is_read_as_the_engines_parser_reads_it() {
     ];
     for value in chosen.into_iter().chain(samples) {
         let mut state = container.initial();
-        let said = crate::common::decide(&container, &mut state, "go", &json!([value]));
-        assert!(matches!(said, Decision::Action(_)), "{value}: {said:?}");
+        let outcome = crate::common::decide(&container, &mut state, "go", &json!([value]));
+        assert!(matches!(outcome, Decision::Action(_)), "{value}: {outcome:?}");
         // The retained part must be frozen JSON, or be converted to it.
         assert!(container.restore(&mut &*saved(&container, &state)).is_ok());
     }
@@ -443,13 +443,13 @@ fn a_state_looked_at_closely_comes_to_the_same() {
     let odd = odd_values();
     let [quick, closely] = both("(_, nth) => nth", &format!("(s, nth) => [{}][nth](s)", odd.join(",\n")));
     for (nth, value) in odd.iter().enumerate() {
-        let said = [&quick, &closely].map(|container| {
+        let outcome = [&quick, &closely].map(|container| {
             let mut state = container.initial();
             let calls = (0..3).map(|_| call(container, "go", &json!([nth]))).collect();
             let decisions = container.decide_batch(&mut state, &batch(0), calls).decisions;
             format!("{decisions:?} {state:?}")
         });
-        assert_eq!(said[0], said[1], "{value}");
+        assert_eq!(outcome[0], outcome[1], "{value}");
     }
 }
 

@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 
 /// Evaluates an expression inside a method.
 fn eval(expression: &str) -> Value {
-    let said = go(&script(&format!("(context) => ({{ it: {expression} }})"), "s => s"));
-    serde_json::from_str::<Value>(&action(said)).unwrap()["it"].take()
+    let outcome = go(&script(&format!("(context) => ({{ it: {expression} }})"), "s => s"));
+    serde_json::from_str::<Value>(&action(outcome)).unwrap()["it"].take()
 }
 
 #[test]
@@ -40,11 +40,11 @@ fn randomness_is_the_contexts() {
     for (nth, decision) in decided.decisions.into_iter().enumerate() {
         let mut stream = batch.deciding(nth, Index(1), &origin).random();
         let expected = json!([stream.unit(), stream.unit(), stream.unit()]);
-        let conflux_core::Decision::Action(made) = decision else { panic!("an action") };
-        assert_eq!(serde_json::from_str::<Value>(made.json()).unwrap(), expected);
+        let conflux_core::Decision::Action(created) = decision else { panic!("an action") };
+        assert_eq!(serde_json::from_str::<Value>(created.json()).unwrap(), expected);
         let mut stream = batch.reducing(nth, Index(1), &origin).random();
         drawn.extend([stream.unit(), stream.unit()]);
-        actions.push(made);
+        actions.push(created);
     }
     let shown: Value = serde_json::from_str(&state.json().unwrap()).unwrap();
     assert_eq!(shown["drawn"], json!(drawn));

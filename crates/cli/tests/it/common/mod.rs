@@ -178,13 +178,13 @@ impl Node {
         let arguments = [&["node", app, "--http", "127.0.0.1:0"], options].concat();
         let mut process = Running::start(program(&arguments).stdin(Stdio::null()).stdout(Stdio::null()));
         let mut lines = BufReader::new(process.0.stderr.take().expect("it is piped")).lines();
-        let said = lines.find_map(|line| {
+        let stderr = lines.find_map(|line| {
             let line = line.expect("it is text");
             Some(line.split_once("serves http://")?.1.split(',').next()?.to_owned())
         });
         // What it says later has to go somewhere.
         std::thread::spawn(move || lines.for_each(drop));
-        Node { _process: process, at: said.expect("it says where it serves") }
+        Node { _process: process, at: stderr.expect("it says where it serves") }
     }
 
     pub(crate) fn ask(&self, arguments: &[&str]) -> Ran {

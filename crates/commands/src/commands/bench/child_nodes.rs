@@ -24,7 +24,7 @@ use crate::ui::output::say;
 
 const END_WAIT: Duration = Duration::from_secs(10);
 
-const LOOK_EVERY: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 const LISTENS: &str = "listens at ";
 
@@ -77,7 +77,7 @@ impl Member {
         let deadline = Instant::now() + END_WAIT;
         // After the deadline, `drop` kills the child.
         while matches!(self.process.try_wait(), Ok(None)) && Instant::now() < deadline {
-            std::thread::sleep(LOOK_EVERY);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 }

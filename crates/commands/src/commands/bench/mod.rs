@@ -32,7 +32,7 @@ use self::report::Figures;
 use self::run::Length;
 
 /// When the progress of `--fill` is first reported. It is reported again each time the elapsed time doubles.
-const FILL_TOLD: Duration = Duration::from_secs(5);
+const FILL_REPORT_AFTER: Duration = Duration::from_secs(5);
 
 /// The longest warm-up before each measurement.
 const WARM_UP: Duration = Duration::from_millis(300);
@@ -108,7 +108,7 @@ async fn rows<F: Factory>(
 
 /// Performs a method repeatedly until it returns no action.
 async fn fill<C: Container>(node: &Node<C>, method: &C::Method) -> Result<(), Refusal> {
-    let (begun, mut told) = (Instant::now(), FILL_TOLD);
+    let (begun, mut report_after) = (Instant::now(), FILL_REPORT_AFTER);
     for actions in 0_u64.. {
         let done = node.perform(method.clone()).await.map_err(|error| {
             Refusal::new(format!(
@@ -118,9 +118,9 @@ async fn fill<C: Container>(node: &Node<C>, method: &C::Method) -> Result<(), Re
         if done.action.is_none() {
             break;
         }
-        if begun.elapsed() > told {
+        if begun.elapsed() > report_after {
             tell!("--fill: {actions} actions so far; continuing until the method returns null");
-            told *= 2;
+            report_after *= 2;
         }
     }
     Ok(())
@@ -133,9 +133,9 @@ fn directory(options: &BenchOptions) -> Result<Option<TempDir>, Refusal> {
         (None, BenchChannel::Memory) => return Ok(None),
         (None, _) => std::env::temp_dir(),
     };
-    let made = std::fs::create_dir_all(&parent)
+    let created = std::fs::create_dir_all(&parent)
         .and_then(|()| tempfile::Builder::new().prefix("conflux-bench-").tempdir_in(&parent));
-    made.map(Some).map_err(|error| Refusal::of_file(&parent, &error))
+    created.map(Some).map_err(|error| Refusal::of_file(&parent, &error))
 }
 
 /// Adds one round of hardware measurements to `limits`, if given. Synced writes go to `directory`, or else to the

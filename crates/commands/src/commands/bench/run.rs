@@ -79,7 +79,7 @@ pub(crate) async fn run<C: Container>(
 }
 
 async fn call<C: Container>(node: Node<C>, method: C::Method, run: Arc<Run>) {
-    while run.goes_on() {
+    while run.should_continue() {
         let begun = Instant::now();
         let end = match node.perform(method.clone()).await {
             Ok(Done { action: Some(_), .. }) => End::Action,
@@ -152,7 +152,7 @@ impl Run {
         self.phase.store(phase as u8, Ordering::Relaxed);
     }
 
-    fn goes_on(&self) -> bool {
+    fn should_continue(&self) -> bool {
         match self.limit {
             Some(limit) => self.begun.fetch_add(1, Ordering::Relaxed) < limit,
             None => self.phase.load(Ordering::Relaxed) != Phase::Over as u8,
@@ -216,7 +216,7 @@ mod tests {
     fn a_number_of_performs_is_kept_to_and_has_ten_points() {
         for limit in [1, 3, 10, 1_000] {
             let run = Run::new(Length::Performs(limit), vec![]);
-            while run.goes_on() {
+            while run.should_continue() {
                 run.record(Duration::from_micros(5), End::Action);
             }
             let row = run.row(1, Duration::from_secs(1), None);
@@ -235,7 +235,7 @@ mod tests {
         run.record(Duration::from_micros(2), End::Failed("no leader".into()));
         run.enter(Phase::Over);
         run.record(Duration::from_micros(3), End::Nothing);
-        assert!(!run.goes_on());
+        assert!(!run.should_continue());
         let row = run.row(4, Duration::from_secs(1), None);
         assert_eq!((row.latency.len(), row.failed, row.failure.as_deref()), (1, 1, Some("no leader")));
         assert_eq!((row.idle, row.refusal.as_deref()), (1, Some("full")));

@@ -85,11 +85,11 @@ pub(crate) struct Difference {
     line: u64,
     text: String,
     container: String,
-    what: Parted,
+    what: Divergence,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum Parted {
+enum Divergence {
     /// The method returned a different action.
     Decision { first: String, again: String },
     /// The reducer produced a different state.
@@ -106,11 +106,11 @@ enum Parted {
 
 impl Difference {
     pub(crate) fn is_broken(&self) -> bool {
-        matches!(self.what, Parted::Broken(_))
+        matches!(self.what, Divergence::Broken(_))
     }
 
     pub(crate) fn is_of_agenda(&self) -> bool {
-        matches!(self.what, Parted::Agenda(_))
+        matches!(self.what, Divergence::Agenda(_))
     }
 }
 
@@ -141,14 +141,14 @@ impl<'a, F: Factory> Trial<'a, F> {
 
     /// Checks the invariant and the agendas of the state. Reports each failure once.
     fn examine_state(&mut self, line: u64, text: &str) {
-        let said = holds(&self.container, &self.state).err();
-        if let Some(said) = said.clone().filter(|_| self.broken != said) {
-            self.differ(line, text, Parted::Broken(said));
+        let message = holds(&self.container, &self.state).err();
+        if let Some(message) = message.clone().filter(|_| self.broken != message) {
+            self.differ(line, text, Divergence::Broken(message));
         }
-        self.broken = said;
+        self.broken = message;
         let failure = check_agendas(&self.container, &self.state, self.stamps.elapsed).err();
         if let Some(failure) = failure.clone().filter(|_| self.agenda_failure != failure) {
-            self.differ(line, text, Parted::Agenda(failure));
+            self.differ(line, text, Divergence::Agenda(failure));
         }
         self.agenda_failure = failure;
     }
@@ -215,7 +215,7 @@ impl<'a, F: Factory> Trial<'a, F> {
             self.examine_state(line, &text);
         } else if digest != self::digest(&before)? {
             let paths = paths(&before, &self.state)?;
-            self.differ(line, &text, Parted::Changed { paths });
+            self.differ(line, &text, Divergence::Changed { paths });
         }
         self.steps.push(Step { line, text, method, caller, batch, action, state: self.state.clone(), digest });
         if self.calls <= ALONE || self.steps.len() >= STEPS_MAX {
@@ -243,8 +243,8 @@ impl<'a, F: Factory> Trial<'a, F> {
             drop(decide(&fresh, &mut state.clone(), &step.batch, call, step.caller.clone()));
         }
         for step in steps {
-            if let Some(parted) = self.step_again(&fresh, &mut state, &step)? {
-                self.differ(step.line, &step.text, parted);
+            if let Some(divergence) = self.step_again(&fresh, &mut state, &step)? {
+                self.differ(step.line, &step.text, divergence);
                 // Later steps would only repeat this difference.
                 break;
             }
@@ -259,7 +259,7 @@ impl<'a, F: Factory> Trial<'a, F> {
         fresh: &F::Container,
         state: &mut State<F>,
         step: &Step<F>,
-    ) -> Result<Option<Parted>, Refusal> {
+    ) -> Result<Option<Divergence>, Refusal> {
         let Step { method, caller, batch, action, .. } = step;
         let mut decided_on = state.clone();
         let call = Call { method: method.clone(), origin: self.origin.clone() };
@@ -267,11 +267,11 @@ impl<'a, F: Factory> Trial<'a, F> {
         let again = match decision.expect("a batch with a call decides at least one") {
             Decision::Action(action) => Some(action),
             Decision::Nothing | Decision::Rejected(_) => None,
-            Decision::Failed(failure) => return Ok(Some(Parted::Failed(failure))),
+            Decision::Failed(failure) => return Ok(Some(Divergence::Failed(failure))),
         };
         let (first, again) = (shown(action.as_ref())?, shown(again.as_ref())?);
         if first != again {
-            return Ok(Some(Parted::Decision { first, again }));
+            return Ok(Some(Divergence::Decision { first, again }));
         }
         let Some(action) = action else { return Ok(None) };
         // Followers reduce the decoded action, not the value that the method returned.
@@ -281,15 +281,15 @@ impl<'a, F: Factory> Trial<'a, F> {
         let Origin { session, number } = &self.origin;
         let reduction = Reduction { action: &action, index: batch.base.next(), nth: 0, session, number: *number };
         if let Err(failure) = fresh.reduce_batch(state, batch, &[reduction]) {
-            return Ok(Some(Parted::Failed(failure)));
+            return Ok(Some(Divergence::Failed(failure)));
         }
         if digest(state)? == step.digest {
             return Ok(None);
         }
-        Ok(Some(Parted::State { action: first, paths: paths(&step.state, state)? }))
+        Ok(Some(Divergence::State { action: first, paths: paths(&step.state, state)? }))
     }
 
-    fn differ(&mut self, line: u64, text: &str, what: Parted) {
+    fn differ(&mut self, line: u64, text: &str, what: Divergence) {
         let container = self.factory.name();
         self.differences.push(Difference { line, text: shortened(text, SHOWN_CHARS), container, what });
     }
@@ -303,23 +303,23 @@ impl fmt::Display for Difference {
             line => write!(f, "line {line}: {text}: {container}: ")?,
         }
         match what {
-            Parted::Broken(said) => write!(f, "the invariant does not hold: {said}"),
-            Parted::Agenda(failure) => write!(f, "{failure}"),
-            Parted::Decision { first, again } => write!(
+            Divergence::Broken(message) => write!(f, "the invariant does not hold: {message}"),
+            Divergence::Agenda(failure) => write!(f, "{failure}"),
+            Divergence::Decision { first, again } => write!(
                 f,
                 "the method produced {first}, but {again} when run again: it depends on something other than its \
                  state and arguments (a variable that it changes?)"
             ),
-            Parted::State { action, paths } => write!(
+            Divergence::State { action, paths } => write!(
                 f,
                 "the reducer produced a different state for {action} when run again, at {}: it depends on something \
                  other than its state and action (a variable that it changes? mutation? unordered iteration?)",
                 paths.join(", ")
             ),
-            Parted::Changed { paths } => {
+            Divergence::Changed { paths } => {
                 write!(f, "the method produced no action, but changed the state, at {}", paths.join(", "))
             }
-            Parted::Failed(failure) => {
+            Divergence::Failed(failure) => {
                 write!(f, "the call succeeded the first time, but failed when run again: {failure}")
             }
         }
@@ -399,8 +399,8 @@ mod tests {
     fn hidden_state_is_found_with_the_line_and_the_path() {
         let found = differences(&[("append", Some("x")), ("hidden", None), ("append", Some("x"))]);
         let [difference] = found.as_slice() else { panic!("one difference is found, not {found:?}") };
-        let told = "line 2: hidden: words: the reducer produced a different state for {\"type\":\"HIDDEN\"} when run again, at state[1]";
-        assert!(difference.to_string().starts_with(told), "{difference}");
+        let expected = "line 2: hidden: words: the reducer produced a different state for {\"type\":\"HIDDEN\"} when run again, at state[1]";
+        assert!(difference.to_string().starts_with(expected), "{difference}");
     }
 
     #[test]

@@ -27,10 +27,10 @@ const DIFFERENCES_MAX: usize = 10;
 /// Loads a container, lists its methods and views, and repeats every call from `files` on a restored state.
 pub(crate) fn run<F: Factory>(factory: &F, files: &[PathBuf]) -> Result<Exit, Refusal> {
     // If the reader closes the output, the check is incomplete and must not report success.
-    look(factory, files).map_err(Refusal::unread)
+    check_files(factory, files).map_err(Refusal::unread)
 }
 
-fn look<F: Factory>(factory: &F, files: &[PathBuf]) -> Result<Exit, Refusal> {
+fn check_files<F: Factory>(factory: &F, files: &[PathBuf]) -> Result<Exit, Refusal> {
     let container = factory.make()?;
     let methods = container.methods();
     // Report unreadable files before any other output.
@@ -42,7 +42,7 @@ fn look<F: Factory>(factory: &F, files: &[PathBuf]) -> Result<Exit, Refusal> {
     if !sources.iter().any(|source| matches!(source, Source::Lines(_))) {
         let mut counts = Counts::default();
         let mut trial = Trial::new(factory, container)?;
-        counts.tell(&mut trial)?;
+        counts.print_findings(&mut trial)?;
         try_views(&trial, &factory.views(), None)?;
         is_good &= counts.broken + counts.failed_agendas == 0;
     }
@@ -64,7 +64,7 @@ fn look<F: Factory>(factory: &F, files: &[PathBuf]) -> Result<Exit, Refusal> {
 fn perform<F: Factory>(factory: &F, path: &Path, lines: Box<dyn BufRead>, methods: &[String]) -> Result<bool, Refusal> {
     let mut counts = Counts::default();
     let mut trial = Trial::new(factory, factory.make()?)?;
-    counts.tell(&mut trial)?;
+    counts.print_findings(&mut trial)?;
     let (mut untried_views, mut last_caller) = (factory.views(), None);
     for input in Lines::new(lines) {
         let line = input.text.and_then(|text| Line::parse_with_users(&text));
@@ -121,10 +121,10 @@ fn perform<F: Factory>(factory: &F, path: &Path, lines: Box<dyn BufRead>, method
             }
             Err(error) => counts.bad(input.number, &invalid_call(&error))?,
         }
-        counts.tell(&mut trial)?;
+        counts.print_findings(&mut trial)?;
     }
     trial.finish()?;
-    counts.tell(&mut trial)?;
+    counts.print_findings(&mut trial)?;
     try_views(&trial, &untried_views, last_caller)?;
     for advice in factory.advice() {
         say!("advice: {advice}")?;
@@ -195,7 +195,7 @@ impl Counts {
         say!("line {line}: {error}")
     }
 
-    fn tell<F: Factory>(&mut self, trial: &mut Trial<'_, F>) -> Result<(), Refusal> {
+    fn print_findings<F: Factory>(&mut self, trial: &mut Trial<'_, F>) -> Result<(), Refusal> {
         for difference in trial.take_differences() {
             let count = if difference.is_broken() {
                 &mut self.broken

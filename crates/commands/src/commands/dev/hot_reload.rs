@@ -76,15 +76,15 @@ impl Edits {
     }
 
     /// Switches the nodes to the edited code if possible, and reports the result.
-    pub(crate) async fn take_up(&mut self, edit: Edit, session: &mut Session) {
-        let text = match self.taken_up(edit, session).await {
+    pub(crate) async fn reload(&mut self, edit: Edit, session: &mut Session) {
+        let text = match self.try_reload(edit, session).await {
             Ok(text) => text,
             Err(refusal) => format!("{refusal}\nThe nodes keep running the code from before the edit."),
         };
-        session.tell(&text);
+        session.print_message(&text);
     }
 
-    async fn taken_up(&mut self, edit: Edit, session: &mut Session) -> Result<String, Refusal> {
+    async fn try_reload(&mut self, edit: Edit, session: &mut Session) -> Result<String, Refusal> {
         self.waiting = None;
         let edited = edit?;
         let (name, code) = (edited.name.clone(), edited.code);
@@ -104,7 +104,7 @@ impl Edits {
         let taken = session.cluster.change(edited.factory).await?;
         self.running = code;
         session.cluster.founded().await;
-        session.cluster.tell_findings();
+        session.cluster.print_findings();
         let now = session.cluster.latest().map(|node| node.state().1).unwrap_or_default();
         let (index, notes) = taken.map_or((index, Vec::new()), |taken| (taken.index, taken.notes));
         Ok(describe(&name, index, (&methods, &session.cluster.methods()), &paths_that_differ(&state, &now), &notes))

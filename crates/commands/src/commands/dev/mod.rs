@@ -102,7 +102,7 @@ pub(crate) async fn run<F: Factory>(factory: F, options: DevOptions, edits: Opti
             (true, true) => Allowed::LostActions,
         };
         if let Some(taken) = data_migration::settle(&factory, data, size, allowed)? {
-            taken.tell(&name);
+            taken.print(&name);
             is_migrated = true;
         }
         data_migration::enough(data, size)?;
@@ -120,11 +120,11 @@ pub(crate) async fn run<F: Factory>(factory: F, options: DevOptions, edits: Opti
         Ok(cluster)
     };
     let Some(cluster) = interrupt.bound(Duration::ZERO, opening).await else {
-        tell_interrupted(&interrupt, 0, 0);
+        print_interrupted(&interrupt, 0, 0);
         return Ok(interrupt.exit().unwrap_or(Exit::Interrupted));
     };
     let cluster = cluster?;
-    cluster.tell_findings();
+    cluster.print_findings();
     for (name, address) in cluster.http().addresses() {
         tell!("node {name} serves http://{address}");
     }
@@ -170,7 +170,7 @@ async fn serve(
             () = interrupted.happened() => None,
             _ = written.wait_for(|written| written.is_broken) => None,
             () = stuck.due() => {
-                stuck.news(&session.cluster).iter().for_each(|text| session.tell(text));
+                stuck.news(&session.cluster).iter().for_each(|text| session.print_message(text));
                 continue;
             }
             request = session.controls.recv() => {
@@ -180,7 +180,7 @@ async fn serve(
             }
             edit = Edits::next(&mut edits, &session.cluster) => {
                 if let Some(edits) = &mut edits {
-                    interrupt.bound(Duration::ZERO, edits.take_up(edit, &mut session)).await;
+                    interrupt.bound(Duration::ZERO, edits.reload(edit, &mut session)).await;
                 }
                 continue;
             }
@@ -209,10 +209,10 @@ async fn serve(
     }
     let tally = finished.unwrap_or_else(|| *written.borrow());
     if interrupt.exit().is_some() {
-        tell_interrupted(interrupt, tally.answers, asked.saturating_sub(tally.answers));
+        print_interrupted(interrupt, tally.answers, asked.saturating_sub(tally.answers));
     }
     interrupt.bound(INTERRUPTED_WAIT, cluster.settle()).await;
-    cluster.tell_findings();
+    cluster.print_findings();
     stuck.news(&cluster).iter().for_each(|text| tell!("{text}"));
     // Rebuilding an older state from its actions may be too slow after an interrupt.
     let compared = interrupt.exit().is_none() || cluster.is_level();
@@ -231,7 +231,7 @@ async fn serve(
     }
 }
 
-fn tell_interrupted(interrupt: &Interrupt, answered: u64, unanswered: u64) {
+fn print_interrupted(interrupt: &Interrupt, answered: u64, unanswered: u64) {
     let how = match interrupt.exit() {
         Some(Exit::Terminated) => "terminated",
         Some(Exit::HungUp) => "hung up",

@@ -12,7 +12,7 @@ use tokio::task::JoinHandle;
 
 use crate::commands::dev::backpressure::{Entrance, IN_FLIGHT_MAX, LinePermit, Pace};
 use crate::commands::dev::reply::Answer;
-use crate::ui::exit::complaint;
+use crate::ui::exit::output_error_message;
 use crate::ui::output::tell;
 
 const BUFFER_BYTES: usize = 64 << 10;
@@ -48,7 +48,7 @@ impl Printer {
     pub(crate) fn new(output: impl AsyncWrite + Send + Unpin + 'static, deadline: Duration, prompted: bool) -> Printer {
         let (queue, items) = mpsc::channel(IN_FLIGHT_MAX);
         let tally = Tally::default();
-        let (telling, written) = watch::channel(tally);
+        let (tally_sender, written) = watch::channel(tally);
         let pace = Pace::new(deadline);
         let entrance = pace.entrance();
         let writer = Writer {
@@ -56,7 +56,7 @@ impl Printer {
             buffer: Vec::new(),
             held_back: 0,
             tally,
-            written: telling,
+            written: tally_sender,
             pace,
             prompted,
             has_hinted: false,
@@ -194,8 +194,8 @@ impl<W: AsyncWrite + Unpin> Writer<W> {
                 self.output.flush().await
             };
             if let Err(error) = written.await {
-                if let Some(complaint) = complaint(&error) {
-                    tell!("{complaint}");
+                if let Some(message) = output_error_message(&error) {
+                    tell!("{message}");
                     self.tally.bad += 1;
                 }
                 self.tally.is_broken = true;

@@ -125,11 +125,11 @@ impl News {
     }
 
     /// Prints a message and updates the names offered for completion.
-    fn tell(&self, text: &str, vocabulary: Vocabulary) {
+    fn print_message(&self, text: &str, vocabulary: Vocabulary) {
         self.learn(vocabulary);
         let mut voice = self.voice.lock().unwrap_or_else(PoisonError::into_inner);
-        let said = voice.as_mut().is_some_and(|say| say(format!("{text}\n")).is_ok());
-        if !said {
+        let is_printed = voice.as_mut().is_some_and(|print| print(format!("{text}\n")).is_ok());
+        if !is_printed {
             tell!("{text}");
         }
     }
@@ -138,7 +138,7 @@ impl News {
 /// Prints a message above the prompt, or to standard error if there is no prompt.
 pub(crate) fn announce(text: &str, cluster: &Cluster, news: Option<&News>) {
     match news {
-        Some(news) => news.tell(text, Vocabulary::of(cluster)),
+        Some(news) => news.print_message(text, Vocabulary::of(cluster)),
         None => tell!("{text}"),
     }
 }
@@ -147,13 +147,13 @@ pub(crate) fn announce(text: &str, cluster: &Cluster, news: Option<&News>) {
 pub(crate) fn read(vocabulary: Vocabulary, first_text: String) -> (mpsc::Receiver<InputLine>, News) {
     let (lines, receiver) = mpsc::channel(1);
     let news = News { voice: Arc::default(), vocabulary: Arc::new(Mutex::new(vocabulary)) };
-    let told = news.clone();
+    let shared_news = news.clone();
     std::thread::spawn(move || {
         if let Err(error) = ask(&news, first_text, &lines) {
             tell!("the prompt ended: {error}");
         }
     });
-    (receiver, told)
+    (receiver, shared_news)
 }
 
 fn ask(news: &News, mut prompt: String, lines: &mpsc::Sender<InputLine>) -> rustyline::Result<()> {
@@ -165,8 +165,8 @@ fn ask(news: &News, mut prompt: String, lines: &mpsc::Sender<InputLine>) -> rust
     let mut editor: Editor<Assistant, DefaultHistory> = Editor::with_config(config)?;
     editor.set_helper(Some(Assistant { vocabulary: news.vocabulary.clone(), empty: Cell::new(true) }));
     if let Ok(mut printer) = editor.create_external_printer() {
-        let say: Voice = Box::new(move |text| printer.print(text));
-        *news.voice.lock().unwrap_or_else(PoisonError::into_inner) = Some(say);
+        let print: Voice = Box::new(move |text| printer.print(text));
+        *news.voice.lock().unwrap_or_else(PoisonError::into_inner) = Some(print);
     }
     // Errors in reading or writing the history are not fatal.
     let history = history_path();

@@ -18,7 +18,7 @@ use crate::commands::dev::meta_output::Report;
 use crate::commands::dev::printer::Printer;
 use crate::commands::dev::prompt::{self, News, Vocabulary};
 use crate::commands::dev::reply::Answer;
-use crate::commands::dev::status_table::{LET_IN, Table};
+use crate::commands::dev::status_table::{TO_REJOIN, Table};
 use crate::input::meta_command::Command;
 use crate::input::parser::{Body, Line, LineError, ROOM_HINT, Request, invalid_call};
 use crate::input::reader::InputLine;
@@ -79,7 +79,7 @@ impl Session {
         }
         if let Some(answered) = input.answered {
             self.wait_for_answer(is_perform).await;
-            self.cluster.tell_findings();
+            self.cluster.print_findings();
             // A restart replaces the nodes from which the names of rooms are completed.
             if let Some(news) = &self.news {
                 news.learn(Vocabulary::of(&self.cluster));
@@ -108,10 +108,10 @@ impl Session {
                 let patient = self.wait(answered).await;
                 // Do not block the prompt on a call that waits for a quorum: restoring the quorum may need another
                 // line.
-                if self.owes() {
-                    let told = if patient { "no answer yet" } else { "stopped waiting for the answer" };
+                if self.has_unanswered() {
+                    let message = if patient { "no answer yet" } else { "stopped waiting for the answer" };
                     tell!(
-                        "{told}: it will be shown when it arrives. You can enter other lines meanwhile, such as \
+                        "{message}: it will be shown when it arrives. You can enter other lines meanwhile, such as \
                          `:status` or `:heal`"
                     );
                 }
@@ -121,7 +121,7 @@ impl Session {
         }
     }
 
-    fn owes(&self) -> bool {
+    fn has_unanswered(&self) -> bool {
         self.printer.asked() > self.printer.written().borrow().answers
     }
 
@@ -130,7 +130,7 @@ impl Session {
         if self.prompt.is_none() {
             return self.printer.answer(answer).await;
         }
-        if !self.owes() {
+        if !self.has_unanswered() {
             self.printer.answer(answer).await;
             return self.printer.drain().await;
         }
@@ -168,7 +168,7 @@ impl Session {
     }
 
     /// Prints a message to standard error, or above the prompt.
-    pub(crate) fn tell(&self, text: &str) {
+    pub(crate) fn print_message(&self, text: &str) {
         prompt::announce(text, &self.cluster, self.news.as_ref());
     }
 
@@ -208,14 +208,14 @@ impl Session {
         };
         let outcome = queued.map_err(|error| Refusal::new(invalid_call(&error)))?;
         let is_wiped = self.cluster.seats().iter().any(|seat| &*seat.name == node.id() && seat.wiped);
-        let outcome = if is_wiped { Box::pin(told_by_us(node, outcome)) } else { outcome };
+        let outcome = if is_wiped { Box::pin(reword_timeout(node, outcome)) } else { outcome };
         self.printer.perform(place, method, outcome).await;
         Ok(())
     }
 
     async fn command(&mut self, at: Option<&str>, command: Command) -> Result<(), Refusal> {
         self.after_earlier().await;
-        self.cluster.tell_findings();
+        self.cluster.print_findings();
         if let Command::Outcome { request_id } = command {
             let outcome = self.cluster.choose(at)?.outcome(&request_id);
             let outcome = self.controls.during(outcome, &mut self.cluster, self.news.as_ref()).await;
@@ -304,12 +304,12 @@ fn view(views: &dyn JsonViews, room: Option<&RoomName>, name: String, caller: &C
 
 /// Rewords the timeout error of a call made at a node whose disk was wiped. The node's own message would say that it is
 /// waiting to form a cluster, when it is waiting to rejoin one.
-async fn told_by_us(node: Arc<dyn JsonNode>, outcome: BoxFuture<'static, JsonOutcome>) -> JsonOutcome {
+async fn reword_timeout(node: Arc<dyn JsonNode>, outcome: BoxFuture<'static, JsonOutcome>) -> JsonOutcome {
     match outcome.await {
         JsonOutcome::NeverProposed(reason)
             if reason.starts_with("the deadline passed") && node.status().role == Role::Waiting =>
         {
-            JsonOutcome::NeverProposed(format!("the deadline passed while node {} waited {LET_IN}", node.id()))
+            JsonOutcome::NeverProposed(format!("the deadline passed while node {} waited {TO_REJOIN}", node.id()))
         }
         outcome => outcome,
     }

@@ -132,14 +132,14 @@ fn votes(role: Role) -> bool {
 }
 
 /// The end of the message "waits ..." for a node that was restarted with an empty disk.
-pub(crate) const LET_IN: &str = "to rejoin as a new node, which requires a majority of the cluster to be up";
+pub(crate) const TO_REJOIN: &str = "to rejoin as a new node, which requires a majority of the cluster to be up";
 
 /// Returns the note printed below the table for a node.
 fn notice(status: Status, wiped: bool) -> Option<String> {
     match status.role {
         _ if status.stopped.is_some() => status.stopped,
         // The wiped node does not know that the cluster exists.
-        Role::Waiting if wiped => Some(format!("waits {LET_IN}")),
+        Role::Waiting if wiped => Some(format!("waits {TO_REJOIN}")),
         role if wiped && !votes(role) => {
             let waits = status.notice.map(|notice| format!(": {notice}")).unwrap_or_default();
             Some(format!("has joined again as a new node, and has no vote yet{waits}"))

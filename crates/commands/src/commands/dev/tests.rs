@@ -65,7 +65,7 @@ async fn bad_lines_have_their_numbers_and_the_rest_goes_on() {
     ] {
         let answer = &answers[line - 1];
         assert_eq!(answer["line"], line);
-        assert!(answer["error"].as_str().is_some_and(|told| told.starts_with(error)), "{answer}");
+        assert!(answer["error"].as_str().is_some_and(|message| message.starts_with(error)), "{answer}");
     }
 }
 

@@ -76,8 +76,8 @@ pub(super) async fn open(settings: &Settings, ports: Ports) -> Result<(NodeChann
         }
     };
     let signed = if key_file.is_some() { ", signed with the cluster's key" } else { ", without a cluster key" };
-    let told = format!("connects through {}{signed}", channel.address());
-    Ok((channel, told))
+    let message = format!("connects through {}{signed}", channel.address());
+    Ok((channel, message))
 }
 
 fn key(file: &Option<PathBuf>) -> Result<Option<ClusterKey>, Refusal> {

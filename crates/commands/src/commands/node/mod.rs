@@ -65,7 +65,7 @@ async fn check<F: Factory>(factory: F, settings: &Settings, effects: &EffectOpti
     // Opening a missing directory would create it.
     let data = settings.data.clone().filter(|data| data.exists());
     if let (Some(missing), None) = (&settings.data, &data) {
-        can_be_made(missing)
+        can_be_created(missing)
             .map_err(|error| Refusal::new(format!("--data {} cannot be created: {error}", missing.display())))?;
     }
     let builder = describe(factory.make()?, &Settings { data, ..settings.clone() }, effects);
@@ -108,15 +108,15 @@ async fn check<F: Factory>(factory: F, settings: &Settings, effects: &EffectOpti
 }
 
 /// Tests whether a directory can be created, and removes the directories that the test created.
-fn can_be_made(directory: &Path) -> io::Result<()> {
+fn can_be_created(directory: &Path) -> io::Result<()> {
     let is_missing = |path: &&Path| !path.as_os_str().is_empty() && !path.exists();
     let missing: Vec<&Path> = directory.ancestors().take_while(is_missing).collect();
-    let made = std::fs::create_dir_all(directory);
+    let created = std::fs::create_dir_all(directory);
     for path in missing {
         // This fails if another program has added files in the meantime.
         let _ = std::fs::remove_dir(path);
     }
-    made
+    created
 }
 
 /// Runs a node until it is signalled or stops by itself. With `--check`, only prints what would run.
@@ -135,7 +135,7 @@ pub(crate) async fn run<F: Factory>(factory: F, settings: Settings) -> Result<Ex
     let http = http(&settings, Ports::Needed).await?;
     let users = user_port(&factory, &settings, Ports::Needed).await?;
     // Set this before opening: notices logged during the open also appear in the first status.
-    crate::ui::log::status_is_told();
+    crate::ui::log::suppress_status_events();
     let _log = LogMode::begin();
     // Serve HTTP before opening too, so that health and readiness probes get an answer.
     let www = settings.www.as_deref();
@@ -175,16 +175,16 @@ pub(crate) async fn run<F: Factory>(factory: F, settings: Settings) -> Result<Ex
         UserServer::serve(listener, node, options, certificate, settings.www.as_deref(), settings.private_files())
     });
 
-    let is_told = {
+    let is_reported = {
         let mut watch = node.watch_status().ignoring_batches();
-        let (mut diary, mut seconds) = (Diary::default(), interval(Duration::from_secs(1)));
+        let (mut status_log, mut seconds) = (StatusLog::default(), interval(Duration::from_secs(1)));
         loop {
             tokio::select! {
                 biased;
-                () = told_to_end(id, &channel, &mut signals) => break true,
-                _ = seconds.tick() => diary.look_at_memory(id),
+                () = wait_for_termination(id, &channel, &mut signals) => break true,
+                _ = seconds.tick() => status_log.check_memory(id),
                 status = watch.next() => match status {
-                    Some(status) => diary.tell(&status),
+                    Some(status) => status_log.log_changes(&status),
                     // The node has stopped, and the reason has been printed.
                     None => break false,
                 },
@@ -193,7 +193,7 @@ pub(crate) async fn run<F: Factory>(factory: F, settings: Settings) -> Result<Ex
     };
     end(id, close(id, Some(&node), &channel, http, users), &mut signals).await;
     // If the node stopped by itself, the exit status must tell its supervisor.
-    Ok(if is_told { Exit::Good } else { Exit::BadLines })
+    Ok(if is_reported { Exit::Good } else { Exit::BadLines })
 }
 
 /// Awaits `closing`, but gives up after `END_MAX` or on a second signal. Answered calls are on disk either way.
@@ -218,13 +218,13 @@ async fn open<F: Factory>(
     signals: &mut Signals,
 ) -> Result<Option<Node<F::Container>>, Refusal> {
     let id = &settings.id;
-    let mut told = None;
+    let mut message = None;
     loop {
         let builder = channel.give(describe(factory.make()?, settings, effects));
         // Reading the data or connecting may be slow, so stay responsive to signals.
         let opened = tokio::select! {
             biased;
-            () = told_to_end(id, channel, signals) => return Ok(None),
+            () = wait_for_termination(id, channel, signals) => return Ok(None),
             opened = builder.open() => opened,
         };
         let reason = match opened {
@@ -232,29 +232,29 @@ async fn open<F: Factory>(
             Err(OpenError::Channel(ChannelError::Unreachable { reason })) => Some(reason),
             Err(error) => return Err(not_opened(factory, settings, error)),
         };
-        if reason != told {
+        if reason != message {
             let why = format!("not connected yet, retrying: {}", reason.as_deref().unwrap_or_default());
             tell!("{id}: {why}");
             if let Some(http) = http {
                 http.opening.waits_for(why);
             }
-            told = reason;
+            message = reason;
         }
         tokio::select! {
             biased;
-            () = told_to_end(id, channel, signals) => return Ok(None),
+            () = wait_for_termination(id, channel, signals) => return Ok(None),
             () = sleep(RECONNECT_PAUSE) => {}
         }
     }
 }
 
 fn not_opened<F: Factory>(factory: &F, settings: &Settings, error: OpenError) -> Refusal {
-    let told = match error {
+    let message = match error {
         OpenError::Stop(stop) if stop.is_other_code() => stop,
         error => return Refusal::in_flags(error),
     };
     let (id, name) = (&settings.id, factory.name());
-    let Some(data) = settings.data.as_deref().map(Path::display) else { return Refusal::new(told) };
+    let Some(data) = settings.data.as_deref().map(Path::display) else { return Refusal::new(message) };
     let (recover, instead) = match &settings.app {
         Some(app) => {
             let app = app.display();
@@ -264,7 +264,7 @@ fn not_opened<F: Factory>(factory: &F, settings: &Settings, error: OpenError) ->
         None => (format!("{name} recover"), String::new()),
     };
     Refusal::new(format!(
-        "{name} is not the code that wrote the data in {data}: {told}. If it was changed on purpose, {instead}stop \
+        "{name} is not the code that wrote the data in {data}: {message}. If it was changed on purpose, {instead}stop \
          all nodes and run `{recover} --id {id} --data {data} --changed --dry-run` to preview the result"
     ))
 }
@@ -333,7 +333,7 @@ async fn user_port(factory: &impl Factory, settings: &Settings, ports: Ports) ->
 }
 
 /// Waits for a termination signal, reloading the certificates on each reload signal.
-async fn told_to_end(id: &str, channel: &NodeChannel, signals: &mut Signals) {
+async fn wait_for_termination(id: &str, channel: &NodeChannel, signals: &mut Signals) {
     while signals.next().await == NodeSignal::Reload {
         let NodeChannel::Tcp(channel) = channel else { continue };
         match channel.reload_tls() {
@@ -375,7 +375,7 @@ async fn waits(id: &str, what: &str, part: impl Future<Output = ()>) {
 }
 
 #[derive(Default)]
-struct Diary {
+struct StatusLog {
     position: String,
     voters: String,
     notice: Option<String>,
@@ -384,9 +384,9 @@ struct Diary {
     memory_tenths: u64,
 }
 
-impl Diary {
+impl StatusLog {
     /// Warns if the process is close to its memory limit, and again each time its use grows by a tenth of the limit.
-    fn look_at_memory(&mut self, id: &str) {
+    fn check_memory(&mut self, id: &str) {
         let Some(memory @ Memory { limited: Some((used, limit)), .. }) = Memory::now() else { return };
         let tenths = used * 10 / limit.max(1);
         if let Some(warning) = memory.warning().filter(|_| tenths > self.memory_tenths) {
@@ -395,7 +395,7 @@ impl Diary {
         self.memory_tenths = tenths.max(self.memory_tenths.min(tenths + 1));
     }
 
-    fn tell(&mut self, status: &Status) {
+    fn log_changes(&mut self, status: &Status) {
         let id = &status.id;
         if let Some(why) = &status.stopped {
             if !std::mem::replace(&mut self.stopped, true) {
@@ -421,9 +421,9 @@ impl Diary {
             self.voters = voters;
         }
         if status.notice != self.notice {
-            let said: Vec<&str> = self.notice.iter().flat_map(|notice| notice.split(NOTICES)).collect();
+            let previous: Vec<&str> = self.notice.iter().flat_map(|notice| notice.split(NOTICES)).collect();
             let now = status.notice.iter().flat_map(|notice| notice.split(NOTICES));
-            for news in now.filter(|part| !said.contains(part)) {
+            for news in now.filter(|part| !previous.contains(part)) {
                 tell!("{id}: {news}");
             }
             self.notice.clone_from(&status.notice);

@@ -25,7 +25,7 @@ struct HangUp {
 }
 
 impl HangUp {
-    fn told(self, has_terminal: bool) -> Option<NodeSignal> {
+    fn to_signal(self, has_terminal: bool) -> Option<NodeSignal> {
         let is_gone = self.had_terminal && !has_terminal;
         match (self.is_ignored, is_gone || !self.reloads) {
             (true, _) => self.reloads.then_some(NodeSignal::Reload),
@@ -36,7 +36,7 @@ impl HangUp {
 }
 
 pub(crate) struct Signals {
-    heard: signals::Signals,
+    incoming: signals::Signals,
     hang_up: HangUp,
 }
 
@@ -45,15 +45,15 @@ impl Signals {
     pub(crate) fn listen(reloads: bool) -> io::Result<Signals> {
         // Check this before installing any handler.
         let (is_ignored, had_terminal) = (terminal::hang_up_is_ignored(), terminal::is_there());
-        Ok(Signals { heard: signals::Signals::listen(true)?, hang_up: HangUp { reloads, is_ignored, had_terminal } })
+        Ok(Signals { incoming: signals::Signals::listen(true)?, hang_up: HangUp { reloads, is_ignored, had_terminal } })
     }
 
     pub(crate) async fn next(&mut self) -> NodeSignal {
         loop {
-            match self.heard.next().await {
+            match self.incoming.next().await {
                 Exit::HungUp => {
-                    if let Some(told) = self.hang_up.told(terminal::is_there()) {
-                        return told;
+                    if let Some(signal) = self.hang_up.to_signal(terminal::is_there()) {
+                        return signal;
                     }
                 }
                 _ => return NodeSignal::End,
@@ -70,13 +70,13 @@ mod tests {
     fn a_hang_up_reloads_only_where_somebody_may_mean_that() {
         let hang_up = |reloads, is_ignored, had_terminal| HangUp { reloads, is_ignored, had_terminal };
         // A service with certificates, and one without.
-        assert_eq!(hang_up(true, false, false).told(false), Some(NodeSignal::Reload));
-        assert_eq!(hang_up(false, false, false).told(false), Some(NodeSignal::End));
+        assert_eq!(hang_up(true, false, false).to_signal(false), Some(NodeSignal::Reload));
+        assert_eq!(hang_up(false, false, false).to_signal(false), Some(NodeSignal::End));
         // In a terminal: `kill -HUP`, then closing the terminal.
-        assert_eq!(hang_up(true, false, true).told(true), Some(NodeSignal::Reload));
-        assert_eq!(hang_up(true, false, true).told(false), Some(NodeSignal::End));
+        assert_eq!(hang_up(true, false, true).to_signal(true), Some(NodeSignal::Reload));
+        assert_eq!(hang_up(true, false, true).to_signal(false), Some(NodeSignal::End));
         // Under `nohup`.
-        assert_eq!(hang_up(true, true, true).told(false), Some(NodeSignal::Reload));
-        assert_eq!(hang_up(false, true, true).told(false), None);
+        assert_eq!(hang_up(true, true, true).to_signal(false), Some(NodeSignal::Reload));
+        assert_eq!(hang_up(false, true, true).to_signal(false), None);
     }
 }

@@ -14,7 +14,7 @@ use conflux_core::Payload;
 use crate::args::disk::disk;
 use crate::commands::recover::extract_script::CarriedScript;
 use crate::container::factory::Factory;
-use crate::local_cluster::changed_code::{idle, lost, refuse_loss, refuse_older, taken_up};
+use crate::local_cluster::changed_code::{idle, lost, migration_note, refuse_loss, refuse_older};
 use crate::ui::exit::{Exit, Refusal};
 use crate::ui::output::say;
 use crate::ui::quote::quoted_path;
@@ -135,7 +135,7 @@ fn describe(id: &str, planned: &Recovered) -> Result<(), Refusal> {
         say!("  as far as it knows, it was not a voter there: the voters may have more data")?;
     }
     if let Some(changed) = changed {
-        say!("  {}", taken_up(changed, *index))?;
+        say!("  {}", migration_note(changed, *index))?;
         say!("  the old data will be overwritten: copy the directory first if you may want to go back")?;
     }
     if committed < index {
@@ -164,8 +164,8 @@ pub(crate) fn restore<F: Factory>(factory: &F, options: &RestoreOptions) -> Resu
     let of_file = |error| Refusal::of_file(file, &error);
     let length = std::fs::metadata(file).map_err(of_file)?.len();
     if length > BACKUP_BYTES_MAX {
-        let told = format!("{} has {length} bytes, but the limit is {BACKUP_BYTES_MAX}", file.display());
-        return Err(Refusal::new(told));
+        let message = format!("{} has {length} bytes, but the limit is {BACKUP_BYTES_MAX}", file.display());
+        return Err(Refusal::new(message));
     }
     let bytes = std::fs::read(file).map_err(of_file)?;
     let backup = Backup::decode(&bytes).map_err(|error| Refusal::of_bytes(file, &bytes, &error))?;
@@ -174,17 +174,17 @@ pub(crate) fn restore<F: Factory>(factory: &F, options: &RestoreOptions) -> Resu
     // Otherwise the backup's own script would run instead of the given one.
     if backup.carries_code()
         && !(*changed || factory.is_of_the_data())
-        && let Ok(made) = backup.origins()
-        && Halt::maker(&container, made.version, made.code).is_err()
+        && let Ok(origins) = backup.origins()
+        && Halt::maker(&container, origins.version, origins.code).is_err()
     {
-        let (name, file, code) = (factory.name(), file.display(), made.code);
+        let (name, file, code) = (factory.name(), file.display(), origins.code);
         return Err(Refusal::new(format!(
             "the backup {file} was made with a different script (code id {code}) than {name}. To restore it with the \
              script stored in the backup, omit {name}. To use {name} instead, add --changed"
         )));
     }
-    if *changed && let Ok(made) = backup.origins() {
-        factory.check_version(made.version)?;
+    if *changed && let Ok(origins) = backup.origins() {
+        factory.check_version(origins.version)?;
     }
     let script = match factory.is_of_the_data() {
         true => backup.store(Arc::new(factory.make()?)).map_err(Refusal::new)?.carried(),
@@ -201,7 +201,7 @@ pub(crate) fn restore<F: Factory>(factory: &F, options: &RestoreOptions) -> Resu
         restored.generation
     )?;
     if let Some(changed) = &restored.changed {
-        say!("  {}", taken_up(changed, restored.index))?;
+        say!("  {}", migration_note(changed, restored.index))?;
     }
     if let Some(script) = script {
         let app = quoted_path(&script.write(&data.join("script"))?);

@@ -15,7 +15,7 @@ pub(crate) fn finish(name: &str, done: Result<Exit, End>) -> Result<Exit, Refusa
         Ok(exit) => Ok(exit),
         Err(End::Refused(refusal)) => Err(refusal),
         Err(End::Client(error)) => {
-            tell!("{name}: {}", one_line(&said(&error)));
+            tell!("{name}: {}", one_line(&error_message(&error)));
             Ok(exit_of(&error))
         }
     }
@@ -70,7 +70,7 @@ pub(crate) fn print_answer(text: &impl std::fmt::Display) -> Result<Exit, End> {
 }
 
 /// Formats an error as a one-line message.
-pub(super) fn said(error: &ClientError) -> String {
+pub(super) fn error_message(error: &ClientError) -> String {
     match error {
         ClientError::Refused { refusal, address } => match refusal.code.as_str() {
             _ if refusal.code != "rejected" && refusal.message.contains(NEEDS_ROOM) => {

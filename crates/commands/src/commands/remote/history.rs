@@ -52,7 +52,7 @@ impl DiffOptions {
         } else if diff.differences.is_empty() {
             tell!("the states at {} and {} are equal", diff.from, diff.to);
         }
-        tell_reach(&diff.history);
+        print_reach(&diff.history);
         Ok(Exit::Good)
     }
 }
@@ -60,12 +60,12 @@ impl DiffOptions {
 pub(super) fn show_state_at(client: &Client, index: Index) -> Result<Exit, End> {
     let (state, reach) = client.state_at(index)?;
     print_line(&state_text(index, &state))?;
-    tell_reach(&reach);
+    print_reach(&reach);
     Ok(Exit::Good)
 }
 
 /// Prints how far back the history reaches to standard error.
-pub(super) fn tell_reach(reach: &Reach) {
+pub(super) fn print_reach(reach: &Reach) {
     let Reach { first, last, calls_first, .. } = reach;
     let gaps: Vec<String> = reach.gaps.iter().map(|(first, last)| format!("{first} to {last}")).collect();
     let gaps = if gaps.is_empty() { String::new() } else { format!(" (except {})", gaps.join(", ")) };

@@ -164,13 +164,13 @@ fn incident(client: &Client, path: &Path) -> Result<Exit, End> {
     })
 }
 
-/// Downloads a file from a node. Writes it under a temporary name first, so that `path` is never incomplete. `look`
+/// Downloads a file from a node. Writes it under a temporary name first, so that `path` is never incomplete. `validate`
 /// validates the bytes and describes them.
 fn keep(
     client: &Client,
     path: &Path,
     ask: impl FnOnce(&Client) -> Result<Bytes, ClientError>,
-    look: impl FnOnce(&Bytes) -> Result<String, String>,
+    validate: impl FnOnce(&Bytes) -> Result<String, String>,
 ) -> Result<Exit, End> {
     let refused = |problem: &str| Err(Refusal::new(format!("{}: {problem}", path.display())).into());
     if path.as_os_str() == "-" {
@@ -195,14 +195,14 @@ fn keep(
     let mut part = part.map_err(|error| of_file(error.kind().into()))?;
     let bytes = ask(client)?;
     // Do not keep a damaged download.
-    let said = look(&bytes).map_err(|problem| {
+    let summary = validate(&bytes).map_err(|problem| {
         let address = client.addresses().next().unwrap_or_default().to_owned();
         ClientError::BadAnswer { address, problem }
     })?;
     part.write_all(&bytes).and_then(|()| part.as_file().sync_all()).map_err(of_file)?;
     part.persist_noclobber(path).map_err(|kept| of_file(kept.error))?;
     conflux::platform::sync_directory(directory).map_err(of_file)?;
-    tell!("{}: {said}, {} bytes", path.display(), bytes.len());
+    tell!("{}: {summary}, {} bytes", path.display(), bytes.len());
     Ok(Exit::Good)
 }
 

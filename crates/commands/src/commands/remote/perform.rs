@@ -13,7 +13,7 @@ use serde_json::{Map, Value, json};
 
 use crate::args::values::duration;
 use crate::commands::remote::exit_status::{End, finish, print_line, print_outcome};
-use crate::commands::remote::history::tell_reach;
+use crate::commands::remote::history::print_reach;
 use crate::commands::remote::target::At;
 use crate::input::parser;
 use crate::ui::exit::{Exit, Refusal};
@@ -156,7 +156,7 @@ impl Call {
             }
         };
         tell!("dry run on the state at index {index}: nothing was committed");
-        tell_reach(&run.history);
+        print_reach(&run.history);
         Ok(exit)
     }
 

@@ -143,8 +143,8 @@ impl Rows {
             }
         }
         // Every node failed. Prefer a refusal, which is more informative than an unreachable node.
-        let told = errors.iter().position(|error| !matches!(error, ClientError::Unreachable { .. }));
-        Err(errors.swap_remove(told.unwrap_or(0)).into())
+        let first_relevant = errors.iter().position(|error| !matches!(error, ClientError::Unreachable { .. }));
+        Err(errors.swap_remove(first_relevant.unwrap_or(0)).into())
     }
 
     fn to_json(&self) -> Value {

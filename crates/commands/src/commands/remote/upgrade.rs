@@ -185,9 +185,9 @@ fn who() -> String {
 fn shown(trial: &TrialReport, calls_tried: Option<u64>, warnings: &[String], what: &str, has_rooms: bool) -> String {
     let mut lines =
         vec![format!("{what}: nothing has changed yet. Calls would wait for about {:.0} ms", trial.took_ms.max(1.0))];
-    for (said, names) in [("new methods", &trial.new_methods), ("removed methods", &trial.gone_methods)] {
+    for (label, names) in [("new methods", &trial.new_methods), ("removed methods", &trial.gone_methods)] {
         if !names.is_empty() {
-            lines.push(format!("  {said}: {}", names.join(", ")));
+            lines.push(format!("  {label}: {}", names.join(", ")));
         }
     }
     lines.extend(differences(&trial.differences, has_rooms));

@@ -66,7 +66,7 @@ async fn without_faults_nothing_is_lost() {
 async fn a_partition_parts_its_groups_and_the_unlisted_are_one_more() {
     let channel = MemoryChannel::new();
     let mut nodes = three(&channel).await;
-    let whole = [["a: x", "b: x", "c: x"]; 3].map(|heard| heard.map(String::from).to_vec());
+    let whole = [["a: x", "b: x", "c: x"]; 3].map(|received| received.map(String::from).to_vec());
     assert_eq!(chatter(&mut nodes), whole);
 
     channel.partition(&[&["a"], &["b", "c"]]);
@@ -114,21 +114,21 @@ async fn lost_and_doubled(seed: u64, noise: usize) -> Vec<u8> {
             c.port.broadcast(text("noise"));
         }
     }
-    let heard = std::iter::from_fn(|| b.inbox.try_recv());
-    heard.filter(|message| &*message.from == "a").map(|message| message.frame[0]).collect()
+    let received = std::iter::from_fn(|| b.inbox.try_recv());
+    received.filter(|message| &*message.from == "a").map(|message| message.frame[0]).collect()
 }
 
 #[tokio::test]
 async fn the_same_seed_gives_the_same_losses_and_another_seed_others() {
-    let heard = lost_and_doubled(1, 0).await;
-    assert_eq!(heard, lost_and_doubled(1, 0).await);
-    assert_eq!(heard, lost_and_doubled(1, 2).await, "other links' traffic makes no difference");
-    assert_ne!(heard, lost_and_doubled(2, 0).await);
+    let received = lost_and_doubled(1, 0).await;
+    assert_eq!(received, lost_and_doubled(1, 0).await);
+    assert_eq!(received, lost_and_doubled(1, 2).await, "other links' traffic makes no difference");
+    assert_ne!(received, lost_and_doubled(2, 0).await);
 
-    assert!(heard.is_sorted(), "duplicates come right behind their originals");
-    let mut once = heard.clone();
+    assert!(received.is_sorted(), "duplicates come right behind their originals");
+    let mut once = received.clone();
     once.dedup();
-    let (lost, doubled) = (200 - once.len(), heard.len() - once.len());
+    let (lost, doubled) = (200 - once.len(), received.len() - once.len());
     assert!((30..90).contains(&lost), "{lost} of 200 lost at 0.3");
     assert!((10..50).contains(&doubled), "{doubled} of {} doubled at 0.2", once.len());
 }
@@ -161,20 +161,20 @@ async fn delays(seed: u64) -> Vec<(Duration, u8)> {
         }
         port.close();
     });
-    let mut heard = Vec::new();
-    while heard.last().is_none_or(|(_, number)| *number != 99) {
+    let mut received = Vec::new();
+    while received.last().is_none_or(|(_, number)| *number != 99) {
         let message = b.inbox.recv().await.unwrap();
-        heard.push((begun.elapsed(), message.frame[0]));
+        received.push((begun.elapsed(), message.frame[0]));
     }
-    heard
+    received
 }
 
 #[tokio::test(start_paused = true)]
 async fn delays_differ_but_keep_the_order_and_follow_the_seed() {
-    let heard = delays(5).await;
-    assert!(heard.iter().map(|(_, number)| number).is_sorted());
-    assert_eq!(heard, delays(5).await);
-    assert_ne!(heard, delays(6).await);
+    let received = delays(5).await;
+    assert!(received.iter().map(|(_, number)| number).is_sorted());
+    assert_eq!(received, delays(5).await);
+    assert_ne!(received, delays(6).await);
 }
 
 #[tokio::test(start_paused = true)]

@@ -155,7 +155,7 @@ impl RedisChannel {
     /// cannot be used.
     pub fn new(options: RedisOptions) -> Result<RedisChannel, SharedError> {
         // Never show the whole address: it may contain a password.
-        let bad = |came: &str| SharedError::BadAddress { came: came.into(), form: FORM };
+        let bad = |given: &str| SharedError::BadAddress { came: given.into(), form: FORM };
         let (url, query) = options.address.split_once('?').ok_or_else(|| bad("without ?channel="))?;
         let channel = query.strip_prefix("channel=").ok_or_else(|| bad("without ?channel="))?;
         let plain = |c: char| c.is_ascii_alphanumeric() || "-_.:/".contains(c);
@@ -256,7 +256,7 @@ impl Server {
     /// Runs one step of connecting with a timeout, and turns a failure into a message.
     async fn answered<T>(&self, step: impl Future<Output = RedisResult<T>>) -> Result<T, String> {
         match timeout(ANSWER_TIME, step).await {
-            Ok(done) => done.map_err(|error| format!("{}: {}", self.address, told(&error))),
+            Ok(done) => done.map_err(|error| format!("{}: {}", self.address, error_message(&error))),
             Err(_) => Err(format!("{} accepted the connection, but sent nothing", self.address)),
         }
     }
@@ -293,8 +293,8 @@ impl Server {
 /// Whether the server is a replica. Messages published on a replica do not leave it. Servers before Redis 6 do not
 /// report their role, and count as primaries.
 async fn is_replica(publish: &mut MultiplexedConnection) -> bool {
-    let said = ::redis::cmd("HELLO").query_async::<BTreeMap<String, Value>>(publish).await;
-    said.is_ok_and(|said| said.get("role") == Some(&Value::BulkString(b"replica".to_vec())))
+    let reply = ::redis::cmd("HELLO").query_async::<BTreeMap<String, Value>>(publish).await;
+    reply.is_ok_and(|reply| reply.get("role") == Some(&Value::BulkString(b"replica".to_vec())))
 }
 
 impl Medium for Server {
@@ -305,7 +305,7 @@ impl Medium for Server {
 
 /// Formats a Redis error on one line. A parse error gets a fixed text, because the library's text would include the
 /// bytes that it could not parse.
-fn told(error: &RedisError) -> String {
+fn error_message(error: &RedisError) -> String {
     match error.kind() {
         ErrorKind::Parse => "the server at that address is not a Redis server".to_owned(),
         _ => error.to_string().split_whitespace().collect::<Vec<_>>().join(" "),
@@ -331,14 +331,14 @@ impl LinkSender for Sender {
             let channel = to.map_or_else(|| self.all.clone(), |to| format!("{}\n{to}", self.all));
             pipe.cmd("PUBLISH").arg(channel).arg(&*bytes).ignore();
         }
-        Box::pin(async move { pipe.query_async::<()>(&mut self.publish).await.map_err(|error| told(&error)) })
+        Box::pin(async move { pipe.query_async::<()>(&mut self.publish).await.map_err(|error| error_message(&error)) })
     }
 
     fn beat(&mut self) -> BoxFuture<'_, Result<(), String>> {
         let mut publish = ::redis::cmd("PUBLISH");
         publish.arg(&self.own).arg(BEAT);
         Box::pin(async move {
-            publish.query_async::<()>(&mut self.publish).await.map_err(|error| told(&error))?;
+            publish.query_async::<()>(&mut self.publish).await.map_err(|error| error_message(&error))?;
             match (self.is_replica, is_replica(&mut self.publish).await) {
                 // A failover has happened. Reconnect, because the address may now lead to the new primary.
                 (false, true) => Err(format!("{} became a replica", self.address)),

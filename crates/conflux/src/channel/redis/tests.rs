@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use ::redis::Client;
 
 use super::*;
-use crate::channel::shared::tests::{WithServer, hear, key};
+use crate::channel::shared::tests::{WithServer, key, wait_for_frame};
 use crate::channel::testing::{PATIENCE, attach, reach, until};
 use crate::channel::{Trouble, contract};
 
@@ -108,7 +108,7 @@ async fn channels_keep_apart_and_other_publishers_do_no_harm() {
             published.expect("it is up");
         }
     }
-    hear(&mut b, "for the words only").await;
+    wait_for_frame(&mut b, "for the words only").await;
     reach(&a, &mut b).await;
     assert!(words.status().iter().all(|status| status.connected && status.refused >= 2), "{words:?}");
     assert!(reach(&c, &mut other_b).await.is_empty());
@@ -136,18 +136,19 @@ async fn clusters_in_other_databases_are_apart() {
 async fn database_0_keeps_its_names_and_signatures() {
     let server = RunningServer::start().await;
     let client = Client::open(format!("redis://127.0.0.1:{}/", server.port)).expect("it is an address");
-    let mut ear = client.get_async_pubsub().await.expect("it is up");
-    ear.subscribe("words").await.expect("it is up");
+    let mut receiver = client.get_async_pubsub().await.expect("it is up");
+    receiver.subscribe("words").await.expect("it is up");
     for database in ["", "0"] {
         let channel = server.channel_in(database, "words");
         let _a = attach(&channel, "a").await;
-        let heard = timeout(PATIENCE, ear.on_message().next()).await.expect("it claims its name").expect("it is up");
-        let bytes = Bytes::copy_from_slice(heard.get_payload_bytes());
+        let received =
+            timeout(PATIENCE, receiver.on_message().next()).await.expect("it claims its name").expect("it is up");
+        let bytes = Bytes::copy_from_slice(received.get_payload_bytes());
         let signer = Signer::new(b"the key of all our nodes", "words");
         let claim = crate::channel::shared::envelope::Envelope::decode(bytes, &signer).expect("it is signed for words");
         assert_eq!(&*claim.from, "a");
         channel.close().await;
-        while timeout(Duration::from_millis(50), ear.on_message().next()).await.is_ok() {}
+        while timeout(Duration::from_millis(50), receiver.on_message().next()).await.is_ok() {}
     }
 }
 
@@ -162,20 +163,23 @@ async fn a_node_at_a_replica_says_that_others_may_not_hear_it() {
     let statuses = || [good.status(), poor.status()].concat();
     until(statuses, |nodes| nodes.iter().all(|status| status.connected)).await;
     assert_eq!(a.port.troubles(), []);
-    let told = b.port.troubles();
-    assert!(matches!(&*told, [Trouble { peer: None, why }] if why.contains(&format!("127.0.0.1:{port} is a replica"))));
+    let troubles = b.port.troubles();
+    assert!(
+        matches!(&*troubles, [Trouble { peer: None, why }] if why.contains(&format!("127.0.0.1:{port} is a replica")))
+    );
 }
 
 #[tokio::test]
 async fn a_server_with_tls_is_reached_by_its_certificate() {
-    let made = rcgen::generate_simple_self_signed(vec!["localhost".into()]).expect("it can be made");
+    let certified = rcgen::generate_simple_self_signed(vec!["localhost".into()]).expect("it can be made");
     let directory = tempfile::tempdir().expect("it can be made");
     let write = |name: &str, text: String| {
         let path = directory.path().join(name);
         std::fs::write(&path, text).expect("it is writable");
         path.to_str().expect("it is text").to_owned()
     };
-    let (cert, cert_key) = (write("cert.pem", made.cert.pem()), write("key.pem", made.signing_key.serialize_pem()));
+    let (cert, cert_key) =
+        (write("cert.pem", certified.cert.pem()), write("key.pem", certified.signing_key.serialize_pem()));
     for version in ["TLSv1.2", "TLSv1.3"] {
         let port = free_port();
         let tls = ["--port", "0", "--tls-port", &port.to_string(), "--tls-protocols", version];

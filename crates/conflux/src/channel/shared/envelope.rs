@@ -109,8 +109,8 @@ pub struct Signer {
 }
 
 impl Signer {
-    /// Derives a signing key from the cluster key and `place`, the name of a relay group or a Redis channel. A signature
-    /// for one group or channel is invalid in any other.
+    /// Derives a signing key from the cluster key and `place`, the name of a relay group or a Redis channel. A
+    /// signature for one group or channel is invalid in any other.
     pub fn new(cluster_key: &[u8], place: &str) -> Signer {
         let cluster = hmac::Key::new(hmac::HMAC_SHA256, cluster_key);
         let mut context = hmac::Context::with_key(&cluster);
@@ -195,7 +195,7 @@ pub fn addressee(bytes: &[u8]) -> Result<(&str, &[u8]), EnvelopeError> {
             let to = take_name(&mut rest)?;
             Ok((to, rest))
         }
-        [came, ..] if *came != VERSION => Err(EnvelopeError::Version { came: *came }),
+        [got, ..] if *got != VERSION => Err(EnvelopeError::Version { came: *got }),
         _ => Err(EnvelopeError::Malformed { why: "it ends too early" }),
     }
 }

@@ -139,9 +139,9 @@ struct State {
     caution: Option<String>,
     refused: u64,
     refusal: Option<String>,
-    /// When a refused message was last logged. `untold` counts the refusals since then.
+    /// When a refused message was last logged. `unreported` counts the refusals since then.
     warned: Option<Instant>,
-    untold: u64,
+    unreported: u64,
 }
 
 impl State {
@@ -151,11 +151,11 @@ impl State {
         self.refused += 1;
         self.refusal = Some(why.to_owned());
         if self.warned.is_some_and(|at| now - at < WARNING_PAUSE) {
-            self.untold += 1;
+            self.unreported += 1;
             return None;
         }
         self.warned = Some(now);
-        Some(std::mem::take(&mut self.untold))
+        Some(std::mem::take(&mut self.unreported))
     }
 }
 
@@ -286,8 +286,8 @@ impl Station {
         for _ in 0..2 {
             self.send(&mut *link.sender, Note { kind: Kind::Claim, to: None, about: 0 }).await?;
             let deadline = Instant::now() + CLAIM_TIME;
-            while let Ok(Some(came)) = timeout_at(deadline, link.receiver.next()).await {
-                match self.judge(came.map_err(unreachable)?) {
+            while let Ok(Some(received)) = timeout_at(deadline, link.receiver.next()).await {
+                match self.judge(received.map_err(unreachable)?) {
                     Verdict::Taken => return Err(ChannelError::NameTaken { name: self.name.clone() }),
                     // If two nodes claim a name at once, the one with the smaller life wins and answers `Taken`. The
                     // other does not yield to a claim, which could be a replay, but only to this answer, which names
@@ -336,10 +336,10 @@ impl Station {
             EnvelopeError::Signature { .. } => format!("{error} (this node's place is {:?})", self.signer.place()),
             error => error.to_string(),
         };
-        let untold = lock(&self.state).refuse(&error, Instant::now());
-        if let Some(untold) = untold {
-            let untold = Some(untold).filter(|untold| *untold > 0);
-            tracing::warn!(node = &*self.name, untold, "{error}");
+        let unreported = lock(&self.state).refuse(&error, Instant::now());
+        if let Some(unreported) = unreported {
+            let unreported = Some(unreported).filter(|unreported| *unreported > 0);
+            tracing::warn!(node = &*self.name, untold = unreported, "{error}");
         }
     }
 
@@ -443,8 +443,8 @@ async fn talk(station: &Station, mut sender: Box<dyn LinkSender>) -> Result<(), 
 }
 
 async fn listen(station: &Station, mut receiver: BoxStream<'static, Result<Bytes, String>>) -> Result<(), String> {
-    while let Some(came) = receiver.next().await {
-        match station.judge(came?) {
+    while let Some(received) = receiver.next().await {
+        match station.judge(received?) {
             // A frame that does not fit is dropped, and the inbox counts it.
             Verdict::Deliver(message) => {
                 station.deliver.deliver(message);

@@ -22,9 +22,9 @@ pub(in crate::channel) fn key() -> ClusterKey {
 }
 
 /// Waits for the given frame, skipping others.
-pub(in crate::channel) async fn hear(node: &mut Attachment, frame: &str) {
-    let heard = async { while node.inbox.recv().await.expect("it is attached").frame != frame {} };
-    timeout(PATIENCE, heard).await.expect("it comes");
+pub(in crate::channel) async fn wait_for_frame(node: &mut Attachment, frame: &str) {
+    let received = async { while node.inbox.recv().await.expect("it is attached").frame != frame {} };
+    timeout(PATIENCE, received).await.expect("it comes");
 }
 
 /// An in-memory medium on which every node hears every other.
@@ -39,9 +39,9 @@ impl Air {
 impl Medium for Air {
     fn connect<'a>(&'a self, _: &'a Name) -> BoxFuture<'a, Result<Link, String>> {
         let link = Link {
-            sender: Box::new(Mouth(self.0.clone())),
-            receiver: stream::unfold(self.0.subscribe(), |mut ear| async move {
-                Some((ear.recv().await.map_err(|error| error.to_string()), ear))
+            sender: Box::new(Transmitter(self.0.clone())),
+            receiver: stream::unfold(self.0.subscribe(), |mut receiver| async move {
+                Some((receiver.recv().await.map_err(|error| error.to_string()), receiver))
             })
             .boxed(),
             caution: None,
@@ -50,9 +50,9 @@ impl Medium for Air {
     }
 }
 
-struct Mouth(broadcast::Sender<Bytes>);
+struct Transmitter(broadcast::Sender<Bytes>);
 
-impl LinkSender for Mouth {
+impl LinkSender for Transmitter {
     fn send(&mut self, batch: Vec<(Option<Name>, Bytes)>) -> BoxFuture<'_, Result<(), String>> {
         for (_, bytes) in batch {
             // An error means that there are no receivers.
@@ -86,7 +86,7 @@ async fn of_two_that_come_together_one_goes_on() {
             }
         };
         let (one, other) = future::join(come(0, 0), come(1, apart)).await;
-        assert_eq!([&one, &other].iter().filter(|came| came.is_ok()).count(), 1, "{apart} ms apart");
+        assert_eq!([&one, &other].iter().filter(|got| got.is_ok()).count(), 1, "{apart} ms apart");
         let refused = one.err().or(other.err()).expect("one of them is refused");
         assert!(matches!(refused, ChannelError::NameTaken { .. }), "{refused}");
     }
@@ -95,11 +95,11 @@ async fn of_two_that_come_together_one_goes_on() {
 #[tokio::test(start_paused = true)]
 async fn an_old_claim_that_is_sent_again_keeps_nobody_out() {
     let air = Air::new();
-    let mut ear = air.0.subscribe();
+    let mut receiver = air.0.subscribe();
     let first = Stations::default();
     first.attach(air.clone(), signer(), "a".into()).await.expect("nobody has the name");
     first.close().await;
-    let claim = ear.recv().await.expect("it claimed its name");
+    let claim = receiver.recv().await.expect("it claimed its name");
     // Repeat, because either life is equally likely to be the smaller one.
     for _ in 0..16 {
         let stations = Stations::default();
@@ -123,9 +123,9 @@ async fn an_old_claim_that_is_sent_again_keeps_nobody_out() {
 fn who_forges_many_things_does_not_fill_the_log() {
     let mut state = State::default();
     let begun = Instant::now();
-    let told: Vec<_> = (0..2_000)
+    let reported: Vec<_> = (0..2_000)
         .filter_map(|n| state.refuse(&format!("{n} is not signed"), begun + Duration::from_millis(n * 10)))
         .collect();
-    assert_eq!(told, [0, 999]);
+    assert_eq!(reported, [0, 999]);
     assert_eq!((state.refused, state.refusal.as_deref()), (2_000, Some("1999 is not signed")));
 }

@@ -233,7 +233,7 @@ async fn receive(
                 }
                 silent_beats = 0;
                 let mut good = Ok(());
-                let held = claim.hold(|| good = take_in(endpoint, peer, &mut records, &mut asked));
+                let held = claim.hold(|| good = handle_records(endpoint, peer, &mut records, &mut asked));
                 good?;
                 if !held {
                     return Ok("a newer connection replaced it");
@@ -254,7 +254,7 @@ async fn receive(
 
 /// Handles every complete message in the read buffer: delivers frames, and completes the liveness probes in `asked`.
 /// Call it within `Claim::hold`, so that frames from two connections cannot interleave.
-fn take_in(
+fn handle_records(
     endpoint: &Endpoint,
     peer: &Peer,
     records: &mut Records,

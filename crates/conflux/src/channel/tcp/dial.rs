@@ -168,7 +168,7 @@ async fn greet(
     let mut stream: Box<dyn Stream> = match endpoint.tls.current() {
         None => Box::new(stream),
         Some(tls) => {
-            let (mut stream, shown) = tls.connect(stream).await.map_err(|error| tell(&error, address))?;
+            let (mut stream, shown) = tls.connect(stream).await.map_err(|error| classify_error(&error, address))?;
             if let Err(refusal) = tls.check_name(&shown, &peer.name) {
                 refuse(&mut *stream, refusal.clone()).await;
                 return Err(Trouble::refused(format!("{address}: {refusal}")));
@@ -187,7 +187,7 @@ async fn greet(
     // Read even if the write failed: the other side may have sent its reason for closing.
     let answer = match read_opening(&mut *stream).await {
         Ok(answer) => answer,
-        Err(OpenError::Io(error)) => return Err(tell(&error, address)),
+        Err(OpenError::Io(error)) => return Err(classify_error(&error, address)),
         Err(OpenError::Layout(error)) => {
             if !matches!(error, LayoutError::Magic { .. } | LayoutError::Tls) {
                 let refusal = Refusal { kind: RefusalKind::Malformed, reason: error.to_string() };
@@ -199,7 +199,7 @@ async fn greet(
     match answer {
         Opening::Welcome(welcome) if welcome.name == peer.name => match written {
             Ok(()) => Ok(stream),
-            Err(error) => Err(tell(&error, address)),
+            Err(error) => Err(classify_error(&error, address)),
         },
         Opening::Welcome(welcome) => {
             let reason = format!("{:?} was dialled at {address}, but {:?} answered", peer.name, welcome.name);
@@ -215,7 +215,7 @@ async fn greet(
 }
 
 /// Classifies an I/O error during the handshake.
-fn tell(error: &io::Error, address: &str) -> Trouble {
+fn classify_error(error: &io::Error, address: &str) -> Trouble {
     match error.kind() {
         // A TLS error.
         io::ErrorKind::InvalidData => Trouble::refused(format!("{address}: {}", explain(error))),

@@ -20,7 +20,7 @@ use crate::channel::outbox::FrameLimit;
 use crate::channel::{ChannelMetrics, Deliver, Message, Name, Port, Trouble};
 
 /// The maximum number of log messages about incoming connections that are remembered to avoid repeating them.
-const TOLD_MAX: usize = 256;
+const LOGGED_MAX: usize = 256;
 
 /// A token that every background task of an attached node holds. Once all clones are dropped, the channel knows that
 /// those tasks have ended.
@@ -50,7 +50,7 @@ pub(super) struct Endpoint {
     pub(super) connections: AtomicU64,
     frame_limit: FrameLimit,
     /// The last message logged about each subject, so that retries do not repeat it.
-    told: Mutex<LiteMap<String, String>>,
+    logged: Mutex<LiteMap<String, String>>,
 }
 
 impl Endpoint {
@@ -78,7 +78,7 @@ impl Endpoint {
             alive: Mutex::new(Some(alive)),
             connections: AtomicU64::new(0),
             frame_limit: FrameLimit::default(),
-            told: Mutex::default(),
+            logged: Mutex::default(),
         }
     }
 
@@ -180,20 +180,20 @@ impl Endpoint {
     /// Remembers `what` as the latest log message on the subject `about`. Returns `true` if it differs from the
     /// previous one, and so should be logged.
     pub(super) fn is_news(&self, about: &str, what: &str) -> bool {
-        let mut told = lock(&self.told);
-        if told.get(about).is_some_and(|told| told == what) {
+        let mut logged = lock(&self.logged);
+        if logged.get(about).is_some_and(|logged| logged == what) {
             return false;
         }
-        if told.len() >= TOLD_MAX {
-            told.clear();
+        if logged.len() >= LOGGED_MAX {
+            logged.clear();
         }
-        told.insert(about.into(), what.into());
+        logged.insert(about.into(), what.into());
         true
     }
 
     /// Forgets the last log message on the subject `about`, so that the same problem is logged if it recurs.
     pub(super) fn forgive(&self, about: &str) {
-        lock(&self.told).remove(about);
+        lock(&self.logged).remove(about);
     }
 
     pub(super) fn is_closed(&self) -> bool {
@@ -297,10 +297,10 @@ impl Drop for TcpPort {
 }
 
 /// Completes and validates a node's advertised address. `:PORT` refers to the IP address that the node connected from.
-pub(super) fn whole_address(said: &str, from: SocketAddr) -> Option<String> {
-    let address = match said.strip_prefix(':') {
+pub(super) fn whole_address(announced: &str, from: SocketAddr) -> Option<String> {
+    let address = match announced.strip_prefix(':') {
         Some(port) => SocketAddr::new(from.ip().to_canonical(), port.parse().ok()?).to_string(),
-        None => said.into(),
+        None => announced.into(),
     };
     check_address("", &address).is_ok().then_some(address)
 }

@@ -40,12 +40,12 @@ pub(super) async fn write_opening(stream: &mut dyn Stream, opening: &Opening) ->
 pub(super) async fn refuse(stream: &mut dyn Stream, refusal: Refusal) {
     // The connection is closed whether or not this write succeeds.
     let _ = write_opening(stream, &Opening::Refusal(refusal)).await;
-    let_go(stream).await;
+    close_gracefully(stream).await;
 }
 
 /// Closes a connection so that the other side can still read the last message. Drains incoming data first; otherwise
 /// the operating system would reset the connection, and that message would be lost.
-pub(super) async fn let_go(stream: &mut dyn Stream) {
+pub(super) async fn close_gracefully(stream: &mut dyn Stream) {
     const PATIENCE: Duration = Duration::from_secs(1);
     /// The most incoming data to drain. A handshake message is far shorter.
     const BYTES_MAX: u64 = 64 * 1024;

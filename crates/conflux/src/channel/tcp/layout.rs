@@ -213,12 +213,12 @@ impl Opening {
     }
 
     /// Checks that the first four bytes of a handshake message are `MAGIC`.
-    pub fn check_magic(came: [u8; 4]) -> Result<(), LayoutError> {
-        match came {
+    pub fn check_magic(got: [u8; 4]) -> Result<(), LayoutError> {
+        match got {
             MAGIC => Ok(()),
             // A TLS alert or handshake record, of any version.
             [0x15 | 0x16, 0x03, _, _] => Err(LayoutError::Tls),
-            came => Err(LayoutError::Magic { came }),
+            got => Err(LayoutError::Magic { came: got }),
         }
     }
 
@@ -226,11 +226,11 @@ impl Opening {
     pub fn body_len(header: [u8; OPENING_HEADER_BYTES]) -> Result<usize, LayoutError> {
         let [m0, m1, m2, m3, _, _, l0, l1] = header;
         Self::check_magic([m0, m1, m2, m3])?;
-        let came = usize::from(u16::from_le_bytes([l0, l1]));
-        if came > OPENING_BODY_BYTES_MAX {
-            return Err(LayoutError::TooLong { what: "an opening", came, limit: OPENING_BODY_BYTES_MAX });
+        let got = usize::from(u16::from_le_bytes([l0, l1]));
+        if got > OPENING_BODY_BYTES_MAX {
+            return Err(LayoutError::TooLong { what: "an opening", came: got, limit: OPENING_BODY_BYTES_MAX });
         }
-        Ok(came)
+        Ok(got)
     }
 
     /// Decodes a handshake message whose header passed [`body_len`](Self::body_len).
@@ -255,7 +255,7 @@ impl Opening {
                 let kind = RefusalKind::of(body.try_get_u8().map_err(|_| too_short(what))?);
                 Opening::Refusal(Refusal { kind, reason: take_text(body, REASON_BYTES_MAX, what)? })
             }
-            came => return Err(LayoutError::Kind { what: "an opening", came }),
+            got => return Err(LayoutError::Kind { what: "an opening", came: got }),
         };
         // A later version may append fields to a refusal.
         if !body.is_empty() && version == VERSION {
@@ -372,7 +372,7 @@ impl Record {
                 }
                 return Ok(Record::Introduce(nodes));
             }
-            came => return Err(LayoutError::Kind { what, came }),
+            got => return Err(LayoutError::Kind { what, came: got }),
         };
         if payload.is_empty() {
             Ok(record)

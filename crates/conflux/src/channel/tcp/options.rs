@@ -117,9 +117,9 @@ pub(super) fn check_address(what: &str, address: &str) -> Result<String, TcpErro
     address_of(what, address, false)
 }
 
-fn address_of(what: &str, came: &str, listens: bool) -> Result<String, TcpError> {
-    let address = Address::socket(came, SCHEME, listens).ok().filter(|address| address.len() <= ADDRESS_BYTES_MAX);
-    address.ok_or_else(|| TcpError::BadAddress { what: what.into(), came: came.into() })
+fn address_of(what: &str, given: &str, listens: bool) -> Result<String, TcpError> {
+    let address = Address::socket(given, SCHEME, listens).ok().filter(|address| address.len() <= ADDRESS_BYTES_MAX);
+    address.ok_or_else(|| TcpError::BadAddress { what: what.into(), came: given.into() })
 }
 
 #[cfg(test)]

@@ -77,7 +77,7 @@ struct State {
     /// The address that the peer announced itself.
     advertised: Option<String>,
     /// The address that another node announced for the peer.
-    rumoured: Option<String>,
+    gossiped: Option<String>,
     /// The address of the open outgoing connection.
     connected: Option<String>,
     connections: u64,
@@ -90,7 +90,7 @@ impl Peer {
             address,
             learned,
             advertised: None,
-            rumoured: None,
+            gossiped: None,
             connected: None,
             connections: 0,
             trouble: None,
@@ -126,12 +126,12 @@ impl Peer {
     /// With certificates, TLS verifies the node that answers. Without them, anyone can claim to be this peer. Its own
     /// announcement is then used only while its frames are accepted, and announcements by other nodes are ignored.
     pub(super) fn addresses(&self, certified: bool) -> Vec<String> {
-        let heard = self.is_heard();
+        let has_incoming = self.has_incoming();
         let state = lock(&self.state);
-        let advertised = state.advertised.iter().filter(|_| certified || heard);
-        let rumoured = state.rumoured.iter().filter(|_| certified);
+        let advertised = state.advertised.iter().filter(|_| certified || has_incoming);
+        let gossiped = state.gossiped.iter().filter(|_| certified);
         let mut addresses = vec![state.address.clone()];
-        for address in advertised.chain(rumoured) {
+        for address in advertised.chain(gossiped) {
             if !addresses.contains(address) {
                 addresses.push(address.clone());
             }
@@ -159,7 +159,7 @@ impl Peer {
     /// Records an address announced by the peer or by another node. A configured address is not replaced.
     pub(super) fn learn(&self, address: &str, from_itself: bool) {
         let mut state = lock(&self.state);
-        let announced = if from_itself { &mut state.advertised } else { &mut state.rumoured };
+        let announced = if from_itself { &mut state.advertised } else { &mut state.gossiped };
         *announced = Some(address.into());
         // The peer's own announcement takes precedence over those of other nodes.
         if state.learned && (from_itself || state.advertised.is_none()) {
@@ -173,7 +173,7 @@ impl Peer {
 
     /// Whether there is no connection in either direction.
     pub(super) fn is_idle(&self) -> bool {
-        !self.is_connected() && !self.is_heard()
+        !self.is_connected() && !self.has_incoming()
     }
 
     /// Whether the outgoing connection is open.
@@ -182,7 +182,7 @@ impl Peer {
     }
 
     /// Whether there is an incoming connection whose frames are accepted as this peer's.
-    fn is_heard(&self) -> bool {
+    fn has_incoming(&self) -> bool {
         lock(&self.lane).is_some()
     }
 
@@ -209,7 +209,7 @@ impl Peer {
     }
 
     pub(super) fn status(&self) -> PeerStatus {
-        let hears = self.is_heard();
+        let hears = self.has_incoming();
         let (frames_sent, frames_lost, frames_waiting) = self.outbox.counts();
         let state = lock(&self.state);
         PeerStatus {
@@ -373,7 +373,7 @@ mod tests {
         drop(first);
         assert!(third.hold(|| {}), "the end of an older connection changes nothing");
         drop(third);
-        assert!(!peer.is_heard());
+        assert!(!peer.has_incoming());
     }
 
     #[tokio::test(start_paused = true)]

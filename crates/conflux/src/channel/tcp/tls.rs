@@ -18,7 +18,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 use super::certificates::{CertificateName, TlsError, TlsFiles, certificate_name};
-use super::handshake::let_go;
+use super::handshake::close_gracefully;
 use super::layout::{Refusal, RefusalKind};
 use crate::base::crypto::provider;
 use crate::base::pem::{self, PemError};
@@ -235,7 +235,7 @@ async fn opened(
             Ok((Box::new(stream), shown))
         }
         Err((error, mut stream)) => {
-            let_go(&mut stream).await;
+            close_gracefully(&mut stream).await;
             Err(error)
         }
     }

@@ -255,7 +255,7 @@ impl Drop for Relay {
 }
 
 async fn serve(listener: TcpListener, server: Arc<Server>) {
-    let doorstep = Arc::new(Semaphore::new(HANDSHAKES_MAX));
+    let handshakes = Arc::new(Semaphore::new(HANDSHAKES_MAX));
     let mut tasks = JoinSet::new();
     loop {
         let accepted = tokio::select! {
@@ -272,7 +272,7 @@ async fn serve(listener: TcpListener, server: Arc<Server>) {
             }
         };
         // Drop the connection instead of waiting for a slot, so that slow handshakes do not block the accept loop.
-        let Ok(waiting) = doorstep.clone().try_acquire_owned() else {
+        let Ok(waiting) = handshakes.clone().try_acquire_owned() else {
             tracing::debug!("dropped the connection from {from}: {HANDSHAKES_MAX} handshakes are already in progress");
             continue;
         };
@@ -308,12 +308,12 @@ struct Entry {
 }
 
 /// Checks the group, token and node name in a websocket upgrade request, and stores the admitted node in `entry`.
-struct Doorkeeper<'a> {
+struct UpgradeCheck<'a> {
     server: &'a Server,
     entry: &'a mut Option<Entry>,
 }
 
-impl Callback for Doorkeeper<'_> {
+impl Callback for UpgradeCheck<'_> {
     fn on_request(self, request: &Request, response: Response) -> Result<Response, ErrorResponse> {
         match self.server.admit(request.uri().path(), request.headers()) {
             Ok(entry) => {
@@ -372,8 +372,8 @@ impl Server {
         let (read, write) = stream.into_split();
         let stream: Box<dyn Stream> = Box::new(tokio::io::join(io::Cursor::new(head).chain(read), write));
         let mut entry = None;
-        let doorkeeper = Doorkeeper { server: self, entry: &mut entry };
-        let socket = accept_hdr_async_with_config(stream, doorkeeper, Some(limits())).await?;
+        let check = UpgradeCheck { server: self, entry: &mut entry };
+        let socket = accept_hdr_async_with_config(stream, check, Some(limits())).await?;
         Ok(Some((socket, entry.expect("whoever is let in was looked at"))))
     }
 }
@@ -419,7 +419,7 @@ fn plain_answer(head: &[u8]) -> Option<String> {
 /// Forwards messages in both directions until one side ends the connection. The error gives the reason.
 async fn attend(socket: Socket, seat: Seat, mut inbox: Inbox) -> Result<(), String> {
     let (mut sink, mut stream) = socket.split();
-    let hearing = async {
+    let receiving = async {
         loop {
             let deadline = Instant::now() + SILENCE_MAX;
             match timeout_at(deadline, stream.next()).await {
@@ -433,7 +433,7 @@ async fn attend(socket: Socket, seat: Seat, mut inbox: Inbox) -> Result<(), Stri
             }
         }
     };
-    let telling = async {
+    let forwarding = async {
         let mut beat = interval_at(Instant::now() + BEAT, BEAT);
         beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -455,8 +455,8 @@ async fn attend(socket: Socket, seat: Seat, mut inbox: Inbox) -> Result<(), Stri
     };
     let end = tokio::select! {
         biased;
-        end = hearing => end,
-        end = telling => end,
+        end = receiving => end,
+        end = forwarding => end,
     };
     if let Err(reason) = &end {
         let close = CloseFrame { code: CloseCode::Policy, reason: reason.as_str().into() };

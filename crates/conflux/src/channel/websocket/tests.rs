@@ -7,7 +7,7 @@ use tokio::net::TcpStream;
 
 use super::*;
 use crate::channel::contract;
-use crate::channel::shared::tests::{WithServer, hear, key};
+use crate::channel::shared::tests::{WithServer, key, wait_for_frame};
 use crate::channel::testing::{self, PATIENCE, attach, reach};
 
 const WORDS: &str = "the token of the words";
@@ -109,7 +109,7 @@ async fn what_was_recorded_is_not_heard_again() {
     let (a, mut b) = (attach(&ours, "a").await, attach(&ours, "b").await);
     reach(&a, &mut b).await;
     a.port.send(b.port.name(), "once".into());
-    hear(&mut b, "once").await;
+    wait_for_frame(&mut b, "once").await;
     let mut recorded = Vec::new();
     while let Ok(Some(Ok(Message::Binary(bytes)))) = timeout(Duration::from_millis(200), stream.next()).await {
         recorded.push(bytes);
@@ -139,7 +139,7 @@ async fn what_waits_is_sent_before_a_channel_is_closed() {
     a.port.send(b.port.name(), "last".into());
     ours.close().await;
     assert!(a.inbox.recv().await.is_none());
-    hear(&mut b, "last").await;
+    wait_for_frame(&mut b, "last").await;
     assert_eq!(ours.status(), []);
 }
 
@@ -320,24 +320,24 @@ async fn a_room_is_full_for_itself_only() {
 #[tokio::test]
 async fn a_relay_behind_tls_is_reached_by_its_certificate() {
     let relay = relay().await;
-    let made = rcgen::generate_simple_self_signed(vec!["localhost".into()]).expect("it can be made");
+    let certified = rcgen::generate_simple_self_signed(vec!["localhost".into()]).expect("it can be made");
     let directory = tempfile::tempdir().expect("it can be made");
     let ca = directory.path().join("ca.pem");
-    std::fs::write(&ca, made.cert.pem()).expect("it is writable");
+    std::fs::write(&ca, certified.cert.pem()).expect("it is writable");
     // Only TLS 1.2, like an older load balancer.
     let config = rustls::ServerConfig::builder_with_provider(crate::base::crypto::provider())
         .with_protocol_versions(&[&TLS12])
         .expect("the provider has what TLS needs")
         .with_no_client_auth()
-        .with_single_cert(vec![made.cert.der().clone()], made.signing_key.into())
+        .with_single_cert(vec![certified.cert.der().clone()], certified.signing_key.into())
         .expect("the two belong together");
     // The TLS proxy in front of the relay.
-    let front = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
-    let address = front.local_addr().expect("it is bound");
+    let proxy_listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
+    let address = proxy_listener.local_addr().expect("it is bound");
     let (acceptor, behind) = (tokio_rustls::TlsAcceptor::from(Arc::new(config)), relay.local_address());
     let serving = tokio::spawn(async move {
         loop {
-            let (stream, _) = front.accept().await.expect("it listens");
+            let (stream, _) = proxy_listener.accept().await.expect("it listens");
             let acceptor = acceptor.clone();
             tokio::spawn(async move {
                 if let Ok(mut stream) = acceptor.accept(stream).await {

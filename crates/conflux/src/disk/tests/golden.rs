@@ -43,7 +43,7 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().join("")
 }
 
-fn told(files: &SimulatedFiles) -> String {
+fn dump(files: &SimulatedFiles) -> String {
     let mut names = files.list(Path::new(DIRECTORY)).expect("it is there");
     names.sort_unstable();
     let names = names.into_iter().filter(|name| name != "lock");
@@ -58,16 +58,16 @@ fn told(files: &SimulatedFiles) -> String {
 #[tokio::test(start_paused = true)]
 async fn files_are_written_as_ever() {
     let (files, _) = written();
-    let told = told(&files);
+    let dumped = dump(&files);
     let logs =
         |text: &str| text.lines().filter(|line| !line.starts_with("disk ")).map(str::to_owned).collect::<Vec<_>>();
-    assert!(logs(&told) == logs(GOLDEN), "the bytes on the disk have changed; they are:\n{told}");
+    assert!(logs(&dumped) == logs(GOLDEN), "the bytes on the disk have changed; they are:\n{dumped}");
     // The file `disk` says more than it did, behind what it said, so that older versions read it.
-    let said = files.content(&Path::new(DIRECTORY).join("disk")).expect("it is there");
+    let content = files.content(&Path::new(DIRECTORY).join("disk")).expect("it is there");
     let first = bytes_of(GOLDEN.lines().find(|line| line.starts_with("disk ")).expect("it is pinned"));
     let line = first.split(|byte| *byte == b'}').next().expect("it is JSON");
-    assert!(said.starts_with(line), "{}", String::from_utf8_lossy(&said));
-    assert!(said[line.len()..].starts_with(b",\"born\":"), "{}", String::from_utf8_lossy(&said));
+    assert!(content.starts_with(line), "{}", String::from_utf8_lossy(&content));
+    assert!(content[line.len()..].starts_with(b",\"born\":"), "{}", String::from_utf8_lossy(&content));
 }
 
 /// The content of the file that a line stands for.

@@ -20,7 +20,7 @@ fn fresh() -> (SimulatedFiles, u128) {
 }
 
 /// Opens it, and reads everything if that works.
-fn look(files: &SimulatedFiles) {
+fn open_and_read(files: &SimulatedFiles) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
     let _inside = runtime.enter();
     if let Ok((contents, journal)) = simulated(files).segment_bytes(500).open("a") {
@@ -54,7 +54,7 @@ proptest! {
     ])) {
         let (files, _) = fresh();
         files.set_content(&Path::new(DIRECTORY).join(name), bytes);
-        look(&files);
+        open_and_read(&files);
     }
 
     /// Records with the right checksums, which say anything.
@@ -82,6 +82,6 @@ proptest! {
         bytes.truncate(bytes.len().saturating_sub(cut).max(HEADER_BYTES));
         files.remove(&Path::new(DIRECTORY).join("log-0000000000000001")).expect("it is there");
         files.set_content(&Path::new(DIRECTORY).join(format!("log-{number:016x}")), bytes);
-        look(&files);
+        open_and_read(&files);
     }
 }

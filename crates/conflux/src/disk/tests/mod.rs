@@ -39,10 +39,10 @@ async fn simulated_files_keep_the_contract() {
 #[test]
 fn real_files_keep_the_contract() {
     let directory = tempfile::tempdir().expect("there is a place for temporary files");
-    let made = AtomicU64::new(0);
+    let created = AtomicU64::new(0);
     for segment_bytes in [8 << 20, 3000] {
         contract::all(|| {
-            let number = made.fetch_add(1, Ordering::Relaxed);
+            let number = created.fetch_add(1, Ordering::Relaxed);
             let path = directory.path().join(number.to_string());
             Arc::new(FileDisk::new(path).segment_bytes(segment_bytes)) as Arc<dyn Disk>
         });
@@ -50,22 +50,22 @@ fn real_files_keep_the_contract() {
 }
 
 /// A change of which it cannot be told what became of it ends the disk: later ones are refused, and nobody waits for ever.
-fn who_breaks_on_hearing_ends_the_disk(disk: &FileDisk) {
+fn assert_callback_panic_stops_disk(disk: &FileDisk) {
     let (_, journal) = disk.open("a").expect("it is new");
-    let (told, heard) = std::sync::mpsc::channel();
+    let (sender, received) = std::sync::mpsc::channel();
     journal.write(Change::Vote(Bytes::from_static(b"one")), Box::new(|_| panic!("it cannot bear it")));
     for _ in 0..3 {
-        let told = told.clone();
-        journal.write(Change::Vote(Bytes::from_static(b"two")), Box::new(move |result| drop(told.send(result))));
+        let sender = sender.clone();
+        journal.write(Change::Vote(Bytes::from_static(b"two")), Box::new(move |result| drop(sender.send(result))));
     }
     // This one may have gone out with the first, and is durable then.
     let _ = journal.write_now(Change::Vote(Bytes::from_static(b"three")));
     let refused = journal.write_now(Change::Vote(Bytes::from_static(b"four"))).expect_err("it has ended");
     assert!(matches!(&refused, DiskError::Unheard { reason, .. } if reason.contains("it cannot bear it")), "{refused}");
     assert_eq!(journal.failure(), Some(refused));
-    drop(told);
+    drop(sender);
     // Whether they went out with the first or behind it, they hear of it.
-    assert_eq!(heard.iter().count(), 3);
+    assert_eq!(received.iter().count(), 3);
     journal.close();
     drop(journal);
     let (contents, _) = disk.open("a").expect("what was written is whole");
@@ -75,10 +75,10 @@ fn who_breaks_on_hearing_ends_the_disk(disk: &FileDisk) {
 #[test]
 fn who_breaks_on_hearing_of_a_real_disk_ends_it() {
     let directory = tempfile::tempdir().expect("there is a place for temporary files");
-    who_breaks_on_hearing_ends_the_disk(&FileDisk::new(directory.path().join("a")));
+    assert_callback_panic_stops_disk(&FileDisk::new(directory.path().join("a")));
 }
 
 #[tokio::test(start_paused = true)]
 async fn who_breaks_on_hearing_of_a_simulated_disk_ends_it() {
-    who_breaks_on_hearing_ends_the_disk(&simulated(&SimulatedFiles::new(1)));
+    assert_callback_panic_stops_disk(&simulated(&SimulatedFiles::new(1)));
 }

@@ -137,11 +137,11 @@ fn real_directories_are_told_apart() {
     let (_, journal) = FileDisk::new(&path).open("a").expect("the directory is made");
     let Err(error) = FileDisk::new(&path).open("a") else { panic!("it was opened twice") };
     let process = std::process::id();
-    let told = format!(
+    let expected = format!(
         "the disk {} is in use by process {process}, which is either this process or one in another container: close that node first",
         path.display()
     );
-    assert!(error.to_string().starts_with(&told), "{error}");
+    assert!(error.to_string().starts_with(&expected), "{error}");
     journal.write_now(Change::Vote(Bytes::from_static(b"a vote"))).expect("nothing fails");
     drop(journal);
 

@@ -86,7 +86,7 @@ impl Story {
     }
 
     /// Goes on from what was found.
-    fn go_on(&mut self, found: Plain, context: &str) {
+    fn resume_from(&mut self, found: Plain, context: &str) {
         let durable = *self.durable.lock().unwrap();
         assert!(
             self.states[durable..].contains(&found),
@@ -152,7 +152,7 @@ async fn what_was_acknowledged_survives_any_crash() {
                 Err(DiskError::Io { .. }) => continue,
                 Err(error) => panic!("{context}: {error}"),
             };
-            story.go_on(found, &context);
+            story.resume_from(found, &context);
             if random.below(2) == 0 {
                 files.crash_at(1 + random.below(30), any(&mut random));
             }
@@ -167,14 +167,14 @@ async fn what_was_acknowledged_survives_any_crash() {
         }
         files.heal();
         let (found, _) = open(&disk).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
-        story.go_on(found, &format!("seed {seed}, at the end"));
+        story.resume_from(found, &format!("seed {seed}, at the end"));
     }
 }
 
 /// Each operation of a story fails once, and power is lost or not. A disk that goes on after an error, as it may when it is full,
 /// must be whole at once: `paced` ends the story with the group in which the operation failed.
 async fn any_operation_may_fail(kind: ErrorKind, paced: bool) {
-    let tell = async |files: &SimulatedFiles, fault: Option<u64>| {
+    let report = async |files: &SimulatedFiles, fault: Option<u64>| {
         let mut random = Random::new(11);
         let disk = simulated(files).segment_bytes(700);
         let mut story = Story::new(Plain::default());
@@ -183,7 +183,7 @@ async fn any_operation_may_fail(kind: ErrorKind, paced: bool) {
         }
         for _ in 0..3 {
             let Ok((found, journal)) = open(&disk) else { return story };
-            story.go_on(found, "while nothing has failed");
+            story.resume_from(found, "while nothing has failed");
             for _ in 0..25 {
                 step(&mut story, &*journal, &mut random);
                 if paced {
@@ -203,18 +203,18 @@ async fn any_operation_may_fail(kind: ErrorKind, paced: bool) {
         story
     };
     let files = SimulatedFiles::new(0);
-    tell(&files, None).await;
+    report(&files, None).await;
     let operations = files.operations();
     assert!(operations > 100, "the story has {operations} operations only");
     for nth in (1..=operations).step_by(step_size()) {
         for keep in [Keep::Everything, Keep::Nothing, Keep::Some] {
             let files = SimulatedFiles::new(0);
-            let mut story = tell(&files, Some(nth)).await;
+            let mut story = report(&files, Some(nth)).await;
             files.crash(keep);
             let context = format!("operation {nth} failed, then {keep:?}");
             for again in 0..2 {
                 let (found, journal) = open(&simulated(&files)).unwrap_or_else(|error| panic!("{context}: {error}"));
-                story.go_on(found, &format!("{context}, opening {again}"));
+                story.resume_from(found, &format!("{context}, opening {again}"));
                 drop(journal);
                 // What an opening has found is durable: the node relies on it.
                 files.crash(Keep::Nothing);
@@ -250,7 +250,7 @@ async fn a_sync_that_finds_the_disk_full_is_not_tried_again() {
 /// A disk that is full loses nothing that was acknowledged, says what it is, and goes on once there is space.
 #[tokio::test(start_paused = true)]
 async fn a_full_disk_is_told_and_loses_nothing() {
-    let mut told = 0;
+    let mut reported = 0;
     for space in (0..40_000).step_by(113) {
         let mut random = Random::new(space);
         let files = SimulatedFiles::new(space);
@@ -258,7 +258,7 @@ async fn a_full_disk_is_told_and_loses_nothing() {
         let mut story = Story::new(Plain::default());
         files.set_room(space);
         if let Ok((found, journal)) = open(&disk) {
-            story.go_on(found, "at first");
+            story.resume_from(found, "at first");
             for _ in 0..200 {
                 let change = random_change(&mut random, story.now());
                 story.write(&*journal, change);
@@ -268,15 +268,15 @@ async fn a_full_disk_is_told_and_loses_nothing() {
             if let Some(failed) = failed {
                 let text = failed.to_string();
                 assert!(text.contains("make room, and open the node again"), "{text}");
-                told += 1;
+                reported += 1;
             }
         }
         files.crash(Keep::Everything);
         let (found, journal) = open(&disk).unwrap_or_else(|error| panic!("room for {space}: {error}"));
-        story.go_on(found, &format!("room for {space}"));
+        story.resume_from(found, &format!("room for {space}"));
         story.write(&*journal, random_change(&mut random, story.now()));
         journal.close();
         assert_eq!(*story.failed.lock().unwrap(), None);
     }
-    assert!(told > 50, "only {told} disks were full");
+    assert!(reported > 50, "only {reported} disks were full");
 }

@@ -40,7 +40,7 @@ impl Discovery {
     /// cluster was founded.
     pub(crate) async fn seek_cluster(&self, pause: Duration) {
         self.node.broadcast(kind::HELLO, self.hello());
-        self.look_at_other_edition().await;
+        self.check_other_edition().await;
         self.try_found().await;
         self.try_join().await;
         tokio::select! {
@@ -71,12 +71,12 @@ impl Discovery {
     /// another node of the same name may have replaced this one while it was away, which its own log does not show. A
     /// leader that has this node as a member sends it Raft messages; any other leader only broadcasts hellos.
     async fn rejoin(&self, cluster: u64) {
-        if self.node.engine.heard_leader() {
+        if self.node.engine.take_leader_contact() {
             return;
         }
         let leader = {
-            let heard = self.meeting.lock();
-            heard.leader.clone().filter(|_| heard.formed == Some(cluster))
+            let discovered = self.meeting.lock();
+            discovered.leader.clone().filter(|_| discovered.formed == Some(cluster))
         };
         if let Some(leader) = leader {
             self.ask_to_join(cluster, &leader).await;
@@ -106,16 +106,16 @@ impl Discovery {
             None => {
                 let chosen = {
                     let founders = &self.meeting.founders;
-                    let mut heard = self.meeting.lock();
+                    let mut discovered = self.meeting.lock();
                     let now = Instant::now();
-                    heard.free.retain(|_, (_, last)| now - *last < patience);
-                    let listened = now - *heard.listening_since.get_or_insert(now);
+                    discovered.free.retain(|_, (_, last)| now - *last < patience);
+                    let listened = now - *discovered.listening_since.get_or_insert(now);
                     // A sole founder must first listen for an existing cluster. Its members may have to reconnect,
                     // which they do within this time because they are missing a node.
-                    if heard.formed.is_some() || (founders.count() == 1 && listened < patience) {
+                    if discovered.formed.is_some() || (founders.count() == 1 && listened < patience) {
                         return;
                     }
-                    let free = heard.free.iter();
+                    let free = discovered.free.iter();
                     let free =
                         free.map(|(name, (incarnation, _))| Member { name: name.clone(), incarnation: *incarnation });
                     let known: BTreeSet<Member> = free.chain([me.clone()]).collect();
@@ -126,7 +126,7 @@ impl Discovery {
                     let chosen = founders.choose(&known).filter(|set| set.first() == Some(&me));
                     chosen.map(|founders| Propose {
                         founders,
-                        nonce: heard.random.next_u64(),
+                        nonce: discovered.random.next_u64(),
                         source: self.node.program.source,
                     })
                 };
@@ -245,12 +245,13 @@ impl Discovery {
 
     /// Checks a discovered cluster that runs different code than this node was started with. Selects it for joining if
     /// it runs the same application.
-    async fn look_at_other_edition(&self) {
+    async fn check_other_edition(&self) {
         let Some((cluster, leader, source)) = self.meeting.lock().other_edition.take() else { return };
         match self.is_same_application(cluster, &leader).await {
             Ok(()) => {
-                let mut heard = self.meeting.lock();
-                (heard.formed, heard.leader, heard.leader_source) = (Some(cluster), Some(leader), Some(source));
+                let mut discovered = self.meeting.lock();
+                (discovered.formed, discovered.leader, discovered.leader_source) =
+                    (Some(cluster), Some(leader), Some(source));
             }
             Err(refusal) => self.meeting.refuse(&leader, refusal),
         }
@@ -285,8 +286,8 @@ impl Discovery {
 
     async fn try_join(&self) {
         let formed = {
-            let heard = self.meeting.lock();
-            heard.formed.zip(heard.leader.clone())
+            let discovered = self.meeting.lock();
+            discovered.formed.zip(discovered.leader.clone())
         };
         if let (Some((cluster, leader)), None) = (formed, self.node.identity().pledge) {
             self.ask_to_join(cluster, &leader).await;
@@ -305,7 +306,7 @@ impl Discovery {
             Ok(Err(error)) => {
                 // For an existing member, a refusal is not worth a notice: the peer may have just lost leadership.
                 if self.node.cluster() == 0 {
-                    self.meeting.hinder(format!("{leader} did not admit this node: {error}"));
+                    self.meeting.set_obstacle(format!("{leader} did not admit this node: {error}"));
                 }
                 self.meeting.lock().leader = None;
             }
@@ -363,7 +364,7 @@ impl Discovery {
     /// Handles the messages for founding and joining.
     pub(crate) fn meet(&self, arrival: Arrival) {
         match arrival.head.kind {
-            kind::HELLO => self.hear(&arrival),
+            kind::HELLO => self.on_arrival(&arrival),
             kind::PROPOSE => self.consider(arrival),
             kind::IS_ON => {
                 let standing = u64::decode(&arrival.body).map(|id| self.standing(id));
@@ -371,12 +372,12 @@ impl Discovery {
                     reply.send(standing.encode());
                 }
             }
-            kind::JOIN => self.let_in(arrival),
+            kind::JOIN => self.handle_join(arrival),
             _ => {}
         }
     }
 
-    fn hear(&self, arrival: &Arrival) {
+    fn on_arrival(&self, arrival: &Arrival) {
         let Ok(hello) = Hello::decode(&arrival.body) else { return };
         // Members reach an upgrade at different times, and a new node announces the later of its two versions.
         let has_version = self.node.program.is_earlier.as_ref().is_some_and(|is_earlier| {
@@ -385,17 +386,17 @@ impl Discovery {
         if let Err(refusal) = self.same_source(&arrival.from, hello.source)
             && !has_version
         {
-            let mut heard = self.meeting.lock();
+            let mut discovered = self.meeting.lock();
             if !self.node.program.follows
-                || (self.node.cluster() == 0 && !(hello.cluster != 0 && heard.may_be(hello.cluster)))
+                || (self.node.cluster() == 0 && !(hello.cluster != 0 && discovered.may_be(hello.cluster)))
             {
-                drop(heard);
+                drop(discovered);
                 return self.meeting.refuse(&arrival.from, refusal);
             }
             // A node may join with different files. The joining node checks whether the application is the same.
             if self.node.cluster() == 0 {
                 if hello.leads {
-                    heard.other_edition = Some((hello.cluster, arrival.from.clone(), hello.source));
+                    discovered.other_edition = Some((hello.cluster, arrival.from.clone(), hello.source));
                 }
                 return;
             }
@@ -413,19 +414,19 @@ impl Discovery {
                 // Answer even as a follower: the sender must learn that a cluster exists.
                 self.node.post(&arrival.from, kind::HELLO, self.hello());
             } else {
-                let mut heard = self.meeting.lock();
-                if heard.free.len() < FREE_MAX || heard.free.contains_key(&arrival.from) {
-                    heard.free.insert(arrival.from.clone(), (hello.incarnation, Instant::now()));
+                let mut discovered = self.meeting.lock();
+                if discovered.free.len() < FREE_MAX || discovered.free.contains_key(&arrival.from) {
+                    discovered.free.insert(arrival.from.clone(), (hello.incarnation, Instant::now()));
                 }
             }
         } else if !is_of_another {
-            let mut heard = self.meeting.lock();
-            heard.free.remove(&arrival.from);
-            heard.formed = Some(hello.cluster);
+            let mut discovered = self.meeting.lock();
+            discovered.free.remove(&arrival.from);
+            discovered.formed = Some(hello.cluster);
             if hello.leads {
-                heard.leader = Some(arrival.from.clone());
-                heard.leader_source = Some(hello.source);
-                heard.earlier_leader = arrival.head.is_of_before().then(|| arrival.from.clone());
+                discovered.leader = Some(arrival.from.clone());
+                discovered.leader_source = Some(hello.source);
+                discovered.earlier_leader = arrival.head.is_of_before().then(|| arrival.from.clone());
             }
         } else if mine == 0 {
             self.meeting.refuse(
@@ -467,8 +468,8 @@ impl Discovery {
         } else if let Founders::Named(names) = &self.meeting.founders
             && !propose.founders.iter().map(|founder| &founder.name).eq(names)
         {
-            let told: Vec<&str> = names.iter().map(|name| &**name).collect();
-            Some(format!("it is configured to found a cluster with exactly {}", told.join(", ")))
+            let listed: Vec<&str> = names.iter().map(|name| &**name).collect();
+            Some(format!("it is configured to found a cluster with exactly {}", listed.join(", ")))
         } else if propose.founders.len() != count {
             Some(format!("the proposal has {} founders, but it is configured for {count}", propose.founders.len()))
         } else {
@@ -493,17 +494,17 @@ impl Discovery {
         }
     }
 
-    /// Fails if the node `from` runs a different container than this node; `came` is the version and code digest that
+    /// Fails if the node `from` runs a different container than this node; `got` is the version and code digest that
     /// it sent. If the two worked together, the first batch would stop one of them.
-    pub(crate) fn same_source(&self, from: &NodeName, came: Source) -> Result<(), String> {
+    pub(crate) fn same_source(&self, from: &NodeName, got: Source) -> Result<(), String> {
         let is = self.node.source();
         // An earlier release knows the same code by another digest.
         let is_known = |code| self.node.program.codes.contains(code);
-        if came.version == is.version && (came.code == is.code || is_known(&came.code) && is_known(&is.code)) {
+        if got.version == is.version && (got.code == is.code || is_known(&got.code) && is_known(&is.code)) {
             return Ok(());
         }
         let me = &self.node.me().name;
-        Err(format!("refused: {from} runs {came} of the container, {me} runs {is}; start both with the same source"))
+        Err(format!("refused: {from} runs {got} of the container, {me} runs {is}; start both with the same source"))
     }
 
     fn standing(&self, id: u64) -> Standing {
@@ -516,7 +517,7 @@ impl Discovery {
         }
     }
 
-    fn let_in(&self, arrival: Arrival) {
+    fn handle_join(&self, arrival: Arrival) {
         let Some(reply) = arrival.reply else { return };
         let cluster = self.node.cluster();
         if arrival.head.cluster != cluster {

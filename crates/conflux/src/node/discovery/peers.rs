@@ -42,14 +42,14 @@ impl Founders {
 
 pub(crate) struct Meeting {
     pub(crate) founders: Founders,
-    inner: Mutex<Heard>,
+    inner: Mutex<Discovered>,
     /// Notified when a message arrives from the cluster that this node agreed to found.
     pub(crate) wake: Notify,
     obstacles: Mutex<Obstacles>,
     notice: Arc<Notice>,
 }
 
-/// The reasons that this node cannot found or join a cluster, or refuses other nodes. Lock this after `Heard`.
+/// The reasons that this node cannot found or join a cluster, or refuses other nodes. Lock this after `Discovered`.
 #[derive(Default)]
 struct Obstacles {
     /// The status text that says what this node waits for.
@@ -60,14 +60,14 @@ struct Obstacles {
 }
 
 impl Obstacles {
-    fn told(&self) -> Option<String> {
+    fn summary(&self) -> Option<String> {
         let refused = self.refused.values().map(|(why, _)| why);
         let all: Vec<&str> = self.waiting.iter().chain(refused).map(String::as_str).collect();
         (!all.is_empty()).then(|| all.join(crate::node::health::status::NOTICES))
     }
 }
 
-pub(crate) struct Heard {
+pub(crate) struct Discovered {
     /// Nodes without a cluster, and when they were last heard.
     pub(crate) free: LiteMap<NodeName, (Incarnation, Instant)>,
     /// The id of an existing cluster. Never cleared, even if joining fails: a node that has heard of a cluster must not
@@ -96,7 +96,7 @@ pub(crate) struct Heard {
 
 impl Meeting {
     pub(crate) fn new(founders: Founders, random: Random, notice: Arc<Notice>) -> Self {
-        let heard = Heard {
+        let discovered = Discovered {
             free: LiteMap::new(),
             formed: None,
             leader: None,
@@ -109,10 +109,10 @@ impl Meeting {
             elsewhere: None,
             random,
         };
-        Meeting { founders, inner: Mutex::new(heard), wake: Notify::new(), obstacles: Mutex::default(), notice }
+        Meeting { founders, inner: Mutex::new(discovered), wake: Notify::new(), obstacles: Mutex::default(), notice }
     }
 
-    pub(crate) fn lock(&self) -> std::sync::MutexGuard<'_, Heard> {
+    pub(crate) fn lock(&self) -> std::sync::MutexGuard<'_, Discovered> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -123,15 +123,15 @@ impl Meeting {
 
     /// Returns the leader of another cluster on the channel, if it sent a hello within `patience`.
     pub(crate) fn elsewhere(&self, patience: Duration) -> Option<NodeName> {
-        let heard = self.lock();
-        heard.elsewhere.as_ref().filter(|(_, last)| last.elapsed() < patience).map(|(name, _)| name.clone())
+        let discovered = self.lock();
+        discovered.elsewhere.as_ref().filter(|(_, last)| last.elapsed() < patience).map(|(name, _)| name.clone())
     }
 
     fn change<R>(&self, change: impl FnOnce(&mut Obstacles) -> R) -> R {
         let mut obstacles = self.obstacles.lock().unwrap_or_else(PoisonError::into_inner);
         let done = change(&mut obstacles);
-        let told = obstacles.told();
-        self.notice.say(told);
+        let summary = obstacles.summary();
+        self.notice.set(summary);
         done
     }
 
@@ -141,7 +141,7 @@ impl Meeting {
     }
 
     /// Records why this node cannot join, and logs the reason if it changed.
-    pub(crate) fn hinder(&self, why: String) {
+    pub(crate) fn set_obstacle(&self, why: String) {
         if self.change(|obstacles| obstacles.waiting.replace(why.clone()).as_ref() != Some(&why)) {
             tracing::warn!("{why}");
         }
@@ -180,7 +180,7 @@ pub(crate) const REFUSED_HEARTBEATS: u32 = 60;
 /// Maximum number of tracked nodes without a cluster. Bounded because names come from the network.
 pub(crate) const FREE_MAX: usize = 1024;
 
-impl Heard {
+impl Discovered {
     /// Returns whether this node may join `cluster`, which requires that it has heard of no other.
     pub(crate) fn may_be(&self, cluster: u64) -> bool {
         self.formed.is_none_or(|formed| formed == cluster)

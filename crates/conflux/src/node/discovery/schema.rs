@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use crate::wire::Head;
 
 /// The interval for resending the description of this node's types to an incompatible node that keeps sending.
-const TELL_AGAIN: Duration = Duration::from_secs(1);
+const RESEND_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long a node counts as incompatible after its last message.
 const UNLIKE_TIME: Duration = Duration::from_secs(3);
@@ -51,9 +51,9 @@ impl Marked {
 
 /// A peer whose container types differ from this node's.
 struct Unlike {
-    heard: Instant,
+    received_at: Instant,
     /// When this node last sent the peer a description of its own types.
-    told: Option<Instant>,
+    sent_at: Option<Instant>,
 }
 
 impl Shapes {
@@ -79,25 +79,25 @@ impl Shapes {
 
     /// Records a message from an incompatible node. Returns whether to send it the description of this node's types
     /// now.
-    pub(crate) fn hear(&self, name: &NodeName) -> bool {
+    pub(crate) fn record_contact(&self, name: &NodeName) -> bool {
         let now = Instant::now();
         let mut unlike = self.unlike();
-        unlike.retain(|_, it| now - it.heard < UNLIKE_TIME);
+        unlike.retain(|_, it| now - it.received_at < UNLIKE_TIME);
         if unlike.len() == UNLIKE_MAX && !unlike.contains_key(name) {
             return false;
         }
-        let it = unlike.entry(name.clone()).or_insert(Unlike { heard: now, told: None });
-        it.heard = now;
-        let due = it.told.is_none_or(|told| now - told >= TELL_AGAIN);
+        let it = unlike.entry(name.clone()).or_insert(Unlike { received_at: now, sent_at: None });
+        it.received_at = now;
+        let due = it.sent_at.is_none_or(|sent_at| now - sent_at >= RESEND_INTERVAL);
         if due {
-            it.told = Some(now);
+            it.sent_at = Some(now);
         }
         due
     }
 
     /// Returns whether the node recently showed different container types, and so would drop this node's calls.
     pub(crate) fn is_unlike(&self, name: &NodeName) -> bool {
-        self.unlike().get(name).is_some_and(|it| it.heard.elapsed() < UNLIKE_TIME)
+        self.unlike().get(name).is_some_and(|it| it.received_at.elapsed() < UNLIKE_TIME)
     }
 
     /// Stops treating `name` as incompatible, after a `Hello` message showed that its container types match.

@@ -16,7 +16,7 @@ impl Discovery {
     pub(crate) fn is_from_like(&self, arrival: &Arrival) -> bool {
         let Arrival { from, head, body, .. } = arrival;
         if head.kind == kind::SHAPE {
-            self.hear_shape(from, *head, body);
+            self.on_shape(from, *head, body);
             return false;
         }
         // The check for complete data does not depend on the program.
@@ -27,23 +27,23 @@ impl Discovery {
         let hello = Hello::decode(body).ok().filter(|_| head.kind == kind::HELLO);
         match hello.map(|hello| self.same_source(from, hello.source)) {
             Some(Err(refusal)) => self.meeting.refuse(from, refusal),
-            _ => self.tell_shape(from),
+            _ => self.send_shape(from),
         }
         false
     }
 
-    fn tell_shape(&self, to: &NodeName) {
-        if self.shapes.hear(to) {
+    fn send_shape(&self, to: &NodeName) {
+        if self.shapes.record_contact(to) {
             let source = self.node.source();
             let shape = self.shapes.of_version(source.version).shape.encode();
             let shape = Some(shape).filter(|shape| shape.len() <= SHAPE_BYTES_MAX).unwrap_or_default();
-            let told = TheirShape { source, shape };
-            self.node.post(to, kind::SHAPE, told.encode());
+            let theirs = TheirShape { source, shape };
+            self.node.post(to, kind::SHAPE, theirs.encode());
         }
     }
 
     /// Compares an incompatible node's type description with this node's, and reports the differences in the status.
-    fn hear_shape(&self, from: &NodeName, head: Head, body: &Bytes) {
+    fn on_shape(&self, from: &NodeName, head: Head, body: &Bytes) {
         if self.shapes.is_like(head) {
             return;
         }
@@ -66,6 +66,6 @@ impl Discovery {
                 self.node.source().version
             ),
         );
-        self.tell_shape(from);
+        self.send_shape(from);
     }
 }

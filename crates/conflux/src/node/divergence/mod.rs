@@ -33,7 +33,7 @@ use crate::wire::{Arrival, kind};
 
 /// Maximum number of times in a row that a diverged state is replaced without a matching comparison in between. After
 /// that, the node stops.
-const MENDED_MAX: u32 = 3;
+const REPAIRS_MAX: u32 = 3;
 
 /// Timeout for requesting the digest of a past state.
 const ANSWER_TIME: Duration = Duration::from_secs(5);
@@ -65,9 +65,9 @@ impl Divergence {
         let mut diverged = self.node.engine.watch_diverged();
         loop {
             if *diverged.borrow_and_update() {
-                self.health.divergence_notice.say(Some(LACKS_CODE.into()));
+                self.health.divergence_notice.set(Some(LACKS_CODE.into()));
                 self.await_state().await?;
-                self.health.divergence_notice.say(None);
+                self.health.divergence_notice.set(None);
             }
             tokio::select! {
                 biased;
@@ -137,7 +137,7 @@ impl Divergence {
         }
     }
 
-    pub(crate) fn hear_reshaped(&self, from: NodeName, incarnation: Incarnation) {
+    pub(crate) fn on_reshaped(&self, from: NodeName, incarnation: Incarnation) {
         let member = Member { name: from, incarnation };
         if self.node.engine.view().voters.contains(&member) {
             self.comparison.lock().reshaped.insert(member, Instant::now());
@@ -145,7 +145,7 @@ impl Divergence {
         }
     }
 
-    pub(crate) fn hear_compared(&self, from: NodeName, compared: Compared) {
+    pub(crate) fn on_compared(&self, from: NodeName, compared: Compared) {
         let Compared { incarnation, place, digest } = compared;
         let member = Member { name: from, incarnation };
         let voters = self.node.engine.view().voters;
@@ -191,7 +191,7 @@ impl Divergence {
                     let odd = {
                         let mut known = self.comparison.lock();
                         known.agreed = known.agreed.max(Some(place.index));
-                        known.mended_in_a_row = 0;
+                        known.repairs_in_a_row = 0;
                         // Earlier comparison points no longer matter.
                         known.mine.retain(|(of, _)| of.index >= place.index);
                         if reshaped { Vec::new() } else { known.accuse(place, digest) }
@@ -205,10 +205,10 @@ impl Divergence {
                     }
                     break;
                 }
-                Finding::Parted { ought, witness } => {
+                Finding::Diverged { expected, witness } => {
                     // The engine may have just replaced the state by installing a snapshot.
                     if self.node.engine.diverge(|| self.node.replica.resets() == resets) {
-                        self.mend(place, digest, ought, &witness, reshaped).await?;
+                        self.repair(place, digest, expected, &witness, reshaped).await?;
                     }
                     return Ok(());
                 }
@@ -217,7 +217,8 @@ impl Divergence {
                 Finding::Open if reshaped => {}
                 Finding::Open => {
                     let known = self.comparison.lock();
-                    let other = known.others.iter().find(|(_, it)| at(it, place).is_some_and(|told| told != digest));
+                    let other =
+                        known.others.iter().find(|(_, it)| at(it, place).is_some_and(|reported| reported != digest));
                     undecided = undecided.or_else(|| {
                         let (member, _) = other?;
                         Some(format!(
@@ -228,16 +229,16 @@ impl Divergence {
                 }
             }
         }
-        self.health.divergence_notice.say(undecided);
+        self.health.divergence_notice.set(undecided);
         Ok(())
     }
 
     /// Repairs this diverged replica by copying another member's state.
-    async fn mend(
+    async fn repair(
         self: &Arc<Self>,
         place: Checkpoint,
         is: Digest,
-        ought: Digest,
+        expected: Digest,
         witness: &Member,
         reshaped: bool,
     ) -> Result<(), Stop> {
@@ -245,9 +246,9 @@ impl Divergence {
         let index = place.index;
         let (agreed, in_a_row) = {
             let mut known = self.comparison.lock();
-            known.parted += u64::from(!reshaped);
-            known.mended_in_a_row += 1;
-            (known.agreed.unwrap_or_default(), known.mended_in_a_row)
+            known.divergences += u64::from(!reshaped);
+            known.repairs_in_a_row += 1;
+            (known.agreed.unwrap_or_default(), known.repairs_in_a_row)
         };
         if reshaped {
             let why = format!(
@@ -255,14 +256,14 @@ impl Divergence {
                 witness.name
             );
             tracing::warn!("{why}; they differ at index {index}");
-            self.health.divergence_notice.say(Some(why));
+            self.health.divergence_notice.set(Some(why));
         } else {
-            let parted = format!("the state of {me} diverged from the majority's after index {agreed}");
+            let diverged = format!("the state of {me} diverged from the majority's after index {agreed}");
             self.health
                 .divergence_notice
-                .say(Some(format!("{parted}: it copies the majority's state, and applies nothing until then")));
+                .set(Some(format!("{diverged}: it copies the majority's state, and applies nothing until then")));
             tracing::error!(
-                "{parted}: at {index} its digest is {is}, the majority's is {ought}. A reducer is not deterministic, \
+                "{diverged}: at {index} its digest is {is}, the majority's is {expected}. A reducer is not deterministic, \
                  or memory is corrupted"
             );
         }
@@ -271,25 +272,25 @@ impl Divergence {
             self.membership.offer_leadership().await;
         }
         if !reshaped {
-            match self.first_parted(agreed, index, &witness.name).await {
+            match self.first_divergence(agreed, index, &witness.name).await {
                 Ok((index, action)) => tracing::error!("{me} diverged from the others at action {index}: {action}"),
                 Err(why) => tracing::error!("the first differing action cannot be determined: {why}"),
             }
         }
-        if in_a_row > MENDED_MAX {
-            return Err(Halt::Diverged { index, came: ought, is }.into());
+        if in_a_row > REPAIRS_MAX {
+            return Err(Halt::Diverged { index, came: expected, is }.into());
         }
         self.await_state().await?;
         tracing::warn!("{me} continues with the majority's state, at index {}", self.node.published.index());
-        self.health.divergence_notice.say(None);
+        self.health.divergence_notice.set(None);
         Ok(())
     }
 
     /// Requests the leader's state until it has replaced the local one.
     async fn await_state(&self) -> Result<(), Stop> {
-        let mut parted = self.node.engine.watch_diverged();
+        let mut diverged = self.node.engine.watch_diverged();
         let mut watcher = self.node.engine.watch();
-        while *parted.borrow_and_update() {
+        while *diverged.borrow_and_update() {
             let leader = watcher.view().leader;
             match leader {
                 Some(leader) if leader == *self.node.me() => {
@@ -305,7 +306,7 @@ impl Divergence {
             let again = self.node.options.timing.election_timeout_max;
             tokio::select! {
                 biased;
-                _ = parted.changed() => {}
+                _ = diverged.changed() => {}
                 changed = watcher.changed() => if changed.is_err() { return Ok(()) },
                 () = tokio::time::sleep(again) => {}
             }
@@ -319,7 +320,7 @@ impl Divergence {
 
     /// Bisects the history for the first action after which this node's state differs from that of the node `there`.
     /// Returns the action's index and JSON, or why none was found.
-    async fn first_parted(&self, agreed: Index, index: Index, there: &NodeName) -> Result<(Index, String), String> {
+    async fn first_divergence(&self, agreed: Index, index: Index, there: &NodeName) -> Result<(Index, String), String> {
         let (mut same, mut differs) = (agreed.max(self.node.replica.history_begins()), index);
         if !self.differs(differs, there).await? {
             return Err("when rebuilt, the state matches the other nodes' state: it does not depend on its actions \

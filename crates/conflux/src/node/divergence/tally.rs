@@ -57,8 +57,8 @@ pub(crate) struct Known {
     /// The index of the last state that this replica took for a comparison.
     pub(crate) last: Option<Index>,
     /// How often this replica's state diverged from the majority's.
-    pub(crate) parted: u64,
-    pub(crate) mended_in_a_row: u32,
+    pub(crate) divergences: u64,
+    pub(crate) repairs_in_a_row: u32,
     /// The voters that converted their states to changed types and await a comparison, with the time of their last
     /// report.
     pub(crate) reshaped: LiteMap<Member, Instant>,
@@ -77,8 +77,8 @@ pub(crate) enum Finding {
     Open,
     /// A majority has the same state as this replica.
     Agreed,
-    /// This replica diverged. `ought` is the correct digest, and `witness` is a member that reported it.
-    Parted { ought: Digest, witness: Member },
+    /// This replica diverged. `expected` is the correct digest, and `witness` is a member that reported it.
+    Diverged { expected: Digest, witness: Member },
     /// All voters have reported, and no state has a majority.
     Divided,
 }
@@ -121,19 +121,19 @@ impl Known {
 
     /// Compares the digest `mine` of this node, `me`, with those that `voters` reported for the state at `place`.
     pub(crate) fn judge(&self, place: Checkpoint, mine: Digest, me: &Member, voters: &BTreeSet<Member>) -> Finding {
-        let mut told: LiteMap<Digest, Vec<&Member>> = LiteMap::new();
+        let mut reported: LiteMap<Digest, Vec<&Member>> = LiteMap::new();
         for voter in voters {
             let digest = if voter == me { Some(mine) } else { self.others.get(voter).and_then(|it| at(it, place)) };
             if let Some(digest) = digest {
-                told.entry(digest).or_default().push(voter);
+                reported.entry(digest).or_default().push(voter);
             }
         }
         let majority = voters.len() / 2 + 1;
-        match told.iter().find(|(_, members)| members.len() >= majority) {
+        match reported.iter().find(|(_, members)| members.len() >= majority) {
             Some((digest, _)) if *digest == mine => Finding::Agreed,
-            Some((digest, members)) => Finding::Parted { ought: *digest, witness: members[0].clone() },
+            Some((digest, members)) => Finding::Diverged { expected: *digest, witness: members[0].clone() },
             // A node that is not admitted yet knows no voters.
-            None if voters.is_empty() || told.values().map(Vec::len).sum::<usize>() < voters.len() => Finding::Open,
+            None if voters.is_empty() || reported.values().map(Vec::len).sum::<usize>() < voters.len() => Finding::Open,
             None => Finding::Divided,
         }
     }
@@ -149,27 +149,29 @@ impl Known {
         leader: Option<&Member>,
     ) -> Finding {
         let verdict = self.judge(place, mine, me, voters);
-        if matches!(verdict, Finding::Agreed | Finding::Parted { .. }) {
+        if matches!(verdict, Finding::Agreed | Finding::Diverged { .. }) {
             self.undecided = None;
             return verdict;
         }
         let leader = leader.filter(|leader| *leader != me);
-        let told = leader.and_then(|leader| Some((at(self.others.get(leader)?, place)?, leader)));
-        let Some((ought, witness)) = told.filter(|(ought, _)| *ought != mine) else { return Finding::Open };
+        let reported = leader.and_then(|leader| Some((at(self.others.get(leader)?, place)?, leader)));
+        let Some((expected, witness)) = reported.filter(|(expected, _)| *expected != mine) else {
+            return Finding::Open;
+        };
         let patience = SILENT_TIME.max(self.cost * SILENT_DIGESTS);
         if verdict == Finding::Open && self.undecided.get_or_insert_with(Instant::now).elapsed() < patience {
             return Finding::Open;
         }
         self.undecided = None;
-        Finding::Parted { ought, witness: witness.clone() }
+        Finding::Diverged { expected, witness: witness.clone() }
     }
 
-    /// Returns the members whose digest differs from `ought`, except those already reported for `place`.
-    pub(crate) fn accuse(&mut self, place: Checkpoint, ought: Digest) -> Vec<Member> {
+    /// Returns the members whose digest differs from `expected`, except those already reported for `place`.
+    pub(crate) fn accuse(&mut self, place: Checkpoint, expected: Digest) -> Vec<Member> {
         let odd: Vec<Member> = self
             .others
             .iter()
-            .filter(|(_, it)| at(it, place).is_some_and(|digest| digest != ought))
+            .filter(|(_, it)| at(it, place).is_some_and(|digest| digest != expected))
             .map(|(member, _)| member.clone())
             .collect();
         self.accused.retain(|(accused, _)| *accused == place);
@@ -177,15 +179,15 @@ impl Known {
     }
 }
 
-pub(crate) fn at(told: &VecDeque<(Checkpoint, Digest)>, place: Checkpoint) -> Option<Digest> {
-    told.iter().find(|(of, _)| *of == place).map(|(_, digest)| *digest)
+pub(crate) fn at(reported: &VecDeque<(Checkpoint, Digest)>, place: Checkpoint) -> Option<Digest> {
+    reported.iter().find(|(of, _)| *of == place).map(|(_, digest)| *digest)
 }
 
-pub(crate) fn keep(told: &mut VecDeque<(Checkpoint, Digest)>, place: Checkpoint, digest: Digest) {
-    if told.len() == PLACES_MAX {
-        told.pop_front();
+pub(crate) fn keep(reported: &mut VecDeque<(Checkpoint, Digest)>, place: Checkpoint, digest: Digest) {
+    if reported.len() == PLACES_MAX {
+        reported.pop_front();
     }
-    told.push_back((place, digest));
+    reported.push_back((place, digest));
 }
 
 #[cfg(test)]
@@ -203,9 +205,9 @@ mod tests {
     }
 
     /// Returns the finding of `a`, whose digest is 1, given the others' digests.
-    fn judged(told: &[(&str, u128)], voters: &[&str]) -> Finding {
+    fn judged(reported: &[(&str, u128)], voters: &[&str]) -> Finding {
         let mut known = Known::default();
-        for (name, digest) in told {
+        for (name, digest) in reported {
             keep(known.others.entry(member(name)).or_default(), place(1), Digest(*digest));
         }
         let voters = voters.iter().map(|name| member(name)).collect();
@@ -214,12 +216,12 @@ mod tests {
 
     #[test]
     fn most_voters_are_right_and_learners_are_not_asked() {
-        let parted = |digest, name| Finding::Parted { ought: Digest(digest), witness: member(name) };
+        let diverged = |digest, name| Finding::Diverged { expected: Digest(digest), witness: member(name) };
         let voters = ["a", "b", "c"];
         assert_eq!(judged(&[], &voters), Finding::Open);
         assert_eq!(judged(&[("b", 1)], &voters), Finding::Agreed);
         assert_eq!(judged(&[("b", 2)], &voters), Finding::Open);
-        assert_eq!(judged(&[("b", 2), ("c", 2)], &voters), parted(2, "b"));
+        assert_eq!(judged(&[("b", 2), ("c", 2)], &voters), diverged(2, "b"));
         assert_eq!(judged(&[("b", 2), ("c", 1)], &voters), Finding::Agreed);
         assert_eq!(judged(&[("b", 2), ("c", 3)], &voters), Finding::Divided);
         assert_eq!(judged(&[("b", 2)], &["a", "b"]), Finding::Divided);
@@ -227,7 +229,7 @@ mod tests {
         assert_eq!(judged(&[("b", 2)], &[]), Finding::Open);
         // `a` is a learner, so the majority is both other nodes.
         assert_eq!(judged(&[("b", 2)], &["b", "c"]), Finding::Open);
-        assert_eq!(judged(&[("b", 2), ("c", 2)], &["b", "c"]), parted(2, "b"));
+        assert_eq!(judged(&[("b", 2), ("c", 2)], &["b", "c"]), diverged(2, "b"));
         assert_eq!(judged(&[("b", 2), ("d", 2)], &voters), Finding::Open);
     }
 
@@ -235,27 +237,27 @@ mod tests {
     async fn after_a_change_of_shape_the_leader_counts_only_without_a_majority() {
         let [a, b, c] = ["a", "b", "c"].map(member);
         let voters = BTreeSet::from([a.clone(), b.clone(), c.clone()]);
-        let tell = |known: &mut Known, from: &Member, digest| {
+        let report = |known: &mut Known, from: &Member, digest| {
             keep(known.others.entry(from.clone()).or_default(), place(1), Digest(digest));
         };
         // This node is `a` with digest 1, and hears from the leader first.
         let judge = |known: &mut Known| known.judge_reshaped(place(1), Digest(1), &a, &voters, Some(&b));
-        let leaders = || Finding::Parted { ought: Digest(2), witness: b.clone() };
+        let leaders = || Finding::Diverged { expected: Digest(2), witness: b.clone() };
         let begin = || {
             let mut known = Known::default();
-            tell(&mut known, &b, 2);
+            report(&mut known, &b, 2);
             assert_eq!(judge(&mut known), Finding::Open, "c has not told yet");
             known
         };
 
         let mut known = begin();
-        tell(&mut known, &c, 1);
+        report(&mut known, &c, 1);
         assert_eq!(judge(&mut known), Finding::Agreed);
         let mut known = begin();
-        tell(&mut known, &c, 2);
+        report(&mut known, &c, 2);
         assert_eq!(judge(&mut known), leaders());
         let mut known = begin();
-        tell(&mut known, &c, 3);
+        report(&mut known, &c, 3);
         assert_eq!(judge(&mut known), leaders(), "each has another one");
         let of_leader = known.judge_reshaped(place(1), Digest(1), &a, &voters, Some(&a));
         assert_eq!(of_leader, Finding::Open, "the others take up the leader's");
@@ -271,8 +273,8 @@ mod tests {
     fn a_member_is_accused_once_a_place_and_few_places_are_kept() {
         let mut known = Known::default();
         for counter in 1..=9 {
-            let told = known.others.entry(member("b")).or_default();
-            keep(told, place(counter), Digest(2));
+            let reported = known.others.entry(member("b")).or_default();
+            keep(reported, place(counter), Digest(2));
         }
         assert_eq!(known.others[&member("b")].len(), PLACES_MAX);
         assert_eq!(known.accuse(place(9), Digest(1)), [member("b")]);

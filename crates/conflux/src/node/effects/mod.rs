@@ -24,7 +24,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use crate::base::notice::Notice;
 use crate::base::process;
 use crate::node::effect_call::{EFFECT_ATTEMPT_MAX, EffectCall, EffectError, EffectMetrics, ROOM_EFFECT, Runner};
-use crate::node::effects::queue::{Begun, Queue};
+use crate::node::effects::queue::{Queue, StartedAttempt};
 use crate::node::handle::Handle;
 
 pub(crate) use queue::{Finished, Progress};
@@ -47,12 +47,12 @@ pub(crate) struct EffectRunner {
 /// An attempt in a task of its own, so that the application's function cannot delay the queue. Dropping aborts it.
 struct Attempt {
     /// Taken when the attempt ends.
-    begun: Option<Begun>,
+    begun: Option<StartedAttempt>,
     task: JoinHandle<Result<Value, EffectError>>,
 }
 
 impl Attempt {
-    fn begin(begun: Begun, mut call: EffectCall, runner: &Runner, limit: Duration) -> Attempt {
+    fn begin(begun: StartedAttempt, mut call: EffectCall, runner: &Runner, limit: Duration) -> Attempt {
         let runner = runner.clone();
         let task = process::spawn(async move {
             let deadline = *call.deadline.insert(Instant::now() + limit);
@@ -64,7 +64,7 @@ impl Attempt {
 }
 
 impl Future for Attempt {
-    type Output = (Begun, Result<Value, EffectError>);
+    type Output = (StartedAttempt, Result<Value, EffectError>);
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let result = ready!(self.task.poll_unpin(context)).unwrap_or_else(|error| {
@@ -197,6 +197,6 @@ impl EffectRunner {
         if let (None, Some(notice)) = (self.notice.get(), &notice) {
             tracing::warn!(target: "conflux::effects", node = &*self.node.me().name, "{notice}");
         }
-        self.notice.say(notice);
+        self.notice.set(notice);
     }
 }

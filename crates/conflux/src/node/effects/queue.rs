@@ -18,7 +18,7 @@ const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 /// An attempt in progress.
-pub(super) struct Begun {
+pub(super) struct StartedAttempt {
     ticket: Ticket,
     kind: Arc<str>,
     room: Option<RoomName>,
@@ -165,7 +165,7 @@ impl Queue {
     pub(super) fn advance(
         &mut self,
         now: Instant,
-        mut begin: impl FnMut(Begun, EffectCall, &Runner),
+        mut begin: impl FnMut(StartedAttempt, EffectCall, &Runner),
     ) -> Option<Instant> {
         while let Some(&(_, ticket)) = self.deadlines.first().filter(|(until, _)| *until <= now) {
             let last = self.entries[&ticket].last_error.as_ref().map(|it| format!("; the last attempt failed: {it}"));
@@ -189,7 +189,7 @@ impl Queue {
                 kind.round.iter_mut().for_each(|(_, begun)| begun.add(place));
                 let call = &mut self.entries.get_mut(&ticket).expect("a due effect is open").call;
                 call.attempt += 1;
-                let begun = Begun { ticket, kind: call.kind.clone(), room: call.room.clone(), place, at: now };
+                let begun = StartedAttempt { ticket, kind: call.kind.clone(), room: call.room.clone(), place, at: now };
                 begin(begun, call.clone(), runner);
             }
             let throttled = kind.paused_until.or(kind.round.map(|(end, _)| end)).filter(|_| kind.turns.has_due());
@@ -199,8 +199,8 @@ impl Queue {
     }
 
     /// Records the end of an attempt.
-    pub(super) fn end(&mut self, begun: Begun, result: Result<Value, EffectError>, now: Instant) {
-        let Begun { ticket, kind, room, place, at } = begun;
+    pub(super) fn end(&mut self, begun: StartedAttempt, result: Result<Value, EffectError>, now: Instant) {
+        let StartedAttempt { ticket, kind, room, place, at } = begun;
         let kind = self.kinds.get_mut(&kind).expect("a kind with a runner is never removed");
         kind.running.remove(place);
         kind.turns.end(&room, place, now - at, result.as_ref().is_err_and(|error| !error.is_permanent));

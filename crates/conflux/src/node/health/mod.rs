@@ -86,22 +86,22 @@ impl Health {
     /// Updates the status warnings about quorum, slow reducers and clock skew, and pauses or resumes the estimate of
     /// how long the cluster has served. Called periodically. `elsewhere` returns the leader of another cluster that was
     /// heard within the given time.
-    pub(crate) fn look_around(&self, elsewhere: impl FnOnce(Duration) -> Option<NodeName>) {
+    pub(crate) fn check_health(&self, elsewhere: impl FnOnce(Duration) -> Option<NodeName>) {
         let (node, timing) = (&*self.node.me().name, &self.node.options.timing);
-        self.quorum.look(&self.node.engine.view(), self.node.me(), timing, elsewhere);
+        self.quorum.check(&self.node.engine.view(), self.node.me(), timing, elsewhere);
         let is_served = self.node.engine.view().leader.is_some() && self.quorum.notice.get().is_none();
         self.node
             .published
             .clock()
             .set_running(is_served && self.node.published.news_now().level.is_some(), Instant::now());
-        self.node.published.watchdog.look(node, timing, || self.node.published.index());
+        self.node.published.watchdog.check(node, timing, || self.node.published.index());
         let ahead = self.node.published.news_now().time_ms.saturating_sub(self.node.options.wall_clock.now_ms());
-        clock::look(&self.clock_notice, node, Duration::from_millis(ahead), self.node.engine.leading().is_some());
+        clock::check_skew(&self.clock_notice, node, Duration::from_millis(ahead), self.node.engine.leading().is_some());
     }
 
     /// Updates the status warning about unreachable nodes. Called periodically, even before the node has a cluster.
-    pub(crate) fn look_for_unreachable(&self) {
-        self.unreachable.look(self.node.wire.troubles(), &self.node.options.timing, || {
+    pub(crate) fn check_unreachable(&self) {
+        self.unreachable.check(self.node.wire.troubles(), &self.node.options.timing, || {
             let View { voters, learners, .. } = self.node.engine.view();
             (self.node.cluster() != 0).then(|| voters.into_iter().chain(learners).map(|member| member.name).collect())
         });

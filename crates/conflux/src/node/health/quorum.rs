@@ -17,12 +17,12 @@ use crate::raft::View;
 #[derive(Default)]
 pub(crate) struct Quorum {
     /// The last contact with each voter. Other nodes are not tracked, because names come from the network.
-    heard: Mutex<LiteMap<NodeName, Heard>>,
+    contacts: Mutex<LiteMap<NodeName, Contact>>,
     pub(crate) notice: Notice,
 }
 
 #[derive(Clone, Copy)]
-struct Heard {
+struct Contact {
     last: Instant,
     /// The random id of the voter's data, if it announced one. A new id means that the voter lost its data.
     incarnation: Option<Incarnation>,
@@ -33,20 +33,20 @@ struct Heard {
 struct Missing {
     silent: BTreeSet<NodeName>,
     /// The voters that came back without their data.
-    reborn: BTreeSet<NodeName>,
+    wiped: BTreeSet<NodeName>,
 }
 
 impl Quorum {
-    pub(crate) fn hear(&self, from: &NodeName) {
-        if let Some(last) = self.heard.lock().unwrap_or_else(PoisonError::into_inner).get_mut(from) {
+    pub(crate) fn record_contact(&self, from: &NodeName) {
+        if let Some(last) = self.contacts.lock().unwrap_or_else(PoisonError::into_inner).get_mut(from) {
             last.last = Instant::now();
         }
     }
 
     /// Records the random id of the data of the node `from`, to detect a voter that came back without its data.
     pub(crate) fn meet(&self, from: &NodeName, incarnation: Incarnation) {
-        if let Some(heard) = self.heard.lock().unwrap_or_else(PoisonError::into_inner).get_mut(from) {
-            heard.incarnation = Some(incarnation);
+        if let Some(contact) = self.contacts.lock().unwrap_or_else(PoisonError::into_inner).get_mut(from) {
+            contact.incarnation = Some(incarnation);
         }
     }
 
@@ -54,15 +54,15 @@ impl Quorum {
     /// tracking nodes that are not voters.
     fn missing(&self, voters: &BTreeSet<Member>, me: &Member, patience: Duration) -> Missing {
         let now = Instant::now();
-        let mut heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner);
-        heard.retain(|name, _| voters.iter().any(|voter| voter.name == *name));
+        let mut contact = self.contacts.lock().unwrap_or_else(PoisonError::into_inner);
+        contact.retain(|name, _| voters.iter().any(|voter| voter.name == *name));
         let mut missing = Missing::default();
         for voter in voters.iter().filter(|voter| *voter != me) {
-            let heard = heard.entry(voter.name.clone()).or_insert(Heard { last: now, incarnation: None });
-            if now - heard.last > patience {
+            let contact = contact.entry(voter.name.clone()).or_insert(Contact { last: now, incarnation: None });
+            if now - contact.last > patience {
                 missing.silent.insert(voter.name.clone());
-            } else if heard.incarnation.is_some_and(|incarnation| incarnation != voter.incarnation) {
-                missing.reborn.insert(voter.name.clone());
+            } else if contact.incarnation.is_some_and(|incarnation| incarnation != voter.incarnation) {
+                missing.wiped.insert(voter.name.clone());
             }
         }
         missing
@@ -70,7 +70,7 @@ impl Quorum {
 
     /// Updates the status warning about a missing quorum, and logs changes. `elsewhere` returns the leader of another
     /// cluster, if one was heard within the given time.
-    pub(crate) fn look(
+    pub(crate) fn check(
         &self,
         view: &View,
         me: &Member,
@@ -80,7 +80,7 @@ impl Quorum {
         // Followers hear each other only during elections, so a reachable leader counts as a quorum.
         let patience = timing.election_timeout_max * 4;
         let (before, now) = (self.notice.get(), self.lost(view, me, patience, elsewhere));
-        if self.notice.say(now.clone()) {
+        if self.notice.set(now.clone()) {
             match (&now, before) {
                 (Some(notice), None) => tracing::warn!("{notice}"),
                 (None, Some(_)) => tracing::info!("a majority of the voters is reachable again"),
@@ -97,11 +97,11 @@ impl Quorum {
         elsewhere: impl FnOnce(Duration) -> Option<NodeName>,
     ) -> Option<String> {
         let voters = &view.voters;
-        let Missing { silent, reborn } = self.missing(voters, me, patience);
-        let is_missing = |name| silent.contains(name) || reborn.contains(name);
+        let Missing { silent, wiped } = self.missing(voters, me, patience);
+        let is_missing = |name| silent.contains(name) || wiped.contains(name);
         let led = view.leader.as_ref().is_some_and(|leader| leader != me && !is_missing(&leader.name));
         let (count, majority) = (voters.len(), voters.len() / 2 + 1);
-        if voters.is_empty() || led || count - silent.len() - reborn.len() >= majority {
+        if voters.is_empty() || led || count - silent.len() - wiped.len() >= majority {
             return None;
         }
         let names = |names: &BTreeSet<NodeName>| names.iter().map(|name| &**name).collect::<Vec<_>>().join(", ");
@@ -109,10 +109,10 @@ impl Quorum {
         if !silent.is_empty() {
             why.push(format!("no contact with {}", names(&silent)));
         }
-        if !reborn.is_empty() {
-            why.push(format!("{} came back without data", names(&reborn)));
+        if !wiped.is_empty() {
+            why.push(format!("{} came back without data", names(&wiped)));
         }
-        let next = match (elsewhere(patience), count - reborn.len() >= majority) {
+        let next = match (elsewhere(patience), count - wiped.len() >= majority) {
             // Do not suggest `recover`: a second recovery would split the cluster in two.
             (Some(leader), _) => {
                 format!(
@@ -124,7 +124,7 @@ impl Quorum {
                 "commits are impossible until one of the remaining nodes is opened with `recover`".to_owned()
             }
         };
-        let (reachable, why) = (count - silent.len() - reborn.len(), why.join("; "));
+        let (reachable, why) = (count - silent.len() - wiped.len(), why.join("; "));
         Some(format!("no quorum: {reachable} of {count} voters reachable, {majority} needed ({why}); {next}"))
     }
 }

@@ -60,7 +60,7 @@ pub struct Status {
 /// A stream that yields a node's current status, then each status that differs from the previous one. Changes between
 /// two polls are merged. It ends after the status that reports the node as closed.
 pub struct StatusWatch {
-    look: Box<dyn Fn() -> Status + Send + Sync>,
+    read_status: Box<dyn Fn() -> Status + Send + Sync>,
     engine: Watcher,
     published: Option<watch::Receiver<StateInfo>>,
     notices: [watch::Receiver<Option<String>>; 11],
@@ -69,12 +69,12 @@ pub struct StatusWatch {
 
 impl StatusWatch {
     pub(crate) fn new(
-        look: impl Fn() -> Status + Send + Sync + 'static,
+        read: impl Fn() -> Status + Send + Sync + 'static,
         engine: Watcher,
         published: watch::Receiver<StateInfo>,
         notices: [watch::Receiver<Option<String>>; 11],
     ) -> Self {
-        StatusWatch { look: Box::new(look), engine, published: Some(published), notices, seen: None }
+        StatusWatch { read_status: Box::new(read), engine, published: Some(published), notices, seen: None }
     }
 
     /// Stops waking the task for each applied batch. A new index is then seen only at the next poll.
@@ -104,7 +104,7 @@ impl StatusWatch {
             return Poll::Ready(None);
         }
         loop {
-            let status = (self.look)();
+            let status = (self.read_status)();
             if self.seen.as_ref() != Some(&status) {
                 self.seen = Some(status.clone());
                 return Poll::Ready(Some(status));

@@ -28,7 +28,7 @@ struct Outage {
 impl Unreachable {
     /// Updates the status warning about unreachable nodes, and logs changes. `members` returns the cluster's members,
     /// if there is a cluster.
-    pub(crate) fn look(
+    pub(crate) fn check(
         &self,
         mut troubles: Vec<Trouble>,
         timing: &Timing,
@@ -55,7 +55,7 @@ impl Unreachable {
             }
             lasts
         });
-        let mut told = Vec::new();
+        let mut warnings = Vec::new();
         for Trouble { peer, why } in troubles {
             let words = match &peer {
                 Some(peer) => format!("no connection to {peer}: {why}"),
@@ -66,10 +66,10 @@ impl Unreachable {
                 if !std::mem::replace(&mut outage.logged, true) {
                     tracing::warn!("{words}");
                 }
-                told.push(words);
+                warnings.push(words);
             }
         }
-        self.notice.say((!told.is_empty()).then(|| told.join(crate::node::health::status::NOTICES)));
+        self.notice.set((!warnings.is_empty()).then(|| warnings.join(crate::node::health::status::NOTICES)));
     }
 }
 

@@ -211,7 +211,7 @@ impl Membership {
         let mut roster = self.node.published.watch_roster();
         let until = Instant::now() + self.node.options.timing.election_timeout_max * 3;
         // A new leader has not heard from any member yet.
-        let heard_by = Instant::now() + self.node.options.timing.election_timeout_max;
+        let contact_deadline = Instant::now() + self.node.options.timing.election_timeout_max;
         let mut asked = false;
         let mut incarnations = BTreeSet::new();
         loop {
@@ -248,10 +248,11 @@ impl Membership {
                 Ok(next) if next == known => return LeaderReply::Done,
                 Ok(next) => {
                     if let Err(why) = self.leaves_a_majority(&next, &view) {
-                        if Instant::now() >= heard_by {
+                        if Instant::now() >= contact_deadline {
                             return LeaderReply::Refused(why);
                         }
-                        if self.node.engine.progressed(heard_by).await.is_err() || self.node.engine.leading().is_none()
+                        if self.node.engine.progressed(contact_deadline).await.is_err()
+                            || self.node.engine.leading().is_none()
                         {
                             return LeaderReply::NotLeading(format!("{} is no longer the leader", self.node.me().name));
                         }
@@ -277,7 +278,7 @@ impl Membership {
         });
         let stay: Vec<&Member> = stay.collect();
         let silent: Vec<&str> =
-            stay.iter().filter(|voter| !self.node.is_heard(voter)).map(|voter| &*voter.name).collect();
+            stay.iter().filter(|voter| !self.node.is_responsive(voter)).map(|voter| &*voter.name).collect();
         if stay.len() - silent.len() > stay.len() / 2 || stay.len() == view.voters.len() {
             return Ok(());
         }
@@ -338,7 +339,7 @@ impl Membership {
 
     /// Returns whether the member was heard recently and is still reachable.
     fn is_there(&self, member: &Member) -> bool {
-        self.node.is_heard(member) && self.node.wire.reaches(&member.name)
+        self.node.is_responsive(member) && self.node.wire.reaches(&member.name)
     }
 
     fn has_caught_up(&self, member: &Member) -> bool {
@@ -373,8 +374,8 @@ impl Membership {
             self.joining.leading_since.lock().unwrap_or_else(PoisonError::into_inner).map(|since| since.elapsed());
         namesakes.find(|other| {
             // A member that this leader has never heard counts as silent since the leadership began.
-            let heard = self.node.engine.progress(other).and_then(|progress| progress.silent);
-            let silent = heard.or(led_for).unwrap_or_default();
+            let since_contact = self.node.engine.progress(other).and_then(|progress| progress.silent);
+            let silent = since_contact.or(led_for).unwrap_or_default();
             *other == self.node.me() || silent < self.node.options.timing.silence()
         })
     }
@@ -463,7 +464,7 @@ impl Membership {
             if self.running_namesake(&view, learner).is_some() {
                 continue;
             }
-            if self.has_caught_up(learner) && self.node.is_heard(learner) {
+            if self.has_caught_up(learner) && self.node.is_responsive(learner) {
                 // Swap the incarnations in one change, so that the seat never has both or neither.
                 voters.retain(|voter| voter.name != learner.name);
                 voters.insert(learner.clone());
@@ -487,8 +488,8 @@ impl Membership {
     /// Sets the voters once a majority of them is reachable, because a change that waits for a node that is down blocks
     /// all commits. A leader that would lose its own vote transfers leadership first.
     async fn change_voters(&self, view: &View, roster: &Roster, voters: BTreeSet<Member>) -> bool {
-        let heard = voters.iter().filter(|voter| self.node.is_heard(voter)).count();
-        if heard <= voters.len() / 2 {
+        let responsive = voters.iter().filter(|voter| self.node.is_responsive(voter)).count();
+        if responsive <= voters.len() / 2 {
             return true;
         }
         if !voters.contains(self.node.me()) {

@@ -71,13 +71,13 @@ impl Membership {
                 }
             }
             let strangers = self.node.engine.strangers();
-            let has_told =
+            let has_answered =
                 |name: &NodeName| *name == me.name || answered.contains_key(name) || strangers.contains(name);
             let is_late = begun.elapsed() >= patience;
-            let has_majority = self.node.engine.is_majority(has_told);
+            let has_majority = self.node.engine.is_majority(has_answered);
             // The voters may have changed, and a leader of an earlier version does not answer.
             let is_led = callers.iter().any(|(name, since)| answered.contains_key(name) || since.elapsed() >= patience);
-            if voters.iter().all(has_told) || (is_late && (has_majority || is_led)) {
+            if voters.iter().all(has_answered) || (is_late && (has_majority || is_led)) {
                 let extents = answered.into_iter().map(|(_, extent)| extent);
                 return Ok(extents.fold(Extent::default(), |all, one| Extent {
                     term: all.term.max(one.term),
@@ -112,7 +112,7 @@ impl Membership {
 
     /// Handles a leader's report that this node's data are outdated, which comes late if the leader could not answer
     /// when this node started.
-    pub(crate) fn hear_older(&self, arrival: &Arrival) {
+    pub(crate) fn on_outdated(&self, arrival: &Arrival) {
         match Older::decode(&arrival.body) {
             Ok(Older { incarnation, why }) if incarnation == self.node.identity().incarnation => {
                 self.renounce(&format!("{} reports: {why}", arrival.from));

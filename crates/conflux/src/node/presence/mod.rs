@@ -104,14 +104,14 @@ impl Attendance {
 
     fn has_silent_member(&self) -> bool {
         let View { voters, learners, .. } = self.node.engine.view();
-        !voters.iter().chain(&learners).all(|member| self.node.is_heard(member))
+        !voters.iter().chain(&learners).all(|member| self.node.is_responsive(member))
     }
 
-    pub(crate) fn hear_report(&self, from: &NodeName, report: PresenceReport) {
+    pub(crate) fn on_presence_report(&self, from: &NodeName, report: PresenceReport) {
         let mut roll = lock(&self.roll);
         let Some(roll) = &mut *roll else { return };
         let was_empty = roll.is_empty();
-        if !roll.hear(from, report, Instant::now()) {
+        if !roll.apply_report(from, report, Instant::now()) {
             match *from == self.node.me().name {
                 true => self.send_whole_list(),
                 false => self.node.post(from, kind::PRESENCE_WANTED, Bytes::new()),
@@ -140,7 +140,7 @@ impl Attendance {
                 let _ = timeout(REPORT_PAUSE_MAX, self.changed.notified()).await;
             }
             match self.next_report() {
-                Some((leader, report)) if leader == self.node.me().name => self.hear_report(&leader, report),
+                Some((leader, report)) if leader == self.node.me().name => self.on_presence_report(&leader, report),
                 Some((leader, report)) => self.node.post(&leader, kind::PRESENCE, report.encode()),
                 None => {}
             }

@@ -32,7 +32,7 @@ enum Wait {
 struct NodeList {
     start: u64,
     number: u64,
-    heard: Instant,
+    reported_at: Instant,
     visits: BTreeSet<Visit>,
 }
 
@@ -91,7 +91,7 @@ impl Roll {
     }
 
     /// Applies a node's report. Returns `false` if earlier reports are missing, so that the whole list is needed.
-    pub(super) fn hear(&mut self, from: &NodeName, report: PresenceReport, now: Instant) -> bool {
+    pub(super) fn apply_report(&mut self, from: &NodeName, report: PresenceReport, now: Instant) -> bool {
         let PresenceReport { start, number, is_whole, present, mut absent } = report;
         let last = self.nodes.get(from).filter(|list| list.start == start).map(|list| list.number);
         match last {
@@ -100,7 +100,7 @@ impl Roll {
             _ if is_whole => {}
             Some(_) => {
                 // The node is alive, so its users stay until the whole list arrives.
-                self.nodes.entry(from.clone()).and_modify(|list| list.heard = now);
+                self.nodes.entry(from.clone()).and_modify(|list| list.reported_at = now);
                 return false;
             }
             None => return false,
@@ -119,7 +119,7 @@ impl Roll {
                 self.changed.insert(room);
             }
         }
-        self.nodes.insert(from.clone(), NodeList { start, number, heard: now, visits });
+        self.nodes.insert(from.clone(), NodeList { start, number, reported_at: now, visits });
         true
     }
 
@@ -134,7 +134,7 @@ impl Roll {
 
     /// Removes the users of silent nodes, and the users whose grace period is over.
     pub(super) fn expire(&mut self, now: Instant) {
-        let silent: Vec<_> = self.nodes.extract_if(.., |_, list| list.heard + SILENT_GRACE <= now).collect();
+        let silent: Vec<_> = self.nodes.extract_if(.., |_, list| list.reported_at + SILENT_GRACE <= now).collect();
         for visit in silent.into_iter().flat_map(|(_, list)| list.visits) {
             self.subtract(visit, now);
         }
@@ -169,12 +169,12 @@ mod tests {
     #[test]
     fn a_gap_needs_the_whole_list_and_repeats_are_ignored() {
         let (mut roll, node, now) = (Roll::default(), NodeName::from("a"), Instant::now());
-        assert!(!roll.hear(&node, report(1, false, &["anna"], &[]), now));
-        assert!(roll.hear(&node, report(2, true, &["anna", "bob"], &[]), now));
-        assert!(!roll.hear(&node, report(4, false, &[], &[]), now));
-        assert!(roll.hear(&node, report(5, true, &["bob"], &[]), now));
-        assert!(roll.hear(&node, report(2, true, &["anna", "bob"], &[]), now));
-        assert!(roll.hear(&node, report(6, false, &[], &[]), now + GRACE / 2));
+        assert!(!roll.apply_report(&node, report(1, false, &["anna"], &[]), now));
+        assert!(roll.apply_report(&node, report(2, true, &["anna", "bob"], &[]), now));
+        assert!(!roll.apply_report(&node, report(4, false, &[], &[]), now));
+        assert!(roll.apply_report(&node, report(5, true, &["bob"], &[]), now));
+        assert!(roll.apply_report(&node, report(2, true, &["anna", "bob"], &[]), now));
+        assert!(roll.apply_report(&node, report(6, false, &[], &[]), now + GRACE / 2));
         assert_eq!(users(&mut roll, now + GRACE / 2), "anna bob");
         assert_eq!(users(&mut roll, now + GRACE), "bob");
         assert_eq!(users(&mut roll, now + SILENT_GRACE), "bob");
@@ -185,9 +185,9 @@ mod tests {
     #[test]
     fn a_user_who_moves_between_nodes_stays() {
         let (mut roll, now) = (Roll::default(), Instant::now());
-        roll.hear(&"a".into(), report(1, true, &["anna"], &[]), now);
-        roll.hear(&"a".into(), report(2, false, &[], &["anna"]), now);
-        roll.hear(&"b".into(), report(1, true, &["anna"], &[]), now + GRACE / 2);
+        roll.apply_report(&"a".into(), report(1, true, &["anna"], &[]), now);
+        roll.apply_report(&"a".into(), report(2, false, &[], &["anna"]), now);
+        roll.apply_report(&"b".into(), report(1, true, &["anna"], &[]), now + GRACE / 2);
         assert_eq!(users(&mut roll, now + GRACE), "anna");
     }
 }

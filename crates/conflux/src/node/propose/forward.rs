@@ -41,7 +41,7 @@ impl Proposer {
                 leader = now;
                 #[cfg(feature = "bugs")]
                 if bugs::is(Bug::UnknownSentAnew) {
-                    self.node.calls.send_anew();
+                    self.node.calls.resend_as_new();
                 }
                 self.node.calls.rewind(None, None);
             }

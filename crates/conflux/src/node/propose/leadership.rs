@@ -29,7 +29,7 @@ use crate::node::propose::screen::Screen;
 use crate::node::propose::shares::{BATCH_TIME_MAX, Shares};
 use crate::node::propose::timing::{self, CallTimer};
 use crate::raft::{Proposal, Proposed};
-use crate::replica::local::{Local, Made};
+use crate::replica::local::{Local, Precomputed};
 use crate::stop::Stop;
 use crate::wire::kind;
 
@@ -239,10 +239,10 @@ impl<'a, C: Container> Leadership<'a, C> {
         } else {
             self.compare_after = self.compare_after.saturating_sub(batch.actions());
         }
-        self.tell(&batch);
+        self.send_decisions(&batch);
         #[cfg(feature = "bugs")]
         if bugs::is(Bug::RejectionBeforeItsBatch) {
-            self.tell_early(&batch);
+            self.answer_early(&batch);
         }
         let meters = proposer.meters.clone();
         meters.batch_calls.record(calls as u64);
@@ -274,19 +274,19 @@ impl<'a, C: Container> Leadership<'a, C> {
         let (proposer, meters) = (self.proposer, self.proposer.meters.clone());
         let bytes = Bytes::from(batch.encode()?);
         if let Some(state) = self.fork.made() {
-            self.local.expect(Made { batch: batch.header.id, state, resets: self.resets });
+            self.local.expect(Precomputed { batch: batch.header.id, state, resets: self.resets });
         }
-        let proposal = Proposal::made_here(bytes, Arc::new(batch));
-        let made = Instant::now();
+        let proposal = Proposal::with_decoded(bytes, Arc::new(batch));
+        let created_at = Instant::now();
         let (queued, proposed) = proposer.node.engine.propose(self.fork.term(), proposal);
         let queued = queued.await;
         meters.in_flight.store(self.in_flight.len() + 1, Ordering::Relaxed);
         self.handed_in += 1;
-        self.flights.push_back((calls, made));
+        self.flights.push_back((calls, created_at));
         self.in_flight.push_back(Box::pin(async move {
             let proposed = if queued { proposed.await } else { Proposed::Refused };
             if proposed == Proposed::Applied {
-                meters.commit_time.record_time(made.elapsed());
+                meters.commit_time.record_time(created_at.elapsed());
             }
             over(proposed);
             proposed
@@ -338,7 +338,7 @@ impl<'a, C: Container> Leadership<'a, C> {
     }
 
     /// Sends the leader's uncommitted decisions in `batch` to the callers that asked for them.
-    fn tell(&mut self, batch: &Batch<C>) {
+    fn send_decisions(&mut self, batch: &Batch<C>) {
         if self.wanted.is_empty() {
             return;
         }
@@ -368,7 +368,7 @@ impl<'a, C: Container> Leadership<'a, C> {
 impl<C: Container> Leadership<'_, C> {
     /// A deliberate bug for testing the simulator: answers local calls that were rejected or had nothing to do, before
     /// their batch is committed.
-    fn tell_early(&self, batch: &Batch<C>) {
+    fn answer_early(&self, batch: &Batch<C>) {
         use conflux_core::Outcome;
         let mut index = batch.header.base;
         for record in batch.records.iter() {
@@ -383,7 +383,7 @@ impl<C: Container> Leadership<'_, C> {
                 _ => continue,
             };
             if let Some(session) = self.fork.store().sessions().get(*session) {
-                self.calls.tell_early(session.id(), *number, outcome);
+                self.calls.answer_early(session.id(), *number, outcome);
             }
         }
     }

@@ -77,7 +77,7 @@ impl<C: Container> Leadership<'_, C> {
         proposer.is_wake_failing.store(self.planner.is_wake_failing(), Ordering::Relaxed);
         proposer.is_presence_failing.store(self.planner.is_presence_failing(), Ordering::Relaxed);
         let notice = self.planner.problem().or_else(|| self.screen.problem()).or_else(|| self.planner.slow_hook());
-        if proposer.waking_notice.say(notice.clone())
+        if proposer.waking_notice.set(notice.clone())
             && let Some(notice) = notice
         {
             tracing::warn!(target: "conflux::wake", node = &*proposer.node.me().name, "{notice}");

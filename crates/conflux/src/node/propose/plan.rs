@@ -51,10 +51,12 @@ pub(super) struct Repeated {
 
 impl Repeated {
     /// Backs off if the state still asks for the call that was tried last.
-    fn settle(&mut self, wanted: Option<Key>, asker: &str, now: Instant) {
+    fn settle(&mut self, wanted: Option<Key>, requester: &str, now: Instant) {
         match self.tried.take() {
-            Some((key, tried)) if wanted == Some(key) => self.waking.stood_still(key, now, no_effect(tried, asker)),
-            Some((key, _)) => self.waking.went_on(key),
+            Some((key, tried)) if wanted == Some(key) => {
+                self.waking.record_stall(key, now, no_effect(tried, requester))
+            }
+            Some((key, _)) => self.waking.record_progress(key),
             None => {}
         }
     }

@@ -41,7 +41,7 @@ pub(crate) struct Planner<M> {
     attendance: Arc<Attendance>,
     plans: BTreeMap<Room, Plan<M>>,
     /// The rooms that were not asked on this working copy yet. Their plans are not used.
-    unasked: BTreeSet<Room>,
+    unplanned: BTreeSet<Room>,
     /// Where the background work continues, so that frequent new working copies starve no room.
     asked_last: Room,
     /// The rooms to ask before the next batch.
@@ -78,7 +78,7 @@ impl<M: Payload + Clone> Planner<M> {
             effects,
             attendance,
             plans: BTreeMap::new(),
-            unasked: BTreeSet::new(),
+            unplanned: BTreeSet::new(),
             asked_last: None,
             changed: BTreeSet::new(),
             deferred: BTreeSet::new(),
@@ -98,10 +98,10 @@ impl<M: Payload + Clone> Planner<M> {
     /// Starts on a new working copy of the state.
     pub(super) fn restart<C: Container<Method = M>>(&mut self, store: &Store<C>) {
         let names = store.container().rooms().map(|rooms| rooms.names(store.state()));
-        self.unasked = names.map_or_else(|| BTreeSet::from([None]), |names| names.into_iter().map(Some).collect());
+        self.unplanned = names.map_or_else(|| BTreeSet::from([None]), |names| names.into_iter().map(Some).collect());
         for room in Vec::from_iter(self.plans.keys().cloned()) {
             self.set_schedule(&room, Schedule::default());
-            self.unasked.insert(room);
+            self.unplanned.insert(room);
         }
         for plan in self.plans.values_mut() {
             plan.list_at = None;
@@ -123,7 +123,7 @@ impl<M: Payload + Clone> Planner<M> {
 
     /// Returns whether any room may ask for something.
     pub(super) fn has_plans(&self) -> bool {
-        !self.plans.is_empty() || !self.unasked.is_empty() || !self.changed.is_empty()
+        !self.plans.is_empty() || !self.unplanned.is_empty() || !self.changed.is_empty()
     }
 
     pub(super) fn awaits_elapsed(&self) -> bool {
@@ -159,14 +159,14 @@ impl<M: Payload + Clone> Planner<M> {
 
     /// Has `rooms` asked next, if they were not asked yet. Returns whether there are such rooms.
     pub(super) fn ask_now(&mut self, rooms: &BTreeSet<Room>) -> bool {
-        let unasked = rooms.intersection(&self.unasked);
-        self.changed.extend(unasked.clone().cloned());
-        unasked.count() > 0
+        let unplanned = rooms.intersection(&self.unplanned);
+        self.changed.extend(unplanned.clone().cloned());
+        unplanned.count() > 0
     }
 
     /// Has some more of the rooms asked that were not asked yet.
     pub(super) fn ask_some(&mut self) {
-        let in_turn = self.unasked.range(&self.asked_last..).chain(self.unasked.range(..&self.asked_last));
+        let in_turn = self.unplanned.range(&self.asked_last..).chain(self.unplanned.range(..&self.asked_last));
         let is_forgotten = |room: &&Room| room.is_some() && bugs::is(Bug::IdleRoomsForgotten);
         let rooms: Vec<Room> = in_turn.take(BACKGROUND_ROOMS).filter(|room| !is_forgotten(room)).cloned().collect();
         if let Some(last) = rooms.last() {
@@ -203,7 +203,7 @@ impl<M: Payload + Clone> Planner<M> {
     pub(super) fn may_list_backlog(&self, now: Now) -> bool {
         let lists_backlog =
             |plan: &Plan<M>| plan.effects.is_backlog() && plan.list_at.is_none_or(|at| at <= now.instant);
-        self.changed.iter().any(|room| self.unasked.contains(room) || self.plans.get(room).is_some_and(lists_backlog))
+        self.changed.iter().any(|room| self.unplanned.contains(room) || self.plans.get(room).is_some_and(lists_backlog))
     }
 
     /// Updates the plans of the changed rooms from `store`, which is the result of the first `batches` batches on this
@@ -212,7 +212,7 @@ impl<M: Payload + Clone> Planner<M> {
         let (container, state) = (&**store.container(), &**store.state());
         let (mut whole, mut timer_only, mut longest) = (Vec::new(), Vec::new(), HookTimes::default());
         for room in std::mem::take(&mut self.changed) {
-            self.unasked.remove(&room);
+            self.unplanned.remove(&room);
             let list_at = self.plans.get(&room).and_then(|plan| plan.list_at).filter(|at| *at > now.instant);
             if container.rooms().zip(room.as_ref()).is_some_and(|(rooms, room)| !rooms.contains(state, room)) {
                 self.update(&room, Agenda::default(), Some(Duration::ZERO), batches, now);
@@ -246,7 +246,7 @@ impl<M: Payload + Clone> Planner<M> {
             // The container stopped after a slow room. The others must not delay calls, unless they are called.
             for room in rooms {
                 self.set_schedule(&room, Schedule::default());
-                self.unasked.insert(room);
+                self.unplanned.insert(room);
             }
         }
         self.slow_hooks.observe(longest);
@@ -302,7 +302,7 @@ impl<M: Payload + Clone> Planner<M> {
     }
 
     fn reschedule(&mut self, room: &Room, now: Now) {
-        if self.unasked.contains(room) {
+        if self.unplanned.contains(room) {
             self.changed.insert(room.clone());
         } else if let Some(plan) = self.plans.get_mut(room) {
             let schedule = plan.next_schedule(now);
@@ -337,7 +337,7 @@ impl<M: Payload + Clone> Planner<M> {
         let instants = instants.map(|(at, _)| *at).chain(self.unfinished.front().map(|_| self.continue_at));
         let by_instant = instants.map(|at| at.saturating_duration_since(now.instant));
         let by_wall_clock = self.by_wall_clock.first().map(|(at, _)| at.saturating_sub(now.stamps.time_ms));
-        let is_asking = !self.changed.is_empty() || (!self.unasked.is_empty() && !bugs::is(Bug::IdleRoomsForgotten));
+        let is_asking = !self.changed.is_empty() || (!self.unplanned.is_empty() && !bugs::is(Bug::IdleRoomsForgotten));
         by_instant.chain(by_wall_clock.map(Duration::from_millis)).chain(is_asking.then_some(Duration::ZERO)).min()
     }
 

@@ -86,7 +86,7 @@ impl<C: Container> Sequencer<C> {
                 self.proposer.planning.run(true, || drop(ended));
             }
             let Some(term) = leading else {
-                self.proposer.waking_notice.say(None);
+                self.proposer.waking_notice.set(None);
                 self.proposer.is_wake_failing.store(false, Ordering::Relaxed);
                 self.proposer.is_presence_failing.store(false, Ordering::Relaxed);
                 if watcher.changed().await.is_err() {
@@ -97,10 +97,10 @@ impl<C: Container> Sequencer<C> {
             if self.proposer.node.engine.is_diverged() {
                 // No call may be decided on a diverged state. The node transfers leadership and waits for a replacement
                 // state.
-                let mut parted = self.proposer.node.engine.watch_diverged();
+                let mut diverged = self.proposer.node.engine.watch_diverged();
                 tokio::select! {
                     biased;
-                    _ = parted.find(|parted| (!parted).then_some(())) => {}
+                    _ = diverged.find(|diverged| (!diverged).then_some(())) => {}
                     changed = watcher.changed() => if changed.is_err() { return Ok(()) },
                 }
                 continue;
@@ -176,7 +176,7 @@ impl<C: Container> Sequencer<C> {
 impl<C: Container> Leadership<'_, C> {
     async fn serve(&mut self, watcher: &mut Watcher) -> Result<End, Stop> {
         let (heartbeat, tick) = (self.proposer.node.options.timing.heartbeat, Duration::from_secs(1));
-        let mut parted = self.proposer.node.engine.watch_diverged();
+        let mut diverged = self.proposer.node.engine.watch_diverged();
         // Set when a batch failed or was an upgrade. The loop then drains the batches in flight, so that the next fork
         // includes all that were applied.
         let mut has_failed = false;
@@ -185,7 +185,7 @@ impl<C: Container> Leadership<'_, C> {
             self.mark(Mark::default(), None).await?;
         }
         loop {
-            if *parted.borrow_and_update() {
+            if *diverged.borrow_and_update() {
                 return Ok(End::Again);
             }
             if !has_failed
@@ -230,9 +230,9 @@ impl<C: Container> Leadership<'_, C> {
                 biased;
                 Some(proposed) = self.in_flight.next(), if !self.in_flight.is_empty() => {
                     self.proposer.meters.in_flight.store(self.in_flight.len(), Ordering::Relaxed);
-                    if let Some((_, made)) = self.flights.pop_front() {
-                        self.commit_time = (self.commit_time * 7 + made.elapsed()) / 8;
-                        self.shares.observe_commit(made.elapsed());
+                    if let Some((_, created_at)) = self.flights.pop_front() {
+                        self.commit_time = (self.commit_time * 7 + created_at.elapsed()) / 8;
+                        self.shares.observe_commit(created_at.elapsed());
                     }
                     self.quiet_since = Instant::now();
                     has_failed |= proposed != Proposed::Applied;
@@ -248,7 +248,7 @@ impl<C: Container> Leadership<'_, C> {
                         return Ok(End::Again);
                     }
                 }
-                _ = parted.changed() => {}
+                _ = diverged.changed() => {}
                 () = self.proposer.node.wake.notified(), if idle => {}
                 () = tokio::time::sleep(pause), if idle => {
                     self.unpark();
@@ -319,7 +319,7 @@ impl<C: Container> Leadership<'_, C> {
         }
         let in_flight: usize = self.flights.iter().map(|(calls, _)| calls).sum();
         let is_quick = self.commit_time < QUICK_COMMIT
-            && self.flights.front().is_none_or(|(_, made)| made.elapsed() < QUICK_COMMIT);
+            && self.flights.front().is_none_or(|(_, created_at)| created_at.elapsed() < QUICK_COMMIT);
         let least = if is_quick { in_flight / WORTH_WHILE } else { 0 };
         (!self.calls.has(least) && !self.proposer.mailbox.inbound.has_any()).then_some(QUICK_COMMIT)
     }
@@ -446,7 +446,7 @@ impl<C: Container> Leadership<'_, C> {
     fn receive(&mut self, key: SessionKey, mut calls: Calls, requests: &mut Vec<Request<C>>) -> Option<Calls> {
         let next = self.next_of(key, &calls, requests)?;
         if calls.first < next {
-            self.tell_decided(key, &calls);
+            self.notify_decided(key, &calls);
         }
         let free = self.gather_max().saturating_sub(requests.len());
         let end = CallNumber(next.0 + free as u64);
@@ -474,11 +474,11 @@ impl<C: Container> Leadership<'_, C> {
         self.attach(mark);
         let container = self.fork.store().container().clone();
         let begun = Instant::now();
-        let made = proposer.deciding.run_of(&container, || match is_careful {
+        let built = proposer.deciding.run_of(&container, || match is_careful {
             true => self.fork.upgrade_safely(counter, stamps, seed, upgrade),
             false => self.fork.upgrade(counter, stamps, seed, upgrade),
         });
-        match made {
+        match built {
             Ok(batch) => {
                 tracing::info!(
                     "{} is upgrading the cluster to another version of the code; loading the state took {:?}",
@@ -491,7 +491,7 @@ impl<C: Container> Leadership<'_, C> {
                     }
                 };
                 self.planner.forget_backoffs();
-                proposer.waking_notice.say(None);
+                proposer.waking_notice.set(None);
                 // Compare the converted states at once.
                 proposer.divergence.comparison.want();
                 self.hand_in(batch, 0, notify).await.map(|()| true)
@@ -505,7 +505,7 @@ impl<C: Container> Leadership<'_, C> {
 
     /// Tells a node that resent `calls` which of them are already committed. It cannot see that while its own log is
     /// behind.
-    fn tell_decided(&self, key: SessionKey, calls: &Calls) {
+    fn notify_decided(&self, key: SessionKey, calls: &Calls) {
         let places: Vec<Option<Index>> = {
             let store = self.local.store();
             let Some(session) = store.sessions().get(key) else { return };

@@ -34,12 +34,12 @@ pub(crate) fn key<M: Payload>(wake: &Wake<M>) -> Key {
 /// Returns a call as JSON, and the reason to report if it turns out to have had no effect.
 pub(super) type Try = Box<dyn FnOnce() -> (Value, String) + Send + Sync>;
 
-/// Describes a call that the container's function `asker` still asks for after it was decided.
-pub(super) fn no_effect(tried: Try, asker: &str) -> String {
+/// Describes a call that the container's function `requester` still asks for after it was decided.
+pub(super) fn no_effect(tried: Try, requester: &str) -> String {
     let (call, why) = tried();
     let mut call = call.to_string();
     call.truncate(call.floor_char_boundary(400));
-    one_line(&format!("the call {call} that `{asker}` asks for had no effect, and is retried later: {why}"))
+    one_line(&format!("the call {call} that `{requester}` asks for had no effect, and is retried later: {why}"))
         .into_owned()
 }
 
@@ -70,8 +70,8 @@ impl Waking {
         if let Some(stuck) = self.stuck.as_ref().filter(|stuck| stuck.key == key && stuck.again > now) {
             return Some((stuck.again - now, &stuck.why));
         }
-        let owed = (self.earned_at? + EACH).saturating_duration_since(now + SAVED_MAX);
-        (!owed.is_zero()).then_some((owed, TOO_MANY))
+        let debt = (self.earned_at? + EACH).saturating_duration_since(now + SAVED_MAX);
+        (!debt.is_zero()).then_some((debt, TOO_MANY))
     }
 
     /// Counts one timer call against the rate limit.
@@ -85,12 +85,12 @@ impl Waking {
     }
 
     /// Clears the backoff of a timer call that made progress: the container no longer schedules it.
-    pub(crate) fn went_on(&mut self, key: Key) {
+    pub(crate) fn record_progress(&mut self, key: Key) {
         self.stuck.take_if(|stuck| stuck.key == key);
     }
 
     /// Delays a timer call that failed or is still due after it ran. The delay doubles with each repeat.
-    pub(crate) fn stood_still(&mut self, key: Key, now: Instant, why: String) {
+    pub(crate) fn record_stall(&mut self, key: Key, now: Instant, why: String) {
         let before = self.stuck.take().filter(|stuck| stuck.key == key);
         let pause = next_pause(before.map(|stuck| stuck.pause));
         self.stuck = Some(Stuck { key, pause, again: now + pause, why });
@@ -108,12 +108,12 @@ mod tests {
         let (mut waking, now) = (Waking::default(), Instant::now());
         let mut pauses = Vec::new();
         for _ in 0..8 {
-            waking.stood_still(CALL, now, "it breaks".into());
+            waking.record_stall(CALL, now, "it breaks".into());
             pauses.extend(waking.waits(CALL, now).map(|(pause, _)| pause.as_secs()));
         }
         assert_eq!(pauses, [1, 2, 4, 8, 16, 32, 60, 60]);
         assert_eq!(waking.waits((EACH, None), now), None);
-        waking.went_on(CALL);
+        waking.record_progress(CALL);
         assert_eq!(waking.waits(CALL, now), None);
     }
 

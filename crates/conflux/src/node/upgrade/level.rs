@@ -41,7 +41,7 @@ impl Upgrades {
 
     /// Switches the cluster to this release's formats once all members have run this release for long enough. Until
     /// then, returns a status text that explains the wait.
-    pub(crate) async fn look_at_level(&self, way_back: &mut WayBack) -> Option<String> {
+    pub(crate) async fn check_level(&self, way_back: &mut WayBack) -> Option<String> {
         let level = self.node.published.news_now().level.filter(|level| *level < FORMAT_LEVEL)?;
         let open = format!(
             "the cluster keeps format level {level}, so the earlier release of conflux can be started again. `random()` and `uuid()` are \

@@ -38,7 +38,7 @@ use crate::raft::View;
 use crate::wire::{Arrival, Kind, kind};
 
 /// The time that an upgrade may take to load the new code and convert the state, excluding message delays.
-const TAKE_UP_TIME: Duration = Duration::from_secs(20);
+const LOAD_TIME: Duration = Duration::from_secs(20);
 
 /// How many refused upgrade requests a leader remembers, so that it also refuses their duplicates.
 const REFUSALS_MAX: usize = 64;
@@ -110,7 +110,7 @@ pub(crate) struct Upgrades {
     /// Set once the node is open, because the dry run needs the type of the container and the history.
     examiner: OnceLock<Examiner>,
     /// The latest progress report of a rolling deploy from another node, and when it arrived.
-    heard: Mutex<Option<(DeployNews, Instant)>>,
+    latest_report: Mutex<Option<(DeployNews, Instant)>>,
     /// Whether this node started the cluster with older formats only because a member did not answer. The switch to the
     /// newest formats then skips the usual waiting time.
     is_level_overdue: AtomicBool,
@@ -143,7 +143,7 @@ impl Upgrades {
             alone: tokio::sync::Mutex::default(),
             started_after: OnceLock::new(),
             examiner: OnceLock::new(),
-            heard: Mutex::default(),
+            latest_report: Mutex::default(),
             is_level_overdue: AtomicBool::new(false),
             notice: Notice::default(),
         }
@@ -155,10 +155,10 @@ impl Upgrades {
 
     /// Upgrades the cluster to other container code, and waits until this node runs it.
     pub(crate) async fn upgrade(&self, wanted: UpgradeWanted) -> Result<Edition, UpgradeError> {
-        let patience = self.node.options.deadline + TAKE_UP_TIME;
+        let patience = self.node.options.deadline + LOAD_TIME;
         let deadline = Instant::now() + patience;
         let to = wanted.to;
-        self.requests.ask(self, kind::UPGRADE, wanted.encode(), deadline, patience, TAKE_UP_TIME).await?;
+        self.requests.ask(self, kind::UPGRADE, wanted.encode(), deadline, patience, LOAD_TIME).await?;
         match self.reader.read_barrier(deadline.saturating_duration_since(Instant::now())).await {
             Ok(()) => {}
             Err(ReadError::Deadline(..)) => return Err(UpgradeError::Deadline(patience, self.health.waiting_for())),
@@ -271,7 +271,7 @@ impl Upgrades {
                 () = deposed => not_done(),
             }
         };
-        timeout(TAKE_UP_TIME, last_steps).await.unwrap_or_else(|_| not_done())
+        timeout(LOAD_TIME, last_steps).await.unwrap_or_else(|_| not_done())
     }
 
     /// Returns why a leader would refuse to upgrade to `to` on account of the members, such as one that cannot run that
@@ -369,7 +369,7 @@ impl Upgrades {
                 }
                 // An absent learner does not block the upgrade. If it cannot run the edition, it reports that when it
                 // returns.
-                None if !view.voters.contains(member) && !self.node.is_heard(member) => {}
+                None if !view.voters.contains(member) && !self.node.is_responsive(member) => {}
                 None => silent.push(&*member.name),
             }
         }

@@ -20,7 +20,7 @@ use crate::node::upgrade::{Cause, Upgrades};
 use crate::wire::{Arrival, kind};
 
 /// The interval between checks of a deploy's progress. A node queries the others only while it is part of a deploy.
-const LOOK_PAUSE: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long another node's report of a deploy's progress stays valid, in addition to the time that its sender may wait
 /// for answers.
@@ -56,19 +56,19 @@ impl Upgrades {
     pub(crate) async fn follow_deploys(self: Arc<Self>) {
         let mut seen = Seen::default();
         loop {
-            sleep(LOOK_PAUSE).await;
+            sleep(POLL_INTERVAL).await;
             if self.node.cluster() == 0 {
                 continue;
             }
-            let mut notice = self.look_at_deploy(&mut seen).await;
+            let mut notice = self.poll_deploy(&mut seen).await;
             // A history that does not carry its script yet has its own notice, and gets the level together with the
             // script.
             if (!self.node.program.follows || self.node.published.running().carried.is_some())
-                && let Some(level) = self.look_at_level(&mut seen.level).await
+                && let Some(level) = self.check_level(&mut seen.level).await
             {
                 notice = Some(notice.map_or_else(|| level.clone(), |deploy| format!("{deploy}{NOTICES}{level}")));
             }
-            if self.notice.say(notice.clone())
+            if self.notice.set(notice.clone())
                 && let Some(notice) = notice
             {
                 tracing::info!(target: "conflux::deploys", node = &*self.node.me().name, "{notice}");
@@ -76,14 +76,14 @@ impl Upgrades {
         }
     }
 
-    pub(crate) fn hear_deploy(&self, arrival: &Arrival) {
+    pub(crate) fn on_deploy_news(&self, arrival: &Arrival) {
         if let Ok(news) = DeployNews::decode(&arrival.body) {
-            *self.heard.lock().unwrap_or_else(PoisonError::into_inner) = Some((news, Instant::now()));
+            *self.latest_report.lock().unwrap_or_else(PoisonError::into_inner) = Some((news, Instant::now()));
         }
     }
 
-    fn heard_of_deploy(&self) -> Option<String> {
-        let (news, at) = self.heard.lock().unwrap_or_else(PoisonError::into_inner).clone()?;
+    fn reported_deploy(&self) -> Option<String> {
+        let (news, at) = self.latest_report.lock().unwrap_or_else(PoisonError::into_inner).clone()?;
         let is_recent = at.elapsed() < NEWS_TIME + self.node.options.timing.election_timeout_max;
         (is_recent && news.running == self.node.source()).then_some(news.text)
     }
@@ -99,9 +99,9 @@ impl Upgrades {
 
     /// Advances the rolling deploy, if this node was started with new code. Returns the text about deploys for the
     /// status.
-    async fn look_at_deploy(&self, seen: &mut Seen) -> Option<String> {
+    async fn poll_deploy(&self, seen: &mut Seen) -> Option<String> {
         if self.node.program.edition.is_none() || self.node.source() == self.node.program.own_source() {
-            return self.heard_of_deploy();
+            return self.reported_deploy();
         }
         if self.started_after.get().is_none() {
             self.reader.read_barrier(self.node.options.deadline).await.ok()?;
@@ -109,7 +109,7 @@ impl Upgrades {
         }
         let running = self.node.published.running();
         if self.node.program.follows && running.carried.is_none() {
-            return self.look_at_release(running.source, &mut seen.way_back).await;
+            return self.check_release(running.source, &mut seen.way_back).await;
         }
         if running.source == self.node.program.own_source() {
             return None;
@@ -117,19 +117,19 @@ impl Upgrades {
         // These are the same files under an earlier release's rules. Only a deploy or a command changes their
         // semantics.
         if self.node.program.follows && self.node.program.codes.contains(&running.source.code) {
-            return self.heard_of_deploy();
+            return self.reported_deploy();
         }
         if self.has_earlier_files() || !self.is_fresh() {
             let own = if self.has_earlier_files() { EARLIER_FILES } else { OVERTAKEN_FILES };
-            return self.heard_of_deploy().or_else(|| Some(own.into()));
+            return self.reported_deploy().or_else(|| Some(own.into()));
         }
         if self.node.program.follows
             && seen.refused.as_ref().is_none_or(|(objection, _)| objection.is_passing)
             && self.node.replica.settled_files().contains(self.node.program.code)
         {
-            return self.heard_of_deploy().or_else(|| Some(SETTLED_FILES.into()));
+            return self.reported_deploy().or_else(|| Some(SETTLED_FILES.into()));
         }
-        let Some(text) = self.advance_deploy(running.source, seen).await else { return self.heard_of_deploy() };
+        let Some(text) = self.advance_deploy(running.source, seen).await else { return self.reported_deploy() };
         let news = DeployNews { running: running.source, text };
         self.node.broadcast(kind::DEPLOY, news.encode());
         Some(news.text)
@@ -200,7 +200,7 @@ impl Upgrades {
 
     /// Handles a cluster founded by a release that did not replicate scripts. Once all members have run this release
     /// for a day, upgrades the cluster to the script that it already runs. Returns a status text until then.
-    async fn look_at_release(&self, from: Source, way_back: &mut WayBack) -> Option<String> {
+    async fn check_release(&self, from: Source, way_back: &mut WayBack) -> Option<String> {
         let open = "the cluster still uses the formats of the earlier release of conflux, so that release can be started \
              again";
         let offers = self.offers(&[]).await;

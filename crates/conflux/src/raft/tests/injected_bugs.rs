@@ -123,10 +123,10 @@ async fn a_snapshot_says_what_is_not_so() {
         machine.apply(stream::iter([Ok((entry(0, Payload::Membership(members)), None))])).await.expect("it fits");
         let mut builder = machine.get_snapshot_builder().await;
         bugs::plant(bug);
-        let go_on = machine.apply(stream::iter([Ok((entry(1, Payload::Blank), None))]));
-        let (built, went_on) = tokio::join!(builder.build_snapshot(), go_on);
+        let applying = machine.apply(stream::iter([Ok((entry(1, Payload::Blank), None))]));
+        let (built, applied) = tokio::join!(builder.build_snapshot(), applying);
         bugs::plant(None);
-        went_on.expect("it fits");
+        applied.expect("it fits");
         let meta = built.expect("nothing fails").meta;
         assert_eq!(meta.last_log_id.map(|id| id.index), last);
         assert_eq!(meta.last_membership.membership().voter_ids().count(), voters);

@@ -40,7 +40,7 @@ impl Replica for Empty {
         Ok(Box::new(|| {}))
     }
 
-    fn say(&self, _: &Stop) {}
+    fn report_stop(&self, _: &Stop) {}
 }
 
 /// Gives fresh disks to the engine's own suite for storage.

@@ -29,11 +29,11 @@ pub(crate) async fn open(channel: &MemoryChannel, names: &[&str]) -> Vec<Node<Wo
 
 pub(crate) async fn open_each<C: Container>(
     names: &[&str],
-    described: impl Fn(&str) -> NodeBuilder<C>,
+    builder_for: impl Fn(&str) -> NodeBuilder<C>,
 ) -> Vec<Node<C>> {
     let mut nodes = Vec::new();
     for name in names {
-        nodes.push(described(name).open().await.expect("the options are good"));
+        nodes.push(builder_for(name).open().await.expect("the options are good"));
     }
     nodes
 }
@@ -58,7 +58,7 @@ pub(crate) async fn close<C: Container>(nodes: impl IntoIterator<Item: Borrow<No
 }
 
 /// Waits until the status of a node says something.
-pub(crate) async fn says<C: Container>(node: &Node<C>, what: &str) {
+pub(crate) async fn wait_for_notice<C: Container>(node: &Node<C>, what: &str) {
     let mut watch = node.watch_status();
     let found = watch.find(|status| status.notice.as_ref().is_some_and(|notice| notice.contains(what)).then_some(()));
     let found = tokio::time::timeout(Duration::from_secs(60), found).await;

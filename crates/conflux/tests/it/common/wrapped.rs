@@ -6,7 +6,7 @@ use conflux::Disk;
 use conflux::disk::{Change, DiskError, Done, Draft, Incidents, Journal, KeptSnapshot, Opened, SnapshotHead};
 
 /// What is done on the way.
-pub(crate) trait Meddler: Send + Sync + 'static {
+pub(crate) trait Interceptor: Send + Sync + 'static {
     /// With what is told of a change.
     fn done(&self, done: Done) -> Done {
         done
@@ -22,19 +22,19 @@ pub(crate) trait Meddler: Send + Sync + 'static {
 /// The disk.
 pub(crate) struct Wrapped<D, M> {
     inner: D,
-    meddler: Arc<M>,
+    interceptor: Arc<M>,
 }
 
 impl<D, M> Wrapped<D, M> {
-    pub(crate) fn new(inner: D, meddler: &Arc<M>) -> Self {
-        Wrapped { inner, meddler: meddler.clone() }
+    pub(crate) fn new(inner: D, interceptor: &Arc<M>) -> Self {
+        Wrapped { inner, interceptor: interceptor.clone() }
     }
 }
 
-impl<D: Disk, M: Meddler> Disk for Wrapped<D, M> {
+impl<D: Disk, M: Interceptor> Disk for Wrapped<D, M> {
     fn open(&self, node: &str) -> Result<Opened, DiskError> {
         let (contents, inner) = self.inner.open(node)?;
-        Ok((contents, Arc::new(WrappedJournal { inner, meddler: self.meddler.clone() })))
+        Ok((contents, Arc::new(WrappedJournal { inner, interceptor: self.interceptor.clone() })))
     }
 
     fn blocks(&self) -> bool {
@@ -44,12 +44,12 @@ impl<D: Disk, M: Meddler> Disk for Wrapped<D, M> {
 
 struct WrappedJournal<M> {
     inner: Arc<dyn Journal>,
-    meddler: Arc<M>,
+    interceptor: Arc<M>,
 }
 
-impl<M: Meddler> Journal for WrappedJournal<M> {
+impl<M: Interceptor> Journal for WrappedJournal<M> {
     fn write(&self, change: Change, done: Done) {
-        self.inner.write(change, self.meddler.done(done));
+        self.inner.write(change, self.interceptor.done(done));
     }
 
     fn write_now(&self, change: Change) -> Result<(), DiskError> {
@@ -57,7 +57,7 @@ impl<M: Meddler> Journal for WrappedJournal<M> {
     }
 
     fn draft(&self, head: SnapshotHead) -> Result<Box<dyn Draft>, DiskError> {
-        self.meddler.draft();
+        self.interceptor.draft();
         self.inner.draft(head)
     }
 
@@ -78,7 +78,7 @@ impl<M: Meddler> Journal for WrappedJournal<M> {
     }
 
     fn close(&self) {
-        self.meddler.close();
+        self.interceptor.close();
         self.inner.close();
     }
 }

@@ -42,11 +42,11 @@ fn apply(replicas: &mut [Store<Board>], batch: &Batch<Board>) -> bool {
     let mut taken = BTreeSet::new();
     for replica in replicas {
         let before = (replica.head(), replica.index(), replica.state().clone());
-        let mut told = 0;
-        let applied = replica.apply(batch, |_, _, _| told += 1).expect("nothing contradicts the table");
+        let mut reported = 0;
+        let applied = replica.apply(batch, |_, _, _| reported += 1).expect("nothing contradicts the table");
         let took = matches!(applied, Applied::Changes(_));
         if !took {
-            assert_eq!((told, (replica.head(), replica.index(), replica.state().clone())), (0, before));
+            assert_eq!((reported, (replica.head(), replica.index(), replica.state().clone())), (0, before));
         }
         taken.insert(took);
     }

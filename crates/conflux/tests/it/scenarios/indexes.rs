@@ -32,7 +32,7 @@ async fn places_are_dense_whatever_lies_between_in_the_log() {
     assert_eq!(places, (1..=5).map(Index).collect::<Vec<_>>());
     assert_eq!(cluster.words().await, ["claim x", "claim y", "d", "c", "b"]);
     // And so it was told to each method beforehand, and to each reducer.
-    let told: Vec<_> =
+    let answers: Vec<_> =
         cluster.node("c").state().told.iter().map(|(method, reducer)| (method.index, reducer.index)).collect();
-    assert_eq!(told, (1..=5).map(|place| (place, place)).collect::<Vec<_>>());
+    assert_eq!(answers, (1..=5).map(|place| (place, place)).collect::<Vec<_>>());
 }

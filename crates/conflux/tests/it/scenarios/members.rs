@@ -27,8 +27,8 @@ async fn who_lost_its_memory_does_not_vote_for_one_who_knows_less() {
     cluster.kill("a").await;
     cluster.post.pass();
     cluster.channel.heal();
-    let told = cluster.node("c").perform(say("y")).timeout(Duration::from_secs(10)).await;
-    assert!(matches!(told, Err(PerformError::NeverProposed { .. } | PerformError::Unknown { .. })), "{told:?}");
+    let outcome = cluster.node("c").perform(say("y")).timeout(Duration::from_secs(10)).await;
+    assert!(matches!(outcome, Err(PerformError::NeverProposed { .. } | PerformError::Unknown { .. })), "{outcome:?}");
     assert!(cluster.nodes().all(|node| node.status().role != Role::Leader));
     // With a, two of the three are there again, and b has its seat from them.
     cluster.open("a").await;
@@ -53,8 +53,8 @@ async fn who_hears_of_a_cluster_founds_none() {
     for name in ["b", "c", "d"] {
         cluster.open(name).await;
     }
-    let told = cluster.node("d").perform(say("y")).timeout(Duration::from_secs(20)).await;
-    assert!(matches!(told, Err(PerformError::NeverProposed { .. } | PerformError::Unknown { .. })), "{told:?}");
+    let outcome = cluster.node("d").perform(say("y")).timeout(Duration::from_secs(20)).await;
+    assert!(matches!(outcome, Err(PerformError::NeverProposed { .. } | PerformError::Unknown { .. })), "{outcome:?}");
     let was = cluster.node("a").status().cluster;
     for name in ["b", "c", "d"] {
         let status = cluster.node(name).status();
@@ -99,7 +99,7 @@ async fn who_is_heard_by_two_is_a_founder_of_one() {
 #[tokio::test(start_paused = true)]
 async fn fewer_than_twice_as_many_as_found_a_cluster_found_one() {
     const NAMES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
-    let parted: [(&[&[&str]], usize, usize); 8] = [
+    let partitioned: [(&[&[&str]], usize, usize); 8] = [
         (&[&["a", "b", "c"], &["d", "e"]], 5, 1),
         (&[&["a", "b"], &["c", "d", "e"]], 5, 1),
         (&[&["a", "c", "e"], &["b", "d"]], 5, 1),
@@ -110,7 +110,7 @@ async fn fewer_than_twice_as_many_as_found_a_cluster_found_one() {
         (&[&["a", "b"], &["c", "d"]], 5, 0),
         (&[&["a", "b", "c"], &["d", "e", "f"]], 6, 2),
     ];
-    for (seed, (groups, count, formed)) in (1..).zip(parted) {
+    for (seed, (groups, count, formed)) in (1..).zip(partitioned) {
         let mut cluster = Cluster::empty(seed, |_, builder| builder.cluster_size(3));
         cluster.channel.partition(groups);
         for name in &NAMES[..count] {
@@ -127,8 +127,8 @@ async fn fewer_than_twice_as_many_as_found_a_cluster_found_one() {
             }
             assert_eq!((clusters(&cluster).len(), cluster.words().await.len()), (1, count), "{groups:?}");
         } else {
-            let said = until(cluster.node("a"), |status| status.notice.clone()).await;
-            assert!(said.contains("two clusters cannot share a channel"), "{said}");
+            let message = until(cluster.node("a"), |status| status.notice.clone()).await;
+            assert!(message.contains("two clusters cannot share a channel"), "{message}");
         }
     }
 }

@@ -63,9 +63,9 @@ impl Post {
     pub(crate) fn deliver_answer(&self, from: &str, to: &str, kind: Kind) {
         let (port, frame) = {
             let mut desk = self.desk();
-            let is_meant = |(by, whom, frame): &(Name, Name, Bytes)| {
+            let is_meant = |(by, recipient, frame): &(Name, Name, Bytes)| {
                 let read = read(frame);
-                (&**by, &**whom, read.head.kind) == (from, to, kind) && is_answer(&read)
+                (&**by, &**recipient, read.head.kind) == (from, to, kind) && is_answer(&read)
             };
             let at = desk.kept.iter().position(is_meant).expect("one was kept");
             let (by, _, frame) = desk.kept.remove(at);
@@ -134,11 +134,11 @@ impl Port for Counter {
                 return self.inner.send(to, frame);
             }
             let read = read(&frame);
-            let meant = desk.order.as_ref().filter(|(by, whom, kind, _)| {
-                !is_answer(&read) && (by, whom, *kind) == (self.name(), to, read.head.kind)
+            let meant = desk.order.as_ref().filter(|(by, recipient, kind, _)| {
+                !is_answer(&read) && (by, recipient, *kind) == (self.name(), to, read.head.kind)
             });
-            let is_held =
-                desk.held.iter().any(|(by, whom)| (by, whom) == (self.name(), to)) && read.head.kind != RESUME;
+            let is_held = desk.held.iter().any(|(by, recipient)| (by, recipient) == (self.name(), to))
+                && read.head.kind != RESUME;
             let order = if is_held { Some(Order::Keep) } else { meant.map(|(.., order)| *order) };
             if matches!(order, Some(Order::Keep | Order::Copy)) {
                 desk.kept.push((self.name().clone(), to.clone(), frame.clone()));

@@ -18,8 +18,8 @@ async fn a_tail_that_is_cut_off_was_provisional_only_and_is_gone_then() {
     let mut tail = a.perform(say("tail")).timeout(Duration::from_secs(1)).start();
     waits_ms(10, &mut tail).await;
     assert_eq!((a.provisional_state().words.len(), &*a.state().words), (2, &["one".to_owned()][..]));
-    let told = tail.await;
-    assert!(matches!(told, Err(PerformError::Unknown { .. })), "{told:?}");
+    let outcome = tail.await;
+    assert!(matches!(outcome, Err(PerformError::Unknown { .. })), "{outcome:?}");
     cluster.node("c").perform(say("two")).await.expect("two of three serve");
     cluster.channel.heal();
     let mut last = a.state().index();

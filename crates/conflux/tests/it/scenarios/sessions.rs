@@ -169,8 +169,8 @@ async fn a_window_stays_full_until_it_is_known_what_became_of_what_is_in_it() {
     cluster.post.order("b", "a", CALLS, Order::Lose);
     let two = b.perform(say("two")).timeout(SECOND).start();
     let mut unknown = Vec::new();
-    for told in [one.await, two.await] {
-        let Err(PerformError::Unknown { request_id }) = told else { panic!("{told:?}") };
+    for outcome in [one.await, two.await] {
+        let Err(PerformError::Unknown { request_id }) = outcome else { panic!("{outcome:?}") };
         unknown.push(request_id);
     }
     for _ in 0..3 {
@@ -232,8 +232,8 @@ async fn a_call_that_was_given_up_is_void_wherever_it_comes() {
 async fn a_call_that_never_left_its_node_was_never_proposed() {
     let mut cluster = Cluster::empty(1, |_, builder| builder);
     cluster.open("a").await;
-    let told = cluster.node("a").perform(say("kept")).timeout(SECOND).await;
-    assert!(matches!(told, Err(PerformError::NeverProposed { .. })), "{told:?}");
+    let outcome = cluster.node("a").perform(say("kept")).timeout(SECOND).await;
+    assert!(matches!(outcome, Err(PerformError::NeverProposed { .. })), "{outcome:?}");
     cluster.open("b").await;
     cluster.open("c").await;
     assert_eq!(cluster.node("a").perform(say("first")).await.expect("they found a cluster").index, Index(1));
@@ -248,8 +248,8 @@ async fn a_call_that_was_decided_before_it_was_given_up_stays_decided() {
     b.perform(say("before")).await.expect("they serve");
     cluster.channel.cut("a", "b");
     cluster.channel.cut("c", "b");
-    let told = b.perform(say("decided")).request_id("order").timeout(SECOND).await;
-    assert!(matches!(told, Err(PerformError::Unknown { .. })), "{told:?}");
+    let outcome = b.perform(say("decided")).request_id("order").timeout(SECOND).await;
+    assert!(matches!(outcome, Err(PerformError::Unknown { .. })), "{outcome:?}");
     // Asked for again elsewhere meanwhile, it is not done again.
     let again = cluster.node("c").perform(say("decided")).request_id("order").await;
     assert_eq!(again.expect("two of three serve").index, Index(2));
@@ -266,8 +266,8 @@ async fn a_deadline_is_over_before_its_session_can_expire() {
     let cluster = Cluster::with(&["a", "b", "c"], |_, builder| builder.retention(short())).await;
     cluster.channel.partition(&[&["b"]]);
     let begun = tokio::time::Instant::now();
-    let told = cluster.node("b").perform(say("long")).timeout(SECOND * 1_000).await;
-    assert!(matches!(told, Err(PerformError::Unknown { .. })), "{told:?}");
+    let outcome = cluster.node("b").perform(say("long")).timeout(SECOND * 1_000).await;
+    assert!(matches!(outcome, Err(PerformError::Unknown { .. })), "{outcome:?}");
     assert!(begun.elapsed() <= short().session / 4, "{:?}", begun.elapsed());
 
     let builder = Node::builder(Board, "x").cluster_size(1).channel(cluster.channel.clone()).retention(short());
@@ -298,8 +298,9 @@ async fn what_became_of_a_call_is_told_until_its_origin_has_it() {
             }
             _ => {
                 assert!(matches!(done, Err(PerformError::Rejected { .. })), "{done:?}");
-                let told = matches!(asked, PastOutcome::Decided(Err(PerformError::Rejected { index: Index(1), .. })));
-                assert!(told, "{asked:?}");
+                let outcome =
+                    matches!(asked, PastOutcome::Decided(Err(PerformError::Rejected { index: Index(1), .. })));
+                assert!(outcome, "{asked:?}");
             }
         }
     }

@@ -20,7 +20,7 @@ async fn compacting() -> Cluster {
 }
 
 /// Has b go from what it holds to what the others hold by a snapshot.
-async fn take_up(cluster: &Cluster) {
+async fn catch_up_by_snapshot(cluster: &Cluster) {
     let b = cluster.node("b");
     for n in 0..100 {
         cluster.node("a").perform(say(&n.to_string())).await.expect("two of three serve");
@@ -48,7 +48,7 @@ async fn who_took_up_a_snapshot_goes_on_as_if_it_had_been_there() {
     let call = c.perform(say("call")).start();
     let id = call.request_id().expect("it has its place").clone();
     let call = call.await.expect("two of three serve").index;
-    take_up(&cluster).await;
+    catch_up_by_snapshot(&cluster).await;
 
     cluster.lead("b").await;
     let next = b.perform(say("behind it")).await.expect("they serve").index;
@@ -91,7 +91,7 @@ async fn a_call_that_would_be_remembered_outlives_its_session_and_its_log() {
     cluster.channel.partition(&[&["b"]]);
     cluster.post.pass();
     waits_ms(3_000, &mut order).await;
-    take_up(&cluster).await;
+    catch_up_by_snapshot(&cluster).await;
     let other = other.await;
     assert!(matches!(other, Err(PerformError::Unknown { .. })), "{other:?}");
     assert_eq!(order.await.expect("they serve").index, Index(102));
@@ -108,7 +108,7 @@ async fn who_took_up_a_snapshot_knows_who_was_removed() {
     cluster.kill("d").await;
     cluster.channel.partition(&[&["b"]]);
     cluster.node("c").remove_member("d").await.expect("it does not vote");
-    take_up(&cluster).await;
+    catch_up_by_snapshot(&cluster).await;
     cluster.lead("b").await;
     cluster.open("d").await;
     let why = until(cluster.node("d"), |status| status.stopped.clone()).await;

@@ -20,7 +20,7 @@ async fn a_silence_shorter_than_the_timeout_deposes_nobody() {
         cluster.node("c").perform(say("on")).await.expect("they serve");
         pass_ms(130).await;
     }
-    nobody_was_deposed(&cluster, &before);
+    assert_same_term(&cluster, &before);
 }
 
 /// No sooner than after 300 ms from the last that was heard of it, which is a heartbeat ago at most; and soon after 500.
@@ -38,7 +38,7 @@ async fn a_leader_that_is_gone_is_followed_after_its_timeout() {
 }
 
 /// Nobody leads in another term than before.
-fn nobody_was_deposed(cluster: &Cluster, before: &Status) {
+fn assert_same_term(cluster: &Cluster, before: &Status) {
     for node in cluster.nodes() {
         let status = node.status();
         assert_eq!((&status.leader, status.term), (&before.leader, before.term), "{}", node.id());
@@ -56,7 +56,7 @@ async fn a_slow_container_deposes_nobody() {
     for started in started {
         started.await.expect("they serve");
     }
-    nobody_was_deposed(&cluster, &before);
+    assert_same_term(&cluster, &before);
 }
 
 /// It takes longer to come than anybody may be silent.
@@ -75,6 +75,6 @@ async fn a_large_snapshot_deposes_nobody() {
     cluster.channel.slow("c", "a", Duration::from_millis(20));
     let begun = Instant::now();
     until_index(cluster.node("c"), 50).await;
-    nobody_was_deposed(&cluster, &before);
+    assert_same_term(&cluster, &before);
     assert!(begun.elapsed() > Duration::from_secs(1), "{:?}", begun.elapsed());
 }

@@ -186,16 +186,16 @@ pub(crate) fn fork<C: Container>(store: &Store<C>) -> Fork<C> {
 }
 
 /// Returns a leader's next batch, as a replica decodes it.
-pub(crate) fn made_at<C: Container>(leader: &mut Fork<C>, stamps: Stamps, requests: Vec<Request<C>>) -> Batch<C> {
+pub(crate) fn next_batch_at<C: Container>(leader: &mut Fork<C>, stamps: Stamps, requests: Vec<Request<C>>) -> Batch<C> {
     let counter = leader.store().head().counter + 1;
     let batch = leader.batch(counter, stamps, 0, requests, false).expect("sound").expect("something to log");
     Batch::decode(&batch.encode().expect("it is written")).expect("it is read")
 }
 
-/// Like `made_at`, at the time of the previous batch.
-pub(crate) fn made<C: Container>(leader: &mut Fork<C>, requests: Vec<Request<C>>) -> Batch<C> {
+/// Like `next_batch_at`, at the time of the previous batch.
+pub(crate) fn next_batch<C: Container>(leader: &mut Fork<C>, requests: Vec<Request<C>>) -> Batch<C> {
     let stamps = leader.store().stamps();
-    made_at(leader, stamps, requests)
+    next_batch_at(leader, stamps, requests)
 }
 
 pub(crate) fn apply<C: Container>(store: &mut Store<C>, batch: &Batch<C>) -> Changes<C> {
@@ -207,7 +207,7 @@ pub(crate) fn apply<C: Container>(store: &mut Store<C>, batch: &Batch<C>) -> Cha
 
 /// Has a new leader decide requests, and applies the batch.
 pub(crate) fn commit<C: Container>(store: &mut Store<C>, requests: Vec<Request<C>>) -> Changes<C> {
-    let batch = made(&mut fork(store), requests);
+    let batch = next_batch(&mut fork(store), requests);
     apply(store, &batch)
 }
 

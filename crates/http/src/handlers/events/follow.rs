@@ -13,7 +13,7 @@ use futures_core::stream::Stream;
 use futures_util::{StreamExt, stream};
 use tokio::sync::watch;
 
-use crate::context::Front;
+use crate::context::AppState;
 use crate::context::patch_cache::{FollowEvent, Followed};
 use crate::context::query::parameters;
 use crate::handlers::events::sse::{RETRY_MS, feed};
@@ -24,7 +24,7 @@ use crate::server::Ending;
 
 /// `GET /follow`: streams the full state, then a JSON patch whenever it changes.
 pub(crate) async fn follow(
-    State(front): State<Arc<Front>>,
+    State(app): State<Arc<AppState>>,
     ending: Option<Extension<Ending>>,
     headers: HeaderMap,
     uri: Uri,
@@ -34,13 +34,13 @@ pub(crate) async fn follow(
         return Err(Refused::bad("bad_query", message));
     }
     let [] = parameters(&uri, [])?;
-    let begun = Follower::begin(front.clone(), last_event_id(&headers)?);
-    feed(front, ending, stream::once(begun).filter_map(ready).flat_map(Follower::chunks))
+    let begun = Follower::begin(app.clone(), last_event_id(&headers)?);
+    feed(app, ending, stream::once(begun).filter_map(ready).flat_map(Follower::chunks))
 }
 
 /// One `/follow` client.
 struct Follower {
-    front: Arc<Front>,
+    app: Arc<AppState>,
     followed: Arc<Followed>,
     state: watch::Receiver<FollowEvent>,
     /// The sequence number of the last state that the client has; `None` if it needs the full state.
@@ -50,11 +50,11 @@ struct Follower {
 }
 
 impl Follower {
-    async fn begin(front: Arc<Front>, last: Option<EventId>) -> Option<Follower> {
-        let followed = front.follows.get(&front.node).await?;
+    async fn begin(app: Arc<AppState>, last: Option<EventId>) -> Option<Follower> {
+        let followed = app.follows.get(&app.node).await?;
         let seen = last.filter(|id| id.history == Some(followed.series)).map(|id| id.index.0);
         let ready = [format!("retry: {RETRY_MS}\n\n").into()].into();
-        Some(Follower { front, state: followed.state.clone(), followed, seen, ready })
+        Some(Follower { app, state: followed.state.clone(), followed, seen, ready })
     }
 
     fn chunks(self) -> impl Stream<Item = Bytes> {
@@ -76,17 +76,17 @@ impl Follower {
 
     /// Queues the patches that the client lacks. Returns `false` if it needs the full state.
     fn take_patches(&mut self) -> bool {
-        let told = self.state.borrow_and_update();
-        let Some(patches) = self.seen.and_then(|seen| told.after(seen)) else { return false };
-        self.front.counters.sent(patches.len() as u64, 0);
+        let published = self.state.borrow_and_update();
+        let Some(patches) = self.seen.and_then(|seen| published.after(seen)) else { return false };
+        self.app.counters.sent(patches.len() as u64, 0);
         self.ready.extend(patches.cloned());
-        self.seen = Some(told.number);
+        self.seen = Some(published.number);
         true
     }
 
     /// Queues the full state. Returns `None` if the state cannot be serialized.
     async fn take_whole(&mut self) -> Option<()> {
-        let whole = match self.followed.whole(&self.front.states).await {
+        let whole = match self.followed.whole(&self.app.states).await {
             Ok(whole) => whole,
             Err(refused) if refused.code() == "busy" => return Some(()),
             Err(_) => return None,
@@ -99,7 +99,7 @@ impl Follower {
         // `head` already contains the opening brace.
         let text = whole.members();
         self.ready.extend([head.into(), text, Bytes::from_static(b"\n\n")]);
-        self.front.counters.sent(1, 1);
+        self.app.counters.sent(1, 1);
         Some(())
     }
 }

@@ -15,7 +15,7 @@ use futures_util::StreamExt;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
-use crate::context::Front;
+use crate::context::AppState;
 use crate::protocol::response::Refused;
 use crate::server::Ending;
 
@@ -29,21 +29,21 @@ pub(crate) const NOT_READY: &str = "retry: 1000\n: not ready\n\n";
 const CUT_OFF_TIME: Duration = Duration::from_secs(3);
 
 /// How often an idle event stream checks whether the node has a leader.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A comment that keeps clients from timing out an idle stream.
 pub(crate) const KEEP_ALIVE: &[u8] = b":\n\n";
 
 /// Streams `chunks` to a subscriber, unless the subscriber limit is reached.
 pub(crate) fn feed(
-    front: Arc<Front>,
+    app: Arc<AppState>,
     ending: Option<Extension<Ending>>,
     chunks: impl Stream<Item = Bytes> + Send + 'static,
 ) -> Result<Response<Body>, Refused> {
-    let permit = front.subscribers.clone().try_acquire_owned();
+    let permit = app.subscribers.clone().try_acquire_owned();
     let permit = permit.map_err(|_| Refused::busy("too many subscribers are connected; try again in a moment"))?;
     let ending = ending.map(|Extension(ending)| ending).unwrap_or_default();
-    let feed = Feed { front, chunks: chunks.boxed(), ending, cut_off: CutOff::default(), _permit: permit };
+    let feed = Feed { app, chunks: chunks.boxed(), ending, cut_off: CutOff::default(), _permit: permit };
     Ok(stream(futures_util::stream::unfold(feed, |mut feed| async move {
         let chunk = feed.next().await?;
         Some((chunk, feed))
@@ -63,7 +63,7 @@ pub(crate) fn stream(chunks: impl Stream<Item = Bytes> + Send + 'static) -> Resp
 
 /// One client's event stream, with keep-alive and "not ready" comments inserted while it is idle.
 struct Feed {
-    front: Arc<Front>,
+    app: Arc<AppState>,
     chunks: BoxStream<'static, Bytes>,
     ending: Ending,
     cut_off: CutOff,
@@ -73,18 +73,18 @@ struct Feed {
 impl Feed {
     /// Returns the next events, or a comment after a period without any.
     async fn next(&mut self) -> Option<Bytes> {
-        let Feed { front, chunks, ending, cut_off, .. } = self;
+        let Feed { app, chunks, ending, cut_off, .. } = self;
         let mut ended = std::pin::pin!(ending.begins());
-        let mut quiet = std::pin::pin!(tokio::time::sleep(front.options.limits.keep_alive));
+        let mut quiet = std::pin::pin!(tokio::time::sleep(app.options.limits.keep_alive));
         loop {
             let is_quiet = tokio::select! {
                 biased;
                 () = &mut ended => return None,
                 chunk = chunks.next() => return chunk,
                 () = &mut quiet => true,
-                () = tokio::time::sleep(LOOK_INTERVAL) => false,
+                () = tokio::time::sleep(LEADER_CHECK_INTERVAL) => false,
             };
-            if cut_off.is_news(&front.node.status()) {
+            if cut_off.is_news(&app.node.status()) {
                 return Some(Bytes::from_static(NOT_READY.as_bytes()));
             }
             if is_quiet {
@@ -98,7 +98,7 @@ impl Feed {
 #[derive(Default)]
 struct CutOff {
     since: Option<Instant>,
-    is_told: bool,
+    is_notified: bool,
 }
 
 impl CutOff {
@@ -111,6 +111,6 @@ impl CutOff {
         }
         let since = *self.since.get_or_insert_with(Instant::now);
         let is_long = waits || since.elapsed() >= CUT_OFF_TIME;
-        is_long && !std::mem::replace(&mut self.is_told, true)
+        is_long && !std::mem::replace(&mut self.is_notified, true)
     }
 }

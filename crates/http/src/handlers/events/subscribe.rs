@@ -17,7 +17,7 @@ use futures_util::{FutureExt, StreamExt, stream};
 use serde_json::{Value, json};
 
 use crate::EventId;
-use crate::context::Front;
+use crate::context::AppState;
 use crate::context::query::parameters;
 use crate::context::scope::Scope;
 use crate::context::state_cache::Shown;
@@ -34,17 +34,17 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 /// `GET /subscribe`: streams each committed action, or those of one room, in order.
 pub(crate) async fn subscribe(
-    State(front): State<Arc<Front>>,
+    State(app): State<Arc<AppState>>,
     ending: Option<Extension<Ending>>,
     headers: HeaderMap,
     uri: Uri,
 ) -> Result<Response<Body>, Refused> {
     let [from, room] = parameters(&uri, ["from", "room"])?;
-    let scope = Scope::new(&front.node, room.as_deref())?;
+    let scope = Scope::new(&app.node, room.as_deref())?;
     let start = start(&headers, from)?;
-    let start = start.unwrap_or_else(|| EventId { history: None, index: front.node.status().index });
-    let chunks = stream::once(begin(front.clone(), scope, start)).filter_map(ready).flat_map(Following::chunks);
-    feed(front, ending, chunks)
+    let start = start.unwrap_or_else(|| EventId { history: None, index: app.node.status().index });
+    let chunks = stream::once(begin(app.clone(), scope, start)).filter_map(ready).flat_map(Following::chunks);
+    feed(app, ending, chunks)
 }
 
 /// Starts a subscriber after `start`, or with a full state if that position is not in this cluster's history. Returns
@@ -52,36 +52,36 @@ pub(crate) async fn subscribe(
 ///
 /// A position that the node has already reached is accepted immediately. Otherwise the node may be lagging, or the
 /// position may not be in this history. A linearizable read distinguishes the two.
-async fn begin(front: Arc<Front>, scope: Scope, start: EventId) -> Option<Following> {
+async fn begin(app: Arc<AppState>, scope: Scope, start: EventId) -> Option<Following> {
     let fits = |history: History| start.history.is_none_or(|seen| seen == history);
-    let status = front.node.status();
+    let status = app.node.status();
     let mut history = History::of(&status);
-    let mut goes_on = fits(history) && start.index <= status.index;
-    if status.cluster.is_none() || !goes_on {
+    let mut can_resume = fits(history) && start.index <= status.index;
+    if status.cluster.is_none() || !can_resume {
         let index = loop {
-            match front.node.linearizable_index().await {
+            match app.node.linearizable_index().await {
                 Ok(index) => break index,
                 Err(ReadError::Closed) => return None,
                 Err(ReadError::Deadline(..)) => tokio::time::sleep(PAUSE).await,
             }
         };
-        history = History::of(&front.node.status());
-        goes_on = fits(history) && start.index <= index;
+        history = History::of(&app.node.status());
+        can_resume = fits(history) && start.index <= index;
     }
     let first = format!("retry: {RETRY_MS}\n");
-    if goes_on {
+    if can_resume {
         // An id without data is not an event, but sets the resume position. The client then misses nothing if it
         // reconnects before the first event.
         let first = format!("{first}id: {history}-{}\n\n", start.index);
         let events = scope.node.subscribe(Some(start.index));
         let ready = [first.into()].into();
-        Some(Following { front, scope, ready, history, told: Index(0), events, resetting: None })
+        Some(Following { app, scope, ready, history, state_index: Index(0), events, resetting: None })
     } else {
         // Subscribe first, so that a later replacement of the state arrives as a reset.
         let events = scope.node.subscribe(None);
-        let shown = present(front.clone(), scope.clone()).await?;
+        let shown = present(app.clone(), scope.clone()).await?;
         let ready = [(first + "\n").into()].into();
-        let mut following = Following { front, scope, ready, history, told: Index(0), events, resetting: None };
+        let mut following = Following { app, scope, ready, history, state_index: Index(0), events, resetting: None };
         following.reset(shown);
         Some(following)
     }
@@ -89,9 +89,9 @@ async fn begin(front: Arc<Front>, scope: Scope, start: EventId) -> Option<Follow
 
 /// Returns the current state as JSON, retrying while too many states are being sent. Returns `None` if it cannot be
 /// serialized.
-async fn present(front: Arc<Front>, scope: Scope) -> Option<Arc<Shown>> {
+async fn present(app: Arc<AppState>, scope: Scope) -> Option<Arc<Shown>> {
     loop {
-        match front.states.newest(&scope).await {
+        match app.states.newest(&scope).await {
             Ok(shown) => return Some(shown),
             Err(refused) if refused.code() == "busy" => {}
             Err(_) => return None,
@@ -132,14 +132,14 @@ fn write_event(text: &mut String, history: History, kind: &str, index: Index, da
 
 /// The position and the queued output of one `/subscribe` client.
 struct Following {
-    front: Arc<Front>,
+    app: Arc<AppState>,
     scope: Scope,
     /// Chunks queued for sending.
     ready: VecDeque<Bytes>,
     /// The cluster id and generation that prefix the event ids.
     history: History,
     /// The index of the last full state sent. Actions up to it are skipped.
-    told: Index,
+    state_index: Index,
     events: BoxStream<'static, JsonNews>,
     /// A full state that is being serialized, to be sent to the client in place of actions; `None` while actions are
     /// sent.
@@ -174,7 +174,7 @@ impl Following {
         let mut events = 0;
         while let Some(event) = next {
             match event {
-                JsonNews::Change(change) if change.index <= self.told => {}
+                JsonNews::Change(change) if change.index <= self.state_index => {}
                 JsonNews::Change(JsonChange { index, action, origin, time_ms }) => {
                     events += 1;
                     let data = json!({"index": index, "action": action, "origin": origin, "time_ms": time_ms});
@@ -182,13 +182,13 @@ impl Following {
                 }
                 // Use the current state, which concurrent readers share.
                 JsonNews::Reset(_) => {
-                    self.resetting = Some(present(self.front.clone(), self.scope.clone()).boxed());
+                    self.resetting = Some(present(self.app.clone(), self.scope.clone()).boxed());
                     break;
                 }
             }
             next = if text.len() < CHUNK_BYTES { self.events.next().now_or_never().flatten() } else { None };
         }
-        self.front.counters.sent(events, 0);
+        self.app.counters.sent(events, 0);
         if !text.is_empty() {
             self.ready.push_back(text.into());
         }
@@ -197,10 +197,10 @@ impl Following {
     /// Queues a `reset` event: a full state from which the actions continue. After a restore from a backup, this also
     /// changes the prefix of the event ids.
     fn reset(&mut self, shown: Arc<Shown>) {
-        (self.history, self.told) = (shown.history, shown.index);
+        (self.history, self.state_index) = (shown.history, shown.index);
         let head = format!("id: {}-{}\nevent: reset\ndata: ", shown.history, shown.index);
         self.ready.extend([head.into(), shown.bytes(), Bytes::from_static(b"\n\n")]);
-        self.front.counters.sent(1, 1);
+        self.app.counters.sent(1, 1);
     }
 }
 

@@ -10,8 +10,8 @@ use super::key::Key;
 use super::key_file;
 use super::token::{Rule, TENANT};
 
-/// The maximum length of an issuer's name, which is that of a DNS name. It leaves space in a user's id for the 255 bytes
-/// of an OpenID Connect `sub`.
+/// The maximum length of an issuer's name, which is that of a DNS name. It leaves space in a user's id for the 255
+/// bytes of an OpenID Connect `sub`.
 const NAME_BYTES_MAX: usize = 253;
 
 /// An invalid issuer, key file or audience. The text never includes a key.

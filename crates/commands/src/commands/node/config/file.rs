@@ -183,9 +183,9 @@ impl File {
                 ));
             }
             if !address.is_str() {
-                let came = address.type_str();
+                let got = address.type_str();
                 return Err(format!(
-                    "line {}: the address of {name:?} must be a quoted string, got {came}",
+                    "line {}: the address of {name:?} must be a quoted string, got {got}",
                     line_of(at)
                 ));
             }
@@ -289,7 +289,7 @@ fn unquoted(line: &str, what: &str) -> Option<String> {
 /// Rewrites a deserialization error without Rust type names.
 fn plain(message: &str) -> String {
     let rest = message.strip_prefix("invalid type: ").or_else(|| message.strip_prefix("invalid value: "));
-    let Some((came, expected)) = rest.and_then(|rest| rest.rsplit_once(", expected ")) else {
+    let Some((got, expected)) = rest.and_then(|rest| rest.rsplit_once(", expected ")) else {
         return message.to_owned();
     };
     let wanted = match expected {
@@ -301,5 +301,5 @@ fn plain(message: &str) -> String {
         "a map" => "a table, as in [peers] with a line b = \"10.0.0.2:7001\",",
         expected => expected,
     };
-    format!("{wanted} is expected, got {}", came.replace('`', ""))
+    format!("{wanted} is expected, got {}", got.replace('`', ""))
 }

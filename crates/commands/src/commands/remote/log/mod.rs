@@ -13,7 +13,7 @@ use self::follow::{Follower, Identity, PAGE};
 use self::printer::{Printer, gap_note};
 use crate::args::values::number_between;
 use crate::commands::remote::exit_status::End;
-use crate::commands::remote::history::tell_reach;
+use crate::commands::remote::history::print_reach;
 use crate::commands::remote::target::At;
 use crate::ui::exit::{Exit, Refusal};
 use crate::ui::output::tell;
@@ -87,7 +87,7 @@ impl LogOptions {
             }
         }
         tell!("answered by {address}");
-        tell_reach(&found.history);
+        print_reach(&found.history);
         match identity {
             Some(identity) => Follower::new(client, query, identity, found, address).run(&mut printer),
             None => Ok(Exit::Good),

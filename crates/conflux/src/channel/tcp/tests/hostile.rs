@@ -7,14 +7,14 @@ use proptest::test_runner::{Config, TestRunner};
 use super::*;
 
 /// A node, and a peer whose frames must keep arriving throughout the test.
-async fn besieged() -> (TcpChannel, Attachment, Attachment) {
+async fn node_with_peer() -> (TcpChannel, Attachment, Attachment) {
     let ((channel_a, a), (_, b)) = pair(loopback).await;
     (channel_a, a, b)
 }
 
 #[tokio::test]
 async fn senseless_bytes_are_let_go() {
-    let (channel, mut a, b) = besieged().await;
+    let (channel, mut a, b) = node_with_peer().await;
     reach(&b, &mut a).await;
     let mut runner = TestRunner::new(Config { cases: 64, ..Config::default() });
     let bytes = proptest::collection::vec(any::<u8>(), 1..2000);
@@ -53,7 +53,7 @@ impl Raw {
 
 #[tokio::test]
 async fn a_bad_header_ends_the_connection_before_anything_is_held() {
-    let (channel, mut a, b) = besieged().await;
+    let (channel, mut a, b) = node_with_peer().await;
     for header in [[0, 0xff, 0xff, 0xff, 0xff], [4, 0, 0, 0, 0x10], [9, 1, 0, 0, 0]] {
         let (mut raw, _) = Raw::greet(&channel, "stranger", "a", 1, 1).await;
         raw.write(&header).await;

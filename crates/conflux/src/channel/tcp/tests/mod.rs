@@ -20,7 +20,7 @@ fn loopback() -> TcpOptions {
 }
 
 /// Keep-alive times short enough for tests, and long enough for a busy machine.
-fn lively() -> TcpOptions {
+fn short_keep_alive() -> TcpOptions {
     loopback().keep_alive(Duration::from_millis(100), Duration::from_millis(500))
 }
 

@@ -8,10 +8,10 @@ use super::*;
 use crate::channel::Trouble;
 
 /// A proxy whose connections all break when `cuts` changes.
-async fn pass_on(front: TcpListener, target: SocketAddr, cuts: watch::Receiver<()>) {
+async fn pass_on(proxy_listener: TcpListener, target: SocketAddr, cuts: watch::Receiver<()>) {
     let mut connections = JoinSet::new();
     loop {
-        let (mut from, _) = front.accept().await.expect("it listens");
+        let (mut from, _) = proxy_listener.accept().await.expect("it listens");
         let Ok(mut to) = TcpStream::connect(target).await else { continue };
         let mut cuts = cuts.clone();
         cuts.mark_unchanged();
@@ -27,16 +27,16 @@ async fn pass_on(front: TcpListener, target: SocketAddr, cuts: watch::Receiver<(
 
 #[tokio::test]
 async fn order_holds_while_connections_are_cut() {
-    let front = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
-    let address = front.local_addr().expect("it is bound").to_string();
+    let proxy_listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
+    let address = proxy_listener.local_addr().expect("it is bound").to_string();
     // Advertise the proxy, or the peer would bypass it when it fails.
     let channel_b = bind(loopback().advertise(&address)).await;
     let cut = watch::Sender::new(());
-    tokio::spawn(pass_on(front, channel_b.local_address(), cut.subscribe()));
+    tokio::spawn(pass_on(proxy_listener, channel_b.local_address(), cut.subscribe()));
     let channel_a = bind(loopback().peer("b", address)).await;
     let (a, mut b) = (attach(&channel_a, "a").await, attach(&channel_b, "b").await);
     reach(&a, &mut b).await;
-    let mut heard = Vec::new();
+    let mut received = Vec::new();
     for number in 0..20_000_u32 {
         let mut frame = b"number ".to_vec();
         frame.extend(number.to_be_bytes());
@@ -49,12 +49,12 @@ async fn order_holds_while_connections_are_cut() {
             tokio::task::yield_now().await;
         }
         while let Some(message) = b.inbox.try_recv() {
-            heard.push(message.frame);
+            received.push(message.frame);
         }
     }
-    heard.extend(reach(&a, &mut b).await);
-    heard.retain(|frame| frame.starts_with(b"number "));
-    let numbers: Vec<_> = heard.iter().map(|frame| frame.slice(7..11)).collect();
+    received.extend(reach(&a, &mut b).await);
+    received.retain(|frame| frame.starts_with(b"number "));
+    let numbers: Vec<_> = received.iter().map(|frame| frame.slice(7..11)).collect();
     assert!(numbers.len() > 500, "only {} arrived", numbers.len());
     assert!(numbers.is_sorted_by(|earlier, later| earlier < later), "out of order, or twice");
     assert!(status(&channel_a, "b").is_some_and(|status| status.connections > 2), "it was never cut");
@@ -90,7 +90,7 @@ async fn a_peer_that_restarts_is_connected_again_and_at_once() {
 async fn a_connection_on_which_nothing_comes_is_given_up_by_both_sides() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
     let address = listener.local_addr().expect("it is bound").to_string();
-    let channel = bind(lively().peer("b", address)).await;
+    let channel = bind(short_keep_alive().peer("b", address)).await;
     let _a = attach(&channel, "a").await;
     let _dialled = answer_as_b(&listener).await;
     let (_dialling, welcome) = Raw::greet(&channel, "b", "a", 1, 1).await;
@@ -111,7 +111,7 @@ async fn answer_as_b(listener: &TcpListener) -> Raw {
 
 #[tokio::test]
 async fn idle_connections_last() {
-    let ((channel_a, mut a), (channel_b, mut b)) = pair(lively).await;
+    let ((channel_a, mut a), (channel_b, mut b)) = pair(short_keep_alive).await;
     reach(&a, &mut b).await;
     reach(&b, &mut a).await;
     // Three times the silence timeout.
@@ -168,9 +168,9 @@ async fn a_peer_that_comes_back_on_another_port_is_followed_there() {
     let configured = nowhere().await;
     let channel_a = bind(loopback().peer("b", &configured)).await;
     let mut a = attach(&channel_a, "a").await;
-    let told = trouble(&channel_a, "b", "refused").await;
-    assert!(told.starts_with(&configured), "{told}");
-    assert_eq!(a.port.troubles(), [Trouble::new(Some("b".into()), told)]);
+    let message = trouble(&channel_a, "b", "refused").await;
+    assert!(message.starts_with(&configured), "{message}");
+    assert_eq!(a.port.troubles(), [Trouble::new(Some("b".into()), message)]);
     assert!(!a.port.reaches(&"b".into()));
     let channel_b = bind(loopback().peer("a", channel_a.local_address().to_string())).await;
     let mut b = attach(&channel_b, "b").await;
@@ -201,8 +201,9 @@ async fn one_who_is_refused_as_a_peer_moves_it_nowhere() {
     assert_eq!(refusal(refused).kind, layout::RefusalKind::NameTaken);
     let (_c, welcome) = Raw::greet(&channel_a, "c", "a", 1, 1).await;
     assert!(matches!(welcome, Opening::Welcome(_)));
-    let said = lock(&channel_a.shared.state).attached.upgrade().expect("it is attached").introductions(&"c".into());
-    assert_eq!(said, [("b".into(), channel_b.local_address().to_string())]);
+    let announced =
+        lock(&channel_a.shared.state).attached.upgrade().expect("it is attached").introductions(&"c".into());
+    assert_eq!(announced, [("b".into(), channel_b.local_address().to_string())]);
     reach(&a, &mut b).await;
 }
 

@@ -91,8 +91,11 @@ async fn a_stranger_s_authority_is_refused_and_both_sides_say_so() {
     let mut files = theirs.files("b");
     files.ca = ours.files("a").ca;
     let (channel_b, b) = dialling(&channel_a, ours.files("b"), &files).await;
-    let said = trouble(&channel_b, "a", "authority").await;
-    assert!(said.ends_with("the other side does not know the authority that signed this node's certificate"), "{said}");
+    let message = trouble(&channel_b, "a", "authority").await;
+    assert!(
+        message.ends_with("the other side does not know the authority that signed this node's certificate"),
+        "{message}"
+    );
     while a.inbox.try_recv().is_some() {}
     b.port.send(&"a".into(), "x".into());
     until(&channel_b, "a", |status| status.frames_lost > 0).await;
@@ -157,8 +160,8 @@ async fn a_wildcard_is_for_no_node_and_nothing_is_for_nobody() {
     let wildcard = authority.changed_files("a", |params| {
         params.subject_alt_names = vec![SanType::DnsName("*.example.com".try_into().expect("ASCII"))];
     });
-    let nobody = authority.changed_files("a", |params| params.subject_alt_names.clear());
-    for (files, expected) in [(wildcard, "is for *.example.com"), (nobody, "is for nobody")] {
+    let nameless = authority.changed_files("a", |params| params.subject_alt_names.clear());
+    for (files, expected) in [(wildcard, "is for *.example.com"), (nameless, "is for nobody")] {
         let channel = bind(loopback().tls(files)).await;
         let error = channel.attach("a.example.com".into()).await.err().expect("it does not fit").to_string();
         assert!(error.contains(expected), "{error}");

@@ -18,13 +18,13 @@ fn queue(running_max: usize, effects: &[&str], now: Instant) -> Queue {
     queue
 }
 
-fn begin(queue: &mut Queue, now: Instant) -> Vec<Begun> {
+fn begin(queue: &mut Queue, now: Instant) -> Vec<StartedAttempt> {
     let mut attempts = Vec::new();
     queue.advance(now, |begun, _, _| attempts.push(begun));
     attempts
 }
 
-fn tickets(attempts: &[Begun]) -> Vec<Ticket> {
+fn tickets(attempts: &[StartedAttempt]) -> Vec<Ticket> {
     attempts.iter().map(|begun| begun.ticket).collect()
 }
 
@@ -118,7 +118,7 @@ fn seeded_sequences_keep_the_limits_and_finish_every_effect() {
         let random = &mut Random::new(seed);
         let (running_max, rooms) = ([1, 2, 5, 64][random.below(4) as usize], random.below(6));
         let mut now = Instant::now();
-        let (mut queue, mut running) = (queue(running_max, &[], now), Vec::<Begun>::new());
+        let (mut queue, mut running) = (queue(running_max, &[], now), Vec::<StartedAttempt>::new());
         let (mut open, mut again) = (BTreeSet::new(), None);
         for step in 0.. {
             let is_healed = step >= 600;
