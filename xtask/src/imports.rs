@@ -429,7 +429,7 @@ mod tests {
     }
 
     #[test]
-    fn a_circle_is_found_through_a_face_and_in_paths() {
+    fn a_cycle_is_found_through_reexports_and_paths() {
         let face = "mod b; pub use self::b::B;";
         let (a, b) = ("pub struct A(crate::B);", "use crate::{a::A as Other, x}; pub struct B;");
         let found = circles(&imports(&[("", face), ("a", a), ("b", b)]));

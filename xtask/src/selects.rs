@@ -60,7 +60,7 @@ mod tests {
     use super::unbiased;
 
     #[test]
-    fn one_that_asks_by_chance_is_found() {
+    fn an_unbiased_select_is_found() {
         let biased = "let a = tokio::select! {\n    biased;\n    () = b => {}\n};\n";
         assert!(unbiased(biased).is_empty());
         assert_eq!(unbiased(&format!("{biased}tokio::select! {{\n    () = b => {{}}\n}}\n")), [5]);

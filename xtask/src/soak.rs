@@ -65,8 +65,8 @@ Examples:
   cargo xtask soak --only seeds,user-seeds --minutes 5 --from 1000
 
 A test of the library shows one seed that failed: `SIM_SEED=N` prints all of it, `SIM_SEEDS=N..N+1` shrinks it:
-  SIM_SEED=7 cargo nextest run -p conflux-sim --no-capture -E 'test(=tests::seeds::of_the_environment)'
-For a seed with users, the test is tests::users::of_the_environment.";
+  SIM_SEED=7 cargo nextest run -p conflux-sim --no-capture -E 'test(=tests::seeds::selected_seeds_pass)'
+For a seed with users, the test is tests::users::selected_seeds_pass.";
 
 impl Options {
     pub(crate) fn parse(words: &[&str]) -> Result<Options, String> {
@@ -116,10 +116,10 @@ fn simulation(root: &Path, Options { from, .. }: &Options) -> Result<(), Failure
     run(root, line, &[("SIM_SEEDS", &format!("{from}..{}", from + 60))])
 }
 
-/// Runs the test `of_the_environment` of a module for half of the time.
+/// Runs the test `selected_seeds_pass` of a module for half of the time.
 fn new_seeds(root: &Path, options: &Options, module: &str) -> Result<(), Failure> {
     // Do not use nextest, which would kill a long-running test.
-    let test = format!("tests::{module}::of_the_environment");
+    let test = format!("tests::{module}::selected_seeds_pass");
     let line = format!("cargo test --profile soak -p conflux-sim --lib -- --exact {test} --nocapture");
     let (seeds, minutes) = (format!("{}..{}", options.from, u64::MAX), (options.minutes / 2.0).to_string());
     run(root, &line, &[("SIM_SEEDS", &seeds), ("SIM_MINUTES", &minutes)])

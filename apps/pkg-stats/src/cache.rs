@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn one_node_fetches_and_after_a_while_another_may() {
+    fn a_fetch_claim_is_exclusive_until_it_expires() {
         let (key, name) = (Key::Package("react".into()), "package:react");
         let mut cache = Cache::default();
         assert!(cache.may_fetch(&key, now(0)));
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_is_remembered_and_a_pause_is_for_one_server() {
+    fn a_failure_is_cached_and_pauses_one_server() {
         let (key, name) = (Key::Downloads("react".into()), "downloads:react".to_owned());
         let mut cache = Cache::default();
         cache.claim(&name, 1, now(0));
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn downloads_are_new_until_the_next_day_is_counted() {
+    fn downloads_stay_fresh_until_the_next_daily_count() {
         let key = Key::Downloads("react".into());
         let moment = |hours: u64| Moment::new((20_000 * 24 + hours) * 3_600_000, Duration::from_secs(hours * 3_600));
         let counted = |last_day: u32| {
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_fetched_first_is_forgotten_first() {
+    fn the_oldest_fetch_is_evicted_first() {
         let mut cache = Cache::default();
         for n in 0..100 {
             cache.keep(&format!("package:{n}"), Some(&package(1 << 20)), now(n));

@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn curves_and_trends_are_of_whole_weeks() {
+    fn curves_and_trends_use_whole_weeks() {
         let daily: Vec<u32> = (0..365).map(|day| if day < 337 { 10 } else { 11 }).collect();
         let downloads = Downloads { last_day: 20_000, daily };
         assert_eq!(weeks(&downloads).len(), 52);

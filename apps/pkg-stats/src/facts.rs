@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sums_are_of_the_same_days() {
+    fn sums_align_downloads_by_day() {
         let of = |last_day, daily: &[u32]| Downloads { last_day, daily: daily.to_vec() };
         let (new, late, gone) = (of(100, &[1, 2, 3, 4]), of(99, &[10, 20, 30, 40]), of(50, &[100, 100]));
         assert_eq!(Downloads::sum(&[&new, &late]), of(99, &[10, 21, 32, 43]));

@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_are_read_as_they_are_written() {
+    fn keys_round_trip() {
         for key in [
             Key::Package("@scope/name".into()),
             Key::Downloads("react".into()),

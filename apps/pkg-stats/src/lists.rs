@@ -124,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lists_are_kept_and_have_an_end() {
+    fn lists_are_bounded_and_removed_when_empty() {
         let mut lists = Lists::default();
         for n in 0..WATCHED_MAX {
             assert_eq!(lists.may_watch("secret", &n.to_string(), 1), Ok(true));
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_fills_all_lists_in_a_day() {
+    fn new_lists_are_limited_per_day() {
         let mut lists = Lists::default();
         for n in 0..NEW_MAX {
             assert_eq!(lists.may_watch(&n.to_string(), "react", 1), Ok(true));
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unused_list_makes_room() {
+    fn an_unused_list_is_evicted_for_space() {
         let mut lists = Lists::default();
         for n in 0..LISTS_MAX {
             lists.watch(&n.to_string(), "react", 1);

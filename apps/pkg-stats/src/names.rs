@@ -19,7 +19,7 @@ mod tests {
     use super::is_name;
 
     #[test]
-    fn names_are_what_the_registry_allows() {
+    fn names_follow_the_registry_rules() {
         for name in ["react", "@scope/name", "JSONStream", "a.b-c_d~e", "7"] {
             assert!(is_name(name), "{name}");
         }

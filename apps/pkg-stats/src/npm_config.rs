@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn downloads_are_counted_beside_the_registry() {
+    fn the_downloads_url_derives_from_the_registry_url() {
         assert_eq!(downloads_of("https://registry.example/npm/").as_deref(), Some("https://api.example"));
         assert_eq!(downloads_of("https://npm.example/"), None);
     }

@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_options_are_whole() {
+    fn options_are_consistent_and_parse_peers() {
         Options::command().debug_assert();
         let options = Options::parse_from(["pkg-stats", "--id", "b", "--peers", "a=h:1,b=h:2"]);
         assert_eq!(options.peers[1], ("b".to_owned(), "h:2".to_owned()));

@@ -150,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_who_has_claimed_something_keeps_it() {
+    fn storing_a_result_requires_its_claim() {
         let context = Context::for_tests().with_index(Index(7)).with_time_ms(1_700_000_000_000);
         let decided = |state: &State, method| Site.decide(state, method, &context).expect("nothing is refused");
         let mut state = Site.initial();

@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_newcomer_is_counted_among_many() {
+    fn a_new_package_is_counted_in_a_full_table() {
         let mut views = Views::default();
         let of = |names: std::ops::Range<usize>, count| names.map(|n| (n.to_string(), count)).collect::<Vec<_>>();
         views.add(1, &of(0..COUNTED_MAX, 3), 0);

@@ -105,7 +105,7 @@ fn directory() -> tempfile::TempDir {
 }
 
 #[test]
-fn every_page_is_there_and_no_text_becomes_markup() {
+fn every_page_renders_with_its_text_escaped() {
     let (registry, data) = (Registry::new(), directory());
     let site = Site::start(registry.start(), data.path(), &[]);
     for (path, status, part) in [
@@ -177,7 +177,7 @@ fn a_thousand_visitors_cause_one_request() {
 }
 
 #[test]
-fn what_is_known_is_shown_while_the_registry_is_away_and_after_a_restart() {
+fn cached_data_survives_registry_outages_and_restarts() {
     let (registry, data) = (Registry::new(), directory());
     let address = registry.start();
     let site = Site::start(address, data.path(), &[]);
@@ -203,7 +203,7 @@ fn what_is_known_is_shown_while_the_registry_is_away_and_after_a_restart() {
 }
 
 #[test]
-fn a_pause_that_the_registry_asks_for_is_kept() {
+fn a_pause_requested_by_the_registry_is_honored() {
     let (registry, data) = (Registry::new(), directory());
     registry.set_busy("", 3600);
     let site = Site::start(registry.start(), data.path(), &[]);
@@ -232,7 +232,7 @@ fn requests_for_downloads_are_few_and_paced() {
 }
 
 #[test]
-fn a_busy_search_pauses_and_packages_do_not() {
+fn a_rate_limited_search_does_not_pause_packages() {
     let (registry, data) = (Registry::new(), directory());
     registry.set_busy("/search", 0);
     let site = Site::start(registry.start(), data.path(), &[]);
@@ -271,7 +271,7 @@ fn a_private_name_reaches_only_the_registry_of_its_scope() {
 }
 
 #[test]
-fn a_package_is_there_without_its_downloads() {
+fn a_package_page_renders_without_download_counts() {
     let (registry, data) = (Registry::new(), directory());
     registry.set_slow("/downloads/", PATIENCE);
     let site = Site::start(registry.start(), data.path(), &[]);
@@ -288,7 +288,7 @@ fn a_package_is_there_without_its_downloads() {
 }
 
 #[test]
-fn a_list_is_its_owners() {
+fn editing_another_list_does_not_replace_ones_own() {
     let (registry, data) = (Registry::new(), directory());
     let site = Site::start(registry.start(), data.path(), &[]);
     let begin = |name: &str| {
@@ -312,7 +312,7 @@ fn a_list_is_its_owners() {
 }
 
 #[test]
-fn forms_of_other_sites_change_nothing() {
+fn cross_site_forms_change_nothing() {
     let (registry, data) = (Registry::new(), directory());
     let site = Site::start(registry.start(), data.path(), &[]);
     let list = "0123456789abcdef0123456789abcdef";
@@ -326,7 +326,7 @@ fn forms_of_other_sites_change_nothing() {
 }
 
 #[test]
-fn three_nodes_share_what_one_has_fetched_and_one_may_die() {
+fn three_nodes_share_fetches_and_survive_one_crash() {
     let registry = Registry::new();
     let address = registry.start();
     let ports: Vec<u16> = {
@@ -358,7 +358,7 @@ fn three_nodes_share_what_one_has_fetched_and_one_may_die() {
 }
 
 #[test]
-fn the_registry_is_that_of_npm() {
+fn the_registry_defaults_to_the_npm_configuration() {
     let (registry, data) = (Registry::new(), directory());
     let mut command = program();
     command.args(["--listen", "127.0.0.1:0"]).arg("--data").arg(data.path());

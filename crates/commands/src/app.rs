@@ -385,7 +385,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_definitions_are_sound() {
+    fn the_command_definitions_are_consistent() {
         Program::command().debug_assert();
         OwnProgram::command().debug_assert();
     }

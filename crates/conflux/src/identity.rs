@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn one_of_before_sources_were_kept_is_read() {
+    fn an_old_identity_without_a_source_is_decoded() {
         let mut bytes = Identity { source: None, ..identity() }.encode().to_vec();
         // Version 1 ends before the flag for the source.
         assert_eq!((bytes[0], bytes.pop()), (VERSION, Some(0)));
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_read_back_and_any_cut_is_an_error() {
+    fn an_identity_round_trips_and_truncation_fails() {
         for (is_carried, format) in [(false, VERSION), (true, CARRIED)] {
             let identity = Identity { is_carried, ..identity() };
             let bytes = identity.encode();
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn who_takes_over_data_owes_nothing_and_is_no_founder() {
+    fn a_successor_inherits_only_cluster_and_source() {
         let nothing_in_it = identity().successor(Incarnation(5), true);
         assert_eq!(nothing_in_it, Identity::new(Incarnation(5)));
         let member = identity().successor(Incarnation(5), false);

@@ -28,7 +28,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_is_left_of_both_groups_of_voters_is_a_majority() {
+    fn a_joint_quorum_needs_a_majority_of_each_group() {
         let group = |names: [&str; 3]| -> BTreeSet<Member> {
             names.map(|name| Member { name: name.into(), incarnation: Incarnation(1) }).into()
         };

@@ -669,7 +669,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn calls_are_read_back() {
+    fn calls_round_trip() {
         let session = SessionId { node: "a".into(), incarnation: Incarnation(3), number: 1 };
         let mut calls = Calls {
             session,
@@ -711,7 +711,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_are_read_back() {
+    fn messages_round_trip() {
         let session = SessionId { node: "b".into(), incarnation: Incarnation(3), number: 1 };
         let places = vec![Some(Index(300)), None, Some(Index(0))];
         is_read_back(DecidedCalls { session, first: CallNumber(7), places });

@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_status_alone_is_that_of_the_answer() {
+    fn status_of_matches_the_full_response() {
         let (request_id, index) = (RequestId::parse("order"), Index(3));
         let errors: [PerformError<Reject>; 8] = [
             PerformError::Rejected { rejection: Arc::new("no".into()), index },

@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_description_has_every_path_and_no_other() {
+    fn openapi_lists_exactly_the_routed_paths() {
         let description: serde_json::Value = serde_json::from_str(OPENAPI).expect("it is JSON");
         let documented = description["paths"].as_object().expect("it has paths").keys().cloned();
         let routed = routes().into_iter().map(|(path, ..)| path.replace("{*", "{"));

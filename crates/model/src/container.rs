@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_history_tells_its_calls_and_its_past() {
+    fn a_history_exposes_its_calls_and_prefixes() {
         let (a1, b2) = (Call { origin: 0, nth: 1 }, Call { origin: 1, nth: 2 });
         let history = History::EMPTY.then(a1).then(b2);
         assert_eq!(history.calls().collect::<Vec<_>>(), [a1, b2]);

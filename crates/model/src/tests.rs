@@ -144,7 +144,7 @@ fn walk(model: &Model, mut random: u64) -> Vec<Event> {
 }
 
 #[test]
-fn whatever_the_model_does_is_allowed() {
+fn the_validator_accepts_the_models_traces() {
     let mut sum = Seen::default();
     for bounds in
         [Bounds::PIPELINE, Bounds::BATCHES, Bounds::LEADERS, Bounds::SNAPSHOTS, Bounds::SESSIONS, Bounds::UPGRADES]
@@ -191,7 +191,7 @@ macro_rules! caught {
         })*
 
         #[test]
-        fn none_is_forgotten() {
+        fn every_mutant_has_a_test() {
             assert_eq!(Mutant::ALL, [$(Mutant::$mutant),*]);
         }
     };
@@ -203,13 +203,13 @@ caught! {
     refused_id_reused: RefusedIdReused breaks EXACT_VALIDATION in 17, Bounds { batch: 2, give_ups: 1, ..Bounds::PIPELINE };
     forked_early: ForkedEarly breaks PROVISIONAL in 6, Bounds::LEADERS;
     tail_forgotten: TailForgotten breaks PROVISIONAL in 5, Bounds::LEADERS;
-    rejection_told_early: RejectionToldEarly breaks HONEST_REJECTIONS in 5 and ToldWhatWasDecided, Bounds::LEADERS;
-    success_told_early: SuccessToldEarly breaks DURABLE in 4 and ToldWhatWasDecided, Bounds::LEADERS;
+    rejection_returned_early: RejectionToldEarly breaks HONEST_REJECTIONS in 5 and ToldWhatWasDecided, Bounds::LEADERS;
+    success_returned_early: SuccessToldEarly breaks DURABLE in 4 and ToldWhatWasDecided, Bounds::LEADERS;
     sessions_forgotten: SessionsForgotten breaks EXACTLY_ONCE in 20, Bounds::SNAPSHOTS;
     head_forgotten: HeadForgotten breaks PROVISIONAL in 2 and PlacesAgree, Bounds::SNAPSHOTS;
-    never_proposed_told_late: NeverProposedToldLate breaks EXACTLY_ONCE in 7 and NeverMeansNever, Bounds::LEADERS;
-    retried_anew: RetriedAnew breaks EXACTLY_ONCE in 12, Bounds::LEADERS;
-    gaps_taken: GapsTaken breaks EXACTLY_ONCE in 11 and TheTableAgrees, Bounds::PIPELINE;
+    never_proposed_returned_late: NeverProposedToldLate breaks EXACTLY_ONCE in 7 and NeverMeansNever, Bounds::LEADERS;
+    retried_as_new_call: RetriedAnew breaks EXACTLY_ONCE in 12, Bounds::LEADERS;
+    gaps_accepted: GapsTaken breaks EXACTLY_ONCE in 11 and TheTableAgrees, Bounds::PIPELINE;
     opening_not_dated: OpeningNotDated breaks EXACTLY_ONCE in 19 and ExpiredStaysExpired, Bounds::SESSIONS;
     expired_locally: ExpiredLocally breaks EXACTLY_ONCE in 23, Bounds::SESSIONS;
     upgrade_unconditional: UpgradeUnconditional breaks TESTED_UPGRADES in 10, Bounds::UPGRADES;

@@ -148,7 +148,7 @@ fn refuses_behind(of: Event, another: Event, rule: Rule) {
 }
 
 #[test]
-fn a_run_by_the_rules_is_allowed() {
+fn a_valid_trace_is_accepted() {
     let seen = validate(ROOT, &run()).unwrap_or_else(|refusal| panic!("{refusal}: {:?}", run()[refusal.at]));
     let expected =
         Seen { proposed: 8, refused: 1, applied: 6, skipped: 1, decided: 9, voids: 1, restored: 2, told: 10 };
@@ -156,7 +156,7 @@ fn a_run_by_the_rules_is_allowed() {
 }
 
 #[test]
-fn an_id_is_given_once() {
+fn an_id_is_assigned_once() {
     let again = proposed("a", 1, "1.2", "1.1", 0, vec![call(B, 1, Verdict::Action)]);
     refuses_behind(refused("1.2"), again, Rule::IdsAreGivenOnce);
 }
@@ -168,7 +168,7 @@ fn a_term_has_one_proposer() {
 }
 
 #[test]
-fn a_batch_is_judged_on_its_predecessor() {
+fn a_batch_is_decided_on_its_predecessor() {
     let unknown = proposed("a", 1, "1.9", "1.8", 0, vec![]);
     refuses_behind(refused("1.2"), unknown, Rule::JudgedOnItsPredecessor);
     let elsewhere = proposed("a", 1, "1.9", "1.2", 0, vec![]);
@@ -176,13 +176,13 @@ fn a_batch_is_judged_on_its_predecessor() {
 }
 
 #[test]
-fn what_is_in_the_log_was_proposed() {
+fn every_logged_batch_was_proposed() {
     refuses_instead(appended(3, "1.3"), appended(3, "1.9"), Rule::ProposedFirst);
     refuses_instead(committed(6, Some("2.1")), committed(6, Some("2.9")), Rule::ProposedFirst);
 }
 
 #[test]
-fn what_was_refused_stays_out_of_the_log() {
+fn a_refused_batch_stays_out_of_the_log() {
     refuses_behind(refused("1.2"), appended(3, "1.2"), Rule::RefusedStaysOut);
     refuses_instead(committed(3, Some("1.3")), committed(3, Some("1.2")), Rule::RefusedStaysOut);
     refuses_behind(committed(3, Some("1.3")), refused("1.3"), Rule::RefusedStaysOut);
@@ -195,13 +195,13 @@ fn a_batch_is_in_the_log_once() {
 }
 
 #[test]
-fn there_is_one_log() {
+fn all_nodes_share_one_log() {
     refuses_behind(committed(5, None), committed(4, None), Rule::OneLog);
     refuses_instead(committed(5, None), committed(6, None), Rule::OneLog);
 }
 
 #[test]
-fn a_node_applies_what_is_committed_in_order() {
+fn a_node_applies_committed_entries_in_order() {
     let of = applied("a", 6, "2.1", Applied::Applied, 2);
     // Cases: not committed, the wrong batch, applied twice, and a gap.
     refuses_instead(of.clone(), applied("a", 7, "2.2", Applied::Applied, 2), Rule::AppliedInOrder);
@@ -215,7 +215,7 @@ fn a_node_applies_what_is_committed_in_order() {
 }
 
 #[test]
-fn the_chain_decides_what_is_skipped() {
+fn the_chain_determines_which_batches_are_skipped() {
     let skipped = applied("a", 3, "1.3", Applied::Skipped, 0);
     refuses_instead(skipped, applied("a", 3, "1.3", Applied::Applied, 0), Rule::TheChainDecides);
     let fits = applied("b", 4, "1.4", Applied::Applied, 1);
@@ -223,7 +223,7 @@ fn the_chain_decides_what_is_skipped() {
 }
 
 #[test]
-fn all_are_at_the_same_place() {
+fn nodes_agree_on_index_and_head() {
     let fits = applied("b", 4, "1.4", Applied::Applied, 1);
     refuses_instead(fits, applied("b", 4, "1.4", Applied::Applied, 2), Rule::PlacesAgree);
     refuses_instead(restored("c", 6, 2, "2.1"), restored("c", 6, 1, "2.1"), Rule::PlacesAgree);
@@ -260,7 +260,7 @@ fn a_session_that_has_expired_is_not_opened_again() {
 }
 
 #[test]
-fn a_caller_is_told_what_was_decided() {
+fn a_caller_receives_the_decided_outcome() {
     let rejected = answered("a", A, 1, Answer::Rejected { place: 1 });
     refuses_instead(rejected.clone(), answered("a", A, 1, Answer::Rejected { place: 0 }), Rule::ToldWhatWasDecided);
     refuses_instead(rejected.clone(), answered("a", A, 1, Answer::Done { place: 1 }), Rule::ToldWhatWasDecided);
@@ -270,13 +270,13 @@ fn a_caller_is_told_what_was_decided() {
 }
 
 #[test]
-fn a_caller_is_told_after_its_own_node_has_applied_it() {
+fn a_caller_is_answered_after_its_node_applies() {
     let known = answered("a", A, 3, Answer::NotVisible { place: 2 });
     refuses_instead(known, answered("a", A, 3, Answer::Done { place: 2 }), Rule::ToldAfterOwnApply);
 }
 
 #[test]
-fn never_proposed_is_never_applied() {
+fn a_never_proposed_call_is_never_applied() {
     let unknown = answered("a", A, 3, Answer::Unknown);
     let run = changed(&unknown, vec![answered("a", A, 3, Answer::NeverProposed)]);
     refuses(&run, &committed(6, Some("2.1")), Rule::NeverMeansNever);

@@ -187,7 +187,7 @@ fn judge(events: &[Event]) -> Result<Seen, Refusal> {
 const SEEDS: std::ops::Range<u64> = 500..512;
 
 #[test]
-fn the_model_allows_what_happens() {
+fn the_model_accepts_simulated_traces() {
     let (mut skipped, mut reported, mut voids) = (0, 0, 0);
     for seed in SEEDS {
         let seen: Result<Seen, Refusal> = after(seed, |world| judge(&events(world)));
@@ -199,7 +199,7 @@ fn the_model_allows_what_happens() {
 
 /// Validates the seeds of the test with the same name in `tests/seeds.rs`, with this module's run length.
 #[test]
-fn of_the_environment() {
+fn selected_seeds_pass() {
     for seed in seeds_of_the_environment() {
         let seen = after(seed, |world| judge(&events(world)));
         seen.unwrap_or_else(|refusal| panic!("seed {seed}: {refusal}"));
@@ -208,7 +208,7 @@ fn of_the_environment() {
 
 /// The model refuses a tampered run: one with a wrong answer, and one with a wrong verdict on a batch.
 #[test]
-fn the_model_does_not_allow_everything() {
+fn the_model_rejects_invalid_traces() {
     let good = after(SEEDS.start, events);
     assert!(judge(&good).is_ok());
     let position = |wanted: fn(&Event) -> bool| good.iter().rposition(wanted).expect("it happened");
@@ -298,7 +298,7 @@ fn is_linearizable(intervals: &[Interval]) -> bool {
 const WINDOW: usize = 24;
 
 #[test]
-fn there_is_an_order_of_effects() {
+fn simulated_histories_are_linearizable() {
     let mut windows = 0;
     for seed in SEEDS {
         let intervals = after(seed, intervals);
@@ -311,7 +311,7 @@ fn there_is_an_order_of_effects() {
 }
 
 #[test]
-fn there_is_no_order_where_an_early_call_is_seen_late() {
+fn an_early_call_seen_late_is_not_linearizable() {
     let intervals = after(SEEDS.start, intervals);
     let mut window = intervals[..WINDOW].to_vec();
     let apart = |one: &Interval, other: &Interval| {

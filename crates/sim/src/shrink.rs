@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_needed_is_left() {
+    fn shrinking_keeps_the_necessary_steps() {
         let needed = [3, 40, 41];
         let least = least((0..100).collect(), |some| needed.iter().all(|one| some.contains(one)));
         assert_eq!(least, needed);

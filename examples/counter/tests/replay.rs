@@ -54,7 +54,7 @@ fn incident() -> PathBuf {
 }
 
 #[test]
-fn an_incident_comes_to_the_same_state() {
+fn an_incident_replays_to_the_same_state() {
     let file = incident();
     let file = file.to_str().expect("the path is UTF-8");
     let ran = counter(&["replay", file, "--state"]);

@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_is_over_by_elapsed_time_alone_and_exactly() {
+    fn a_lease_expires_exactly_by_elapsed_time() {
         let mut bench = Bench::default();
         assert_eq!(bench.acquire("report", "w1", 1000), Ok(1));
         bench.elapsed_ms = 999;
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_can_be_made_longer_while_it_lasts() {
+    fn an_active_lease_can_be_extended() {
         let mut bench = Bench::default();
         assert_eq!(bench.acquire("report", "w1", 1000), Ok(1));
         bench.elapsed_ms = 900;
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lock_goes_to_those_who_wait_in_turn() {
+    fn waiters_get_the_lock_in_order() {
         let mut bench = Bench::default();
         let queue = |holder: &str, lease_ms| Method::Queue("report".into(), holder.into(), lease_ms);
         bench.perform(queue("w1", 1000)).expect("it is free");
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn leases_that_are_over_are_forgotten() {
+    fn expired_leases_are_removed() {
         let mut bench = Bench::default();
         for n in 0..10 {
             bench.acquire(&format!("lock {n}"), "w1", 10).expect("it is free");

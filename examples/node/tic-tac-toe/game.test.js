@@ -213,7 +213,7 @@ test('a player cannot move for the other, even with their id', async (t) => {
   assert.equal(await boardOf(o), 'X--------')
 })
 
-test('a click is shown at once, and taken back when it is refused', async (t) => {
+test('a click shows at once, and is reverted if refused', async (t) => {
   const [slow, fast] = await opened(t)
   await reads(slow, 'Take a seat to play')
   // Holds back the page's calls until the returned function runs.

@@ -54,7 +54,7 @@ test('an error names the original file and line', () => {
   assert.match(stdout + stderr, /rules\.ts:4\b/)
 })
 
-test('a syntax error and a missing package name their place', () => {
+test('a syntax error and a missing package report their location', () => {
   assert.match(project('syntax', (text) => text.replace('return by', 'return by +')).run(['dev', 'src/app.ts'], { status: 2 }).stderr, /rules\.ts:6/)
   assert.match(project('missing', (text) => text.replace("'steps'", "'stairs'")).run(['dev', 'src/app.ts'], { status: 2 }).stderr, /stairs/)
 })

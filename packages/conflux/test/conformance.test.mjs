@@ -17,9 +17,9 @@ import { conformUsers } from './conformance/users.mjs'
 const codesOf = (steps) => steps.map(({ outcome }) => outcome.code ?? 'action')
 
 for (const [title, bodies, code, imports] of [
-  ['reducers that succeed', SUCCEEDING, 'action'],
-  ['reducers that fail', FAILING, 'failed'],
-  ['reducers with Redux Toolkit', TOOLKIT, 'action', TOOLKIT_IMPORTS],
+  ['valid reducers succeed on every host', SUCCEEDING, 'action'],
+  ['invalid reducers fail on every host', FAILING, 'failed'],
+  ['Redux Toolkit reducers agree on every host', TOOLKIT, 'action', TOOLKIT_IMPORTS],
 ]) {
   test(title, async () => {
     const codes = codesOf(await conform(packed(bodies, { imports })))
@@ -33,7 +33,7 @@ test('one object at two paths is two objects in the next action, also under Imme
   assert.equal(steps.at(-1).state.out, false)
 })
 
-test('methods', async () => {
+test('methods have the same outcomes on every host', async () => {
   const source = `export const initialState = { n: 0, list: [] }
 export const methods = { ${METHODS.map(([method], n) => `m${n}: ${method}`).join(',\n')} }
 export function reduce(state, action) { state.n += 1; state.list = [action] }`
@@ -60,7 +60,7 @@ const casesOf = (user) => [
   [{ method: 'clear' }, 'action'],
 ]
 
-test("users' methods and views", async () => {
+test("users' methods and views agree on every host", async () => {
   const cases = ['anna', 'ben'].flatMap(casesOf)
   const steps = await conformUsers({ source: FOR_USERS, stepsOf: () => cases.map(([step]) => step) })
   assert.deepEqual(cases.filter(([, code], n) => codesOf(steps)[n] !== code), [])

@@ -38,7 +38,7 @@ function changed(value, random) {
   return Object.fromEntries(members.toSpliced(at, random() < 0.7 ? 1 : 0, [name, changed(value[name], random)]))
 }
 
-test('who follows the state has the same one, with its members in order', async (t) => {
+test('a following client has the same state and key order', async (t) => {
   const [node] = cluster({
     initialState: /** @type {any} */ ({}),
     methods: { set: (/** @type {any} */ _, /** @type {any} */ state) => ({ state }) },

@@ -18,7 +18,7 @@ const counter = {
   reduce: (/** @type {any} */ state, /** @type {any} */ { by }) => ({ n: state.n + by }),
 }
 
-test('whatever a method throws or returns, the leader answers and goes on', async () => {
+test('the leader answers and continues whatever a method throws or returns', async () => {
   /** @type {Record<string, () => any>} */
   const odd = {
     number: () => { throw Object.assign(new Error('x'), { message: 404 }) },
@@ -35,7 +35,7 @@ test('whatever a method throws or returns, the leader answers and goes on', asyn
   assert.deepEqual(node.getState(), { n: 1 })
 })
 
-test('a node that is closed answers what is on its way, and tells its subscribers all of it', async () => {
+test('a closing node answers pending calls and notifies its subscribers', async () => {
   const nodes = cluster(counter)
   await Promise.all(nodes.map((node) => node.perform('add')))
   for (const node of nodes.slice(0, 2)) {
@@ -48,7 +48,7 @@ test('a node that is closed answers what is on its way, and tells its subscriber
   }
 })
 
-test('a worker thread that ends leaves its cluster to the others', async () => {
+test('a cluster continues after one worker thread ends', async () => {
   const source = `
     const { workerData, parentPort } = require('node:worker_threads')
     const conflux = require(workerData.package)
@@ -88,7 +88,7 @@ test('a reducer that fails on one node alone stops that node, and shows no wrong
   assert.deepEqual([a.getState(), c.getState()], [{ n: 2 }, { n: 1 }])
 })
 
-test('changes that were read are not held', async () => {
+test('consumed changes are released', async () => {
   v8.setFlagsFromString('--expose-gc')
   const collect = vm.runInNewContext('gc')
   const [node] = cluster({ ...counter, check: false }, ['a'])
@@ -108,7 +108,7 @@ test('changes that were read are not held', async () => {
   }
 })
 
-test('a subscriber is told what comes after it has subscribed', async () => {
+test('a subscriber receives only later actions', async () => {
   const [node] = cluster(counter, ['a'])
   /** @type {number[]} */
   const late = []
@@ -123,7 +123,7 @@ test('a subscriber is told what comes after it has subscribed', async () => {
   assert.deepEqual(late, Array.from({ length: 51 - known }, (_, i) => known + 1 + i))
 })
 
-test('a method that asks the node sees the calls before it', async () => {
+test('a method that reads the node sees earlier calls', async () => {
   /** @type {any} */
   let node = null
   node = opened({
@@ -135,7 +135,7 @@ test('a method that asks the node sees the calls before it', async () => {
   assert.deepEqual(node.getState(), ['one'])
 })
 
-test('a state is what its JSON says', async () => {
+test('a state is normalized to its JSON form', async () => {
   const [node] = cluster({ ...counter, reduce: (/** @type {any} */ state) => ({ n: -state.n, gone: undefined }) }, ['a'])
   await node.perform('add')
   assert.ok(Object.is(node.getState().n, 0) && !('gone' in node.getState()))
@@ -153,7 +153,7 @@ test('a server with a relay answers other upgrades as before', async () => {
   server.close()
 })
 
-test('half a character in a view becomes U+FFFD', async () => {
+test('a lone surrogate in a view becomes U+FFFD', async () => {
   const [high, low] = '😀'.split('')
   const views = { cut: () => ({ [high]: 1, list: [`a${low}`, '😀'], [low]: { [high]: high } }), wrong: () => [high, NaN] }
   const [node] = cluster({ ...counter, views }, ['a'])

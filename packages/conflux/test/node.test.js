@@ -10,7 +10,7 @@ const { setTimeout: sleep } = require('node:timers/promises')
 const { cluster, opened, words } = require('./cluster')
 const { freePort } = require('./port')
 
-test('three nodes, one state', async () => {
+test('three nodes reach the same state', async () => {
   const [a, b, c] = cluster(words)
   /** @type {any[]} */
   const heard = []
@@ -26,14 +26,14 @@ test('three nodes, one state', async () => {
   await assert.rejects(c.perform('append', ['foo']), { message: 'known', code: 'rejected', index: 2 })
 })
 
-test('performs that one node begins one after another take effect in that order', async () => {
+test('performs from one node take effect in order', async () => {
   const [a, b] = cluster(words)
   const numbers = Array.from({ length: 1000 }, (_, i) => `${i}`)
   await Promise.all(numbers.map((number) => b.perform('append', [number])))
   assert.deepEqual(await a.linearizableState(), numbers)
 })
 
-test('a method that changes the state is told so', async () => {
+test('a method that mutates the state gets an error', async () => {
   const [node] = cluster({
     initialState: { n: 0 },
     // Without 'use strict' the change does nothing.
@@ -48,7 +48,7 @@ test('a method that changes the state is told so', async () => {
 /** @param {RegExp} message */
 const invalid = (message) => ({ code: 'invalid', message })
 
-test('calls with wrong options or ids say so', async () => {
+test('calls with invalid options or ids are refused', async () => {
   const [node] = cluster(words, ['a'])
   await assert.rejects(node.addMember(), invalid(/^addMember takes the id of a node, which is a string, not undefined/))
   await assert.rejects(node.outcome(7), invalid(/^outcome takes a requestId/))
@@ -65,7 +65,7 @@ test('a reducer that returns a part of the state is noticed', async () => {
   assert.match((await warned)[0].message, /was an object, and reduce turned it into an array/)
 })
 
-test('a node whose server is away tells its status', async () => {
+test('a node reports its status while its server is down', async () => {
   const port = await freePort()
   const channel = { name: 'redis', connectionString: `redis://127.0.0.1:${port}` }
   const node = opened({ ...words, id: 'a', clusterSize: 1, channel })
@@ -85,7 +85,7 @@ test('an error names the line that performed', async () => {
   assert.match(error.stack, /node\.test\.js:\d+:\d+\)?$/m)
 })
 
-test('a perform says why it came to nothing', async () => {
+test('an unsuccessful perform reports the reason', async () => {
   const [node] = cluster({
     methods: {
       date: () => ({ at: new Date() }),
@@ -141,7 +141,7 @@ test('a container can be an ES module, whose reducer changes the state in place'
   await assert.rejects(b.perform('append', [7]), { message: 'a word is a string' })
 })
 
-test('time and chance are the same on every node', async () => {
+test('time and randomness are the same on every node', async () => {
   const [a, b] = cluster({
     initialState: /** @type {any[]} */ ([]),
     methods: { draw: (/** @type {any} */ { random, time, origin }) => ({ drawn: random(), time, origin }) },
@@ -157,7 +157,7 @@ test('time and chance are the same on every node', async () => {
   assert.deepEqual(await a.linearizableState(), b.getState())
 })
 
-test('states are frozen, and what a method returned stays its own', async () => {
+test('states are frozen, and returned actions are copied', async () => {
   const own = { type: 'SET', list: [1] }
   const [node] = cluster({
     methods: { set: () => own },
@@ -182,7 +182,7 @@ test('an exception in a subscriber does not stop the node', async (t) => {
   assert.deepEqual([heard, said.mock.callCount()], [[1], 2])
 })
 
-test('the provisional state has what is on its way, at once', async () => {
+test('the provisional state includes pending actions at once', async () => {
   const [a, b, c] = cluster(words)
   await a.perform('append', ['one'])
   await Promise.all([b.linearizableState(), c.linearizableState()])
@@ -195,7 +195,7 @@ test('the provisional state has what is on its way, at once', async () => {
   await performing
 })
 
-test('changes can be followed from any place, each with its state', async () => {
+test('changes can be followed from any index, with their states', async () => {
   const [a, b] = cluster(words)
   for (const word of ['one', 'two', 'three']) await a.perform('append', [word])
   /** @type {any[]} */
@@ -210,7 +210,7 @@ test('changes can be followed from any place, each with its state', async () => 
   ])
 })
 
-test('a node that is closed says so, and lets the process end', async () => {
+test('a closed node refuses calls, and keeps its state', async () => {
   const [node] = cluster(words, ['a'])
   await node.perform('append', ['one'])
   const before = node.perform('append', ['two'])
@@ -221,7 +221,7 @@ test('a node that is closed says so, and lets the process end', async () => {
   assert.equal(node.getState()[0], 'one')
 })
 
-test('a request id is performed once, and can be asked for', async () => {
+test('a request id runs once, and can be queried', async () => {
   const [a, b] = cluster(words)
   const options = { requestId: 'order 7', timeout: 5000 }
   assert.equal(await a.perform('append', ['one'], options), 'one')
@@ -232,7 +232,7 @@ test('a request id is performed once, and can be asked for', async () => {
   assert.deepEqual(a.getState(), ['one'])
 })
 
-test('what is on a disk is there again', async () => {
+test('data on disk survives a restart', async () => {
   const disk = fs.mkdtempSync(path.join(os.tmpdir(), 'conflux-'))
   const options = { ...words, id: 'a', clusterSize: 1, channel: { name: 'memory', channelName: disk }, disk }
   const first = opened(options)
@@ -249,7 +249,7 @@ test('what is on a disk is there again', async () => {
   fs.rmSync(disk, { recursive: true })
 })
 
-test('a reducer that is not pure is found while one develops', async () => {
+test('the development check finds an impure reducer', async () => {
   let count = 0
   /** @type {Record<string, (state: any) => any>} */
   const reducers = {
@@ -277,7 +277,7 @@ test('a reducer without strict mode changes the state in place', async () => {
   }
 })
 
-test('options that cannot be are refused by name', async () => {
+test('invalid options are refused by name', async () => {
   const good = { id: 'a', clusterSize: 1, channel: { name: 'memory' }, ...words }
   for (const name of ['id', 'clusterSize', 'channel', 'methods', 'reduce']) {
     assert.throws(() => opened({ ...good, [name]: undefined }), { message: new RegExp(`^conflux: "${name}" is required`) })

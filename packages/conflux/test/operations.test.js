@@ -102,7 +102,7 @@ test('a single node has upgraded when it is ready, and later opens without the o
   assert.deepEqual(await open(v2).linearizableState(), { guests: { ada: 1, cy: 1 } })
 })
 
-test('edited code is refused, the error names the way forward, and the data stays', async () => {
+test('edited code is refused with advice, and the data stays', async () => {
   const open = await booked('edited')
   await assert.rejects(open({ ...v2, version: 1 }).ready(), /cannot open: its data was written by other functions.*previous: old/)
   assert.throws(() => open({ ...v2, version: 1, previous: v1 }), /pass version: 2/)

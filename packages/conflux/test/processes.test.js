@@ -42,7 +42,7 @@ function started(options) {
   return new Proxy({}, { get: (_, name) => (name === 'then' ? undefined : name === 'kill' ? kill : ask(String(name))) })
 }
 
-test('processes by TCP, with disks: all are killed, and everything is there again', async () => {
+test('TCP processes with disks lose nothing when all are killed', async () => {
   const directory = fs.mkdtempSync(path.join(os.tmpdir(), 'conflux-'))
   const ports = await Promise.all(['a', 'b', 'c'].map(async (id) => [id, `127.0.0.1:${await freePort()}`]))
   const peers = Object.fromEntries(ports)
@@ -64,7 +64,7 @@ test('processes by TCP, with disks: all are killed, and everything is there agai
   fs.rmSync(directory, { recursive: true })
 })
 
-test('nodes meet at a server of the application, and one that is busy goes on leading', async () => {
+test('nodes connect through an application server, and a busy leader stays', async () => {
   const server = conflux.attachRelay(http.createServer((_, response) => response.end('a page')))
   server.listen(0, '127.0.0.1')
   await once(server, 'listening')

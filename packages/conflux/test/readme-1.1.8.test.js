@@ -53,7 +53,7 @@ function run(example, names) {
   return new Function(...Object.keys(names), example)(...Object.values(names))
 }
 
-test('the quick example', async (t) => {
+test('the quick example runs', async (t) => {
   const example = `
 var node = conflux({
   id: uuid.v4()
@@ -105,7 +105,7 @@ async function until(look, isGood) {
   }
 }
 
-test('creating an instance', async () => {
+test('an instance is created as documented', async () => {
   const node = run(`
 var conflux = require('conflux')
     // uuids are recommended, but you can use any string id
@@ -165,7 +165,7 @@ var conflux = require('conflux')
   await node.ready()
 })
 
-test('performing methods, subscribing, reading and closing', async (t) => {
+test('perform, subscribe, read and close work as documented', async (t) => {
   const log = t.mock.method(console, 'log', () => {})
   const said = () => log.mock.calls.map(({ arguments: [first] }) => (first instanceof Error ? String(first) : first))
   const c = run(`
@@ -255,7 +255,7 @@ function (state, action) {
   return state
 })`, {})
 
-test('the template of a reducer', async () => {
+test('the reducer template works', async () => {
   const methods = { foo: () => ({ type: 'FOO' }), bar: () => ({ type: 'BAR' }) }
   const node = opened({ id: 'a', clusterSize: 1, channel: { name: 'memory', channelName: 'template' }, methods, reduce: template })
   await node.perform('foo')

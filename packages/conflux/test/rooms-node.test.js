@@ -106,7 +106,7 @@ test('wrong rooms and options are refused', async () => {
   assert.throws(() => single({ version: 2, previous: { ...tables, rooms: false } }), /cannot add or remove rooms/)
 })
 
-test('rooms count for the code, and the hooks do not', () => {
+test('the code digest includes rooms, but not hooks', () => {
   assert.equal(code({ effects: undefined, present: undefined, ended: undefined }), code({}))
   assert.notEqual(code({ rooms: false, ended: undefined, code: 'same' }), code({ code: 'same' }))
 })

@@ -79,7 +79,7 @@ function seen(store, isGood) {
   })
 }
 
-testBoth('a store with the reducer follows the cluster, and keeps what is the same', async () => {
+testBoth('a store with the reducer follows, and reuses unchanged parts', async () => {
   const store = await connected({ reduce: container.reduce })
   const { n, log } = store.getState()
   await node.perform('add', [1])
@@ -87,7 +87,7 @@ testBoth('a store with the reducer follows the cluster, and keeps what is the sa
   assert.equal(store.getState().log, log)
 })
 
-testBoth('a store without the reducer gets what changed', async () => {
+testBoth('a store without the reducer receives patches', async () => {
   const store = await connected()
   const { n, log } = store.getState()
   await node.perform('add', [1])
@@ -95,7 +95,7 @@ testBoth('a store without the reducer gets what changed', async () => {
   assert.equal(store.getState().log, log)
 })
 
-testBoth('a store goes on with the new state when the cluster was begun anew', async () => {
+testBoth('a store adopts the state of a recreated cluster', async () => {
   const [first] = cluster(container, ['a'])
   const { port } = await first.listen()
   for (let n = 0; n < 3; n += 1) await first.perform('add', [1])
@@ -110,7 +110,7 @@ testBoth('a store goes on with the new state when the cluster was begun anew', a
   await Promise.all(following.map((store) => seen(store, (state) => state.n === 7)))
 })
 
-testBoth('a perform is shown at once, and taken back when the leader refuses it', async () => {
+testBoth('a perform shows at once, and is reverted if refused', async () => {
   const store = await connected(container)
   const { n } = store.getState()
   /** @type {number[]} */
@@ -158,7 +158,7 @@ testBoth('an effect is shown once, also where the browser cannot predict the act
   assert.ok(store.getState().until > 0)
 })
 
-test('a store that is there before its node gets the state later', async () => {
+test('a store created before its node gets the state later', async () => {
   const reserved = http.createServer().listen(0, '127.0.0.1')
   await once(reserved, 'listening')
   const { port } = /** @type {import('node:net').AddressInfo} */ (reserved.address())
@@ -174,7 +174,7 @@ test('a store that is there before its node gets the state later', async () => {
   assert.equal(store.getState().n, 3)
 })
 
-testBoth('performs that were begun together are predicted one after the other', async () => {
+testBoth('concurrent performs are predicted in order', async () => {
   const numbered = {
     initialState: /** @type {number[]} */ ([]),
     methods: { add: (/** @type {any} */ { index }) => index },
@@ -190,7 +190,7 @@ testBoth('performs that were begun together are predicted one after the other', 
   assert.deepEqual(store.getState(), [1, 2])
 })
 
-testBoth('a store can be closed while its node is away, and a listener that throws stops nothing', async () => {
+testBoth('a store closes while offline, and survives a throwing listener', async () => {
   const [other] = cluster(container, ['a'])
   const store = connect(`http://127.0.0.1:${(await other.listen()).port}`, { ...container, onError() {} })
   await store.ready()

@@ -92,7 +92,7 @@ const appending = (item) => ({ predict: { list: (/** @type {unknown[]} */ list) 
 /** @param {import('conflux/users').View} view */
 const stateOf = (view) => [view.status(), view.get(), view.error()?.code]
 
-test('at most 16 calls are under way, counted from the oldest', async (t) => {
+test('at most 16 calls are in flight, counted from the oldest', async (t) => {
   const { client, accept } = scripted(t)
   for (let i = 1; i <= 20; i++) outcomeOf(client.perform('add', [i]))
   const socket = await accept()

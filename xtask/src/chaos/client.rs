@@ -210,7 +210,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_are_told_apart() {
+    fn answers_are_classified_by_outcome() {
         let claim = |status, body| claim_of(&Reply { status, body });
         let entry = Entry { tag: Tag { caller: 1, number: 7 }, seen: 8 };
         let action = json!({"type": "APPEND", "tag": "1.7", "seen": 8});

@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_partition_hits_the_ways_across_it_and_no_other() {
+    fn a_partition_affects_only_links_that_cross_it() {
         let side = [0, 1];
         let hit = |way| {
             let pairs = (0..3).flat_map(|from| (0..3).map(move |to| (from, to))).filter(|(from, to)| from != to);

@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_named() {
+    fn errors_name_the_invalid_option() {
         let error = |words: &[&str]| Options::parse(words).expect_err("it is wrong");
         assert_eq!(error(&["--minutes"]), "--minutes needs a value");
         assert!(error(&["--minutes", "-1"]).contains("\"-1\""));

@@ -231,14 +231,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_is_one_plan_and_another_seed_is_another() {
+    fn the_seed_determines_the_plan() {
         let plan = |seed| Plan::new(&Options::new(Duration::from_secs(1), seed)).take(50).collect::<Vec<_>>();
         assert_eq!(plan(7), plan(7));
         assert_ne!(plan(7), plan(8));
     }
 
     #[test]
-    fn every_kind_comes_before_any_comes_again() {
+    fn every_fault_kind_occurs_before_any_repeats() {
         for seed in 0..20 {
             let options = Options::new(Duration::from_secs(1), seed);
             let kinds: BTreeSet<Kind> =
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_end_the_cluster_is_never_planned() {
+    fn faults_fatal_to_the_cluster_are_never_planned() {
         for step in Plan::new(&Options::new(Duration::from_secs(1), 3)).take(2_000) {
             match step.fault {
                 Fault::Wipe { who, .. } | Fault::Members { who, .. } => {

@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn far_link_delays_without_holding_up_what_follows() {
+    fn a_far_link_adds_latency_without_blocking() {
         let delay = Duration::from_millis(100);
         let link = Link::open(echo(), Line { delay, bytes_per_second: None }).expect("there is a loopback");
         let stream = dial(&link);
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn narrow_link_takes_its_time_by_the_byte() {
+    fn a_narrow_link_delays_data_by_size() {
         let line = Line { delay: Duration::ZERO, bytes_per_second: Some(1_000_000) };
         let link = Link::open(echo(), line).expect("there is a loopback");
         let (stream, begun) = (dial(&link), Instant::now());

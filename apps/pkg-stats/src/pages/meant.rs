@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_found_in_what_people_type() {
+    fn package_names_are_extracted_from_user_input() {
         for (text, meant) in [
             ("pkg:react", Meant::Package("react")),
             ("PKG: react ", Meant::Package("react")),

@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_of_a_stranger_runs() {
+    fn untrusted_markup_cannot_run_scripts() {
         let attacks = [
             "<script>alert(1)</script>",
             "<img src=x onerror=alert(1)>",

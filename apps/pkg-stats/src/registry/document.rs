@@ -255,14 +255,14 @@ mod tests {
     }
 
     #[test]
-    fn half_a_character_is_replaced() {
+    fn a_lone_surrogate_is_replaced() {
         let mut json = br#""\ud83d\ude00 \\ud83d \ude00\ud83d""#.to_vec();
         repair_surrogates(&mut json);
         assert_eq!(serde_json::from_slice::<String>(&json).expect("it is valid"), "😀 \\ud83d \u{fffd}\u{fffd}");
     }
 
     #[test]
-    fn repositories_have_pages() {
+    fn repository_urls_map_to_web_pages() {
         for (url, page) in [
             ("git+https://github.com/u/r.git", Some("https://github.com/u/r")),
             ("github:u/r", Some("https://github.com/u/r")),

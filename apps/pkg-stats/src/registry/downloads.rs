@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_and_several_are_read() {
+    fn single_and_bulk_responses_are_parsed() {
         let range = json!({"start": "2026-01-01", "end": "2026-01-02", "package": "a",
             "downloads": [{"day": "2026-01-01", "downloads": 5}, {"day": "2026-01-02", "downloads": 7}]});
         let read = |answer| serde_json::from_value::<Answer>(answer).expect("it can be read");

@@ -7,7 +7,7 @@ use super::*;
 mod stand_in;
 
 #[tokio::test]
-async fn a_package_is_not_read_again_while_it_is_the_same() {
+async fn an_unchanged_package_is_not_read_again() {
     let address = format!("http://{}", stand_in::Registry::new().start());
     let config = NpmConfig::of(&crate::npmrc::Npmrc::default(), Some(&address), Some(&address)).expect("it is valid");
     let registry = Registry::new(config).expect("there are no files to read");

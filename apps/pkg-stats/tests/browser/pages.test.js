@@ -72,7 +72,7 @@ async function opened(scheme, width) {
 }
 
 for (const [scheme, width] of /** @type {[string, number][]} */ ([['light', 1200], ['dark', 400]])) {
-  test(`no page has a fault that keeps people out: ${scheme}, ${width} pixels`, async () => {
+  test(`no page has an accessibility violation: ${scheme}, ${width} pixels`, async () => {
     const page = await opened(scheme, width)
     for (const [name, address] of Object.entries(PAGES)) {
       await page.goto(site + address)
@@ -90,7 +90,7 @@ for (const [scheme, width] of /** @type {[string, number][]} */ ([['light', 1200
   })
 }
 
-test('a package is found without a script, and by keys with it', async () => {
+test('search works without JavaScript, and by keyboard with it', async () => {
   const plain = await opened('light', 1200)
   await plain.setJavaScriptEnabled(false)
   await plain.goto(site)
@@ -111,7 +111,7 @@ test('a package is found without a script, and by keys with it', async () => {
   assert.equal(await page.evaluate(() => document.activeElement?.getAttribute('name')), 'q')
 })
 
-test('nothing of a stranger runs in a page', async () => {
+test('untrusted markup runs no script in a page', async () => {
   const page = await browser.newPage()
   /** @type {string[]} */
   const said = []

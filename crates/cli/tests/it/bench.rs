@@ -15,7 +15,7 @@ fn measured(arguments: &[&str]) -> (Value, Ran) {
 }
 
 #[test]
-fn programs_get_a_row_for_each_number_of_callers() {
+fn json_output_has_a_row_per_caller_count() {
     let (bench, _) = measured(&["--callers", "1,8", "--seconds", "0.2"]);
     assert!(bench["nodes"] == 3 && bench["channel"] == "memory" && bench["at"] == "leader", "{bench}");
     for (row, callers) in [(&bench["rows"][0], 1), (&bench["rows"][1], 8)] {
@@ -26,7 +26,7 @@ fn programs_get_a_row_for_each_number_of_callers() {
 }
 
 #[test]
-fn people_get_a_table() {
+fn text_output_is_a_table() {
     let data = TestDir::new("bench-table").path("");
     let arguments =
         ["--callers", "2", "--performs", "1000", "--nodes", "1", "--at", "all", "--data", &data, "--limits"];
@@ -35,7 +35,7 @@ fn people_get_a_table() {
 }
 
 #[test]
-fn as_many_callers_as_are_allowed_all_get_an_answer() {
+fn the_maximum_number_of_callers_all_get_answers() {
     let (bench, _) = measured(&["--callers", "66000", "--performs", "200000", "--nodes", "1"]);
     let row = &bench["rows"][0];
     assert!(row["callers"] == 66_000 && row["performs"] == 200_000 && row["failed"] == 0, "{row}");
@@ -43,7 +43,7 @@ fn as_many_callers_as_are_allowed_all_get_an_answer() {
 }
 
 #[test]
-fn processes_with_disks_are_measured_beside_what_the_machine_can_do() {
+fn processes_with_disks_are_compared_with_machine_baselines() {
     let data = TestDir::new("bench-processes");
     for at in ["leader", "follower"] {
         let arguments = ["--channel", "tcp", "--callers", "1", "--seconds", "0.2", "--at", at, "--limits", "--data"];
@@ -60,7 +60,7 @@ fn processes_with_disks_are_measured_beside_what_the_machine_can_do() {
 }
 
 #[test]
-fn a_script_is_measured_by_a_line() {
+fn a_script_is_measured_with_the_given_call() {
     let script = "export const initialState = 0
 export const methods = { add: (_, number) => ({ type: 'ADD', number }) }
 export const reduce = (count, action) => count + action.number";
@@ -76,7 +76,7 @@ export const reduce = (count, action) => count + action.number";
 }
 
 #[test]
-fn a_state_is_filled_first_and_who_does_nothing_is_told() {
+fn state_is_prefilled_and_ineffective_calls_are_reported() {
     let script = "export const initialState = { items: [] }
 export const methods = {
   fill: ({ state }, upto) => (state.items.length < upto ? { type: 'PUSH' } : null),
@@ -97,7 +97,7 @@ export function reduce(state, { type }) { type === 'PUSH' ? state.items.push(1) 
 }
 
 #[test]
-fn usage_errors_name_the_thing() {
+fn usage_errors_name_the_bad_argument() {
     run(&["--channel", "tcp", "--at", "all"]).refused_with(&["--at all", "--at leader or --at follower"]);
     run(&["--nodes", "1", "--at", "follower"]).refused_with(&["--at follower", "--nodes is 1"]);
     run(&["--channel", "tcp", "--data", "/dev/null/x"]).refused_with(&["/dev/null/x"]);

@@ -101,7 +101,7 @@ fn assert_on_all(ran: Ran, words: &[&str]) {
 }
 
 #[test]
-fn an_edited_script_is_refused_with_the_way_and_goes_on_when_it_is_meant() {
+fn an_edited_script_needs_the_changed_flag() {
     // Data that are yet to be are not of other code.
     let app = App::new("edited", &["--changed"], WORDS, "append \"foo\"\n@b append \"bar\"\n");
     // Nothing to change is no error.
@@ -136,7 +136,7 @@ fn an_edited_script_is_refused_with_the_way_and_goes_on_when_it_is_meant() {
 }
 
 #[test]
-fn a_reducer_that_will_not_have_an_old_action_changes_nothing() {
+fn a_reducer_failing_on_old_actions_changes_nothing() {
     let app = App::new("picky", &[], WORDS, "append \"foo\"\nappend \"bar\"\n");
     app.edit(&words_after("if (action.word === 'bar') throw new Error('no bar')"));
     let parts =
@@ -150,7 +150,7 @@ fn a_reducer_that_will_not_have_an_old_action_changes_nothing() {
 }
 
 #[test]
-fn actions_that_no_longer_do_anything_are_counted_and_refuse_to_go_on() {
+fn newly_ignored_actions_are_counted_and_block_recovery() {
     let one = ["--nodes", "1"];
     let app = App::new("renamed", &one, WORDS, "append \"foo\"\nappend \"bar\"\n");
     app.edit(RENAMED);
@@ -178,7 +178,7 @@ fn actions_that_no_longer_do_anything_are_counted_and_refuse_to_go_on() {
 }
 
 #[test]
-fn some_actions_of_a_kind_without_effect_are_told() {
+fn partly_ignored_action_types_are_reported() {
     let app = App::new("some", &["--nodes", "1"], WORDS, "append \"foo\"\nappend \"bar\"\nappend \"baz\"\n");
     app.edit(&words_after("if (action.word === 'bar') return state"));
     let expected = "1 of 3 actions APPEND does nothing in the current code";
@@ -186,7 +186,7 @@ fn some_actions_of_a_kind_without_effect_are_told() {
 }
 
 #[test]
-fn a_saved_state_is_migrated_once_into_the_form_of_a_new_version() {
+fn a_saved_state_migrates_once_to_a_new_version() {
     let app = App::new("migrated", &["--nodes", "1"], WORDS, "append \"foo\"\n");
     // It is saved by this.
     app.recover(&["--yes"]).ended_with(0);
@@ -206,7 +206,7 @@ fn a_saved_state_is_migrated_once_into_the_form_of_a_new_version() {
 }
 
 #[test]
-fn what_was_cut_off_is_finished() {
+fn an_interrupted_code_change_completes_on_restart() {
     let app = App::new("cut-off", &[], WORDS, "append \"foo\"\n");
     app.edit(&with_shout());
     // Alone, so that nobody has joined it yet.
@@ -221,7 +221,7 @@ fn what_was_cut_off_is_finished() {
 }
 
 #[test]
-fn a_node_that_would_not_run_and_holds_the_most_is_named() {
+fn omitting_the_node_with_the_newest_data_is_refused() {
     let app = App::new("fewer-nodes", &["--nodes", "2"], WORDS, "append \"foo\"\n");
     fs::remove_dir_all(app.0.path("data/a")).expect("it is removed");
     app.edit(&with_shout());
@@ -229,7 +229,7 @@ fn a_node_that_would_not_run_and_holds_the_most_is_named() {
 }
 
 #[test]
-fn recover_and_node_say_what_has_changed_and_what_goes_on_with_it() {
+fn recover_and_node_report_changed_code_with_advice() {
     let app = App::new("recovered", &[], WORDS, "append \"foo\"\n");
     app.edit(&with_shout());
     app.recover(&["--yes"]).refused_with(&["made by code", "pass --changed to continue with the current code"]);

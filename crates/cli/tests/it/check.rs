@@ -8,7 +8,7 @@ fn check(name: &str, input: &str) -> Ran {
 }
 
 #[test]
-fn an_honest_container_passes() {
+fn a_correct_container_passes() {
     conflux(&["check", &container("words.js")], "")
         .ended_with(0)
         .prints(&["words.js: methods: append, clear, crash\n"]);
@@ -20,7 +20,7 @@ fn an_honest_container_passes() {
 }
 
 #[test]
-fn what_is_wrong_is_told_with_its_line() {
+fn problems_are_reported_with_their_line() {
     check("hidden.js", &"add\n".repeat(100)).ended_with(1).prints(&["hidden.js", "total"]);
     check("words.js", "append foo\nappendd foo\ncrash\nappend \"a\"\n").ended_with(1).prints(&[
         "line 1: append: argument 1 is not JSON",
@@ -53,7 +53,7 @@ fn files_that_are_missing_are_named() {
 }
 
 #[test]
-fn the_application_to_start_from_works() {
+fn the_starter_application_works() {
     let place = TestDir::new("started");
     let (directory, app) = (place.path("todo"), place.path("todo/app.js"));
     conflux(&["init", &directory], "").ended_with(0);

@@ -32,7 +32,7 @@ fn words() -> Vec<String> {
 }
 
 #[test]
-fn words_come_out_as_they_went_in() {
+fn appended_words_round_trip_unchanged() {
     let words = words();
     let mut input: String = words.iter().map(|word| append(word)).collect();
     input.push_str(":state\n@b :state\n@c :state\n");
@@ -47,7 +47,7 @@ fn words_come_out_as_they_went_in() {
 }
 
 #[test]
-fn every_shape_of_an_answer() {
+fn each_kind_of_answer_is_printed() {
     let input = format!("clear\n{}{}@b append \"b\"\ncrash\nclear\n:kill c\n", append("a"), append(&"y".repeat(81)));
     let answers = dev(&[], &input).ended_with(1).agrees(3).says(&["\nc   down "]).answers();
     assert_eq!(
@@ -66,7 +66,7 @@ fn every_shape_of_an_answer() {
 }
 
 #[test]
-fn the_leader_may_die_and_come_back() {
+fn the_leader_can_be_killed_and_restarted() {
     let input = "append \"one\"\n:kill a\nappend \"two\"\n:restart a\nappend \"three\"\n:kill b\nappend \"four\"\n\
                  :restart b --wiped\n@b append \"five\"\n:state\n";
     let answers = dev(&[], input).ended_with(0).agrees(3).answers();
@@ -78,7 +78,7 @@ fn the_leader_may_die_and_come_back() {
 }
 
 #[test]
-fn a_wiped_node_says_when_it_has_its_vote() {
+fn a_wiped_node_reports_regaining_its_vote() {
     let input = ":kill a\n:kill b\n:restart b --wiped\n:status\n:restart a\nappend \"x\"\n:restart c\n";
     let answers = dev(&[], input).ended_with(0).answers();
     let status = &answers[3]["status"];
@@ -88,7 +88,7 @@ fn a_wiped_node_says_when_it_has_its_vote() {
 }
 
 #[test]
-fn usage_errors_name_the_thing() {
+fn usage_errors_name_the_bad_argument() {
     dev(&["--heartbeat-interval", "400ms"], "").refused_with(&["--heartbeat-interval", "400ms", "300ms"]);
     dev(&["--election-timeout-max", "10ms"], "").refused_with(&["--election-timeout-min is 300ms", "10ms"]);
     dev(&["--devtools", "on"], "").refused_with(&["--devtools \"on\"", "HOST:PORT"]);
@@ -97,7 +97,7 @@ fn usage_errors_name_the_thing() {
 }
 
 #[test]
-fn help_is_no_error() {
+fn help_exits_successfully() {
     for arguments in [
         &["--help"][..],
         &["dev", "--help"],
@@ -124,7 +124,7 @@ fn too_few_nodes_for_a_directory_are_refused_at_once() {
 }
 
 #[test]
-fn findings_of_the_development_check_are_told_by_the_exit_status() {
+fn development_check_findings_set_the_exit_status() {
     let input = "add\n".repeat(20);
     let ran = conflux(&["dev", &container("hidden.js")], &input).says(&["hidden.js"]);
     assert!([1, 6].contains(&ran.status), "{}: {}", ran.status, ran.stderr);
@@ -133,7 +133,7 @@ fn findings_of_the_development_check_are_told_by_the_exit_status() {
 }
 
 #[test]
-fn a_slow_container_lets_no_line_pass_its_deadline() {
+fn lines_meet_their_deadlines_with_a_slow_container() {
     // All lines together take many times the deadline.
     let input = "append 60000\n".repeat(600);
     let ran = conflux(&["dev", &container("slow.js"), "--no-check", "--deadline", "2s"], &input).ended_with(0);
@@ -142,7 +142,7 @@ fn a_slow_container_lets_no_line_pass_its_deadline() {
 
 /// Each node loads the script, and one more does that looks at it.
 #[test]
-fn what_a_container_may_have_meant_is_said_once() {
+fn the_commonjs_hint_is_printed_once() {
     let text = "Object.defineProperty(exports, '__esModule', { value: true })\n\
         exports.methods = { append(word) { return word } }\n\
         exports.reduce = (words = [], word) => word ? [...words, word] : words";
@@ -184,7 +184,7 @@ fn ended(by: Option<&str>, app: &str, line: &str) -> (usize, String, Option<i32>
 
 #[cfg(unix)]
 #[test]
-fn signals_end_it_cleanly() {
+fn signals_stop_dev_cleanly() {
     for (signal, how, status) in [("-INT", "interrupted", 130), ("-TERM", "terminated", 143), ("-HUP", "hung up", 129)]
     {
         let (answers, stderr, code, _) = ended(Some(signal), "words.js", "append \"a\"");
@@ -196,7 +196,7 @@ fn signals_end_it_cleanly() {
 
 #[cfg(unix)]
 #[test]
-fn a_slow_container_is_interrupted_all_the_same() {
+fn a_slow_container_can_be_interrupted() {
     let (_, stderr, code, took) = ended(Some("-INT"), "slow.js", "append 400000");
     assert!(code == Some(130) && stderr.contains("interrupted: "), "{code:?}: {stderr}");
     // Two and a half seconds at most, and some for a machine that is busy.
@@ -205,7 +205,7 @@ fn a_slow_container_is_interrupted_all_the_same() {
 
 #[cfg(unix)]
 #[test]
-fn enough_is_enough_for_head() {
+fn a_closed_output_pipe_stops_dev_quietly() {
     let (_, stderr, code, _) = ended(None, "words.js", "append \"again\"");
     // Quietly, and not as a success: lines took effect whose answers nobody has.
     assert_eq!(code, Some(141), "{stderr}");

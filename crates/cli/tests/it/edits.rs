@@ -69,7 +69,7 @@ impl Dev {
 }
 
 #[test]
-fn the_state_goes_on_in_the_edited_code() {
+fn the_state_survives_a_code_edit() {
     let mut dev = Dev::start("watched", &[]);
     assert_eq!(dev.ask("append \"foo\"")["index"], 1);
     assert_eq!(dev.ask("@b append \"bar\"")["index"], 2);
@@ -104,7 +104,7 @@ fn the_state_goes_on_in_the_edited_code() {
 }
 
 #[test]
-fn code_that_cannot_go_on_with_the_state_is_not_taken_up() {
+fn code_incompatible_with_the_state_is_not_loaded() {
     let mut dev = Dev::start("watched-unfit", &[]);
     assert_eq!(dev.ask("append \"foo\"")["index"], 1);
     dev.place.write("app.js", format!("{BEFORE}\nexport const migrate = () => {{ throw new Error('not this') }}"));
@@ -157,7 +157,7 @@ fn an_edit_waits_for_nodes_that_are_down_or_cut_off() {
 }
 
 #[test]
-fn an_endless_loop_keeps_no_later_edit_away() {
+fn an_endless_loop_does_not_block_later_edits() {
     let mut dev = Dev::start("watched-loop", &[]);
     assert_eq!(dev.ask("append \"foo\"")["index"], 1);
     dev.place.write("app.js", format!("{BEFORE}\nwhile (true) {{}}"));
@@ -172,7 +172,7 @@ fn an_endless_loop_keeps_no_later_edit_away() {
 }
 
 #[test]
-fn data_on_a_disk_go_on_and_those_from_before_are_kept() {
+fn an_edit_keeps_disk_data_and_a_copy() {
     let mut dev = Dev::start("watched-data", &["--nodes", "1", "--data", "DATA"]);
     assert_eq!(dev.ask("append \"foo\"")["index"], 1);
     dev.place.write("tag.js", TAG);

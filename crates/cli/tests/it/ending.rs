@@ -78,7 +78,7 @@ fn address(line: &str, word: &str) -> String {
 
 /// As in a container, where the system gives that process no default.
 #[test]
-fn the_first_process_of_a_container_ends_when_told() {
+fn the_first_process_of_a_container_exits_on_signals() {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
     let at = listener.local_addr().expect("it is bound").to_string();
     // Root needs no user namespace.
@@ -96,7 +96,7 @@ fn the_first_process_of_a_container_ends_when_told() {
 }
 
 #[test]
-fn a_limit_of_file_sizes_is_as_a_full_disk() {
+fn a_file_size_limit_acts_like_a_full_disk() {
     let place = TestDir::new("limited");
     let script = "export const initialState = ''\nexport const methods = { set: (_, text) => ({ type: 'SET', text }) }\n\
         export const reduce = (_, action) => action.text\n";
@@ -122,7 +122,7 @@ fn an_idle_node_reserves_little_memory() {
 }
 
 #[test]
-fn a_node_whose_terminal_is_gone_ends_and_frees_its_port() {
+fn losing_the_terminal_stops_a_node_and_frees_its_port() {
     let (mut node, terminal) = on_a_terminal(&[]);
     let listens = address(&node.line_with("listens at"), "listens at ");
     node.line_with("leader");
@@ -132,7 +132,7 @@ fn a_node_whose_terminal_is_gone_ends_and_frees_its_port() {
 }
 
 #[test]
-fn a_node_with_certificates_reads_them_again_until_its_terminal_is_gone() {
+fn a_node_reloads_certificates_until_its_terminal_closes() {
     let tls = TestDir::new("ending-tls");
     conflux(&["tls", "init", &tls.path(""), "--names", "a"], "").ended_with(0);
     let (cert, key, ca) = (tls.path("a.pem"), tls.path("a-key.pem"), tls.path("ca.pem"));
@@ -158,7 +158,7 @@ fn behind_nohup_a_node_outlives_its_terminal() {
 }
 
 #[test]
-fn a_request_that_never_ends_is_named_and_not_waited_for_too_long() {
+fn shutdown_reports_and_abandons_a_hanging_request() {
     let mut node = Watched::start(&mut node(&[], &[]));
     let http = address(&node.line_with("serves http://"), "serves http://");
     node.line_with("leader");

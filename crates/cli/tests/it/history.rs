@@ -134,7 +134,7 @@ impl Gateway {
 }
 
 #[test]
-fn senseless_history_options_are_refused() {
+fn invalid_history_options_are_refused() {
     let place = TestDir::new("history-refused");
     let app = place.write("app.js", WORDS);
     let gateway = Gateway::new();

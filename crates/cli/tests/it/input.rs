@@ -96,7 +96,7 @@ fn a_check_refuses_what_a_start_refuses() {
 }
 
 #[test]
-fn a_check_takes_data_and_another_script_that_may_be_deployed() {
+fn a_check_accepts_existing_data_with_a_deployable_script() {
     let place = TestDir::new("input-other");
     let (app, data) = (place.path("app.js"), place.path("data"));
     let words = fs::read_to_string(container("words.js")).expect("it is there");
@@ -127,7 +127,7 @@ fn a_check_takes_data_and_another_script_that_may_be_deployed() {
 }
 
 #[test]
-fn files_are_read_whatever_saved_them() {
+fn files_are_read_in_any_editor_encoding() {
     let (place, app) = (TestDir::new("input-saved"), container("words.js"));
     let node = Node::start(&app, &["--token-file", &place.write("tokens", b"\xef\xbb\xbfadmin 0123456789abcdef\r\n")]);
     let utf16 = "\u{feff}admin 0123456789abcdef\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
@@ -148,7 +148,7 @@ fn files_are_read_whatever_saved_them() {
 }
 
 #[test]
-fn addresses_are_taken_as_people_separate_them() {
+fn address_lists_accept_common_separators() {
     let node = Node::start(&container("words.js"), &[]);
     let port = node.at.rsplit(':').next().expect("it has a port");
     for at in

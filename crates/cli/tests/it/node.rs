@@ -136,7 +136,7 @@ fn append(client: &Client, word: &str) {
 }
 
 #[test]
-fn killed_at_any_moment_nothing_that_was_answered_is_lost_and_nothing_is_done_twice() {
+fn random_kills_neither_lose_nor_repeat_acknowledged_calls() {
     let mut cluster = Cluster::new("node-killed");
     append(&cluster.client(0), "first");
     let done = AtomicBool::new(false);
@@ -219,14 +219,14 @@ fn key(place: &TestDir) -> String {
 }
 
 #[test]
-fn by_a_relay_the_cluster_goes_on_whatever_is_killed() {
+fn a_cluster_on_a_relay_survives_any_kill() {
     let [address] = free();
     let start = || server(&mut program(&["relay", "--listen", &address]));
     assert_survives_kills(TestDir::new("node-relay"), &format!("ws://{address}/words"), start(), start);
 }
 
 #[test]
-fn by_a_redis_server_the_cluster_goes_on_whatever_is_killed() {
+fn a_cluster_on_a_redis_server_survives_any_kill() {
     let (place, [address]) = (TestDir::new("node-redis"), free());
     let port = address.rsplit_once(':').expect("it has a port").1;
     let directory = place.0.clone();
@@ -238,7 +238,7 @@ fn by_a_redis_server_the_cluster_goes_on_whatever_is_killed() {
 }
 
 #[test]
-fn a_node_that_is_gone_is_named_with_its_address_and_the_cause() {
+fn an_unreachable_node_is_reported_with_address_and_cause() {
     let mut cluster = Cluster::new("node-gone");
     append(&cluster.client(0), "first");
     let address = cluster.medium[1].rsplit_once("c=").expect("it is among the peers").1.to_owned();
@@ -271,7 +271,7 @@ fn the_commands_reach_any_node() {
 }
 
 #[test]
-fn what_cannot_run_is_said_in_a_line_and_checked_beforehand() {
+fn invalid_setups_fail_early_with_one_line() {
     let (app, place) = (container("words.js"), TestDir::new("node-check"));
     let held = TcpListener::bind("127.0.0.1:0").expect("this machine has a loopback");
     let taken = held.local_addr().expect("it is bound").to_string();
@@ -332,7 +332,7 @@ fn get(address: &str, path: &str) -> (String, String) {
 }
 
 #[test]
-fn a_node_that_waits_for_its_relay_is_alive_and_says_why_it_is_not_ready() {
+fn a_node_awaiting_its_relay_is_alive_but_not_ready() {
     let [relay] = free();
     let (_node, http) = by_relay("node-waits", &relay);
     assert_eq!(get(&http, "/healthz").0, "200");
@@ -351,7 +351,7 @@ fn a_node_that_waits_for_its_relay_is_alive_and_says_why_it_is_not_ready() {
 
 #[cfg(unix)]
 #[test]
-fn a_node_that_is_told_to_end_before_it_is_open_ends() {
+fn a_node_signalled_while_opening_exits() {
     // It takes the connection, and says nothing: that is waited for, for 10 s.
     let relay = TcpListener::bind("127.0.0.1:0").expect("this machine has a loopback");
     let (mut node, http) = by_relay("node-told", &relay.local_addr().expect("it is bound").to_string());

@@ -3,7 +3,7 @@
 use crate::common::{TestDir, closed, conflux, conflux_into, container, full};
 
 #[test]
-fn a_closed_output_ends_it_quietly_and_a_full_one_is_told() {
+fn closed_output_exits_quietly_and_full_output_is_reported() {
     let (place, app) = (TestDir::new("output"), container("words.js"));
     let node = ["node", &app, "--id", "a", "--cluster-size", "1", "--listen", "127.0.0.1:0", "--check"];
     for (run, output) in [("closed", closed as fn() -> _), ("full", full)] {
@@ -34,7 +34,7 @@ fn a_closed_output_ends_it_quietly_and_a_full_one_is_told() {
 }
 
 #[test]
-fn no_input_is_read_without_bound() {
+fn every_input_has_a_size_limit() {
     conflux(&["dev", "/dev/zero"], "").refused_with(&["/dev/zero", "must be a regular file"]);
     conflux(&["check", &container("words.js"), "/dev/zero"], "")
         .ended_with(1)

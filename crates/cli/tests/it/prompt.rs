@@ -77,7 +77,7 @@ impl Terminal {
 }
 
 #[test]
-fn what_is_typed_ahead_is_run_line_by_line() {
+fn type_ahead_runs_line_by_line() {
     let mut terminal = Terminal::open("typed-ahead", &[]);
     terminal.key("append \"1\"\rappend \"2\"\rappend \"3\"\rappend \"4\"\r:quit\r");
     let shown = terminal.end(0);
@@ -89,7 +89,7 @@ fn what_is_typed_ahead_is_run_line_by_line() {
 }
 
 #[test]
-fn what_is_pasted_is_several_lines() {
+fn pasted_text_runs_as_separate_lines() {
     let mut terminal = Terminal::open("pasted", &[]);
     terminal.line("\u{1b}[200~append \"1\"\rappend \"2\"\rappend \"3\"\u{1b}[201~", "\"index\":3");
     terminal.key(":quit\r");
@@ -98,7 +98,7 @@ fn what_is_pasted_is_several_lines() {
 }
 
 #[test]
-fn an_interrupt_clears_the_line_and_two_end() {
+fn one_interrupt_clears_the_line_and_two_exit() {
     let mut terminal = Terminal::open("interrupted", &[]);
     terminal.key("append \"half\u{3}");
     // As on every terminal, an interrupt takes what was typed ahead with it.
@@ -122,7 +122,7 @@ fn an_interrupt_clears_the_line_and_two_end() {
 }
 
 #[test]
-fn a_line_that_waits_keeps_nobody_from_the_next() {
+fn a_pending_line_does_not_block_the_next() {
     let mut terminal = Terminal::open("waiting", &[]);
     terminal.line(":partition a b | c", "partitioned: ");
     terminal.line("@c append \"waits\"", "no answer yet");
@@ -134,7 +134,7 @@ fn a_line_that_waits_keeps_nobody_from_the_next() {
 }
 
 #[test]
-fn what_became_of_an_unknown_one_can_be_asked_for() {
+fn an_unknown_outcome_can_be_queried_later() {
     let mut terminal = Terminal::open("unknown", &["--deadline", "300ms"]);
     // Before a leader is known here, a call stays here, and its fate is known.
     for times in 1.. {

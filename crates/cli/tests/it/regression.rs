@@ -101,7 +101,7 @@ fn a_test_of_an_incident_passes_until_the_reducer_is_changed() {
 }
 
 #[test]
-fn what_broke_is_a_test_that_fails_until_it_is_corrected() {
+fn a_recorded_failure_fails_its_test_until_fixed() {
     let case = Case::new("regression-broken", &["one", "bad", "two"]);
     let expected = r#"at index 2 {"type":"APPEND","word":"bad"} breaks the invariant: there is a bad word"#;
     case.write("app", &[]).ended_with(1).says(&[expected, "records no expected states from that action on"]);
@@ -120,7 +120,7 @@ fn what_broke_is_a_test_that_fails_until_it_is_corrected() {
 }
 
 #[test]
-fn a_part_of_an_incident_is_a_test_too() {
+fn part_of_an_incident_can_become_a_test() {
     let case = Case::new("regression-part", &["one", "two", "three"]);
     let expected = "--to 4 is not in the incident: it covers indexes 0 to 3; --uncommitted";
     case.write("app", &["--to", "4"]).ended_with(2).says(&[expected]);
@@ -145,7 +145,7 @@ fn a_part_of_an_incident_is_a_test_too() {
 }
 
 #[test]
-fn what_is_no_test_and_what_would_be_lost_is_told() {
+fn invalid_tests_and_overwrites_are_refused() {
     let case = Case::new("regression-refused", &["one", "two", ""]);
     let expected =
         "monday.incident: the incident contains no action after its snapshot at index 2, so there is nothing to test: ";

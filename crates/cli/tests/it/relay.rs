@@ -8,7 +8,7 @@ use conflux::Channel;
 use conflux::channel::websocket::{WebsocketChannel, WebsocketOptions};
 
 #[test]
-fn nodes_meet_in_a_room_whose_token_they_have() {
+fn nodes_with_a_token_connect_through_the_relay() {
     let tokens = TestDir::new("relay").write("rooms.txt", "words open-sesame-all-of-you\n");
     let arguments = ["relay", "--listen", "ws://127.0.0.1:0/", "--token-file", &tokens];
     let mut relay = Running::start(&mut program(&arguments));
@@ -40,7 +40,7 @@ fn nodes_meet_in_a_room_whose_token_they_have() {
 }
 
 #[test]
-fn what_cannot_be_is_refused() {
+fn invalid_relay_options_are_refused() {
     conflux(&["relay", "--listen", "0.0.0.0:0"], "").refused_with(&["--token-file", "--insecure"]);
     conflux(&["relay", "--listen", "nowhere"], "").refused_with(&["nowhere"]);
     conflux(&["relay", "--token-file", "/none/rooms.txt"], "").refused_with(&["/none/rooms.txt: "]);

@@ -102,7 +102,7 @@ fn incident_replays_to_its_digest() {
 
 /// The node would have nothing to run, as the history of that time has no script in it.
 #[test]
-fn another_script_is_refused_with_what_to_do() {
+fn a_different_script_is_refused_with_advice() {
     let data = directories("released-other");
     let text = fs::read_to_string(released("shop.js")).expect("it is there");
     let other = data.write("shop.js", format!("{text}\nexport const other = true\n"));

@@ -27,7 +27,7 @@ fn unused_address() -> String {
 }
 
 #[test]
-fn a_perform_ends_as_it_went() {
+fn the_exit_status_reflects_the_perform_outcome() {
     let node = with(&[], &[]);
     let done = node.ask(&["perform", "append", "\"foo\""]).ended_with(0);
     assert_eq!(done.answers(), [json!({"index": 1, "action": {"type": "APPEND", "word": "foo"}})]);
@@ -69,7 +69,7 @@ fn a_wrong_command_line_performs_nothing() {
 
 #[cfg(target_os = "linux")]
 #[test]
-fn what_was_done_and_cannot_be_told_is_no_usage_error() {
+fn unwritable_output_after_a_perform_is_not_a_usage_error() {
     let node = with(&[], &[]);
     let append = |word: &str, output| conflux_into(&["perform", "append", word, "--at", &node.at], "", output);
     append("\"foo\"", full()).ended_with(1).says(&["standard output cannot be written: "]);
@@ -80,7 +80,7 @@ fn what_was_done_and_cannot_be_told_is_no_usage_error() {
 }
 
 #[test]
-fn the_same_request_id_is_performed_once_and_asked_for() {
+fn a_request_id_runs_once_and_can_be_queried() {
     let node = with(&[], &[]);
     let append = || node.ask(&["perform", "append", "\"foo\"", "--request-id", "order-17"]).ended_with(0).answers();
     let first = append();
@@ -123,7 +123,7 @@ fn losing(node: &str, hides: bool) -> String {
 
 #[cfg(unix)]
 #[test]
-fn a_perform_that_is_unknown_says_how_it_is_performed_again() {
+fn an_unknown_outcome_prints_how_to_retry() {
     let node = with(&[], &[]);
     // Then it has a leader.
     node.ask(&["perform", "clear"]).ended_with(0);
@@ -179,7 +179,7 @@ fn status_shows_every_node_that_is_named() {
 }
 
 #[test]
-fn a_node_that_hangs_does_not_keep_status_from_showing_the_others() {
+fn status_shows_other_nodes_when_one_hangs() {
     let node = with(&["foo"], &[]);
     // It takes connections, and answers none.
     let hung = TcpListener::bind("127.0.0.1:0").expect("a port is free");
@@ -210,7 +210,7 @@ fn assert_ends_quietly(mut watch: Running) {
 }
 
 #[test]
-fn a_watched_status_goes_on_with_the_nodes_and_ends_with_its_reader() {
+fn status_watch_follows_nodes_until_its_output_closes() {
     let node = with(&["one"], &[]);
     let (as_json, mut output) = watching(&["status", "--watch", "--json"], &node);
     let first = read(output.next())[0].take();
@@ -232,7 +232,7 @@ fn a_watched_status_goes_on_with_the_nodes_and_ends_with_its_reader() {
 }
 
 #[test]
-fn watching_prints_each_action_and_ends_with_its_reader() {
+fn watch_prints_each_action_until_its_output_closes() {
     let node = with(&["one", "two"], &[]);
     let (watch, mut lines) = watching(&["watch", "--from", "0"], &node);
     for (index, word) in [(1, "one"), (2, "two")] {
@@ -247,7 +247,7 @@ fn watching_prints_each_action_and_ends_with_its_reader() {
 }
 
 #[test]
-fn nodes_that_are_gone_are_passed_over_and_said_when_all_are() {
+fn unreachable_nodes_are_skipped_until_none_remain() {
     let node = with(&[], &[]);
     let gone = unused_address();
     let done = conflux(&["perform", "append", "\"foo\"", "--at", &gone, "--at", &node.at], "").ended_with(0);
@@ -278,7 +278,7 @@ fn tokens_come_from_a_file() {
 }
 
 #[test]
-fn members_are_shown_and_what_cannot_be_is_refused() {
+fn members_are_listed_and_invalid_changes_refused() {
     let node = with(&["foo"], &["--deadline", "500ms"]);
     let shown = node.ask(&["member", "list"]).ended_with(0);
     let lines: Vec<Vec<&str>> = shown.stdout.lines().map(|line| line.split_whitespace().collect()).collect();
@@ -299,7 +299,7 @@ fn members_are_shown_and_what_cannot_be_is_refused() {
 }
 
 #[test]
-fn a_backup_is_whole_and_overwrites_nothing() {
+fn a_backup_is_complete_and_overwrites_nothing() {
     let node = with(&["foo"], &[]);
     let place = TestDir::new("backups");
     let file = place.path("monday.backup");
@@ -324,7 +324,7 @@ fn a_backup_is_whole_and_overwrites_nothing() {
 }
 
 #[test]
-fn a_snapshot_is_taken_and_an_incident_is_kept() {
+fn commands_take_a_snapshot_and_save_an_incident() {
     let node = with(&["one", "two"], &[]);
     assert_eq!(node.ask(&["snapshot"]).ended_with(0).answers()[0]["index"], 2);
     node.ask(&["perform", "append", "\"three\""]).ended_with(0);

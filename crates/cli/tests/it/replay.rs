@@ -81,7 +81,7 @@ fn numbered(words: &[&str]) -> Vec<(u64, String)> {
 }
 
 #[test]
-fn a_running_node_s_incident_comes_to_the_same_state() {
+fn a_live_incident_replays_to_the_same_state() {
     let (place, app) = (TestDir::new("replay-node"), container("words.js"));
     let node = Node::start(&app, &[]);
     let file = place.path("monday.incident");
@@ -120,7 +120,7 @@ fn a_running_node_s_incident_comes_to_the_same_state() {
 }
 
 #[test]
-fn other_code_is_told_and_shown_at_work() {
+fn replay_with_different_code_warns_and_runs_it() {
     let place = TestDir::new("replay-changed");
     let words = ["one", "two", "three", "four"];
     let file = keep(&place, &recorded(&place.write("plain.js", WORDS), &words, false));
@@ -145,7 +145,7 @@ fn other_code_is_told_and_shown_at_work() {
 }
 
 #[test]
-fn a_node_that_stopped_left_what_stops_a_replay() {
+fn replay_reproduces_the_failure_that_stopped_a_node() {
     let place = TestDir::new("replay-stopped");
     let app = place.write("odd.js", ODD);
     // What the performer is told depends on how far its node comes; that the followers stop does not.
@@ -168,7 +168,7 @@ fn a_node_that_stopped_left_what_stops_a_replay() {
 }
 
 #[test]
-fn every_place_inside_a_batch_can_be_asked_for() {
+fn replay_reaches_any_index_inside_a_batch() {
     let place = TestDir::new("replay-batch");
     let words = ["one", "two", "three", "four", "five"];
     let app = place.write("plain.js", WORDS);
@@ -213,7 +213,7 @@ fn the_action_that_breaks_the_invariant_is_named() {
 }
 
 #[test]
-fn what_is_not_known_to_be_committed_is_left_out_or_marked() {
+fn possibly_uncommitted_entries_are_omitted_or_marked() {
     let place = TestDir::new("replay-uncommitted");
     let app = place.write("plain.js", WORDS);
     let two = recorded(&app, &["one", "two"], false);
@@ -244,7 +244,7 @@ fn what_is_not_known_to_be_committed_is_left_out_or_marked() {
 }
 
 #[test]
-fn what_is_no_whole_incident_is_refused() {
+fn an_incomplete_or_invalid_incident_is_refused() {
     let place = TestDir::new("replay-damaged");
     let app = place.write("plain.js", WORDS);
     let incident = recorded(&app, &["one", "two"], false);
@@ -280,7 +280,7 @@ fn what_is_no_whole_incident_is_refused() {
 
 #[cfg(unix)]
 #[test]
-fn a_pipe_is_refused_and_not_waited_for() {
+fn a_pipe_is_refused_without_blocking() {
     let place = TestDir::new("replay-pipe");
     let pipe = place.path("pipe");
     assert!(Command::new("mkfifo").arg(&pipe).status().expect("every Unix has it").success());
@@ -289,7 +289,7 @@ fn a_pipe_is_refused_and_not_waited_for() {
 
 #[cfg(unix)]
 #[test]
-fn whoever_has_read_enough_ends_it_quietly() {
+fn a_closed_output_pipe_stops_replay_quietly() {
     let place = TestDir::new("replay-unread");
     let app = place.write("plain.js", WORDS);
     let file = keep(&place, &recorded(&app, &["one", "two"], false));
@@ -305,7 +305,7 @@ fn whoever_has_read_enough_ends_it_quietly() {
 
 #[cfg(unix)]
 #[test]
-fn an_interrupt_ends_it_cleanly() {
+fn an_interrupt_stops_replay_cleanly() {
     let place = TestDir::new("replay-interrupted");
     // Many batches, so that it is between two of them in good time.
     let words: Vec<String> = (0..400).map(|n| n.to_string()).collect();

@@ -131,7 +131,7 @@ fn options_that_cannot_work_are_refused() {
 }
 
 #[test]
-fn remote_commands_and_upgrades_know_rooms() {
+fn remote_commands_and_upgrades_support_rooms() {
     let place = TestDir::new("rooms-remote");
     let node = Node::start(&place.write("tables.js", TABLES), &[]);
     let dry = node.ask(&["perform", "add", "1", "--room", "a", "--dry-run"]).ended_with(0).answers();

@@ -13,14 +13,14 @@ fn sim(app: &str, options: &[&str]) -> Ran {
 }
 
 #[test]
-fn an_honest_container_holds() {
+fn a_correct_container_passes() {
     // Of so few seeds none may have had a fault; then that is what it says.
     sim(&container("words.js"), &SHORT).prints(&["2 seeds hold: ", "answer: done"]);
 }
 
 /// The last of all seeds is not followed by the first.
 #[test]
-fn seeds_end_where_numbers_do() {
+fn seed_ranges_work_up_to_the_largest_integer() {
     let range = format!("{}..{}", u64::MAX - 2, u64::MAX);
     let options = ["--seeds", &range, "--seconds", "1", "--threads", "2"];
     let ran = sim(&container("words.js"), &options).ended_with(0).prints(&["\n2 seeds hold: "]);
@@ -29,7 +29,7 @@ fn seeds_end_where_numbers_do() {
 
 /// What a failure prints is enough to repeat it, and it is made short.
 #[test]
-fn a_broken_invariant_is_made_short_and_repeated() {
+fn an_invariant_violation_is_shrunk_and_reproduced() {
     let ran = sim(&container("invariant.js"), &SHORT).ended_with(1);
     let ran = ran.prints(&["breaks the container's own invariant: at 1: n is negative"]);
     assert!(ran.stdout.starts_with("Failed: a simulated run broke the container's own invariant.\n"), "{}", ran.stdout);
@@ -43,7 +43,7 @@ fn a_broken_invariant_is_made_short_and_repeated() {
 }
 
 #[test]
-fn what_cannot_be_simulated_is_told() {
+fn invalid_simulation_options_are_refused() {
     let app = container("words.js");
     for (options, expected) in [
         (&["--seeds", "5..5"][..], "there are no seeds in this range"),
@@ -71,7 +71,7 @@ export const reduce = (state, { d }) => ({ n: state.n + d })
 ";
 
 #[test]
-fn what_is_wrong_with_a_container_is_told() {
+fn container_problems_are_reported() {
     let place = TestDir::new("sim-wrong");
     let hidden = format!("let calls = 0\n{}", COUNTER.replace("n: state.n + d", "n: ++calls"));
     let with = |more: &str| format!("{COUNTER}{more}");
@@ -108,7 +108,7 @@ fn what_is_wrong_with_a_container_is_told() {
 }
 
 #[test]
-fn a_call_without_an_end_ends_the_run() {
+fn a_nonterminating_call_stops_the_run() {
     let script = COUNTER.replace("() => ({ d: 1 })", "() => { for (;;) {} }");
     let app = TestDir::new("sim-endless").write("app.js", script);
     let run = || sim(&app, &["--seed", "3", "--seconds", "1", "--nodes", "1"]).ended_with(1);
@@ -117,7 +117,7 @@ fn a_call_without_an_end_ends_the_run() {
 }
 
 #[test]
-fn what_was_called_is_told_and_only_what_broke_first() {
+fn a_report_shows_calls_and_only_the_first_violation() {
     let script = format!("{COUNTER}export const invariant = ({{ n }}) => n >= 0 || `n is ${{n}}`");
     let app = TestDir::new("sim-told").write("app.js", script);
     let parts = ["perform ", ": down ", "whose action is {\"d\":-1}\n  before: {\"n\":0}\n  after:  {\"n\":-1}"];
@@ -126,7 +126,7 @@ fn what_was_called_is_told_and_only_what_broke_first() {
 }
 
 #[test]
-fn calls_that_fail_are_told_and_are_no_success_where_nothing_else_is() {
+fn failing_calls_are_reported_and_fatal_if_none_succeed() {
     let place = TestDir::new("sim-failing");
     let throws = COUNTER.replace("() => ({ d: 1 })", "({ state }) => state.no.way");
     let app = place.write("app.js", &throws);
@@ -143,7 +143,7 @@ fn calls_that_fail_are_told_and_are_no_success_where_nothing_else_is() {
 }
 
 #[test]
-fn a_trace_replaces_nothing_before_it_is_there() {
+fn a_trace_overwrites_its_file_only_when_complete() {
     let place = TestDir::new("sim-trace");
     let (app, trace) = (place.write("app.js", COUNTER), place.write("trace.json", "mine"));
     let (lines, helper) = (place.write("lines.txt", "up\n"), place.write("helper.js", "mine"));
@@ -163,7 +163,7 @@ fn a_trace_replaces_nothing_before_it_is_there() {
 }
 
 #[test]
-fn what_is_no_call_is_told() {
+fn invalid_calls_are_reported() {
     let place = TestDir::new("sim-calls");
     let app = place.write("app.js", COUNTER);
     for (line, expected) in
@@ -178,7 +178,7 @@ fn what_is_no_call_is_told() {
 
 /// Nodes that stop by a fault say so in their logs, which are not the user's.
 #[test]
-fn simulated_nodes_say_nothing_here() {
+fn simulated_nodes_do_not_log_to_stderr() {
     let script = COUNTER.replace("() => ({ d: 1 })", "() => { console.log('hello'); return { d: 1 } }");
     let app = TestDir::new("sim-silent").write("app.js", script);
     let ran = sim(&app, &["--seeds", "6", "--seconds", "10", "--faults", "disk-full,disk-error"]);
@@ -191,13 +191,13 @@ fn simulated_nodes_say_nothing_here() {
 
 #[cfg(target_os = "linux")]
 #[test]
-fn an_output_that_cannot_be_written_is_no_broken_promise() {
+fn unwritable_output_is_not_a_violation() {
     conflux_into(&["sim", &container("words.js"), "--seeds", "1", "--seconds", "1"], "", full()).ended_with(2);
 }
 
 #[cfg(unix)]
 #[test]
-fn whoever_interrupts_it_is_told_how_far_it_was() {
+fn an_interrupt_reports_the_progress_so_far() {
     let place = TestDir::new("sim-interrupted");
     let app = place.write("app.js", COUNTER);
     let begun = |options: &[&str]| Running::start(program(&[&["sim", &app], options].concat()).stdin(Stdio::null()));

@@ -5,7 +5,7 @@ use std::path::Path;
 use crate::common::{Node, within};
 
 #[test]
-fn reminders_are_given_in_time() {
+fn reminders_fire_on_time() {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../examples/time/reminders.js");
     let node = Node::start(script.to_str().expect("it is text"), &[]);
     for (method, text, when) in

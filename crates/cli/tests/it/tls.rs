@@ -14,7 +14,7 @@ fn files(tls: &TestDir, stem: &str) -> TlsFiles {
 }
 
 #[test]
-fn every_node_gets_what_it_needs_and_a_command() {
+fn each_node_gets_its_files_and_a_command() {
     let tls = TestDir::new("tls-init");
     let ran = init(&tls, "a,b,Node C").ended_with(0);
     assert_eq!(
@@ -38,7 +38,7 @@ fn every_node_gets_what_it_needs_and_a_command() {
 
 #[cfg(unix)]
 #[test]
-fn keys_are_for_their_owner_only() {
+fn only_the_owner_can_read_keys() {
     use std::os::unix::fs::PermissionsExt;
     let tls = TestDir::new("tls-modes");
     init(&tls, "a").ended_with(0);
@@ -49,7 +49,7 @@ fn keys_are_for_their_owner_only() {
 }
 
 #[test]
-fn an_authority_that_is_there_signs_for_one_more_and_nothing_is_overwritten() {
+fn an_existing_authority_signs_new_nodes_without_overwriting() {
     let tls = TestDir::new("tls-more");
     init(&tls, "a,b").ended_with(0);
     let (ca, key) = (tls.read("ca.pem"), tls.read("a-key.pem"));
@@ -61,7 +61,7 @@ fn an_authority_that_is_there_signs_for_one_more_and_nothing_is_overwritten() {
 }
 
 #[test]
-fn what_cannot_be_is_refused_and_leaves_nothing() {
+fn invalid_arguments_are_refused_and_leave_no_files() {
     let tls = TestDir::new("tls-refused");
     init(&tls, "a,a").refused_with(&["a.pem would be written twice"]);
     init(&tls, "ca").refused_with(&["ca.pem would be written twice"]);

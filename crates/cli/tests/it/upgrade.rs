@@ -20,7 +20,7 @@ export const invariant = (state) => state.count === state.words.length
 ";
 
 #[test]
-fn a_cluster_goes_on_with_another_script() {
+fn a_cluster_upgrades_to_another_script() {
     let place = TestDir::new("upgraded");
     let (before, after) = (place.write("before.js", BEFORE), place.write("after.js", AFTER));
     let node = Node::start(&before, &[]);
@@ -78,7 +78,7 @@ fn a_script_that_is_too_large_for_upgrades_runs() {
 }
 
 #[test]
-fn data_bring_their_script_along() {
+fn backups_and_incidents_include_their_script() {
     let place = TestDir::new("carried");
     let (app, data, file) = (place.write("app.js", BEFORE), place.path("data"), place.path("kept.backup"));
     let node = Node::start(&app, &["--data", &data]);
@@ -137,7 +137,7 @@ fn the_second_of_two_operators_is_refused() {
 
 /// On the present state, the last action has no effect by either script.
 #[test]
-fn actions_are_tried_on_the_state_before_them() {
+fn actions_are_tried_on_their_preceding_state() {
     let place = TestDir::new("tried");
     let script = |name: &str| {
         let text = "export const initialState = false, methods = { on: () => ({ type: 'NAME' }) }

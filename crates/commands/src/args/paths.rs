@@ -96,7 +96,7 @@ mod tests {
     use crate::app::{Program, ProgramCommand, TlsCommand};
 
     #[test]
-    fn a_word_for_the_home_directory_is_read_as_that() {
+    fn home_directory_prefixes_are_expanded() {
         let home = std::env::home_dir().expect("whoever tests has one");
         let read = |path: &str| path_from(Path::new("etc"), Path::new(path), "data");
         for path in ["~/a/b", "$HOME/a/b", "${HOME}/a/b", "%USERPROFILE%/a/b"] {

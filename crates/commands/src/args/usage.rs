@@ -66,7 +66,7 @@ mod tests {
     use crate::app::Program;
 
     #[test]
-    fn usage_errors_are_a_line_that_names_the_thing_and_the_help() {
+    fn usage_errors_name_the_argument_and_help_in_one_line() {
         let nodes = "for '--nodes <N>': the number of nodes must be a number from 1 to 64 (see `conflux dev --help`)";
         for (line, parts) in [
             ("dev a.js --nodes 0", ["invalid value '0' ", nodes]),

@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn peers_are_separated_as_people_do() {
+    fn peer_lists_accept_common_separators() {
         let expected = Peers(vec![("b".into(), "h:2".into()), ("Node C".into(), "tcp://h:3".into())]);
         for text in [
             "b=h:2,Node C=tcp://h:3",
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_of_one_port_meet_at_one_host() {
+    fn addresses_conflict_on_the_same_host_and_port() {
         for (one, other) in [("h:1", "H:1"), ("0.0.0.0:1", "127.0.0.1:1"), ("10.0.0.1:1", "[::]:1")] {
             assert!(meet(one, other) && meet(other, one), "{one} {other}");
         }
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn times_have_units() {
+    fn durations_are_parsed_with_units() {
         assert_eq!(duration("300ms"), Ok(Duration::from_millis(300)));
         assert!(duration("5").is_err() && duration("0").is_err());
         assert_eq!(duration("2m"), Ok(Duration::from_secs(120)));

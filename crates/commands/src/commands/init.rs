@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_commands_are_as_they_can_be_typed() {
+    fn the_readme_uses_the_invoking_command_name() {
         let directory = tempfile::tempdir().expect("there is a directory for temporary files");
         for command in ["conflux", "npx conflux"] {
             let directory = directory.path().join(command);

@@ -210,7 +210,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_two_names_have_one_file() {
+    fn distinct_names_get_distinct_files() {
         assert_eq!(file_stem("node-1.example"), "node-1.example");
         assert_eq!(file_stem(".."), "%2E.");
         assert_eq!(file_stem("a/b %"), "a%2Fb%20%25");

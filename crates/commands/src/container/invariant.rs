@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn the_action_that_breaks_it_is_told_once() {
+    fn a_violating_action_is_reported_once() {
         let factory = Guarding::new(SharedFactory::new(Words::default(), "words".into()));
         let nodes = [factory.make().expect("it is made"), factory.make().expect("it is made")];
         for node in &nodes {
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_saved_state_that_breaks_it_is_told() {
+    fn a_violating_saved_state_is_reported() {
         let factory = Guarding::new(SharedFactory::new(Words::default(), "words".into()));
         let node = factory.make().expect("it is made");
         let mut bytes = Vec::new();

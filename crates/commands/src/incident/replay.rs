@@ -618,7 +618,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn instants_are_dates() {
+    fn timestamps_are_formatted_as_dates() {
         for (time_ms, text) in [
             (0, "1970-01-01 00:00:00 UTC"),
             (951_782_399_999, "2000-02-28 23:59:59 UTC"),
@@ -634,7 +634,7 @@ mod tests {
     }
 
     #[test]
-    fn a_text_of_a_file_stays_on_its_line() {
+    fn text_from_a_file_prints_on_one_line() {
         assert_eq!(shown("no\u{1b}[2J\nbar"), "no [2J bar");
         assert_eq!(shown(&"x".repeat(1_000)).chars().count(), SHOWN_CHARS + 1);
     }

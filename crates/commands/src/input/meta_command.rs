@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn every_command_of_the_help_is_one() {
+    fn every_command_in_the_help_parses() {
         for (usage, _) in COMMANDS.into_iter().filter(|(usage, _)| *usage != VIEW_USAGE) {
             let text = usage
                 .replace(['[', ']'], "")
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_say_how_it_is_written() {
+    fn errors_show_the_correct_syntax() {
         assert_eq!(error("stat"), "there is no command \":stat\"; did you mean :state or :status?");
         assert_eq!(error("xyzzy"), "there is no command \":xyzzy\"; `:help` lists them");
         assert_eq!(error(""), "there is no command \":\"; `:help` lists them");
@@ -261,12 +261,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_text_panics(text in any::<String>()) {
+        fn arbitrary_text_causes_no_panic(text in any::<String>()) {
             let _ = Command::parse(&text);
         }
 
         #[test]
-        fn no_almost_good_text_panics(name in "state|room|rooms|kill|restart|partition|log|at|diff", rest in "[ a-c|0-9-]{0,20}") {
+        fn nearly_valid_text_causes_no_panic(name in "state|room|rooms|kill|restart|partition|log|at|diff", rest in "[ a-c|0-9-]{0,20}") {
             let _ = Command::parse(&format!("{name} {rest}"));
         }
     }

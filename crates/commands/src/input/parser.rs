@@ -488,7 +488,7 @@ mod tests {
     }
 
     #[test]
-    fn arguments_of_a_command_line_are_values_each() {
+    fn each_command_line_argument_is_one_value() {
         let read = |texts: &[&str]| arguments(&texts.iter().map(|&text| text.to_owned()).collect::<Vec<_>>());
         assert_eq!(read(&["\"foo\"", " {\"a\": 1} ", "-5"]), Ok(vec![json!("foo"), json!({"a": 1}), json!(-5)]));
         let error = |texts: &[&str]| read(texts).expect_err("one is no JSON");
@@ -507,14 +507,14 @@ mod tests {
     }
 
     #[test]
-    fn empty_lines_and_comments_ask_for_nothing() {
+    fn empty_lines_and_comments_are_ignored() {
         for text in ["", "   ", "# append \"foo\"", "\t#", "\r"] {
             assert_eq!(Line::parse(text), Ok(None), "{text:?}");
         }
     }
 
     #[test]
-    fn errors_name_the_place_and_the_way_out() {
+    fn errors_give_the_position_and_a_fix() {
         let own_line = "; a comment needs a line of its own";
         for (line, beginning, end) in [
             ("append foo", "append: argument 1 is not JSON at column 8: no JSON value ", r#"quotes, as in "foo""#),
@@ -566,7 +566,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_long_or_deep_makes_no_long_error() {
+    fn long_or_deep_input_gives_a_short_error() {
         let long = error(&format!("{} foo", "m".repeat(10_000)));
         assert!(long.len() < 300, "{long}");
         assert!(error(&format!("append {}", "[".repeat(100_000))).contains("more than 500 levels deep"));
@@ -594,17 +594,17 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_line_panics(text in any::<String>()) {
+        fn arbitrary_lines_cause_no_panic(text in any::<String>()) {
             let _ = Line::parse(&text);
         }
 
         #[test]
-        fn no_almost_good_line_panics(text in "([@:#]|as |:view )?[ a-c\\\\\"'{}\\[\\],:0-9eé|\u{1f600}-]{0,40}") {
+        fn nearly_valid_lines_cause_no_panic(text in "([@:#]|as |:view )?[ a-c\\\\\"'{}\\[\\],:0-9eé|\u{1f600}-]{0,40}") {
             let _ = Line::parse(&text);
         }
 
         #[test]
-        fn what_is_written_is_read_back(
+        fn formatted_calls_round_trip(
             at in prop::option::of("[^ \t\r\n]{1,8}"),
             method in "[^ \t\r\n@:#][^ \t\r\n]{0,12}".prop_filter("it can be seen", |name| invisible(name).is_none()),
             arguments in prop::collection::vec(values(), 0..4),

@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_in_utf_16_are_the_same() {
+    fn utf_16_input_gives_the_same_lines() {
         let (lines, ends) =
             (["\u{feff}a \"é\"\r\n", "ਊ \u{a0b}\u{b0a}\n", "\n", "b"], [u16::to_le_bytes, u16::to_be_bytes]);
         for bytes in ends {
@@ -206,13 +206,13 @@ mod tests {
     }
 
     #[test]
-    fn a_line_without_end_is_the_last() {
+    fn an_unbounded_line_ends_the_input() {
         let lines: Vec<InputLine> = Lines::new(BufReader::new(std::io::repeat(0))).collect();
         assert!(matches!(lines.as_slice(), [InputLine { text: Err(LineError::Endless), .. }]));
     }
 
     #[test]
-    fn a_source_that_breaks_is_the_last_line() {
+    fn a_read_error_ends_the_input() {
         struct Broken;
         impl Read for Broken {
             fn read(&mut self, _: &mut [u8]) -> std::io::Result<usize> {

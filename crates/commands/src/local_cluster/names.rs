@@ -19,7 +19,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_go_on_after_z() {
+    fn names_continue_after_z() {
         let names: Vec<NodeName> = [0, 1, 25, 26, 27, 51, 52, 701, 702].into_iter().map(name_of).collect();
         assert_eq!(names.join(" "), "a b z aa ab az ba zz aaa");
     }

@@ -199,7 +199,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_two_openings_have_one_seed() {
+    fn each_node_start_gets_a_distinct_seed() {
         let mut seeds: Vec<u64> =
             ["a", "b", "aa"].iter().flat_map(|name| (1..4).map(|opened| seed_of(0, name, opened))).collect();
         seeds.sort_unstable();

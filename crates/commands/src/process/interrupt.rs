@@ -117,7 +117,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn an_interrupt_ends_the_waiting_and_not_the_program() {
+    async fn an_interrupt_cancels_the_wait_without_exiting() {
         let patience = Patience::default();
         assert!(!patience.lose(), "nobody waits: it is the program that is meant");
         let waiting = patience.clone();

@@ -18,7 +18,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failure_has_its_place() {
+    fn a_failure_includes_its_source_location() {
         place();
         let failure = conflux_core::panics::caught("it", || assert_eq!(1, 2)).expect_err("it fails");
         assert!(failure.at.as_ref().is_some_and(|at| at.starts_with(file!())), "{failure}");

@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_ignored_hang_up_is_seen() {
+    fn an_ignored_sighup_is_detected() {
         assert!(ignores_hang_up("Name:\tconflux\nSigBlk:\t0000000000000000\nSigIgn:\t0000000000001001\n"));
         assert!(!ignores_hang_up("SigIgn:\t0000000000001000\nSigCgt:\t0000000000000001\n"));
         assert!(!ignores_hang_up(""));

@@ -19,7 +19,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn columns_are_as_wide_as_they_must_be() {
+    fn column_widths_fit_their_contents() {
         let row = |cells: [&str; 3]| cells.map(str::to_owned).to_vec();
         let table = [row(["id", "role", ""]), row(["日本語", "x", ""]), row(["a", "follower", "y"])];
         assert_eq!(aligned(&table), "id   role\n日本語  x\na    follower  y");

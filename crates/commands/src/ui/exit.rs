@@ -130,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn options_are_told_as_they_are_typed() {
+    fn errors_spell_options_as_flags() {
         for option in ["heartbeat_interval", "election_timeout_min", "cluster_size"] {
             let message = Refusal::in_flags(format!("{option} is 600ms: it must be 1s")).to_string();
             assert_eq!(message, format!("--{} is 600ms: it must be 1s", option.replace('_', "-")));
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_has_the_name_of_its_file_once() {
+    fn an_error_names_its_file_once() {
         let naming = |error: &str| Refusal::naming("tokens".as_ref(), &error).to_string();
         assert_eq!(naming("line 1 of the tokens: no role"), "tokens: line 1 of the tokens: no role");
         assert_eq!(naming("tokens: no such file"), "tokens: no such file");

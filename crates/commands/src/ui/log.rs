@@ -183,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_that_is_said_again_is_summed_up() {
+    fn repeated_lines_are_summarized() {
         let (repeats, begun) = (Repeats::default(), Instant::now());
         let summary =
             |after_ms: u64, line: &str| repeats.sum_up(line.to_owned(), begun + Duration::from_millis(after_ms));

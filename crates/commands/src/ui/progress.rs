@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_left_follows_the_recent_rate() {
+    fn the_remaining_time_follows_the_recent_rate() {
         let begun = Instant::now();
         let at = |seconds: f64| begun + Duration::from_secs_f64(seconds);
         let mut recent = Recent::default();

@@ -24,7 +24,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_are_read_by_a_shell_as_they_are_meant() {
+    fn quoted_words_survive_shell_parsing() {
         assert_eq!(quoted("tls/a.pem"), "tls/a.pem");
         assert_eq!(quoted("it's"), r"'it'\''s'");
         assert_eq!(quoted(""), "''");

@@ -502,7 +502,7 @@ pub(crate) mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_leader_that_closes_leaves_another_one_behind() {
+    async fn a_closing_leader_hands_over_leadership() {
         let channel = MemoryChannel::new();
         let mut nodes = Vec::new();
         for name in ["a", "b", "c"] {
@@ -529,7 +529,7 @@ pub(crate) mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_log_is_compacted_when_nothing_changes_too() {
+    async fn the_log_is_compacted_even_without_state_changes() {
         let disk = MemoryDisk::new();
         let builder = Node::builder(Idle, "a").cluster_size(1).channel(MemoryChannel::new());
         let node = builder.disk(disk.clone()).compaction(16, 1 << 20).open().await.expect("the options are good");

@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn every_byte_counts() {
+    fn any_changed_or_missing_byte_is_detected() {
         let bytes = backup().encode();
         assert_eq!(Backup::decode(&bytes), Ok(backup()));
         for length in 0..bytes.len() {
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn an_incident_is_told_apart() {
+    fn an_incident_is_not_mistaken_for_a_backup() {
         assert!(matches!(Backup::decode(INCIDENT), Err(BackupError::Incident)));
         assert!(matches!(Backup::decode(b"something else"), Err(BackupError::Foreign(_))));
     }

@@ -554,7 +554,7 @@ mod tests {
     }
 
     #[test]
-    fn every_byte_counts() {
+    fn any_changed_or_missing_byte_is_detected() {
         let bare = Incident { snapshot: None, entries: vec![], digest: None, applied: None, ..incident() };
         for incident in [incident(), bare] {
             let bytes = incident.encode();
@@ -576,7 +576,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_say_what_and_where() {
+    fn errors_give_the_cause_and_location() {
         let bytes = incident().encode();
         assert_eq!(decode(BACKUP.to_vec()), Err(IncidentError::Backup));
         assert_eq!(decode(b"PK\x03\x04 something else".to_vec()), Err(IncidentError::Foreign));
@@ -596,7 +596,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_have_their_places() {
+    fn misplaced_or_missing_parts_are_refused() {
         let begin = |kinds: &[u8]| {
             let whole = incident();
             let mut parts = Parts { pieces: whole.pieces()[..1].to_vec(), digests: Vec::new() };

@@ -222,7 +222,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_address_has_many_spellings() {
+    fn different_spellings_parse_to_one_address() {
         let socket = |text| Address::socket(text, "tcp", false);
         for (text, address) in [
             ("10.0.0.2:7001", "10.0.0.2:7001"),
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_told_to_dial_all_addresses() {
+    fn a_wildcard_address_cannot_be_advertised() {
         for all in ["0.0.0.0:1", "tcp://[::]:1", "[::ffff:0.0.0.0]:1"] {
             assert!(matches!(advertised(all, "tcp"), Err(AddressError::AllAddresses(_))), "{all}");
         }
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_address_is_refused_with_what_to_write() {
+    fn an_invalid_address_is_refused_with_advice() {
         for (text, expected) in [
             ("", "it is empty"),
             ("tcp://", "it is empty"),
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_are_separated_as_people_do() {
+    fn lists_accept_common_separators() {
         for text in ["a:1,b:2", "a:1, b:2", " a:1; b:2 ;", "\u{feff}a:1\nb:2", "a:1 b:2,"] {
             assert_eq!(list(text).collect::<Vec<_>>(), ["a:1", "b:2"]);
         }
@@ -307,7 +307,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn what_is_read_is_written_alike(text in "(tcp://|HTTP://)?[a-c0-9:.%@\\[\\]/, ;-]{0,24}") {
+        fn address_normalization_is_idempotent(text in "(tcp://|HTTP://)?[a-c0-9:.%@\\[\\]/, ;-]{0,24}") {
             if let Ok(address) = Address::socket(&text, "tcp", true) {
                 proptest::prop_assert_eq!(Address::socket(&address, "tcp", true), Ok(address));
             }

@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn it_has_gone_on_when_whoever_woke_it_does() {
+    async fn waking_runs_the_task_before_returning() {
         let (sender, mut task, flag) = waiting();
         assert!((&mut task).now_or_never().is_none());
         sender.send(()).expect("it waits");
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_thread_without_a_runtime_can_wake_it() {
+    async fn a_thread_without_a_runtime_can_wake_the_task() {
         let (sender, receiver) = oneshot::channel::<()>();
         let mut task = InlineTask::new(async move {
             receiver.await.expect("it is woken");
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_that_was_ended_is_not_woken() {
+    async fn a_dropped_task_is_not_woken() {
         let (sender, mut task, flag) = waiting();
         assert!((&mut task).now_or_never().is_none());
         drop(task);
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn in_a_process_that_is_paused_it_waits_like_any() {
+    async fn a_task_waits_while_its_process_is_paused() {
         let process = Process::new(|| ());
         let (sender, receiver) = oneshot::channel::<oneshot::Sender<()>>();
         let task = process.spawn(async move {

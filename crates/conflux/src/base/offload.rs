@@ -91,7 +91,7 @@ mod tests {
 
     /// With one worker, all other tasks wait for slow work unless they move to another thread.
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-    async fn others_go_on_while_something_takes_long() {
+    async fn other_tasks_run_during_long_work() {
         let (sender, receiver) = std::sync::mpsc::channel();
         let long = tokio::spawn(async move {
             // Queued behind this task on the only worker.
@@ -103,7 +103,7 @@ mod tests {
 
     /// Like the previous test, for a container that reports when it is slow.
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-    async fn others_go_on_once_it_is_told() {
+    async fn other_tasks_run_once_long_work_is_signalled() {
         let (sender, receiver) = std::sync::mpsc::channel();
         let long = tokio::spawn(async move {
             tokio::spawn(async move { sender.send(()).expect("the other one waits") });
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn on_one_thread_it_runs_where_it_stands() {
+    async fn work_runs_inline_on_a_single_thread() {
         assert_eq!(Offload::in_tasks().run(true, || 7), 7);
     }
 }

@@ -128,14 +128,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_default_timing_is_what_it_says() {
+    fn the_default_timing_has_the_documented_values() {
         assert_eq!(Timing::default().check(), Ok(()));
         let ms = Duration::from_millis;
         assert_eq!((Timing::default().lease(), Timing::default().lots()), (ms(300), ms(200)));
     }
 
     #[test]
-    fn what_passes_here_passes_in_the_engine() {
+    fn the_engine_accepts_all_validated_options() {
         for heartbeat in [1, 2, 3, 4, 5, 10, 50] {
             for (min, max) in [(5, 12), (10, 20), (300, 500), (299, 300), (1000, 3_600_000)] {
                 let ms = Duration::from_millis;
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn times_are_told_as_people_write_them() {
+    fn durations_are_formatted_readably() {
         let formatted = |millis| written(Duration::from_millis(millis));
         assert_eq!([0, 300, 1_500, 45_000, 90_000].map(formatted), ["0", "300ms", "1.5s", "45s", "90s"]);
         assert_eq!([60_000, 900_000, 5_400_000, 7_200_000].map(formatted), ["1m", "15m", "90m", "2h"]);

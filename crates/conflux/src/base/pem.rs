@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_the_same_wherever_its_lines_end() {
+    fn a_key_parses_regardless_of_line_breaks() {
         let pem = key();
         let same = private_key(pem.as_bytes()).expect("it is whole");
         let marked = format!("\u{feff}{pem}");
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn no_certificate_of_a_bundle_is_passed_over() {
+    fn no_certificate_in_a_bundle_is_skipped() {
         let (one, other) = (certificate(), certificate());
         let both = certificates(format!("{one}{other}").as_bytes()).expect("both are whole");
         assert_eq!(both.len(), 2);
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_named_and_nothing_of_a_key_is_shown() {
+    fn errors_name_the_problem_without_revealing_the_key() {
         let pem = key();
         let secret = content(&pem);
         let damaged = pem.replacen(&secret[20..30], "?", 1);
@@ -315,7 +315,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn nothing_panics(text in "((-----(BEGIN|END) ?)?(PRIVATE KEY|CERTIFICATE)?(-----)?[A-Za-z0-9+/=\\\\\n ]{0,12}){0,8}") {
+        fn arbitrary_input_causes_no_panic(text in "((-----(BEGIN|END) ?)?(PRIVATE KEY|CERTIFICATE)?(-----)?[A-Za-z0-9+/=\\\\\n ]{0,12}){0,8}") {
             let _ = (private_key(text.as_bytes()), certificates(text.as_bytes()));
         }
     }

@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_paused_one_goes_on_where_it_was() {
+    async fn a_paused_process_resumes_where_it_stopped() {
         let process = Process::new(|| ());
         let count = Arc::new(AtomicU64::new(0));
         let _task = process.spawn(counting(count.clone()));
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_killed_one_takes_along_what_its_tasks_began() {
+    async fn killing_a_process_ends_its_nested_tasks() {
         let dead = Arc::new(AtomicU64::new(0));
         let (count, shared_flag) = (Arc::new(AtomicU64::new(0)), dead.clone());
         let process = Process::new(move || {

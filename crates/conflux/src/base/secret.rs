@@ -157,7 +157,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_more_is_read_than_a_secret_has() {
+    fn reading_stops_at_the_secret_size_limit() {
         let directory = tempfile::tempdir().expect("there is a place");
         let path = directory.path().join("key");
         std::fs::write(&path, "0123456789").expect("it is ours");

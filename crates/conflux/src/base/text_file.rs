@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_is_read_as_text_whatever_saved_it() {
+    fn text_is_read_in_any_editor_encoding() {
         let directory = tempfile::tempdir().expect("there is a place");
         let path = directory.path().join("calls");
         let message = |bytes: &[u8]| {

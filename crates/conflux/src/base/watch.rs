@@ -225,7 +225,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn waiters_are_woken_in_the_order_in_which_they_came_into_being() {
+    fn waiters_wake_in_creation_order() {
         struct Note(u64, Arc<Mutex<Vec<u64>>>);
         impl std::task::Wake for Note {
             fn wake(self: Arc<Self>) {
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn waits_for_what_it_looks_for_and_for_the_end() {
+    async fn find_waits_for_a_match_or_a_dropped_sender() {
         let (sender, mut receiver) = channel(0);
         let waiting = tokio::spawn(async move {
             let found = receiver.find(|value| (*value >= 3).then_some(*value)).await;

@@ -430,7 +430,7 @@ mod tests {
     use crate::api::node::tests::Idle;
 
     #[tokio::test]
-    async fn the_first_call_after_each_look_rings() {
+    async fn the_first_call_after_each_take_notifies() {
         let wake = Arc::new(Notify::new());
         let calls: CallQueue<Idle> = CallQueue::new("a".into(), Incarnation(1), 1, 100, wake.clone());
         let deadline = Instant::now() + Duration::from_secs(60);

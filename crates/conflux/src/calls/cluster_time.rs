@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_time_is_read_as_it_is_written() {
+    fn cluster_times_round_trip() {
         for (cluster, nanos) in [(0x3f9a, 1_234_567_890), (0, 0), (u64::MAX, u64::MAX)] {
             let time = ClusterTime::new(cluster, Duration::from_nanos(nanos));
             assert_eq!(time.to_string().parse(), Ok(time));

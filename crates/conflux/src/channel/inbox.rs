@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_over_the_bounds_is_lost_and_counted() {
+    fn messages_over_the_limits_are_dropped_and_counted() {
         let (deliver, mut inbox) = Inbox::new(InboxLimits { messages_max: 2, bytes_max: 10 });
         assert!(deliver.deliver(message("123456")));
         assert!(!deliver.deliver(message("12345")), "over the bytes");
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn what_inboxes_share_bounds_all_of_them() {
+    fn a_shared_limit_bounds_all_inboxes() {
         let budget = Arc::new(Budget::new(10));
         let inbox = || Inbox::within(InboxLimits::default(), Some(budget.clone()));
         let ((one, mut first), (other, second)) = (inbox(), inbox());
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_inbox_ends_once_drained_when_closed_or_when_every_deliver_is_dropped() {
+    async fn a_closed_or_senderless_inbox_ends_once_drained() {
         let (deliver, mut inbox) = Inbox::new(InboxLimits::default());
         deliver.deliver(message("last"));
         deliver.close();
@@ -344,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dropped_inbox_takes_no_more() {
+    fn a_dropped_inbox_accepts_no_messages() {
         let (deliver, inbox) = Inbox::new(InboxLimits::default());
         drop(inbox);
         assert!(!deliver.deliver(message("nobody")));

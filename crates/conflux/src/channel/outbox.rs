@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_over_the_bounds_is_lost_and_counted_and_what_waits_stays() {
+    fn overflow_is_dropped_and_counted_while_queued_frames_stay() {
         let outbox = Outbox::new(InboxLimits { messages_max: 2, bytes_max: 10 });
         for len in [6, 5, 4, 0] {
             outbox.push(None, frame(len));
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn nodes_are_sent_to_in_turn_and_each_in_order() {
+    fn sending_is_round_robin_and_ordered_per_node() {
         let outbox = Outbox::new(InboxLimits::default());
         let [a, b] = ["a", "b"].map(Name::from);
         for (to, len) in [(&a, 1), (&a, 2), (&a, 3), (&b, 4)] {
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn notes_and_what_is_taken_at_once_are_bounded() {
+    fn notes_and_batches_are_bounded() {
         let outbox = Outbox::new(InboxLimits::default());
         for number in 0..2 * NOTES_MAX {
             outbox.push_note(number);

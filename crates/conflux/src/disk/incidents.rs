@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_few_are_kept_each_whole_and_the_directory_stays_the_node_s() {
+    async fn saved_incidents_are_bounded_complete_and_survive_reopening() {
         let files = SimulatedFiles::new(0);
         let directory = Path::new("/data");
         let disk = FileDisk::simulated(files.clone(), directory, Duration::ZERO);

@@ -172,7 +172,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_not_known_is_not_held_against_a_directory() {
+    fn unknown_identity_fields_do_not_count_as_differences() {
         let (machine, inode, born, written) = (Some(2), Some(3), Some(4), Some(5));
         let created = DiskIdentity { disk: 1, node: "a".into(), machine, named: None, inode, born, written };
         assert_eq!(created.differs(&created), None);
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn every_byte_counts() {
+    fn any_changed_or_missing_byte_is_detected() {
         let place =
             DiskIdentity { disk: 7, node: "a\n\"b".into(), machine: Some(u128::MAX), ..DiskIdentity::default() };
         let place = DiskIdentity { born: Some(u64::MAX), written: Some(0), ..place };

@@ -681,7 +681,7 @@ mod tests {
     }
 
     #[test]
-    fn a_seed_is_one_story() {
+    fn the_same_seed_gives_the_same_run() {
         let story = |seed| {
             let (files, directory) = fresh(seed);
             for name in ["a", "b"] {
@@ -698,7 +698,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_failed_sync_lost_is_read_and_never_durable() {
+    fn data_after_a_failed_sync_is_readable_but_not_durable() {
         let (files, directory) = fresh(0);
         let path = directory.join("a");
         let file = files.open(&path, Open::Create).unwrap();
@@ -714,7 +714,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_name_and_is_not_open_is_forgotten() {
+    fn an_unlinked_closed_file_is_freed() {
         let (files, directory) = fresh(0);
         let many = || files.lock_world().inodes.len();
         let file = files.open(&directory.join("a"), Open::Create).unwrap();
@@ -756,7 +756,7 @@ mod tests {
     }
 
     #[test]
-    fn names_are_durable_with_their_directory() {
+    fn names_become_durable_when_their_directory_is_synced() {
         let (files, directory) = fresh(0);
         files.open(&directory.join("a"), Open::Create).unwrap();
         files.sync_directory(directory).unwrap();

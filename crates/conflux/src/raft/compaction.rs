@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn each_failure_ends_a_wait_though_its_words_are_those_of_the_last() {
+    async fn each_failure_wakes_waiters_even_if_identical() {
         let postponed = Postponed::default();
         for _ in 0..10 {
             let mut next = Box::pin(postponed.next(postponed.count()));

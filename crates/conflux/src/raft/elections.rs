@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_silent_leader_is_missed_after_its_lease_and_a_lot() {
+    async fn an_election_starts_after_the_lease_plus_jitter() {
         let now = Instant::now();
         let mut elections = Elections::new(&Timing::default(), now);
         for _ in 0..100 {
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn of_two_that_ask_at_once_one_goes_first() {
+    async fn one_of_two_simultaneous_candidates_goes_first() {
         let now = Instant::now();
         let mut all = [1, 2].map(|number| (Member::from(number), Elections::new(&Timing::default(), now)));
         for (_, elections) in &mut all {
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_candidate_that_never_stands_keeps_nobody_from_it() {
+    async fn a_stalled_candidate_does_not_block_other_candidates() {
         let now = Instant::now();
         let mut elections = Elections::new(&Timing::default(), now);
         let [me, one, other] = [1, 2, 3].map(Member::from);
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_node_does_not_stand_where_it_may_have_voted_for_another() {
+    async fn a_node_does_not_campaign_where_it_may_have_voted() {
         let now = Instant::now();
         let mut elections = Elections::new(&Timing::default(), now);
         elections.forget(5);

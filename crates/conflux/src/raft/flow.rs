@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_fails_gets_twice_the_time_until_it_gets_through() {
+    fn the_timeout_doubles_until_a_send_succeeds() {
         let (flow, member) = (Flow::default(), Member::from(1));
         let seconds = |flow: &Flow| flow.allowance(&member, MIB).as_secs();
         assert_eq!(seconds(&flow), 2);
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_large_append_is_on_its_way_at_a_time() {
+    async fn only_one_large_append_is_in_flight() {
         let window = Window::new();
         let first = window.clone().enter(3 * MIB).await;
         assert_eq!(first.bytes, 3 * MIB);

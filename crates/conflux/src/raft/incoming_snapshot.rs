@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_same_snapshot_in_another_term_begins_again() {
+    fn a_snapshot_transfer_restarts_in_a_new_term() {
         let from = Member { name: "a".into(), incarnation: Incarnation(1) };
         let piece = |term| {
             let vote = EngineVote::new_committed(term, from.clone());

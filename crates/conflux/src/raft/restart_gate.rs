@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_that_cannot_know_the_question_is_not_waited_for() {
+    fn an_older_node_without_pre_vote_is_not_awaited() {
         let gate = RestartGate::new(false);
         let head = |group| Head { kind: kind::PRE_VOTE, group, cluster: 1 };
         gate.turn_away(&"old".into(), head(0));

@@ -330,7 +330,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn appends_are_read_back_and_any_cut_is_an_error() {
+    fn appends_round_trip_and_truncation_fails() {
         let id = |index| LogId { leader_id: CommittedLeaderId { term: 3 }, index };
         let members = BTreeSet::from([1, 2].map(Member::from));
         let nodes: BTreeMap<_, _> = members.iter().cloned().map(|member| (member, EmptyNode {})).collect();

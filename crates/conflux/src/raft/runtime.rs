@@ -175,7 +175,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_engines_suite_for_runtimes() {
+    fn the_runtime_passes_the_engines_suite() {
         openraft_rt::testing::Suite::<NodeRuntime>::test_all();
     }
 }

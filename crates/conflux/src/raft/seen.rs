@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_was_there_can_be_missing() {
+    fn only_acknowledged_data_can_be_reported_missing() {
         let member = Member { name: "c".into(), incarnation: Incarnation(7) };
         let seen = Seen::default();
         let compare = |resume| seen.compare(&member, &resume).is_ok();

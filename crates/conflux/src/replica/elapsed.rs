@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_pauses_without_a_leader_and_never_goes_back() {
+    fn elapsed_time_is_monotonic_and_pauses_without_a_leader() {
         let (mut clock, start, seconds) = (ElapsedClock::default(), Instant::now(), Duration::from_secs);
         let at = |time| start + seconds(time);
         clock.set(seconds(100), at(0));

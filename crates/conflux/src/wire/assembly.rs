@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn chunks_in_order_make_a_message_also_among_others() {
+    fn ordered_chunks_reassemble_even_when_interleaved() {
         let mut assembly = Assembly::new(LIMITS);
         for index in 0..2 {
             for (from, id) in [("a", 1), ("a", 2), ("b", 1)] {
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sender_that_begins_anew_drops_what_it_had_begun() {
+    fn restarting_a_message_discards_its_earlier_chunks() {
         let mut assembly = Assembly::new(LIMITS);
         add(&mut assembly, "a", chunk(1, 0, 3, 10, b"old!"));
         for index in 0..2 {
@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn over_the_bound_of_all_the_peer_with_most_loses_its_oldest() {
+    fn exceeding_the_total_count_evicts_from_the_largest_peer() {
         let mut assembly = Assembly::new(LIMITS);
         for (from, id) in [("b", 1), ("a", 1), ("a", 2), ("c", 1)] {
             add(&mut assembly, from, letters(id, 0));
@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn over_the_bytes_of_all_the_peer_with_most_loses_its_oldest() {
+    fn exceeding_the_total_bytes_evicts_from_the_largest_peer() {
         let mut assembly = Assembly::new(LIMITS);
         add(&mut assembly, "b", letters(1, 0));
         add(&mut assembly, "a", fifty(1));

@@ -71,7 +71,7 @@ fn hostile() -> impl Strategy<Value = (u8, Bytes)> {
 
 proptest! {
     #[test]
-    fn a_message_arrives_exactly_or_not_at_all(
+    fn a_message_arrives_intact_or_not_at_all(
         bodies in vec(vec(any::<u8>(), 0..400), 1..6),
         chunk_bytes in 1..150usize,
         faults in vec(frame_fault(), 1..200),
@@ -125,7 +125,7 @@ proptest! {
     }
 
     #[test]
-    fn hostile_bytes_do_no_harm(frames in vec(hostile(), 1..60)) {
+    fn hostile_frames_keep_memory_bounded(frames in vec(hostile(), 1..60)) {
         let tape = Tape::new("b");
         let wire = Wire::new(tape.clone(), LIMITS);
         let mut pending: Vec<_> = (0..3).map(|peer| wire.request(&format!("{peer}").into(), HEAD, Bytes::new())).collect();

@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_defaults_pass_and_what_cannot_work_does_not() {
+    fn default_limits_pass_and_unusable_ones_fail() {
         let good = Limits::default();
         assert_eq!(good.check(), Ok(()));
         let bad = [

@@ -152,7 +152,7 @@ async fn a_refusal_carries_its_reason_cut_to_the_limit() {
 }
 
 #[tokio::test]
-async fn a_request_waits_until_it_is_answered_and_a_dropped_one_is_forgotten() {
+async fn a_request_is_pending_until_answered_or_dropped() {
     let (mut a, mut b) = two().await;
     let mut waiting = a.wire.request(b.wire.name(), HEAD, "x".into());
     let dropped = a.wire.request(b.wire.name(), HEAD, "x".into());
@@ -194,7 +194,7 @@ async fn only_the_node_that_was_asked_can_answer_and_only_once() {
 }
 
 #[tokio::test]
-async fn chunks_of_an_answer_nobody_waits_for_are_not_kept() {
+async fn chunks_of_an_unexpected_answer_are_discarded() {
     let (a, mut b) = two().await;
     let mut a = a;
     drop(a.wire.request(b.wire.name(), HEAD, "x".into()));
@@ -234,7 +234,7 @@ async fn bodies_over_the_limit_are_not_sent() {
 }
 
 #[tokio::test]
-async fn closing_fails_what_waits_and_what_comes_later() {
+async fn closing_fails_pending_and_later_requests() {
     let (mut a, mut b) = two().await;
     let waiting = a.wire.request(b.wire.name(), HEAD, "x".into());
     b.wire.post(a.wire.name(), HEAD, "unread".into());
@@ -248,7 +248,7 @@ async fn closing_fails_what_waits_and_what_comes_later() {
 }
 
 #[tokio::test]
-async fn dropping_the_wire_detaches_and_fails_what_waits() {
+async fn dropping_the_wire_detaches_and_fails_pending_requests() {
     let (a, b) = two().await;
     let Node { wire, mut inbox } = a;
     let waiting = wire.request(b.wire.name(), HEAD, "x".into());
@@ -258,7 +258,7 @@ async fn dropping_the_wire_detaches_and_fails_what_waits() {
 }
 
 #[test]
-fn a_node_that_comes_back_with_a_seed_of_its_own_takes_no_answer_meant_for_the_earlier() {
+fn a_restarted_node_ignores_answers_to_its_predecessor() {
     let (a, b) = (Tape::new("a"), Tape::new("b"));
     let wire_b = Wire::new(b.clone(), LIMITS);
     let earlier = Wire::seeded(a.clone(), LIMITS, 1);

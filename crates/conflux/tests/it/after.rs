@@ -91,7 +91,7 @@ fn counts(of: &[(&str, u64)]) -> BTreeMap<String, u64> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn restarted_one_after_the_other_they_serve_throughout_and_upgrade_with_the_last() {
+async fn a_rolling_restart_keeps_serving_and_then_upgrades() {
     // With disks, and where each restart gives a node another memory.
     for keeps in [true, false] {
         let (channel, disks) = (MemoryChannel::new(), [(); 3].map(|()| MemoryDisk::new()));
@@ -169,7 +169,7 @@ async fn a_cluster_upgrades_without_a_member_that_is_gone() {
 
 /// Nobody is left that could send a state that both know.
 #[tokio::test(start_paused = true)]
-async fn all_restarted_at_once_they_go_on_with_a_log_that_has_no_snapshot() {
+async fn a_full_restart_continues_from_a_log_without_snapshot() {
     let (channel, disks) = (MemoryChannel::new(), [(); 3].map(|()| MemoryDisk::new()));
     let old = start_each(v1::words, &channel, &NAMES, &disks).await;
     old[0].perform(v1::Act::Add("foo".into())).await.expect("they serve");
@@ -184,7 +184,7 @@ async fn all_restarted_at_once_they_go_on_with_a_log_that_has_no_snapshot() {
 
 /// A learner holds nobody up, and finds everything changed.
 #[tokio::test(start_paused = true)]
-async fn who_was_down_during_the_upgrade_goes_on_with_the_state_of_the_others() {
+async fn a_node_that_missed_the_upgrade_catches_up() {
     let (channel, disks) = (MemoryChannel::new(), [(); 4].map(|()| MemoryDisk::new()));
     let old = start_each(v1::words, &channel, &["a", "b", "c", "d"], &disks).await;
     old[3].perform(v1::Act::Add("foo".into())).await.expect("it is a member");
@@ -208,7 +208,7 @@ async fn who_was_down_during_the_upgrade_goes_on_with_the_state_of_the_others() 
 
 /// The leader tried the conversion twice, and it looked right.
 #[tokio::test(start_paused = true)]
-async fn nodes_that_convert_the_state_each_in_another_way_go_on_with_one() {
+async fn nodes_with_differing_conversions_converge_on_one_state() {
     static CONVERTED: AtomicU64 = AtomicU64::new(0);
     let odd = || {
         let convert = |words: Vec<String>| {
@@ -263,7 +263,7 @@ async fn a_new_call_before_joining_reaches_no_old_leader() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_program_without_the_version_of_its_disk_names_it() {
+async fn a_program_names_the_disk_version_it_lacks() {
     let (channel, disks) = (MemoryChannel::new(), [(); 3].map(|()| MemoryDisk::new()));
     let old = start_each(v1::words, &channel, &NAMES, &disks).await;
     old[2].perform(v1::Act::Add("foo".into())).await.expect("they serve");
@@ -279,7 +279,7 @@ async fn a_program_without_the_version_of_its_disk_names_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn no_upgrade_goes_without_a_majority() {
+async fn an_upgrade_requires_a_majority() {
     let (channel, disks) = (MemoryChannel::new(), [(); 3].map(|()| MemoryDisk::new()));
     let mut old = start_each(v1::words, &channel, &NAMES, &disks).await;
     old[2].perform(v1::Act::Add("foo".into())).await.expect("they serve");

@@ -4,7 +4,7 @@ use crate::common::{append, close, leading, open, open_one};
 use conflux::{MemoryChannel, MemoryDisk, PerformError};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn three_nodes_have_one_state() {
+async fn three_nodes_reach_the_same_state() {
     let nodes = open(&MemoryChannel::new(), &["a", "b", "c"]).await;
     let started: Vec<_> = (0..1000).map(|n| nodes[n / 400].perform(append(&format!("word {n}"))).start()).collect();
     for started in started {
@@ -26,7 +26,7 @@ async fn three_nodes_have_one_state() {
 /// Clusters that found themselves, lose their leader and take it back, many at once and on real threads: a wake-up that is
 /// lost between two of them shows as a test that does not end.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn many_clusters_come_up_lose_their_leader_and_take_it_back() {
+async fn many_concurrent_clusters_survive_leader_restarts() {
     let mut clusters = tokio::task::JoinSet::new();
     for _ in 0..24 {
         clusters.spawn(async {

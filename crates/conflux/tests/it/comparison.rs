@@ -57,7 +57,7 @@ fn divergences(cluster: &Cluster<Numbers>) -> Vec<u64> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_follower_that_parts_names_the_action_and_goes_on_with_the_state_of_the_others() {
+async fn a_diverged_follower_names_the_action_and_recovers() {
     let (log, _guard) = Log::begin();
     let mut cluster = open(&NAMES, "b", |index| index == 25).await;
     let mut changes = cluster.node("b").subscribe();
@@ -103,7 +103,7 @@ async fn an_idle_cluster_compares_its_last_actions_even_without_a_member() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_subscriber_from_elsewhere_hears_that_the_state_was_replaced_at_the_place_it_stands_at() {
+async fn a_remote_subscriber_sees_a_reset_at_its_own_index() {
     let cluster = open(&NAMES, "b", |index| index == 25).await;
     let node = cluster.node("b");
     // What it asks for takes its time, so it is seen to wait.
@@ -135,7 +135,7 @@ async fn a_subscriber_from_elsewhere_hears_that_the_state_was_replaced_at_the_pl
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_parts_hands_over_and_follows() {
+async fn a_diverged_leader_hands_over_and_follows() {
     let (log, _guard) = Log::begin();
     // Its fork is right: only when the action is committed is it reduced to something else, once.
     let times = Arc::new(AtomicU64::new(0));
@@ -149,7 +149,7 @@ async fn a_leader_that_parts_hands_over_and_follows() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_replica_that_parts_again_and_again_stops_and_says_why() {
+async fn a_repeatedly_diverging_replica_stops_with_a_reason() {
     let cluster = open(&NAMES, "b", |index| index >= 25).await;
     perform(cluster.node("a"), 1..=200).await;
     let stopped = cluster.node("b").status().stopped.expect("it stopped");
@@ -159,7 +159,7 @@ async fn a_replica_that_parts_again_and_again_stops_and_says_why() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn of_a_batch_that_breaks_a_replica_it_shows_nothing() {
+async fn a_replica_exposes_nothing_of_a_failed_batch() {
     let breaks = |index| {
         assert_ne!(index, 13, "it breaks");
         false
@@ -196,7 +196,7 @@ impl<'de> serde::Deserialize<'de> for Count {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_state_that_cannot_be_written_is_not_compared_and_goes_on() {
+async fn an_unserializable_state_skips_comparison_and_keeps_serving() {
     let (log, _guard) = Log::begin();
     let unwritable = |_: &str| Program::new(Count(0), |count, number: &u64| count.0 += number);
     let cluster = Cluster::founded(&NAMES, unwritable, compared_often).await;
@@ -212,7 +212,7 @@ async fn a_state_that_cannot_be_written_is_not_compared_and_goes_on() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn where_no_state_is_that_of_most_all_stop() {
+async fn all_nodes_stop_without_a_majority_digest() {
     let cluster = open(&["a", "b"], "b", |index| index == 25).await;
     for number in 1.. {
         assert!(number < 1000, "they go on with different states");
@@ -228,7 +228,7 @@ async fn where_no_state_is_that_of_most_all_stop() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reducer_that_remembers_something_is_found_though_leaders_reduce_once() {
+async fn a_stateful_reducer_is_detected_though_leaders_reduce_once() {
     let numbers = |_: &str| {
         let times = AtomicU64::new(0);
         let numbers = Numbers::new(move |number, _| number + times.fetch_add(1, Ordering::Relaxed));

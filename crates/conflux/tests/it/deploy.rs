@@ -78,7 +78,7 @@ fn mentions(status: &Status, what: &[&str]) -> bool {
 
 /// Each node's snapshot is of another place, so the new reducer counts another part of the past on each.
 #[tokio::test(start_paused = true)]
-async fn all_restarted_with_a_new_field_have_one_state() {
+async fn nodes_restarted_with_a_new_field_agree() {
     let machines = Machines::new();
     let nodes = machines.start_all(old::program).await;
     for (nth, node) in nodes.iter().enumerate() {
@@ -154,7 +154,7 @@ async fn a_rolling_restart_is_refused_until_most_run_the_new_program() {
 
 /// Its leader is the one it could not work with a moment ago, and nothing else tells it that this is over.
 #[tokio::test(start_paused = true)]
-async fn the_first_node_of_a_new_program_serves_though_nobody_called_it_before() {
+async fn the_first_updated_node_serves_without_earlier_calls() {
     for _ in 0..6 {
         let machines = Machines::new();
         let mut nodes = machines.start_all(old::program).await;
@@ -176,7 +176,7 @@ async fn the_first_node_of_a_new_program_serves_though_nobody_called_it_before()
 
 /// The issue that this is for: the new program led, and committed what both others could not read, for good.
 #[tokio::test(start_paused = true)]
-async fn a_new_variant_never_reaches_those_who_cannot_read_it() {
+async fn a_new_variant_never_reaches_older_nodes() {
     let machines = Machines::new();
     let mut nodes = machines.start_all(old::program).await;
     nodes[0].perform(old::Act::Add).await.expect("they serve");
@@ -193,7 +193,7 @@ async fn a_new_variant_never_reaches_those_who_cannot_read_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_program_that_cannot_read_what_was_done_does_not_open() {
+async fn a_program_that_cannot_read_the_log_fails_to_open() {
     let machines = Machines::new();
     let nodes = machines.start_all(old::program).await;
     nodes[0].perform(old::Act::Take).await.expect("they serve");

@@ -35,7 +35,7 @@ async fn caught_up(node: &Node<Words>) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn what_was_answered_survives_the_end_of_all_nodes() {
+async fn acknowledged_calls_survive_stopping_all_nodes() {
     let directory = tempfile::tempdir().expect("there is a place for temporary files");
     let disk = |name: &str| FileDisk::new(directory.path().join(name)).segment_bytes(16 * 1024);
     let mut expected: Vec<String> = Vec::new();
@@ -139,7 +139,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn power_is_lost_on_all_nodes_at_once() {
+async fn a_cluster_survives_power_loss_on_all_nodes() {
     for seed in 0..20 {
         conflux::seed_thread(seed);
         let files: Vec<SimulatedFiles> = (0..3).map(|n| SimulatedFiles::new(seed * 3 + n)).collect();
@@ -221,7 +221,7 @@ impl Interceptor for Breaks {
 }
 
 #[tokio::test]
-async fn a_node_that_breaks_on_hearing_of_its_disk_stops_and_says_why() {
+async fn a_panicking_disk_callback_stops_the_node_with_a_reason() {
     let directory = tempfile::tempdir().expect("there is a place for temporary files");
     let breaks: Arc<Breaks> = Arc::default();
     let channel = MemoryChannel::new();
@@ -244,7 +244,7 @@ async fn a_node_that_breaks_on_hearing_of_its_disk_stops_and_says_why() {
 
 /// Nothing was performed yet, so nothing in the log says what made it: what such a node writes would stop all others.
 #[tokio::test(start_paused = true)]
-async fn another_version_is_refused_on_a_disk_with_nothing_in_its_log() {
+async fn another_version_is_refused_even_with_an_empty_log() {
     let (channel, disk) = (MemoryChannel::new(), MemoryDisk::new());
     let open = async || {
         let builder = Node::builder(Words, "a").cluster_size(1).channel(channel.clone());

@@ -106,7 +106,7 @@ async fn is_found_out(cluster: &mut Cluster, mut nodes: Vec<Node<Numbers>>, old:
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_image_of_before_is_found_out_by_the_others() {
+async fn peers_detect_a_stale_disk_image() {
     let mut cluster = Cluster::new(1, 0);
     let nodes = put_back_an_image(&mut cluster).await;
     let old = cluster.open(2).await;
@@ -115,7 +115,7 @@ async fn an_image_of_before_is_found_out_by_the_others() {
 
 /// `b` lets it in, and does not know what it had. `a` does, and cannot answer in time.
 #[tokio::test(start_paused = true)]
-async fn an_image_of_before_is_found_out_by_a_leader_that_comes_back() {
+async fn a_returning_leader_detects_a_stale_disk_image() {
     let mut cluster = Cluster::new(1, 0);
     let nodes = put_back_an_image(&mut cluster).await;
     cluster.channel.partition(&[&["a", "b"], &["b", "c"]]);
@@ -129,7 +129,7 @@ async fn an_image_of_before_is_found_out_by_a_leader_that_comes_back() {
 /// `b` was cut off, so what was answered last is on `a` and `c` alone; then all end, and `c` forgets it. `a` and `b` do not hear each
 /// other. If `c` voted for `b`, that would be lost.
 #[tokio::test(start_paused = true)]
-async fn an_image_of_before_elects_nobody_who_lacks_what_was_answered() {
+async fn a_stale_image_elects_no_leader_missing_acknowledged_calls() {
     for seed in 1..=5 {
         let mut cluster = Cluster::new(seed, 0);
         let nodes = cluster.open_all().await;
@@ -156,7 +156,7 @@ async fn an_image_of_before_elects_nobody_who_lacks_what_was_answered() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_snapshot_that_does_not_fit_costs_nothing() {
+async fn nodes_keep_serving_without_space_for_a_snapshot() {
     let mut cluster = Cluster::new(1, 1 << 20);
     let nodes = cluster.open_all().await;
     perform(&nodes[0], 0..15).await;
@@ -189,7 +189,7 @@ async fn a_snapshot_that_does_not_fit_costs_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_write_that_fails_is_made_up_for() {
+async fn a_failed_snapshot_write_succeeds_on_retry() {
     let mut cluster = Cluster::new(1, 0);
     let nodes = cluster.open_all().await;
     perform(&nodes[0], 0..5).await;
@@ -206,7 +206,7 @@ async fn one_write_that_fails_is_made_up_for() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_log_without_room_ends_a_node_which_opens_again() {
+async fn a_full_disk_stops_a_node_that_can_restart() {
     let mut cluster = Cluster::new(1, 0);
     let mut nodes = cluster.open_all().await;
     perform(&nodes[0], 0..5).await;
@@ -235,7 +235,7 @@ async fn a_log_without_room_ends_a_node_which_opens_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_clock_that_ran_ahead_is_told_and_left_behind_by_recovery() {
+async fn a_clock_jump_is_reported_and_reset_by_recovery() {
     let disk = FileDisk::simulated(SimulatedFiles::new(1), "/data", Duration::from_millis(1));
     let builder = || {
         let builder = Node::builder(padded(0), "a").cluster_size(1).channel(MemoryChannel::new());

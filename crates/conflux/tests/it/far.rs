@@ -138,7 +138,7 @@ async fn replaces_a_deaf_leader(names: &[&str], has_entry: bool, way_ms: u64) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_hears_too_few_is_replaced() {
+async fn a_leader_without_a_reachable_majority_is_replaced() {
     for names in [&THREE[..], &["a", "b", "c", "d", "e"]] {
         for (has_entry, way_ms) in [(false, 0), (false, 75), (true, 0), (true, 75)] {
             replaces_a_deaf_leader(names, has_entry, way_ms).await;
@@ -189,7 +189,7 @@ async fn a_narrow_link_carries_a_snapshot() {
 
 /// All nodes have narrow links. What takes long to arrive must not pass for a leader that is gone.
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_sends_something_large_keeps_leading() {
+async fn a_leader_keeps_leading_during_a_large_transfer() {
     for (seed, bytes_per_second, length) in [(1, LINK, LARGE), (2, LINK, 4 * LARGE), (3, LINK / 10, LARGE)] {
         let cluster = open(seed, &THREE, 1, 1, |builder| builder).await;
         lead(&cluster).await;
@@ -211,7 +211,7 @@ async fn a_leader_that_sends_something_large_keeps_leading() {
 
 /// What is not answered gets more time at each try: that must not be waited out once there is somebody to answer.
 #[tokio::test(start_paused = true)]
-async fn a_node_that_was_away_for_long_catches_up_at_once() {
+async fn a_long_absent_node_catches_up_promptly() {
     let cluster = open(1, &THREE, 1, 1, |builder| builder).await;
     lead(&cluster).await;
     let begun = cluster.node("a").status().index.0;

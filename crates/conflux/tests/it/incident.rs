@@ -28,7 +28,7 @@ fn comes_to_the_same(incident: &Incident, words: &[&str]) {
 }
 
 #[tokio::test]
-async fn it_is_gone_through_from_the_beginning_or_from_a_snapshot() {
+async fn an_incident_replays_from_the_start_or_a_snapshot() {
     let builder = Node::builder(Words, "a").cluster_size(1).channel(MemoryChannel::new());
     // A tail of two entries stays in the log.
     let node = builder.compaction(4, 1 << 20).open().await.expect("the options are good");
@@ -69,7 +69,7 @@ async fn it_is_gone_through_from_the_beginning_or_from_a_snapshot() {
 }
 
 #[tokio::test]
-async fn other_code_goes_through_the_same_and_a_hole_is_not_passed_over() {
+async fn replay_accepts_other_code_but_refuses_gaps() {
     let builder = Node::builder(Words, "a").cluster_size(1).channel(MemoryChannel::new());
     let node = builder.compaction(4, 1 << 20).open().await.expect("the options are good");
     node.perform(append("one")).await.expect("it serves");
@@ -103,7 +103,7 @@ async fn other_code_goes_through_the_same_and_a_hole_is_not_passed_over() {
 }
 
 #[tokio::test]
-async fn asking_twice_at_once_takes_both_to_their_end() {
+async fn concurrent_compactions_both_complete() {
     let files = SimulatedFiles::new(1);
     let disk = FileDisk::simulated(files, Path::new("/data/a"), Duration::ZERO);
     let builder = Node::builder(Words, "a").cluster_size(1).channel(MemoryChannel::new()).disk(disk);
@@ -118,7 +118,7 @@ async fn asking_twice_at_once_takes_both_to_their_end() {
 }
 
 #[tokio::test]
-async fn what_is_uncommitted_is_told_and_not_gone_through() {
+async fn uncommitted_entries_are_reported_but_not_replayed() {
     let channel = MemoryChannel::new();
     let nodes = open(&channel, &["a", "b", "c"]).await;
     serving(&nodes).await;
@@ -141,7 +141,7 @@ async fn what_is_uncommitted_is_told_and_not_gone_through() {
 }
 
 #[tokio::test]
-async fn a_node_that_parts_from_the_others_leaves_what_it_held_beside_its_data() {
+async fn a_diverged_node_writes_an_incident_beside_its_data() {
     let place = tempfile::tempdir().expect("there is a place for temporary files");
     let channel = MemoryChannel::new();
     let numbers = |is_odd: bool| {

@@ -40,7 +40,7 @@ fn number(bytes: &[u8]) -> u64 {
 }
 
 #[test]
-fn killed_at_any_moment() {
+fn acknowledged_writes_survive_a_kill_at_any_moment() {
     if let Some(path) = std::env::var_os(DIRECTORY) {
         return write_until_killed(Path::new(&path));
     }
@@ -91,7 +91,7 @@ struct Durable {
 
 fn run_and_kill(path: &Path, after: Duration) -> Durable {
     let mut child = Command::new(std::env::current_exe().expect("the test is a program"))
-        .args(["--exact", "killed::killed_at_any_moment", "--nocapture"])
+        .args(["--exact", "killed::acknowledged_writes_survive_a_kill_at_any_moment", "--nocapture"])
         .env(DIRECTORY, path)
         .stdout(Stdio::piped())
         .spawn()

@@ -23,7 +23,7 @@ fn learns(status: &Status) -> Option<()> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_late_comer_votes_once_it_has_a_seat_and_a_demoted_one_goes_on_as_a_learner() {
+async fn a_promoted_node_votes_and_a_demoted_one_learns() {
     let mut cluster = Cluster::of(&THREE).await;
     // The seat first, the node later.
     let b = cluster.node("b");
@@ -52,7 +52,7 @@ async fn a_late_comer_votes_once_it_has_a_seat_and_a_demoted_one_goes_on_as_a_le
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_removed_node_says_so_and_stops_and_comes_back_only_as_a_new_one() {
+async fn a_removed_node_stops_and_rejoins_only_as_new() {
     let mut cluster = Cluster::of(&THREE).await;
     cluster.node("a").remove_member("b").await.expect("two are left");
     assert_eq!(voters(cluster.node("a")), "a c");
@@ -97,7 +97,7 @@ async fn a_leader_that_is_removed_or_demoted_hands_over_first() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn leadership_goes_to_who_is_named_and_what_was_asked_meanwhile_is_served() {
+async fn leadership_moves_to_the_named_node_without_losing_calls() {
     let cluster = Cluster::of(&THREE).await;
     for to in ["b", "c", "a", "a"] {
         let started: Vec<_> = (0..100).map(|n| cluster.node(THREE[n % 3]).perform(say(to)).start()).collect();
@@ -113,7 +113,7 @@ async fn leadership_goes_to_who_is_named_and_what_was_asked_meanwhile_is_served(
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_cannot_be_is_refused_with_the_reason() {
+async fn invalid_changes_are_refused_with_a_reason() {
     let mut cluster = Cluster::of(&THREE).await;
     let why = |asked: Result<(), MemberError>| match asked {
         Err(MemberError::Refused(why)) => why,
@@ -158,7 +158,7 @@ async fn a_change_that_a_leader_began_is_finished_by_the_next() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn two_removals_at_once_leave_a_majority_that_is_heard() {
+async fn concurrent_removals_leave_a_reachable_majority() {
     let mut cluster = Cluster::of(&["a", "b", "c", "d"]).await;
     // One is down; each removal alone would leave two of three that are heard, both together one of two.
     cluster.kill("b").await;
@@ -175,7 +175,7 @@ async fn two_removals_at_once_leave_a_majority_that_is_heard() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_hand_over_that_is_asked_twice_because_its_answer_was_lost_moves_leadership_once() {
+async fn a_repeated_transfer_request_moves_leadership_once() {
     let cluster = Cluster::of(&THREE).await;
     let c = cluster.node("c");
     let before = c.status().term;
@@ -192,7 +192,7 @@ async fn a_hand_over_that_is_asked_twice_because_its_answer_was_lost_moves_leade
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_hand_over_that_the_named_node_missed_is_asked_again() {
+async fn a_transfer_missed_by_its_target_is_resent() {
     let cluster = Cluster::of(&THREE).await;
     let a = cluster.node("a");
     let before = a.status().term;
@@ -207,7 +207,7 @@ async fn a_hand_over_that_the_named_node_missed_is_asked_again() {
 
 /// It knows nothing of the node that came meanwhile under the name of one that was removed: to it, there is nothing to do.
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_is_parted_from_the_others_does_not_say_that_a_node_is_removed() {
+async fn a_partitioned_leader_does_not_confirm_a_removal() {
     let mut cluster = Cluster::of(&THREE).await;
     cluster.open("d").await;
     cluster.node("b").add_member("d").await.expect("it has caught up");
@@ -227,7 +227,7 @@ async fn a_leader_that_is_parted_from_the_others_does_not_say_that_a_node_is_rem
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_change_is_asked_for_at_a_node_that_lags() {
+async fn a_lagging_node_accepts_a_membership_change() {
     let mut cluster = Cluster::of(&THREE).await;
     cluster.open("d").await;
     cluster.node("d").perform(say("as a learner")).await.expect("it is let in");

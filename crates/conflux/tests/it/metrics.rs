@@ -15,7 +15,7 @@ fn in_order(metrics: &Metrics) {
 }
 
 #[tokio::test]
-async fn what_happens_is_counted() {
+async fn metrics_count_cluster_activity() {
     let files = SimulatedFiles::new(1);
     let disk = FileDisk::simulated(files, Path::new("/data/a"), Duration::from_millis(1));
     let builder = Node::builder(Words, "a").cluster_size(1).channel(MemoryChannel::new()).disk(disk);
@@ -55,7 +55,7 @@ async fn what_happens_is_counted() {
 }
 
 #[tokio::test]
-async fn what_is_not_known_and_what_was_never_proposed_is_counted_by_its_origin() {
+async fn the_origin_counts_unknown_and_never_proposed_calls() {
     let channel = MemoryChannel::new();
     let nodes = open(&channel, &["a", "b", "c"]).await;
     serving(&nodes).await;

@@ -11,7 +11,7 @@ use conflux::{Digest, Done, Index, MemoryChannel, Node, PastOutcome, PerformErro
 use tokio::time::{Instant, sleep, timeout};
 
 #[tokio::test(start_paused = true)]
-async fn what_is_committed_and_not_visible_here_is_told_so() {
+async fn a_commit_not_applied_locally_returns_not_visible() {
     let cluster = Cluster::of(&["a", "b", "c"]).await;
     let behind = cluster.node("c");
     behind.perform(say("first")).await.expect("the cluster serves");
@@ -32,7 +32,7 @@ async fn what_is_committed_and_not_visible_here_is_told_so() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lost_majority_is_said_and_taken_back() {
+async fn a_lost_majority_notice_appears_and_clears() {
     let channel = MemoryChannel::new();
     let nodes = open(&channel, &["a", "b", "c"]).await;
     serving(&nodes).await;
@@ -54,7 +54,7 @@ async fn a_lost_majority_is_said_and_taken_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_idle_cluster_misses_nobody() {
+async fn an_idle_cluster_reports_no_missing_members() {
     let nodes = open(&MemoryChannel::new(), &["a", "b", "c"]).await;
     serving(&nodes).await;
     // The leader hears nothing but answers to its heartbeats.
@@ -67,7 +67,7 @@ async fn an_idle_cluster_misses_nobody() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_status_watch_tells_each_change_and_ends_with_the_node() {
+async fn a_status_watch_yields_changes_until_the_node_closes() {
     let node = Node::builder(Words, "a").cluster_size(1).channel(MemoryChannel::new()).open().await.expect("good");
     let mut watch = node.watch_status();
     let led = |status: &Status| (status.role == Role::Leader).then_some(());
@@ -83,7 +83,7 @@ async fn a_status_watch_tells_each_change_and_ends_with_the_node() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn another_source_is_refused_at_the_door_and_both_are_shown() {
+async fn a_different_source_is_refused_and_both_are_named() {
     let channel = MemoryChannel::new();
     let code = Digest::of_bytes(b"other");
     let open_other = async |name: &str| {

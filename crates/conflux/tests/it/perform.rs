@@ -24,7 +24,7 @@ async fn a_prediction_comes_with_a_handle_on_the_outcome() {
 }
 
 #[tokio::test]
-async fn a_chosen_id_is_performed_once_from_whichever_node() {
+async fn a_chosen_id_runs_once_across_nodes() {
     let nodes = open(&MemoryChannel::new(), &["a", "b", "c"]).await;
     let started: Vec<_> = (0..30).map(|n| nodes[n % 3].perform(append("once")).request_id("order-1").start()).collect();
     for started in started {
@@ -43,7 +43,7 @@ async fn a_chosen_id_is_performed_once_from_whichever_node() {
 }
 
 #[tokio::test]
-async fn subscribers_hear_every_action_in_order_with_its_state() {
+async fn subscribers_receive_ordered_actions_with_their_states() {
     let nodes = open(&MemoryChannel::new(), &["a", "b", "c"]).await;
     let mut changes = nodes[1].subscribe();
     let received = Arc::new(Mutex::new(Vec::new()));
@@ -81,7 +81,7 @@ async fn subscribers_hear_every_action_in_order_with_its_state() {
 }
 
 #[tokio::test]
-async fn a_subscriber_that_was_overrun_is_told_so() {
+async fn an_overrun_subscriber_is_notified() {
     let channel = MemoryChannel::new();
     let node =
         Node::builder(Words, "a").cluster_size(1).history(8).channel(channel).open().await.expect("good options");
@@ -108,7 +108,7 @@ async fn a_subscriber_that_was_overrun_is_told_so() {
 }
 
 #[tokio::test]
-async fn a_late_comer_learns_and_a_wiped_node_takes_its_seat_again() {
+async fn a_late_node_learns_and_a_wiped_node_votes_again() {
     let channel = MemoryChannel::new();
     let mut nodes = open(&channel, &["a", "b", "c"]).await;
     nodes[0].perform(append("first")).await.expect("the cluster serves");
@@ -130,7 +130,7 @@ async fn a_late_comer_learns_and_a_wiped_node_takes_its_seat_again() {
 }
 
 #[tokio::test]
-async fn a_second_node_of_one_name_and_a_second_cluster_are_refused() {
+async fn duplicate_node_names_and_second_clusters_are_refused() {
     let channel = MemoryChannel::new();
     let nodes = open(&channel, &["a", "b", "c"]).await;
     serving(&nodes).await;
@@ -162,7 +162,7 @@ async fn a_second_node_of_one_name_and_a_second_cluster_are_refused() {
 }
 
 #[tokio::test]
-async fn closing_ends_what_is_on_its_way() {
+async fn closing_ends_calls_in_flight() {
     let channel = MemoryChannel::new();
     let node = open_one(&channel, "a", MemoryDisk::new()).await;
     let waiting = node.perform(append("alone")).start();
@@ -246,7 +246,7 @@ async fn a_panicking_method_or_reducer_fails_that_call_alone() {
 }
 
 #[tokio::test]
-async fn an_action_that_is_too_large_fails_and_large_ones_go_through_in_several_batches() {
+async fn oversized_actions_fail_and_large_ones_span_batches() {
     let nodes = open(&MemoryChannel::new(), &["a", "b", "c"]).await;
     let started: Vec<_> = (0..6).map(|_| nodes[1].perform(Method::Large(1_500_000)).start()).collect();
     for started in started {
@@ -259,7 +259,7 @@ async fn an_action_that_is_too_large_fails_and_large_ones_go_through_in_several_
 }
 
 #[tokio::test(start_paused = true)]
-async fn provisional_state_shows_the_uncommitted_log_of_each_node_and_what_a_new_leader_inherits() {
+async fn provisional_state_includes_uncommitted_and_inherited_entries() {
     let channel = MemoryChannel::new();
     let mut nodes = open(&channel, &["a", "b", "c"]).await;
     serving(&nodes).await;
@@ -299,7 +299,7 @@ fn forgetful() -> Program<u64, u64, Partly> {
 }
 
 #[tokio::test]
-async fn what_does_not_travel_is_lost_on_the_leader_too() {
+async fn unserialized_fields_are_dropped_on_the_leader_too() {
     let channel = MemoryChannel::new();
     let builder = |name: &str| Node::builder(forgetful(), name).cluster_size(3).channel(channel.clone());
     let nodes = open_each(&["a", "b", "c"], builder).await;
@@ -310,7 +310,7 @@ async fn what_does_not_travel_is_lost_on_the_leader_too() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_could_found_alone_joins_the_cluster_that_is_there() {
+async fn a_possible_sole_founder_joins_the_existing_cluster() {
     let channel = MemoryChannel::new();
     let nodes = open(&channel, &["a", "b", "c"]).await;
     nodes[0].perform(append("one")).await.expect("the cluster serves");
@@ -324,7 +324,7 @@ async fn a_node_that_could_found_alone_joins_the_cluster_that_is_there() {
 }
 
 #[tokio::test]
-async fn more_chosen_ids_than_are_remembered_are_never_proposed() {
+async fn chosen_ids_over_the_limit_are_never_proposed() {
     let channel = MemoryChannel::new();
     let retention = Retention { chosen_ids_max: 2, ..Retention::default() };
     let builder = |name: &str| Node::builder(Words, name).cluster_size(3).channel(channel.clone()).retention(retention);

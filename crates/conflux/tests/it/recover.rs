@@ -37,7 +37,7 @@ async fn a_plan_says_that_the_node_had_been_removed() {
 }
 
 #[tokio::test]
-async fn one_node_of_a_lost_majority_begins_anew_and_the_others_join_it() {
+async fn one_survivor_recovers_and_the_others_join_it() {
     let place = tempfile::tempdir().expect("there is room");
     let channel = MemoryChannel::new();
     let nodes = open_all(&channel, place.path()).await;
@@ -94,7 +94,7 @@ async fn one_node_of_a_lost_majority_begins_anew_and_the_others_join_it() {
 }
 
 #[tokio::test]
-async fn a_backup_is_restored_onto_an_empty_disk_only_and_knows_what_was_done() {
+async fn restore_needs_an_empty_disk_and_keeps_past_outcomes() {
     let place = tempfile::tempdir().expect("there is room");
     let channel = MemoryChannel::new();
     let nodes = open_all(&channel, place.path()).await;
@@ -165,7 +165,7 @@ fn recover_from(files: &SimulatedFiles) -> Result<Recovered, RecoverError> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_recovery_that_is_cut_off_anywhere_serves_nothing_else_and_is_done_again() {
+async fn an_interrupted_recovery_is_safe_and_can_be_repeated() {
     // How often it was all there although the disk said no.
     let mut began = 0;
     for keep in KEPT {
@@ -197,7 +197,7 @@ async fn a_recovery_that_is_cut_off_anywhere_serves_nothing_else_and_is_done_aga
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_restoring_that_is_cut_off_anywhere_serves_nothing_or_all_and_is_done_again() {
+async fn an_interrupted_restore_is_atomic_and_can_be_repeated() {
     for keep in KEPT {
         let mut cut_off = 0;
         for nth in 1.. {
@@ -231,7 +231,7 @@ async fn open_loud(channel: &MemoryChannel, name: &str, disk: impl Disk) -> Resu
 }
 
 #[tokio::test]
-async fn a_changed_container_goes_on_with_its_data_when_that_is_meant() {
+async fn a_changed_container_keeps_its_data_when_allowed() {
     let place = tempfile::tempdir().expect("there is room");
     let channel = MemoryChannel::new();
     let nodes = open_all(&channel, place.path()).await;
@@ -296,7 +296,7 @@ async fn a_changed_container_goes_on_with_its_data_when_that_is_meant() {
 }
 
 #[tokio::test]
-async fn a_backup_of_other_code_is_restored_when_that_is_meant() {
+async fn a_backup_of_other_code_restores_when_allowed() {
     let place = tempfile::tempdir().expect("there is room");
     let nodes = open_all(&MemoryChannel::new(), place.path()).await;
     nodes[1].perform(append("one")).await.expect("it serves");
@@ -326,7 +326,7 @@ impl Interceptor for Closes {
 
 /// A disk of a user's own may stay in use until it is closed.
 #[tokio::test]
-async fn a_disk_is_closed_whatever_comes_of_a_recovery() {
+async fn recovery_closes_the_disk_on_any_outcome() {
     let node = alone(MemoryDisk::new()).await;
     node.perform(append("one")).await.expect("it serves alone");
     let backup = node.backup().await.expect("it serves");

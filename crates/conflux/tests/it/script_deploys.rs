@@ -76,7 +76,7 @@ impl Machines {
 
 /// Only a command, a restore, or new files on all nodes may change the code. `DEPLOY_SEEDS=1000` runs more seeds.
 #[tokio::test(start_paused = true)]
-async fn reboots_deploys_commands_and_restores_in_any_order() {
+async fn reboots_deploys_commands_and_restores_work_in_any_order() {
     let seeds = std::env::var("DEPLOY_SEEDS").map_or(6, |seeds| seeds.parse().expect("DEPLOY_SEEDS is a number"));
     for seed in 0..seeds {
         let mut random = Random::new(seed);
@@ -169,7 +169,7 @@ async fn only_the_last_start_of_a_node_counts() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn status_tells_of_different_new_files() {
+async fn status_reports_nodes_with_differing_new_files() {
     let mut machines = Machines::founded_by(1).await;
     machines.restart(0..2, 2).await;
     machines.all_report("(missing: c). The cluster").await;
@@ -180,7 +180,7 @@ async fn status_tells_of_different_new_files() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_loss_waits_for_a_command() {
+async fn a_lossy_deploy_waits_for_a_command() {
     for (files, why) in [
         (LOSES, "`migrate` changes what is in the state"),
         (FEWER_METHODS, "these methods would be removed: plus"),
@@ -200,7 +200,7 @@ async fn a_loss_waits_for_a_command() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_first_batch_ever_suits_the_last_release() {
+async fn the_last_release_can_read_the_first_batch() {
     let mut machines = Machines::founded_by(RELEASED).await;
     machines.restart([0], 1).await;
     machines.nodes[0].transfer_leadership(Some("a")).await.expect("it has caught up");
@@ -209,7 +209,7 @@ async fn the_first_batch_ever_suits_the_last_release() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_way_back_is_open_for_a_day() {
+async fn rollback_stays_possible_for_a_day() {
     let mut machines = Machines::founded_by(RELEASED).await;
     machines.nodes[0].perform(1).await.expect("it serves");
     machines.restart(0..3, 1).await;
@@ -231,7 +231,7 @@ async fn the_way_back_is_open_for_a_day() {
 
 /// The state is empty, so `migrate` finds nothing to change.
 #[tokio::test(start_paused = true)]
-async fn what_cannot_be_taken_back_waits_for_a_command() {
+async fn an_irreversible_deploy_waits_for_a_command() {
     let mut machines = Machines::founded_by(1).await;
     machines.nodes[0].perform(0).await.expect("it serves");
     machines.restart(0..3, LOSES).await;

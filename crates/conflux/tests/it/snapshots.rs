@@ -98,7 +98,7 @@ impl Interceptor for Gate {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
-async fn messages_are_taken_in_while_a_disk_does_not_let_a_snapshot_begin() {
+async fn messages_are_handled_while_the_disk_blocks_a_snapshot() {
     let directory = tempfile::tempdir().expect("there is a place for temporary files");
     let channel = MemoryChannel::new();
     let builder = |name: &str| Node::builder(Words, name).cluster_size(3).channel(channel.clone());
@@ -147,7 +147,7 @@ async fn three_of_which_one_is_slow(gate: &Arc<Gate>) -> Vec<Node<Numbers>> {
 
 /// Nothing may stop it, for then the nodes would differ.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_reducer_that_does_not_come_back_is_told_of() {
+async fn a_hanging_reducer_is_reported() {
     let gate: Arc<Gate> = Arc::default();
     let nodes = three_of_which_one_is_slow(&gate).await;
     nodes[0].perform(1).await.expect("two of three serve");
@@ -166,7 +166,7 @@ async fn a_reducer_that_does_not_come_back_is_told_of() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_new_leader_that_has_still_to_apply_what_it_holds_judges_once_it_has() {
+async fn a_new_leader_applies_its_backlog_before_deciding() {
     let gate: Arc<Gate> = Arc::default();
     let nodes = three_of_which_one_is_slow(&gate).await;
     for n in 1..10 {

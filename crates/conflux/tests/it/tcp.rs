@@ -15,7 +15,7 @@ async fn open(channel: &TcpChannel, name: &str, disk: &MemoryDisk) -> Node<Words
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn three_nodes_serve_and_go_on_when_one_is_away_and_when_it_is_back() {
+async fn three_nodes_keep_serving_while_one_restarts() {
     let mut channels = Vec::new();
     for _ in NAMES {
         channels.push(TcpChannel::bind(TcpOptions::new("127.0.0.1:0")).await.expect("a port is free"));

@@ -5,7 +5,7 @@ use crate::common::{append, close, leading, open, serving};
 use conflux::MemoryChannel;
 
 #[tokio::test(flavor = "current_thread")]
-async fn one_id_goes_through_all_of_them() {
+async fn one_request_id_links_the_spans_of_all_nodes() {
     let (log, _guard) = Log::begin();
     let nodes = open(&MemoryChannel::new(), &["a", "b", "c"]).await;
     serving(&nodes).await;

@@ -75,7 +75,7 @@ async fn no_call_fails_and_subscribers_get_one_reset() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_cannot_be_done_changes_nothing() {
+async fn a_refused_upgrade_changes_nothing() {
     let channel = MemoryChannel::new();
     let nodes = opened(&channel, &["a", "b", "c"], 1).await;
     serving(&nodes).await;
@@ -124,7 +124,7 @@ async fn pages_stay_connected_during_a_slow_migration() {
 
 /// Memory is all that these nodes have: each comes back as a new one.
 #[tokio::test(start_paused = true)]
-async fn a_cluster_upgrades_by_itself_once_all_nodes_were_started_with_new_files() {
+async fn a_cluster_upgrades_once_all_nodes_have_new_files() {
     let channel = MemoryChannel::new();
     let mut nodes = opened(&channel, &["a", "b", "c"], 1).await;
     serving(&nodes).await;
@@ -152,7 +152,7 @@ async fn a_cluster_upgrades_by_itself_once_all_nodes_were_started_with_new_files
 
 /// Both use the same channel by mistake.
 #[tokio::test(start_paused = true)]
-async fn a_node_of_another_application_is_not_let_in() {
+async fn a_node_of_another_application_is_refused() {
     let channel = MemoryChannel::new();
     let nodes = opened(&channel, &["a", "b", "c"], 1).await;
     serving(&nodes).await;
@@ -221,7 +221,7 @@ async fn a_slow_subscriber_sees_only_real_states() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_copy_of_a_refused_request_is_refused() {
+async fn a_duplicate_of_a_refused_request_is_refused() {
     let channel = MemoryChannel::new();
     let nodes = opened(&channel, &["a", "b", "c"], 1).await;
     serving(&nodes).await;
@@ -239,7 +239,7 @@ async fn the_copy_of_a_refused_request_is_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_request_that_is_sent_again_undoes_no_way_back() {
+async fn a_resent_request_does_not_undo_a_rollback() {
     let channel = MemoryChannel::new();
     let nodes = opened(&channel, &["a", "b", "c"], 1).await;
     serving(&nodes).await;

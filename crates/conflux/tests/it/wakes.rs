@@ -98,7 +98,7 @@ async fn given(node: &Node<Reminders>, count: usize) -> Vec<String> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_is_given_once_in_time_and_before_later_calls() {
+async fn each_wake_fires_once_on_time_before_later_calls() {
     let nodes = three().await;
     for (after, what) in [(500, "second"), (200, "first"), (5_000, "last")] {
         nodes[0].perform(remind(after, what)).await.expect("it serves");
@@ -119,7 +119,7 @@ async fn each_is_given_once_in_time_and_before_later_calls() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn time_goes_on_though_leaders_change_and_nobody_calls() {
+async fn time_advances_across_leader_changes_without_calls() {
     let nodes = three().await;
     nodes[0].perform(remind(60_000, "late")).await.expect("it serves");
     for _ in 0..4 {
@@ -132,7 +132,7 @@ async fn time_goes_on_though_leaders_change_and_nobody_calls() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_that_breaks_keeps_no_other_call_waiting() {
+async fn a_failing_wake_blocks_no_other_call() {
     let nodes = three().await;
     // The method breaks, and then the reducer, which leaves nothing of what the leader had decided.
     for breaks in ["panic", "poison"] {
@@ -162,7 +162,7 @@ async fn one_that_breaks_keeps_no_other_call_waiting() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn many_that_are_due_together_precede_later_calls() {
+async fn wakes_due_together_precede_later_calls() {
     let nodes = three().await;
     let set = futures_util::future::join_all((100..250).map(|nth| nodes[0].perform(remind(20, &format!("{nth}")))));
     assert!(set.await.iter().all(Result::is_ok));
@@ -189,7 +189,7 @@ async fn a_deposed_leader_does_not_repeat_its_wake() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_flood_is_slowed_and_shown() {
+async fn a_flood_of_wakes_is_throttled_and_reported() {
     let nodes = three().await;
     nodes[0].perform(remind(0, "again")).await.expect("it serves");
     wait_for_notice(&nodes[leading(&nodes)], "100 a second").await;

@@ -7,7 +7,7 @@ use conflux::channel::websocket::{ClusterKey, Relay, RelayOptions, WebsocketChan
 use conflux::{MemoryDisk, Node};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn three_nodes_serve_and_go_on_when_the_relay_and_one_of_them_come_back() {
+async fn three_nodes_survive_relay_and_node_restarts() {
     let relay = Relay::bind(RelayOptions::new("127.0.0.1:0")).await.expect("a port is free");
     let address = relay.local_address();
     let key = ClusterKey::new(*b"the key of all our nodes").expect("it is long enough");

@@ -57,7 +57,7 @@ mod tests {
     use super::Reject;
 
     #[test]
-    fn people_are_told_the_message_alone() {
+    fn a_rejection_displays_only_its_message() {
         let with_data = Reject { data: Some(7.into()), ..Reject::new("too long") };
         for reject in [Reject::from("too long"), Reject::from("too long".to_owned()), with_data] {
             assert_eq!(reject.to_string(), "too long");

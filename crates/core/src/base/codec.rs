@@ -338,7 +338,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn three_integers_are_as_one_by_one() {
+    fn batched_varints_encode_like_single_ones() {
         for values in [[0, 1, 127], [128, u64::MAX, 16_384], [u64::MAX; 3]] {
             let (mut together, mut apart) = (vec![7], vec![7]);
             put_varints(&mut together, values);
@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn an_integer_of_more_than_64_bits_is_none() {
+    fn an_integer_over_64_bits_is_refused() {
         let varint = |last: u8| Reader::new(&[&[0x80; 9][..], &[last]].concat()).varint("it");
         assert_eq!((varint(0), varint(1)), (Ok(0), Ok(1 << 63)));
         // Bits beyond the 64th, or an eleventh byte.
@@ -369,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn a_huge_count_is_refused_before_it_is_believed() {
+    fn a_huge_count_is_refused_before_allocating() {
         let mut bytes = Vec::new();
         bytes.put_varint(u64::MAX);
         assert!(matches!(Reader::new(&bytes).count("things", 8), Err(CodecError::Short { .. })));

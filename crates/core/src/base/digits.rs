@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn no_text_panics() {
+    fn arbitrary_text_causes_no_panic() {
         for text in ["\"", "\"\\", "-", "1e", "é\"é", "\"é\\é"] {
             whole_numbers(text).for_each(drop);
         }

@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn request_ids_are_read_back() {
+    fn request_ids_round_trip() {
         let session = SessionId { node: "a/b".into(), incarnation: Incarnation(0xfe), number: 3 };
         let id = RequestId::Call(session, CallNumber(12));
         assert_eq!(id.to_string(), "a/b/fe/3/12");

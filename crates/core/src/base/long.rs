@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn only_who_watches_is_told() {
+    fn only_the_active_watcher_is_notified() {
         let told = || TOLD.get();
         goes_on();
         assert_eq!(told(), 0);

@@ -166,7 +166,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_stream_is_fixed_for_ever() {
+    fn the_stream_matches_its_golden_values() {
         // The published test vector of SplitMix64 with seed 1234567.
         let mut random = Random::new(1_234_567);
         assert_eq!(random.next_u64(), 6_457_827_717_110_365_317);

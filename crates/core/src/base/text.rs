@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn every_encoding_with_a_mark_gives_the_same_text() {
+    fn every_encoding_with_a_bom_gives_the_same_text() {
         let text = "a: \"naïve 🙂\"\r\nb\n";
         assert!(matches!(decode(text.as_bytes()), Ok(Cow::Borrowed(same)) if same == text));
         let marked = format!("{MARK}{text}");
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn other_bytes_are_refused_with_what_they_seem_to_be() {
+    fn other_bytes_are_refused_with_their_likely_format() {
         let cases: [(Vec<u8>, &str); 14] = [
             (b"caf\xe9".to_vec(), "line 1, column 4 (byte 4): it seems to be Windows-1252"),
             ("\u{feff}é\n\u{e9}".bytes().chain([0xff, b'x']).collect(), "line 2, column 2 (byte 9): "),

@@ -205,7 +205,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_are_read_back_and_the_first_are_forgotten() {
+    fn editions_round_trip_and_the_oldest_are_dropped() {
         let upgrade = Upgrade::new([1, 2].into(), "ops", &"ä".repeat(NOTE_BYTES_MAX));
         assert_eq!(upgrade.note.len(), NOTE_BYTES_MAX);
         let mut bytes = Vec::new();

@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn changes_start_from_who_votes_and_leave_somebody() {
+    fn changes_start_from_the_voters_and_keep_at_least_one() {
         let founders = names(&["a", "b"]);
         let roster = Roster::default().after(&RosterChange::Seat("c".into()), &founders).expect("there is room");
         assert_eq!(roster.seats(), Some(&names(&["a", "b", "c"])));
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn there_are_bounds() {
+    fn seats_and_tombstones_are_bounded() {
         let many: BTreeSet<NodeName> = (0..SEATS_MAX).map(|n| format!("n{n}").into()).collect();
         assert_eq!(Roster::default().after(&RosterChange::Seat("more".into()), &many), Err(RosterError::Full));
         let fewer = many.iter().skip(1).cloned().collect();
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_are_read_back() {
+    fn a_roster_round_trips() {
         let remove = RosterChange::Remove { name: "a".into(), incarnations: [Incarnation(7)].into() };
         for change in [RosterChange::Seat("c".into()), RosterChange::Unseat("b".into()), remove.clone()] {
             assert_eq!(RosterChange::decode(&change.encode()), Ok(change));
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn a_roster_that_no_change_makes_is_not_read() {
+    fn an_impossible_roster_fails_to_decode() {
         let read = |seats: Option<usize>, removed: usize| {
             let named = |count| (0..count).map(|n| NodeName::from(format!("n{n}")));
             let tombstones = named(removed).map(|name| (name, Incarnation(1))).collect();
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_says_what_is_to_be() {
+    fn a_change_displays_its_intent() {
         let remove = RosterChange::Remove { name: "a".into(), incarnations: BTreeSet::new() };
         let texts = [RosterChange::Seat("a".into()), RosterChange::Unseat("a".into()), remove].map(|it| it.to_string());
         assert_eq!(texts, ["a is to vote", "a is not to vote", "a is to leave"]);

@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn every_kind_of_variant() {
+    fn calls_parse_into_every_kind_of_variant() {
         assert_eq!(variants::<Method>(), ["clear", "append", "swap", "move"]);
         assert_eq!(call("clear", json!([])), Ok(Method::Clear));
         assert_eq!(call("append", json!(["foo"])), Ok(Method::Append("foo".into())));
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_are_near_are_offered() {
+    fn similar_names_are_suggested() {
         for (a, b, apart) in [
             ("kitten", "sitting", 3),
             ("flaw", "lawn", 2),
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_name_what_was_wrong() {
+    fn errors_name_the_invalid_part() {
         let text = |name, arguments| call(name, arguments).unwrap_err().to_string();
         assert_eq!(text("apend", json!([])), "there is no method \"apend\"; did you mean append?");
         assert_eq!(text("x", json!([])), "there is no method \"x\"; the methods are clear, append, swap, move");

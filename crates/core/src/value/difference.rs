@@ -287,14 +287,14 @@ mod tests {
     }
 
     #[test]
-    fn the_order_of_keys_counts() {
+    fn key_order_counts_as_a_difference() {
         let parsed = |text: &str| serde_json::from_str::<Value>(text).unwrap();
         let (a, b) = (parsed(r#"{"x":{"a":1,"b":2}}"#), parsed(r#"{"x":{"b":2,"a":1}}"#));
         assert_eq!(lines(&a, &b), [r#".x (order of keys): ["a","b"] | ["b","a"]"#]);
     }
 
     #[test]
-    fn a_key_that_is_no_name_stands_in_brackets() {
+    fn a_non_identifier_key_is_shown_in_brackets() {
         for name in ["a", "_a", "$a", "a1", "a_", "a$", "_", "$", "Ab9"] {
             assert_eq!(lines(&json!({name: 1}), &json!({name: 2})), [format!(".{name}: 1 | 2")]);
         }

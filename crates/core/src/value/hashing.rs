@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_and_read_in_pieces_is_the_same() {
+    fn chunked_writing_and_reading_agree() {
         let (value, mut output) = (large(), Vec::new());
         let digest = value.write(&mut output).expect("it is written");
         assert!(output == written(&value) && Payload::digest(&value) == Ok(digest));
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_medium_that_fails_is_said_to() {
+    fn io_failures_are_reported() {
         struct Full;
         impl Write for Full {
             fn write(&mut self, _: &[u8]) -> io::Result<usize> {

@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn a_patch_has_what_changed_and_no_more() {
+    fn a_patch_contains_only_the_changes() {
         let long: Vec<u32> = (0..1000).collect();
         let changed = |change: fn(&mut Vec<u32>)| {
             let mut other = long.clone();
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn where_much_changed_there_is_no_patch() {
+    fn a_large_change_produces_no_patch() {
         let list = |add: usize| json!((0..OPERATIONS_MAX + 1).map(|n| n + add).collect::<Vec<_>>());
         assert!(patch_between(&list(0), &list(5_000)).is_none());
         assert!(patch_between(&json!([]), &json!(["x".repeat(PATCH_BYTES_MAX)])).is_none());

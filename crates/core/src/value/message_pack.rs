@@ -334,7 +334,7 @@ mod tests {
     use crate::value::payload::Payload;
 
     #[test]
-    fn map_order_is_no_divergence_but_sequence_order_is() {
+    fn digests_ignore_map_order_but_not_sequence_order() {
         let hashed: HashMap<u32, u32> = (0..100).map(|n| (n, n * n)).collect();
         let sorted: BTreeMap<u32, u32> = (0..100).map(|n| (n, n * n)).collect();
         assert_eq!(Payload::digest(&hashed), Payload::digest(&sorted));
@@ -401,7 +401,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_digest_is_that_of_the_tree(value in values()) {
+        fn the_digest_matches_the_tree_digest(value in values()) {
             let mut bytes = Vec::new();
             rmpv::encode::write_value(&mut bytes, &value).expect("memory takes it");
             prop_assert_eq!(digest(&bytes), Ok(of_tree(&value)));
@@ -429,7 +429,7 @@ mod tests {
     }
 
     #[test]
-    fn values_that_are_larger_than_any_drawn_have_the_digest_of_the_tree() {
+    fn large_values_match_the_tree_digest() {
         let nils = |count| std::iter::repeat_n(Value::Nil, count);
         for value in [
             Value::from("x".repeat(70_000)),
@@ -452,7 +452,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wide_is_not_deep() {
+    fn wide_values_do_not_hit_the_depth_limit() {
         let wide = vec![vec![vec![1u8, 2]; 2]; NESTING_MAX + 1];
         let mut bytes = Vec::new();
         wide.encode(&mut bytes).expect("it is written");

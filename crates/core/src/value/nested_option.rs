@@ -427,7 +427,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_in_an_option_is_read_back() {
+    fn null_like_values_inside_options_round_trip() {
         survives((Some(None::<u8>), Some(()), Some(Value::Null)));
         survives((None::<Option<u8>>, None::<()>, Some(Value::from(7))));
         survives([None, Some(None), Some(Some(None)), Some(Some(Some(4u8)))]);
@@ -442,7 +442,7 @@ mod tests {
 
     /// Other values keep the plain encoding, including an application's own extensions.
     #[test]
-    fn all_else_is_written_as_ever() {
+    fn other_values_keep_their_encoding() {
         let value = (
             Some(vec![Some(1u8), None]),
             None::<Option<()>>,

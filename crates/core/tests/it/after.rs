@@ -59,7 +59,7 @@ fn counted((words, count): (Vec<String>, u64)) -> (BTreeMap<String, u64>, u64) {
 }
 
 #[test]
-fn both_versions_take_the_same_history_through_the_upgrade() {
+fn both_versions_apply_the_same_history_across_the_upgrade() {
     let after = || After::new(old(), new::<More>(2), counted).expect("it reads all");
     let alone = opened(old());
     let mut leader = fork(&alone);
@@ -107,7 +107,7 @@ fn both_versions_take_the_same_history_through_the_upgrade() {
 
 /// A caller may send a call through the old program and retry it through the new one.
 #[test]
-fn a_call_is_the_same_by_either_program_and_none_loses_a_part() {
+fn calls_keep_their_fingerprints_and_fields_across_versions() {
     let after = After::new(old(), new::<More>(2), counted).expect("it reads all");
     let before = after.other_version().expect("it has both");
     let by = |by: Option<&str>| More::Add { word: "b".into(), by: by.map(str::to_owned) };

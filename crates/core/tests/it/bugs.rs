@@ -8,7 +8,7 @@ use conflux_core::bugs::{self, Bug};
 use conflux_core::*;
 
 #[test]
-fn each_is_planted_alone() {
+fn planting_one_bug_enables_no_other() {
     assert!(Bug::ALL.iter().all(|bug| !bugs::is(*bug)));
     for bug in Bug::ALL {
         bugs::plant(Some(bug));
@@ -19,7 +19,7 @@ fn each_is_planted_alone() {
 }
 
 #[test]
-fn a_chain_that_is_not_checked_takes_what_does_not_fit() {
+fn no_chain_check_applies_an_orphaned_batch() {
     let mut store = opened(Counter);
     let mut leader = fork(&store);
     let (_refused, behind) =
@@ -32,7 +32,7 @@ fn a_chain_that_is_not_checked_takes_what_does_not_fit() {
 }
 
 #[test]
-fn sessions_are_lost() {
+fn planted_session_bugs_lose_sessions() {
     let mut store = opened(Counter);
     bugs::plant(Some(Bug::SessionsLostInSnapshot));
     let saved = store.save().expect("it can be written");
@@ -46,7 +46,7 @@ fn sessions_are_lost() {
 }
 
 #[test]
-fn a_subscriber_has_a_gap() {
+fn gap_at_snapshot_makes_a_subscriber_miss_actions() {
     let mut store = opened(Counter);
     for number in 1..=3 {
         commit(&mut store, vec![call(number, 1, None, 5)]);

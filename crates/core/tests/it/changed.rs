@@ -52,7 +52,7 @@ fn saved(first: u64, second: u64) -> (Vec<u8>, Vec<u8>) {
 }
 
 #[test]
-fn a_state_of_other_code_is_refused_unless_it_is_meant() {
+fn a_state_from_other_code_is_refused_unless_allowed() {
     let (snapshot, batch) = saved(5, 6);
     let refused = Store::restore(Arc::new(after()), &snapshot).err();
     assert_eq!(refused, Some(RestoreError::Halt(Halt::Version { came: 1, is: 2 })));
@@ -81,7 +81,7 @@ fn call_again<C: Container>(batch: &mut Batch<C>) {
 }
 
 #[test]
-fn the_chain_and_the_table_are_checked_all_the_same() {
+fn changed_code_still_checks_the_chain_and_sessions() {
     let (snapshot, batch) = saved(5, 6);
     let store = Store::restore_by(Arc::new(after()), &snapshot, Code::Changed).expect("it is meant");
     let batch = Batch::<After>::decode(&batch).expect("the actions are the same");
@@ -99,7 +99,7 @@ fn the_chain_and_the_table_are_checked_all_the_same() {
 }
 
 #[test]
-fn of_a_batch_that_does_not_fit_no_call_is_heard() {
+fn a_corrupt_batch_reports_no_outcomes() {
     let (snapshot, batch) = saved(5, 6);
     let mut store = Store::restore(Arc::new(before()), &snapshot).expect("it is its own");
     let sound = Batch::<Before>::decode(&batch).expect("it is its own");
@@ -116,7 +116,7 @@ fn of_a_batch_that_does_not_fit_no_call_is_heard() {
 }
 
 #[test]
-fn a_reducer_that_will_not_have_an_old_action_says_where() {
+fn a_reducer_failing_on_an_old_action_reports_where() {
     quiet_planned_panics();
     let (snapshot, batch) = saved(5, 13);
     let mut store = Store::restore_by(Arc::new(after()), &snapshot, Code::Changed).expect("it is meant");
@@ -126,7 +126,7 @@ fn a_reducer_that_will_not_have_an_old_action_says_where() {
 }
 
 #[test]
-fn damage_is_damage_whoever_made_it() {
+fn a_truncated_snapshot_is_refused_with_changed_code() {
     let (snapshot, _) = saved(5, 6);
     for cut in 0..snapshot.len() {
         assert!(Store::restore_by(Arc::new(after()), &snapshot[..cut], Code::Changed).is_err(), "cut at {cut}");
@@ -135,7 +135,7 @@ fn damage_is_damage_whoever_made_it() {
 
 /// Adding a field to the state must not prevent nodes from starting.
 #[test]
-fn a_snapshot_is_read_by_a_program_whose_state_has_a_field_more() {
+fn a_snapshot_loads_after_the_state_gains_a_field() {
     let old = || Arc::new(before());
     let new = || Arc::new(Program { version: 1, code: Digest::default(), ..after() });
     let (bytes, _) = saved(7, 1);
@@ -160,7 +160,7 @@ fn a_snapshot_is_read_by_a_program_whose_state_has_a_field_more() {
 }
 
 #[test]
-fn releases_that_know_code_by_other_digests_share_a_history() {
+fn releases_with_different_code_digests_share_a_history() {
     let script = |code, earlier_codes| Program {
         code: Digest(code),
         earlier_codes,

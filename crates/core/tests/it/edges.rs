@@ -54,7 +54,7 @@ fn corrupt<C: Container>(store: &Store<C>, batch: &Batch<C>) -> Corrupt {
 }
 
 #[test]
-fn a_batch_can_be_gone_through_action_by_action() {
+fn a_batch_can_be_applied_action_by_action() {
     quiet_planned_panics();
     let mut store = opened(Board);
     let methods = [Method::Claim(1), Method::Claim(1), Method::Panic, Method::Claim(2), Method::Release(1)];
@@ -92,7 +92,7 @@ fn a_batch_can_be_gone_through_action_by_action() {
 }
 
 #[test]
-fn a_state_that_somebody_holds_is_not_touched() {
+fn a_shared_state_is_not_mutated() {
     let mut store = opened(Counter);
     commit(&mut store, vec![call(1, 1, None, 5)]);
     let (index, held) = (store.index(), store.state().clone());
@@ -106,7 +106,7 @@ fn a_state_that_somebody_holds_is_not_touched() {
 }
 
 #[test]
-fn what_a_batch_made_here_led_to_is_not_reduced_again() {
+fn a_locally_built_batch_is_not_reduced_again() {
     let mut store = opened(Counter);
     let mut leader = fork(&store);
     let mut outcomes = Vec::new();
@@ -148,7 +148,7 @@ fn a_session_opens_however_long_the_cluster_was_idle() {
 }
 
 #[test]
-fn an_expired_session_stays_expired_under_a_leader_that_keeps_sessions_longer() {
+fn an_expired_session_stays_expired_under_longer_retention() {
     let mut store = opened(Counter);
     let short = Retention { session: Duration::from_secs(10), ..Retention::default() };
     let sweep = next_batch_at(&mut fork_that_keeps(&store, short), at(Duration::from_secs(20)), vec![]);
@@ -161,7 +161,7 @@ fn an_expired_session_stays_expired_under_a_leader_that_keeps_sessions_longer() 
 
 /// Otherwise, calls of a session that was never open would be reported as unable to take effect.
 #[test]
-fn only_what_was_open_has_expired() {
+fn only_previously_open_sessions_count_as_expired() {
     let mut store = opened(Counter);
     let short = Retention { session: Duration::from_secs(10), ..Retention::default() };
     let known = |store: &Store<Counter>, number| {
@@ -183,7 +183,7 @@ fn only_what_was_open_has_expired() {
 }
 
 #[test]
-fn an_idle_leader_is_asked_whether_something_is_due() {
+fn an_idle_leader_sweeps_exactly_when_expiry_is_due() {
     let mut store = opened(Counter);
     let last = next_batch_at(&mut fork(&store), at(HOUR), vec![call(1, 1, chosen("x"), 5)]);
     apply(&mut store, &last);
@@ -203,7 +203,7 @@ fn an_idle_leader_is_asked_whether_something_is_due() {
 }
 
 #[test]
-fn an_origin_that_never_says_what_it_has_is_not_served_for_ever() {
+fn unacknowledged_outcomes_of_an_origin_are_bounded() {
     let mut store = opened(Counter);
     let mut leader = fork(&store);
     let mut next = 1;
@@ -225,7 +225,7 @@ fn an_origin_that_never_says_what_it_has_is_not_served_for_ever() {
 }
 
 #[test]
-fn a_store_that_is_taken_up_again_is_the_next_generation() {
+fn a_recovered_store_starts_the_next_generation() {
     let roster = Roster::default().after(&RosterChange::Seat("b".into()), &["a".into()].into()).expect("there is room");
     let store = opened(Counter).reborn(7, Roster::default()).reborn(2, roster.clone());
     let again = restored(&store);
@@ -238,7 +238,7 @@ fn a_store_that_is_taken_up_again_is_the_next_generation() {
 }
 
 #[test]
-fn who_is_meant_to_vote_is_part_of_the_history() {
+fn the_roster_is_part_of_the_history() {
     let mut store = opened(Counter);
     let mut leader = fork(&store);
     let voters: std::collections::BTreeSet<NodeName> = ["a", "b"].map(NodeName::from).into();
@@ -257,7 +257,7 @@ fn who_is_meant_to_vote_is_part_of_the_history() {
 }
 
 #[test]
-fn what_is_swept_in_a_batch_is_not_called_in_it() {
+fn a_batch_omits_calls_of_sessions_it_sweeps() {
     let mut store = opened(Counter);
     let now = at(HOUR + Duration::from_secs(1));
     let fresh = Request::Open { id: session("a", 2), as_of: now.elapsed };
@@ -269,7 +269,7 @@ fn what_is_swept_in_a_batch_is_not_called_in_it() {
 }
 
 #[test]
-fn what_stands_behind_a_broken_reducer_is_told_or_left_out() {
+fn calls_after_a_reducer_panic_are_answered_or_omitted() {
     quiet_planned_panics();
     let mut store = opened(Board);
     let mut leader = fork(&store);
@@ -293,7 +293,7 @@ fn what_stands_behind_a_broken_reducer_is_told_or_left_out() {
 }
 
 #[test]
-fn a_request_that_no_replica_could_read_back_is_left_out() {
+fn an_undecodable_request_is_omitted() {
     let store = opened(Counter);
     let long = "x".repeat(257);
     let requests = vec![
@@ -312,7 +312,7 @@ fn a_request_that_no_replica_could_read_back_is_left_out() {
 }
 
 #[test]
-fn a_floor_forgets_and_never_comes_back() {
+fn a_floor_drops_outcomes_and_never_decreases() {
     let mut store = opened(Counter);
     commit(&mut store, vec![call(1, 1, None, 1), call(2, 2, None, 1), call(3, 1, None, 1), call(4, 0, None, 1)]);
     let find = |number| store.sessions().find(&session("a", 1), CallNumber(number));
@@ -336,7 +336,7 @@ fn a_floor_forgets_and_never_comes_back() {
 }
 
 #[test]
-fn nothing_may_follow_a_value() {
+fn trailing_bytes_after_a_value_are_refused() {
     for left in [&[0][..], &[0x91], &[0x81], &[0x92, 1], &[0xc0], &[0xa5, b'a'], &[0xc1], &[0xdc, 0]] {
         let refused = u64::decode(&[&[5], left].concat()).expect_err("something follows");
         assert!(refused.to_string().contains("left over"), "{refused}");
@@ -386,7 +386,7 @@ fn a_batch_that_contradicts_the_table_stops_the_node() {
 }
 
 #[test]
-fn chosen_ids_beyond_the_most_are_not_taken_and_none_is_forgotten_early() {
+fn excess_chosen_ids_are_refused_without_early_eviction() {
     let mut store = opened(Counter);
     let retention = Retention { chosen_ids_max: 2, ..Retention::default() };
     // Ids chosen within the same batch also count towards the limit.
@@ -447,7 +447,7 @@ fn a_call_that_may_have_been_forgotten_is_not_decided_again() {
 }
 
 #[test]
-fn nothing_is_told_of_a_batch_that_stops_the_node() {
+fn a_batch_that_stops_the_node_reports_no_outcomes() {
     quiet_planned_panics();
     let store = opened(Board);
     let good = || nothing(1, None, Verdict::Nothing);
@@ -460,7 +460,7 @@ fn nothing_is_told_of_a_batch_that_stops_the_node() {
 }
 
 #[test]
-fn the_clock_stops_at_its_end() {
+fn the_clock_saturates_at_its_maximum() {
     let mut store = opened(Counter);
     let mut end = batch(&store, 2, vec![]);
     end.header.stamps.elapsed = Duration::from_nanos(u64::MAX);
@@ -570,7 +570,7 @@ fn a_hostile_value_cannot_exhaust_the_stack() {
 }
 
 #[test]
-fn what_is_written_can_be_read() {
+fn every_encodable_value_can_be_decoded() {
     let mut nested = Nested::Leaf;
     let mut value = serde_json::Value::Array(vec![]);
     for depth in 1..=300 {
@@ -587,7 +587,7 @@ fn what_is_written_can_be_read() {
 }
 
 #[test]
-fn a_history_keeps_what_it_says() {
+fn a_history_stays_within_its_action_limits() {
     for actions_max in [0, 1, 2, 5, 10] {
         for sizes in [vec![1; 40], vec![9, 2, 9, 2, 1, 1, 30, 1, 1], vec![3; 20], vec![1, 100, 1]] {
             let mut store = opened(Counter);
@@ -625,7 +625,7 @@ fn a_history_of_large_actions_holds_fewer() {
 }
 
 #[test]
-fn calls_that_came_to_nothing_take_memory_as_well() {
+fn calls_without_actions_count_toward_memory() {
     let store = opened(Counter);
     let held = |calls: u64| {
         let records = (1..=calls).map(|number| nothing(number, None, Verdict::Nothing)).collect();

@@ -119,7 +119,7 @@ fn added<C: Container<Method = u64>>(container: C, number: u64) -> Store<C> {
 }
 
 #[test]
-fn what_such_values_do_not_say_is_provided() {
+fn custom_payloads_get_working_default_methods() {
     let mut output = Vec::new();
     assert_eq!(Handle(7).write(&mut output), Handle(7).digest());
     assert_eq!(output, 7u64.to_le_bytes());
@@ -132,7 +132,7 @@ fn what_such_values_do_not_say_is_provided() {
 }
 
 #[test]
-fn values_of_others_may_panic() {
+fn panics_in_custom_payloads_become_errors() {
     quiet_planned_panics();
     let mut bytes = Vec::new();
     encode_foreign(&Handle(7), &mut bytes).expect("it is written");
@@ -150,7 +150,7 @@ fn values_of_others_may_panic() {
 }
 
 #[test]
-fn a_container_that_is_shared_is_the_same_one() {
+fn an_arc_forwards_to_its_container() {
     quiet_planned_panics();
     let store = added(Arc::new(Engine), 6);
     assert_eq!((&**store.state(), store.index()), (&Handle(106), Index(1)));
@@ -187,7 +187,7 @@ fn a_container_that_is_shared_is_the_same_one() {
 }
 
 #[test]
-fn a_container_that_says_nothing_is_what_most_are() {
+fn a_minimal_container_gets_the_defaults() {
     assert_eq!((Board.version(), Board.code(), hints::may_take_long(&Board)), (1, Digest::default(), false));
     assert_eq!(Board.invariant(&State::default()), Ok(()));
     assert!(Counter.methods().is_empty());
@@ -197,7 +197,7 @@ fn a_container_that_says_nothing_is_what_most_are() {
 }
 
 #[test]
-fn what_a_container_leaves_of_its_state_is_damage() {
+fn unread_state_bytes_in_a_snapshot_are_damage() {
     let saved = added(Engine, 6).save().expect("it is written");
     let (before, digest) = saved.split_at(saved.len() - 16);
     let longer = [before, &[0], digest].concat();

@@ -131,7 +131,7 @@ fn store() -> Store<Board> {
 }
 
 #[test]
-fn a_batch() {
+fn a_batch_matches_its_golden_bytes() {
     let [_, batch] = batches();
     let is = hex(&batch.encode().expect("it is written"));
     assert!(is == BATCH, "it is:{is}");
@@ -142,7 +142,7 @@ fn a_batch() {
 }
 
 #[test]
-fn a_call_that_follows_the_one_before_needs_one() {
+fn a_follow_on_call_record_needs_a_predecessor() {
     let header = Batch::<Board> { header: header(2, 0, 3, false), records: Arc::default() }.encode();
     let mut bytes = header.expect("it is written");
     *bytes.last_mut().expect("the count of records") = 1;
@@ -157,7 +157,7 @@ fn a_call_that_follows_the_one_before_needs_one() {
 }
 
 #[test]
-fn a_snapshot() {
+fn a_snapshot_matches_its_golden_bytes() {
     let mut store = store();
     let before = store.clone();
     let second = Duration::from_secs(1);
@@ -183,7 +183,7 @@ fn a_snapshot() {
 
 /// Replicas of different releases compare digests, so a value's digest must not change.
 #[test]
-fn digests() {
+fn digests_match_their_golden_values() {
     let text = |length: usize| json!("x".repeat(length));
     let list = |length: u64| (0..length).map(|number| number * 1_000).collect::<Vec<_>>();
     let map = |length: u64| (0..length).map(|number| (format!("key {number}"), json!(number))).collect::<Map<_, _>>();
@@ -200,7 +200,7 @@ fn digests() {
 }
 
 #[test]
-fn a_verdict_alone() {
+fn each_verdict_round_trips_on_its_own() {
     let [_, batch] = batches();
     let mut kinds = 0;
     for record in batch.records.iter() {

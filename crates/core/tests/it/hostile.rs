@@ -164,7 +164,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 2048, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn any_bytes(bytes: Vec<u8>) {
+    fn arbitrary_bytes_cause_no_panic(bytes: Vec<u8>) {
         let (store, _) = sample(3);
         feed(&store, &bytes);
         // A valid first byte and a valid header let the input reach more of the decoder.
@@ -174,14 +174,14 @@ proptest! {
     }
 
     #[test]
-    fn any_text_is_a_request_id(text in "\\PC*|([a-c]|/|[0-9a-f+]{1,3}){0,10}|[a-z/]{1,4}/[0-9a-f]{1,17}/[0-9]{1,21}/[0-9]{1,21}") {
+    fn any_text_round_trips_as_a_request_id(text in "\\PC*|([a-c]|/|[0-9a-f+]{1,3}){0,10}|[a-z/]{1,4}/[0-9a-f]{1,17}/[0-9]{1,21}/[0-9]{1,21}") {
         let id = RequestId::parse(&text);
         prop_assert_eq!(id.to_string(), text, "no two texts are one id");
         prop_assert_eq!(RequestId::parse(&id.to_string()), id);
     }
 
     #[test]
-    fn damaged_bytes(calls in 0..40u64, damages in prop::collection::vec(damage(), 0..4), snapshot: bool) {
+    fn damaged_bytes_cause_no_panic_or_large_allocation(calls in 0..40u64, damages in prop::collection::vec(damage(), 0..4), snapshot: bool) {
         let (store, batch) = sample(calls);
         let bytes = if snapshot { store.save() } else { batch.encode() }.expect("it is written");
         let bytes = damaged(bytes, damages);
@@ -195,7 +195,7 @@ proptest! {
 }
 
 #[test]
-fn every_cut_and_every_byte() {
+fn truncations_fail_and_changed_bytes_cause_no_panic() {
     let (store, batch) = sample(5);
     let (batch, snapshot) = (batch.encode().expect("it is written"), store.save().expect("it is written"));
     for cut in 0..batch.len() {
@@ -228,7 +228,7 @@ fn a_large_state_is_written_a_piece_at_a_time() {
 }
 
 #[test]
-fn large_counts_are_not_believed() {
+fn huge_declared_counts_are_refused() {
     let (_, batch) = sample(0);
     let header = Batch { records: Arc::default(), ..batch }.encode().expect("it is written");
     let most = most_held(|| {

@@ -766,7 +766,7 @@ proptest! {
 }
 
 #[test]
-fn the_runs_are_not_idle() {
+fn generated_runs_cover_every_kind_of_event() {
     let mut runner = proptest::test_runner::TestRunner::deterministic();
     let mut total = Tally::new();
     for actions_max in 0..200 {

@@ -148,7 +148,7 @@ fn lives<T: Payload + Clone + PartialEq>(times: usize, leaf: T, inside: fn(T) ->
 }
 
 #[test]
-fn a_state_of_the_deepest_kind_is_copied_and_dropped_by_any_thread() {
+fn any_thread_can_clone_and_drop_the_deepest_state() {
     let refused = Err(PayloadError("a value nests deeper than 4096 levels".into()));
     for (times, expected) in [(60, Ok(())), (LEVELS_MAX as usize / 2, Ok(())), (2049, refused.clone())] {
         let thread = |it| Thread { by: None, replies: vec![it] };

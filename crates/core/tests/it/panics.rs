@@ -7,7 +7,7 @@ use crate::common::{Action, Board, Method, State, place_of, session};
 use conflux_core::*;
 
 #[test]
-fn a_failure_tells_its_place_and_other_panics_stay_loud() {
+fn a_failure_has_its_location_and_other_panics_still_print() {
     static LOUD: AtomicUsize = AtomicUsize::new(0);
     let before = panic::take_hook();
     panic::set_hook(Box::new(|info| {

@@ -71,7 +71,7 @@ enum Inner {
 }
 
 #[test]
-fn each_variant_comes_up() {
+fn every_variant_is_sampled() {
     check_for::<Method>(&["Clear", "AppendWord(", "Move(", "what: None", "Some(Nothing)", "Some(Id(", "Some(Named"]);
     let places = check::<Method>().into_iter();
     let lengths: BTreeSet<_> =
@@ -80,7 +80,7 @@ fn each_variant_comes_up() {
 }
 
 #[test]
-fn words_and_numbers_meet_and_are_odd_now_and_then() {
+fn samples_include_repeated_values_and_edge_cases() {
     let words = check::<String>();
     let common = words.iter().filter(|word| *word == "foo").count();
     assert!(common > 10, "{common}");
@@ -103,7 +103,7 @@ fn words_and_numbers_meet_and_are_odd_now_and_then() {
 }
 
 #[test]
-fn every_kind_of_value() {
+fn every_kind_of_value_is_sampled() {
     check::<(u8, u16, u32, u64, u128)>();
     check::<(i8, i16, i32, i64, i128)>();
     check::<(bool, char, f32, f64, ())>();
@@ -156,7 +156,7 @@ struct List {
 struct Endless(Box<Endless>);
 
 #[test]
-fn what_holds_itself_comes_to_an_end() {
+fn sampling_a_recursive_type_terminates() {
     assert!(different(&check::<Expression>()) > 150);
     assert!(different(&check::<List>()) > 150);
     let error = Endless::sample(&mut Random::new(1)).expect_err("it cannot end");
@@ -219,7 +219,7 @@ struct Strict {
 }
 
 #[test]
-fn types_that_say_what_they_are_by_refusing() {
+fn tagged_untagged_and_flattened_types_are_sampled() {
     check_for::<Tagged>(&["Unit", "Named {", "Inner("]);
     check_for::<Adjacent>(&["Tuple(", "Named {"]);
     check_for::<Untagged>(&["Number(", "Named {"]);
@@ -255,7 +255,7 @@ impl TryFrom<String> for Date {
 }
 
 #[test]
-fn types_that_refuse_and_panic_are_tried_again() {
+fn sampling_retries_types_that_fail_or_panic() {
     check::<Short>();
     check::<[Short; 4]>();
     let error = Date::sample(&mut Random::new(1)).expect_err("it takes none");
@@ -264,7 +264,7 @@ fn types_that_refuse_and_panic_are_tried_again() {
 }
 
 #[test]
-fn a_container_is_asked_for_calls() {
+fn a_container_supplies_sample_calls() {
     let mut random = Random::new(7);
     assert!((0..100).all(|_| matches!(sampled(&Counter, &mut random), Ok(Some(_)))));
 }

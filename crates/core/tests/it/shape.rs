@@ -108,7 +108,7 @@ mod chrono_like {
 }
 
 #[test]
-fn what_differs_is_named() {
+fn shape_differences_are_named() {
     assert_eq!(between::<old::Act, old::Act>(), "");
     assert_eq!(between::<old::Item, BTreeSet<u8>>(), "the value is struct in a and list in b");
     let message = between::<old::Act, new::Act>();
@@ -122,7 +122,7 @@ fn what_differs_is_named() {
 
 /// The same encoding, from a program that orders everything differently and names and shares its types differently.
 #[test]
-fn neither_order_nor_names_of_types_count() {
+fn shapes_ignore_order_and_type_names() {
     #[derive(Serialize, Deserialize)]
     struct State {
         billing: Place,
@@ -217,7 +217,7 @@ fn pairs<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u8>, D::Error
 
 /// A struct's later missing fields must not be attributed to an earlier field.
 #[test]
-fn the_fields_behind_a_map_are_not_the_maps() {
+fn fields_after_a_map_belong_to_the_struct() {
     #[derive(Serialize, Deserialize)]
     struct Behind {
         map: BTreeMap<String, u8>,
@@ -234,7 +234,7 @@ fn the_fields_behind_a_map_are_not_the_maps() {
 
 /// Types that are impossible or awkward to probe.
 #[test]
-fn any_type_comes_to_an_end() {
+fn probing_any_type_terminates() {
     quiet_planned_panics();
 
     #[derive(Serialize)]
@@ -283,7 +283,7 @@ fn marks_are_the_same_in_every_release() {
 }
 
 #[test]
-fn hostile_bytes_are_no_shape() {
+fn hostile_bytes_fail_to_decode() {
     let bytes = old::Act::shape().encode();
     for length in 0..bytes.len() {
         Shape::decode(&bytes[..length]).expect_err("it is cut");

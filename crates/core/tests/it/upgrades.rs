@@ -94,7 +94,7 @@ fn sent(batch: &Batch<Adding>) -> Batch<Adding> {
 }
 
 #[test]
-fn forks_and_stores_go_on_alike_and_so_does_who_reads_the_snapshot() {
+fn forks_stores_and_snapshots_agree_after_an_upgrade() {
     let before = opened(Adding::of(1));
     let mut leader = fork(&before);
     let batches = [
@@ -126,7 +126,7 @@ fn forks_and_stores_go_on_alike_and_so_does_who_reads_the_snapshot() {
 }
 
 #[test]
-fn what_does_not_load_or_take_up_the_state_changes_nothing() {
+fn a_failed_load_or_migration_changes_nothing() {
     let mut leader = fork(&opened(Adding::of(1)));
     let before = leader.store().digest();
     assert_eq!(upgrade(&mut leader, 101, 0).unwrap_err().message, "it does not load");
@@ -139,7 +139,7 @@ fn what_does_not_load_or_take_up_the_state_changes_nothing() {
 
 /// A caller that retries after the upgrade may encode the same call differently.
 #[test]
-fn a_request_id_from_before_names_its_call_alone() {
+fn request_ids_from_before_an_upgrade_match_any_arguments() {
     let mut leader = fork(&opened(Adding::of(1)));
     next_batch(&mut leader, vec![call(1, 1, named("order", 5), 5)]);
     upgrade(&mut leader, 101, 2).expect("it loads");
@@ -168,7 +168,7 @@ fn a_history_of_an_earlier_release_carries_no_code_until_the_first_upgrade() {
 }
 
 #[test]
-fn going_back_runs_no_migrate_and_ends_at_a_conversion() {
+fn rollback_skips_migrate_and_stops_at_a_conversion() {
     let mut leader = fork(&opened(Adding::of(1)));
     let steps: [(u8, &[u64]); 4] = [(2, &[0, 1]), (1, &[0, 1]), (2, &[0, 1, 1]), (7, &[1, 1, 1, 2])];
     for (counter, (factor, state)) in (101..).zip(steps) {

@@ -35,7 +35,7 @@ impl Container for Asks {
 
 /// A wall-clock `time` mistaken for `elapsed` would be due in 57 years.
 #[test]
-fn a_time_that_never_comes_is_a_failure_and_so_is_a_panic() {
+fn an_unreachable_wake_time_or_panic_is_a_failure() {
     for (seconds, expected) in [(60, None), (1_800_000_000, Some("not from 1970")), (13, Some("planned: no 13"))] {
         let mut fork = fork(&opened(Asks(seconds)));
         fork.look_ahead();
@@ -49,7 +49,7 @@ fn a_time_that_never_comes_is_a_failure_and_so_is_a_panic() {
 
 /// The next leader begins with the time of the last batch.
 #[test]
-fn a_tick_takes_the_clock_on_and_nothing_else() {
+fn a_tick_only_advances_the_clock() {
     let mut store = opened(Asks(60));
     let before = store.digest();
     let stamps = Stamps { time_ms: 5, elapsed: Duration::from_secs(10) };

@@ -319,7 +319,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn this_machine_has_few_names() {
+    fn only_loopback_hosts_count_as_local() {
         let yes = ["localhost", "LocalHost:80", "127.0.0.1", "127.9.9.9:1", "[::1]", "[::1]:8001"];
         assert!(yes.iter().all(|host| is_loopback(host.as_bytes())), "{yes:?}");
         let no = [

@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_address_says_why() {
+    fn an_invalid_address_is_refused_with_a_reason() {
         for (text, problem) in [
             ("", "it is empty"),
             ("ftp://x", "ftp:// is not supported here: write http://x"),
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_become_one_part_of_a_path() {
+    fn ids_are_escaped_into_one_path_segment() {
         assert_eq!(escaped("a/fe/3/12"), "a%2Ffe%2F3%2F12");
         assert_eq!(escaped("order-17_~.ä?"), "order-17_~.%C3%A4%3F");
     }

@@ -344,7 +344,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn several_addresses_share_the_time() {
+    fn several_addresses_share_the_timeout() {
         let seconds = Duration::from_secs;
         let one = Try::new(seconds(9), 1);
         assert_eq!((one.node_timeout, one.turn.head), (seconds(9), seconds(9) + MARGIN));

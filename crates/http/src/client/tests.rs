@@ -150,7 +150,7 @@ const MS: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
 
 #[test]
-fn nodes_that_cannot_be_reached_are_passed_over() {
+fn unreachable_nodes_are_skipped() {
     let (gone, other) = (unused_address(), unused_address());
     let good = node(|_| Some(done()));
     let all = Client::new([&gone, &good.url, &other]).expect("the addresses are good");
@@ -169,7 +169,7 @@ fn nodes_that_cannot_be_reached_are_passed_over() {
 }
 
 #[test]
-fn a_node_that_is_full_is_passed_over() {
+fn a_full_node_is_skipped() {
     let full = Server::start(|_| Some(error(503, "busy")));
     let good = node(|_| Some(done()));
     perform(&client([&full, &good]), SECOND).expect("the second one serves");
@@ -180,7 +180,7 @@ fn a_node_that_is_full_is_passed_over() {
 }
 
 #[test]
-fn what_is_committed_stays_so_whatever_another_node_says() {
+fn a_committed_outcome_overrides_other_nodes_answers() {
     for (status, code) in [(503, "closed"), (410, "forgotten")] {
         let not_visible = json!({"code": "not_visible", "index": 7, "request_id": "x"});
         let behind = node(move |_| Some(answer(202, &not_visible)));
@@ -194,7 +194,7 @@ fn what_is_committed_stays_so_whatever_another_node_says() {
 }
 
 #[test]
-fn a_call_is_sent_again_under_its_id_but_not_when_that_may_be_forgotten() {
+fn a_call_is_resent_only_while_its_id_is_retained() {
     let server = node_at(answer(403, ""), |_| None);
     let mut client = client([&server]);
     client.under_way = MS * 400;
@@ -208,7 +208,7 @@ fn a_call_is_sent_again_under_its_id_but_not_when_that_may_be_forgotten() {
 }
 
 #[test]
-fn what_was_never_proposed_is_tried_for_all_of_its_time() {
+fn never_proposed_calls_are_retried_beyond_the_resend_window() {
     let window = MS * 50;
     let server = node_at(answer(403, ""), move |asked| {
         // The node's own deadline.
@@ -222,7 +222,7 @@ fn what_was_never_proposed_is_tried_for_all_of_its_time() {
 
 /// Leaderless nodes respond when their share of the timeout expires. The client then uses the remaining time.
 #[test]
-fn what_no_node_proposes_in_its_share_is_tried_for_all_of_the_time() {
+fn leaderless_nodes_are_retried_until_the_deadline() {
     let leaderless = || {
         node(|asked| {
             thread::sleep(Duration::from_millis(asked.body["timeout_ms"].as_u64().expect("a number") + 1));
@@ -240,7 +240,7 @@ fn what_no_node_proposes_in_its_share_is_tried_for_all_of_the_time() {
 
 /// A node refuses timeouts above an hour and has its own limit, so it responds before the client's deadline.
 #[test]
-fn a_call_with_hours_of_time_is_sent_again_and_again() {
+fn a_call_with_a_long_timeout_is_resent_repeatedly() {
     let server = node(|asked| {
         // The time that this node waits for a leader.
         thread::sleep(SHARE_MIN);
@@ -252,7 +252,7 @@ fn a_call_with_hours_of_time_is_sent_again_and_again() {
 }
 
 #[test]
-fn what_tells_no_time_of_a_cluster_holds_no_perform_up() {
+fn a_missing_cluster_time_does_not_block_a_perform() {
     for (status, page) in [(200, "<h1>Log</h1>"), (302, ""), (404, "<h1>No!</h1>"), (502, "<h1>No!</h1>")] {
         let server = node_at(answer(status, page), |_| Some(done()));
         perform(&client([&server]), SECOND).expect("it is let through");
@@ -263,7 +263,7 @@ fn what_tells_no_time_of_a_cluster_holds_no_perform_up() {
 
 /// Otherwise a later attempt would be mistaken for the first and performed again.
 #[test]
-fn a_call_that_may_come_again_is_not_sent_without_the_clusters_time() {
+fn a_repeatable_call_requires_the_cluster_time() {
     let older = error(404, "no_such_path");
     for (time, message) in [(answer(502, "No!"), done()), (older, done()), (time(), error(422, "bad_body"))] {
         let server = node_at(time, move |_| Some(message.clone()));
@@ -282,7 +282,7 @@ fn a_call_that_may_come_again_is_not_sent_without_the_clusters_time() {
 }
 
 #[test]
-fn a_later_run_that_comes_to_nothing_says_nothing_of_the_earlier_one() {
+fn a_failed_retry_leaves_the_outcome_unknown() {
     let leaderless = node(|_| Some(error(503, "never_proposed")));
     for (url, message) in
         [(unused_address(), "no node can be reached"), (leaderless.url.clone(), "never_proposed it is")]
@@ -298,7 +298,7 @@ fn a_later_run_that_comes_to_nothing_says_nothing_of_the_earlier_one() {
 }
 
 #[test]
-fn an_older_node_in_the_place_of_a_newer_one_is_performed_at() {
+fn a_perform_succeeds_after_a_node_is_downgraded() {
     let server = node(|asked| Some(if asked.nth == 0 { error(422, "bad_body") } else { done() }));
     perform(&client([&server]), SECOND).expect("it is sent without the field");
     let first_tries: Vec<Value> = server.performs().iter().map(|body| body["first_try"].clone()).collect();
@@ -307,7 +307,7 @@ fn an_older_node_in_the_place_of_a_newer_one_is_performed_at() {
 
 /// Simulates a client machine that sleeps between the first two attempts.
 #[test]
-fn what_the_node_may_have_forgotten_is_not_performed_again() {
+fn a_possibly_forgotten_call_is_not_repeated() {
     let server = node(|asked| match asked.nth {
         0 => None,
         1 | 2 => Some(error(410, "forgotten")),
@@ -324,7 +324,7 @@ fn what_the_node_may_have_forgotten_is_not_performed_again() {
 }
 
 #[test]
-fn a_transfer_whose_answer_is_lost_is_not_asked_for_again() {
+fn a_transfer_with_a_lost_answer_is_not_retried() {
     let (lost, other) = (Server::start(|_| None), Server::start(|_| None));
     // An unreachable node is skipped.
     let client = Client::new([&unused_address(), &lost.url, &other.url]).expect("the addresses are good");
@@ -334,7 +334,7 @@ fn a_transfer_whose_answer_is_lost_is_not_asked_for_again() {
 }
 
 #[test]
-fn what_no_node_says_after_a_loss_does_not_count_as_its_end() {
+fn an_unrelated_refusal_leaves_a_lost_call_unknown() {
     // The second node refuses for a reason that says nothing about the outcome.
     let (lost, guarded) = (node(|_| None), node(|_| Some(error(401, "unauthorized"))));
     assert_unknown(&perform(&client([&lost, &guarded]), MS * 300).expect_err("no node knows"));
@@ -343,7 +343,7 @@ fn what_no_node_says_after_a_loss_does_not_count_as_its_end() {
 
 /// One node does not know the outcome of a call, but another does.
 #[test]
-fn what_one_node_does_not_know_is_asked_of_the_next() {
+fn the_next_node_is_asked_when_one_does_not_know() {
     let unsure = node(|_| Some(error(504, "unknown")));
     let knows = node(|asked| Some(if asked.what == "GET /outcome/x" { error(404, "undecided") } else { done() }));
     let both = client([&unsure, &knows]);
@@ -356,7 +356,7 @@ fn what_one_node_does_not_know_is_asked_of_the_next() {
 }
 
 #[test]
-fn what_is_no_node_is_told() {
+fn a_server_that_is_not_a_node_is_reported() {
     let hint = "is it the address of a conflux node?";
     for (status, page) in [(404, "nope"), (403, "{\"error\": 1}"), (302, "")] {
         let client = client([&Server::start(move |_| Some(answer(status, page)))]);
@@ -384,7 +384,7 @@ fn what_is_no_node_is_told() {
 }
 
 #[test]
-fn events_that_leave_a_hole_are_an_error() {
+fn a_gap_in_events_is_an_error() {
     for (text, problem) in [
         (format!("id: 3f.0-3\n\n{}{}", change(4), change(6)), "got action 6 after 4"),
         (format!("id: 3f.0-3\n\n{}", change(3)), "got action 3 after 3"),
@@ -400,7 +400,7 @@ fn events_that_leave_a_hole_are_an_error() {
 }
 
 #[test]
-fn a_node_that_restarts_while_it_is_being_opened_is_waited_for() {
+fn the_client_awaits_a_node_that_restarts_while_opening() {
     let (listener, url) = listen();
     let patience = SECOND;
     thread::spawn(move || {
@@ -428,7 +428,7 @@ fn a_node_that_restarts_while_it_is_being_opened_is_waited_for() {
 }
 
 #[test]
-fn nodes_that_are_all_being_opened_are_given_up_with_their_reason() {
+fn a_timeout_on_opening_nodes_reports_their_reason() {
     let opening = || {
         Server::start(|asked| match asked.what.as_str() {
             "GET /subscribe" => Some(events(": not ready\n\n")),

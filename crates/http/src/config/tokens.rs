@@ -217,7 +217,7 @@ mod tests {
 
     #[cfg(unix)]
     #[test]
-    fn a_file_that_others_can_read_is_read_all_the_same() {
+    fn a_world_readable_file_is_still_loaded() {
         use std::os::unix::fs::PermissionsExt;
         let path = std::env::temp_dir().join(format!("conflux-tokens-{}", std::process::id()));
         std::fs::write(&path, format!("\u{feff}read {A}\r\n")).expect("the directory is writable");
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_not_there_is_named() {
+    fn an_error_names_the_missing_file() {
         let error = Tokens::load(Path::new("no/such/file")).expect_err("there is none").to_string();
         assert!(error.starts_with("no/such/file: "), "{error}");
     }

@@ -244,7 +244,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_so_many_patches_are_kept() {
+    fn the_number_of_cached_patches_is_bounded() {
         let history = History { cluster: 1, generation: 0 };
         let state = Arc::new(Value::Null);
         let mut published =

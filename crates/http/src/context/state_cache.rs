@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_so_many_bytes_are_on_their_way() {
+    async fn bytes_in_flight_are_bounded() {
         let limits = Limits { states_bytes_max: 64 << 10, stall_time: Duration::from_millis(20), ..Limits::default() };
         let states = States::new(&limits);
         let large = || states.unshared(state("x".repeat(40 << 10)));

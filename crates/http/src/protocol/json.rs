@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_container_may_nest_is_read_and_not_more() {
+    fn json_depth_is_limited_to_the_container_limit() {
         for text in [nested(NESTING_MAX), format!("{{\"a\\\"[\": {}}}", nested(NESTING_MAX - 1))] {
             read::<Value>(text.as_bytes()).expect("it is deep, and not too deep");
         }
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn an_argument_may_nest_as_deep_as_a_script_takes_it() {
+    fn arguments_may_nest_to_the_script_limit() {
         for (text, around) in [(nested(500), 0), (nested(502), 2)] {
             let reader = arguments(&text, around).expect("it is deep, and not too deep");
             whole::<Value>(reader).expect("it is read");
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_answer_is_refused() {
+    fn a_malformed_answer_is_refused() {
         for text in ["", "[", "1 2", "\"\\", "]", "{\"a\"}", "[\"]"] {
             read::<Value>(text.as_bytes()).expect_err(text);
         }

@@ -1,4 +1,4 @@
-// Run by the Rust test `javascript::in_node`, which starts a cluster and says where it is.
+// Run by the Rust test `javascript::the_client_works_in_node`, which starts a cluster and says where it is.
 //   CONFLUX_AT     addresses of the nodes of one cluster, with commas
 //   CONFLUX_TOKEN  the address of a server that wants a token, a comma, and a token for reading
 //   CONFLUX_FORGETFUL  the address of a node that forgets request ids after a moment
@@ -151,13 +151,13 @@ test('perform gives the action, by promise and by callback', async () => {
   assert.deepEqual(await new Promise((resolve) => client.getState((error, value) => resolve(value))), state)
 })
 
-test('nothing to do is null', async () => {
+test('a perform without an action returns null', async () => {
   const client = connect()
   await client.perform('clear')
   assert.equal(await client.perform('clear', []), null)
 })
 
-test('a rejection is an error with its message, its data and its place', async () => {
+test('a rejection is an error with message, data and index', async () => {
   const client = connect()
   const error = await client.perform('append', ['x'.repeat(81)]).catch((error) => error)
   assert.ok(error instanceof ConfluxError && error instanceof Error)
@@ -170,7 +170,7 @@ test('a rejection is an error with its message, its data and its place', async (
   assert.equal(called[0].message, 'too long')
 })
 
-test('what cannot be performed says why', async () => {
+test('an invalid perform fails with a reason', async () => {
   const client = connect()
   await assert.rejects(client.perform('apend', ['x']), { code: 'unknown_method', near: ['append'] })
   await assert.rejects(client.perform('append', [1]), { code: 'bad_arguments' })
@@ -188,7 +188,7 @@ test('what cannot be performed says why', async () => {
   assert.throws(() => conflux('ftp://x'), TypeError)
 })
 
-test('a subscriber hears every action in order, from then on, until it unsubscribes', async () => {
+test('a subscriber receives new actions in order until it unsubscribes', async () => {
   const client = connect()
   const [first, second] = [new Heard(), new Heard()]
   const unsubscribe = client.subscribe(first.hear)
@@ -210,7 +210,7 @@ test('a subscriber hears every action in order, from then on, until it unsubscri
   assert.equal(first.events.length, 50)
 })
 
-test('a subscriber that throws does not keep the others from hearing', async () => {
+test('a throwing subscriber does not affect the others', async () => {
   const client = connect()
   const heard = new Heard()
   const thrown = once(process, 'uncaughtException')
@@ -237,7 +237,7 @@ test('a subscription may begin in the past', async () => {
   assert.equal(first.index, 1)
 })
 
-test('a place in another history is a reset', async () => {
+test('a position from another history causes a reset', async () => {
   const client = connect()
   const heard = new Heard()
   client.subscribe(heard.hear, { from: '99.0-1' })
@@ -249,7 +249,7 @@ test('a place in another history is a reset', async () => {
   assert.ok(index > reset.index)
 })
 
-test('a broken stream is taken up where it broke', async () => {
+test('a broken stream resumes where it stopped', async () => {
   const between = await proxy(nodes[0], () => 'pass')
   const client = connect(between.url)
   const direct = connect(nodes[0])
@@ -284,7 +284,7 @@ test('an address that hangs leaves time for the others', async () => {
   hung.close()
 })
 
-test('a stream that falls silent goes on at the next node', async () => {
+test('a silent stream continues at the next node', async () => {
   const { setTimeout } = globalThis
   // A minute of silence is half a second here.
   globalThis.setTimeout = (work, ms, ...more) => setTimeout(work, ms === 60_000 ? 500 : ms, ...more)
@@ -315,7 +315,7 @@ test('a perform whose answer is lost takes effect once', async () => {
   between.close()
 })
 
-test('a perform that does not get through is tried elsewhere', async () => {
+test('an undelivered perform is retried at another node', async () => {
   const gone = await nobody()
   const sorry = await proxy(nodes[0], () => 502)
   const lost = await proxy(nodes[1], () => 'lose')
@@ -327,7 +327,7 @@ test('a perform that does not get through is tried elsewhere', async () => {
   lost.close()
 })
 
-test('a success that cannot be read is none, and no failure either', async () => {
+test('an unreadable success leaves the outcome unknown', async () => {
   const spoiled = await proxy(nodes[0], () => 200)
   const error = await connect(spoiled.url).perform('append', ['spoiled'], 300).catch((error) => error)
   assert.equal(error.code, 'unknown')
@@ -336,7 +336,7 @@ test('a success that cannot be read is none, and no failure either', async () =>
   spoiled.close()
 })
 
-test('a perform that stays unanswered is unknown, and can be asked for', async () => {
+test('an unanswered perform is unknown, and can be queried', async () => {
   const between = await proxy(nodes[0], () => 'lose')
   const client = connect(between.url)
   const error = await client.perform('append', ['who knows'], 300).catch((error) => error)
@@ -346,7 +346,7 @@ test('a perform that stays unanswered is unknown, and can be asked for', async (
   between.close()
 })
 
-test('what the nodes may have forgotten is not performed again, whatever the clocks say', async () => {
+test('a possibly forgotten call is not repeated, despite clock skew', async () => {
   const now = Date.now
   const forgetful = process.env.CONFLUX_FORGETFUL
   const between = await proxy(forgetful, async (request, nth) => {
@@ -372,7 +372,7 @@ test('what the nodes may have forgotten is not performed again, whatever the clo
   }
 })
 
-test('while the time is not known, nothing is performed', async () => {
+test('no perform is sent without the cluster time', async () => {
   const between = await proxy(nodes[0], () => 'pass', () => 'lose')
   await assert.rejects(connect(between.url).perform('append', ['x'], 300), { code: 'unreachable' })
   assert.equal(between.seen.length, 0)
@@ -382,7 +382,7 @@ test('while the time is not known, nothing is performed', async () => {
   between.close()
 })
 
-test('where a proxy lets through performs only, they are performed', async () => {
+test('performs succeed through a proxy that allows nothing else', async () => {
   // A page of its own, one to log in at, a refusal, or what a load balancer always says.
   for (const status of [200, 302, 401, 403, 404, 503]) {
     const between = await proxy(nodes[0], () => 'pass', () => status)
@@ -391,7 +391,7 @@ test('where a proxy lets through performs only, they are performed', async () =>
   }
 })
 
-test('what is committed is not performed a second time when it is forgotten', async () => {
+test('a committed call is not repeated once forgotten', async () => {
   let time = 0
   const node = await scripted(
     (_, nth) => [NOT_VISIBLE, [410, refusal('forgotten')], [200, { index: 8, action: 'twice' }]][nth],
@@ -401,7 +401,7 @@ test('what is committed is not performed a second time when it is forgotten', as
   assert.deepEqual(node.seen.map(({ first_try: first }) => first), ['1-1', '1-1'])
 })
 
-test('what is committed stays so, whatever another node says', async () => {
+test('a committed outcome overrides answers from other nodes', async () => {
   for (const [status, code] of [[503, 'closed'], [504, 'unknown'], [401, 'unauthorized'], [422, 'bad_body']]) {
     const [behind, other] = [await scripted(() => NOT_VISIBLE), await scripted(() => [status, refusal(code)])]
     await assert.rejects(connect([behind.url, other.url]).perform('pay', [1], 1500), { code: 'not_visible' }, code)
@@ -409,7 +409,7 @@ test('what is committed stays so, whatever another node says', async () => {
   }
 })
 
-test('a node that came in the place of a newer one is performed at', async () => {
+test('a perform succeeds after a node is downgraded', async () => {
   let isOld = false
   const answer = ({ first_try: first }) => (isOld && first ? [422, refusal('bad_body')] : [200, { index: 1, action: isOld }])
   const node = await scripted(answer, () => (isOld ? [404, refusal('no_such_path')] : [200, { time: '1-1' }]))
@@ -421,13 +421,13 @@ test('a node that came in the place of a newer one is performed at', async () =>
   assert.deepEqual(node.seen.map(({ first_try: first }) => first), ['1-1', '1-1', undefined, undefined])
 })
 
-test('a call with hours of time is sent again and again, and no node is told more than it takes', async () => {
+test('a long call is resent with timeouts that nodes accept', async () => {
   const node = await scripted((_, nth) => (nth === 0 ? [503, refusal('never_proposed')] : [200, { index: 1, action: 1 }]))
   assert.equal(await connect(node.url).perform('x', [], 7_200_000), 1)
   assert.deepEqual(node.seen.map(({ timeout_ms: told }) => told), [240_000, 240_000])
 })
 
-test('a node that is not ready says why at the end, and is not stormed', async () => {
+test('an unready node is retried slowly, and its reason reported', async () => {
   let asked = 0
   const node = await scripted(() => assert.fail('nothing is performed'), () => {
     asked += 1
@@ -437,7 +437,7 @@ test('a node that is not ready says why at the end, and is not stormed', async (
   assert.ok(asked > 2 && asked < 12, `it was asked ${asked} times`)
 })
 
-test('what a node said last is told, also where another cannot be reached', async () => {
+test('the last node error is reported despite an unreachable node', async () => {
   const gone = await nobody()
   const opening = await scripted(() => [503, refusal('not_ready')], () => [503, refusal('not_ready')])
   const silent = await scripted(() => [503, refusal('never_proposed')])
@@ -448,7 +448,7 @@ test('what a node said last is told, also where another cannot be reached', asyn
   await assert.rejects(connect([silent.url, gone]).perform('x', [], 500), { code: 'never_proposed' })
 })
 
-test('where nodes do not tell the time, a request id that may be forgotten is not sent again', async () => {
+test('without cluster time, a possibly forgotten id is not resent', async () => {
   const now = Date.now
   let later = 0
   Date.now = () => now() + later
@@ -469,14 +469,14 @@ test('where nodes do not tell the time, a request id that may be forgotten is no
   }
 })
 
-test('when nobody listens, nothing was asked', async () => {
+test('requests fail as unreachable when no node listens', async () => {
   const client = connect(await nobody())
   await assert.rejects(client.perform('append', ['x'], 300), { code: 'unreachable' })
   const quick = connect(await nobody(), { timeout: 300 })
   await assert.rejects(quick.getState(), { code: 'unreachable' })
 })
 
-test('the state does not go back when the node is another one', async () => {
+test('the state never regresses after switching nodes', async () => {
   const between = await proxy(nodes[0], () => 'pass')
   const client = connect([between.url, nodes[1], nodes[2]])
   for (let n = 0; n < 20; n += 1) {
@@ -488,7 +488,7 @@ test('the state does not go back when the node is another one', async () => {
   }
 })
 
-test('a token is carried, and one that does not suffice is told', async () => {
+test('the token is sent, and insufficient rights are reported', async () => {
   const [address, token] = process.env.CONFLUX_TOKEN.split(',')
   const reader = connect(address, { token })
   assert.ok(Array.isArray(await reader.getState()))
@@ -499,7 +499,7 @@ test('a token is carried, and one that does not suffice is told', async () => {
   assert.equal((await refused).code, 'unauthorized')
 })
 
-test('closing waits for what is under way, and ends the rest', async () => {
+test('closing awaits calls in flight, and ends the rest', async () => {
   const client = connect()
   const heard = new Heard()
   client.subscribe(heard.hear)

@@ -21,7 +21,7 @@ async fn as_bearer(world: &World, token: &str, method: &str, path: &str) -> Resp
 }
 
 #[tokio::test]
-async fn a_token_allows_what_its_role_does() {
+async fn a_token_grants_the_rights_of_its_role() {
     let world = World::open(1, with_tokens()).await;
     for path in ["/state", "/provisional", "/status", "/methods", "/metrics"] {
         assert_eq!(as_bearer(&world, READ, "GET", path).await.status, 200, "{path}");
@@ -42,7 +42,7 @@ async fn a_token_allows_what_its_role_does() {
 }
 
 #[tokio::test]
-async fn why_a_node_is_not_well_is_for_those_who_may_read() {
+async fn health_details_require_the_read_role() {
     for (options, token, is_reported) in [
         (with_tokens(), "", false),
         (with_tokens(), "x", false),
@@ -65,7 +65,7 @@ async fn why_a_node_is_not_well_is_for_those_who_may_read() {
 }
 
 #[tokio::test]
-async fn nothing_is_sent_to_a_node_that_is_alive_and_cannot_serve() {
+async fn a_live_node_that_cannot_serve_is_not_ready() {
     let repairing = Scripted { is_mending: true, ..Scripted::default() };
     let alone = Scripted { is_alone: true, ..Scripted::default() };
     for (node, reported, field, value) in
@@ -81,7 +81,7 @@ async fn nothing_is_sent_to_a_node_that_is_alive_and_cannot_serve() {
 }
 
 #[tokio::test]
-async fn what_is_no_token_is_refused() {
+async fn an_invalid_token_is_refused() {
     let world = World::open(1, with_tokens()).await;
     let longer = format!("{READ}r");
     for token in ["", "x", &READ[1..], &longer] {
@@ -119,7 +119,7 @@ async fn without_tokens_only_this_machine_is_served() {
 }
 
 #[tokio::test]
-async fn without_tokens_a_page_elsewhere_can_neither_read_nor_perform() {
+async fn without_tokens_foreign_origins_cannot_read_or_perform() {
     let world = World::one().await;
     let body = "{\"method\":\"append\",\"args\":[\"foo\"]}";
     // A name that was bent to this machine.
@@ -145,7 +145,7 @@ async fn without_tokens_a_page_elsewhere_can_neither_read_nor_perform() {
 
 /// What a browser asks for a page without `Origin`: an image, a script, a link.
 #[tokio::test]
-async fn without_tokens_a_page_elsewhere_cannot_even_have_something_done() {
+async fn without_tokens_cross_site_requests_are_refused() {
     let world = World::one().await;
     for site in ["cross-site", "something-new"] {
         for path in ["/incident", "/state", "/client.js", "/nothing"] {
@@ -196,7 +196,7 @@ async fn ask_from(router: &mut axum::Router, peer: Option<&str>, headers: &[(&st
 }
 
 #[tokio::test]
-async fn without_tokens_it_matters_where_a_request_comes_from_and_not_what_it_says() {
+async fn without_tokens_the_peer_address_decides_over_headers() {
     let open = |access| router(Arc::new(Scripted::default()), &Options { access, ..Options::default() });
     let mut local = open(Access::Loopback);
     for peer in ["127.0.0.1:5", "127.8.9.10:5", "[::1]:5", "[::ffff:127.0.0.1]:5"] {
@@ -226,7 +226,7 @@ async fn without_tokens_it_matters_where_a_request_comes_from_and_not_what_it_sa
 
 /// What nginx sends unless it is told otherwise: no header names it, and `Host` is where it passes requests on to.
 #[tokio::test]
-async fn without_tokens_a_proxy_that_does_not_say_so_is_told_by_its_ways() {
+async fn without_tokens_an_undeclared_proxy_is_detected() {
     let world = World::one().await;
     let address = world.server().address;
     let ask = async |version: &str, more: &str| {
@@ -249,7 +249,7 @@ async fn without_tokens_a_proxy_that_does_not_say_so_is_told_by_its_ways() {
 
 /// axum's own server, open to the network: what an application may do with the router.
 #[tokio::test]
-async fn a_router_that_axum_serves_answers_when_it_is_told_who_asks() {
+async fn an_axum_router_answers_when_given_the_peer_address() {
     let node = router(Arc::new(Scripted::default()), &Options::default());
     let application = axum::Router::new().nest("/conflux", node).into_make_service_with_connect_info::<SocketAddr>();
     let listener = TcpListener::bind("0.0.0.0:0").await.expect("a port is free");
@@ -264,7 +264,7 @@ async fn a_router_that_axum_serves_answers_when_it_is_told_who_asks() {
 
 /// An application's own route beside those of the node.
 #[tokio::test]
-async fn an_application_may_guard_its_own_routes_alike() {
+async fn an_application_can_reuse_the_guard_for_its_routes() {
     let serve = async |options: Options| {
         let own = axum::Router::new().route("/launch", axum::routing::post(async || "launched"));
         let open = axum::Router::new().route("/", axum::routing::get(async || "for everybody"));
@@ -286,14 +286,14 @@ async fn an_application_may_guard_its_own_routes_alike() {
 }
 
 #[tokio::test]
-async fn an_application_may_guard_by_itself() {
+async fn an_application_can_take_over_access_control() {
     let world = World::open(1, Options { access: Access::Application, ..Options::default() }).await;
     world.server().ask("GET", "/state", &[("host", "flags.example")], "").await.json(200);
     world.close().await;
 }
 
 #[tokio::test]
-async fn origins_are_let_in_by_name() {
+async fn listed_origins_are_allowed() {
     let cors = Cors::Origins(vec!["https://app.example".into()]);
     let world = World::open(1, Options { cors, ..with_tokens() }).await;
     let before = [
@@ -326,7 +326,7 @@ async fn origins_are_let_in_by_name() {
 }
 
 #[tokio::test]
-async fn by_default_no_origin_is_let_in() {
+async fn no_origin_is_allowed_by_default() {
     let world = World::open(1, with_tokens()).await;
     let authorization = format!("Bearer {READ}");
     let headers = [("origin", "https://app.example"), ("authorization", authorization.as_str())];

@@ -28,7 +28,7 @@ async fn hung() -> (TcpListener, String) {
 }
 
 #[tokio::test]
-async fn everything_can_be_asked() {
+async fn the_client_supports_every_request() {
     let world = World::open(3, Options::default()).await;
     let client = client_of(&world.servers);
     aside(move || {
@@ -72,7 +72,7 @@ async fn refusals_are_typed() {
 }
 
 #[tokio::test]
-async fn a_token_is_carried() {
+async fn the_client_sends_its_token() {
     let world = World::open(1, with_tokens()).await;
     let client = client_of(&world.servers);
     aside(move || {
@@ -108,7 +108,7 @@ async fn an_address_that_hangs_leaves_time_for_a_short_call() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_address_that_hangs_holds_nothing_up_for_long() {
+async fn a_hanging_address_delays_requests_only_briefly() {
     let world = World::open(2, Options::default()).await;
     let (_hung, url) = hung().await;
     let client = Client::new([url, world.server().url(), world.servers[1].url()]).expect("the addresses are good");
@@ -144,7 +144,7 @@ async fn the_only_address_is_given_up_soon_when_it_hangs() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_is_cut_off_holds_nothing_up() {
+async fn a_partitioned_node_does_not_block_the_client() {
     let world = World::open(3, Options::default()).await;
     let client = client_of(&world.servers);
     let follower = client.clone();
@@ -204,7 +204,7 @@ async fn a_call_that_is_performed_again_later_takes_effect_once() {
 }
 
 #[tokio::test]
-async fn outcomes_that_are_none_yet_are_told_apart() {
+async fn each_perform_outcome_has_a_distinct_result() {
     let server = Server::start(Scripted::default(), Options::default()).await;
     let client = Client::new([server.url()]).expect("the address is good");
     aside(move || {
@@ -224,7 +224,7 @@ async fn outcomes_that_are_none_yet_are_told_apart() {
 
 /// As deep as a container's values may be: 256 levels.
 #[tokio::test]
-async fn what_nests_deep_is_read() {
+async fn deeply_nested_responses_are_parsed() {
     let deep = (0..255).fold(json!([]), |inner, _| json!([inner]));
     let node = Scripted { action: Some(deep.clone()), ..Scripted::default() };
     let server = Server::start(node, Options::default()).await;
@@ -262,7 +262,7 @@ fn words(events: &mut Events, count: usize) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn events_go_on_when_the_server_is_another_one() {
+async fn events_continue_on_another_server() {
     let mut world = World::open(3, Options::default()).await;
     let client = client_of(&world.servers[..2]);
     let mut events = aside(move || client.subscribe(None)).await.expect("it serves");

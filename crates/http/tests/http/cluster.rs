@@ -10,7 +10,7 @@ use serde_json::json;
 use crate::world::{ADMIN, PERFORM, Server, Words, World, aside, with_tokens};
 
 #[tokio::test]
-async fn members_come_and_go_and_leadership_is_handed_on() {
+async fn operators_change_members_and_transfer_leadership() {
     let world = World::open(3, Options::default()).await;
     let client = Client::new(world.servers.iter().map(Server::url)).expect("the addresses are good");
     let asked = client.clone();
@@ -37,7 +37,7 @@ async fn members_come_and_go_and_leadership_is_handed_on() {
 }
 
 #[tokio::test]
-async fn what_the_leader_refuses_is_told() {
+async fn refusals_by_the_leader_are_reported() {
     let world = World::one().await;
     let refused = world.server().post("/members", &json!({"change": "remove", "name": "nobody"}).to_string()).await;
     let error = refused.error(409, "refused");
@@ -50,7 +50,7 @@ async fn what_the_leader_refuses_is_told() {
 }
 
 #[tokio::test]
-async fn what_operators_ask_for_needs_the_strongest_role() {
+async fn operator_requests_need_the_strongest_role() {
     let world = World::open(1, with_tokens()).await;
     for word in ["one", "two", "three"] {
         world.append(word).await;

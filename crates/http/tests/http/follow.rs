@@ -20,7 +20,7 @@ impl Follower {
 }
 
 #[tokio::test]
-async fn first_comes_the_state_and_then_what_changes() {
+async fn follow_sends_the_state_and_then_patches() {
     let world = World::one().await;
     world.append("one").await;
     let mut follower = Follower::follow(world.server(), "").await;
@@ -39,7 +39,7 @@ async fn first_comes_the_state_and_then_what_changes() {
 }
 
 #[tokio::test]
-async fn who_was_cut_off_goes_on_while_others_follow() {
+async fn a_client_resumes_following_while_another_stays_connected() {
     let world = World::one().await;
     let mut first = Follower::follow(world.server(), "").await;
     let (begun, ..) = first.event().await;
@@ -55,7 +55,7 @@ async fn who_was_cut_off_goes_on_while_others_follow() {
 }
 
 #[tokio::test]
-async fn a_node_that_waits_for_its_cluster_has_no_state_to_tell() {
+async fn a_node_awaiting_its_cluster_sends_no_state() {
     let channel = MemoryChannel::new();
     let open = |id: &'static str| Node::builder(Words, id).cluster_size(2).channel(channel.clone()).open();
     let first = open("a").await.expect("the options are good");
@@ -70,7 +70,7 @@ async fn a_node_that_waits_for_its_cluster_has_no_state_to_tell() {
 }
 
 #[tokio::test]
-async fn it_ends_with_the_node_and_with_the_server() {
+async fn the_stream_ends_with_the_node_or_server() {
     let mut world = World::one().await;
     let mut of_node = Follower::follow(world.server(), "").await;
     world.nodes[0].close().await;

@@ -45,7 +45,7 @@ fn kept_alive(server: &Server, path: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_body_that_is_too_large_is_refused_before_it_comes() {
+async fn an_oversized_body_is_refused_before_it_arrives() {
     let world = tight_world().await;
     let address = world.server().address;
     let head = format!("POST /perform HTTP/1.1\r\nhost: {address}\r\ncontent-type: application/json\r\n");
@@ -64,7 +64,7 @@ async fn a_body_that_is_too_large_is_refused_before_it_comes() {
 }
 
 #[tokio::test]
-async fn what_is_no_http_ends_the_connection() {
+async fn invalid_http_closes_the_connection() {
     let world = tight_world().await;
     let long_header = format!("GET /state HTTP/1.1\r\nx: {}\r\n\r\n", "x".repeat(100_000));
     let many_headers = format!("GET /state HTTP/1.1\r\n{}\r\n", "a: b\r\n".repeat(1_000));
@@ -93,7 +93,7 @@ async fn what_is_no_http_ends_the_connection() {
 }
 
 #[tokio::test]
-async fn a_client_that_is_slow_to_ask_is_cut() {
+async fn a_slow_sending_client_is_disconnected() {
     let world = tight_world().await;
     let begun = Instant::now();
     // Nothing, and half a head.
@@ -113,7 +113,7 @@ async fn a_client_that_is_slow_to_ask_is_cut() {
 
 /// A proxy or load balancer keeps connections for the next request, which is lost if the server hangs up just then.
 #[tokio::test]
-async fn a_connection_may_be_idle_for_longer_than_a_head_may_take() {
+async fn an_idle_connection_outlasts_the_header_timeout() {
     let world = tight_world().await;
     let head_time = tight().head_time;
     let mut connection = TcpStream::connect(world.server().address).await.expect("the server listens");
@@ -135,7 +135,7 @@ async fn a_connection_may_be_idle_for_longer_than_a_head_may_take() {
 }
 
 #[tokio::test]
-async fn a_client_that_does_not_read_is_cut() {
+async fn a_client_that_stops_reading_is_disconnected() {
     let node = Scripted { action: Some("x".repeat(160_000).into()), ..Scripted::default() };
     let server = Server::start(node, Options { limits: tight(), ..Options::default() }).await;
     let mut connection = TcpStream::connect(server.address).await.expect("the server listens");
@@ -151,7 +151,7 @@ async fn a_client_that_does_not_read_is_cut() {
 }
 
 #[tokio::test]
-async fn more_requests_than_are_taken_at_once_are_told_to_come_again() {
+async fn requests_over_the_concurrency_limit_get_a_retry_response() {
     let world = patient_world().await;
     // Four that wait for the ends of their bodies hold all places.
     let mut waiting = Vec::new();
@@ -200,7 +200,7 @@ async fn connections_beyond_the_limit_are_refused_and_probes_pass() {
 }
 
 #[tokio::test]
-async fn what_is_under_way_at_the_end_is_answered() {
+async fn requests_in_flight_at_shutdown_are_answered() {
     let mut world = patient_world().await;
     let mut server = world.servers.pop().expect("there is one");
     let address = server.address;

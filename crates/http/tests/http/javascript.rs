@@ -33,7 +33,7 @@ async fn run(command: &mut Command) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn in_node() {
+async fn the_client_works_in_node() {
     let world = World::open(3, Options::default()).await;
     let guarded = Server::start(world.nodes[0].clone(), with_tokens()).await;
     let retention = Retention { chosen_id: Duration::from_millis(300), ..Retention::default() };
@@ -75,7 +75,7 @@ async fn one_node() -> Node<Words> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn in_chromium() {
+async fn the_client_works_in_chromium() {
     let (own, other, shut) = (one_node().await, one_node().await, one_node().await);
     // The page comes from an application that has mounted its own node; another one lets that origin in with a token, and
     // a third one does not know it.

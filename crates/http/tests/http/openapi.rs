@@ -111,7 +111,7 @@ impl Walk {
 }
 
 #[tokio::test]
-async fn every_answer_that_is_described_is_given_and_no_other() {
+async fn responses_match_the_documented_set_exactly() {
     let mut walk = Walk::new();
     let promised = walk.promised();
     let operations: BTreeSet<String> = promised.iter().map(|(path, method, ..)| format!("{method} {path}")).collect();
@@ -321,7 +321,7 @@ async fn every_answer_that_is_described_is_given_and_no_other() {
 }
 
 #[tokio::test]
-async fn no_path_takes_a_method_that_is_not_described() {
+async fn undocumented_methods_are_refused_on_every_path() {
     let walk = Walk::new();
     let server = Server::start(Scripted::default(), Options::default()).await;
     for (path, documented) in walk.document["paths"].as_object().expect("it has paths") {
@@ -366,7 +366,7 @@ fn framed(body: &str) -> Vec<&str> {
 
 /// Every component that is used is there, and every one that is there is used.
 #[test]
-fn no_reference_leads_nowhere() {
+fn every_ref_resolves() {
     let document = Walk::new().document;
     // Told of in words, as the data of events.
     let mut used =

@@ -40,7 +40,7 @@ async fn a_node_that_is_being_opened_is_alive_and_not_ready() {
 }
 
 #[tokio::test]
-async fn what_is_waited_for_is_told_to_those_who_may_read() {
+async fn the_wait_reason_requires_the_read_role() {
     let (opening, server) = serve(with_tokens()).await;
     opening.waits_for("redis://10.0.0.1 is away");
     server.get("/subscribe").await.error(503, "not_ready");
@@ -58,7 +58,7 @@ async fn what_is_waited_for_is_told_to_those_who_may_read() {
 
 /// An `EventSource` that is refused once never comes again.
 #[tokio::test]
-async fn who_subscribes_early_waits_and_hears_the_node() {
+async fn an_early_subscriber_waits_and_then_gets_events() {
     let (opening, server) = serve(Options::default()).await;
     let asked = request(server.address, "GET", "/subscribe?from=3", &[], "");
     let mut connection = server.send(asked.as_bytes()).await;
@@ -81,7 +81,7 @@ async fn who_subscribes_early_waits_and_hears_the_node() {
 }
 
 #[tokio::test]
-async fn clients_pass_it_over_or_wait_for_it() {
+async fn clients_skip_or_await_an_opening_node() {
     let (opening, server) = serve(Options::default()).await;
     let world = World::one().await;
     let both = Client::new([server.url(), world.server().url()]).expect("the addresses are good");
@@ -107,7 +107,7 @@ async fn clients_pass_it_over_or_wait_for_it() {
 }
 
 #[tokio::test]
-async fn an_application_may_mount_it() {
+async fn an_application_can_mount_an_opening_node() {
     let options = Options::default();
     let opening = Opening::new(&options);
     let application = axum::Router::new().nest("/flags", opening.router());

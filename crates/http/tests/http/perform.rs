@@ -9,7 +9,7 @@ use crate::scripted::Scripted;
 use crate::world::{Method, Server, World, request};
 
 #[tokio::test]
-async fn a_perform_is_answered_with_its_place_and_action() {
+async fn a_perform_returns_its_index_and_action() {
     let world = World::one().await;
     let done = world.server().perform(json!({"method": "append", "args": ["foo"]})).await.json(200);
     assert_eq!(done, json!({"index": 1, "action": {"appended": "foo"}}));
@@ -75,7 +75,7 @@ async fn a_proposed_perform_is_answered_with_a_prediction() {
 }
 
 #[tokio::test]
-async fn what_is_no_perform_is_told_why_and_does_nothing() {
+async fn an_invalid_perform_is_refused_with_a_reason() {
     let world = World::one().await;
     let ask = async |body: Value| world.server().perform(body).await;
     let unknown = ask(json!({"method": "apend", "args": ["foo"]})).await.error(422, "unknown_method");
@@ -119,7 +119,7 @@ async fn what_is_no_perform_is_told_why_and_does_nothing() {
 }
 
 #[tokio::test]
-async fn a_body_has_to_be_called_json() {
+async fn a_body_needs_the_json_content_type() {
     let world = World::one().await;
     let ask = async |headers: &[(&str, &str)]| {
         world.server().ask("POST", "/perform", headers, "{\"method\":\"clear\"}").await
@@ -133,7 +133,7 @@ async fn a_body_has_to_be_called_json() {
 }
 
 #[tokio::test]
-async fn a_caller_that_hangs_up_has_performed() {
+async fn a_perform_completes_after_its_caller_disconnects() {
     let world = World::one().await;
     let mut events = world.nodes[0].subscribe();
     let body = json!({"method": "append", "args": ["foo"]}).to_string();

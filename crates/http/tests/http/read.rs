@@ -12,7 +12,7 @@ use crate::scripted::Scripted;
 use crate::world::{Server, World};
 
 #[tokio::test]
-async fn the_state_comes_with_its_place() {
+async fn the_state_response_includes_its_index() {
     let world = World::one().await;
     assert_eq!(world.server().get("/state").await.json(200), json!({"index": 0, "state": []}));
     world.append("foo").await;
@@ -23,7 +23,7 @@ async fn the_state_comes_with_its_place() {
 }
 
 #[tokio::test]
-async fn parameters_that_are_none_are_refused() {
+async fn invalid_parameters_are_refused() {
     let world = World::one().await;
     for query in
         ["linearizable=yes", "linearizable", "lineariseable=true", "linearizable=true&linearizable=true", "a=b"]
@@ -34,7 +34,7 @@ async fn parameters_that_are_none_are_refused() {
 }
 
 #[tokio::test]
-async fn what_runs_the_reducer_runs_one_at_a_time() {
+async fn requests_that_run_the_reducer_are_serialized() {
     let scripted = Scripted::default();
     let computing = scripted.computing.clone();
     let server = Server::start(scripted, Options::default()).await;
@@ -63,7 +63,7 @@ async fn a_node_is_ready_only_while_it_is_served() {
 }
 
 #[tokio::test]
-async fn the_status_and_the_time_of_the_cluster_are_told() {
+async fn the_server_reports_status_and_cluster_time() {
     let world = World::open(3, Options::default()).await;
     world.append("foo").await;
     let status = world.server().get("/status").await.json(200);
@@ -87,7 +87,7 @@ async fn the_status_and_the_time_of_the_cluster_are_told() {
 }
 
 #[tokio::test]
-async fn metrics_tell_the_node_and_what_was_answered() {
+async fn metrics_cover_the_node_and_its_responses() {
     let world = World::open(1, Options::default()).await;
     let options =
         Options { metrics: Some(Arc::new(|text: &mut String| text.push_str("mine 1\n"))), ..Options::default() };
@@ -142,7 +142,7 @@ async fn metrics_tell_the_node_and_what_was_answered() {
 }
 
 #[tokio::test]
-async fn other_paths_and_methods_are_told_apart() {
+async fn unknown_paths_and_methods_get_distinct_errors() {
     let world = World::one().await;
     world.server().get("/nothing").await.error(404, "no_such_path");
     let response = world.server().get("/perform").await;
@@ -157,7 +157,7 @@ async fn other_paths_and_methods_are_told_apart() {
 }
 
 #[tokio::test]
-async fn a_digest_is_that_of_the_state_at_a_place() {
+async fn a_digest_matches_the_state_at_its_index() {
     let world = World::one().await;
     world.append("foo").await;
     world.append("bar").await;
@@ -171,7 +171,7 @@ async fn a_digest_is_that_of_the_state_at_a_place() {
 }
 
 #[tokio::test]
-async fn those_who_read_a_state_at_the_same_time_share_it() {
+async fn concurrent_readers_share_one_state() {
     let shown = Arc::new(AtomicUsize::new(0));
     let node = Scripted { shown: shown.clone(), show_time: Duration::from_millis(200), ..Scripted::default() };
     let server = Server::start(node, Options::default()).await;

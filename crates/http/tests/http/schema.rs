@@ -80,7 +80,7 @@ fn is_of_type(name: &Value, value: &Value) -> bool {
 }
 
 #[test]
-fn what_differs_is_found() {
+fn schema_violations_are_detected() {
     use serde_json::json;
     let document = json!({"x": {"type": "integer", "minimum": 0}});
     let schema = json!({

@@ -8,7 +8,7 @@ use crate::scripted::Scripted;
 use crate::world::{Server, with_tokens};
 
 #[tokio::test]
-async fn files_are_served_where_no_route_is() {
+async fn files_are_served_when_no_route_matches() {
     let directory = tempfile::tempdir().expect("there is room");
     for (name, text) in [("index.html", "a page"), ("state", "a file"), (".env", "a secret"), ("app.js", "1")] {
         std::fs::write(directory.path().join(name), text).expect("there is room");

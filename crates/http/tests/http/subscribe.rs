@@ -34,7 +34,7 @@ impl Follower {
 }
 
 #[tokio::test]
-async fn every_action_comes_in_order_from_now_on() {
+async fn new_actions_arrive_in_order() {
     let world = World::one().await;
     world.append("before").await;
     let mut follower = Follower::open(world.server(), "/subscribe", &[]).await;
@@ -49,7 +49,7 @@ async fn every_action_comes_in_order_from_now_on() {
 }
 
 #[tokio::test]
-async fn it_goes_on_from_what_was_seen_last() {
+async fn a_subscription_resumes_after_the_last_seen_event() {
     let world = World::one().await;
     for word in ["one", "two", "three"] {
         world.append(word).await;
@@ -72,7 +72,7 @@ async fn it_goes_on_from_what_was_seen_last() {
 }
 
 #[tokio::test]
-async fn a_place_that_never_was_is_a_reset() {
+async fn an_unknown_position_causes_a_reset() {
     let world = World::one().await;
     world.append("one").await;
     let cluster = world.nodes[0].status().cluster.expect("it has formed");
@@ -87,7 +87,7 @@ async fn a_place_that_never_was_is_a_reset() {
 }
 
 #[tokio::test]
-async fn a_place_that_this_node_has_not_come_to_is_waited_for() {
+async fn a_subscription_waits_for_a_future_index() {
     let world = World::open(3, Options::default()).await;
     let led = world.nodes[0].watch_status().find(|status| status.leader.clone()).await.expect("the node is open");
     let late = usize::from(&*led == "a");
@@ -108,7 +108,7 @@ async fn a_place_that_this_node_has_not_come_to_is_waited_for() {
 }
 
 #[tokio::test]
-async fn a_node_that_waits_for_its_cluster_says_so_and_its_subscribers_miss_nothing() {
+async fn subscribers_of_a_waiting_node_are_notified_and_miss_nothing() {
     let channel = MemoryChannel::new();
     let open = |id: &'static str| Node::builder(Words, id).cluster_size(2).channel(channel.clone()).open();
     let first = open("a").await.expect("the options are good");
@@ -135,7 +135,7 @@ async fn a_node_that_waits_for_its_cluster_says_so_and_its_subscribers_miss_noth
 }
 
 #[tokio::test]
-async fn what_is_not_held_any_more_is_one_reset() {
+async fn an_evicted_position_causes_one_reset() {
     let builder = Node::builder(Words, "a").cluster_size(1).channel(MemoryChannel::new()).history(4);
     let node = builder.open().await.expect("the options are good");
     let server = Server::start(node.clone(), Options::default()).await;
@@ -152,7 +152,7 @@ async fn what_is_not_held_any_more_is_one_reset() {
 }
 
 #[tokio::test]
-async fn what_is_no_place_is_refused() {
+async fn an_invalid_position_is_refused() {
     let world = World::one().await;
     world.server().get("/subscribe?from=x").await.error(422, "bad_event_id");
     world.server().ask("GET", "/subscribe", &[("last-event-id", "x")], "").await.error(422, "bad_event_id");
@@ -161,7 +161,7 @@ async fn what_is_no_place_is_refused() {
 }
 
 #[tokio::test]
-async fn silence_is_broken_by_comments() {
+async fn an_idle_stream_sends_keepalive_comments() {
     let world = World::open(1, Options { limits: tight(), ..Options::default() }).await;
     let mut follower = Follower::open(world.server(), "/subscribe", &[]).await;
     for _ in 0..3 {

@@ -115,14 +115,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_made_up_is_taken() {
+    fn sampled_numbers_are_brought_into_the_safe_range() {
         let mut generated = json!([u64::MAX, { "n": i64::MIN }, [1e20], 7, "x"]);
         shorten(&mut generated);
         assert_eq!(generated, json!([WHOLE_MAX, { "n": 0 }, [0], 7, "x"]));
     }
 
     #[test]
-    fn depth_is_bound_where_it_enters() {
+    fn argument_depth_is_limited_on_input() {
         let nested = |levels| (0..levels).fold(json!(1), |inner, _| json!([inner]));
         assert!(check("add", &[nested(DEPTH_MAX)]).is_ok());
         let error = check("add", &[nested(DEPTH_MAX + 1)]).unwrap_err().to_string();

@@ -278,7 +278,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn what_a_call_may_hold_every_node_reads() {
+    fn every_node_can_decode_any_accepted_call() {
         let deep = (0..json::DEPTH_MAX).fold(json!(1), |inner, _| json!([inner]));
         let method = Method::from_call("go", vec![deep.clone()]).unwrap();
         let mut bytes = Vec::new();
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_are_read_back() {
+    fn calls_round_trip() {
         for arguments in [vec![], vec![json!("foo")], vec![json!({"a": [1, 2.5]}), json!(null)]] {
             let method = Method::new("app\"end", arguments);
             let mut bytes = Vec::new();

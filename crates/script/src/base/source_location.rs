@@ -30,7 +30,7 @@ mod tests {
     use super::of_stack;
 
     #[test]
-    fn the_first_frame_of_the_user_counts() {
+    fn the_location_is_the_first_user_frame() {
         let stack = "    at push (native)\n    at decide (conflux:world:3:4)\n    at append (lib/words.js:12:7)\n    at x (y.js:1:1)\n";
         assert_eq!(of_stack(stack).as_deref(), Some("lib/words.js:12"));
         assert_eq!(of_stack("    at words.js:3:20").as_deref(), Some("words.js:3"));

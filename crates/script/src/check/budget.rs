@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_calls_are_free_and_the_rest_is_earned() {
+    fn checks_are_rate_limited_after_the_first_calls() {
         let allowance = Allowance::one_in(4);
         let start = allowance.account.lock().unwrap().at;
         let after = |ms| start + Duration::from_millis(ms);

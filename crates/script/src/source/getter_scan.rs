@@ -77,7 +77,7 @@ mod tests {
     use super::may_be_in;
 
     #[test]
-    fn getters_are_seen() {
+    fn getters_are_detected() {
         for text in [
             "({ get x() {} })",
             "({ set x(to) {} })",
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn what_only_sounds_like_one_is_not() {
+    fn getter_lookalikes_are_ignored() {
         for text in [
             "",
             "map.get(x)",

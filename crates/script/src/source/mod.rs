@@ -419,7 +419,7 @@ mod tests {
     }
 
     #[test]
-    fn the_digest_tells_names_and_texts_apart() {
+    fn the_digest_distinguishes_names_from_contents() {
         let of = |texts| of("a.js", texts).digest();
         assert_eq!(of(&[("a.js", "1"), ("b.js", "2")]), of(&[("b.js", "2"), ("a.js", "1")]));
         assert_ne!(of(&[("a.js", "1")]), of(&[("a.js", "2")]));
@@ -429,7 +429,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_saved_otherwise_is_the_same_script() {
+    fn line_endings_and_boms_do_not_change_the_digest() {
         let written = of("a.js", &[("a.js", "1\n2\n"), ("b.js", "3\n")]).digest();
         for (entry, text, imported) in [
             ("shop.mjs", "1\n2\n", "3\n"),
@@ -451,7 +451,7 @@ mod tests {
     }
 
     #[test]
-    fn an_edition_is_the_same_script() {
+    fn a_script_round_trips_through_an_edition() {
         let sources = of("a.js", &[("a.js", "1\r\n2\r\n"), ("b.js", "3\n")]);
         let again = Sources::of_edition(&sources.to_edition()).unwrap();
         assert_eq!((again.entry(), again.digest()), ("a.js", sources.digest()));
@@ -464,7 +464,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_release_of_d724e57_saved_is_recognized() {
+    fn scripts_saved_by_release_d724e57_are_recognized() {
         // That release's digest of "1\n2\n" in a.js and "3\n" in b.js.
         let saved = Digest(0x1762_73d6_c15c_c901_82ff_b095_2c53_6ad4);
         for ends in ["\n", "\r\n"] {

@@ -29,7 +29,7 @@ mod tests {
     use super::line_of_a_fraction;
 
     #[test]
-    fn fractions_are_seen() {
+    fn powers_with_fractions_are_detected() {
         for text in ["\nx ** 0.5", "\n1.05 ** years", "\n2**(n / 12)", "\nrate **= .5", "\n(a + b) ** 1.5"] {
             assert_eq!(line_of_a_fraction(text), Some(2), "{text}");
         }

@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn scripts_come_to_the_results_of_their_rules() {
+    fn results_match_the_golden_file_of_the_rules() {
         let kept = fs::read_to_string(GOLDEN).unwrap();
         let (head, golden) = kept.split_once('\n').unwrap();
         let expressions: Vec<_> = golden.lines().map(|line| line.split_once(SEPARATOR).unwrap().0).collect();
@@ -103,7 +103,7 @@ mod tests {
         return [...all, String(new Date(2020, 6, 1)), new Date(0).toLocaleString(), String(new Date('2020-07-01T00:00').getHours())]";
 
     #[test]
-    fn no_result_hangs_on_the_time_zone() {
+    fn no_result_depends_on_the_time_zone() {
         const ZONE: &str = "CONFLUX_TEST_ZONE";
         let here = run(DATES);
         assert!(here.len() > 500, "{}", here.len());
@@ -112,7 +112,7 @@ mod tests {
         }
         for (nth, zone) in ["XXX-9", "YYY3:30"].into_iter().enumerate() {
             let file = env::temp_dir().join(format!("conflux-zone-{}-{nth}", std::process::id()));
-            let name = format!("{}::no_result_hangs_on_the_time_zone", module_path!().split_once("::").unwrap().1);
+            let name = format!("{}::no_result_depends_on_the_time_zone", module_path!().split_once("::").unwrap().1);
             let mut test = Command::new(env::current_exe().unwrap());
             let done = test.args(["--exact", &name]).env("TZ", zone).env(ZONE, &file).output().unwrap();
             assert!(done.status.success(), "{done:?}");

@@ -180,7 +180,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn array_indexes_are_told_from_other_names() {
+    fn array_indexes_are_distinguished_from_other_keys() {
         for (text, index) in [("0", 0), ("7", 7), ("4294967294", 4_294_967_294), ("2147483648", 1 << 31)] {
             assert_eq!(array_index(text.as_bytes()), Some(index));
         }

@@ -159,7 +159,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_refused_is_remembered_until_the_next_allowance() {
+    fn a_limit_hit_is_remembered_until_the_next_allowance() {
         let memory = Arc::<Memory>::default();
         let mut allocator = Counting(memory.clone());
         assert!(!allocator.alloc(100).is_null());

@@ -26,7 +26,7 @@ fn found(container: &ScriptContainer) -> String {
 }
 
 #[test]
-fn state_that_hides_is_found_in_the_first_call() {
+fn hidden_state_is_found_in_the_first_call() {
     for (hidden, initial, go, reduce, place) in [
         (
             "let n = 0",
@@ -57,7 +57,7 @@ fn state_that_hides_is_found_in_the_first_call() {
 }
 
 #[test]
-fn a_limit_that_only_the_check_hits_blames_nobody() {
+fn a_limit_hit_only_by_the_check_is_ignored() {
     // In call order nothing recurses deeply. The check also tries another order, in which the limit is hit and
     // caught.
     let container = checked(
@@ -95,7 +95,7 @@ fn applying_is_checked_too() {
 }
 
 #[test]
-fn what_was_kept_of_an_old_state_is_found_when_the_state_has_moved_on() {
+fn a_retained_old_state_is_detected_after_changes() {
     let container = checked(
         "let rate; export const initialState = { rate: 1, sum: 0 }; \
         export const methods = { go: () => ({ add: 1 }), set: (_, rate) => ({ rate }) }; \
@@ -109,7 +109,7 @@ fn what_was_kept_of_an_old_state_is_found_when_the_state_has_moved_on() {
 }
 
 #[test]
-fn what_is_near_a_limit_is_left_alone() {
+fn the_check_skips_calls_near_a_limit() {
     let options = Options { check: true, method_time: Duration::from_millis(100), ..Options::default() };
     let text = "export const initialState = 0; export const reduce = (s) => s + 1; \
         export const methods = { go(_, endless) { while (endless) {} return 1 } }";
@@ -121,7 +121,7 @@ fn what_is_near_a_limit_is_left_alone() {
 }
 
 #[test]
-fn what_is_pure_passes() {
+fn pure_code_passes_the_check() {
     let container = checked(
         "export const initialState = { words: [] }; \
         export const methods = { go({ random, time, reject }, w) { if (!w) reject('no'); return w === 'none' ? null : { w, r: random(), time } } }; \
@@ -142,7 +142,7 @@ fn what_is_pure_passes() {
 }
 
 #[test]
-fn only_the_guilty_call_fails_and_says_where() {
+fn only_the_impure_call_fails_with_its_location() {
     // `seen` is hidden state that makes `claim` reject. The other calls are unaffected.
     let text = "\
 const seen = new Set()
@@ -182,7 +182,7 @@ export const reduce = (s, a) => [...s, a.x]";
 }
 
 #[test]
-fn a_reducer_is_named_by_its_place() {
+fn a_reducer_is_reported_with_its_location() {
     let container = checked(
         "let total = 0\nexport const initialState = { n: 0 }\nexport const methods = { go: (_, x) => x, none: () => null }\n\
         export function reduce(s, a) { if (a === 2) total += 7; return a === 2 ? { n: total } : s }",
@@ -196,7 +196,7 @@ fn a_reducer_is_named_by_its_place() {
 }
 
 #[test]
-fn an_invariant_says_true_false_or_why() {
+fn an_invariant_returns_a_boolean_or_a_reason() {
     for (returned, message) in [
         ("true", None),
         ("undefined", None),
@@ -252,7 +252,7 @@ fn an_invariant_that_breaks_is_reported_once_with_its_action() {
 }
 
 #[test]
-fn an_invariant_is_asked_about_the_state_and_nothing_else() {
+fn an_invariant_receives_only_the_state() {
     let container = |invariant: &str| {
         checked(&format!(
             "let asked = 0\nexport const initialState = 0\nexport const methods = {{ go: () => 1 }}\n\
@@ -277,7 +277,7 @@ fn an_invariant_is_asked_about_the_state_and_nothing_else() {
 }
 
 #[test]
-fn an_invariant_that_does_not_end_is_reported_and_left_alone() {
+fn an_endless_invariant_is_reported_and_then_skipped() {
     let options = Options { check: true, method_time: Duration::from_millis(100), ..Options::default() };
     let text = "export const initialState = 0; export const reduce = (s) => s + 1; export const methods = { go: () => 1 };\n\
         export const invariant = () => { for (;;) {} }";

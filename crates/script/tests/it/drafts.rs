@@ -130,7 +130,7 @@ fn compare(bodies: &[String]) -> usize {
 }
 
 #[test]
-fn a_draft_does_what_a_plain_value_does() {
+fn a_draft_behaves_like_a_plain_value() {
     assert_eq!(compare(&CASES.iter().map(|body| (*body).to_owned()).collect::<Vec<_>>()), 0);
 }
 
@@ -326,7 +326,7 @@ fn after(
 }
 
 #[test]
-fn what_is_returned_beside_a_change_must_hold_it() {
+fn a_returned_state_must_include_the_drafts_changes() {
     for (reduce, is_refused) in [
         ("(s) => { s.a.n = 1; return { other: 1 } }", true),
         ("(s) => { s.b = 1; return 5 }", true),
@@ -351,7 +351,7 @@ fn what_is_returned_beside_a_change_must_hold_it() {
 }
 
 #[test]
-fn a_draft_that_is_kept_is_over_with_its_action() {
+fn a_retained_draft_expires_with_its_action() {
     for (reduce, is_over) in [
         ("(s, n) => { if (n) return { seen: kept.x }; kept = s.a }", true),
         ("(s, n) => { if (n) kept.x = 5; else kept = s.a }", true),
@@ -374,7 +374,7 @@ fn a_draft_that_is_kept_is_over_with_its_action() {
 }
 
 #[test]
-fn what_a_method_reads_stays_as_it_was() {
+fn state_read_by_a_method_stays_unchanged() {
     let text = "let kept
         export const initialState = { n: 0, list: [{ n: 0 }] }
         export const methods = { go({ state }) { kept ??= state; return { n: kept.n, of: kept.list[0].n, now: state.n } } }
@@ -386,7 +386,7 @@ fn what_a_method_reads_stays_as_it_was() {
 
 /// Changing the state does not affect a copy, a snapshot or a reader.
 #[test]
-fn earlier_states_stay_as_they_were() {
+fn earlier_states_stay_unchanged() {
     let container = container(
         "{ ...Object.fromEntries(Array.from({ length: 1000 }, (_, i) => ['k' + i, 0])), all: [] }",
         "(s, n) => { s['k' + n] = n; s.all.push(n) }",
@@ -404,7 +404,7 @@ fn earlier_states_stay_as_they_were() {
 
 /// Copying a thousand entries to change one is reported once, with the line and a suggested replacement.
 #[test]
-fn who_copies_much_to_change_little_is_told() {
+fn large_copies_for_small_changes_are_reported() {
     let text = "export const initialState = {
             accounts: Object.fromEntries(Array.from({ length: 2000 }, (_, i) => ['a' + i, i])),
             words: Array.from({ length: 1000 }, (_, i) => ({ i })),

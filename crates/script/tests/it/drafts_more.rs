@@ -87,7 +87,7 @@ fn drafts_may_be_copied_and_written_many_times() {
 }
 
 #[test]
-fn what_nests_too_deep_is_refused() {
+fn excessive_nesting_is_refused() {
     for (initial, reduce) in [
         (
             "{}",
@@ -104,7 +104,7 @@ fn what_nests_too_deep_is_refused() {
 }
 
 #[test]
-fn a_proxy_changes_the_state_while_it_is_read() {
+fn a_proxy_may_mutate_the_state_being_read() {
     for (body, left) in [
         (
             "state.x = 1; state.p = new Proxy({ z: 1 }, { get(t, k) { delete state.x; return t[k] } })",
@@ -130,7 +130,7 @@ fn a_proxy_changes_the_state_while_it_is_read() {
 
 /// Decoding non-ASCII property names allocates memory.
 #[test]
-fn memory_that_ends_while_a_state_is_settled_leaves_no_trace() {
+fn out_of_memory_while_finalizing_leaves_no_trace() {
     let options = Options { memory_bytes: 8 << 20, ..patient() };
     let text = "const name = 'é'.repeat(100000)
         export const initialState = { n: 0, [name]: 0 }
@@ -156,7 +156,7 @@ fn memory_that_ends_while_a_state_is_settled_leaves_no_trace() {
 
 /// A script must not be able to observe how a state was built.
 #[test]
-fn parts_that_were_one_are_two() {
+fn aliased_parts_behave_the_same_after_a_restore() {
     let reduce = "if (a === 0) { state.a = state.b; return }
         const first = state.a, copy = { ...state }
         delete state.a
@@ -174,7 +174,7 @@ fn parts_that_were_one_are_two() {
 
 /// Calls that fail in any way and order leave the same state in a batch as one at a time.
 #[test]
-fn a_batch_comes_to_what_its_calls_come_to_one_by_one() {
+fn a_batch_equals_its_calls_run_one_by_one() {
     // Count steps, so that a busy machine does not stop a short call.
     let options =
         Options { method_time: Duration::from_millis(80), count_steps: true, memory_bytes: 16 << 20, ..patient() };
@@ -207,7 +207,7 @@ fn a_batch_comes_to_what_its_calls_come_to_one_by_one() {
 }
 
 #[test]
-fn an_action_may_have_many_names() {
+fn an_action_may_have_many_keys() {
     let text = "export const initialState = 0
         export const methods = { go: (_, a) => Object.fromEntries(Array.from({ length: a }, (_, i) => ['k' + i, i])) }
         export const reduce = (state, action) => Object.keys(action).length";
@@ -220,7 +220,7 @@ fn an_action_may_have_many_names() {
 
 /// Uses a list as a queue: reads all items, then removes some.
 #[test]
-fn items_that_go_do_not_move_all_others() {
+fn removing_items_does_not_move_all_others() {
     let reduce = "for (const item of state.l) item.n
         for (let i = 0; i < 2000; i++) { state.l.shift(); state.l.unshift({ n: i }); state.l.pop(); state.l.splice(3, 1) }
         state.l = [state.l.length, state.l[0].n, state.l[3].n, state.l[4].n, state.l.at(-1).n]";
@@ -231,7 +231,7 @@ fn items_that_go_do_not_move_all_others() {
 
 /// A part that occurs twice is stored once, but serialization and traversal visit every occurrence.
 #[test]
-fn a_state_cannot_double_for_ever() {
+fn exponential_state_growth_is_stopped() {
     for (initial, reduce) in [
         ("{ n: 1, past: [] }", "state.past = [...state.past, { ...state }]"),
         ("{ n: 1, past: [] }", "return { past: [...state.past, state], n: 1 }"),

@@ -171,7 +171,7 @@ fn commonjs_written_by_hand_gets_arguments_only() {
 }
 
 #[test]
-fn imports_of_both_forms() {
+fn imports_work_in_both_module_forms() {
     let main = "import { add } from './lib/math.js'\nimport limits from './limits.json'\n\
                 export const initialState = 0\nexport const methods = { go: () => limits.step }\nexport const reduce = add";
     let module = [
@@ -235,7 +235,7 @@ fn es_modules_import_commonjs() {
 }
 
 #[test]
-fn imported_json_is_what_the_file_says() {
+fn imported_json_matches_its_file() {
     let import = |json: &str| {
         let main = "import data from './data.json'\nexport const initialState = data\nexport const methods = { go: () => 1 }\n\
                     export const reduce = (state) => ({ ...state, n: 1 })";

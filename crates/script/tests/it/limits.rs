@@ -12,7 +12,7 @@ fn tight() -> Options {
 }
 
 #[test]
-fn an_endless_method_is_stopped_and_the_rest_goes_on() {
+fn an_endless_method_is_stopped_and_others_continue() {
     let container = script_with(
         "(_, n) => {\n  if (n === 2) { try {\n    for (;;) {} } catch {} finally {} }\n  return n }",
         "(s, a) => ({ n: s.n + a })",
@@ -35,7 +35,7 @@ fn an_endless_method_is_stopped_and_the_rest_goes_on() {
 
 /// The action takes a megabyte of memory, but its JSON would be a hundred gigabytes.
 #[test]
-fn an_action_that_shares_much_is_written_under_the_limits() {
+fn limits_apply_when_serializing_a_heavily_shared_action() {
     let container = script_with("() => Array(100000).fill('x'.repeat(1 << 20))", "(s, a) => s", patient());
     let failure = failure(go(&container));
     assert!(failure.message.contains("needed more than 16 MiB of memory"), "{failure}");
@@ -51,7 +51,7 @@ fn an_action_that_shares_much_is_written_under_the_limits() {
 }
 
 #[test]
-fn a_stack_that_does_not_show_is_no_part_of_an_action() {
+fn a_captured_stack_is_omitted_from_an_action() {
     let text = "() => { const o = { type: 'A' }; Error.captureStackTrace(o); return o }";
     let outcome = go(&script_with(text, "(s, a) => s", Options::default()));
     assert!(!format!("{outcome:?}").contains("at go"), "{outcome:?}");
@@ -59,7 +59,7 @@ fn a_stack_that_does_not_show_is_no_part_of_an_action() {
 
 /// The number of iterations that fit is the same in every run, regardless of machine load.
 #[test]
-fn where_steps_are_counted_a_call_is_stopped_at_the_same_step() {
+fn a_step_limit_stops_a_call_deterministically() {
     let text = "(_, n) => { for (let i = 0; i < n; i++) {} return 1 }";
     let options = Options { method_time: Duration::from_millis(10), count_steps: true, ..tight() };
     let ends = |rounds: u64| {
@@ -82,7 +82,7 @@ fn where_steps_are_counted_a_call_is_stopped_at_the_same_step() {
 }
 
 #[test]
-fn every_call_has_the_whole_time() {
+fn every_call_gets_the_full_time_limit() {
     // Each takes more than half of the limit.
     let text =
         "() => { const until = performance.now(); let x = 0; for (let i = 0; i < 600000; i++) x += i; return 1 }";
@@ -102,7 +102,7 @@ fn every_call_has_the_whole_time() {
 }
 
 #[test]
-fn a_method_that_eats_memory_is_stopped_and_the_heap_goes_on() {
+fn the_heap_survives_a_method_exceeding_its_memory() {
     for hog in [
         "const a = []; for (;;) a.push([1, 2, 3])",
         "let s = 'x'; for (;;) s += s",
@@ -134,7 +134,7 @@ fn a_method_that_eats_memory_is_stopped_and_the_heap_goes_on() {
 }
 
 #[test]
-fn a_state_larger_than_the_limit_is_no_reason_to_stop() {
+fn a_state_may_exceed_the_memory_limit() {
     // The state grows by 3 MiB per call to 60 MiB. The 16 MiB limit applies to what one batch adds.
     let container =
         script_with("() => 1", "s => ({ n: s.n + 1, list: [...(s.list ?? []), 'x'.repeat(3 << 20)] })", patient());
@@ -196,7 +196,7 @@ fn deep_recursion_fails_also_on_a_small_stack() {
 }
 
 #[test]
-fn what_is_too_large_is_never_reduced_and_what_is_said_is_bounded() {
+fn oversized_actions_are_not_reduced_and_messages_are_bounded() {
     let container = script(
         "({ reject }, kind) => { const text = 'x'.repeat(2e6); if (kind === 1) reject(text); \
         if (kind === 2) throw new TypeError(text); if (kind === 3) reject('no', { text }); return text }",
@@ -215,7 +215,7 @@ fn patient() -> Options {
 }
 
 #[test]
-fn catching_a_limit_does_not_help() {
+fn a_script_cannot_escape_a_limit_by_catching() {
     let deep = "const f = (n) => n === 0 ? 0 : f(n - 1) + 1;";
     let hog = "const a = []; for (;;) a.push(new Array(1000).fill(0));";
     let stack = "recursed deeper than its 512 KiB of stack";
@@ -261,7 +261,7 @@ fn catching_a_limit_does_not_help() {
 }
 
 #[test]
-fn the_innocent_are_decided_where_another_caught_a_limit() {
+fn other_calls_are_decided_after_one_catches_a_limit() {
     let container = script_with(
         "(_, n) => n",
         "(s, a) => { const f = (n) => n === 0 ? 0 : f(n - 1) + 1; let n = s.n + a; try { f(a === 7 ? 1e5 : 10) } catch { n = -1 } return { n } }",
@@ -294,7 +294,7 @@ fn deepest(mut fits: impl FnMut(u32) -> bool) -> u32 {
 }
 
 #[test]
-fn what_fits_on_the_leader_fits_where_it_is_applied() {
+fn actions_within_the_leaders_limits_apply_on_followers() {
     // The deepest recursion that succeeds, on a thread with little stack left. Applying gets twice the stack.
     let container = script(
         "(_, n) => n",
@@ -313,7 +313,7 @@ fn what_fits_on_the_leader_fits_where_it_is_applied() {
 }
 
 #[test]
-fn errors_made_on_the_way_down_do_not_move_the_limit_of_the_stack() {
+fn creating_errors_does_not_move_the_stack_limit() {
     for code in [
         "const f = () => { new Error(); return f() + 1 }; f()",
         "const f = () => { try { throw new TypeError() } catch { f() } }; f()",
@@ -332,7 +332,7 @@ fn errors_made_on_the_way_down_do_not_move_the_limit_of_the_stack() {
 }
 
 #[test]
-fn who_looks_at_an_error_runs_no_code_of_the_script() {
+fn inspecting_an_error_runs_no_script_code() {
     // Errors in such code would go undetected.
     let container = script_with(
         "() => 1",
@@ -345,7 +345,7 @@ fn who_looks_at_an_error_runs_no_code_of_the_script() {
 }
 
 #[test]
-fn a_reducer_has_no_more_stack_behind_a_method_that_made_errors() {
+fn method_errors_give_the_reducer_no_extra_stack() {
     let container = script_with(
         "(_, errors, depth) => { const f = (n) => { new Error(); return n === 0 ? 0 : f(n - 1) + 1 }; f(errors); return depth }",
         "(s, a) => { const f = (n) => n === 0 ? 0 : f(n - 1) + 1; return { n: f(a) } }",
@@ -422,7 +422,7 @@ fn loops_of_the_engine_and_in_promises_are_stopped() {
 }
 
 #[test]
-fn limits_bind_while_a_script_loads() {
+fn limits_apply_while_a_script_loads() {
     // If there is no memory even for the error, the line is unknown.
     for (text, seconds, outcome) in [
         ("for (;;) {}", 1, "x.js:1: it did not finish loading within 1s: an endless loop?"),

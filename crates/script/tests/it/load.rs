@@ -110,7 +110,7 @@ fn every_error_names_the_file_and_says_what_to_do() {
 }
 
 #[test]
-fn files_on_disk() {
+fn scripts_load_from_disk_regardless_of_location() {
     let directory = std::env::temp_dir().join(format!("conflux-script-{}", std::process::id()));
     fs::create_dir_all(directory.join("app/lib")).unwrap();
     let write = |name: &str, text: &[u8]| {
@@ -168,7 +168,7 @@ fn files_on_disk() {
 }
 
 #[test]
-fn the_script_in_another_form_of_file() {
+fn scripts_load_in_every_module_format() {
     for (name, text) in [
         ("a.mjs", REST.to_owned()),
         ("a.cjs", "exports.methods = { go() {} }; exports.reduce = (s = 0) => s".into()),

@@ -12,7 +12,7 @@ fn example(name: &str) -> ScriptContainer {
 }
 
 #[test]
-fn words_go_through_a_batch() {
+fn the_words_example_runs_a_batch() {
     let words = example("words.js");
     let follower = words.another().unwrap();
     let mut fork = words.initial();
@@ -68,7 +68,7 @@ fn words_go_through_a_batch() {
 }
 
 #[test]
-fn the_form_of_2016() {
+fn a_script_in_the_2016_format_runs() {
     let container = example("conflux-2016.js");
     let mut state = container.initial();
     assert_eq!(&*state.json().unwrap(), "[]");
@@ -80,7 +80,7 @@ fn the_form_of_2016() {
 }
 
 #[test]
-fn the_single_functions_do_the_same() {
+fn decide_and_reduce_work_outside_a_batch() {
     let words = example("words.js");
     let origin = crate::common::origin();
     let batch = batch(0);
@@ -98,7 +98,7 @@ fn the_single_functions_do_the_same() {
 }
 
 #[test]
-fn a_state_of_another_heap_is_taken() {
+fn a_state_from_another_heap_is_accepted() {
     let (a, b) = (example("words.js"), example("words.js"));
     let mut state = a.initial();
     decide(&a, &mut state, "append", &json!(["foo"]));
@@ -145,7 +145,7 @@ fn dropping_a_state_never_waits_and_frees_it() {
 }
 
 #[test]
-fn a_state_gets_the_keys_that_are_new() {
+fn a_state_gains_newly_added_keys() {
     let of = |initial: &str| {
         let text = format!(
             "export const initialState = {initial}\nexport const methods = {{ go: () => 1 }}\nexport const reduce = (s) => s"
@@ -176,7 +176,7 @@ fn a_state_gets_the_keys_that_are_new() {
 }
 
 #[test]
-fn a_state_is_migrated_or_left_as_it_was() {
+fn a_state_is_migrated_fully_or_unchanged() {
     for (migrate, expected) in [
         ("(s, version) => ({ n: s.n + version })", Ok(r#"{"n":8}"#)),
         ("(s) => { s.n = 1 }", Ok(r#"{"n":1}"#)),

@@ -26,7 +26,7 @@ fn calls(container: &ScriptContainer, seed: u64) -> Vec<Result<Option<String>, S
 }
 
 #[test]
-fn any_method_is_called_with_as_many_arguments_as_it_names() {
+fn sampled_calls_match_each_methods_arity() {
     let methods = "export const methods = {
         none() { return null }, only(context) { return null }, one(context, a) { return null },
         three: ({ state }, a, b, c) => null, rest(context, ...rest) { return null },
@@ -52,7 +52,7 @@ fn any_method_is_called_with_as_many_arguments_as_it_names() {
 }
 
 #[test]
-fn in_the_form_of_2016_all_of_them_are_arguments() {
+fn all_parameters_are_sampled_in_the_2016_format() {
     let text =
         "module.exports = { methods: { append: function (thing) { return thing } }, reduce: function () { return 1 } }";
     let container = ScriptContainer::from_source("app.js", text).unwrap();
@@ -62,7 +62,7 @@ fn in_the_form_of_2016_all_of_them_are_arguments() {
 }
 
 #[test]
-fn a_script_makes_its_own() {
+fn a_script_can_supply_its_own_samples() {
     let body = "if (random() < 0.2) return null
         const n = Math.floor(random() * 10)
         return n < 5 ? ['add', n, { at: Date.now() }] : ['take', Math.random() < 0.5]";
@@ -86,7 +86,7 @@ fn a_script_makes_its_own() {
 }
 
 #[test]
-fn what_is_wrong_with_it_is_told() {
+fn errors_in_a_sample_export_are_reported() {
     for (body, message) in [
         ("throw new Error('no idea')", "sample: Error: no idea at app.js:4"),
         ("return [nothing]", "sample: ReferenceError: nothing is not defined at app.js:4"),

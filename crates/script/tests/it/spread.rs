@@ -269,7 +269,7 @@ const EXPRESSIONS: &[&str] = &[
 ];
 
 #[test]
-fn rewritten_expressions_do_as_they_are_written() {
+fn rewritten_expressions_behave_like_the_originals() {
     let functions: Vec<_> = EXPRESSIONS
         .iter()
         .filter(|expression| !expression.contains("...{ y }"))
@@ -354,7 +354,7 @@ impl Generator {
 }
 
 #[test]
-fn random_nested_copies_do_as_they_are_written() {
+fn random_nested_copies_behave_like_the_originals() {
     for seed in 0..15 {
         let mut generated = Generator(seed);
         let functions: Vec<_> = (0..100).map(|nth| format!("() => ({})", generated.any(1 + nth % 4))).collect();
@@ -365,14 +365,14 @@ fn random_nested_copies_do_as_they_are_written() {
 }
 
 #[test]
-fn what_cannot_be_spread_is_named() {
+fn errors_name_the_value_that_cannot_be_spread() {
     // The error must name the spread's own line. The engine names the previous one.
     let functions = ["() => [1, ...5]", "() => [1, 2, 3, ...{}]", "() => [...[], ...{}]"];
     assert_same(&functions.map(str::to_owned));
 }
 
 #[test]
-fn commonjs_and_its_first_line_come_through() {
+fn rewriting_preserves_commonjs_and_its_first_line() {
     let text = "#!/usr/bin/env node {...a\nconst é = { ...{ ü: 'ß' }, x: 1 }\n\
         module.exports = { methods: { go(...all) { return { type: 'X', é: { ...é, y: [...all, 1] } } } }, reduce: (s) => ({ ...s }) }";
     let container = ScriptContainer::from_source("t.js", text).unwrap();
@@ -381,7 +381,7 @@ fn commonjs_and_its_first_line_come_through() {
 }
 
 #[test]
-fn copies_that_nest_deep_load() {
+fn deeply_nested_copies_load() {
     for depth in [50, 90, 150, 250] {
         let nested = format!("{}1{}", "{...a, x: 1, ...a, b: ".repeat(depth), "}".repeat(depth));
         assert_same(&[format!("() => JSON.stringify({nested}).length")]);
@@ -389,7 +389,7 @@ fn copies_that_nest_deep_load() {
 }
 
 #[test]
-fn errors_of_the_syntax_are_those_of_the_text() {
+fn syntax_errors_refer_to_the_original_source() {
     for text in [
         "const x = {...a\nexport const y = 1",
         "let x = {...{}}\nlet x = 1\nexport default x",

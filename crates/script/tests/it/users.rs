@@ -83,7 +83,7 @@ fn disguise_changes_a_copy() {
 }
 
 #[test]
-fn exports_of_these_names_in_another_form_are_ignored() {
+fn malformed_views_and_internal_exports_are_ignored() {
     let base = "export const initialState = 0, methods = { go: () => 1 }, reduce = (state) => state;";
     for more in [
         "export const views = 17",
@@ -107,7 +107,7 @@ fn a_compiled_module_with_views_gets_its_context() {
 }
 
 #[test]
-fn half_a_character_in_a_view_becomes_a_replacement_character() {
+fn a_lone_surrogate_in_a_view_is_replaced() {
     let shown = |value: &str| {
         let text = format!(
             "export const initialState = {{ name: '😀', all: Object.fromEntries([...Array(99).keys()].map((n) => ['k' + n, n])) }}

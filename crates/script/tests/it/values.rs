@@ -62,7 +62,7 @@ fn text_that_only_looks_like_a_lone_surrogate_passes() {
 }
 
 #[test]
-fn minus_zero_and_undefined_go() {
+fn negative_zero_and_undefined_are_normalized() {
     let container = script(
         "() => ({ a: -0, b: undefined, c: [-0] })",
         "(s, a) => ({ ...a, same: Object.is(a.a, 0) && !('b' in a), d: -0, e: undefined, f: [-0], \
@@ -86,7 +86,7 @@ fn minus_zero_and_undefined_go() {
 }
 
 #[test]
-fn depth_counts_through_what_was_checked_before() {
+fn depth_includes_previously_checked_values() {
     let container = script("() => 1", "s => ({ s })");
     let mut state = container.initial();
     let calls = || (0..200).map(|_| call(&container, "go", &json!([]))).collect();
@@ -112,7 +112,7 @@ fn keys_keep_their_order() {
 }
 
 #[test]
-fn mutation_says_what_to_do() {
+fn a_mutation_error_suggests_a_fix() {
     for (go_text, reduce) in [
         ("({ state }) => { state.n = 1 }", "s => s"),
         ("({ state }) => { state.m = 1 }", "s => s"),
@@ -137,7 +137,7 @@ fn mutation_says_what_to_do() {
 }
 
 #[test]
-fn ways_to_say_no() {
+fn methods_reject_by_calling_throwing_or_returning_errors() {
     let outcome = |text: &str| rejection(go(&script(text, "s => s")));
     assert_eq!(outcome("({ reject }) => reject('too long')").message, "too long");
     assert_eq!(outcome("({ reject }) => reject('x', { a: [1] })").data, Some(json!({"a": [1]})));
@@ -177,7 +177,7 @@ fn ways_to_say_no() {
 }
 
 #[test]
-fn a_state_that_is_no_object_has_to_be_returned() {
+fn a_primitive_state_must_be_returned() {
     let text = "export const initialState = 5\nexport const methods = { go: () => 1 }\nexport const reduce = () => {}";
     let failure = failure(go(&ScriptContainer::from_source("t.js", text).unwrap()));
     assert!(failure.message.starts_with("reduce returned undefined: return the state"), "{failure}");
@@ -185,7 +185,7 @@ fn a_state_that_is_no_object_has_to_be_returned() {
 }
 
 #[test]
-fn a_reducer_that_breaks_fails_the_call_only() {
+fn a_throwing_reducer_fails_only_its_call() {
     for (reduce, part) in [
         ("s => { throw new Error('no') }", "reduce: Error: no"),
         ("s => { throw null }", "reduce: threw null, which is no Error; throw an Error instead"),
@@ -266,7 +266,7 @@ fn getters_are_refused_everywhere() {
 }
 
 #[test]
-fn what_is_lent_to_methods_cannot_hold_anything() {
+fn the_context_passed_to_methods_is_frozen() {
     let plain = |method: &str| {
         let text = format!("module.exports = {{ methods: {{ go() {{ {method} }} }}, reduce: (s = 0) => s }}");
         failure(go(&ScriptContainer::from_source("t.js", &text).unwrap()))
@@ -346,7 +346,7 @@ fn odd_values() -> Vec<String> {
 }
 
 #[test]
-fn an_action_looked_at_closely_comes_to_the_same() {
+fn fast_and_thorough_action_checks_agree() {
     let odd = odd_values();
     let [quick, closely] = both(&format!("({{ state }}, nth) => [{}][nth](state)", odd.join(",\n")), "s => s");
     for (nth, value) in odd.iter().enumerate() {
@@ -421,7 +421,7 @@ fn an_action_is_read_as_the_engines_parser_reads_it() {
 }
 
 #[test]
-fn arguments_may_nest_deeper_than_what_is_kept() {
+fn arguments_may_nest_deeper_than_stored_values() {
     let container =
         script("(_, list) => { let n = 0; while (list.length) { list = list[0]; n++ } return n }", "s => s");
     let deep = (0..300).fold(json!([]), |inner, _| json!([inner]));
@@ -430,7 +430,7 @@ fn arguments_may_nest_deeper_than_what_is_kept() {
 
 /// Duplicate keys occur only in JSON from outside. The last one wins, as in the engine's parser.
 #[test]
-fn of_a_name_that_comes_twice_the_last_counts() {
+fn the_last_duplicate_key_wins() {
     let container = script("() => 1", "(s, a) => ({ a, frozen: Object.isFrozen(a) })");
     let twice = conflux_script::Action::decode(br#"{"a":1,"b":{"c":1,"c":2},"a":[3]}"#).unwrap();
     let mut state = container.initial();
@@ -439,7 +439,7 @@ fn of_a_name_that_comes_twice_the_last_counts() {
 }
 
 #[test]
-fn a_state_looked_at_closely_comes_to_the_same() {
+fn fast_and_thorough_state_checks_agree() {
     let odd = odd_values();
     let [quick, closely] = both("(_, nth) => nth", &format!("(s, nth) => [{}][nth](s)", odd.join(",\n")));
     for (nth, value) in odd.iter().enumerate() {
@@ -454,7 +454,7 @@ fn a_state_looked_at_closely_comes_to_the_same() {
 }
 
 #[test]
-fn a_reducer_cannot_add_a_key_with_half_a_character() {
+fn a_reducer_cannot_add_a_lone_surrogate_key() {
     for reduce in ["(state) => { state['😀'[0]] = 1 }", "(state) => { state.n = {}; state['😀'[1]] = {} }"] {
         let message = failure(go(&script("() => ({})", reduce))).message;
         assert!(message.contains("a key with a lone surrogate"), "{message}");

@@ -12,7 +12,7 @@ fn eval(expression: &str) -> Value {
 }
 
 #[test]
-fn the_context_tells_time_place_and_origin() {
+fn the_context_provides_time_index_and_origin() {
     assert_eq!(
         eval("[context.time, context.elapsed, context.origin, context.index, context.state.n]"),
         json!([1_700_000_000_123_u64, 4567, "n1", 1, 0])
@@ -25,7 +25,7 @@ fn the_context_tells_time_place_and_origin() {
 }
 
 #[test]
-fn randomness_is_the_contexts() {
+fn randomness_comes_from_the_context() {
     let container = script(
         "({ random }) => [random(), Math.random(), random()]",
         "(s, a, { random }) => ({ decided: a, drawn: [...(s.drawn ?? []), random(), random()] })",
@@ -56,7 +56,7 @@ fn randomness_is_the_contexts() {
 }
 
 #[test]
-fn clocks_and_chance_are_refused_in_reducers() {
+fn clocks_and_randomness_are_refused_in_reducers() {
     for (text, what, instead) in [
         ("Date.now()", "Date.now()", "`time`"),
         ("new Date()", "new Date()", "`time`"),
@@ -77,7 +77,7 @@ fn clocks_and_chance_are_refused_in_reducers() {
 }
 
 #[test]
-fn what_is_not_there_is_explained() {
+fn missing_globals_are_explained() {
     for (text, part) in [
         ("setTimeout(() => {}, 1)", "synchronous"),
         ("fetch('http://x')", "fetch first, then perform"),
@@ -100,7 +100,7 @@ fn what_is_not_there_is_explained() {
 }
 
 #[test]
-fn structured_clone_copies() {
+fn structured_clone_copies_values() {
     let text = "(() => { const a = { list: [1, { x: 'y' }], when: new Date(5), map: new Map([[1, { k: 2 }]]) }; a.self = a; \
                 const b = structuredClone(a); b.list[1].x = 'z'; \
                 return [a.list[1].x, b.list[1].x, b.when.getTime(), b.map.get(1).k, b.self === b, b !== a] })()";
@@ -112,7 +112,7 @@ fn structured_clone_copies() {
 }
 
 #[test]
-fn overriding_what_is_frozen_works_on_objects_of_ones_own() {
+fn own_objects_can_override_frozen_prototype_properties() {
     let text = "(() => { const counts = {}; for (const w of ['constructor', 'toString', 'x']) counts[w] = (Object.hasOwn(counts, w) ? counts[w] : 0) + 1; return counts })()";
     assert_eq!(eval(text), json!({"constructor": 1, "toString": 1, "x": 1}));
     assert_eq!(eval("(() => { const f = () => 1; f.toString = () => 'f'; return String(f) })()"), json!("f"));
@@ -123,7 +123,7 @@ fn overriding_what_is_frozen_works_on_objects_of_ones_own() {
 }
 
 #[test]
-fn jobs_never_run() {
+fn promise_jobs_never_run() {
     let container =
         script("() => { Promise.resolve().then(() => { globalThis.x.y }); return 1 }", "s => ({ n: s.n + 1 })");
     let mut state = container.initial();
@@ -134,7 +134,7 @@ fn jobs_never_run() {
 }
 
 #[test]
-fn console_does_not_disturb() {
+fn console_calls_accept_any_value() {
     assert_eq!(
         eval(
             "(console.log('a', { b: 1 }, Symbol('x'), 10n, undefined, () => 1), console.assert(false, 'x'), console.error(new Error('e')), 1)"
@@ -144,7 +144,7 @@ fn console_does_not_disturb() {
 }
 
 #[test]
-fn arguments_of_2016_are_arguments_only() {
+fn methods_in_the_2016_format_get_arguments_only() {
     let text = "module.exports = { methods: { go: function (a, b) { return [arguments.length, a === undefined ? null : a, b === undefined ? 'none' : b, this.getProvisionalState()] } },
       reduce: function (state, action) { return state === undefined ? [] : state.concat([action]) } }";
     let container = ScriptContainer::from_source("old.js", text).unwrap();

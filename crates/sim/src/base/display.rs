@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn a_call_is_told_as_it_is_typed() {
+    fn a_call_displays_in_prompt_syntax() {
         assert_eq!(call(&Method::Clear), "Clear");
         assert_eq!(call(&Method::Append("x".into())), "Append \"x\"");
         assert_eq!(call(&Method::Move { from: 1, to: 2 }), "Move {\"from\":1,\"to\":2}");

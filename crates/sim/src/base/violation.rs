@@ -148,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn another_invariant_is_another_failure() {
+    fn different_invariants_count_as_different_failures() {
         let invariant = |what: &str| Wrong::new(Promise::Invariant, what);
         let twice = invariant("at 17: key 3 is held twice\n  the state: 4");
         assert!(twice.is_like(&invariant("at 5: key 1 is held twice")));

@@ -86,7 +86,7 @@ fn three() -> Vec<Line> {
 }
 
 #[test]
-fn two_leaders_of_one_term() {
+fn two_leaders_in_one_term_are_found() {
     let mut all = logs([("a", three()), ("b", three())], Vec::new());
     assert_eq!(check(&mut all, &[("a", vote(3, "a", true)), ("b", vote(4, "b", true))]), Ok(()));
     let two = [("a", vote(5, "a", true)), ("b", vote(5, "b", true))];
@@ -94,7 +94,7 @@ fn two_leaders_of_one_term() {
 }
 
 #[test]
-fn a_second_vote_in_one_term_and_a_term_that_goes_back() {
+fn double_votes_and_decreasing_terms_are_found() {
     let mut all = logs([("a", three())], Vec::new());
     // Learning of a leader that others elected is not a second vote.
     assert_eq!(check(&mut all, &[("a", vote(3, "b", false)), ("a", vote(3, "c", true))]), Ok(()));
@@ -104,7 +104,7 @@ fn a_second_vote_in_one_term_and_a_term_that_goes_back() {
 }
 
 #[test]
-fn a_vote_that_is_told_before_it_is_durable() {
+fn a_vote_sent_before_it_is_durable_is_found() {
     let mut checks = RaftChecks::default();
     let vote = |term, candidate: &str, leads| Vote { term, candidate: member(candidate), leads };
     let reported = |checks: &RaftChecks, term, candidate: &str| {
@@ -123,7 +123,7 @@ fn a_vote_that_is_told_before_it_is_durable() {
 }
 
 #[test]
-fn an_older_snapshot_over_a_newer_one() {
+fn an_older_snapshot_replacing_a_newer_is_found() {
     let taken = |index| Taken { last: Some(id(1, index)), voters: Vec::new() };
     let log = Log { snapshot: Some(taken(5)), ..Log::default() };
     let keeps = |index| kept(&member("a"), &log, &taken(index), Some(id(1, 6))).map_err(|wrong| wrong.promise);
@@ -133,7 +133,7 @@ fn an_older_snapshot_over_a_newer_one() {
 }
 
 #[test]
-fn an_entry_that_is_another_elsewhere_or_lies_behind_a_hole() {
+fn conflicting_entries_and_log_gaps_are_found() {
     let append = |lines: Vec<Line>| Noted::Append(lines);
     let fresh = || logs([("a", three()), ("b", three())], Vec::new());
     let same = [("a", append(vec![line(1, 1), line(2, 2)])), ("b", append(vec![line(1, 1), line(2, 2)]))];
@@ -149,7 +149,7 @@ fn an_entry_that_is_another_elsewhere_or_lies_behind_a_hole() {
 }
 
 #[test]
-fn a_leader_without_what_is_committed() {
+fn a_leader_missing_committed_entries_is_found() {
     let committed = [three(), vec![line(1, 1)]].concat();
     let mut all = logs([("a", three()), ("b", committed.clone())], committed);
     assert_eq!(check(&mut all, &[("b", vote(2, "b", true))]), Ok(()));
@@ -166,7 +166,7 @@ fn a_leader_needs_no_entry_that_was_committed_after_its_term() {
 }
 
 #[test]
-fn another_entry_taken_for_committed() {
+fn a_conflicting_committed_entry_is_found() {
     let log = |term| [three(), vec![line(term, 1)]].concat();
     let mut all = logs([("a", log(1)), ("b", log(1)), ("c", log(2))], log(1));
     assert_eq!(check(&mut all, &[("b", Noted::Committed(id(1, 1)))]), Ok(()));
@@ -174,7 +174,7 @@ fn another_entry_taken_for_committed() {
 }
 
 #[test]
-fn a_commit_that_most_disks_do_not_have() {
+fn a_commit_without_a_durable_majority_is_found() {
     let log = || [three(), vec![line(1, 1)]].concat();
     let committed = Noted::Committed(id(1, 1));
     let mut all = logs([("a", log()), ("b", log()), ("c", three())], three());
@@ -186,7 +186,7 @@ fn a_commit_that_most_disks_do_not_have() {
 
 /// A membership change also needs a majority of the old voters.
 #[test]
-fn a_commit_by_the_new_side_of_a_change_alone() {
+fn a_joint_commit_by_new_voters_alone_is_found() {
     let joint = || members(1, 1, vec![group("a b c"), group("c d e")]);
     let log = || [three(), vec![joint(), line(1, 2)]].concat();
     let committed = [("c", Noted::Committed(id(1, 2)))];
@@ -202,7 +202,7 @@ fn a_commit_by_the_new_side_of_a_change_alone() {
 
 /// An entry of an earlier term that is on most disks can still be replaced (Raft, figure 8).
 #[test]
-fn a_leader_that_commits_an_earlier_term_by_count() {
+fn committing_an_earlier_term_by_count_is_found() {
     let log = || [three(), vec![line(1, 1)]].concat();
     let mut all = logs([("a", log()), ("b", log()), ("c", three())], three());
     let leads = ("a", vote(2, "a", true));
@@ -224,7 +224,7 @@ fn a_late_commit_needs_a_majority_within_its_term() {
 }
 
 #[test]
-fn indexes_out_of_order() {
+fn indexes_out_of_order_are_found() {
     let log = || [three(), vec![line(1, 1), line(1, 2)]].concat();
     let fresh = || logs([("a", log()), ("b", log())], log());
     assert_eq!(check(&mut fresh(), &[("a", Noted::Purge(id(1, 1)))]), Err(Promise::OrderOfIndexes));
@@ -238,7 +238,7 @@ fn indexes_out_of_order() {
 }
 
 #[test]
-fn a_disk_that_lost_what_it_had() {
+fn a_disk_that_lost_data_is_found() {
     let log = |lines: Vec<Line>| Log { lines: lines.into(), ..Log::default() };
     let durable = [three(), vec![line(1, 1)]].concat();
     let later = [durable.clone(), vec![line(1, 2)]].concat();
@@ -252,7 +252,7 @@ fn a_disk_that_lost_what_it_had() {
 }
 
 #[test]
-fn a_subscriber_that_was_forgotten() {
+fn a_subscriber_left_behind_is_found() {
     let all =
         |last| all_received(&[Listener { last: Some(7) }, Listener { last }], 7..=7).map_err(|wrong| wrong.promise);
     assert_eq!(all(Some(7)), Ok(()));
@@ -260,7 +260,7 @@ fn a_subscriber_that_was_forgotten() {
 }
 
 #[test]
-fn one_member_on_two_disks() {
+fn one_member_on_two_disks_is_found() {
     let mut membership = SafeMembership::default();
     assert_eq!(membership.named(&member("a"), 0), Ok(()));
     assert_eq!(membership.named(&member("a"), 0), Ok(()));
@@ -268,7 +268,7 @@ fn one_member_on_two_disks() {
 }
 
 #[test]
-fn a_call_that_takes_effect_twice_out_of_order_or_against_its_answer() {
+fn repeated_reordered_and_misreported_calls_are_found() {
     let mut once = ExactlyOnce::default();
     assert_eq!(once.took_effect(7, 1, Some((1, 4))), Ok(()));
     assert_breaks(Promise::ExactlyOnce, once.took_effect(7, 2, None));
@@ -294,7 +294,7 @@ fn a_call_that_takes_effect_twice_out_of_order_or_against_its_answer() {
 }
 
 #[test]
-fn a_call_that_takes_effect_before_what_was_told_before_it_began() {
+fn a_real_time_order_violation_is_found() {
     let decided = |kind, index| {
         in_real_time(7, 0, 5, &Claim::Decided { fate: kind, index, tag: None }).map_err(|wrong| wrong.promise)
     };
@@ -304,7 +304,7 @@ fn a_call_that_takes_effect_before_what_was_told_before_it_began() {
 }
 
 #[test]
-fn an_answer_that_is_not_what_is_committed() {
+fn an_answer_contradicting_the_log_is_found() {
     let outcomes = [(7, [(OutcomeKind::Rejected, 3)].into())].into();
     let reported = |kind, index| Claim::Decided { fate: kind, index, tag: None };
     assert_eq!(answered(7, &reported(OutcomeKind::Rejected, 3), &outcomes), Ok(()));
@@ -319,7 +319,7 @@ fn trail(length: u64) -> Trail {
 }
 
 #[test]
-fn a_state_that_is_another_goes_back_or_is_stale() {
+fn wrong_regressing_and_stale_states_are_found() {
     let trails = [trail(0), trail(1)];
     assert_eq!(shown("a", 1, trail(1), &trails), Ok(()));
     assert_breaks(Promise::OneHistory, shown("a", 1, trail(5), &trails));
@@ -330,7 +330,7 @@ fn a_state_that_is_another_goes_back_or_is_stale() {
 }
 
 #[test]
-fn a_gap_a_double_and_a_way_back() {
+fn subscription_gaps_duplicates_and_regressions_are_found() {
     let (actions, trails) = ([7, 8, 9], [trail(0), trail(1), trail(2), trail(3)]);
     let change = |index: u64| Received::Change { previous: index - 1, index, tag: 6 + index, state: trail(index) };
     let reset = |index| Received::Reset { index, state: trail(index) };
@@ -373,7 +373,7 @@ impl Container for Words {
 }
 
 #[test]
-fn a_call_that_was_judged_on_another_state() {
+fn a_call_decided_on_the_wrong_state_is_found() {
     assert_eq!(judged_on(Index(4), trail(3), trail(3)), Ok(()));
     assert_breaks(Promise::ExactValidation, judged_on(Index(4), trail(2), trail(3)));
     let tagged = |value: &str| Tagged { tag: 4, seen: trail(3), value: value.to_owned(), padding: 0 };
@@ -393,7 +393,7 @@ fn a_call_that_was_judged_on_another_state() {
 }
 
 #[test]
-fn a_perform_that_is_not_answered_or_given_up_early() {
+fn unanswered_and_prematurely_abandoned_performs_are_found() {
     let second = Duration::from_secs(1);
     let at_once = Given {
         after: second / 2,
@@ -437,7 +437,7 @@ fn a_perform_that_is_not_answered_or_given_up_early() {
 }
 
 #[test]
-fn a_call_that_is_said_to_be_open_and_was_decided() {
+fn a_decided_call_reported_as_undecided_is_found() {
     assert_eq!(undecided(7, false), Ok(()));
     assert_breaks(Promise::HonestRejections, undecided(7, true));
     assert_eq!(forgotten(7, true), Ok(()));
@@ -447,7 +447,7 @@ fn a_call_that_is_said_to_be_open_and_was_decided() {
 }
 
 #[test]
-fn a_conflict_with_nobody() {
+fn a_conflict_without_a_rival_call_is_found() {
     let one = |tag, chosen: Option<&str>| Try {
         tag,
         node: 0,
@@ -473,14 +473,14 @@ fn a_conflict_with_nobody() {
 }
 
 #[test]
-fn a_node_of_another_version_that_goes_on() {
+fn a_running_node_of_another_version_is_found() {
     assert_eq!((of_another_version("a", 0), not_admitted("a", false)), (Ok(()), Ok(())));
     assert_breaks(Promise::OneHistory, of_another_version("a", 3));
     assert_breaks(Promise::SafeMembership, not_admitted("a", true));
 }
 
 #[test]
-fn a_panic_a_call_that_is_another_and_bytes_that_cannot_be_read() {
+fn panics_altered_calls_and_undecodable_bytes_are_found() {
     assert_eq!(what_was_asked(7, Some(Digest(1)), Some(Digest(1))), Ok(()));
     for decided in [Some(Digest(2)), None] {
         assert_breaks(Promise::HostileBytes, what_was_asked(7, Some(Digest(1)), decided));
@@ -492,7 +492,7 @@ fn a_panic_a_call_that_is_another_and_bytes_that_cannot_be_read() {
 }
 
 #[test]
-fn a_node_that_ends_with_another_state_or_without_a_part() {
+fn a_wrong_final_state_or_role_is_found() {
     let stand = |index, length, digest| Stand { index, trail: trail(length), digest: Some(Digest(digest)) };
     let ends = |shown| is_one("a", shown, stand(3, 3, 7)).map_err(|wrong| wrong.promise);
     assert_eq!(ends(stand(3, 3, 7)), Ok(()));
@@ -511,7 +511,7 @@ fn a_node_that_ends_with_another_state_or_without_a_part() {
 }
 
 #[test]
-fn upgrades_that_come_early_twice_or_against_their_answer() {
+fn early_repeated_and_misreported_upgrades_are_found() {
     let mut editions = Editions::default();
     assert_breaks(Promise::Upgrades, editions.new_layout("a"));
     editions.started("a", 1);

@@ -124,14 +124,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_partition_is_on_the_links_between_its_sides() {
+    fn a_partition_cuts_the_links_between_its_sides() {
         let bridge = Between::Partitioned(vec![vec!["a", "b"], vec!["b", "c"]]);
         assert_eq!(bridge.links(), [("a", "c"), ("c", "a")]);
         assert_eq!(Between::Cut("a", "b").links(), [("a", "b")]);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_is_lifted_leaves_the_rest_where_it_is() {
+    async fn lifting_one_fault_keeps_the_others() {
         let channel = MemoryChannel::new();
         let a = channel.attach("a".into()).await.expect("the name is free");
         let mut b = channel.attach("b".into()).await.expect("the name is free");
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_distance_stays_when_all_is_lifted() {
+    async fn latency_remains_after_all_faults_are_lifted() {
         let channel = MemoryChannel::new();
         let a = channel.attach("a".into()).await.expect("the name is free");
         let mut b = channel.attach("b".into()).await.expect("the name is free");

@@ -467,7 +467,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_kept_is_read_back() {
+    fn a_schedule_selection_round_trips() {
         for text in ["", "nodes=3", "faults=0-3,7;asks=12", "nodes=2;faults=;asks=0-1"] {
             let kept: Kept = text.parse().expect("it is well written");
             assert_eq!(kept.to_string(), text);
@@ -479,7 +479,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_that_is_none_is_told() {
+    fn a_selection_outside_the_schedule_is_refused() {
         let whole = Schedule::draw(7, &Wanted { nodes: Some(3), ..Wanted::default() });
         let (faults, asks) = (whole.faults.len(), whole.asks.len());
         for text in ["", "nodes=3", "nodes=1;faults=;asks=", &format!("faults=0-{};asks={}", faults - 1, asks - 1)] {
@@ -491,7 +491,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_is_what_it_was_in_the_whole() {
+    fn shrinking_keeps_the_remaining_steps_unchanged() {
         let whole = Schedule::draw(7, &Wanted { nodes: Some(5), ..Wanted::default() });
         let part = whole.keep(&Kept { nodes: Some(3), faults: Some(Numbers::of([1, 2])), asks: None });
         assert!(part.faults.iter().all(|fault| whole.faults.contains(fault)));

@@ -1,6 +1,6 @@
 //! Shows that the simulation can fail: each planted bug is detected with a known seed.
 //!
-//! `BUGS=all cargo nextest run -p conflux-sim --no-capture each_is_found` counts the seeds needed to find each bug.
+//! `BUGS=all cargo nextest run -p conflux-sim --no-capture each_bug_is_found` counts the seeds needed to find each bug.
 //! `BUGS=StaleRead,NoChainCheck` selects bugs, and `BUGS_FROM=20` sets the first seed. `users.rs` has the bugs that need
 //! users, rooms or effects.
 
@@ -59,7 +59,7 @@ const FOUND: [(Bug, u64, Promise); 23] = [
 ];
 
 #[test]
-fn each_is_found() {
+fn each_bug_is_found() {
     if let Ok(wanted) = std::env::var("BUGS") {
         return count_seeds(&wanted);
     }
@@ -71,7 +71,7 @@ fn each_is_found() {
 
 /// The same seeds pass without a planted bug, so the bugs cause the violations.
 #[test]
-fn nothing_is_found_where_nothing_is_planted() {
+fn nothing_is_found_without_a_planted_bug() {
     let seeds: std::collections::BTreeSet<u64> = FOUND.iter().map(|(_, seed, _)| *seed).collect();
     for seed in seeds {
         assert_eq!(found(None, seed), None, "seed {seed}");

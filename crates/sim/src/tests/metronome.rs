@@ -32,7 +32,7 @@ impl Container for Metronome {
 }
 
 #[test]
-fn a_history_that_goes_on_at_the_end_breaks_no_promise() {
+fn a_timer_that_never_stops_breaks_no_promise() {
     let passed = crate::check(Metronome).calls(|_| 1).length(Duration::from_secs(5)).seeds(0..12).run();
     assert!(passed.tally.get("woken") > 1_000, "{passed}");
 }

@@ -1,7 +1,7 @@
 //! Runs the test container under all faults.
 //!
 //! To run other seeds:
-//! `SIM_SEEDS=1000..2000 cargo nextest run -p conflux-sim --no-capture -E 'test(=tests::seeds::of_the_environment)'`.
+//! `SIM_SEEDS=1000..2000 cargo nextest run -p conflux-sim --no-capture -E 'test(=tests::seeds::selected_seeds_pass)'`.
 //! Add `SIM_MINUTES=5` to limit the time and continue past failing seeds.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,12 +34,12 @@ const THAT_FAILED: [u64; 39] = [
 
 // Two tests share these seeds, so that two cores run them.
 #[test]
-fn that_failed_once_first_half() {
+fn regression_seeds_pass_first_half() {
     assert_pass(&THAT_FAILED[..THAT_FAILED.len() / 2]);
 }
 
 #[test]
-fn that_failed_once_second_half() {
+fn regression_seeds_pass_second_half() {
     assert_pass(&THAT_FAILED[THAT_FAILED.len() / 2..]);
 }
 
@@ -53,7 +53,7 @@ fn assert_pass(seeds: &[u64]) {
 
 /// Uses enough seeds for every fault to happen, and fails if one does not.
 #[test]
-fn in_which_everything_happens() {
+fn seeds_cover_every_event() {
     let passed = ledger(1060..1090).faults(FaultKind::ALL.iter().copied()).run();
     println!("{passed}");
     for what in WANTED {
@@ -106,7 +106,7 @@ const WANTED: [&str; 39] = [
 ];
 
 #[test]
-fn are_one_trace_each() {
+fn a_seed_repeats_its_trace() {
     let run = || ledger(0..0).run_one(7, &Kept::default(), Looked::default()).expect("it can be run").hash;
     let first = run();
     // A second run on the same thread must not be affected by thread-local state.
@@ -115,7 +115,7 @@ fn are_one_trace_each() {
 
 /// The trace follows the Trace Event Format.
 #[test]
-fn their_view_is_what_viewers_read() {
+fn an_exported_trace_has_the_viewer_format() {
     let looked = Looked { messages: true, view: true, print: false };
     let short = ledger(0..0).length(Duration::from_secs(10));
     let run = short.run_one(3, &Kept::default(), looked).expect("it can be run");
@@ -146,14 +146,14 @@ fn their_view_is_what_viewers_read() {
 }
 
 #[test]
-fn are_one_trace_each_in_another_process() {
+fn a_seed_repeats_its_trace_in_another_process() {
     // Use the running executable: a rebuild may have replaced the file at its path with one that behaves differently.
     let running = std::path::PathBuf::from("/proc/self/exe");
     let program =
         if running.exists() { running } else { std::env::current_exe().expect("the system says what it runs") };
     for seed in [3, 17] {
         let output = Command::new(&program)
-            .args(["--exact", "tests::seeds::of_the_environment", "--nocapture"])
+            .args(["--exact", "tests::seeds::selected_seeds_pass", "--nocapture"])
             .env("SIM_SEED", seed.to_string())
             .env("SIM_MESSAGES", "")
             .output()
@@ -176,7 +176,7 @@ const HASH: &str = "hash ";
 
 #[test]
 #[expect(clippy::disallowed_methods, clippy::disallowed_types, reason = "how long it takes here")]
-fn of_the_environment() {
+fn selected_seeds_pass() {
     if let Ok(seed) = std::env::var("SIM_SEED") {
         let kept = std::env::var("SIM_KEPT").unwrap_or_default().parse().expect("SIM_KEPT is a part of a schedule");
         let looked = Looked { messages: std::env::var("SIM_MESSAGES").is_ok(), view: false, print: true };

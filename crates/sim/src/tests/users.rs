@@ -1,6 +1,6 @@
 //! Runs the test container with rooms, views, effects and presence, with and without planted bugs.
 //!
-//! `of_the_environment` reads the same variables as its namesake in `seeds.rs`.
+//! `selected_seeds_pass` reads the same variables as its namesake in `seeds.rs`.
 
 #![expect(clippy::disallowed_methods, reason = "a bug is planted on a thread of its own")]
 
@@ -64,7 +64,7 @@ fn each_planted_bug_is_found_by_its_checker() {
 }
 
 #[test]
-fn nothing_is_found_where_nothing_is_planted() {
+fn nothing_is_found_without_a_planted_bug() {
     for (fault, seed) in std::collections::BTreeSet::from(FOUND.map(|(_, fault, seed, _)| (fault, seed))) {
         assert_eq!(broken(None, fault, seed), None, "seed {seed} with {fault}");
     }
@@ -77,7 +77,7 @@ fn a_room_that_is_created_again_gets_no_earlier_users() {
 }
 
 #[test]
-fn in_which_everything_happens() {
+fn seeds_cover_every_event() {
     let passed = tables(false).seeds(0..100).try_run().unwrap_or_else(|failed| panic!("{failed}"));
     let wanted = [
         "effect: final error after receipt",
@@ -106,7 +106,7 @@ fn many_users_call_at_once() {
 
 /// In about one run of thirty, a founder is unreachable when the first leader chooses the format level.
 #[test]
-fn in_which_everything_happens_without_rooms() {
+fn seeds_cover_every_event_without_rooms() {
     let draw = |random: &mut conflux::Random| match Method::draw(random).value() {
         Some(Method::Visit(_)) | None => Method::Mail,
         Some(method) => method.clone(),
@@ -125,7 +125,7 @@ fn a_leak_after_presence_calls_names_its_room() {
 
 #[test]
 #[expect(clippy::disallowed_types, reason = "how long it takes here")]
-fn of_the_environment() {
+fn selected_seeds_pass() {
     if let Ok(seed) = std::env::var("SIM_SEED") {
         let kept = std::env::var("SIM_KEPT").unwrap_or_default().parse().expect("SIM_KEPT is a part of a schedule");
         let looked = Looked { messages: std::env::var("SIM_MESSAGES").is_ok(), view: false, print: true };

@@ -114,7 +114,7 @@ test('a page of Vite and a built page share one list', async () => {
   await shows(one, [])
 })
 
-test('an item is shown at once, and taken back when the leader refuses it', async () => {
+test('an item shows at once, and is reverted if refused', async () => {
   const [one, other] = await Promise.all([visit(addresses[0]), visit(addresses[1])])
   await one.setOfflineMode(true)
   await add(one, 'PAY RENT')
@@ -169,7 +169,7 @@ test('react-redux works with the store', async () => {
   await nodes[0].perform('remove', [nodes[0].getState()[0].id])
 })
 
-test('the pages go on when the leader is closed', async () => {
+test('pages keep working after the leader closes', async () => {
   // The first node has served the page, and is the first that the page calls.
   const [one, other] = await Promise.all([visit(addresses[0]), visit(addresses[1])])
   if ((await nodes[0].status()).role !== 'leader') await nodes[0].transferLeadership('node-1')

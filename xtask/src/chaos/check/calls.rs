@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_double_is_found() {
+    fn a_duplicated_call_is_found() {
         let twice = with_log(&[entry(0, 1), entry(1, 2), entry(2, 3), entry(4, 4), entry(1, 5)]);
         assert_broken(&twice, "exactly once", &["how often 0.1", "[2, 5]"]);
         let mut doctored = record();
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn an_effect_that_was_denied_is_found() {
+    fn a_refused_call_that_took_effect_is_found() {
         for (claims, word) in [
             (vec![Claim::Rejected { index: 4, seen: Some(4) }], "as b reported"),
             (vec![Claim::NeverProposed, Claim::Unreachable], "never proposed"),
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dishonest_rejection_is_found() {
+    fn an_unjustified_rejection_is_found() {
         let rejected = |index, seen| answer(Claim::Rejected { index, seen: Some(seen) });
         for (claim, words) in [
             (rejected(9, 9), "where the log ends"),
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_there_may_not_be_is_found() {
+    fn an_impossible_answer_is_found() {
         let mut doctored = record();
         doctored.calls[5].answers.push(answer(Claim::Odd("status 307".into())));
         assert_broken(&doctored, "nothing to retry", &["0.5", "status 307"]);

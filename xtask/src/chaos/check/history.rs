@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_state_that_parted_on_the_way_is_found() {
+    fn a_state_that_diverged_midway_is_found() {
         let mut record = record();
         record.divergences.extend([("a".to_owned(), 0), ("b".to_owned(), 2)]);
         assert_broken(&record, "one history", &["the state of b diverged", "got:      2"]);
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn another_state_is_found_whoever_shows_it() {
+    fn a_wrong_state_is_found_from_any_source() {
         let mut doctored = record();
         doctored.reads[0].sum.hash ^= 1;
         assert_broken(&doctored, "one history", &["a state that a showed at 2"]);
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_stays_behind_and_a_hole_in_the_log_are_found() {
+    fn a_lagging_node_and_a_log_gap_are_found() {
         let mut doctored = record();
         doctored.finals[0].1.index = 3;
         doctored.finals[0].1.entries.pop();
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn an_action_that_was_judged_on_another_state_is_found() {
+    fn an_action_decided_on_the_wrong_state_is_found() {
         let mut doctored = record();
         let log: Vec<_> = [(0, 1), (1, 2), (2, 3), (4, 3)].map(|(number, place)| entry(number, place)).into();
         doctored.log = super::super::super::record::Log::default();

@@ -176,7 +176,7 @@ mod sample {
     }
 
     #[test]
-    fn each_promise_is_shown_however_often_another_is_broken() {
+    fn frequent_violations_do_not_hide_other_broken_promises() {
         let broken = |promise, nth: usize| Broken::new(promise, format!("call {nth}"), "one", "two");
         let mut all: Vec<Broken> = (0..9).map(|nth| broken("first", nth)).collect();
         all.push(broken("second", 0));
@@ -186,7 +186,7 @@ mod sample {
     }
 
     #[test]
-    fn where_all_is_well_nothing_is_broken() {
+    fn a_correct_record_has_no_violations() {
         assert_eq!(super::all(&record()), []);
     }
 }

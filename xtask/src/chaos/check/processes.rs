@@ -26,7 +26,7 @@ mod tests {
     use super::super::sample::*;
 
     #[test]
-    fn an_end_that_nobody_caused_is_found() {
+    fn an_unexpected_process_exit_is_found() {
         let mut doctored = record();
         let life = Life { node: "c".into(), number: 4 };
         let (status, last_line) = ("exit status: 1".into(), "c: stops: it diverged".into());

@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn a_state_that_goes_back_is_found() {
+    fn a_regressing_state_is_found() {
         let mut doctored = record();
         doctored.reads[0].reported_by_node = 3;
         assert_broken(&doctored, "reads", &["a committed state of a (process 1)", "3 or later"]);
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_that_is_not_the_states_is_found() {
+    fn an_index_contradicting_its_state_is_found() {
         let mut doctored = record();
         doctored.reads[0].index = 3;
         assert_broken(&doctored, "reads", &["the index of a state", "expected: 2"]);

@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reset_that_goes_back_is_found() {
+    fn a_backward_reset_is_found() {
         let mut doctored = record();
         let back = Received::Reset { index: 2, sum: state(&[entry(0, 1), entry(1, 2)], 0).sum() };
         doctored.listeners[0].push(back);

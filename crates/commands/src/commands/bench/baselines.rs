@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_is_measured_and_none_is_free() {
+    fn every_baseline_measures_a_nonzero_time() {
         let directory = tempfile::tempdir().expect("there is a directory for temporary files");
         let mut limits = Limits::new();
         limits.measure(directory.path(), &7_u64).expect("files and loopback work");

@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn people_get_columns() {
+    fn the_text_report_has_columns() {
         let text = text(&row());
         assert_eq!(text.len(), header().len());
         assert_eq!(
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn programs_get_numbers() {
+    fn the_json_report_has_numbers() {
         let value = row_value(&row());
         assert_eq!(value["performs_per_second"], json!(2000.0));
         assert_eq!(value["p50_us"], json!(71.0));

@@ -41,13 +41,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_line_is_found() {
+    fn resident_memory_is_parsed_from_proc_status() {
         assert_eq!(of_status("Name:\tx\nVmRSS:\t    2048 kB\nRssAnon: 1 kB\n"), Some(2 << 20));
         assert_eq!(of_status("Name:\tx\n"), None);
     }
 
     #[test]
-    fn the_times_are_found_behind_any_name() {
+    fn cpu_times_are_parsed_after_any_process_name() {
         let stat = "7 (a) b (c) S 1 2 3 4 5 6 7 8 9 10 150 50 0 0 20 0";
         assert_eq!(of_stat(stat), Some(Duration::from_secs(2)));
         assert_eq!(of_stat("7 (a) S 1"), None);
@@ -55,7 +55,7 @@ mod tests {
 
     #[test]
     #[cfg(target_os = "linux")]
-    fn this_process_has_some_and_others_are_added() {
+    fn usage_sums_this_process_and_the_listed_ones() {
         let own = resident_bytes(&[]).expect("Linux tells");
         assert!(own > 100_000);
         assert!(resident_bytes(&[std::process::id()]) > Some(own + 100_000));

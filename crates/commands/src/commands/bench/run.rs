@@ -213,7 +213,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_number_of_performs_is_kept_to_and_has_ten_points() {
+    fn a_run_stops_at_its_limit_with_ten_points_at_most() {
         for limit in [1, 3, 10, 1_000] {
             let run = Run::new(Length::Performs(limit), vec![]);
             while run.should_continue() {
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_answered_while_measuring_counts() {
+    fn only_answers_during_the_measurement_count() {
         let run = Run::new(Length::Time { warm_up: Duration::ZERO, measured: Duration::ZERO }, vec![]);
         run.record(Duration::from_micros(1), End::Action);
         run.enter(Phase::Measuring);

@@ -390,7 +390,7 @@ mod tests {
     }
 
     #[test]
-    fn an_honest_container_has_no_difference() {
+    fn a_pure_container_shows_no_difference() {
         let calls = [("append", Some("x")), ("clear", None), ("clear", None), ("crash", None), ("nonsense", None)];
         assert_eq!(differences(&calls.repeat(200)), []);
     }
@@ -412,7 +412,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_are_told_apart() {
+    fn answers_are_classified_by_outcome() {
         let factory = SharedFactory::new(Words::default(), "words".into());
         let mut trial = Trial::new(&factory, factory.make().expect("it is made")).expect("its state is written");
         let mut call = |name: &str, arguments: Vec<Value>| {

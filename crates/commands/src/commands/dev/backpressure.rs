@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn quick_answers_open_places_and_late_ones_close_them() {
+    async fn fast_answers_widen_the_window_and_slow_ones_shrink_it() {
         let mut pace = Pace::new(Duration::from_secs(10));
         assert_eq!(round(&mut pace, Duration::from_millis(1)).await, 8);
         assert_eq!(round(&mut pace, Duration::from_millis(1)).await, 16);
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_short_deadline_is_kept_to() {
+    async fn a_short_deadline_shrinks_the_window_sooner() {
         let mut pace = Pace::new(Duration::from_secs(1));
         assert_eq!(round(&mut pace, Duration::from_millis(200)).await, 8);
         assert_eq!(round(&mut pace, Duration::from_millis(200)).await, 4);

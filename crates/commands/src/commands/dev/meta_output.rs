@@ -155,7 +155,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn programs_get_one_line() {
+    fn json_output_is_one_line() {
         let state = Report::State { index: Index(2), state: json!(["a\nb", {"x": 1}]) };
         assert_eq!(state.to_json().to_string(), r#"{"state":["a\nb",{"x":1}],"index":2}"#);
         let change = JsonChange { index: Index(1), action: json!({"type": "A"}), origin: "b".into(), time_ms: 5 };
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn people_get_text() {
+    fn terminal_output_is_plain_text() {
         let state = Report::State { index: Index(2), state: json!(["a"]) };
         assert_eq!(state.to_string(), "[\n  \"a\"\n]\nat index 2");
         let help = Report::Help.to_string();

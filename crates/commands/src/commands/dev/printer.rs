@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_known_is_written_while_the_next_is_waited_for() {
+    async fn ready_answers_print_while_later_ones_are_pending() {
         let (mut reader, output) = tokio::io::duplex(1 << 20);
         let printer = printer(output);
         printer.perform(printer.enter().await, "m".into(), Box::pin(async { committed(1) })).await;
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn no_call_begins_that_would_wait_too_long_behind_others() {
+    async fn a_long_backlog_delays_new_calls() {
         let (_reader, output) = tokio::io::duplex(1 << 24);
         let printer = printer(output);
         // A container that takes 40 ms for a call, one after another.
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_reader_that_goes_away_is_noticed() {
+    async fn a_closed_reader_is_detected() {
         let (reader, output) = tokio::io::duplex(1);
         let printer = printer(output);
         drop(reader);

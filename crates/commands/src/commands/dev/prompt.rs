@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn what_fits_the_place_is_offered() {
+    fn completions_match_the_cursor_position() {
         assert_eq!(completions("ap"), (0, "append apply ".into()));
         assert_eq!(completions("  ap"), (2, "append apply ".into()));
         assert_eq!(completions(":st"), (0, ":state :status ".into()));

@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn every_shape() {
+    fn each_kind_of_reply_is_formatted() {
         let (index, request_id) = (Index(7), "a/1/1/9".to_owned());
         let rejected = |message: &str, rejection| JsonOutcome::Rejected { index, message: message.into(), rejection };
         let failure = Failure { message: "x is not defined".into(), at: Some("words.js:3".into()) };

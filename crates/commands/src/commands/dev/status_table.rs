@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn only_digests_that_are_known_can_differ() {
+    fn unknown_digests_do_not_count_as_different() {
         assert!(!table(vec![Some(up(12, Some(1))), None, Some(up(12, None))]).is_split());
         assert!(!table(vec![None, None, None]).is_split());
         let split = table(vec![Some(up(12, None)), Some(up(12, Some(1))), Some(up(12, Some(2)))]);

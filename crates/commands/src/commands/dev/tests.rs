@@ -50,7 +50,7 @@ async fn answers_come_in_the_order_of_the_lines() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn bad_lines_have_their_numbers_and_the_rest_goes_on() {
+async fn bad_lines_are_numbered_and_input_continues() {
     let text = "append foo\nappend \"a\"\nappendd \"b\"\n@z append \"c\"\n:stat\n:at 9\nappend 1\n";
     let (answers, exit) = answers(text).await;
     assert_eq!((answers.len(), exit), (7, Exit::BadLines));
@@ -79,7 +79,7 @@ async fn a_rejection_is_an_answer_and_a_failure_is_not() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn commands_see_what_the_lines_before_them_did() {
+async fn commands_see_the_results_of_earlier_lines() {
     let text = "append \"a\"\nappend \"b\"\n:state\n:at 1\n:at 0\n:diff 1 2\n:diff 2 2\n:log 1\n:log\n:provisional\n\
                 @c append \"c\"\n@c :state\n:help\n:outcome nonsense\n";
     let (mut answers, exit) = answers(text).await;
@@ -107,7 +107,7 @@ async fn commands_see_what_the_lines_before_them_did() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nodes_come_and_go() {
+async fn nodes_can_be_stopped_and_started() {
     let text = ":kill a\nappend \"x\"\n:log\n@a append \"y\"\n:kill a\n:status\n:restart a --wiped\nappend \"z\"\n\
                 :restart b\n";
     let (answers, exit) = answers(text).await;
@@ -123,7 +123,7 @@ async fn nodes_come_and_go() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_majority_goes_on_and_a_minority_gives_up_at_its_deadline() {
+async fn a_majority_continues_and_a_minority_times_out() {
     let text = ":partition a b|c\nappend \"one\"\n@c append \"lost\"\n:partition q\n:heal\n@c append \"two\"\n";
     let (answers, exit) = answers(text).await;
     assert_eq!(exit, Exit::BadLines);
@@ -136,7 +136,7 @@ async fn a_majority_goes_on_and_a_minority_gives_up_at_its_deadline() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn groups_are_shown_as_they_come_out_and_never_overlap() {
+async fn partition_groups_are_printed_and_cannot_overlap() {
     let (answers, exit) = answers(":partition a\n:partition a b | b c\n:partition a|b|c\n").await;
     assert_eq!(answers[0], json!({"partition": [["a"], ["b", "c"]]}));
     assert_eq!(answers[1], json!({"line": 2, "error": "node \"b\" is named twice; a node can be in only one group"}));
@@ -145,7 +145,7 @@ async fn groups_are_shown_as_they_come_out_and_never_overlap() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_at_a_wiped_majority_is_told_what_it_waits_for() {
+async fn a_call_to_a_wiped_majority_reports_its_wait() {
     let text = ":kill a\n:kill b\n:restart a --wiped\n:restart b --wiped\n:status\nappend \"b\"\n";
     let (answers, _) = answers(text).await;
     let reason = "to rejoin as a new node, which requires a majority of the cluster to be up";
@@ -154,7 +154,7 @@ async fn a_call_at_a_wiped_majority_is_told_what_it_waits_for() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_unknown_method_comes_before_what_is_wrong_with_its_arguments() {
+async fn an_unknown_method_is_reported_before_bad_arguments() {
     let (answers, _) = answers("apend foo\napend \"a\"\"b\"\nappend foo\n").await;
     let unknown = "there is no method \"apend\"; did you mean append?";
     assert_eq!(answers[..2], [1, 2].map(|line| json!({"line": line, "error": unknown})));
@@ -171,7 +171,7 @@ async fn names_that_are_long_are_shortened() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_said_to_be_the_last_line_is() {
+async fn quit_and_exit_stop_reading_input() {
     for quit in [":quit", ":exit"] {
         // The lines after it would be errors if they were read.
         assert_eq!(answers(&format!("append \"a\"\n{quit}\nnonsense\nnonsense\n")).await.1, Exit::Good);
@@ -179,7 +179,7 @@ async fn what_is_said_to_be_the_last_line_is() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn without_nodes_lines_are_told_so() {
+async fn lines_report_when_no_node_is_running() {
     let options = NodeOptions::default();
     let (answers, exit) = served(1, options, ":kill a\nappend \"x\"\n:state\n").await.expect("it opens");
     assert_eq!(answers[1], json!({"line": 2, "error": "no node is up; `:restart a` restarts one"}));
@@ -187,13 +187,13 @@ async fn without_nodes_lines_are_told_so() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn another_state_on_one_node_is_the_end_of_trust() {
+async fn a_diverged_node_sets_the_exit_status() {
     assert_eq!(answers("hidden\nnonsense\n").await.1, Exit::Diverged);
 }
 
 // Disks run on their own threads, which the simulated clock does not wait for.
 #[tokio::test]
-async fn with_a_directory_it_goes_on_where_it_was() {
+async fn a_restart_resumes_from_the_data_directory() {
     let place = tempfile::tempdir().expect("there is a directory for temporary files");
     let run = async |text: &str| {
         served(3, NodeOptions { data: Some(place.path().to_owned()), ..NodeOptions::default() }, text).await

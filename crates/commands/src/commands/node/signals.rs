@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hang_up_reloads_only_where_somebody_may_mean_that() {
+    fn sighup_reloads_or_stops_depending_on_certificates_and_terminal() {
         let hang_up = |reloads, is_ignored, had_terminal| HangUp { reloads, is_ignored, had_terminal };
         // A service with certificates, and one without.
         assert_eq!(hang_up(true, false, false).to_signal(false), Some(NodeSignal::Reload));

@@ -428,7 +428,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_happen_is_refused() {
+    fn faults_that_need_more_nodes_are_refused() {
         use FaultKind::{Bridge, Join, Kill, Partition, Wipe};
         assert!(refuse_impossible(&[Kill], Some(1)).is_ok());
         assert!(refuse_impossible(&[Kill, Partition], None).is_ok());

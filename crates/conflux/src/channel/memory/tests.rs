@@ -63,7 +63,7 @@ async fn without_faults_nothing_is_lost() {
 }
 
 #[tokio::test]
-async fn a_partition_parts_its_groups_and_the_unlisted_are_one_more() {
+async fn a_partition_isolates_each_group_and_the_unlisted_nodes() {
     let channel = MemoryChannel::new();
     let mut nodes = three(&channel).await;
     let whole = [["a: x", "b: x", "c: x"]; 3].map(|received| received.map(String::from).to_vec());
@@ -119,7 +119,7 @@ async fn lost_and_doubled(seed: u64, noise: usize) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn the_same_seed_gives_the_same_losses_and_another_seed_others() {
+async fn the_seed_determines_the_losses() {
     let received = lost_and_doubled(1, 0).await;
     assert_eq!(received, lost_and_doubled(1, 0).await);
     assert_eq!(received, lost_and_doubled(1, 2).await, "other links' traffic makes no difference");
@@ -208,7 +208,7 @@ async fn a_shorter_delay_on_another_link_wakes_the_pump_early() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_partition_also_loses_what_is_on_its_way() {
+async fn a_partition_drops_messages_in_flight() {
     let channel = MemoryChannel::new();
     let [a, mut b, _c] = three(&channel).await;
     channel.set_faults(Faults { delay: millis(10)..millis(10), ..Faults::default() });
@@ -223,7 +223,7 @@ async fn a_partition_also_loses_what_is_on_its_way() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_on_its_way_to_an_earlier_attachment_is_lost() {
+async fn messages_to_an_earlier_attachment_are_dropped() {
     let channel = MemoryChannel::new();
     let [a, mut b, _c] = three(&channel).await;
     channel.set_faults(Faults { delay: millis(10)..millis(10), ..Faults::default() });
@@ -257,7 +257,7 @@ async fn the_pump_ends_with_the_hub() {
 }
 
 #[tokio::test]
-async fn what_is_left_of_a_node_that_was_detached_is_not_heard() {
+async fn messages_from_a_detached_node_are_dropped() {
     let channel = MemoryChannel::new();
     let [a, mut b, mut c] = three(&channel).await;
     channel.detach("a");
@@ -272,7 +272,7 @@ async fn what_is_left_of_a_node_that_was_detached_is_not_heard() {
 }
 
 #[tokio::test]
-async fn faults_are_counted_as_messages_meet_them() {
+async fn faults_are_counted_per_affected_message() {
     let channel = MemoryChannel::new();
     let [a, mut b, _c] = three(&channel).await;
     let mut send = || {
@@ -318,7 +318,7 @@ fn a_probability_over_one_is_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_narrow_link_takes_time_by_size() {
+async fn a_narrow_link_delays_messages_by_size() {
     let channel = MemoryChannel::new();
     let [a, mut b, mut c] = three(&channel).await;
     channel.narrow("a", "b", 1_000);

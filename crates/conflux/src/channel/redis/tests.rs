@@ -76,7 +76,7 @@ async fn fresh() -> Arc<dyn Channel> {
 contract::test_each_check!(keeps_the_contract, fresh);
 
 #[tokio::test]
-async fn nodes_come_back_after_the_server_did() {
+async fn nodes_reconnect_after_a_server_restart() {
     let server = RunningServer::start().await;
     let channel = server.channel("words");
     let (mut a, mut b) = (attach(&channel, "a").await, attach(&channel, "b").await);
@@ -91,7 +91,7 @@ async fn nodes_come_back_after_the_server_did() {
 }
 
 #[tokio::test]
-async fn channels_keep_apart_and_other_publishers_do_no_harm() {
+async fn channels_are_isolated_and_ignore_other_publishers() {
     let server = RunningServer::start().await;
     let (words, games) = (server.channel("words"), server.channel("games"));
     let (a, mut b) = (attach(&words, "a").await, attach(&words, "b").await);
@@ -115,7 +115,7 @@ async fn channels_keep_apart_and_other_publishers_do_no_harm() {
 }
 
 #[tokio::test]
-async fn clusters_in_other_databases_are_apart() {
+async fn clusters_in_different_databases_are_isolated() {
     let server = RunningServer::start().await;
     let (production, staging) = (server.channel("words"), server.channel_in("2", "words"));
     assert_eq!(staging.address(), format!("redis://127.0.0.1:{}/2?channel=words", server.port));
@@ -153,7 +153,7 @@ async fn database_0_keeps_its_names_and_signatures() {
 }
 
 #[tokio::test]
-async fn a_node_at_a_replica_says_that_others_may_not_hear_it() {
+async fn a_node_connected_to_a_replica_warns() {
     let primary = RunningServer::start().await;
     let port = free_port();
     let (of, own) = (primary.port.to_string(), port.to_string());
@@ -170,7 +170,7 @@ async fn a_node_at_a_replica_says_that_others_may_not_hear_it() {
 }
 
 #[tokio::test]
-async fn a_server_with_tls_is_reached_by_its_certificate() {
+async fn a_tls_server_is_verified_by_its_certificate() {
     let certified = rcgen::generate_simple_self_signed(vec!["localhost".into()]).expect("it can be made");
     let directory = tempfile::tempdir().expect("it can be made");
     let write = |name: &str, text: String| {
@@ -200,7 +200,7 @@ async fn a_server_with_tls_is_reached_by_its_certificate() {
 }
 
 #[tokio::test]
-async fn a_server_that_is_not_there_is_an_error_that_names_it() {
+async fn an_error_names_the_unreachable_server() {
     let port = free_port();
     let options = RedisOptions::new(format!("redis://user:secret@127.0.0.1:{port}/?channel=words"));
     let channel = RedisChannel::new(options.clone()).expect("the options are good");
@@ -210,7 +210,7 @@ async fn a_server_that_is_not_there_is_an_error_that_names_it() {
 }
 
 #[test]
-fn bad_options_say_what_came_and_what_is_allowed() {
+fn option_errors_give_actual_and_allowed_values() {
     let cases = [
         ("redis://127.0.0.1/", "without ?channel="),
         ("redis://127.0.0.1/?db=1", "without ?channel="),
@@ -232,7 +232,7 @@ fn bad_options_say_what_came_and_what_is_allowed() {
 }
 
 #[tokio::test]
-async fn what_is_no_redis_server_is_told_on_one_line() {
+async fn a_non_redis_server_gives_a_one_line_error() {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port is free");

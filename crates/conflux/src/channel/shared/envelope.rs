@@ -247,7 +247,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_comes_out_as_it_went_in(envelope in envelope()) {
+        fn an_envelope_round_trips(envelope in envelope()) {
             let bytes = envelope.encode(&signer());
             prop_assert!(bytes.len() <= ENVELOPE_BYTES_MAX);
             let to = envelope.to.as_deref().unwrap_or_default();
@@ -256,7 +256,7 @@ mod tests {
         }
 
         #[test]
-        fn whatever_is_changed_it_is_refused(envelope in envelope(), at: prop::sample::Index, bit in 0..8u8, cut in 0..3usize) {
+        fn any_modified_envelope_is_refused(envelope in envelope(), at: prop::sample::Index, bit in 0..8u8, cut in 0..3usize) {
             let mut bytes = envelope.encode(&signer()).to_vec();
             let at = at.index(bytes.len());
             bytes[at] ^= 1 << bit;
@@ -265,7 +265,7 @@ mod tests {
         }
 
         #[test]
-        fn no_bytes_do_harm(bytes in vec(any::<u8>(), 0..300), good: bool) {
+        fn arbitrary_bytes_are_refused(bytes in vec(any::<u8>(), 0..300), good: bool) {
             let mut bytes = bytes;
             if good && bytes.len() > 6 {
                 bytes[..6].copy_from_slice(&[VERSION, 0, 0, 0, 1, 0]);
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn another_key_or_place_is_refused() {
+    fn a_different_key_or_channel_is_refused() {
         let envelope =
             Envelope { kind: Kind::Frame, to: None, from: "a".into(), life: 1, number: 1, about: 0, frame: "x".into() };
         for other in [Signer::new(b"another key", "words"), Signer::new(b"a key of the cluster", "word")] {

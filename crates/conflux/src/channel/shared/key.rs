@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_is_a_key_without_the_white_space_around_it() {
+    fn a_key_file_is_trimmed_of_whitespace() {
         let directory = tempfile::tempdir().expect("it can be made");
         let path = directory.path().join("key");
         std::fs::write(&path, "0123456789abcdef0123\n").expect("it is writable");

@@ -75,7 +75,7 @@ fn signer() -> Signer {
 }
 
 #[tokio::test(start_paused = true)]
-async fn of_two_that_come_together_one_goes_on() {
+async fn one_of_two_concurrent_name_claims_wins() {
     for apart in [0, 1, 100, 200, 240, 260, 400, 490, 510, 600] {
         let (air, stations) = (Air::new(), [Stations::default(), Stations::default()]);
         let come = |nth: usize, after| {
@@ -93,7 +93,7 @@ async fn of_two_that_come_together_one_goes_on() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_old_claim_that_is_sent_again_keeps_nobody_out() {
+async fn a_replayed_claim_blocks_no_node() {
     let air = Air::new();
     let mut receiver = air.0.subscribe();
     let first = Stations::default();
@@ -120,7 +120,7 @@ async fn an_old_claim_that_is_sent_again_keeps_nobody_out() {
 }
 
 #[test]
-fn who_forges_many_things_does_not_fill_the_log() {
+fn many_forgeries_do_not_flood_the_log() {
     let mut state = State::default();
     let begun = Instant::now();
     let reported: Vec<_> = (0..2_000)

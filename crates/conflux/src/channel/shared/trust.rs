@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_are_taken_after_a_proof_once_and_in_order() {
+    fn frames_after_a_proof_are_accepted_once_in_order() {
         let (mut trust, now) = trust();
         assert_eq!(trust.judge(frame(A, 1), now), asks(1));
         assert_eq!(trust.judge(frame(A, 2), now), Verdict::Nothing, "asked a moment ago");
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_recorded_of_an_earlier_life_is_not_taken() {
+    fn frames_replayed_from_an_earlier_incarnation_are_refused() {
         let (mut trust, now) = trust();
         assert_eq!(trust.judge(frame(A, 4), now), asks(1));
         trust.judge(proof(A, 5, 1), now);
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_late_proof_takes_nothing_back() {
+    fn a_late_proof_does_not_allow_replays() {
         let (mut trust, now) = trust();
         trust.judge(frame(A, 1), now);
         trust.judge(proof(A, 2, 1), now);
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_proof_is_given_to_who_asks() {
+    fn a_challenge_is_answered_with_a_proof() {
         let (mut trust, now) = trust();
         let ask = |to| envelope(Kind::Challenge, to, "a", A, 1, 9);
         assert_eq!(trust.judge(ask(Some("b")), now), Verdict::Reply(Kind::Proof, "a".into(), 9));
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn namesakes_are_told_from_an_echo() {
+    fn a_duplicate_name_is_distinguished_from_an_echo() {
         let (mut trust, now) = trust();
         assert_eq!(trust.judge(envelope(Kind::Claim, None, "b", B, 1, 0), now), Verdict::Nothing);
         assert_eq!(trust.judge(envelope(Kind::Claim, None, "b", 7, 1, 0), now), Verdict::Claimed(7));
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn no_more_nodes_are_kept_in_mind_than_the_limit() {
+    fn the_number_of_tracked_nodes_is_bounded() {
         let (mut trust, now) = trust();
         trust.judge(frame(A, 1), now);
         trust.judge(proof(A, 2, 1), now);

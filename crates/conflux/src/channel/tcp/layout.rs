@@ -534,12 +534,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn an_opening_comes_out_as_it_went_in(opening in opening()) {
+        fn an_opening_round_trips(opening in opening()) {
             prop_assert_eq!(read(&opening.encode()), Ok(opening));
         }
 
         #[test]
-        fn records_come_out_as_they_went_in_however_they_are_cut(
+        fn records_round_trip_however_they_are_split(
             sent in vec(record(), 0..8),
             piece in prop_oneof![1..20usize, 1..100_000usize],
         ) {
@@ -548,7 +548,7 @@ mod tests {
         }
 
         #[test]
-        fn no_bytes_do_harm(bytes in vec(any::<u8>(), 8..300), magic: bool, piece in 1..50usize) {
+        fn arbitrary_bytes_cause_no_panic(bytes in vec(any::<u8>(), 8..300), magic: bool, piece in 1..50usize) {
             let mut bytes = bytes;
             let _ = records(&bytes, piece);
             if magic {
@@ -561,7 +561,7 @@ mod tests {
         }
 
         #[test]
-        fn a_changed_opening_is_another_one_or_refused(opening in opening(), at: prop::sample::Index, byte: u8) {
+        fn a_modified_opening_differs_or_is_refused(opening in opening(), at: prop::sample::Index, byte: u8) {
             let mut bytes = opening.encode().to_vec();
             let at = at.index(bytes.len());
             // The version byte of a refusal is ignored.
@@ -573,7 +573,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_long_is_refused_by_its_header_alone() {
+    fn oversized_input_is_refused_by_its_header() {
         let mut records = Records::new();
         records.room().put_slice(&Record::frame_header(FRAME_BYTES_MAX + 1));
         let limit = FRAME_BYTES_MAX;
@@ -589,7 +589,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_refusal_of_another_version_is_read() {
+    fn only_refusals_are_decoded_across_versions() {
         let refusal = Opening::Refusal(Refusal { kind: RefusalKind::Version, reason: "too old".into() });
         for opening in [refusal.clone(), Opening::Welcome(Welcome { life: 1, name: "b".into() })] {
             let mut bytes = opening.encode().to_vec();
@@ -600,13 +600,13 @@ mod tests {
     }
 
     #[test]
-    fn strangers_are_told_apart() {
+    fn http_and_tls_clients_get_distinct_errors() {
         assert_eq!(read(b"GET / HTTP/1.1\r\n"), Err(LayoutError::Magic { came: *b"GET " }));
         assert_eq!(read(&[0x16, 3, 1, 2, 0, 1, 0, 1]), Err(LayoutError::Tls));
     }
 
     #[test]
-    fn a_reason_is_cut_where_a_character_ends() {
+    fn a_reason_is_truncated_at_a_character_boundary() {
         let reason = "é".repeat(REASON_BYTES_MAX);
         let refusal = Opening::Refusal(Refusal { kind: RefusalKind::TooMany, reason });
         let Ok(Opening::Refusal(read)) = read(&refusal.encode()) else { panic!("a refusal") };

@@ -127,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bad_options_say_what_came_and_what_is_allowed() {
+    fn option_errors_give_actual_and_allowed_values() {
         let good = || TcpOptions::new("127.0.0.1:0");
         let refused = [
             (TcpOptions::new("7001"), "the address to listen at is \"7001\": it is a port without a host"),

@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_announced_address_counts_as_much_as_who_announces_it() {
+    async fn an_announced_address_needs_tls_or_a_connected_announcer() {
         let peer = peer();
         peer.learn("127.0.0.1:2", true);
         peer.learn("127.0.0.1:3", false);
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_newer_connection_of_the_same_process_supersedes_and_an_older_one_does_not() {
+    async fn only_a_newer_connection_from_a_process_supersedes() {
         let peer = peer();
         let mut first = Claim::take(&peer, claimant(1, 7, 1)).await.expect("the lane is free");
         assert!(first.hold(|| {}));

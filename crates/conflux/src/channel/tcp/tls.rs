@@ -303,7 +303,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_have_one_form_in_certificates_each() {
+    fn each_name_has_one_certificate_form() {
         for dns in ["a", "node-1", "1a", "db.example.com", "x--y", &format!("{0}.{0}.{0}.b", "a".repeat(63))] {
             assert_eq!(certificate_name(dns), CertificateName::Dns(dns.into()));
         }

@@ -40,7 +40,7 @@ async fn fresh() -> Arc<dyn Channel> {
 contract::test_each_check!(keeps_the_contract, fresh);
 
 #[tokio::test]
-async fn nodes_come_back_after_the_relay_did() {
+async fn nodes_reconnect_after_a_relay_restart() {
     let first = relay().await;
     let address = first.local_address();
     let channel = channel(options(address).key(key()));
@@ -56,7 +56,7 @@ async fn nodes_come_back_after_the_relay_did() {
 }
 
 #[tokio::test]
-async fn rooms_keep_apart_and_tokens_let_in() {
+async fn relay_groups_are_isolated_and_require_tokens() {
     let groups = RelayOptions::new("127.0.0.1:0").room("/words", WORDS).room("games", GAMES);
     let relay = Relay::bind(groups).await.expect("a port is free");
     let address = relay.local_address();
@@ -79,7 +79,7 @@ async fn rooms_keep_apart_and_tokens_let_in() {
 }
 
 #[tokio::test]
-async fn without_the_key_nobody_is_heard() {
+async fn frames_without_the_key_are_dropped() {
     let relay = relay().await;
     let ours = channel(options(relay.local_address()).key(key()));
     let (a, mut b) = (attach(&ours, "a").await, attach(&ours, "b").await);
@@ -99,7 +99,7 @@ async fn without_the_key_nobody_is_heard() {
 }
 
 #[tokio::test]
-async fn what_was_recorded_is_not_heard_again() {
+async fn replayed_frames_are_dropped() {
     let relay = relay().await;
     let ours = channel(options(relay.local_address()).key(key()));
     // An eavesdropper without the key, which replays everything it receives.
@@ -128,7 +128,7 @@ async fn what_was_recorded_is_not_heard_again() {
 }
 
 #[tokio::test]
-async fn what_waits_is_sent_before_a_channel_is_closed() {
+async fn queued_frames_are_sent_before_closing() {
     let relay = relay().await;
     let (ours, theirs) = (channel(options(relay.local_address())), channel(options(relay.local_address())));
     let (mut a, mut b) = (attach(&ours, "a").await, attach(&theirs, "b").await);
@@ -144,7 +144,7 @@ async fn what_waits_is_sent_before_a_channel_is_closed() {
 }
 
 #[tokio::test]
-async fn a_channel_is_closed_for_good() {
+async fn a_closed_channel_stays_closed() {
     let relay = relay().await;
     let ours = channel(options(relay.local_address()).key(key()));
     let mut attaching = Box::pin(ours.attach("a".into()));
@@ -157,7 +157,7 @@ async fn a_channel_is_closed_for_good() {
 }
 
 #[tokio::test]
-async fn senseless_requests_and_bytes_do_no_harm() {
+async fn the_relay_survives_garbage_requests_and_bytes() {
     let relay = relay().await;
     let ours = channel(options(relay.local_address()).key(key()));
     let (a, mut b) = (attach(&ours, "a").await, attach(&ours, "b").await);
@@ -186,7 +186,7 @@ async fn senseless_requests_and_bytes_do_no_harm() {
 }
 
 #[tokio::test]
-async fn there_are_no_more_connections_than_the_limit() {
+async fn the_connection_limit_is_enforced() {
     let options_of_relay = RelayOptions::new("127.0.0.1:0").connections_max(2);
     let relay = Relay::bind(options_of_relay).await.expect("a port is free");
     let ours = channel(options(relay.local_address()).key(key()));
@@ -198,7 +198,7 @@ async fn there_are_no_more_connections_than_the_limit() {
 }
 
 #[tokio::test]
-async fn bad_options_say_what_came_and_what_is_allowed() {
+async fn option_errors_give_actual_and_allowed_values() {
     let hidden = WebsocketChannel::new(WebsocketOptions::new("ws://127.0.0.1/words?token=hunter2"));
     let error = hidden.expect_err("it has a query").to_string();
     assert!(error.contains("the address is \"ws://...\": it must be ws://HOST:PORT/ROOM"), "{error}");
@@ -281,7 +281,7 @@ async fn plain_http_is_answered() {
 }
 
 #[tokio::test]
-async fn pages_and_the_nameless_are_not_let_in() {
+async fn browsers_and_unnamed_clients_are_refused() {
     let relay = relay().await;
     // "a" in hexadecimal digits.
     let named = format!("{NODE_HEADER}: 61\r\n");
@@ -294,7 +294,7 @@ async fn pages_and_the_nameless_are_not_let_in() {
 }
 
 #[tokio::test]
-async fn who_shows_nothing_takes_no_place() {
+async fn silent_connections_do_not_use_up_the_limit() {
     let relay = Relay::bind(RelayOptions::new("127.0.0.1:0").connections_max(2)).await.expect("a port is free");
     let mut silent = Vec::new();
     for _ in 0..8 {
@@ -306,7 +306,7 @@ async fn who_shows_nothing_takes_no_place() {
 }
 
 #[tokio::test]
-async fn a_room_is_full_for_itself_only() {
+async fn a_full_relay_group_affects_no_other() {
     let options_of_relay = RelayOptions::new("127.0.0.1:0").guests_max(1);
     let relay = Relay::bind(options_of_relay).await.expect("a port is free");
     let ours = channel(options(relay.local_address()).key(key()));
@@ -318,7 +318,7 @@ async fn a_room_is_full_for_itself_only() {
 }
 
 #[tokio::test]
-async fn a_relay_behind_tls_is_reached_by_its_certificate() {
+async fn a_tls_relay_is_verified_by_its_certificate() {
     let relay = relay().await;
     let certified = rcgen::generate_simple_self_signed(vec!["localhost".into()]).expect("it can be made");
     let directory = tempfile::tempdir().expect("it can be made");

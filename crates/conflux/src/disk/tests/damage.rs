@@ -81,7 +81,7 @@ fn names_the_file(error: &DiskError, path: &Path) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_flipped_bit_is_damage_unless_it_is_in_the_tail() {
+async fn a_flipped_bit_outside_the_tail_is_damage() {
     let (files, model) = written();
     let logs = logs(&files);
     assert!(logs.len() > 2, "there are {} files of the log only", logs.len());
@@ -118,7 +118,7 @@ async fn a_flipped_bit_is_damage_unless_it_is_in_the_tail() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_file_that_lost_its_end_is_damage_unless_it_is_the_last() {
+async fn truncation_is_damage_except_in_the_last_file() {
     let (files, model) = written();
     let logs = logs(&files);
     for path in &logs {
@@ -146,7 +146,7 @@ async fn a_file_that_lost_its_end_is_damage_unless_it_is_the_last() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_file_that_is_gone_is_noticed() {
+async fn a_missing_file_is_detected() {
     let (files, model) = written();
     let logs = logs(&files);
     let mut noticed = 0;
@@ -172,7 +172,7 @@ async fn a_file_that_is_gone_is_noticed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn without_its_snapshot_a_log_is_of_no_use() {
+async fn a_log_without_its_snapshot_is_refused() {
     let (files, _) = written();
     files.remove(&Path::new(DIRECTORY).join("snapshot-0000000000000009-0000000000000002")).expect("it is there");
     let error = open(&files).expect_err("the snapshot is missing").to_string();
@@ -181,7 +181,7 @@ async fn without_its_snapshot_a_log_is_of_no_use() {
 
 #[cfg(feature = "bugs")]
 #[tokio::test(start_paused = true)]
-async fn damage_that_is_taken_for_a_tear_is_passed_over() {
+async fn a_planted_bug_mistakes_damage_for_a_torn_write() {
     use conflux_core::bugs::{self, Bug};
     let (files, model) = written();
     let last = logs(&files).pop().expect("there is a log");

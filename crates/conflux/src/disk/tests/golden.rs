@@ -56,7 +56,7 @@ fn dump(files: &SimulatedFiles) -> String {
 }
 
 #[tokio::test(start_paused = true)]
-async fn files_are_written_as_ever() {
+async fn written_files_match_the_golden_bytes() {
     let (files, _) = written();
     let dumped = dump(&files);
     let logs =

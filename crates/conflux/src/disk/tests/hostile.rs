@@ -42,7 +42,7 @@ fn any_kind() -> impl Strategy<Value = RecordKind> {
 
 proptest! {
     #[test]
-    fn any_bytes(bytes: Vec<u8>, name in prop::sample::select(vec![
+    fn arbitrary_bytes_cause_no_panic(bytes: Vec<u8>, name in prop::sample::select(vec![
         "disk",
         "log-0000000000000001",
         "log-0000000000000002",
@@ -59,7 +59,7 @@ proptest! {
 
     /// Records with the right checksums, which say anything.
     #[test]
-    fn any_records(
+    fn arbitrary_records_cause_no_panic(
         first in (any_number(), any_number(), any::<bool>(), any_number()),
         records in vec((any_kind(), any_number(), any_number(), vec(any::<u8>(), 0..20)), 0..20),
         cut in 0..100usize,

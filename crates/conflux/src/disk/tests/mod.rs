@@ -73,12 +73,12 @@ fn assert_callback_panic_stops_disk(disk: &FileDisk) {
 }
 
 #[test]
-fn who_breaks_on_hearing_of_a_real_disk_ends_it() {
+fn a_panicking_callback_stops_a_real_disk() {
     let directory = tempfile::tempdir().expect("there is a place for temporary files");
     assert_callback_panic_stops_disk(&FileDisk::new(directory.path().join("a")));
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_breaks_on_hearing_of_a_simulated_disk_ends_it() {
+async fn a_panicking_callback_stops_a_simulated_disk() {
     assert_callback_panic_stops_disk(&simulated(&SimulatedFiles::new(1)));
 }

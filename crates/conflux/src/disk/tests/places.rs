@@ -14,7 +14,7 @@ fn used(files: &SimulatedFiles) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_copy_is_refused_until_it_is_said_to_be_no_copy() {
+async fn a_copy_is_refused_until_declared_moved() {
     let files = SimulatedFiles::new(0);
     used(&files);
     let (from, to) = (Path::new("/data/a"), Path::new("/elsewhere"));
@@ -60,7 +60,7 @@ async fn an_older_copy_put_back_in_place_is_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_directory_of_before_births_were_kept_opens_and_is_marked() {
+async fn a_directory_without_a_birth_time_opens_and_gains_one() {
     let files = SimulatedFiles::new(0);
     used(&files);
     let (place, copy, file) = (Path::new("/data/a"), Path::new("/copy"), Path::new("/data/a/disk"));
@@ -79,7 +79,7 @@ async fn a_directory_of_before_births_were_kept_opens_and_is_marked() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn another_machine_is_refused_unless_it_has_the_name_of_the_old_one() {
+async fn another_machine_is_refused_unless_its_name_matches() {
     let files = SimulatedFiles::new(0);
     used(&files);
     let open = |name: Option<&str>| match name {
@@ -110,7 +110,7 @@ async fn another_node_is_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn directories_that_were_made_are_there_after_a_crash() {
+async fn created_directories_survive_a_crash() {
     let path = Path::new("/data/deep/er/a");
     // Also those that an opening made which came no further.
     for cut_off in 0..12 {
@@ -131,7 +131,7 @@ async fn directories_that_were_made_are_there_after_a_crash() {
 }
 
 #[test]
-fn real_directories_are_told_apart() {
+fn real_directories_have_distinct_identities() {
     let directory = tempfile::tempdir().expect("there is a place for temporary files");
     let path = directory.path().join("deep/er");
     let (_, journal) = FileDisk::new(&path).open("a").expect("the directory is made");
@@ -184,7 +184,7 @@ fn real_directories_are_told_apart() {
 
 #[cfg(unix)]
 #[test]
-fn what_a_node_holds_is_for_its_owner_only() {
+fn only_the_owner_can_access_node_data() {
     use std::os::unix::fs::PermissionsExt;
     let directory = tempfile::tempdir().expect("there is a place for temporary files");
     let data = directory.path().join("a");

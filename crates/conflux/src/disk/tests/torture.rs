@@ -135,7 +135,7 @@ fn any(random: &mut Random) -> Keep {
 
 /// Openings, work, and crashes at any operation, openings included.
 #[tokio::test(start_paused = true)]
-async fn what_was_acknowledged_survives_any_crash() {
+async fn acknowledged_writes_survive_any_crash() {
     for seed in 0..400 {
         let mut random = Random::new(seed);
         let files = SimulatedFiles::new(seed);
@@ -224,18 +224,18 @@ async fn any_operation_may_fail(kind: ErrorKind, paced: bool) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn any_operation_may_fail_for_good() {
+async fn acknowledged_writes_survive_any_failed_operation() {
     any_operation_may_fail(ErrorKind::Other, false).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn any_operation_may_find_the_disk_full() {
+async fn acknowledged_writes_survive_a_full_disk_at_any_operation() {
     any_operation_may_fail(ErrorKind::StorageFull, true).await;
 }
 
 /// What a failed sync has lost, a second one would not find: the first is the end, also where it only prepares the next file.
 #[tokio::test(start_paused = true)]
-async fn a_sync_that_finds_the_disk_full_is_not_tried_again() {
+async fn a_sync_on_a_full_disk_is_not_retried() {
     let files = SimulatedFiles::new(0);
     // Each write begins a file, and syncs the one before it.
     let disk = simulated(&files).segment_bytes(1);
@@ -249,7 +249,7 @@ async fn a_sync_that_finds_the_disk_full_is_not_tried_again() {
 
 /// A disk that is full loses nothing that was acknowledged, says what it is, and goes on once there is space.
 #[tokio::test(start_paused = true)]
-async fn a_full_disk_is_told_and_loses_nothing() {
+async fn a_full_disk_is_reported_and_loses_nothing() {
     let mut reported = 0;
     for space in (0..40_000).step_by(113) {
         let mut random = Random::new(space);

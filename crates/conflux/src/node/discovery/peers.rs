@@ -192,7 +192,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn what_is_waited_for_and_who_is_refused_stand_side_by_side() {
+    async fn a_notice_combines_waiting_and_refused_peers() {
         let meeting = Meeting::new(Founders::Size(1), Random::new(1), Arc::default());
         let (mut changes, name) = (meeting.notice.watch(), NodeName::from("e"));
         meeting.note(Some("waiting".into()));

@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn most_voters_are_right_and_learners_are_not_asked() {
+    fn the_voter_majority_decides_and_learners_are_ignored() {
         let diverged = |digest, name| Finding::Diverged { expected: Digest(digest), witness: member(name) };
         let voters = ["a", "b", "c"];
         assert_eq!(judged(&[], &voters), Finding::Open);
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_is_accused_once_a_place_and_few_places_are_kept() {
+    fn a_member_is_accused_once_per_retained_position() {
         let mut known = Known::default();
         for counter in 1..=9 {
             let reported = known.others.entry(member("b")).or_default();

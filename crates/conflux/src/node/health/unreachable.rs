@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn only_what_lasts_is_told_and_taken_back() {
+    async fn only_lasting_outages_are_reported_and_then_cleared() {
         let unreachable = Unreachable::default();
         let patience = Duration::from_secs(2);
         let to_b = || Trouble::new(Some("b".into()), "127.0.0.1:7052: Connection refused");

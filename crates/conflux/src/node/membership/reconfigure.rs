@@ -542,7 +542,7 @@ mod tests {
     use crate::channel::MemoryChannel;
 
     #[tokio::test(start_paused = true)]
-    async fn who_waits_to_be_let_in_is_removed_like_a_member() {
+    async fn a_pending_joiner_is_removed_like_a_member() {
         let builder = Node::builder(Idle, "a").cluster_size(1).channel(MemoryChannel::new());
         let node = builder.open().await.expect("the options are good");
         node.linearizable_state().await.expect("it serves alone");

@@ -150,7 +150,7 @@ mod tests {
     use crate::disk::MemoryDisk;
 
     #[tokio::test(start_paused = true)]
-    async fn a_node_that_stops_while_it_asks_about_its_data_leaves_others_their_thread() {
+    async fn stopping_during_the_restart_check_does_not_block_the_thread() {
         let channel = MemoryChannel::new();
         let disks = ["a", "b", "c"].map(|name| (name, MemoryDisk::new()));
         let open = async |(name, disk): &(&str, MemoryDisk)| {

@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_report_is_read_back_and_any_prefix_is_refused() {
+    fn a_report_round_trips_and_truncation_fails() {
         let (present, absent) = (vec![(RoomName::new("r1").ok(), "anna".into())], vec![(None, "bob".into())]);
         let report = PresenceReport { start: 7, number: 300, is_whole: false, present, absent };
         let bytes = report.encode();

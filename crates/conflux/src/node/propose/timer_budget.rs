@@ -104,7 +104,7 @@ mod tests {
     const CALL: Key = (Duration::ZERO, None);
 
     #[test]
-    fn a_failing_call_alone_is_tried_less_often() {
+    fn only_the_failing_call_backs_off() {
         let (mut waking, now) = (Waking::default(), Instant::now());
         let mut pauses = Vec::new();
         for _ in 0..8 {
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_thousand_at_once_then_a_hundred_a_second() {
+    fn the_budget_allows_a_burst_then_a_steady_rate() {
         let (mut waking, begun) = (Waking::default(), Instant::now());
         let calls = [0, 1, 3_600].map(|seconds| {
             let now = begun + Duration::from_secs(seconds);

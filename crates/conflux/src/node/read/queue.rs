@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn reads_that_wait_together_share_a_round_which_begins_after_them() {
+    async fn waiting_reads_share_the_next_round() {
         let reads = Reads::default();
         let first = reads.join();
         let round = reads.next(Vec::new()).await;
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_waits_and_who_comes_is_told_that_there_are_no_rounds_any_more() {
+    async fn closing_fails_waiting_and_later_reads() {
         let reads = Reads::default();
         let waits = reads.join();
         reads.close();
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nobody_is_asked_for_those_who_gave_up() {
+    async fn abandoned_reads_start_no_round() {
         let reads = Reads::default();
         drop(reads.join());
         assert!(reads.next(Vec::new()).now_or_never().is_none());

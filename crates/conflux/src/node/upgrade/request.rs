@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn messages_are_read_back() {
+    fn messages_round_trip() {
         let source = Source { version: 2, code: Digest(9) };
         let long = "ä".repeat(NAME_BYTES_MAX);
         let mut offer =

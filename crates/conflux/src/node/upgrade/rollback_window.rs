@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_long_silence_begins_the_day_again() {
+    fn only_a_long_silence_restarts_the_window() {
         let (mut way, begun, hour) = (WayBack::default(), Instant::now(), TRIAL_TIME / 24);
         assert_eq!(way.all_follow(begun), TRIAL_TIME);
         way.one_is_silent(begun + hour);

@@ -40,7 +40,7 @@ fn contents(disk: &impl Disk) -> Contents {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_answered_before_it_is_durable_is_lost() {
+async fn acknowledging_before_sync_loses_the_write() {
     for (bug, votes, entries) in [(None, 1, 1), (Some(Bug::VoteBeforeSync), 0, 1), (Some(Bug::AppendBeforeSync), 1, 0)]
     {
         let files = SimulatedFiles::new(0);
@@ -66,7 +66,7 @@ async fn what_is_answered_before_it_is_durable_is_lost() {
 }
 
 #[tokio::test]
-async fn a_vote_is_written_behind_the_next_entries() {
+async fn vote_behind_log_delays_the_vote_write() {
     let disk = MemoryDisk::new();
     let mut log = log(&disk);
     bugs::plant(Some(Bug::VoteBehindLog));
@@ -83,7 +83,7 @@ async fn a_vote_is_written_behind_the_next_entries() {
 }
 
 #[tokio::test]
-async fn the_disk_has_a_hole_behind_a_truncation() {
+async fn hole_after_truncate_leaves_a_gap_on_disk() {
     let disk = MemoryDisk::new();
     let mut log = log(&disk);
     bugs::plant(Some(Bug::HoleAfterTruncate));
@@ -98,7 +98,7 @@ async fn the_disk_has_a_hole_behind_a_truncation() {
 }
 
 #[tokio::test]
-async fn what_was_inherited_is_not_shown() {
+async fn provisional_without_tail_hides_inherited_entries() {
     let mut log = log(&MemoryDisk::new());
     log.blocking_append((0..3).map(batch)).await.expect("nothing fails");
     log.save_vote(&vote(2)).await.expect("nothing fails");
@@ -109,7 +109,7 @@ async fn what_was_inherited_is_not_shown() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_snapshot_says_what_is_not_so() {
+async fn snapshot_bugs_produce_wrong_metadata() {
     let cases = [
         (None, Some(0), 1),
         (Some(Bug::SnapshotWithoutMembership), Some(0), 0),
@@ -134,7 +134,7 @@ async fn a_snapshot_says_what_is_not_so() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_older_snapshot_takes_the_place_of_a_newer() {
+async fn an_older_snapshot_replaces_a_newer_one() {
     let disks: [Arc<dyn Disk>; 2] =
         [Arc::new(MemoryDisk::new()), Arc::new(FileDisk::simulated(SimulatedFiles::new(0), "/a", LATENCY))];
     for disk in disks {

@@ -83,7 +83,7 @@ fn a_batch_whose_predecessor_was_refused_is_skipped_by_all() {
 
 /// "claim x" is refused, and its child "free x" is late. Had the next batch the id of the refused one, the child would fit.
 #[test]
-fn a_late_child_of_a_refused_batch_finds_no_namesake() {
+fn an_orphaned_batch_applies_only_if_ids_are_reused() {
     for namesake in [false, true] {
         let mut replicas = replicas();
         let mut leader = fork(&replicas[0]);
@@ -99,7 +99,7 @@ fn a_late_child_of_a_refused_batch_finds_no_namesake() {
 
 /// The same, on a node: each fork of a term goes on counting.
 #[tokio::test(start_paused = true)]
-async fn no_id_of_a_batch_is_used_twice() {
+async fn batch_ids_are_never_reused() {
     let mut cluster = Cluster::of(&["a", "b", "c"]).await;
     let term = cluster.node("a").status().term;
     for round in 0..3 {
@@ -122,7 +122,7 @@ async fn no_id_of_a_batch_is_used_twice() {
 /// 6 is rejected and 7 committed, the leader dies before their origin hears of it, and both are sent again to the next. Were
 /// the rejection not in the log, 6 would be judged anew, and take effect after 7.
 #[tokio::test(start_paused = true)]
-async fn what_was_rejected_is_not_judged_again_by_the_next_leader() {
+async fn the_next_leader_does_not_rerun_a_rejected_call() {
     let mut cluster = Cluster::of(&["a", "b", "c"]).await;
     let b = cluster.node("b").clone();
     // a hears b, and is not heard.
@@ -141,7 +141,7 @@ async fn what_was_rejected_is_not_judged_again_by_the_next_leader() {
 
 /// The second claim is rejected because of the first, which never comes to be.
 #[tokio::test(start_paused = true)]
-async fn a_rejection_is_not_told_while_what_it_was_judged_on_may_never_come_to_be() {
+async fn a_rejection_waits_until_its_base_state_commits() {
     let cluster = Cluster::of(&["a", "b", "c"]).await;
     let a = cluster.node("a");
     cluster.channel.partition(&[&["a"]]);
@@ -163,7 +163,7 @@ async fn a_rejection_is_not_told_while_what_it_was_judged_on_may_never_come_to_b
 
 /// A deposed leader's log is cut: its own calls and those that were sent to it go back to where they came from.
 #[tokio::test(start_paused = true)]
-async fn what_came_to_nothing_is_run_again_in_order_ahead_of_what_came_later() {
+async fn lost_calls_rerun_in_order_before_later_calls() {
     let cluster = Cluster::of(&["a", "b", "c", "d", "e"]).await;
     for name in ["a", "b"] {
         cluster.node(name).perform(say("opened")).await.expect("they serve");
@@ -201,7 +201,7 @@ async fn what_came_to_nothing_is_run_again_in_order_ahead_of_what_came_later() {
 
 /// Whoever leads anew forks where all that it inherited has been applied, and shows it as provisional until then.
 #[tokio::test(start_paused = true)]
-async fn a_new_leader_judges_on_what_it_inherited() {
+async fn a_new_leader_decides_on_its_inherited_entries() {
     let mut cluster = Cluster::of(&["a", "b", "c"]).await;
     // b takes what a sends; a never hears that it did, so nothing is committed.
     cluster.channel.cut("b", "a");

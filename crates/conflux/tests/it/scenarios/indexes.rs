@@ -8,7 +8,7 @@ use super::cluster::Cluster;
 /// Were they the engine's, a blank entry of a new leader, or one of the membership, would slip in between, and the calls of
 /// one batch would share one.
 #[tokio::test(start_paused = true)]
-async fn places_are_dense_whatever_lies_between_in_the_log() {
+async fn indexes_are_contiguous_despite_other_log_entries() {
     let mut cluster = Cluster::of(&["a", "b", "c"]).await;
     let mut places = Vec::new();
     for leader in ["a", "b", "a"] {

@@ -7,7 +7,7 @@ use super::cluster::{Cluster, until_index};
 
 /// b remembers one chosen id at most, the others many. Did that bind where batches are applied, b would part from them.
 #[tokio::test(start_paused = true)]
-async fn a_limit_binds_the_leader_and_nobody_who_applies() {
+async fn a_limit_binds_the_leader_but_not_followers() {
     let cluster = Cluster::with(&["a", "b", "c"], |name, builder| {
         let chosen_ids_max = if name == "b" { 1 } else { 100 };
         builder.retention(Retention { chosen_ids_max, ..Retention::default() })

@@ -13,7 +13,7 @@ const LONG: Duration = Duration::from_secs(30);
 
 /// X is on a and b; b restarts blank, and votes for c: X would be lost.
 #[tokio::test(start_paused = true)]
-async fn who_lost_its_memory_does_not_vote_for_one_who_knows_less() {
+async fn a_wiped_node_does_not_elect_a_stale_candidate() {
     let mut cluster = Cluster::of(&["a", "b", "c"]).await;
     cluster.channel.partition(&[&["c"]]);
     cluster.node("a").perform(say("x")).await.expect("two of three serve");
@@ -42,7 +42,7 @@ async fn who_lost_its_memory_does_not_vote_for_one_who_knows_less() {
 /// Two of three come back blank, and a third that is new with them: as many as found a cluster. What a holds would be
 /// gone without a word.
 #[tokio::test(start_paused = true)]
-async fn who_hears_of_a_cluster_founds_none() {
+async fn a_node_that_discovers_a_cluster_founds_none() {
     let mut cluster = Cluster::of(&["a", "b", "c"]).await;
     cluster.node("b").perform(say("x")).await.expect("they serve");
     cluster.words().await;
@@ -66,7 +66,7 @@ async fn who_hears_of_a_cluster_founds_none() {
 /// One hears two that do not hear each other, and two found a cluster. By the names, the one proposes to one of them, or
 /// both of them to it.
 #[tokio::test(start_paused = true)]
-async fn who_is_heard_by_two_is_a_founder_of_one() {
+async fn a_node_between_two_founders_joins_one_cluster() {
     for (middle, one, other) in [("b", "a", "c"), ("b", "c", "a"), ("c", "a", "b"), ("c", "b", "a")] {
         let mut founders = BTreeSet::new();
         for wait_ms in [0, 5, 30, 60, 90] {
@@ -97,7 +97,7 @@ async fn who_is_heard_by_two_is_a_founder_of_one() {
 /// Fewer than twice as many as found a cluster are there, parted in all sorts of ways: one cluster at most comes of them.
 /// From twice as many on two may, and then they say so.
 #[tokio::test(start_paused = true)]
-async fn fewer_than_twice_as_many_as_found_a_cluster_found_one() {
+async fn two_clusters_need_twice_the_founding_size() {
     const NAMES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
     let partitioned: [(&[&[&str]], usize, usize); 8] = [
         (&[&["a", "b", "c"], &["d", "e"]], 5, 1),
@@ -193,7 +193,7 @@ async fn a_pledge_is_freed_by_the_new_incarnation_of_its_proposer() {
 /// Two of three come back with nothing: what they voted for is gone, and nothing can be committed until `recover`. Those
 /// that are heard under their names are others.
 #[tokio::test(start_paused = true)]
-async fn a_majority_that_lost_its_memory_is_missed() {
+async fn a_wiped_majority_is_reported_as_no_quorum() {
     let mut cluster = Cluster::of(&["a", "b", "c"]).await;
     for name in ["b", "c"] {
         cluster.kill(name).await;

@@ -20,7 +20,7 @@ use std::path::{Path, PathBuf};
 
 /// Each test that `docs/internals/scenarios.md` names is there, and it names each scenario.
 #[test]
-fn the_list_is_whole() {
+fn the_list_is_complete() {
     let crates = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("it is one of several");
     let read = |path: PathBuf| std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{path:?}: {error}"));
     let list = read(crates.join("../docs/internals/scenarios.md"));
@@ -40,7 +40,7 @@ fn the_list_is_whole() {
             if line.starts_with("#[tokio::test") || line == "#[test]" {
                 let name = lines.find_map(|line| line.split_once("fn ")?.1.split('(').next());
                 let name = name.expect("a test is a function");
-                let is_named = name == "the_list_is_whole" || named.iter().any(|(_, named)| *named == name);
+                let is_named = name == "the_list_is_complete" || named.iter().any(|(_, named)| *named == name);
                 assert!(is_named, "{path:?}: {name} is not in the list");
             }
         }

@@ -10,7 +10,7 @@ use super::post::{APPEND, Order};
 
 /// A leader that is cut off has a tail in its log which the others never see.
 #[tokio::test(start_paused = true)]
-async fn a_tail_that_is_cut_off_was_provisional_only_and_is_gone_then() {
+async fn a_truncated_tail_disappears_from_the_provisional_state() {
     let cluster = Cluster::of(&["a", "b", "c"]).await;
     let a = cluster.node("a");
     a.perform(say("one")).await.expect("they serve");
@@ -36,7 +36,7 @@ async fn a_tail_that_is_cut_off_was_provisional_only_and_is_gone_then() {
 
 /// It was cut off, or stood still, while another was elected, and takes itself for the leader still.
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_was_deposed_without_knowing_answers_no_read_by_itself() {
+async fn an_unknowingly_deposed_leader_answers_no_read_alone() {
     for stands_still in [false, true] {
         let cluster = Cluster::of(&["a", "b", "c"]).await;
         let a = cluster.node("a");
@@ -57,7 +57,7 @@ async fn a_leader_that_was_deposed_without_knowing_answers_no_read_by_itself() {
 
 /// Its read index comes at once, what it stands for does not.
 #[tokio::test(start_paused = true)]
-async fn a_read_waits_until_its_own_node_has_come_so_far() {
+async fn a_read_waits_for_its_node_to_catch_up() {
     let cluster = Cluster::of(&["a", "b", "c"]).await;
     let b = cluster.node("b");
     cluster.post.order("a", "b", APPEND, Order::Lose);
@@ -70,7 +70,7 @@ async fn a_read_waits_until_its_own_node_has_come_so_far() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_subscriber_who_is_ahead_of_its_node_waits_for_it() {
+async fn a_subscriber_ahead_of_its_node_waits() {
     let cluster = Cluster::of(&["a", "b", "c"]).await;
     let b = cluster.node("b");
     cluster.channel.partition(&[&["b"]]);
@@ -89,7 +89,7 @@ async fn a_subscriber_who_is_ahead_of_its_node_waits_for_it() {
 
 /// What it missed is in no log any more.
 #[tokio::test(start_paused = true)]
-async fn a_subscriber_across_a_snapshot_hears_one_reset_and_then_each_action() {
+async fn a_subscriber_crossing_a_snapshot_gets_one_reset() {
     let cluster = Cluster::with(&["a", "b", "c"], |_, builder| builder.compaction(16, 1 << 20)).await;
     let mut changes = cluster.node("b").subscribe();
     cluster.node("a").perform(say("0")).await.expect("they serve");
@@ -126,7 +126,7 @@ async fn a_subscriber_across_a_snapshot_hears_one_reset_and_then_each_action() {
 /// Both followers hold an entry, start again, and elect another leader, before the one they had hears of anything. What they said of
 /// that entry must not pass for an answer to what it sent later: it says nothing of who leads now.
 #[tokio::test(start_paused = true)]
-async fn what_was_said_before_a_read_began_does_not_confirm_its_leader() {
+async fn acknowledgements_before_a_read_do_not_confirm_the_leader() {
     let mut cluster = Cluster::of(&["a", "b", "c"]).await;
     cluster.lead("a").await;
     cluster.node("a").perform(say("before")).await.expect("they serve");

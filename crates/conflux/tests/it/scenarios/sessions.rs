@@ -38,7 +38,7 @@ async fn a_late_copy_of_a_call_does_not_open_its_session_again() {
 
 /// Told that it is forgotten, whoever asked would perform it again, and have it twice.
 #[tokio::test(start_paused = true)]
-async fn a_call_whose_session_is_yet_to_be_opened_is_undecided_everywhere() {
+async fn a_call_is_undecided_until_its_session_opens() {
     let cluster = Cluster::of(&["a", "b", "c"]).await;
     cluster.post.order("b", "a", CALLS, Order::Keep);
     let mut started = cluster.node("b").perform(say("late")).start();
@@ -96,7 +96,7 @@ async fn a_call_whose_id_is_known_ends_with_its_session() {
 /// Its outcome is dropped once its origin says that it has it, and its session lives on: nothing but the floor tells that
 /// a copy which comes later was decided.
 #[tokio::test(start_paused = true)]
-async fn a_late_copy_of_a_call_below_its_floor_is_not_done_again() {
+async fn a_late_duplicate_below_the_floor_does_not_rerun() {
     let cluster = Cluster::of(&["a", "b", "c"]).await;
     let b = cluster.node("b");
     cluster.post.order("b", "a", CALLS, Order::Copy);
@@ -115,7 +115,7 @@ async fn a_late_copy_of_a_call_below_its_floor_is_not_done_again() {
 
 /// A number that was taken by a perform that nobody polls would be a gap that all others wait behind.
 #[tokio::test(start_paused = true)]
-async fn a_perform_has_its_place_from_the_first_poll_on_and_keeps_it_when_it_is_dropped() {
+async fn a_polled_perform_keeps_its_order_when_dropped() {
     let cluster = Cluster::of(&["a", "b", "c"]).await;
     for (round, name) in ["a", "b"].into_iter().enumerate() {
         let node = cluster.node(name).clone();
@@ -137,7 +137,7 @@ async fn a_perform_has_its_place_from_the_first_poll_on_and_keeps_it_when_it_is_
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_full_node_says_so_and_takes_no_number_for_it() {
+async fn a_full_node_refuses_without_using_a_call_number() {
     let cluster = Cluster::with(&["a", "b", "c"], |_, builder| builder.in_flight_max(2)).await;
     let b = cluster.node("b");
     cluster.channel.partition(&[&["b"]]);
@@ -157,7 +157,7 @@ async fn a_full_node_says_so_and_takes_no_number_for_it() {
 /// Those that hold all places are given up, so nobody waits for them any more; one of them was decided and one was not,
 /// which this node does not know. Had they made space, more and more could be on their way whose outcome nobody has.
 #[tokio::test(start_paused = true)]
-async fn a_window_stays_full_until_it_is_known_what_became_of_what_is_in_it() {
+async fn a_window_stays_full_until_its_outcomes_are_known() {
     let cluster = Cluster::with(&["a", "b", "c"], |_, builder| builder.in_flight_max(2)).await;
     let b = cluster.node("b");
     let before = b.perform(say("before")).await.expect("they serve").index;
@@ -191,7 +191,7 @@ async fn a_window_stays_full_until_it_is_known_what_became_of_what_is_in_it() {
 
 /// The message with one is lost, that with two comes.
 #[tokio::test(start_paused = true)]
-async fn a_call_is_not_judged_before_the_one_that_was_lost() {
+async fn a_call_waits_for_its_lost_predecessor() {
     let cluster = Cluster::of(&["a", "b", "c"]).await;
     let b = cluster.node("b");
     for base in [0, 2] {
@@ -208,7 +208,7 @@ async fn a_call_is_not_judged_before_the_one_that_was_lost() {
 
 /// Its message is under way longer than anybody waits. Told "never proposed" at its deadline, it would take effect all the same.
 #[tokio::test(start_paused = true)]
-async fn a_call_that_was_given_up_is_void_wherever_it_comes() {
+async fn an_abandoned_call_is_void_wherever_it_arrives() {
     let cluster = Cluster::of(&["a", "b", "c"]).await;
     let b = cluster.node("b");
     b.perform(say("before")).await.expect("they serve");
@@ -242,7 +242,7 @@ async fn a_call_that_never_left_its_node_was_never_proposed() {
 
 /// It is decided, its origin does not hear of it, gives it up, and names it as void.
 #[tokio::test(start_paused = true)]
-async fn a_call_that_was_decided_before_it_was_given_up_stays_decided() {
+async fn a_decided_call_stays_decided_when_abandoned() {
     let cluster = Cluster::of(&["a", "b", "c"]).await;
     let b = cluster.node("b");
     b.perform(say("before")).await.expect("they serve");
@@ -262,7 +262,7 @@ async fn a_call_that_was_decided_before_it_was_given_up_stays_decided() {
 
 /// A session that expired under a call that still waits could not say any more whether it was done.
 #[tokio::test(start_paused = true)]
-async fn a_deadline_is_over_before_its_session_can_expire() {
+async fn a_deadline_passes_before_its_session_can_expire() {
     let cluster = Cluster::with(&["a", "b", "c"], |_, builder| builder.retention(short())).await;
     cluster.channel.partition(&[&["b"]]);
     let begun = tokio::time::Instant::now();
@@ -280,7 +280,7 @@ async fn a_deadline_is_over_before_its_session_can_expire() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_became_of_a_call_is_told_until_its_origin_has_it() {
+async fn an_outcome_is_kept_until_its_origin_acknowledges_it() {
     let cluster = Cluster::of(&["a", "b", "c"]).await;
     let (b, c) = (cluster.node("b"), cluster.node("c"));
     let ask = async |id: &RequestId| c.outcome(id).await.expect("they serve");
@@ -311,7 +311,7 @@ async fn what_became_of_a_call_is_told_until_its_origin_has_it() {
 
 /// The leader that predicts it is deposed, and x is claimed elsewhere.
 #[tokio::test(start_paused = true)]
-async fn a_prediction_may_come_to_something_else() {
+async fn an_outcome_can_differ_from_its_prediction() {
     let cluster = Cluster::of(&["a", "b", "c"]).await;
     cluster.channel.partition(&[&["a"]]);
     let perform = cluster.node("a").perform(claim("x")).timeout(SECOND * 30);

@@ -39,7 +39,7 @@ async fn catch_up_by_snapshot(cluster: &Cluster) {
 /// Without the head of the chain it would skip everything afterwards; without the sessions and the request ids it would do
 /// things again, as a leader; without the clocks it would count from the start.
 #[tokio::test(start_paused = true)]
-async fn who_took_up_a_snapshot_goes_on_as_if_it_had_been_there() {
+async fn a_node_restored_from_a_snapshot_behaves_like_its_peers() {
     let cluster = compacting().await;
     let (b, c) = (cluster.node("b"), cluster.node("c"));
     cluster.channel.partition(&[&["b"]]);
@@ -72,7 +72,7 @@ async fn who_took_up_a_snapshot_goes_on_as_if_it_had_been_there() {
 /// Its calls have left it, its session expires, and the log that says what became of them is gone. One that would be remembered is not
 /// there, so it took no effect, and goes on; of the other nobody knows.
 #[tokio::test(start_paused = true)]
-async fn a_call_that_would_be_remembered_outlives_its_session_and_its_log() {
+async fn a_chosen_id_outlives_its_session_and_log() {
     let second = Duration::from_secs(1);
     let cluster = Cluster::with(&["a", "b", "c"], move |_, builder| {
         let retention = Retention { session: second * 40, ..Retention::default() };
@@ -101,7 +101,7 @@ async fn a_call_that_would_be_remembered_outlives_its_session_and_its_log() {
 
 /// Who was removed is in the snapshot, too: or it would be let in again by who never heard of it.
 #[tokio::test(start_paused = true)]
-async fn who_took_up_a_snapshot_knows_who_was_removed() {
+async fn an_installed_snapshot_includes_removed_members() {
     let mut cluster = compacting().await;
     cluster.open("d").await;
     cluster.node("d").perform(say("a learner")).await.expect("it is let in");

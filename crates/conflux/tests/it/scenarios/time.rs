@@ -55,7 +55,7 @@ async fn a_clock_set_a_year_ahead_expires_nothing() {
 
 /// The next leader's clock is a year behind, and it knows nothing of how long the one before has led.
 #[tokio::test(start_paused = true)]
-async fn neither_clock_goes_back_with_another_leader() {
+async fn both_clocks_stay_monotonic_across_leaders() {
     let (cluster, clock) = clocks(Retention::default()).await;
     clock.store(YEAR_MS, Ordering::Relaxed);
     for leader in ["a", "b", "c", "a"] {
@@ -78,7 +78,7 @@ async fn neither_clock_goes_back_with_another_leader() {
 
 /// Nothing is performed that would bring the time along.
 #[tokio::test(start_paused = true)]
-async fn an_idle_leader_forgets_what_is_due() {
+async fn an_idle_leader_expires_old_request_ids() {
     let retention = Retention { chosen_id: Duration::from_secs(5), ..Retention::default() };
     let cluster = Cluster::with(&["a", "b", "c"], move |_, builder| builder.retention(retention)).await;
     let perform = async || {
@@ -141,7 +141,7 @@ async fn readers_know_the_time_while_the_cluster_is_idle() {
 /// A method that saw another time than its reducer could not tell what it does; and one that drew the numbers that its
 /// reducer draws would know them before they are due.
 #[tokio::test(start_paused = true)]
-async fn a_method_and_its_reducer_share_a_stamp_and_no_chance() {
+async fn method_and_reducer_share_a_stamp_but_not_randomness() {
     let cluster = Cluster::of(&["a", "b", "c"]).await;
     let started: Vec<_> = (0..20).map(|nth: u64| cluster.node("b").perform(say(&nth.to_string())).start()).collect();
     for started in started {

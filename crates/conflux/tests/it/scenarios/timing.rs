@@ -10,7 +10,7 @@ use super::cluster::{Cluster, pass_ms, until, until_index};
 
 /// With the heartbeat before it, that is silence of less than 300 ms.
 #[tokio::test(start_paused = true)]
-async fn a_silence_shorter_than_the_timeout_deposes_nobody() {
+async fn a_silence_below_the_timeout_keeps_the_leader() {
     let cluster = Cluster::of(&["a", "b", "c"]).await;
     let before = cluster.node("a").status();
     for _ in 0..20 {
@@ -25,7 +25,7 @@ async fn a_silence_shorter_than_the_timeout_deposes_nobody() {
 
 /// No sooner than after 300 ms from the last that was heard of it, which is a heartbeat ago at most; and soon after 500.
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_is_gone_is_followed_after_its_timeout() {
+async fn a_dead_leader_is_replaced_after_the_timeout() {
     for after_ms in 0..20 {
         let mut cluster = Cluster::of(&["a", "b", "c"]).await;
         pass_ms(1_000 + after_ms * 7).await;
@@ -48,7 +48,7 @@ fn assert_same_term(cluster: &Cluster, before: &Status) {
 /// All that waits would hold up its thread for longer than the timeout, were it judged at once, and heartbeats go by that
 /// thread. Whoever leads next would be asked the same, and be deposed by it, too: nothing would ever be answered.
 #[tokio::test(start_paused = true)]
-async fn a_slow_container_deposes_nobody() {
+async fn a_slow_container_does_not_depose_the_leader() {
     let cluster = Cluster::of(&["a", "b", "c"]).await;
     let before = cluster.node("a").status();
     let perform = |name| cluster.node(name).perform(Method::Toil(1)).timeout(Duration::from_secs(60)).start();
@@ -61,7 +61,7 @@ async fn a_slow_container_deposes_nobody() {
 
 /// It takes longer to come than anybody may be silent.
 #[tokio::test(start_paused = true)]
-async fn a_large_snapshot_deposes_nobody() {
+async fn a_large_snapshot_does_not_depose_the_leader() {
     let cluster = Cluster::with(&["a", "b", "c"], |_, builder| builder.compaction(16, 1 << 20)).await;
     let before = cluster.node("a").status();
     cluster.channel.partition(&[&["c"]]);

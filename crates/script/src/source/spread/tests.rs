@@ -8,7 +8,7 @@ fn rewritten(text: &str) -> String {
 }
 
 #[test]
-fn copies_become_calls() {
+fn spread_copies_are_rewritten_as_calls() {
     for (text, expected) in [
         // Objects.
         ("x = { ...a }", "x = $.copy( a )"),
@@ -48,7 +48,7 @@ fn copies_become_calls() {
 }
 
 #[test]
-fn one_call_is_enough_in_a_quiet_program() {
+fn a_program_without_implicit_calls_gets_fused_rewrites() {
     for (text, expected) in [
         ("x = {...a, k: a.k + 1}", "x = $.set(a, 'k' , a.k + 1)"),
         ("x = {...a, [k]: {...a[k], n: 1}, l}", "x = $.set2(a, ( k) , $.set(a[k], 'n' , 1), 'l',l)"),
@@ -69,7 +69,7 @@ fn one_call_is_enough_in_a_quiet_program() {
 }
 
 #[test]
-fn what_calls_would_change_stays() {
+fn expressions_unsafe_to_rewrite_are_unchanged() {
     for text in [
         "",
         "...",
@@ -113,7 +113,7 @@ fn what_calls_would_change_stays() {
 }
 
 #[test]
-fn what_was_written_is_found() {
+fn rewritten_functions_map_back_to_their_source() {
     let text = "const f = s => ({...s, k: [...s.k, 1]}), g = s => ({...s, 'k': 1}), h = [...a, s => [...s]]";
     let edited = rewrite(text, false).unwrap();
     for function in ["s => ({...s, k: [...s.k, 1]})", "s => ({...s, 'k': 1})", "s => [...s]"] {

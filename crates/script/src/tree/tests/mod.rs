@@ -115,7 +115,7 @@ fn a_value_takes_two_words() {
 }
 
 #[test]
-fn text_comes_out_as_it_went_in() {
+fn json_text_round_trips() {
     for text in [
         "null",
         "[true,false,0,-1,1.5,1e+21,1e-7,123456789012345680000]",
@@ -141,7 +141,7 @@ fn a_long_string_of_escapes_is_written() {
 }
 
 #[test]
-fn the_last_of_two_with_one_name_counts() {
+fn the_last_duplicate_key_wins() {
     assert_eq!(shown(&read(r#"{"a":1,"b":2,"a":3}"#)), r#"{"a":3,"b":2}"#);
     let many: String = (0..100).map(|nth| format!(r#""k{}":{nth},"#, nth % 60)).collect();
     let expected: Vec<_> =
@@ -164,7 +164,7 @@ fn a_key_that_is_not_utf8_has_no_patch() {
 }
 
 #[test]
-fn depth_is_told_exactly() {
+fn depth_is_reported_exactly() {
     for text in ["[[[1]]]", r#"{"a":{"b":[]}}"#, r#"[1,{"a":[2]}]"#] {
         assert!(!read(text).is_deeper_than(3, &mut |_| false));
         assert!(read(text).is_deeper_than(2, &mut |_| false));

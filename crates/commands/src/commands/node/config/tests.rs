@@ -20,7 +20,7 @@ fn merged(list: &[&str], file: &str) -> Result<Settings, String> {
 }
 
 #[test]
-fn flags_win_over_the_file_and_one_list_of_peers_serves_all() {
+fn flags_override_the_file_and_nodes_share_one_peer_list() {
     let file = "id = \"a\"\ndata = \"./a\"\nheartbeat-interval = \"20ms\"\n\
                     [peers]\na = \"127.0.0.1:7001\"\nb = \"127.0.0.1:7002\"\nc = \"127.0.0.1:7003\"\n";
     let settings = merged(&["--id", "b", "--deadline", "3s"], file).expect("it is complete");
@@ -40,7 +40,7 @@ fn flags_win_over_the_file_and_one_list_of_peers_serves_all() {
 }
 
 #[test]
-fn a_channel_stands_in_place_of_addresses() {
+fn a_channel_replaces_peer_addresses() {
     let file = "id = \"a\"\nchannel = \"redis://h/?channel=words\"\ncluster-key-file = \"k\"\ncluster-size = 3\n";
     let settings = merged(&[], file).expect("it is complete");
     let redis =
@@ -56,7 +56,7 @@ fn a_channel_stands_in_place_of_addresses() {
 }
 
 #[test]
-fn what_is_wrong_with_a_channel_is_named() {
+fn errors_name_the_invalid_channel_setting() {
     let error = |list: &[&str], file: &str| merged(&[&["--id", "a"], list].concat(), file).expect_err("it is wrong");
     assert!(error(&["--channel", "ws://h:1/r"], "").starts_with("--cluster-size is missing"));
     let both = error(&["--cluster-size", "3"], "channel = \"ws://h:1/r\"\n[peers]\nb = \"h:1\"\n");
@@ -73,7 +73,7 @@ fn what_is_wrong_with_a_channel_is_named() {
 }
 
 #[test]
-fn what_is_wrong_is_named() {
+fn errors_name_the_invalid_option() {
     let error = |list: &[&str], file: &str| merged(list, file).expect_err("it is wrong");
     assert_eq!(error(&[], ""), "--id is missing: name this node, as in --id a");
     assert!(error(&["--id", "a"], "").starts_with("--listen is missing"));
@@ -119,7 +119,7 @@ fn what_is_wrong_is_named() {
 }
 
 #[test]
-fn addresses_are_read_in_every_spelling_and_refused_by_their_option() {
+fn addresses_parse_in_any_spelling_and_errors_name_the_option() {
     let file = "id = \"a\"\nlisten = \"TCP://10.0.0.1:1/\"\n[peers]\nb = \"tcp://10.0.0.2:1\"\n";
     let settings = merged(&["--http", "http://127.0.0.1:8001/"], file).expect("it is complete");
     let Medium::Tcp { listen, peers, .. } = &settings.medium else { panic!("nobody named a channel") };
@@ -159,7 +159,7 @@ fn options_for_users_are_equal_as_flags_and_keys() {
 }
 
 #[test]
-fn an_option_below_the_peers_is_no_node() {
+fn an_option_under_peers_is_not_a_node() {
     let file = |line: &str| format!("id = \"a\"\nlisten = \"h:1\"\n[peers]\nb = \"h:2\"\n{line}\n");
     let error = |line: &str| merged(&[], &file(line)).expect_err("it is wrong");
     assert!(

@@ -13,7 +13,7 @@ async fn node_with_peer() -> (TcpChannel, Attachment, Attachment) {
 }
 
 #[tokio::test]
-async fn senseless_bytes_are_let_go() {
+async fn garbage_bytes_close_the_connection() {
     let (channel, mut a, b) = node_with_peer().await;
     reach(&b, &mut a).await;
     let mut runner = TestRunner::new(Config { cases: 64, ..Config::default() });
@@ -52,7 +52,7 @@ impl Raw {
 }
 
 #[tokio::test]
-async fn a_bad_header_ends_the_connection_before_anything_is_held() {
+async fn a_bad_header_closes_the_connection_before_buffering() {
     let (channel, mut a, b) = node_with_peer().await;
     for header in [[0, 0xff, 0xff, 0xff, 0xff], [4, 0, 0, 0, 0x10], [9, 1, 0, 0, 0]] {
         let (mut raw, _) = Raw::greet(&channel, "stranger", "a", 1, 1).await;
@@ -72,7 +72,7 @@ async fn a_bad_header_ends_the_connection_before_anything_is_held() {
 }
 
 #[tokio::test]
-async fn those_who_begin_a_handshake_and_say_no_more_do_not_keep_others_out() {
+async fn stalled_handshakes_do_not_block_other_peers() {
     let channel = bind(loopback()).await;
     let mut a = attach(&channel, "a").await;
     let mut silent = Vec::new();
@@ -93,7 +93,7 @@ async fn those_who_begin_a_handshake_and_say_no_more_do_not_keep_others_out() {
 }
 
 #[tokio::test]
-async fn who_dials_may_not_send_what_only_the_other_side_sends() {
+async fn a_dialer_cannot_send_listener_only_records() {
     let channel = bind(loopback()).await;
     let _a = attach(&channel, "a").await;
     for record in [Record::Ask(1), Record::Introduce(vec![("x".into(), "127.0.0.1:1".into())])] {

@@ -127,7 +127,7 @@ fn refusal(opening: Opening) -> super::layout::Refusal {
 }
 
 #[tokio::test]
-async fn one_that_comes_late_and_knows_one_other_is_known_by_all_and_knows_all() {
+async fn a_late_node_discovers_all_peers_through_one() {
     let ((channel_a, mut a), (channel_b, mut b)) = pair(loopback).await;
     reach(&a, &mut b).await;
     reach(&b, &mut a).await;
@@ -144,7 +144,7 @@ async fn one_that_comes_late_and_knows_one_other_is_known_by_all_and_knows_all()
 }
 
 #[tokio::test]
-async fn no_more_are_learned_than_there_is_room_for_and_the_idle_make_room() {
+async fn learned_peers_are_bounded_and_idle_ones_evicted() {
     let channel = bind(loopback().learned_max(2)).await;
     let _a = attach(&channel, "a").await;
     let (b, welcome) = Raw::greet(&channel, "b", "a", 1, 1).await;
@@ -181,7 +181,7 @@ async fn a_channel_serves_one_node_and_is_closed_once() {
 }
 
 #[tokio::test]
-async fn what_waits_is_sent_before_a_connection_is_closed() {
+async fn queued_frames_are_sent_before_closing() {
     let ((channel_a, mut a), (_channel_b, mut b)) = pair(loopback).await;
     reach(&a, &mut b).await;
     reach(&b, &mut a).await;
@@ -196,7 +196,7 @@ async fn what_waits_is_sent_before_a_connection_is_closed() {
 }
 
 #[tokio::test]
-async fn an_address_in_use_is_an_error_that_says_so() {
+async fn an_address_in_use_is_reported() {
     let taken = bind(loopback()).await;
     let error = TcpChannel::bind(TcpOptions::new(taken.local_address().to_string())).await.expect_err("it is taken");
     let expected = format!("cannot listen at {}: ", taken.local_address());
@@ -205,7 +205,7 @@ async fn an_address_in_use_is_an_error_that_says_so() {
 }
 
 #[tokio::test]
-async fn without_certificates_only_loopback_is_listened_at() {
+async fn listening_beyond_loopback_requires_certificates() {
     for address in ["0.0.0.0:0", "[::]:0"] {
         let error = TcpChannel::bind(TcpOptions::new(address)).await.expect_err("others could connect").to_string();
         for way_out in ["--tls-cert", "conflux tls init", "--insecure", "127.0.0.1"] {

@@ -61,7 +61,7 @@ async fn order_holds_while_connections_are_cut() {
 }
 
 #[tokio::test]
-async fn a_peer_that_restarts_is_connected_again_and_at_once() {
+async fn a_restarted_peer_reconnects_immediately() {
     let ((channel_a, mut a), (channel_b, mut b)) = pair(loopback).await;
     reach(&a, &mut b).await;
     reach(&b, &mut a).await;
@@ -87,7 +87,7 @@ async fn a_peer_that_restarts_is_connected_again_and_at_once() {
 }
 
 #[tokio::test]
-async fn a_connection_on_which_nothing_comes_is_given_up_by_both_sides() {
+async fn both_sides_drop_a_silent_connection() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
     let address = listener.local_addr().expect("it is bound").to_string();
     let channel = bind(short_keep_alive().peer("b", address)).await;
@@ -110,7 +110,7 @@ async fn answer_as_b(listener: &TcpListener) -> Raw {
 }
 
 #[tokio::test]
-async fn idle_connections_last() {
+async fn idle_connections_stay_open() {
     let ((channel_a, mut a), (channel_b, mut b)) = pair(short_keep_alive).await;
     reach(&a, &mut b).await;
     reach(&b, &mut a).await;
@@ -121,7 +121,7 @@ async fn idle_connections_last() {
 }
 
 #[tokio::test]
-async fn what_does_not_fit_the_queue_of_a_peer_that_does_not_read_is_lost() {
+async fn frames_overflowing_a_stalled_peers_queue_are_dropped() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
     let limits = QueueLimits { frames_max: 1000, bytes_max: 1024 * 1024 };
     let address = listener.local_addr().expect("it is bound").to_string();
@@ -164,7 +164,7 @@ async fn nowhere() -> String {
 }
 
 #[tokio::test]
-async fn a_peer_that_comes_back_on_another_port_is_followed_there() {
+async fn a_peer_is_reached_on_its_new_port() {
     let configured = nowhere().await;
     let channel_a = bind(loopback().peer("b", &configured)).await;
     let mut a = attach(&channel_a, "a").await;
@@ -190,7 +190,7 @@ async fn a_peer_that_comes_back_on_another_port_is_followed_there() {
 }
 
 #[tokio::test]
-async fn one_who_is_refused_as_a_peer_moves_it_nowhere() {
+async fn a_refused_impostor_cannot_change_a_peers_address() {
     let channel_a = bind(loopback()).await;
     let mut a = attach(&channel_a, "a").await;
     let channel_b = bind(loopback().peer("a", channel_a.local_address().to_string())).await;
@@ -208,7 +208,7 @@ async fn one_who_is_refused_as_a_peer_moves_it_nowhere() {
 }
 
 #[tokio::test]
-async fn a_peer_that_moved_is_dialled_at_its_new_address_and_one_that_was_removed_is_not() {
+async fn moved_peers_are_redialled_and_removed_peers_are_not() {
     let channel_a = bind(loopback().peer("b", nowhere().await)).await;
     let a = attach(&channel_a, "a").await;
     trouble(&channel_a, "b", "refused").await;

@@ -42,7 +42,7 @@ async fn another_node_at_the_address_is_refused_and_both_log_it_once() {
 }
 
 #[tokio::test]
-async fn one_who_answers_with_another_name_is_refused() {
+async fn a_peer_answering_under_another_name_is_refused() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
     let address = listener.local_addr().expect("it is bound").to_string();
     let channel = bind(loopback().peer("b", &address)).await;
@@ -89,7 +89,7 @@ async fn another_version_is_refused_both_ways() {
 }
 
 #[tokio::test]
-async fn a_process_with_the_name_of_the_node_it_dials_is_refused() {
+async fn a_dialer_with_the_listeners_name_is_refused() {
     let channel = bind(loopback()).await;
     let _a = attach(&channel, "a").await;
     let (_, refused) = Raw::greet(&channel, "a", "a", 1, 1).await;
@@ -97,7 +97,7 @@ async fn a_process_with_the_name_of_the_node_it_dials_is_refused() {
 }
 
 #[tokio::test]
-async fn a_newer_connection_silences_the_older_and_an_older_one_comes_too_late() {
+async fn a_newer_connection_wins_over_an_older_one() {
     let channel = bind(loopback()).await;
     let mut b = attach(&channel, "b").await;
     let (mut first, welcome) = Raw::greet(&channel, "a", "b", 7, 1).await;

@@ -84,7 +84,7 @@ async fn dialling(to: &TcpChannel, good: TlsFiles, shown: &TlsFiles) -> (TcpChan
 }
 
 #[tokio::test]
-async fn a_stranger_s_authority_is_refused_and_both_sides_say_so() {
+async fn an_unknown_authority_is_refused_on_both_sides() {
     let (ours, theirs) = (Authority::new(), Authority::named("theirs"));
     let (channel_a, mut a) = listening(ours.files("a")).await;
     // The dialer trusts our CA, so our side is the one that refuses.
@@ -132,7 +132,7 @@ async fn an_expired_certificate_is_refused_on_both_sides() {
 }
 
 #[tokio::test]
-async fn a_certificate_for_another_name_is_refused_and_both_sides_say_so() {
+async fn a_certificate_name_mismatch_is_reported_on_both_sides() {
     let authority = Authority::new();
     // The node itself detects the wrong name.
     let channel = bind(loopback().tls(authority.files("c"))).await;
@@ -155,7 +155,7 @@ async fn a_certificate_for_another_name_is_refused_and_both_sides_say_so() {
 }
 
 #[tokio::test]
-async fn a_wildcard_is_for_no_node_and_nothing_is_for_nobody() {
+async fn wildcard_and_nameless_certificates_are_refused() {
     let authority = Authority::new();
     let wildcard = authority.changed_files("a", |params| {
         params.subject_alt_names = vec![SanType::DnsName("*.example.com".try_into().expect("ASCII"))];
@@ -169,7 +169,7 @@ async fn a_wildcard_is_for_no_node_and_nothing_is_for_nobody() {
 }
 
 #[tokio::test]
-async fn a_certificate_for_one_end_only_is_refused_at_once() {
+async fn a_server_only_certificate_is_refused_at_bind() {
     let authority = Authority::new();
     let half = authority.changed_files("a", |params| {
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
@@ -179,7 +179,7 @@ async fn a_certificate_for_one_end_only_is_refused_at_once() {
 }
 
 #[tokio::test]
-async fn one_with_certificates_and_one_without_say_what_is_wrong() {
+async fn tls_and_plaintext_peers_report_the_mismatch() {
     let authority = Authority::new();
     let (secured, _a) = listening(authority.files("a")).await;
     let plain = bind(loopback().peer("a", secured.local_address().to_string())).await;
@@ -195,7 +195,7 @@ async fn one_with_certificates_and_one_without_say_what_is_wrong() {
 }
 
 #[tokio::test]
-async fn files_are_loaded_again_and_a_broken_one_changes_nothing() {
+async fn certificates_reload_and_a_broken_file_changes_nothing() {
     let authority = Authority::new();
     let files = authority.files("a");
     let (channel_a, mut a) = listening(files.clone()).await;
