@@ -1,7 +1,9 @@
 // Finds the containers that users copy: those in the documents, and those that `conflux init` writes.
 import fs from 'node:fs'
+import os from 'node:os'
 import path from 'node:path'
-import { EXPORTS, PACKAGE } from './subjects.mjs'
+import { UNPREDICTABLE, outcomeOf } from './conform.mjs'
+import { EXPORTS, PACKAGE, containerOf, productAt, timeout } from './subjects.mjs'
 
 export const read = (file) => fs.readFileSync(path.join(PACKAGE, '../..', file), 'utf8')
 
@@ -24,20 +26,29 @@ ${program.replace(/^import (.+) from (.+)$/gm, 'const $1 = require($2)').replace
 for (const key of ${JSON.stringify(EXPORTS)}) if (key in options) module.exports[key] = options[key]
 `
 
+/** Turns a container with rooms into a single room without the leader's own calls, whose timing differs between clusters. */
+const singleRoom = (source) => (/^export const rooms\b/m.test(source) ? source.replace(/^export (?=\w+ (rooms|ended|present|effects|wake)\b)/gm, '') : source)
+
 function* containersOf(page) {
   for (const [nth, [, block]] of [...read(page).matchAll(/^```[jt]s\n(.*?)^```/gms)].entries()) {
     const title = `example ${nth + 1} of ${page}`
-    if (/^export const methods\b/m.test(block)) yield { title, name: 'app.ts', source: block }
+    if (/^export const methods\b/m.test(block)) yield { title, name: 'app.ts', source: singleRoom(block) }
     else if (/^module\.exports\b/m.test(block) && /\bmethods\b/.test(block)) yield { title, name: 'app.cjs', source: block }
     else if (/\bconflux\(\{/.test(block) && /\bmethods\b/.test(block)) yield { title, name: 'app.cjs', source: containerIn(block) }
   }
 }
 
 /** Each method gets each of these, whether it expects them or not. No lease among them ends during a test. */
-const ARGUMENTS = [['foo'], [2], [1], ['anna', 'ben', 5], ['anna', 3_600_000], ['ben', 3_600_000], ['anna'], ['Zoë 名'.repeat(20)], [{ a: [null] }], []]
+const ARGUMENTS = [['foo'], ['A1'], [2], [1], ['anna', 'ben', 5], ['anna', 3_600_000], ['ben', 3_600_000], ['anna'], ['Zoë 名'.repeat(20)], [{ a: [null] }], []]
+
+/** The calls of internal methods, which a store cannot predict. */
+const internalCalls = new WeakSet()
+
+const describe = (call) => JSON.stringify(call) + (internalCalls.has(call) ? UNPREDICTABLE : '')
 
 function calls({ methods, internal, sample }) {
   const round = ARGUMENTS.flatMap((args) => Object.keys({ ...methods, ...internal }).map((name) => [name].concat(args)))
+  for (const call of round) if (!Object.hasOwn(methods, call[0])) internalCalls.add(call)
   let drawn = 0
   const random = () => (drawn += 0.618_033) % 1
   return [...round, ...Array.from({ length: sample ? 30 : 0 }, () => sample({ random })), ...round]
@@ -52,4 +63,45 @@ const stepsOf = (container) => calls(container).flatMap(([method, ...args], nth)
 export const documents = [
   ...TEMPLATES.map((file) => ({ title: file, name: path.basename(file), source: read(file) })),
   ...PAGES.flatMap((page) => Array.from(containersOf(page))),
-].map((container) => Object.assign(container, { calls, stepsOf }))
+].map((container) => Object.assign(container, { calls, stepsOf, describe }))
+
+/** Keys that every object inherits, each with an ordinary word of the same form. */
+const INHERITED = [['constructor', 'constrictor'], ['toString', 'toSpring'], ['__proto__', '__photo__']]
+
+/** Passes `word` to the public methods and views of a new node. Returns the name and the kind of outcome for each step. */
+async function outcomesWith(word, file) {
+  const container = { ...containerOf(file), wake: undefined }
+  const node = productAt(PACKAGE).conflux({ ...container, id: 'a', clusterSize: 1, channel: { name: 'memory', channelName: file + word }, check: false, timeout })
+  const steps = [...Object.keys(container.methods).map((name) => ['perform', name]), ...Object.keys(container.views ?? {}).map((name) => ['view', name])]
+  const outcomes = []
+  try {
+    for (const caller of ['login:anna', 'login:ben']) {
+      for (const args of [[word], [word, 5], [word, 'ben', 5], ['anna', word, 5], [1, word]]) {
+        for (const [operation, name] of steps) {
+          const { code, action } = await outcomeOf(node[operation](name, args, container.views ? { caller } : {}))
+          outcomes.push({ name, kind: code ?? (action === null ? 'nothing' : typeof action) })
+        }
+      }
+    }
+    return outcomes
+  } finally {
+    await node.close()
+  }
+}
+
+/** Returns the inherited keys that have another kind of outcome than an ordinary word, each with the first such method or view. */
+export async function misreadKeys({ name, source }) {
+  const directory = fs.mkdtempSync(path.join(os.tmpdir(), 'conflux-keys-'))
+  const file = path.join(directory, name)
+  fs.symlinkSync(path.join(PACKAGE, 'node_modules'), path.join(directory, 'node_modules'))
+  fs.writeFileSync(file, source)
+  try {
+    return (await Promise.all(INHERITED.map(async ([key, word]) => {
+      const [found, wanted] = await Promise.all([outcomesWith(key, file), outcomesWith(word, file)])
+      const step = found.find(({ kind }, nth) => kind !== wanted[nth].kind)
+      return step ? [`${key} in ${step.name}`] : []
+    }))).flat()
+  } finally {
+    fs.rmSync(directory, { recursive: true })
+  }
+}

@@ -1,0 +1,126 @@
+// Runs the containers of docs/guide/recipes.md, and checks that no container in the documents misreads a key such as `constructor`.
+import assert from 'node:assert/strict'
+import { describe, test } from 'node:test'
+import { documents, misreadKeys } from './conformance/documents.mjs'
+import { Programs, blockOf, manualPage } from './programs.mjs'
+import { LOGIN, claimsOf, tokenOf } from './token.js'
+
+const recipe = (heading) => blockOf(manualPage('guide/recipes.md').split(`## ${heading}\n`)[1], 'js')
+
+/** Returns a recipe's plain functions, for cases that need a later time or another order of effects. */
+const functionsOf = (heading) => import(`data:text/javascript,${encodeURIComponent(recipe(heading))}`)
+
+const rejected = (promise, message) => assert.rejects(promise, { code: 'rejected', message })
+
+/** Runs a recipe as a script, and connects three users and a guest. */
+async function start(t, heading) {
+  const programs = new Programs(t, { 'app.js': recipe(heading), key: LOGIN.secret })
+  const { users } = await programs.node(['--guests', '--issuer', `login=${LOGIN.url}`, '--audience', LOGIN.audience, '--issuer-key', 'key', '--user-rate', '1000'])
+  const [anna, ben, cleo] = ['anna', 'ben', 'cleo'].map((name) => programs.connect(users, { token: tokenOf(claimsOf(name)) }))
+  return { programs, anna, ben, cleo, guest: programs.connect(users) }
+}
+
+test('a name has one owner until that user renames', async (t) => {
+  const { anna, ben, cleo } = await start(t, 'A unique name')
+  const claims = await Promise.allSettled([anna.perform('claim', ['Ace']), ben.perform('claim', ['ACE'])])
+  assert.deepEqual(claims.flatMap(({ reason }) => reason?.message ?? []), ['that name is taken'])
+  const winner = claims[0].reason ? ben : anna
+  for (const name of ['ace', 'constructor', '__proto__']) {
+    await winner.perform('claim', [name])
+    await rejected(cleo.perform('claim', [name]), /taken/)
+  }
+  for (const name of ['\u0410ce', ['ace'], 'a'.repeat(21)]) await rejected(cleo.perform('claim', [name]), /3 to 20/)
+  await cleo.perform('claim', ['Ace'])
+  assert.deepEqual([await winner.view('name').ready(), await cleo.view('name').ready()], ['__proto__', 'Ace'])
+})
+
+test("a user's private list follows joins and leaves", async (t) => {
+  const { programs, guest, ben } = await start(t, "A user's list of rooms")
+  await guest.ready()
+  const home = `home:${guest.caller}`
+  const mine = guest.room(home).view('mine')
+  await ben.room('garden').perform('join')
+  for (const room of ['kitchen', '__proto__', 'kitchen']) await guest.room(room).perform('join')
+  await programs.until(() => mine.get()?.toSorted().join() === '__proto__,kitchen')
+  await guest.room('kitchen').perform('leave')
+  await programs.until(() => mine.get().join() === '__proto__')
+  await guest.room('kitchen').perform('join')
+  await programs.until(() => mine.get().includes('kitchen'))
+  await rejected(ben.room(home).view('mine').ready(), /not your list/)
+  await rejected(ben.room(home).perform('join'), /private/)
+  await assert.rejects(ben.room(home).perform('list', [{ room: 'spam', isMember: true, index: 99 }]), { reason: 'unknown_method' })
+})
+
+test('a late join does not undo a leave', async () => {
+  const { initialState: state, internal, reduce } = await functionsOf("A user's list of rooms")
+  reduce(state, internal.list({ state }, { room: 'kitchen', isMember: false, index: 2 }), {})
+  assert.equal(internal.list({ state }, { room: 'kitchen', isMember: true, index: 1 }), null)
+})
+
+test('an invitation grants its role once, until the owner removes it', async (t) => {
+  const { programs, anna, ben, cleo } = await start(t, 'Roles and invitations')
+  const [owner, editor, reader] = [anna, ben, cleo].map((client) => client.room('plan'))
+  await owner.perform('create')
+  await rejected(reader.view('text', ['before joining']).ready(), 'not allowed')
+  await rejected(owner.perform('invite', ['owner']), /editor or a reader/)
+  for (const role of ['editor', 'reader']) await owner.perform('invite', [role])
+  const { invitations: [toEdit, toRead] } = await owner.view('access').ready()
+  await rejected(owner.perform('accept', [toRead.code]), 'not allowed')
+  await editor.perform('accept', [toEdit.code])
+  for (const args of [[toEdit.code], ['constructor'], []]) await rejected(reader.perform('accept', args), /not valid/)
+  await reader.perform('accept', [toRead.code])
+  await editor.perform('write', ['hello'])
+  await rejected(reader.perform('write', ['spam']), 'not allowed')
+  for (const [method, ...args] of [['create'], ['invite', 'editor'], ['remove', cleo.caller]]) await rejected(editor.perform(method, args), 'not allowed')
+  await rejected(editor.view('access').ready(), 'not allowed')
+  for (const user of [anna.caller, [anna.caller]]) await rejected(owner.perform('remove', [user]), /another user/)
+  const text = reader.view('text')
+  assert.equal(await text.ready(), 'hello')
+  await owner.perform('remove', [cleo.caller])
+  await programs.until(() => text.status() === 'refused')
+})
+
+test('an invitation expires after a day', async () => {
+  const { initialState: state, methods, reduce } = await functionsOf('Roles and invitations')
+  const context = { state, caller: 'login:anna', elapsed: 0, uuid: () => 'code', reject: assert.fail }
+  reduce(state, methods.create(context))
+  reduce(state, methods.invite(context, 'reader'))
+  const accept = (elapsed) => methods.accept({ ...context, caller: 'login:ben', elapsed }, 'code')
+  assert.equal(accept(86_399_999).role, 'reader')
+  assert.throws(() => accept(86_400_000), /not valid/)
+})
+
+test('the limits stop one user, and no other', async (t) => {
+  const { anna, ben, guest } = await start(t, 'A limit for each user')
+  await rejected(guest.perform('add', ['note']), /sign in/)
+  await rejected(anna.perform('add', ['x'.repeat(501)]), /500/)
+  for (let round = 0; round < 2; round++) {
+    await Promise.all(Array.from({ length: 5 }, () => anna.perform('add', ['note'])))
+    await rejected(anna.perform('add', ['note']), /keep 5/)
+    await anna.perform('clear')
+  }
+  await rejected(anna.perform('add', ['note']), /an hour/)
+  await ben.perform('add', ['tea'])
+  assert.deepEqual([await anna.view('notes').ready(), await ben.view('notes').ready()], [[], ['tea']])
+})
+
+test('the hourly count restarts when its hour ends', async () => {
+  const { methods } = await functionsOf('A limit for each user')
+  const state = { notes: {}, rates: { 'login:anna': { count: 10, until: 50 } } }
+  assert.deepEqual(methods.add({ state, caller: 'login:anna', elapsed: 50, reject: assert.fail }, 'note').rate, { count: 1, until: 3_600_050 })
+})
+
+// These mostly wait for their clusters to form.
+describe('inherited keys have the outcomes of other words', { concurrency: 13 }, () => {
+  for (const container of documents) test(container.title, async () => assert.deepEqual(await misreadKeys(container), []))
+})
+
+test('the check of keys finds a wrong lookup and a wrong assignment', async () => {
+  const found = await Promise.all(['seat in state', 'Object.hasOwn(state, seat)'].map((isTaken) => misreadKeys({
+    name: 'app.ts',
+    source: `export const initialState = {}
+export const methods = { book: ({ state, reject }, seat) => (${isTaken} ? reject('taken') : { seat }) }
+export function reduce(state, { seat }) { state[seat] = true }`,
+  })))
+  assert.deepEqual(found, [['constructor in book', 'toString in book', '__proto__ in book'], ['__proto__ in book']])
+})
