@@ -33,6 +33,8 @@ export interface MethodContext<State> extends Context {
   readonly caller: string | null
   /** The user's claims, or null if `caller` is null. */
   readonly claims: Claims | null
+  /** The room's name, or null in a container without rooms. */
+  readonly room: string | null
   /** Rejects the call. The caller gets the message and `data`. */
   reject(message: string, data?: Json): never
 }
@@ -43,7 +45,7 @@ export type Method<State, Action> = (context: MethodContext<State>, ...args: any
 /** The methods by their names. */
 export type Methods<State, Action> = { readonly [name: string]: Method<State, Action> }
 
-/** The export `internal`: methods that operators and timers may call, and users may not. It requires `views`. */
+/** The export `internal`: methods that operators and timers may call, and users may not. It requires `views` or `effects`. */
 export type Internal<State, Action> = Methods<State, Action>
 
 /** The first argument of every view. */
@@ -54,6 +56,8 @@ export interface ViewContext<State> {
   readonly caller: string
   /** The user's claims. */
   readonly claims: Claims
+  /** The room's name, or null in a container without rooms. */
+  readonly room: string | null
   /** Refuses the view. The user gets the message and `data`. */
   reject(message: string, data?: Json): never
 }
@@ -81,6 +85,30 @@ export type Invariant<State> = (state: Frozen<State>) => boolean | string | Erro
 
 /** Returns the call that the leader performs once `elapsed` reaches `at`, or the wall clock reaches `time`. */
 export type Wake<State> = (state: Frozen<State>) => (({ at: number } | { time: number }) & { method: string, args?: readonly Json[] }) | null | undefined
+
+/** With `export const rooms = true`, returns whether the leader may remove the room. */
+export type Ended<State> = (state: Frozen<State>) => boolean
+
+/** Returns the users whom the state records as present. The leader reports changes to `internal.presence(context, arrived, left)`. */
+export type Present<State> = (state: Frozen<State>) => readonly string[]
+
+/** Work outside the cluster, which the leader runs at least once while the committed state lists it. */
+export interface Effect {
+  /** The kind: the name of a webhook, or `room` to perform `args: { room, method, args }` in another room. */
+  run: string
+  /** Any JSON. */
+  args?: unknown
+  /** The internal method that gets the effect's id and its `EffectOutcome`. Its action must remove the effect. */
+  method: string
+  /** The `elapsed` time at which the leader gives up. Default: never. */
+  until?: number
+}
+
+/** How an effect ended. After an `error`, an earlier attempt may still have succeeded. */
+export type EffectOutcome<Result = Json> = { result: Result, error?: undefined } | { result?: undefined, error: string }
+
+/** Returns the open effects by their ids, which must be UUIDs. */
+export type Effects<State> = (state: Frozen<State>) => { readonly [id: string]: Effect }
 
 /** Generates a call for a simulation: a method's name and its arguments, or null to skip this call. */
 export type Sample = (context: Pick<Context, 'random'>) => [name: string, ...args: Json[]] | null
