@@ -11,7 +11,7 @@ const docs = fs.readdirSync(path.join(PACKAGE, '../../docs'), { recursive: true 
 
 const PAGES = ['README.md', 'packages/conflux/README.md', ...docs.map((name) => `docs/${name}`)]
 
-const TEMPLATES = ['crates/commands/templates/app.js', 'crates/commands/templates/react/src/app.ts']
+const TEMPLATES = ['app.js', 'react/src/app.ts', 'web/src/app.ts'].map((name) => `crates/commands/templates/${name}`)
 
 /** Turns a program into the container of its first node. Everything else that the program uses does nothing. */
 const containerIn = (program) => `
@@ -61,7 +61,7 @@ const stepsOf = (container) => calls(container).flatMap(([method, ...args], nth)
 })
 
 export const documents = [
-  ...TEMPLATES.map((file) => ({ title: file, name: path.basename(file), source: read(file) })),
+  ...TEMPLATES.map((file) => ({ title: file, name: path.basename(file), source: singleRoom(read(file)) })),
   ...PAGES.flatMap((page) => Array.from(containersOf(page))),
 ].map((container) => Object.assign(container, { calls, stepsOf, describe }))
 

@@ -14,3 +14,7 @@ export async function openWindow(browser, url) {
   await page.goto(url)
   return page
 }
+
+export const hasText = (page, selector, text) => page.waitForFunction((where, wanted) => (
+  document.querySelector(where)?.textContent === wanted
+), POLLING, selector, text)

@@ -1,0 +1,156 @@
+// Follows the README of `conflux init`. Each test continues from the state that the previous one left.
+import assert from 'node:assert/strict'
+import { generateKeyPairSync, randomUUID } from 'node:crypto'
+import { once } from 'node:events'
+import fs from 'node:fs'
+import { createServer } from 'node:http'
+import path from 'node:path'
+import { after, before, test } from 'node:test'
+import Provider from 'oidc-provider'
+import { hasText, launch, openWindow, POLLING } from './browser.js'
+import { create, dev, edit, freePorts, killDev, noProcessIsLeft, printed, project, run, startDev, startScript, until } from './project.js'
+
+let browser, anna, ben, port
+const pageErrors = []
+
+async function open(url, context = browser) {
+  const page = await openWindow(context, url)
+  page.setDefaultTimeout(90_000)
+  page.on('pageerror', (error) => pageErrors.push(error.message))
+  await page.waitForSelector('.table')
+  return page
+}
+
+async function click(page, text) {
+  const find = (wanted) => [...document.querySelectorAll('button:enabled')].find((each) => each.textContent === wanted)
+  await (await page.waitForFunction(find, POLLING, text)).evaluate((button) => button.click())
+}
+
+async function join(page, name) {
+  await page.$eval('[name=name]', (input, value) => { input.value = value }, name)
+  await click(page, 'Join')
+}
+
+/** Waits until the page shows each player's card, name and presence. */
+const shows = (page, ...players) => page.waitForFunction((wanted) => (
+  [...document.querySelectorAll('li')].map((item) => [...item.children].map((part) => part.textContent).join(' ').trim()).join() === wanted
+), POLLING, players.join())
+
+async function deploy() {
+  process.kill(-dev.pid, 'SIGTERM')
+  await noProcessIsLeft()
+  startScript('start', { PORT: String(port) })
+  await until('the node to be ready', () => fetch(`http://127.0.0.1:${port}/readyz`).then(({ ok }) => ok, () => false))
+}
+
+before(async () => {
+  create('my-app')
+  const url = await startDev()
+  browser = await launch()
+  anna = await open(url)
+  ben = await open(anna.url())
+})
+
+after(async () => {
+  killDev()
+  await browser?.close()
+})
+
+test('two players join a room, and see only their own cards', async () => {
+  await join(anna, 'Anna')
+  await shows(ben, 'Anna online')
+  await join(ben, 'Anna')
+  await hasText(ben, '[role=alert]', 'That name is taken.')
+  await join(ben, '<i>Ben')
+  await click(anna, '5')
+  await click(ben, '8')
+  await shows(anna, '5 Anna you', '✓ <i>Ben online')
+  await shows(ben, '✓ Anna online', '8 <i>Ben you')
+})
+
+test('a vote is predicted while the nodes are frozen', async () => {
+  process.kill(-dev.pid, 'SIGSTOP')
+  await click(anna, '13')
+  await shows(anna, '13 Anna you', '✓ <i>Ben online').finally(() => process.kill(-dev.pid, 'SIGCONT'))
+  await click(anna, 'Reveal')
+  await hasText(ben, '[role=status]', 'The average is 10.5')
+})
+
+test('the room survives an edit of the container, and the death of the leader', async () => {
+  edit('src/app.ts', { "'21', ": "'21', '34', " })
+  await click(anna, 'Next round')
+  await click(anna, '34')
+  await shows(ben, '✓ Anna online', '<i>Ben you')
+  dev.stdin.write(':kill leader\n')
+  const [, killed] = await printed(/"killed":"(\w)"/)
+  await click(ben, 'Reveal')
+  await hasText(anna, '[role=status]', 'The average is 34.0')
+  await ben.reload()
+  await shows(ben, '34 Anna online', '<i>Ben you')
+  dev.stdin.write(`:restart ${killed}\n`)
+  await ben.close()
+})
+
+test('the types, the tests and the simulation pass', () => {
+  run(project, 'npm', 'run', 'build')
+  run(project, 'npm', 'test', '--', '--testTimeout=60000')
+  assert.match(run(project, 'npm', 'run', 'sim', '--', '--seeds', '2', '--seconds', '5'), /^Passed: /m)
+})
+
+test('a player who closed the page is away', async () => {
+  await shows(anna, '34 Anna you', '<i>Ben away')
+  await anna.close()
+})
+
+test('npm start serves the game, and neither the state nor the code', async () => {
+  port = await freePorts()
+  edit('conflux.toml', { ':7001': `:${port + 1}`, ':8001': `:${port + 2}` })
+  edit('run.js', { '0.0.0.0': '127.0.0.1' })
+  await deploy()
+  anna = await open(`http://127.0.0.1:${port}`)
+  await join(anna, 'Anna')
+  await shows(anna, 'Anna you')
+  for (const route of ['state', 'rooms', 'devtools/', 'src/app.ts', 'conflux.toml']) {
+    const response = await fetch(`http://127.0.0.1:${port}/${route}`)
+    assert.ok(response.status === 404 || (await response.text()).includes('<title>Planning poker'), route)
+  }
+})
+
+test('two lines in .env add sign-in, and the next deploy keeps the room', async (t) => {
+  const server = createServer().listen(0, '127.0.0.1')
+  await once(server, 'listening')
+  t.after(() => server.close().closeAllConnections())
+  const issuer = `http://127.0.0.1:${server.address().port}`
+  const provider = new Provider(issuer, {
+    clients: [{ client_id: 'my-app', redirect_uris: [`http://127.0.0.1:${port}/signed-in`], token_endpoint_auth_method: 'none' }],
+    clientBasedCORS: () => true,
+    jwks: { keys: [generateKeyPairSync('rsa', { modulusLength: 2048 }).privateKey.export({ format: 'jwk' })] },
+    cookies: { keys: [randomUUID()] },
+    features: { devInteractions: { enabled: false } },
+  })
+  // Signs each visitor in as Cleo.
+  provider.use(async (context, next) => {
+    if (!context.path.startsWith('/interaction/')) return next()
+    const grant = new provider.Grant({ accountId: 'cleo', clientId: 'my-app' })
+    grant.addOIDCScope('openid profile')
+    return context.redirect(await provider.interactionResult(context.req, context.res, { login: { accountId: 'cleo' }, consent: { grantId: await grant.save() } }))
+  })
+  server.on('request', provider.callback())
+  fs.writeFileSync(path.join(project, '.env'), `VITE_ISSUER=${issuer}\r\nVITE_CLIENT_ID=my-app\r\n`)
+  edit('src/app.ts', { "'34', ": "'34', '55', " })
+  await deploy()
+  await click(anna, '55')
+
+  for (const isFirstDevice of [true, false]) {
+    const cleo = await open(anna.url(), await browser.createBrowserContext())
+    await click(cleo, 'Sign in')
+    await hasText(cleo, 'header button:last-child', 'Sign out')
+    await cleo.waitForSelector('.table')
+    if (isFirstDevice) await join(cleo, 'Cleo')
+    await shows(cleo, '✓ Anna online', 'Cleo you')
+    await click(cleo, 'Sign out')
+    await cleo.waitForSelector('[name=name]')
+  }
+  assert.match(run(project, 'npx', '--no', 'conflux', 'state', '--at', `127.0.0.1:${port + 2}`), /"login:cleo"/)
+  assert.deepEqual(pageErrors, [])
+})
