@@ -30,11 +30,11 @@ export async function serve(t, container) {
 }
 
 /** Runs a program in the project, and returns its exit status with all its output. */
-export function run(program, args) {
+export function run(program, args, input) {
   // With this variable, a child process would report to this test runner.
   const env = { ...process.env, NODE_TEST_CONTEXT: undefined }
-  const { status, stdout, stderr, error } = spawnSync(program, args, { cwd: root, env, encoding: 'utf8', timeout: 100_000 })
+  const { status, stdout, stderr, error } = spawnSync(program, args, { cwd: root, env, input, encoding: 'utf8', timeout: 100_000 })
   return { status, output: `${stdout}${stderr}${error ?? ''}` }
 }
 
-export const runTool = (name, args) => run(path.join(root, 'node_modules', '.bin', name), args)
+export const runTool = (name, args, input) => run(path.join(root, 'node_modules', '.bin', name), args, input)
