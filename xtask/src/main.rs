@@ -65,7 +65,7 @@ Commands:
           build the npm packages and archives for Linux, macOS and Windows; see `cargo xtask release --help`
   imports check that files import downward only; a step of `test`
   sanitize
-          test script states, which contain the only unsafe code, under AddressSanitizer; x86-64 Linux only
+          test script states, which contain most of the unsafe code, under AddressSanitizer; x86-64 Linux only
   bless   regenerate the expected output of the examples, and the command reference
   help    this text";
 
