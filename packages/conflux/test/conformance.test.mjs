@@ -137,6 +137,6 @@ for (const [fault, [edits, complaint]] of Object.entries(PLANTED)) {
       assert.match(text, old)
       fs.writeFileSync(path.join(copy, file), text.replace(old, planted))
     }
-    await assert.rejects(conform(documents.find(({ title }) => title.endsWith(' README.md')), productAt(copy)), complaint)
+    await assert.rejects(conform(documents.findLast(({ title }) => title.endsWith(' README.md')), productAt(copy)), complaint)
   })
 }
