@@ -87,6 +87,10 @@ impl ScriptContainer {
 
     fn of_files(sources: Sources, path: &Path, options: Options) -> Result<ScriptContainer, ScriptError> {
         let script = Self::new(Arc::new(sources), options, path.parent().unwrap_or(Path::new("")).into())?;
+        if let Some((place, name)) = script.sources.missing_class() {
+            let advice = crate::base::error_hints::explain(&format!("{name} is not defined"));
+            tracing::warn!("{}: in a script, {advice}", script.shown.join(place).display());
+        }
         if let Some(place) = script.sources.power_of_a_fraction() {
             tracing::warn!(
                 "{}: with fractional operands, the result of `**` can differ between machines in the last digit; in a \

@@ -1,6 +1,7 @@
 //! Resolves and reads a script's files. Each is read once and cached, so that other heaps load identical sources.
 
 pub(crate) mod getter_scan;
+mod globals_lint;
 mod newer_features;
 pub(crate) mod pow_lint;
 pub(crate) mod semantics_version;
@@ -313,6 +314,17 @@ impl Sources {
             .find_map(|(name, text)| Some(format!("{name}:{}", pow_lint::line_of_a_fraction(&text.runs)?)))?;
         drop(texts);
         Some(self.unbundled(&place).unwrap_or(place))
+    }
+
+    /// Returns the `file:line` and the name of a class that the script uses and lacks. Packages do not count, because
+    /// they often have a fallback.
+    pub(crate) fn missing_class(&self) -> Option<(String, &'static str)> {
+        let texts = self.texts().clone();
+        let all = texts.iter().flat_map(|(file, text)| {
+            globals_lint::uses(&text.runs).into_iter().map(move |(line, name)| (format!("{file}:{line}"), name))
+        });
+        let mut all = all.map(|(place, name)| (self.unbundled(&place).unwrap_or(place), name));
+        all.find(|(place, _)| !place.contains("node_modules/"))
     }
 
     /// Returns the command that bundles `file` with its imports.

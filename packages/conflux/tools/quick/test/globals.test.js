@@ -23,6 +23,12 @@ test('the errors for URL and text encoding name imports that work', () => {
   const imports = new Set(evaluate(Object.keys(results)).output.match(/(?<=`)import [^`]+/g))
   const { output, actions } = evaluate(Object.keys(results), [...imports])
   assert.deepEqual(actions, Object.values(results), output)
+  assert.doesNotMatch(output, /not defined/)
+})
+
+test('a script that catches the error for URL gets a warning', () => {
+  const { output } = evaluate(["{ try { return new URL('https://a.example').host } catch { return 'invalid' } }"])
+  assert.match(output, /globals\.js:3: in a script, URL is not defined .*npm install/)
 })
 
 test('an ignored time zone or locale is reported once, and changes no result', () => {
