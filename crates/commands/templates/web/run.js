@@ -1,5 +1,6 @@
 // `dev` starts Vite and three nodes. `start` builds the page and starts the node of conflux.toml. Further arguments go to conflux.
 import { spawn } from 'node:child_process'
+import { readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { build, createServer, loadEnv } from 'vite'
 
@@ -20,7 +21,8 @@ async function dev() {
 /** @returns {Promise<string[]>} the arguments for conflux */
 async function start() {
   await build()
-  return ['node', '--config', 'conflux.toml', ...(env.PORT ? ['--users', `0.0.0.0:${env.PORT}`] : [])]
+  const host = /^users\s*=\s*["'](.*):\d+["']/m.exec(readFileSync('conflux.toml', 'utf8'))?.[1] ?? '127.0.0.1'
+  return ['node', '--config', 'conflux.toml', ...(env.PORT ? ['--users', `${host}:${env.PORT}`] : [])]
 }
 
 if (Boolean(env.VITE_ISSUER) !== Boolean(env.VITE_CLIENT_ID)) {

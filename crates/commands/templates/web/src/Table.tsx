@@ -16,7 +16,8 @@ export function Table({ room }: { room: string }) {
   const [problem, setProblem] = useState('')
   const report = (call: Promise<void>) => call.then(() => setProblem(''), (failure: Error) => setProblem(failure.message))
 
-  if (!table) return <main><p role="status">{error ? `${error.message}. Please reload the page.` : 'Connecting…'}</p></main>
+  if (error?.code === 'unauthorized') return <main><p role="status">Your sign-in is not valid any more. Reload the page, and sign in again.</p></main>
+  if (!table) return <main><p role="status">{error?.message ?? 'Connecting…'}</p></main>
   const { cards, players, isRevealed } = table
   const me = players.find(({ isMe }) => isMe)
   const votes = players.filter(({ hasVoted }) => hasVoted)

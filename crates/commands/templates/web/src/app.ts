@@ -2,9 +2,9 @@
 import type { Context, ViewContext, World } from 'conflux'
 
 type Player = { id: string, name: string, card: string | null }
-type State = { players: Player[], isRevealed: boolean, online: string[], closesAt: number | null, isClosed: boolean }
+type State = { players: Player[], isRevealed: boolean, online: string[], openedAt: number | null, closesAt: number | null, isClosed: boolean }
 type Action =
-  | { type: 'JOINED', id: string, name: string }
+  | { type: 'JOINED', id: string, name: string, replaces: string | null }
   | { type: 'VOTED', id: string, card: string }
   | { type: 'PRESENCE_CHANGED', arrived: string[], left: string[] }
   | { type: 'REVEALED' | 'RESTARTED' | 'CLOSED' }
@@ -12,9 +12,10 @@ type Action =
 const CARDS = ['1', '2', '3', '5', '8', '13', '21', '?']
 const PLAYERS_MAX = 24
 const EMPTY_ROOM_MS = 10 * 60_000
+const ROOM_AGE_MAX_MS = 12 * 3_600_000
 
 export const rooms = true
-export const initialState: State = { players: [], isRevealed: false, online: [], closesAt: null, isClosed: false }
+export const initialState: State = { players: [], isRevealed: false, online: [], openedAt: null, closesAt: null, isClosed: false }
 
 function requirePlayer({ state, caller, reject }: Context<State>): Player {
   return state.players.find(({ id }) => id === caller) ?? reject('Join the table first.')
@@ -22,14 +23,16 @@ function requirePlayer({ state, caller, reject }: Context<State>): Player {
 
 // Any visitor can call these, with any arguments, whatever their types say. Only `caller` and `claims` are verified.
 export const methods = {
-  join({ state, caller, reject }: Context<State>, text: string): Action {
+  join({ state, caller, claims, reject }: Context<State>, text: string): Action {
     if (caller === null) return reject('Only a user can join.')
-    const name = typeof text === 'string' ? text.trim() : ''
+    const name = typeof text === 'string' ? text.replace(/\p{C}/gu, '').trim() : ''
     if (name === '' || name.length > 20) reject('A name has 1 to 20 characters.')
     if (state.players.some(({ id }) => id === caller)) reject('You have already joined.')
-    if (state.players.some((player) => player.name === name)) reject('That name is taken.')
-    if (state.players.length >= PLAYERS_MAX) reject('The table is full.')
-    return { type: 'JOINED', id: caller, name }
+    // A guest who has signed in replaces their earlier self. At a full table, a newcomer replaces a player who is away.
+    let replaces = state.players.find(({ id }) => id === claims?.conflux_guest)?.id ?? null
+    if (state.players.length >= PLAYERS_MAX) replaces ??= state.players.find(({ id }) => !state.online.includes(id))?.id ?? reject('The table is full.')
+    if (state.players.some((player) => player.name === name && player.id !== replaces)) reject('That name is taken.')
+    return { type: 'JOINED', id: caller, name, replaces }
   },
   vote(context: Context<State>, card: string): Action {
     const { id } = requirePlayer(context)
@@ -54,7 +57,7 @@ export const internal = {
   close: (): Action => ({ type: 'CLOSED' }),
 }
 export const present = (state: State) => state.online
-export const wake = ({ closesAt }: State) => (closesAt === null ? null : { at: closesAt, method: 'close' })
+export const wake = ({ closesAt, isClosed }: State) => (isClosed || closesAt === null ? null : { at: closesAt, method: 'close' })
 export const ended = (state: State) => state.isClosed
 
 // Users see the views, and nothing else of the state. A hidden card never reaches another player's browser.
@@ -76,6 +79,7 @@ export const views = {
 export function reduce(state: State, action: Action, { elapsed }: World): void {
   switch (action.type) {
     case 'JOINED':
+      state.players = state.players.filter(({ id }) => id !== action.replaces)
       state.players.push({ id: action.id, name: action.name, card: null })
       break
     case 'VOTED':
@@ -93,10 +97,12 @@ export function reduce(state: State, action: Action, { elapsed }: World): void {
     case 'PRESENCE_CHANGED':
       state.online = [...state.online.filter((id) => !action.left.includes(id)), ...action.arrived]
       break
+    case 'CLOSED':
+      state.isClosed = true
   }
-  // Any visitor can create a room, so empty rooms must end.
-  state.isClosed = action.type === 'CLOSED'
-  state.closesAt = state.isClosed || state.online.length > 0 ? null : elapsed + EMPTY_ROOM_MS
+  // Any visitor can create a room, so every room must end. An empty one ends sooner.
+  state.openedAt ??= elapsed
+  state.closesAt = Math.min(state.openedAt + ROOM_AGE_MAX_MS, state.online.length > 0 ? Infinity : elapsed + EMPTY_ROOM_MS)
 }
 
 // The rest is for `npm run sim`.

@@ -17,7 +17,7 @@ const randomId = (bytes: number): string => (
 const auth = import.meta.env.VITE_ISSUER ? await import('./sign-in.ts') : null
 
 // The link is the invitation, so a room's name must be hard to guess.
-const room = /^\/rooms\/([\w-]{1,64})\/?$/.exec(location.pathname)?.[1] ?? randomId(10)
+const room = /^\/rooms\/([\w-]{1,64})/.exec(location.pathname)?.[1] ?? randomId(10)
 history.replaceState(null, '', `/rooms/${room}`)
 
 const client = connect<typeof app>(import.meta.env.VITE_NODES?.split(','), {

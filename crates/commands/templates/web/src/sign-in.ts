@@ -5,6 +5,7 @@ const manager = new UserManager({
   authority: import.meta.env.VITE_ISSUER,
   client_id: import.meta.env.VITE_CLIENT_ID,
   redirect_uri: `${location.origin}/signed-in`,
+  // Some providers give a refresh token only if you add `offline_access`.
   scope: 'openid profile',
   automaticSilentRenew: false,
 })
@@ -12,8 +13,8 @@ const manager = new UserManager({
 const report = (error: Error): void => alert(`Signing in failed: ${error.message}`)
 
 if (location.pathname === '/signed-in') {
-  const user = await manager.signinRedirectCallback().catch(report)
-  history.replaceState(null, '', String(user?.state ?? '/'))
+  await manager.signinRedirectCallback().catch(report)
+  history.replaceState(null, '', sessionStorage.returnTo ?? '/')
 }
 
 /** Returns the ID token, which the nodes verify, or `null` for a guest. Renews a token that is about to expire. */
@@ -24,6 +25,9 @@ export async function token(): Promise<string | null> {
   return secondsLeft() > 0 ? user?.id_token ?? null : null
 }
 
-export const signIn = (): Promise<void> => manager.signinRedirect({ state: location.pathname }).catch(report)
+export function signIn(): Promise<void> {
+  sessionStorage.returnTo = location.pathname
+  return manager.signinRedirect().catch(report)
+}
 
 export const signOut = (): Promise<void> => manager.removeUser().then(() => location.reload())

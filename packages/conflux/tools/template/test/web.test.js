@@ -21,9 +21,10 @@ async function open(url, context = browser) {
   return page
 }
 
+const findButton = (wanted) => [...document.querySelectorAll('button:enabled')].find((each) => each.textContent === wanted)
+
 async function click(page, text) {
-  const find = (wanted) => [...document.querySelectorAll('button:enabled')].find((each) => each.textContent === wanted)
-  await (await page.waitForFunction(find, POLLING, text)).evaluate((button) => button.click())
+  await (await page.waitForFunction(findButton, POLLING, text)).evaluate((button) => button.click())
 }
 
 async function join(page, name) {
@@ -104,8 +105,7 @@ test('a player who closed the page is away', async () => {
 
 test('npm start serves the game, and neither the state nor the code', async () => {
   port = await freePorts()
-  edit('conflux.toml', { ':7001': `:${port + 1}`, ':8001': `:${port + 2}` })
-  edit('run.js', { '0.0.0.0': '127.0.0.1' })
+  edit('conflux.toml', { '0.0.0.0': '127.0.0.1', ':7001': `:${port + 1}`, ':8001': `:${port + 2}` })
   await deploy()
   anna = await open(`http://127.0.0.1:${port}`)
   await join(anna, 'Anna')
@@ -143,6 +143,8 @@ test('two lines in .env add sign-in, and the next deploy keeps the room', async 
 
   for (const isFirstDevice of [true, false]) {
     const cleo = await open(anna.url(), await browser.createBrowserContext())
+    // The user takes over the seat that she had as a guest.
+    if (isFirstDevice) await join(cleo, 'Cleo').then(() => cleo.waitForSelector('fieldset'))
     await click(cleo, 'Sign in')
     await hasText(cleo, 'header button:last-child', 'Sign out')
     await cleo.waitForSelector('.table')
