@@ -252,7 +252,8 @@ impl Directory<'_> {
 
     /// Renames durably, so that a later rename cannot survive a crash without an earlier one.
     fn rename(&self, from: &Path, to: &Path) -> Result<(), Refusal> {
-        fs::rename(from, to).map_err(|error| Refusal::of_file(from, &error))?;
+        conflux::platform::retry_while_shared(|| fs::rename(from, to))
+            .map_err(|error| Refusal::of_file(from, &error))?;
         conflux::platform::sync_directory(self.path).map_err(|error| Refusal::of_file(self.path, &error))
     }
 }

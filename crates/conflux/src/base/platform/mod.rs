@@ -4,5 +4,5 @@
 #[cfg_attr(not(windows), path = "unix.rs")]
 mod system;
 
-pub(crate) use system::{birth, create_private_directory, free_space, inode, retry_while_shared};
-pub use system::{create_private_file, sync_directory};
+pub(crate) use system::{birth, create_private_directory, free_space, inode};
+pub use system::{create_private_file, retry_while_shared, sync_directory};

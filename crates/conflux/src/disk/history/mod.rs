@@ -240,7 +240,7 @@ impl Writer {
         let (shared, mut numbers) = (&self.shared, Vec::new());
         for name in RealFiles.list(&shared.directory)? {
             match name.strip_prefix(PREFIX) {
-                Some(rest) if rest.ends_with(TEMPORARY) => fs::remove_file(shared.directory.join(&name))?,
+                Some(rest) if rest.ends_with(TEMPORARY) => RealFiles.remove(&shared.directory.join(&name))?,
                 rest => numbers.extend(rest.and_then(|it| it.parse::<u64>().ok()).filter(|it| it >> 63 == 0)),
             }
         }
@@ -340,7 +340,7 @@ impl Writer {
             write_start(&mut output, (&head, edition), |output| save(output).map_err(io::Error::other))?;
             let bytes = output.stream_position()?;
             output.get_ref().sync_data()?;
-            fs::rename(&temporary, &file).map(|()| (output, bytes))
+            RealFiles.rename(&temporary, &file).map(|()| (output, bytes))
         };
         let (output, bytes) = write().inspect_err(|_| drop(fs::remove_file(&temporary)))?;
         let segment = Segment { number, head, end: head.start, bytes };
@@ -406,7 +406,7 @@ impl Writer {
             shared.report("the history is shorter than its limit, because the disk is nearly full".into());
         }
         for file in removed.iter().map(|segment| shared.file(segment.number)) {
-            if let Err(error) = fs::remove_file(&file) {
+            if let Err(error) = RealFiles.remove(&file) {
                 shared.report(format!("the history exceeds its limit: cannot remove {}: {error}", file.display()));
             }
         }
