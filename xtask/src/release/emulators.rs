@@ -27,8 +27,7 @@ pub(super) fn test(root: &Path, platform: Platform) -> Result<(), Failure> {
     let (runner, node): (Vec<PathBuf>, _) = match platform.parts() {
         ["win32", ..] => {
             debian("wine wine64", "wine")?;
-            let wine = wine(root)?;
-            test.env("WINEPREFIX", wine.join("prefix")).env("WINEPATH", wine).env("WINEDEBUG", "-all");
+            test.env("WINEPREFIX", wine(root)?.join("prefix")).env("WINEDEBUG", "-all");
             let node = conda(root, "node-win32", "--platform win-64 --no-deps nodejs=20.20.0")?;
             (vec!["wine".into()], Some(node.join("node.exe")))
         }
@@ -62,7 +61,10 @@ fn wine(root: &Path) -> Result<PathBuf, Failure> {
         let line =
             "python3 -m ziglang cc -target x86_64-windows-gnu -O2 -shared -o bcryptprimitives.dll random.c -ladvapi32";
         execute(typed(place, line).env("PATH", path_with(&[&toolchain::zig(root)?])?))?;
-        execute(typed(place, "wine winecfg /v win10").env("WINEPREFIX", place.join("prefix")).env("WINEDEBUG", "-all"))
+        execute(
+            typed(place, "wine winecfg /v win10").env("WINEPREFIX", place.join("prefix")).env("WINEDEBUG", "-all"),
+        )?;
+        run(place, "cp bcryptprimitives.dll prefix/drive_c/windows/system32", &[])
     })
 }
 

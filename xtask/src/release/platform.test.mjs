@@ -19,12 +19,14 @@ const { version } = JSON.parse(source('packages/conflux/package.json'))
 const [system, cpu, libc] = PLATFORM.split('-')
 const NAME = `conflux-${version}-${PLATFORM}`
 const runner = RUNNER ? RUNNER.split('\n') : []
-const work = fs.mkdtempSync(path.join(os.tmpdir(), 'conflux é '))
+// Vite fails in a directory with a short name of Windows, such as RUNNER~1.
+const work = fs.mkdtempSync(path.join(fs.realpathSync.native(os.tmpdir()), 'conflux é '))
 const PROGRAM = [...runner, path.join(work, NAME, system === 'win32' ? 'conflux.exe' : 'conflux')]
 const NODE = PLATFORM_NODE ? [...runner, PLATFORM_NODE] : [process.execPath]
 const children = []
 delete process.env.NODE_TEST_CONTEXT
 process.chdir(work)
+process.umask(0o022)
 
 const sha256 = (bytes) => createHash('sha256').update(bytes).digest('hex')
 const shell = (line, cwd) => execSync(line, { cwd, encoding: 'utf8', stdio: 'pipe' })
@@ -112,12 +114,12 @@ test('recorded expressions give their recorded results', async () => {
 
 /** Expressions of an integer `n` and a fraction `x`, each with the hash of its 5,000 results on x86-64 Linux. */
 const NUMBERS = {
-  'x * x + x / 3, x * 1e300 % 7.3, Math.sqrt(x), Math.fround(x), Math.round(-x), x * 1e12 | 0': '',
-  'Math.sin(x), Math.tan(x * 1e9), Math.exp(x % 40), Math.log(x), Math.cbrt(x), Math.pow(x, 1.7), Math.hypot(x, n)': '',
-  'x.toFixed(n % 20), x.toPrecision(1 + n % 30), x.toString(2 + n % 35), parseFloat(`${x}e${n % 640 - 330}`)': '',
-  'JSON.parse(`[${x}e${n % 640 - 330}, ${9007199254740993n + BigInt(n)}, ${x}${n}0000000000000000000001]`)': '',
-  'Date.UTC(1970, 0, 213503982336, 0, 0, 0, -18446744073709552000 + n * 4096), new Date(x * 1e11 - 5e13).toString()': '',
-  '(n % 21 - 10) ** (n % 16), 2 ** (n % 2000 - 1000), (n * 9973) ** 2': '',
+  'x * x + x / 3, x * 1e300 % 7.3, Math.sqrt(x), Math.fround(x), Math.round(-x), x * 1e12 | 0': '8f59129f280d',
+  'Math.sin(x), Math.tan(x * 1e9), Math.exp(x % 40), Math.log(x), Math.cbrt(x), Math.pow(x, 1.7), Math.hypot(x, n)': '3df81205a285',
+  'x.toFixed(n % 20), x.toPrecision(1 + n % 30), x.toString(2 + n % 35), parseFloat(`${x}e${n % 640 - 330}`)': '6221618b0bee',
+  'JSON.parse(`[${x}e${n % 640 - 330}, ${9007199254740993n + BigInt(n)}, ${x}${n}0000000000000000000001]`)': 'ae76447dfb51',
+  'Date.UTC(1970, 0, 213503982336, 0, 0, 0, -18446744073709552000 + n * 4096), new Date(x * 1e11 - 5e13).toString()': 'bcd956c574f5',
+  '(n % 21 - 10) ** (n % 16), 2 ** (n % 2000 - 1000), (n * 9973) ** 2': '3ce4d082aea8',
 }
 
 test('numbers are computed, parsed and printed as on x86-64 Linux', async () => {
@@ -141,20 +143,21 @@ test('endless recursion and loops fail only their call', async () => {
   assert.match(output, /stack.*\n.*stack.*\n.*500 ?ms.*\n.*"index":1/)
 })
 
+const ask = (node, route, body) => eventually(async () => {
+  const post = body && { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) }
+  const response = await fetch(`http://${node.http}/${route}`, post)
+  return response.ok ? response.json() : assert.fail(await response.text())
+})
+
 test('three nodes with disks lose nothing when they are killed', async () => {
   const nodes = []
   for (const id of 'abc') nodes.push({ id, listen: `127.0.0.1:${await freePort()}`, http: `127.0.0.1:${await freePort()}` })
   await run([...PROGRAM, 'tls', 'init', 'tls', '--names', 'a,b,c'])
   const command = ({ id, listen, http }, data = `data/${id}`) => [
     ...PROGRAM, 'node', 'words.js', '--id', id, '--data', data, '--listen', listen, '--http', http, '--www', 'www', '--history', '1d',
-    '--peers', nodes.map((node) => `${node.id}=${node.listen}`).join(), '--tls-cert', `tls/${id}.pem`, '--tls-key', `tls/${id}.key`, '--tls-ca', 'tls/ca.pem',
+    '--peers', nodes.map((node) => `${node.id}=${node.listen}`).join(), '--tls-cert', `tls/${id}.pem`, '--tls-key', `tls/${id}-key.pem`, '--tls-ca', 'tls/ca.pem',
   ]
   const boot = (node) => { node.child = start(command(node)) }
-  const ask = (node, route, body) => eventually(async () => {
-    const post = body && { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) }
-    const response = await fetch(`http://${node.http}/${route}`, post)
-    return response.ok ? response.json() : assert.fail(await response.text())
-  })
   const words = []
   async function append(node) {
     for (let count = 0; count < 20; count++) {
@@ -182,16 +185,16 @@ test('three nodes with disks lose nothing when they are killed', async () => {
   assert.deepEqual(await Promise.all(['assets/a.txt', 'assets%5Ca.txt', 'assets/a.txt::$DATA', '..%5Cwords.js'].map(statusOf)), [200, 404, 404, 404])
 
   await run([...PROGRAM, 'backup', 'words.backup', '--at', nodes[0].http])
-  for (const secret of ['words.backup', 'tls/a.key', 'data/a']) {
-    // Wine turns an access list into a mode.
+  for (const secret of ['words.backup', 'tls/a-key.pem', 'data/a']) {
+    // Wine turns an access list into a mode, in which the group has the user's rights.
     if (process.platform === 'win32') assert.equal(execFileSync('icacls', [secret], { encoding: 'utf8' }).match(/:\(/g).length, 2, secret)
-    else assert.equal(fs.statSync(secret).mode & 0o077, 0, secret)
+    else assert.equal(fs.statSync(secret).mode & (system === 'win32' ? 0o007 : 0o077), 0, secret)
   }
 
   const twin = { ...nodes[0], listen: `127.0.0.1:${await freePort()}`, http: `127.0.0.1:${await freePort()}` }
   assert.match((await run(command(twin), { status: 2 }))[1], /in use/)
   await kill(...nodes.map((node) => node.child))
-  fs.cpSync('data/a', 'data/copy', { recursive: true })
+  await fs.promises.cp('data/a', 'data/copy', { recursive: true })
   assert.match((await run(command(nodes[0], 'data/copy'), { status: 2 }))[1], /as another directory/)
   fs.renameSync('data/copy/disk', 'data/a/disk')
   assert.match((await run(command(nodes[0]), { status: 2 }))[1], /copies/)
@@ -216,14 +219,14 @@ test("the main package installs this platform's part, whose addon runs nodes wit
   assert.equal((await run([...NODE, 'project/main.mjs', 'é']))[0], `${system} ${cpu} xxxééé\n`)
 })
 
-test('TypeScript with imports gives the same bundle as on Linux', { skip: /^qemu/.test(RUNNER) && 'qemu cannot start child processes' }, async () => {
+test('TypeScript with imports gives the same bundle as on Linux', { skip: RUNNER?.startsWith('qemu') && 'qemu cannot start child processes' }, async () => {
   write({
     'project/src/app.ts': "export * from './deep/é rules.ts'\nexport const initialState: string = `a\nb`\n",
     'project/src/deep/é rules.ts': "import twice from 'twice'\nexport const methods = { go: () => 1 }\nexport const reduce = (state: string) => twice(state)\n",
     'project/node_modules/twice/index.js': 'module.exports = (text) => text + text\n',
   })
   const { text } = JSON.parse((await run([...NODE, 'project/node_modules/conflux/bin/bundle.js', 'project/src/app.ts']))[0])
-  assert.equal(sha256(text).slice(0, 12), 'BUNDLE', text)
+  assert.equal(sha256(text).slice(0, 12), '95200e5d47f3', text)
   const [output] = await run([...NODE, 'project/node_modules/conflux/bin/conflux.js', 'dev', 'project/src/app.ts'], { input: 'go\n:state\n' })
   assert.equal(JSON.parse(output.trim().split('\n').at(-1)).state, 'a\nba\nb')
 })
