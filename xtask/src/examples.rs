@@ -75,7 +75,7 @@ fn one(
     if ran.stdout == expected {
         return Ok(());
     }
-    let differs = ran.stdout.lines().zip(expected.lines()).position(|(came, wanted)| came != wanted);
+    let differs = ran.stdout.lines().zip(expected.lines()).position(|(got, wanted)| got != wanted);
     let line = differs.unwrap_or_else(|| ran.stdout.lines().count().min(expected.lines().count()));
     Err(format!(
         "the output of example {name} differs from {} at line {}\n  expected: {}\n  got:      {}\n\

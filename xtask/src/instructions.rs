@@ -80,8 +80,8 @@ fn build(root: &Path) -> Result<PathBuf, Failure> {
     println!("     {line}");
     let output = typed(root, line).stderr(Stdio::inherit()).output();
     let output = output.map_err(|error| format!("cannot run: {line}\n{error}"))?;
-    let said = String::from_utf8_lossy(&output.stdout);
-    let executable = said.lines().rev().find_map(|line| {
+    let printed = String::from_utf8_lossy(&output.stdout);
+    let executable = printed.lines().rev().find_map(|line| {
         let path = line.split_once("\"executable\":\"")?.1.split_once('"')?.0;
         line.contains("\"name\":\"hot_paths\"").then(|| PathBuf::from(path))
     });
@@ -96,10 +96,10 @@ fn count(root: &Path, program: &Path, path: &str) -> Result<u64, Failure> {
         .current_dir(root)
         .output()
         .map_err(|error| format!("cannot run valgrind: {error}"))?;
-    let said = String::from_utf8_lossy(&output.stderr);
-    let collected = said.lines().find_map(|line| line.split_once("Collected : ")?.1.trim().parse().ok());
+    let printed = String::from_utf8_lossy(&output.stderr);
+    let collected = printed.lines().find_map(|line| line.split_once("Collected : ")?.1.trim().parse().ok());
     match collected {
         Some(count) if count > 0 => Ok(count),
-        _ => Err(format!("no instructions were counted for {path:?}:\n{said}")),
+        _ => Err(format!("no instructions were counted for {path:?}:\n{printed}")),
     }
 }

@@ -30,18 +30,18 @@ pub(crate) fn text(root: &Path, packages: &[&str], target: Option<&str>) -> Resu
             );
         }
     }
-    let mut said = "conflux includes these third-party libraries.\n\n".to_owned();
+    let mut listing = "conflux includes these third-party libraries.\n\n".to_owned();
     let mut texts: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for (name, (license, repository)) in &crates {
-        let _ = writeln!(said, "{name}: {license}, {}", repository.trim_end_matches(" (*)"));
+        let _ = writeln!(listing, "{name}: {license}, {}", repository.trim_end_matches(" (*)"));
         for text in texts_of(&name.replace(' ', "-")) {
             texts.entry(text).or_default().push(name);
         }
     }
     for (text, names) in texts {
-        let _ = write!(said, "\n{}\n{}\n\n{}\n", "-".repeat(80), names.join(", "), text.trim());
+        let _ = write!(listing, "\n{}\n{}\n\n{}\n", "-".repeat(80), names.join(", "), text.trim());
     }
-    Ok(said)
+    Ok(listing)
 }
 
 /// Returns the license files in a crate's source directory and its subdirectories, which hold bundled C libraries.

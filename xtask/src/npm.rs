@@ -137,8 +137,8 @@ fn run_example(elsewhere: &Path, example: &str) -> Result<(), Failure> {
     write(&elsewhere.join(name), example)?;
     let ran = feed(elsewhere, Path::new("node"), &[name], "", PATIENCE)?;
     let mut expected = String::new();
-    for (_, said) in example.lines().filter_map(|line| line.split_once("// prints ")) {
-        let _ = writeln!(expected, "{said}");
+    for (_, printed) in example.lines().filter_map(|line| line.split_once("// prints ")) {
+        let _ = writeln!(expected, "{printed}");
     }
     if ran.stdout == expected && ran.status == Some(0) {
         return Ok(());

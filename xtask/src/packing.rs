@@ -27,8 +27,9 @@ pub(crate) fn pack_at(package: &Path, into: &Path) -> Result<PathBuf, Failure> {
 pub(crate) fn machine() -> Result<String, Failure> {
     let name = "const { header } = process.report.getReport(); process.stdout.write(`${process.platform}-${process.arch}\
                 ${process.platform === 'linux' ? header.glibcVersionRuntime ? '-gnu' : '-musl' : ''}`)";
-    let said = Command::new("node").args(["-e", name]).output().map_err(|error| format!("cannot run node: {error}"))?;
-    Ok(String::from_utf8_lossy(&said.stdout).into_owned())
+    let printed =
+        Command::new("node").args(["-e", name]).output().map_err(|error| format!("cannot run node: {error}"))?;
+    Ok(String::from_utf8_lossy(&printed.stdout).into_owned())
 }
 
 pub(crate) fn copy(from: &Path, to: &Path) -> Result<(), Failure> {

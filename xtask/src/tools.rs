@@ -33,7 +33,7 @@ pub(crate) fn package(root: &Path, name: &str, there: bool, hint: &str) -> Resul
         println!("     found {name}");
         return Ok(());
     }
-    if on_path("apt-get") && said("id", "-u").is_some_and(|id| id.trim() == "0") {
+    if on_path("apt-get") && output_of("id", "-u").is_some_and(|id| id.trim() == "0") {
         println!("     {name} is missing; installing it");
         let quiet = [("DEBIAN_FRONTEND", "noninteractive")];
         run(root, "apt-get update -q", &quiet)?;
@@ -44,11 +44,11 @@ pub(crate) fn package(root: &Path, name: &str, there: bool, hint: &str) -> Resul
 
 /// Returns Node's major version.
 fn node() -> Option<u32> {
-    said("node", "--version")?.trim().strip_prefix('v')?.split('.').next()?.parse().ok()
+    output_of("node", "--version")?.trim().strip_prefix('v')?.split('.').next()?.parse().ok()
 }
 
 /// Runs a program with one argument and returns its output if it succeeds.
-fn said(program: &str, argument: &str) -> Option<String> {
+fn output_of(program: &str, argument: &str) -> Option<String> {
     let output = Command::new(program).arg(argument).stdin(Stdio::null()).stderr(Stdio::null()).output().ok()?;
     output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
 }

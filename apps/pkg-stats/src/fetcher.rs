@@ -217,12 +217,12 @@ impl Fetcher {
         };
         let brought = self.brought(&part).await;
         self.log(&part[0], brought.as_ref().err());
-        let told = match brought {
+        let next_call = match brought {
             Ok(Brought::Kept(found)) => Method::Keep { claim, found },
             Ok(Brought::Confirmed) => Method::Confirm { claim, keys: keys.to_vec() },
             Err(trouble) => failed(trouble),
         };
-        if let Err(error) = self.node.perform(told).await {
+        if let Err(error) = self.node.perform(next_call).await {
             eprintln!("pkg-stats: fetched {} but could not store it: {error}", part[0]);
             // Record a failure so that waiting pages stop waiting.
             let _ = self.node.perform(failed("its response could not be stored".to_owned().into())).await;

@@ -88,7 +88,7 @@ async fn run(options: Options) -> Result<(), String> {
     let served = tokio::select! {
         biased;
         why = node.stopped() => Err(why),
-        served = serve(listener, pages::router(app.clone()), &serving, told_to_end()) => {
+        served = serve(listener, pages::router(app.clone()), &serving, shutdown_signal()) => {
             served.map_err(|error| error.to_string())
         }
     };
@@ -115,7 +115,7 @@ async fn tell_notices(node: Node<Site>) {
 }
 
 /// Waits for Ctrl-C or SIGTERM.
-async fn told_to_end() {
+async fn shutdown_signal() {
     #[cfg(unix)]
     {
         let mut terminate = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate())

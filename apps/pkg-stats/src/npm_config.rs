@@ -129,8 +129,8 @@ fn variable(name: &str) -> Option<String> {
 /// Asks npm for its registry, which covers its other configuration files and its default.
 fn of_npm() -> Option<String> {
     let output = Command::new("npm").args(["config", "get", "registry"]).output().ok()?;
-    let said = String::from_utf8_lossy(&output.stdout).trim().to_owned();
-    (output.status.success() && said.contains("://")).then_some(said)
+    let printed = String::from_utf8_lossy(&output.stdout).trim().to_owned();
+    (output.status.success() && printed.contains("://")).then_some(printed)
 }
 
 /// Derives the downloads server by replacing `registry` with `api` in the registry's host name.

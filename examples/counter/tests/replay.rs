@@ -58,8 +58,8 @@ fn an_incident_replays_to_the_same_state() {
     let file = incident();
     let file = file.to_str().expect("the path is UTF-8");
     let ran = counter(&["replay", file, "--state"]);
-    let said = ended(&ran, 0, "{\"index\":2,\"state\":12}\n");
-    assert!(said.contains("which is what the incident recorded") && !said.contains("warning"), "{said}");
+    let printed = ended(&ran, 0, "{\"index\":2,\"state\":12}\n");
+    assert!(printed.contains("which is what the incident recorded") && !printed.contains("warning"), "{printed}");
     let ran = counter(&["replay", file]);
     let lines: Vec<_> = std::str::from_utf8(&ran.stdout).expect("it is JSON").lines().collect();
     assert_eq!(lines.len(), 2);
@@ -77,8 +77,8 @@ fn an_incident_replays_to_the_same_state() {
     ended(&counter(&["check", &test]), 0, &expected);
 
     // There is no file with a container to be named.
-    let said = ended(&counter(&["replay", file, "app.js"]), 2, "");
-    assert!(said.contains("'app.js'"), "{said}");
-    let said = ended(&counter(&["replay", "Cargo.toml"]), 2, "");
-    assert!(said.contains("Cargo.toml: this is not a conflux incident file"), "{said}");
+    let printed = ended(&counter(&["replay", file, "app.js"]), 2, "");
+    assert!(printed.contains("'app.js'"), "{printed}");
+    let printed = ended(&counter(&["replay", "Cargo.toml"]), 2, "");
+    assert!(printed.contains("Cargo.toml: this is not a conflux incident file"), "{printed}");
 }

@@ -75,8 +75,8 @@ fn customers_and_operators([first, second]: &[String; 2]) -> Result<(), Box<dyn 
         Err(ClientError::Refused { refusal, .. }) => println!("an invalid call is rejected: {}", refusal.message),
         other => return Err(format!("expected a rejection of 150 percent, got {other:?}").into()),
     }
-    let said = ureq::post(format!("{second}/launch/new-checkout")).send_empty()?.into_body().read_to_string()?;
-    println!("the shop's own route, at the second instance: {said}");
+    let reply = ureq::post(format!("{second}/launch/new-checkout")).send_empty()?.into_body().read_to_string()?;
+    println!("the shop's own route, at the second instance: {reply}");
     println!("there: {}", seen(second)?);
     // A page of another site, in a browser on the operator's machine.
     let page = ureq::post(format!("{second}/launch/old-checkout")).header("origin", "http://elsewhere.example");

@@ -28,9 +28,9 @@ impl Process {
             .spawn()?;
         let (input, output) = (child.stdin.take(), child.stdout.take().ok_or("its output is piped")?);
         let mut process = Process { child, input, output: BufReader::new(output).lines(), address: String::new() };
-        let said = process.line()?;
+        let printed = process.line()?;
         process.address =
-            said.strip_prefix("listens at ").ok_or(format!("unexpected output from {name}: {said:?}"))?.into();
+            printed.strip_prefix("listens at ").ok_or(format!("unexpected output from {name}: {printed:?}"))?.into();
         Ok(process)
     }
 

@@ -212,9 +212,10 @@ fn read<T: DeserializeOwned>(
         StatusCode::NOT_MODIFIED => return Ok((Fetched::Unchanged, etag)),
         StatusCode::NOT_FOUND => return Ok((Fetched::Nothing, etag)),
         status @ (StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE) => {
-            let told = text(header::RETRY_AFTER).and_then(|told| told.parse().ok()).map(Duration::from_secs);
-            let is_busy = status == StatusCode::TOO_MANY_REQUESTS || told.is_some();
-            let pause = if is_busy { told.unwrap_or(PAUSE).max(PAUSE_MIN) } else { Duration::ZERO };
+            let retry_after =
+                text(header::RETRY_AFTER).and_then(|retry_after| retry_after.parse().ok()).map(Duration::from_secs);
+            let is_busy = status == StatusCode::TOO_MANY_REQUESTS || retry_after.is_some();
+            let pause = if is_busy { retry_after.unwrap_or(PAUSE).max(PAUSE_MIN) } else { Duration::ZERO };
             return Err(Trouble { why: format!("it is busy ({status})"), pause, is_refusal: false });
         }
         status => {

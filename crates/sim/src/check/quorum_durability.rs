@@ -15,9 +15,9 @@ pub(super) fn step(step: &Step<'_>) -> Checked {
     }
     // The voters that the leader counted depend on its log, which may be longer than this one. They are never older
     // than the configuration in effect at the committed entry.
-    let said = |line: &&Line| line.id.index <= id.index && line.voters.is_some();
-    let committed = logs.committed.iter().rev().find(said);
-    let least = step.log.lines.iter().rev().find(said).or(committed).map_or(0, |line| line.id.index);
+    let sets_voters = |line: &&Line| line.id.index <= id.index && line.voters.is_some();
+    let committed = logs.committed.iter().rev().find(sets_voters);
+    let least = step.log.lines.iter().rev().find(sets_voters).or(committed).map_or(0, |line| line.id.index);
     let lines = logs.shelves.iter().flat_map(|shelf| &shelf.present.lines).chain(committed);
     let mut asked = lines.filter(|line| line.id.index >= least).filter_map(|line| line.voters.as_ref());
     let led = step.log.vote.as_ref().filter(|vote| vote.leads && vote.candidate == *member).map(|vote| vote.term);
