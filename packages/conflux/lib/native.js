@@ -25,7 +25,8 @@ function libc() {
   if (process.platform !== 'linux') return ''
   // Not `process.report`: it looks up the names of all open sockets.
   try {
-    return /\/ld-musl-|\/libc\.musl-/.test(fs.readFileSync('/proc/self/maps', 'latin1')) ? '-musl' : '-gnu'
+    // Outside Alpine, musl's file is `libc.so`. The name of glibc's has a version.
+    return /\/ld-musl-|\/libc\.musl-|\/libc\.so$/m.test(fs.readFileSync('/proc/self/maps', 'latin1')) ? '-musl' : '-gnu'
   } catch {
     return fs.existsSync('/etc/alpine-release') ? '-musl' : '-gnu'
   }
