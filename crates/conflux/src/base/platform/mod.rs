@@ -1,8 +1,11 @@
 //! The operations on files that differ between operating systems.
 
-#[cfg_attr(windows, path = "windows.rs")]
-#[cfg_attr(not(windows), path = "unix.rs")]
-mod system;
+#[cfg(unix)]
+mod unix;
+#[cfg(windows)]
+mod windows;
 
-pub(crate) use system::{birth, create_private_directory, free_space, inode};
-pub use system::{create_private_file, retry_while_shared, sync_directory};
+#[cfg(unix)]
+pub use unix::*;
+#[cfg(windows)]
+pub use windows::*;
