@@ -9,7 +9,7 @@ import { PACKAGE, SUBJECTS, containerOf, productAt } from './subjects.mjs'
 export const UNPREDICTABLE = '/* unpredictable */'
 
 /** Keys that hold a value of `elapsed`. */
-const CLOCK_KEYS = new Set(['at', 'until', 'closesAt'])
+const CLOCK_KEYS = new Set(['at', 'until', 'openedAt', 'closesAt'])
 
 /** Matches a UUID in JSON, as a value or as a key. */
 const UUID = /"[\da-f]{8}-[\da-f]{4}-4[\da-f]{3}-[89ab][\da-f]{3}-[\da-f]{12}"/g
