@@ -8,6 +8,7 @@ use std::fmt::Display;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use conflux::disk::{Files, RealFiles};
 use conflux::{Disk, FileDisk, MemoryDisk, Preview, RecoverError, Recovery};
 use conflux_core::{Container, Index, NodeName};
 
@@ -252,8 +253,7 @@ impl Directory<'_> {
 
     /// Renames durably, so that a later rename cannot survive a crash without an earlier one.
     fn rename(&self, from: &Path, to: &Path) -> Result<(), Refusal> {
-        conflux::platform::retry_while_shared(|| fs::rename(from, to))
-            .map_err(|error| Refusal::of_file(from, &error))?;
-        conflux::platform::sync_directory(self.path).map_err(|error| Refusal::of_file(self.path, &error))
+        RealFiles.rename(from, to).map_err(|error| Refusal::of_file(from, &error))?;
+        RealFiles.sync_directory(self.path).map_err(|error| Refusal::of_file(self.path, &error))
     }
 }

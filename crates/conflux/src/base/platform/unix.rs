@@ -21,7 +21,7 @@ pub fn sync_directory(path: &Path) -> io::Result<()> {
 }
 
 /// Runs a rename or a removal. Other programs' open files do not hinder it here.
-pub fn retry_while_shared(operation: impl Fn() -> io::Result<()>) -> io::Result<()> {
+pub(crate) fn retry_while_shared(operation: impl Fn() -> io::Result<()>) -> io::Result<()> {
     operation()
 }
 

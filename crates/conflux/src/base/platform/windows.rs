@@ -62,7 +62,7 @@ pub fn sync_directory(path: &Path) -> io::Result<()> {
 
 /// Retries an operation for 4 s while another program, such as a virus scanner, has the file open.
 #[allow(clippy::disallowed_methods, reason = "only real files get here, and those are never simulated")]
-pub fn retry_while_shared(operation: impl Fn() -> io::Result<()>) -> io::Result<()> {
+pub(crate) fn retry_while_shared(operation: impl Fn() -> io::Result<()>) -> io::Result<()> {
     for attempt in 0..12 {
         match operation() {
             Err(error) if has_code(&error, &[ERROR_ACCESS_DENIED, ERROR_SHARING_VIOLATION]) => {
