@@ -298,12 +298,12 @@ fn one<C: Container>(
             let is_good = passed.missing.is_empty() && !passed.is_idle();
             if is_good { Exit::Good } else { Exit::BadLines }
         }
-        Some(wrong) if wrong.promise == Promise::NoLeaks => {
-            say!("seed {seed} breaks {wrong}")?;
-            Exit::BadLines
-        }
         Some(wrong) => {
-            say!("seed {seed} breaks {wrong}{}\ntrace {hash:016x}", hint(wrong.promise, again))?;
+            print_failure(wrong.promise)?;
+            say!("seed {seed} breaks {wrong}{}", hint(wrong.promise, again))?;
+            if wrong.promise != Promise::NoLeaks {
+                say!("trace {hash:016x}")?;
+            }
             Exit::BadLines
         }
     };
@@ -341,12 +341,16 @@ fn many<C: Container>(
         }
         Err(Failed::Broken(broken)) => {
             let hint = hint(broken.wrong.promise, again);
-            say!("Failed: a simulated run broke {}.", broken.wrong.promise)?;
+            print_failure(broken.wrong.promise)?;
             say!("{broken}{hint}\nTo run it again:\n  {}", command(&broken, options, again))?;
             write_trace(&broken.run, trace)?;
             Ok(far.interrupted().unwrap_or(Exit::BadLines))
         }
     }
+}
+
+fn print_failure(promise: Promise) -> Result<(), Refusal> {
+    say!("Failed: a simulated run broke {promise}.")
 }
 
 /// Prints the verdict and the summary. A terminal gets no counts of events, which would push the verdict off the screen.
