@@ -7,10 +7,15 @@ use std::sync::{Arc, OnceLock};
 
 use serde_json::Value;
 
-use crate::api::agenda::Agenda;
-use crate::api::container::{Container, sampled};
-use crate::api::effects::Bookmark;
+use crate::api::agenda::{Agenda, Agendas, Presence};
+use crate::api::calls::Submission;
+use crate::api::container::{
+    BatchContext, Call, Container, Decided, Derived, Judgement, Reduction, Runtime, RuntimeRef, decide_each,
+    reduce_each, sampled,
+};
+use crate::api::effects::{Bookmark, Effects};
 use crate::api::hints;
+use crate::api::room_access::RoomAccess;
 use crate::api::users::Users;
 use crate::api::wake::Wake;
 use crate::base::context::{Context, Random};
@@ -293,6 +298,85 @@ impl<Old: Payload + Clone, New: Payload> Payload for Converted<Old, New> {
     }
 }
 
+impl<Old: Container, New: Container> Agendas<Converted<Old::State, New::State>, New::Method> for After<Old, New> {
+    fn agendas(
+        &self,
+        state: &Converted<Old::State, New::State>,
+        rooms: &[Option<RoomName>],
+        is_whole: bool,
+        since: &[Option<Bookmark>],
+    ) -> Vec<Agenda<New::Method>> {
+        match &state.0 {
+            Versioned::Old { state, .. } => {
+                let convert =
+                    |method: Old::Method| kept(&method, "method").unwrap_or_else(|failure| panic!("{failure}"));
+                self.old
+                    .runtime()
+                    .agendas(state, rooms, is_whole, since)
+                    .into_iter()
+                    .map(|agenda| agenda.map(convert))
+                    .collect()
+            }
+            Versioned::New(state) => self.new.runtime().agendas(state, rooms, is_whole, since),
+        }
+    }
+
+    fn is_effect_open(&self, state: &Converted<Old::State, New::State>, method: &New::Method, id: &Arc<str>) -> bool {
+        match &state.0 {
+            Versioned::Old { state, .. } => {
+                self.method_of_old(method).is_ok_and(|method| self.old.runtime().is_effect_open(state, &method, id))
+            }
+            Versioned::New(state) => self.new.runtime().is_effect_open(state, method, id),
+        }
+    }
+}
+
+impl<Old: Container, New: Container> Runtime<Self> for After<Old, New> {
+    fn decide_calls(
+        &self,
+        state: &mut Converted<Old::State, New::State>,
+        batch: &BatchContext,
+        calls: Vec<Submission<New::Method>>,
+    ) -> Decided<Self> {
+        decide_each(self, state, batch, calls.into_iter())
+    }
+
+    fn judge(
+        &self,
+        state: &Converted<Old::State, New::State>,
+        method: New::Method,
+        context: &Context<'_>,
+    ) -> Judgement<Self> {
+        match &state.0 {
+            Versioned::Old { state, .. } => self.judge_by_old(state, &method, context),
+            Versioned::New(state) => self.new.runtime().judge(state, method, context),
+        }
+    }
+
+    fn fingerprint(&self, method: &New::Method) -> Result<Digest, PayloadError> {
+        // The caller may have sent the same call through the earlier program, so the fingerprints must match.
+        if self.runs_old { self.method_of_old(method)?.digest() } else { self.new.runtime().fingerprint(method) }
+    }
+
+    fn shape(&self) -> Shape {
+        if self.runs_old { self.old.runtime().shape() } else { self.new.runtime().shape() }
+    }
+
+    fn for_history(&self, version: u32, code: Digest) -> Option<Self> {
+        Derived(self).for_history(version, code)
+    }
+
+    // Both versions are compiled in, so no other release has to load them.
+    fn ignored_version(&self) -> Option<u32> {
+        None
+    }
+
+    fn newer_features(&self) -> Vec<&'static str> {
+        Vec::new()
+    }
+}
+
+#[deny(clippy::missing_trait_methods)]
 impl<Old: Container, New: Container> Container for After<Old, New> {
     type State = Converted<Old::State, New::State>;
     type Method = New::Method;
@@ -310,18 +394,6 @@ impl<Old: Container, New: Container> Container for After<Old, New> {
         context: &Context<'_>,
     ) -> Result<Option<New::Action>, New::Rejection> {
         self.judge(state, method, context).unwrap_or_else(|failure| panic!("{failure}"))
-    }
-
-    fn judge(
-        &self,
-        state: &Self::State,
-        method: New::Method,
-        context: &Context<'_>,
-    ) -> Result<Result<Option<New::Action>, New::Rejection>, Failure> {
-        match &state.0 {
-            Versioned::Old { state, .. } => self.judge_by_old(state, &method, context),
-            Versioned::New(state) => self.new.judge(state, method, context),
-        }
     }
 
     fn reduce(&self, state: &mut Self::State, action: &New::Action, context: &Context<'_>) {
@@ -399,17 +471,20 @@ impl<Old: Container, New: Container> Container for After<Old, New> {
         Some(self.running(!self.runs_old))
     }
 
-    fn fingerprint(&self, method: &New::Method) -> Result<Digest, PayloadError> {
-        // The caller may have sent the same call through the earlier program, so the fingerprints must match.
-        if self.runs_old { self.method_of_old(method)?.digest() } else { self.new.fingerprint(method) }
-    }
-
-    fn shape(&self) -> Shape {
-        if self.runs_old { self.old.shape() } else { self.new.shape() }
-    }
-
     fn may_take_long(&self) -> bool {
         hints::may_take_long(&*self.old) || hints::may_take_long(&*self.new)
+    }
+
+    fn tells_when_long(&self) -> bool {
+        false
+    }
+
+    fn migrates(&self) -> bool {
+        true
+    }
+
+    fn extends(&self, _: &Self::State, _: &Self::State) -> bool {
+        false
     }
 
     fn copies_at_once(&self) -> bool {
@@ -425,6 +500,63 @@ impl<Old: Container, New: Container> Container for After<Old, New> {
             }
             Versioned::New(state) => self.new.wake(state),
         }
+    }
+
+    fn effects(&self, state: &Self::State, effects: &mut Effects<New::Method>) {
+        match &state.0 {
+            Versioned::Old { .. } => self.sole_agenda(state).add_effects_to(effects),
+            Versioned::New(state) => self.new.effects(state, effects),
+        }
+    }
+
+    fn presence(&self, state: &Self::State) -> Option<Presence<New::Method>> {
+        match &state.0 {
+            Versioned::Old { .. } => panics::resumed(self.sole_agenda(state).presence),
+            Versioned::New(state) => self.new.presence(state),
+        }
+    }
+
+    fn ended(&self, state: &Self::State) -> bool {
+        match &state.0 {
+            Versioned::Old { state, .. } => self.old.ended(state),
+            Versioned::New(state) => self.new.ended(state),
+        }
+    }
+
+    /// `new` refuses containers with rooms.
+    fn rooms(&self) -> Option<&dyn RoomAccess<Self::State, New::Method, New::Action>> {
+        None
+    }
+
+    fn runtime(&self) -> RuntimeRef<'_, Self> {
+        RuntimeRef::Own(self)
+    }
+
+    fn decide_batch(
+        &self,
+        state: &mut Self::State,
+        batch: &BatchContext,
+        calls: Vec<Call<New::Method>>,
+    ) -> Decided<Self> {
+        decide_each(self, state, batch, calls.into_iter().map(Submission::from))
+    }
+
+    fn reduce_batch(
+        &self,
+        state: &mut Self::State,
+        batch: &BatchContext,
+        actions: &[Reduction<'_, New::Action>],
+    ) -> Result<(), Failure> {
+        reduce_each(self, state, batch, actions)
+    }
+
+    fn try_reduce(
+        &self,
+        state: &mut Self::State,
+        batch: &BatchContext,
+        action: &Reduction<'_, New::Action>,
+    ) -> Result<(), Failure> {
+        reduce_each(self, state, batch, std::slice::from_ref(action))
     }
 
     fn users(&self) -> Users<Self::State, New::Method> {
@@ -443,32 +575,6 @@ impl<Old: Container, New: Container> Container for After<Old, New> {
             },
             |method: &New::Method| kept(method, "method").ok(),
         )
-    }
-
-    fn agendas(
-        &self,
-        state: &Self::State,
-        rooms: &[Option<RoomName>],
-        is_whole: bool,
-        since: &[Option<Bookmark>],
-    ) -> Vec<Agenda<New::Method>> {
-        match &state.0 {
-            Versioned::Old { state, .. } => {
-                let convert =
-                    |method: Old::Method| kept(&method, "method").unwrap_or_else(|failure| panic!("{failure}"));
-                self.old.agendas(state, rooms, is_whole, since).into_iter().map(|agenda| agenda.map(convert)).collect()
-            }
-            Versioned::New(state) => self.new.agendas(state, rooms, is_whole, since),
-        }
-    }
-
-    fn is_effect_open(&self, state: &Self::State, method: &New::Method, id: &Arc<str>) -> bool {
-        match &state.0 {
-            Versioned::Old { state, .. } => {
-                self.method_of_old(method).is_ok_and(|method| self.old.is_effect_open(state, &method, id))
-            }
-            Versioned::New(state) => self.new.is_effect_open(state, method, id),
-        }
     }
 
     fn methods(&self) -> Vec<String> {

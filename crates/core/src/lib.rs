@@ -92,6 +92,13 @@ pub use value::difference;
 pub use value::json_patch;
 pub use value::payload;
 
+/// The internal side of a container.
+#[doc(hidden)]
+pub mod runtime {
+    pub use crate::api::calls::Submission;
+    pub use crate::api::container::{Derived, Judgement, Runtime, RuntimeRef};
+}
+
 /// Compatibility module for the former name of `SharedAction`.
 pub mod held {
     /// Deprecated alias of `SharedAction`.
@@ -100,14 +107,15 @@ pub mod held {
 }
 
 pub use after::After;
-#[doc(hidden)]
-pub use api::agenda::Agenda;
 pub use api::agenda::Presence;
+#[doc(hidden)]
+pub use api::agenda::{Agenda, Agendas};
 pub use api::container::{BatchContext, Call, Container, Decided, Decision, Failure, Reduction};
 #[doc(hidden)]
 pub use api::effects::{Bookmark, Effect, InvalidEffect, Listing};
 pub use api::effects::{EffectOutcome, Effects};
 pub use api::reject::{Never, Reject};
+pub use api::room_access::RoomAccess;
 pub use api::users::{Users, VIEW_BYTES_MAX, ViewError, ViewRun, Viewer};
 pub use api::wake::Wake;
 pub use base::caller::{Caller, CallerError};

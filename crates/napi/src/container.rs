@@ -7,11 +7,11 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use conflux::laps::Lap;
-use conflux::room_access::RoomAccess;
+use conflux::runtime::{Derived, Judgement, Runtime, RuntimeRef, Submission};
 use conflux::{
-    Agenda, BatchContext, Bookmark, Call, CallError, Caller, Container, Context, Decided, Decision, Digest, Failure,
-    Index, Origin, Payload, PayloadError, Random, RandomKey, Reduction, Reject, Requester, RoomName, Users, ViewError,
-    Viewer, Wake, long, on_copy,
+    Agenda, Agendas, BatchContext, Bookmark, Call, CallError, Caller, Container, Context, Decided, Decision, Digest,
+    Failure, Index, Origin, Payload, PayloadError, Random, RandomKey, Reduction, Reject, Requester, RoomAccess,
+    RoomName, Shape, Users, ViewError, Viewer, Wake, long, on_copy,
 };
 use conflux_script::{Action, Method};
 use imbl::OrdSet;
@@ -21,7 +21,6 @@ use crate::answers::{agenda, decision, failure, record_laps};
 use crate::barrier;
 use crate::job_queue::Ended;
 use crate::program::{Edition, Program};
-use crate::rooms::JsRooms;
 use crate::state::{JsState, room_json};
 
 /// One version of a container whose methods and reducer are JavaScript closures of the application.
@@ -128,9 +127,9 @@ fn requester_json(requester: &Requester) -> String {
 
 /// Returns four JSON array items for each call: the calling node, the room, the method's name (`null` for the removal of
 /// the room), and the arguments.
-fn calls_json(calls: &[Call<Method>]) -> String {
+fn calls_json(calls: &[Submission<Method>]) -> String {
     let mut json = String::new();
-    for Call { method, origin } in calls {
+    for Submission { method, origin, .. } in calls {
         let comma = if json.is_empty() { "" } else { "," };
         let _ = write!(json, "{comma}{},{},", quoted(origin.node()), room_json(method.room()));
         if method.is_removal() {
@@ -184,6 +183,130 @@ const PAUSE: Duration = Duration::from_millis(10);
 /// would otherwise delay the node's own calls until its end.
 const REPLAYED_MAX: usize = 64;
 
+/// Only `write_room` waits for the JavaScript thread.
+impl RoomAccess<JsState, Method, Action> for JsContainer {
+    fn room_of_method<'a>(&self, method: &'a Method) -> Option<&'a RoomName> {
+        method.room()
+    }
+
+    fn room_of_action<'a>(&self, action: &'a Action) -> Option<&'a RoomName> {
+        action.room()
+    }
+
+    fn in_room(&self, room: &RoomName, method: Method) -> Method {
+        method.in_room(room)
+    }
+
+    fn removal(&self, room: &RoomName) -> Method {
+        Method::removal(room)
+    }
+
+    fn count(&self, state: &JsState) -> usize {
+        state.rooms().map_or(0, |rooms| rooms.len())
+    }
+
+    fn contains(&self, state: &JsState, room: &RoomName) -> bool {
+        state.rooms().is_some_and(|rooms| rooms.contains(room))
+    }
+
+    fn names(&self, state: &JsState) -> Vec<RoomName> {
+        state.rooms().into_iter().flatten().cloned().collect()
+    }
+
+    fn invariant_in(&self, _: &JsState, _: &RoomName) -> Option<Result<(), String>> {
+        None
+    }
+
+    fn levels_in(&self, _: &JsState, _: &RoomName, _: usize) -> Option<usize> {
+        None
+    }
+
+    fn write_room(&self, state: &JsState, room: &RoomName, text: &mut Vec<u8>) -> Result<(), PayloadError> {
+        text.extend_from_slice(state.text(true, Some(room))?.as_bytes());
+        Ok(())
+    }
+}
+
+impl Agendas<JsState, Method> for JsContainer {
+    fn agendas(
+        &self,
+        state: &JsState,
+        rooms: &[Option<RoomName>],
+        is_whole: bool,
+        _: &[Option<Bookmark>],
+    ) -> Vec<Agenda<Method>> {
+        let has_hooks = if is_whole { self.about().has_agenda } else { self.about().has_wake };
+        let mut answer = String::new();
+        if has_hooks {
+            let names = rooms.iter().map(|room| room_json(room.as_ref())).collect::<Vec<_>>().join(",");
+            answer = self.ask("agendas", format_args!("{},[{names}],{is_whole}", state.number())).unwrap_or_default();
+        }
+        let mut lines = answer.split('\n');
+        rooms.iter().map(|room| agenda(&mut lines, room.as_ref(), &self.about().internal)).collect()
+    }
+
+    fn is_effect_open(&self, state: &JsState, method: &Method, id: &Arc<str>) -> bool {
+        let agendas = self.agendas(state, &[method.room().cloned()], true, &[]);
+        agendas.into_iter().flat_map(|agenda| agenda.effects).flatten().any(|effect| effect.id == *id)
+    }
+}
+
+impl Runtime<Self> for JsContainer {
+    fn decide_calls(&self, state: &mut JsState, batch: &BatchContext, calls: Vec<Submission<Method>>) -> Decided<Self> {
+        let mut next = state.successor();
+        let (from, to, base) = (state.number(), next.number(), batch.base.0);
+        let requesters = calls.iter().map(|call| requester_json(&call.requester)).collect::<Vec<_>>().join(",");
+        let (clocks, written, is_copy) = (clocks(batch), calls_json(&calls), on_copy::is_active());
+        let reply =
+            self.ask("decide", format_args!("{from},{to},{base},{clocks},[{written}],[{requesters}],{is_copy}"));
+        let Ok(reply) = reply else {
+            // Decide nothing: any decision would be committed as if the application's functions had made it.
+            long::goes_on();
+            std::thread::sleep(PAUSE);
+            return Decided { decisions: Vec::new(), damaged: true };
+        };
+        barrier::trigger("deciding");
+        let (mut decided, mut lines) = (Decided::with_capacity(calls.len()), reply.lines());
+        // The first line is `whole`, followed by the time of each call.
+        let times = lines.next().and_then(|line| line.strip_prefix("whole"));
+        decided.damaged = times.is_none();
+        record_laps((0..).map(Lap::Call), times.unwrap_or_default());
+        for (line, Submission { method, .. }) in lines.zip(&calls) {
+            let decision = decision(line, method.room());
+            if let Decision::Action(action) = &decision {
+                next.note(action);
+            }
+            decided.decisions.push(decision);
+        }
+        *state = next;
+        decided
+    }
+
+    fn for_history(&self, version: u32, code: Digest) -> Option<JsContainer> {
+        self.find(|edition| (edition.version, edition.code) == (version, code)).filter(|it| it.edition != self.edition)
+    }
+
+    fn judge(&self, state: &JsState, method: Method, context: &Context<'_>) -> Judgement<Self> {
+        Derived(self).judge(state, method, context)
+    }
+
+    fn fingerprint(&self, method: &Method) -> Result<Digest, PayloadError> {
+        method.digest()
+    }
+
+    fn shape(&self) -> Shape {
+        Shape::of::<Self>()
+    }
+
+    fn ignored_version(&self) -> Option<u32> {
+        None
+    }
+
+    fn newer_features(&self) -> Vec<&'static str> {
+        Vec::new()
+    }
+}
+
 impl Container for JsContainer {
     type State = JsState;
     type Method = Method;
@@ -205,9 +328,8 @@ impl Container for JsContainer {
             stamps: conflux::Stamps { time_ms: context.time_ms(), elapsed: context.elapsed() },
             seed: 0,
         };
-        let origin: Origin = context.origin();
-        let requesters = [Requester::from(context.caller().cloned())];
-        let decided = self.decide_for(&mut state.clone(), &batch, vec![Call { method, origin }], &requesters);
+        let call = Submission { method, origin: context.origin(), requester: context.caller().cloned().into() };
+        let decided = self.decide_calls(&mut state.clone(), &batch, vec![call]);
         match decided.decisions.into_iter().next() {
             Some(Decision::Action(action)) => Ok(Some(action)),
             Some(Decision::Nothing) => Ok(None),
@@ -251,10 +373,6 @@ impl Container for JsContainer {
         self.find(|edition| edition.code != self.code())
     }
 
-    fn for_history(&self, version: u32, code: Digest) -> Option<JsContainer> {
-        self.find(|edition| (edition.version, edition.code) == (version, code)).filter(|it| it.edition != self.edition)
-    }
-
     /// # Panics
     /// Panics if the application's `migrate` fails.
     fn migrate(&self, from_version: u32, state: &mut JsState) {
@@ -274,25 +392,12 @@ impl Container for JsContainer {
         self.agendas(state, &[None], false, &[]).pop()?.wake.unwrap_or_else(|failure| std::panic::panic_any(failure))
     }
 
-    fn agendas(
-        &self,
-        state: &JsState,
-        rooms: &[Option<RoomName>],
-        is_whole: bool,
-        _: &[Option<Bookmark>],
-    ) -> Vec<Agenda<Method>> {
-        let has_hooks = if is_whole { self.about().has_agenda } else { self.about().has_wake };
-        let mut answer = String::new();
-        if has_hooks {
-            let names = rooms.iter().map(|room| room_json(room.as_ref())).collect::<Vec<_>>().join(",");
-            answer = self.ask("agendas", format_args!("{},[{names}],{is_whole}", state.number())).unwrap_or_default();
-        }
-        let mut lines = answer.split('\n');
-        rooms.iter().map(|room| agenda(&mut lines, room.as_ref(), &self.about().internal)).collect()
+    fn rooms(&self) -> Option<&dyn RoomAccess<JsState, Method, Action>> {
+        if self.program.has_rooms { Some(self) } else { None }
     }
 
-    fn rooms(&self) -> Option<&dyn RoomAccess<JsState, Method, Action>> {
-        if self.program.has_rooms { Some(&JsRooms) } else { None }
+    fn runtime(&self) -> RuntimeRef<'_, Self> {
+        RuntimeRef::Own(self)
     }
 
     fn users(&self) -> Users<JsState, Method> {
@@ -350,43 +455,7 @@ impl Container for JsContainer {
     }
 
     fn decide_batch(&self, state: &mut JsState, batch: &BatchContext, calls: Vec<Call<Method>>) -> Decided<Self> {
-        self.decide_for(state, batch, calls, &[])
-    }
-
-    fn decide_for(
-        &self,
-        state: &mut JsState,
-        batch: &BatchContext,
-        calls: Vec<Call<Method>>,
-        requesters: &[Requester],
-    ) -> Decided<Self> {
-        let mut next = state.successor();
-        let (from, to, base) = (state.number(), next.number(), batch.base.0);
-        let requesters = requesters.iter().map(requester_json).collect::<Vec<_>>().join(",");
-        let (clocks, written, is_copy) = (clocks(batch), calls_json(&calls), on_copy::is_active());
-        let reply =
-            self.ask("decide", format_args!("{from},{to},{base},{clocks},[{written}],[{requesters}],{is_copy}"));
-        let Ok(reply) = reply else {
-            // Decide nothing: any decision would be committed as if the application's functions had made it.
-            long::goes_on();
-            std::thread::sleep(PAUSE);
-            return Decided { decisions: Vec::new(), damaged: true };
-        };
-        barrier::trigger("deciding");
-        let (mut decided, mut lines) = (Decided::with_capacity(calls.len()), reply.lines());
-        // The first line is `whole`, followed by the time of each call.
-        let times = lines.next().and_then(|line| line.strip_prefix("whole"));
-        decided.damaged = times.is_none();
-        record_laps((0..).map(Lap::Call), times.unwrap_or_default());
-        for (line, Call { method, .. }) in lines.zip(&calls) {
-            let decision = decision(line, method.room());
-            if let Decision::Action(action) = &decision {
-                next.note(action);
-            }
-            decided.decisions.push(decision);
-        }
-        *state = next;
-        decided
+        self.decide_calls(state, batch, calls.into_iter().map(Submission::from).collect())
     }
 
     /// Queues a job without waiting for it, which is safe because only the JavaScript thread reads states. A failure

@@ -12,7 +12,6 @@
 //! | `job_queue` | the ordered jobs for the JavaScript thread |
 //! | `state` | numbered handles to states that JavaScript holds |
 //! | `program` | the versions of the container's code that a node can run |
-//! | `rooms` | access to the rooms of a state |
 //! | `answers` | parses decisions and agendas |
 //! | `effects` | runs the application's effect functions |
 //! | `container` | the container, which runs each function as a job |
@@ -40,7 +39,6 @@ mod outcome;
 mod program;
 mod recovery;
 mod requests;
-mod rooms;
 mod state;
 mod timeline;
 mod users;

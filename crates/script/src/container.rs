@@ -6,11 +6,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use conflux_core::edition::EDITION_BYTES_MAX;
-use conflux_core::room_access::{ROOMS_CHANGED, RoomAccess};
-use conflux_core::room_access::{mark_saved, without_mark};
+use conflux_core::room_access::{ROOMS_CHANGED, mark_saved, without_mark};
+use conflux_core::runtime::{Derived, Judgement, Runtime, RuntimeRef, Submission};
 use conflux_core::{
-    Agenda, BatchContext, Bookmark, Call, CallError, Container, Context, Decided, Decision, Digest, Failure, Origin,
-    Payload, PayloadError, Random, Reduction, Reject, Requester, RoomName, Users, Wake, laps,
+    Agenda, Agendas, BatchContext, Bookmark, Call, CallError, Container, Context, Decided, Decision, Digest, Effects,
+    Failure, Origin, Payload, PayloadError, Presence, Random, Reduction, Reject, RoomAccess, RoomName, Shape, Users,
+    Wake, panics,
 };
 use serde_json::Value;
 
@@ -20,7 +21,6 @@ use crate::base::finding::Report;
 use crate::base::options::Options;
 use crate::check::Check;
 use crate::runtime::exports::placed;
-use crate::runtime::exports::went_over_a_limit;
 use crate::runtime::host::{Purpose, Streams};
 use crate::runtime::rooms::{key, named};
 use crate::runtime::shared_heap::{Broken, Engine, Pace};
@@ -265,6 +265,69 @@ impl ScriptContainer {
     }
 }
 
+impl Agendas<ScriptState, Method> for ScriptContainer {
+    fn agendas(
+        &self,
+        state: &ScriptState,
+        rooms: &[Option<RoomName>],
+        is_whole: bool,
+        since: &[Option<Bookmark>],
+    ) -> Vec<Agenda<Method>> {
+        self.engine.agendas(state, rooms, is_whole, since)
+    }
+
+    fn is_effect_open(&self, state: &ScriptState, method: &Method, id: &Arc<str>) -> bool {
+        self.engine.is_effect_open(state, method, id)
+    }
+}
+
+impl Runtime<Self> for ScriptContainer {
+    fn decide_calls(
+        &self,
+        state: &mut ScriptState,
+        batch: &BatchContext,
+        calls: Vec<Submission<Method>>,
+    ) -> Decided<Self> {
+        let call = |Submission { method, origin, requester }: Submission<Method>| Call {
+            method: method.with_requester(requester),
+            origin,
+        };
+        self.decide_batch(state, batch, calls.into_iter().map(call).collect())
+    }
+
+    fn judge(&self, state: &ScriptState, method: Method, context: &Context<'_>) -> Judgement<Self> {
+        Derived(self).judge(state, method, context)
+    }
+
+    fn fingerprint(&self, method: &Method) -> Result<Digest, PayloadError> {
+        method.digest()
+    }
+
+    fn shape(&self) -> Shape {
+        Shape::of::<Self>()
+    }
+
+    fn for_history(&self, version: u32, code: Digest) -> Option<ScriptContainer> {
+        if version != self.version() || !self.earlier_codes.contains(&code) || self.sources.rules() == RULES {
+            return None;
+        }
+        let earlier =
+            Self::new(Arc::new(self.sources.with_earlier_rules(code)), self.options.clone(), self.shown.clone());
+        // Falling back to `self` would reduce the log by other rules. The files have loaded before, so this needs a lack of memory.
+        let earlier = earlier.unwrap_or_else(|error| panic!("the script cannot be loaded a second time: {error}"));
+        let edition = self.edition.as_ref().map(|_| earlier.sources.to_edition().into());
+        Some(ScriptContainer { edition, ..earlier })
+    }
+
+    fn ignored_version(&self) -> Option<u32> {
+        self.engine.script.ignored_version
+    }
+
+    fn newer_features(&self) -> Vec<&'static str> {
+        self.sources.newer_features()
+    }
+}
+
 impl Container for ScriptContainer {
     type State = ScriptState;
     type Method = Method;
@@ -315,14 +378,6 @@ impl Container for ScriptContainer {
         self.migrate_within(before.version(), Some(before), state, is_trial)
     }
 
-    fn ignored_version(&self) -> Option<u32> {
-        self.engine.script.ignored_version
-    }
-
-    fn newer_features(&self) -> Vec<&'static str> {
-        self.sources.newer_features()
-    }
-
     fn migrates(&self) -> bool {
         self.engine.script.has_migrator
     }
@@ -353,18 +408,6 @@ impl Container for ScriptContainer {
         self.earlier_codes.clone()
     }
 
-    fn for_history(&self, version: u32, code: Digest) -> Option<ScriptContainer> {
-        if version != self.version() || !self.earlier_codes.contains(&code) || self.sources.rules() == RULES {
-            return None;
-        }
-        let earlier =
-            Self::new(Arc::new(self.sources.with_earlier_rules(code)), self.options.clone(), self.shown.clone());
-        // Falling back to `self` would reduce the log by other rules. The files have loaded before, so this needs a lack of memory.
-        let earlier = earlier.unwrap_or_else(|error| panic!("the script cannot be loaded a second time: {error}"));
-        let edition = self.edition.as_ref().map(|_| earlier.sources.to_edition().into());
-        Some(ScriptContainer { edition, ..earlier })
-    }
-
     fn may_take_long(&self) -> bool {
         true
     }
@@ -390,60 +433,23 @@ impl Container for ScriptContainer {
     }
 
     fn rooms(&self) -> Option<&dyn RoomAccess<ScriptState, Method, Action>> {
-        let script = &self.engine.script;
-        if script.has_rooms { Some(script) } else { None }
+        if self.engine.script.has_rooms { Some(&self.engine) } else { None }
     }
 
-    fn agendas(
-        &self,
-        state: &ScriptState,
-        rooms: &[Option<RoomName>],
-        is_whole: bool,
-        since: &[Option<Bookmark>],
-    ) -> Vec<Agenda<Method>> {
-        let script = &self.engine.script;
-        let has_hooks = script.has_hooks.contains(&true);
-        let agenda = |nth: usize, room: &Option<RoomName>| {
-            let room = room.as_ref();
-            if !has_hooks || script.has_rooms != room.is_some() {
-                return None;
-            }
-            Some(self.engine.agenda(script.existing(state.tree(), room)?, room, is_whole, since.get(nth)))
-        };
-        let mut agendas = Vec::with_capacity(rooms.len());
-        for (nth, room) in rooms.iter().enumerate() {
-            let agenda = agenda(nth, room).unwrap_or_default();
-            let was_stopped = agenda.failure().is_some_and(went_over_a_limit);
-            agendas.push(agenda);
-            if was_stopped || laps::is_over() {
-                break;
-            }
-        }
-        agendas
+    fn effects(&self, state: &ScriptState, effects: &mut Effects<Method>) {
+        self.engine.sole_agenda(state).add_effects_to(effects);
     }
 
-    /// # Panics
-    /// Panics if the script's `effects` fails.
-    fn is_effect_open(&self, state: &ScriptState, method: &Method, id: &Arc<str>) -> bool {
-        let Some(own) = self.engine.script.existing(state.tree(), method.room()) else { return false };
-        self.engine.is_effect_open(own, id).unwrap_or_else(|failure| std::panic::panic_any(failure))
+    fn presence(&self, state: &ScriptState) -> Option<Presence<Method>> {
+        panics::resumed(self.engine.sole_agenda(state).presence)
+    }
+
+    fn runtime(&self) -> RuntimeRef<'_, Self> {
+        RuntimeRef::Own(self)
     }
 
     fn users(&self) -> Users<ScriptState, Method> {
         self.users.0.clone()
-    }
-
-    fn decide_for(
-        &self,
-        state: &mut ScriptState,
-        batch: &BatchContext,
-        calls: Vec<Call<Method>>,
-        requesters: &[Requester],
-    ) -> Decided<Self> {
-        let calls = calls.into_iter().zip(requesters);
-        let calls =
-            calls.map(|(call, requester)| Call { method: call.method.with_requester(requester.clone()), ..call });
-        self.decide_batch(state, batch, calls.collect())
     }
 
     fn methods(&self) -> Vec<String> {

@@ -132,7 +132,7 @@ fn a_panic_fails_only_its_view_or_hook() {
         assert!(users.run("plain", &state, &caller, &[]).value.is_ok(), "the heap for views loads");
         assert_planted(&during(callback, view), callback);
         assert!(view().is_ok(), "{callback:?}");
-        let wake = || script.agendas(&state, &[None], false, &[]).remove(0).wake.map(|wake| wake.is_some());
+        let wake = || script.runtime().agendas(&state, &[None], false, &[]).remove(0).wake.map(|wake| wake.is_some());
         assert_planted(&during(callback, wake), callback);
         assert_eq!(wake(), Ok(false));
     }

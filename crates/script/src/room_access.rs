@@ -1,14 +1,16 @@
 //! Gives a node access to the rooms of a script, whose state is an object of all rooms by name.
 
+use std::sync::Arc;
+
 use conflux_core::json_patch::Diff;
-use conflux_core::room_access::RoomAccess;
-use conflux_core::{PayloadError, RoomName};
+use conflux_core::{Agenda, Agendas, Bookmark, PayloadError, RoomAccess, RoomName, laps, panics};
 
 use crate::base::call::{Action, Method};
-use crate::runtime::exports::Script;
+use crate::runtime::exports::went_over_a_limit;
+use crate::runtime::shared_heap::Engine;
 use crate::state::ScriptState;
 
-impl RoomAccess<ScriptState, Method, Action> for Script {
+impl RoomAccess<ScriptState, Method, Action> for Engine {
     fn room_of_method<'a>(&self, method: &'a Method) -> Option<&'a RoomName> {
         method.room()
     }
@@ -30,15 +32,60 @@ impl RoomAccess<ScriptState, Method, Action> for Script {
     }
 
     fn contains(&self, state: &ScriptState, room: &RoomName) -> bool {
-        self.existing(state.tree(), Some(room)).is_some()
+        self.script.existing(state.tree(), Some(room)).is_some()
     }
 
     fn names(&self, state: &ScriptState) -> Vec<RoomName> {
-        self.parts(state.tree()).into_iter().filter_map(|(room, _)| RoomName::new(room?).ok()).collect()
+        self.script.parts(state.tree()).into_iter().filter_map(|(room, _)| RoomName::new(room?).ok()).collect()
+    }
+
+    fn invariant_in(&self, _: &ScriptState, _: &RoomName) -> Option<Result<(), String>> {
+        None
+    }
+
+    fn levels_in(&self, _: &ScriptState, _: &RoomName, _: usize) -> Option<usize> {
+        None
     }
 
     fn write_room(&self, state: &ScriptState, room: &RoomName, text: &mut Vec<u8>) -> Result<(), PayloadError> {
-        self.state_of(state.tree(), Some(room)).append_json(text);
+        self.script.state_of(state.tree(), Some(room)).append_json(text);
         Ok(())
+    }
+}
+
+impl Agendas<ScriptState, Method> for Engine {
+    fn agendas(
+        &self,
+        state: &ScriptState,
+        rooms: &[Option<RoomName>],
+        is_whole: bool,
+        since: &[Option<Bookmark>],
+    ) -> Vec<Agenda<Method>> {
+        let script = &self.script;
+        let has_hooks = script.has_hooks.contains(&true);
+        let agenda = |nth: usize, room: &Option<RoomName>| {
+            let room = room.as_ref();
+            if !has_hooks || script.has_rooms != room.is_some() {
+                return None;
+            }
+            Some(self.agenda(script.existing(state.tree(), room)?, room, is_whole, since.get(nth)))
+        };
+        let mut agendas = Vec::with_capacity(rooms.len());
+        for (nth, room) in rooms.iter().enumerate() {
+            let agenda = agenda(nth, room).unwrap_or_default();
+            let was_stopped = agenda.failure().is_some_and(went_over_a_limit);
+            agendas.push(agenda);
+            if was_stopped || laps::is_over() {
+                break;
+            }
+        }
+        agendas
+    }
+
+    /// # Panics
+    /// Panics if the script's `effects` fails.
+    fn is_effect_open(&self, state: &ScriptState, method: &Method, id: &Arc<str>) -> bool {
+        let Some(own) = self.script.existing(state.tree(), method.room()) else { return false };
+        panics::resumed(self.lists_effect(own, id))
     }
 }

@@ -123,6 +123,9 @@ impl<C: Container> Guarded<C> {
     }
 }
 
+conflux_core::forward_runtime!(C, Guarded<C>, Guarded::inner, Guarded::new);
+
+#[deny(clippy::missing_trait_methods)]
 impl<C: Container> Container for Guarded<C> {
     conflux_core::forward_container!(C, Guarded::inner, Guarded::new);
 

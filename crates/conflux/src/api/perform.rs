@@ -158,7 +158,7 @@ fn fingerprint<C: Container>(node: &ThreadHandle<C>, method: &C::Method) -> Resu
     if node.core.node.program.is_earlier.is_none() {
         method.digest()
     } else {
-        node.local.container().fingerprint(method)
+        node.local.container().runtime().fingerprint(method)
     }
 }
 

@@ -223,7 +223,7 @@ impl<C: Container> CallQueue<C> {
     pub(crate) fn check_unsent(&self, running: &C) {
         let Window { pending, answers, .. } = &mut self.lock().window;
         for call in pending.iter_mut().filter(|call| !call.left) {
-            match (call.method.as_ref().map(|method| running.fingerprint(method)), &mut call.chosen) {
+            match (call.method.as_ref().map(|method| running.runtime().fingerprint(method)), &mut call.chosen) {
                 (Some(Ok(fingerprint)), Some(chosen)) => chosen.call = fingerprint,
                 (Some(Err(error)), _) => {
                     let reason = format!("the call cannot be sent: {error}");

@@ -34,7 +34,7 @@ impl Program {
         codes.push(code);
         let is_earlier = container.other_version().map(|_| {
             let container = container.clone();
-            Box::new(move |it: Source| container.for_history(it.version, it.code).is_some()) as _
+            Box::new(move |it: Source| container.runtime().for_history(it.version, it.code).is_some()) as _
         });
         Program {
             source: Source { version: container.version(), code: joined.unwrap_or(code) },

@@ -100,8 +100,8 @@ impl Work {
 
 /// Names the features that nodes of format level 2 lack, and that only the `new` container uses.
 pub(crate) fn added_features<C: Container>(running: &C, new: &C) -> Vec<&'static str> {
-    let known = running.newer_features();
-    new.newer_features().into_iter().filter(|feature| !known.contains(feature)).collect()
+    let known = running.runtime().newer_features();
+    new.runtime().newer_features().into_iter().filter(|feature| !known.contains(feature)).collect()
 }
 
 /// Describes how `version` and `migrate` contradict each other, if they do.
@@ -110,7 +110,9 @@ pub(crate) fn version_mismatch<C: Container>(store: &Store<C>, new: &C, converte
     if store.goes_back_to(new) {
         return None;
     }
-    if let Some(ignored) = new.ignored_version().filter(|ignored| Some(*ignored) != running.ignored_version()) {
+    if let Some(ignored) =
+        new.runtime().ignored_version().filter(|ignored| Some(*ignored) != running.runtime().ignored_version())
+    {
         return Some(format!(
             "`version` {ignored} has no effect without `migrate`, and the cluster records version {version}: export `migrate` too, or \
              leave `version` out"

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use conflux_core::runtime::Submission;
 use conflux_core::{
     BatchContext, Call, CallNumber, Committed, Container, Decision, Index, Origin, Payload, Requester, RoomName,
     SessionId, SharedAction, ViewError, panics,
@@ -44,17 +45,14 @@ fn text_of<C: Container>(container: &C, state: &C::State, room: Option<&RoomName
 pub(super) fn decide<C: Container>(
     (container, state): (&C, &C::State),
     context: &BatchContext,
-    call: Call<C::Method>,
+    Call { method, origin }: Call<C::Method>,
     requester: Requester,
 ) -> (CallResult, Option<C::State>) {
-    if let Some(Err(failure)) = requester.caller().map(|_| container.users().allows(&call.method)) {
+    if let Some(Err(failure)) = requester.caller().map(|_| container.users().allows(&method)) {
         return (CallResult::failed(&failure), None);
     }
     let mut state = state.clone();
-    let decided = match requester {
-        Requester::Operator => container.decide_batch(&mut state, context, vec![call]),
-        requester => container.decide_for(&mut state, context, vec![call], &[requester]),
-    };
+    let decided = container.runtime().decide_calls(&mut state, context, vec![Submission { method, origin, requester }]);
     let result = match decided.decisions.first() {
         Some(Decision::Action(action)) => return (CallResult::of_action(container, action), Some(state)),
         Some(Decision::Nothing) => CallResult::new(CallOutcome::Nothing, None),

@@ -1,8 +1,12 @@
 //! The agenda of a state: everything that it asks the leader to do without a caller.
 
-use crate::api::effects::{Effect, Listing};
+use std::sync::Arc;
+
+use crate::api::effects::{Bookmark, Effect, Effects, Listing};
 use crate::api::wake::Wake;
 use crate::base::failure::Failure;
+use crate::base::panics;
+use crate::base::room::RoomName;
 
 /// The users whom a state records as present. See [`Container::presence`](crate::Container::presence).
 pub struct Presence<M> {
@@ -20,6 +24,32 @@ impl<M> Presence<M> {
         method: impl Fn(Vec<String>, Vec<String>) -> M + Send + Sync + 'static,
     ) -> Presence<M> {
         Presence { users: users.into_iter().map(Into::into).collect(), method: Box::new(method) }
+    }
+}
+
+/// Computes the agendas of a state of type `S`, whose calls have the type `M`.
+#[doc(hidden)]
+pub trait Agendas<S, M> {
+    /// Returns the agenda of each of `rooms`, which must exist. A container without rooms gets only `None`. Unless
+    /// `is_whole` is set, only the timers are needed. An implementation may stop after a room that took long, and return
+    /// fewer agendas, but at least one.
+    ///
+    /// `since` is empty, or has each room's bookmark from its last listing, if any. Only in the second case may effects be
+    /// listed by their changes, or in parts.
+    fn agendas(
+        &self,
+        state: &S,
+        rooms: &[Option<RoomName>],
+        is_whole: bool,
+        since: &[Option<Bookmark>],
+    ) -> Vec<Agenda<M>>;
+
+    /// Returns whether the effect `id`, whose outcome `method` records, is open.
+    fn is_effect_open(&self, state: &S, method: &M, id: &Arc<str>) -> bool;
+
+    /// Returns the whole agenda of a state without rooms.
+    fn sole_agenda(&self, state: &S) -> Agenda<M> {
+        self.agendas(state, &[None], true, &[]).pop().unwrap_or_default()
     }
 }
 
@@ -70,6 +100,14 @@ impl<M: 'static> Agenda<M> {
             listing: self.listing,
             is_ended: self.is_ended,
         }
+    }
+
+    /// Adds the open effects of a whole list to `effects`.
+    ///
+    /// # Panics
+    /// Panics with the failure of their listing.
+    pub fn add_effects_to(self, effects: &mut Effects<M>) {
+        effects.extend(panics::resumed(self.effects), self.listing.invalid);
     }
 
     /// Returns whether the state asks for nothing.

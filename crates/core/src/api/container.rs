@@ -1,24 +1,26 @@
-//! The `Container` trait, with which users define an initial state, methods and a reducer.
+//! The `Container` trait, with which users define an initial state, methods and a reducer, and its internal
+//! counterpart `Runtime`.
 
 use std::fmt::{Debug, Display};
 use std::io::{Read, Write};
+use std::ops::Deref;
 use std::sync::Arc;
 
-use crate::api::agenda::{Agenda, Presence};
+use crate::api::agenda::{Agenda, Agendas, Presence};
+use crate::api::calls::Submission;
+pub use crate::api::calls::{BatchContext, Call, Decision, Reduction};
 use crate::api::effects::{Bookmark, Effects, Listing};
 use crate::api::room_access::RoomAccess;
 use crate::api::users::Users;
 use crate::api::wake::Wake;
 use crate::base::bugs::{self, Bug};
 use crate::base::caller::Requester;
-use crate::base::context::{Context, Origin, Random, Stamps};
+use crate::base::context::{Context, Random};
 use crate::base::digest::Digest;
 pub use crate::base::failure::Failure;
-use crate::base::ids::{CallNumber, Index, SessionId};
 use crate::base::laps::{self, Lap};
 use crate::base::panics;
 use crate::base::payload_error::PayloadError;
-use crate::base::random::{Seed, Stream};
 use crate::base::room::RoomName;
 use crate::reflect::call::CallError;
 use crate::reflect::shape::{CONTAINER, Shape, Type};
@@ -34,7 +36,7 @@ use crate::value::payload::Payload;
 /// | timers | [`wake`](Self::wake) |
 /// | work outside the cluster | [`effects`](Self::effects) |
 /// | access for users | [`users`](Self::users), [`presence`](Self::presence) |
-/// | [rooms](crate::Rooms) | [`ended`](Self::ended) |
+/// | [rooms](crate::Rooms) | [`ended`](Self::ended), [`rooms`](Self::rooms) |
 /// | testing | [`invariant`](Self::invariant), [`sample`](Self::sample) |
 /// | new versions | [`version`](Self::version), [`migrate`](Self::migrate) |
 /// | calls by name | [`methods`](Self::methods), [`method`](Self::method) |
@@ -148,6 +150,12 @@ pub trait Container: Send + Sync + 'static {
         false
     }
 
+    /// Returns the rooms of a container that has them, such as [`Rooms`](crate::Rooms), with their timers, effects and
+    /// presence. Only a wrapper around another container implements this, by forwarding it.
+    fn rooms(&self) -> Option<&dyn RoomAccess<Self::State, Self::Method, Self::Action>> {
+        None
+    }
+
     /// Checks a condition that must hold for every state. A panic also counts as a violation.
     ///
     /// Development tools, simulations and the checks before an upgrade use it. It is not checked for ordinary calls and
@@ -235,7 +243,7 @@ pub trait Container: Send + Sync + 'static {
     where
         Self: Sized,
     {
-        decide_each(self, state, batch, calls, &[])
+        decide_each(self, state, batch, calls.into_iter().map(Submission::from))
     }
 
     /// Applies the actions of a batch to a state. The default implementation calls [`reduce`](Self::reduce) for each.
@@ -249,12 +257,7 @@ pub trait Container: Send + Sync + 'static {
         batch: &BatchContext,
         actions: &[Reduction<'_, Self::Action>],
     ) -> Result<(), Failure> {
-        panics::caught("the reducer", || {
-            for reduction in actions {
-                let context = reduction.context(batch);
-                self.reduce(state, reduction.action, &context);
-            }
-        })
+        reduce_each(self, state, batch, actions)
     }
 
     /// Applies an action that the current code produced to a copy of the state, to test this container's reducer before
@@ -325,118 +328,13 @@ pub trait Container: Send + Sync + 'static {
         panics::caught("migrate", || self.migrate(before.version(), state))
     }
 
-    /// Like [`decide_batch`](Self::decide_batch), for a batch in which not all calls are an operator's. `requesters` has
-    /// one item for each call.
+    /// Returns the operations that only a node needs. By default they are derived from the methods above.
     #[doc(hidden)]
-    fn decide_for(
-        &self,
-        state: &mut Self::State,
-        batch: &BatchContext,
-        calls: Vec<Call<Self::Method>>,
-        requesters: &[Requester],
-    ) -> Decided<Self>
+    fn runtime(&self) -> RuntimeRef<'_, Self>
     where
         Self: Sized,
     {
-        decide_each(self, state, batch, calls, requesters)
-    }
-
-    /// Returns access to the rooms, if the container has them.
-    #[doc(hidden)]
-    fn rooms(&self) -> Option<&dyn RoomAccess<Self::State, Self::Method, Self::Action>> {
-        None
-    }
-
-    /// Returns the agenda of each of `rooms`, which must exist. A container without rooms gets only `None`. Unless
-    /// `is_whole` is set, only the timers are needed. An implementation may stop after a room that took long, and return
-    /// fewer agendas, but at least one.
-    ///
-    /// `since` is empty, or has each room's bookmark from its last listing, if any. Only in the second case may effects be
-    /// listed by their changes, or in parts.
-    #[doc(hidden)]
-    fn agendas(
-        &self,
-        state: &Self::State,
-        rooms: &[Option<RoomName>],
-        is_whole: bool,
-        since: &[Option<Bookmark>],
-    ) -> Vec<Agenda<Self::Method>> {
-        let agenda = |nth: usize| {
-            let wake = laps::run(Lap::Wake, || panics::caught("wake", || self.wake(state)));
-            if !is_whole {
-                return Agenda { wake, ..Agenda::default() };
-            }
-            let list = || Effects::list(since.get(nth).cloned().flatten(), |effects| self.effects(state, effects));
-            let (effects, listing) = match laps::run(Lap::Effects, || panics::caught("effects", list)) {
-                Ok((effects, listing)) => (Ok(effects), listing),
-                Err(failure) => (Err(failure), Listing::default()),
-            };
-            let presence = laps::run(Lap::Present, || panics::caught("presence", || self.presence(state)));
-            let is_ended = laps::run(Lap::Ended, || panics::caught("ended", || self.ended(state)));
-            Agenda { wake, effects, listing, presence, is_ended }
-        };
-        (0..rooms.len()).map(agenda).collect()
-    }
-
-    /// Returns whether the effect `id`, whose outcome `method` records, is open.
-    #[doc(hidden)]
-    fn is_effect_open(&self, state: &Self::State, method: &Self::Method, id: &Arc<str>) -> bool {
-        let _ = method;
-        Effects::contains(id, |effects| self.effects(state, effects))
-    }
-
-    /// Like [`decide`](Self::decide), but returns a bug in the method as the outer error instead of panicking.
-    #[doc(hidden)]
-    fn judge(
-        &self,
-        state: &Self::State,
-        method: Self::Method,
-        context: &Context<'_>,
-    ) -> Result<Result<Option<Self::Action>, Self::Rejection>, Failure> {
-        panics::caught("the method", || self.decide(state, method, context))
-    }
-
-    /// Returns a digest that distinguishes this call from other calls with the same request id.
-    ///
-    /// # Errors
-    /// Fails if the method cannot be serialized, or this container cannot decide it.
-    #[doc(hidden)]
-    fn fingerprint(&self, method: &Self::Method) -> Result<Digest, PayloadError> {
-        method.digest()
-    }
-
-    /// Returns the schema of the container's types, which is used to detect programs with different types.
-    #[doc(hidden)]
-    fn shape(&self) -> Shape
-    where
-        Self: Sized,
-    {
-        Shape::of::<Self>()
-    }
-
-    /// Returns another container in this program that has the given version and code digest, to run data that it wrote.
-    /// Returns `None` if `self` matches, or if none does.
-    #[doc(hidden)]
-    fn for_history(&self, version: u32, code: Digest) -> Option<Self>
-    where
-        Self: Sized,
-    {
-        let is_it = |it: &Self| it.version() == version && (it.code() == code || it.earlier_codes().contains(&code));
-        if is_it(self) { None } else { self.other_version().filter(is_it) }
-    }
-
-    /// Returns the version that the user's code declares, if the container ignores it and reports another as `version`.
-    /// Otherwise returns `None`.
-    #[doc(hidden)]
-    fn ignored_version(&self) -> Option<u32> {
-        None
-    }
-
-    /// Names the features that the code appears to use, and that nodes of format level 2 lack. They would load the code,
-    /// and fail later.
-    #[doc(hidden)]
-    fn newer_features(&self) -> Vec<&'static str> {
-        Vec::new()
+        RuntimeRef::Derived(Derived(self))
     }
 
     /// Returns whether the container's functions may run for a long time, as a script's can until it reaches a limit.
@@ -481,30 +379,166 @@ pub trait Container: Send + Sync + 'static {
     }
 }
 
+/// The result of a method, or a bug in it as the outer error.
+#[doc(hidden)]
+pub type Judgement<C> = Result<Result<Option<<C as Container>::Action>, <C as Container>::Rejection>, Failure>;
+
+/// The operations on a container of type `C` that only a node needs.
+///
+/// There are no default methods, so a wrapper that does not forward one does not compile.
+#[doc(hidden)]
+pub trait Runtime<C: Container>: Agendas<C::State, C::Method> {
+    /// Like [`Container::decide_batch`], for calls of any requester.
+    fn decide_calls(&self, state: &mut C::State, batch: &BatchContext, calls: Vec<Submission<C::Method>>)
+    -> Decided<C>;
+
+    /// Like [`Container::decide`], but does not panic.
+    fn judge(&self, state: &C::State, method: C::Method, context: &Context<'_>) -> Judgement<C>;
+
+    /// Returns a digest that distinguishes this call from other calls with the same request id.
+    ///
+    /// # Errors
+    /// Fails if the method cannot be serialized, or this container cannot decide it.
+    fn fingerprint(&self, method: &C::Method) -> Result<Digest, PayloadError>;
+
+    /// Returns the schema of the container's types, which is used to detect programs with different types.
+    fn shape(&self) -> Shape;
+
+    /// Returns another container in this program that has the given version and code digest, to run data that it wrote.
+    /// Returns `None` if this one matches, or if none does.
+    fn for_history(&self, version: u32, code: Digest) -> Option<C>;
+
+    /// Returns the version that the user's code declares, if the container ignores it and reports another.
+    fn ignored_version(&self) -> Option<u32>;
+
+    /// Names the features that the code appears to use, and that earlier releases lack.
+    fn newer_features(&self) -> Vec<&'static str>;
+}
+
+/// The [`Runtime`] of a container.
+#[doc(hidden)]
+pub enum RuntimeRef<'a, C: Container> {
+    /// The container implements it.
+    Own(&'a dyn Runtime<C>),
+    /// It is derived from the container's documented methods.
+    Derived(Derived<'a, C>),
+}
+
+impl<'a, C: Container> Deref for RuntimeRef<'a, C> {
+    type Target = dyn Runtime<C> + 'a;
+
+    #[inline]
+    fn deref(&self) -> &Self::Target {
+        match self {
+            RuntimeRef::Own(runtime) => *runtime,
+            RuntimeRef::Derived(runtime) => runtime,
+        }
+    }
+}
+
+/// Implements [`Runtime`] by the documented methods of a container. It never calls [`Container::runtime`] for them.
+#[doc(hidden)]
+pub struct Derived<'a, C>(pub &'a C);
+
+impl<C: Container> Agendas<C::State, C::Method> for Derived<'_, C> {
+    fn agendas(
+        &self,
+        state: &C::State,
+        rooms: &[Option<RoomName>],
+        is_whole: bool,
+        since: &[Option<Bookmark>],
+    ) -> Vec<Agenda<C::Method>> {
+        let container = self.0;
+        if let Some(access) = container.rooms() {
+            return access.agendas(state, rooms, is_whole, since);
+        }
+        let agenda = |nth: usize| {
+            let wake = laps::run(Lap::Wake, || panics::caught("wake", || container.wake(state)));
+            if !is_whole {
+                return Agenda { wake, ..Agenda::default() };
+            }
+            let list = || Effects::list(since.get(nth).cloned().flatten(), |effects| container.effects(state, effects));
+            let (effects, listing) = match laps::run(Lap::Effects, || panics::caught("effects", list)) {
+                Ok((effects, listing)) => (Ok(effects), listing),
+                Err(failure) => (Err(failure), Listing::default()),
+            };
+            let presence = laps::run(Lap::Present, || panics::caught("presence", || container.presence(state)));
+            let is_ended = laps::run(Lap::Ended, || panics::caught("ended", || container.ended(state)));
+            Agenda { wake, effects, listing, presence, is_ended }
+        };
+        (0..rooms.len()).map(agenda).collect()
+    }
+
+    fn is_effect_open(&self, state: &C::State, method: &C::Method, id: &Arc<str>) -> bool {
+        match self.0.rooms() {
+            Some(access) => access.is_effect_open(state, method, id),
+            None => Effects::contains(id, |effects| self.0.effects(state, effects)),
+        }
+    }
+}
+
+impl<C: Container> Runtime<C> for Derived<'_, C> {
+    fn decide_calls(
+        &self,
+        state: &mut C::State,
+        batch: &BatchContext,
+        calls: Vec<Submission<C::Method>>,
+    ) -> Decided<C> {
+        if calls.iter().any(|call| !matches!(call.requester, Requester::Operator)) {
+            return decide_each(self.0, state, batch, calls.into_iter());
+        }
+        let calls = calls.into_iter().map(|Submission { method, origin, .. }| Call { method, origin });
+        self.0.decide_batch(state, batch, calls.collect())
+    }
+
+    fn judge(&self, state: &C::State, method: C::Method, context: &Context<'_>) -> Judgement<C> {
+        panics::caught("the method", || self.0.decide(state, method, context))
+    }
+
+    fn fingerprint(&self, method: &C::Method) -> Result<Digest, PayloadError> {
+        method.digest()
+    }
+
+    fn shape(&self) -> Shape {
+        Shape::of::<C>()
+    }
+
+    fn for_history(&self, version: u32, code: Digest) -> Option<C> {
+        let is_it = |it: &C| it.version() == version && (it.code() == code || it.earlier_codes().contains(&code));
+        if is_it(self.0) { None } else { self.0.other_version().filter(is_it) }
+    }
+
+    fn ignored_version(&self) -> Option<u32> {
+        None
+    }
+
+    fn newer_features(&self) -> Vec<&'static str> {
+        Vec::new()
+    }
+}
+
 /// Decides one call at a time, and applies each action to `state`.
 #[inline]
-fn decide_each<C: Container>(
+pub(crate) fn decide_each<C: Container>(
     container: &C,
     state: &mut C::State,
     batch: &BatchContext,
-    calls: Vec<Call<C::Method>>,
-    requesters: &[Requester],
+    calls: impl ExactSizeIterator<Item = Submission<C::Method>>,
 ) -> Decided<C> {
     let mut decided = Decided::with_capacity(calls.len());
-    let mut index = batch.base;
+    let (mut index, runtime) = (batch.base, container.runtime());
     let (mut bytes, mut written, is_timed) = (Vec::new(), 0, laps::is_timed());
-    for (nth, Call { method, origin }) in calls.into_iter().enumerate() {
+    for (nth, Submission { method, origin, requester }) in calls.enumerate() {
         bytes.clear();
         let decide = || -> Result<Decision<C::Action, C::Rejection>, Failure> {
-            let requester = requesters.get(nth);
-            if let Some(Requester::Effect(id)) = requester
-                && !panics::caught("effects", || container.is_effect_open(state, &method, id))?
+            if let Requester::Effect(id) = &requester
+                && !panics::caught("effects", || runtime.is_effect_open(state, &method, id))?
                 && !bugs::is(Bug::ClosedEffectRecorded)
             {
                 return Ok(Decision::Nothing);
             }
-            let context = batch.deciding(nth, index.next(), &origin).with_caller(requester.and_then(Requester::caller));
-            let action = match container.judge(state, method, &context)? {
+            let context = batch.deciding(nth, index.next(), &origin).with_caller(requester.caller());
+            let action = match runtime.judge(state, method, &context)? {
                 Ok(Some(action)) => action,
                 Ok(None) => return Ok(Decision::Nothing),
                 Err(rejection) => {
@@ -537,6 +571,41 @@ fn decide_each<C: Container>(
     decided
 }
 
+/// Applies one action at a time.
+#[inline]
+pub(crate) fn reduce_each<C: Container + ?Sized>(
+    container: &C,
+    state: &mut C::State,
+    batch: &BatchContext,
+    actions: &[Reduction<'_, C::Action>],
+) -> Result<(), Failure> {
+    panics::caught("the reducer", || {
+        for reduction in actions {
+            container.reduce(state, reduction.action, &reduction.context(batch));
+        }
+    })
+}
+
+fn read_back<T: Payload>(bytes: &[u8]) -> Result<T, Failure> {
+    T::decode(bytes).map_err(|error| Failure {
+        message: format!("the action cannot be read back as it was written: {error}"),
+        at: None,
+    })
+}
+
+/// Serializes `value` and checks its size, so that the call fails before the state is modified. Inside a batch, an
+/// unserializable value would halt every leader that receives the call.
+fn check_written<T: Payload>(value: &T, what: &str, bytes: &mut Vec<u8>) -> Result<(), Failure> {
+    let failed = |message| Err(Failure { message, at: None });
+    match value.encode(bytes) {
+        Err(error) => failed(format!("the {what} cannot be written: {error}")),
+        Ok(()) if bytes.len() > ACTION_BYTES_MAX => {
+            failed(format!("the {what} has {} bytes, more than the {ACTION_BYTES_MAX} allowed", bytes.len()))
+        }
+        Ok(()) => Ok(()),
+    }
+}
+
 /// Checks a container's [invariant](Container::invariant), treating a panic as a violation.
 ///
 /// # Errors
@@ -553,101 +622,9 @@ pub fn sampled<C: Container>(container: &C, random: &mut Random) -> Result<Optio
     panics::caught("sample", || container.sample(random)).map_err(|failure| failure.to_string()).flatten()
 }
 
-fn read_back<T: Payload>(bytes: &[u8]) -> Result<T, Failure> {
-    T::decode(bytes).map_err(|error| Failure {
-        message: format!("the action cannot be read back as it was written: {error}"),
-        at: None,
-    })
-}
-
 /// The maximum size of one action or rejection, and the approximate maximum of one batch. Larger entries would delay
 /// heartbeats. The leader enforces it before proposing.
 pub const ACTION_BYTES_MAX: usize = 4 * 1024 * 1024;
-
-/// Serializes `value` and checks its size, so that the call fails before the state is modified. Inside a batch, an
-/// unserializable value would halt every leader that receives the call.
-fn check_written<T: Payload>(value: &T, what: &str, bytes: &mut Vec<u8>) -> Result<(), Failure> {
-    let failed = |message| Err(Failure { message, at: None });
-    match value.encode(bytes) {
-        Err(error) => failed(format!("the {what} cannot be written: {error}")),
-        Ok(()) if bytes.len() > ACTION_BYTES_MAX => {
-            failed(format!("the {what} has {} bytes, more than the {ACTION_BYTES_MAX} allowed", bytes.len()))
-        }
-        Ok(()) => Ok(()),
-    }
-}
-
-/// A call in a batch that is waiting to be decided.
-#[derive(Clone, Debug)]
-pub struct Call<M> {
-    /// The requested method.
-    pub method: M,
-    /// The session (the calling node's sequence of calls) and the call's number in it.
-    pub origin: Origin,
-}
-
-/// An action in a batch that is waiting to be reduced.
-#[derive(Debug)]
-pub struct Reduction<'a, A> {
-    /// The action.
-    pub action: &'a A,
-    /// The action's position among all actions of the cluster, counted from 1.
-    pub index: Index,
-    /// The zero-based position among the batch's decided calls, which selects the random stream.
-    pub nth: usize,
-    /// The session of the node that made the call.
-    pub session: &'a SessionId,
-    /// The call's number in that session.
-    pub number: CallNumber,
-}
-
-impl<'a, A> Reduction<'a, A> {
-    /// Returns the context for reducing this action.
-    #[must_use]
-    pub fn context(&self, batch: &BatchContext) -> Context<'a> {
-        let seed = Seed::of(batch.seed, self.nth, Stream::Reduce);
-        Context::of(self.index, batch.stamps, (self.session, self.number), seed)
-    }
-}
-
-/// The context shared by all calls of one batch.
-#[derive(Clone, Copy, Debug)]
-pub struct BatchContext {
-    /// The index of the last action before this batch.
-    pub base: Index,
-    /// The batch's timestamps.
-    pub stamps: Stamps,
-    /// The seed of the batch's random streams, used unless the batch has a [secret key](crate::RandomKey) for them. The
-    /// key is available only on the thread that called the container, so create contexts on that thread.
-    pub seed: u64,
-}
-
-impl BatchContext {
-    /// Returns the context for deciding the `nth` call of the batch.
-    #[must_use]
-    pub fn deciding<'a>(&self, nth: usize, index: Index, origin: &'a Origin) -> Context<'a> {
-        Context::of(index, self.stamps, (&origin.session, origin.number), Seed::of(self.seed, nth, Stream::Decide))
-    }
-
-    /// Returns the context for reducing the action of the `nth` call of the batch.
-    #[must_use]
-    pub fn reducing<'a>(&self, nth: usize, index: Index, origin: &'a Origin) -> Context<'a> {
-        Context::of(index, self.stamps, (&origin.session, origin.number), Seed::of(self.seed, nth, Stream::Reduce))
-    }
-}
-
-/// The result of running a method.
-#[derive(Debug)]
-pub enum Decision<A, R> {
-    /// The method returned an action.
-    Action(A),
-    /// The method accepted the call without an action.
-    Nothing,
-    /// The method rejected the call.
-    Rejected(R),
-    /// The call failed because of a bug in the container.
-    Failed(Failure),
-}
 
 /// The result of [`Container::decide_batch`].
 pub struct Decided<C: Container> {

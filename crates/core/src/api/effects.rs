@@ -161,6 +161,17 @@ impl<M: 'static> Effects<M> {
         }
     }
 
+    /// Adds a whole list of effects, from a container with its own runtime.
+    pub(crate) fn extend(&mut self, listed: Vec<Effect<M>>, invalid: Vec<InvalidEffect>) {
+        match &mut self.0 {
+            Mode::Find { id, is_found } => *is_found |= listed.iter().any(|effect| effect.id == *id),
+            Mode::List { effects, listing, .. } => {
+                effects.extend(listed);
+                listing.invalid.extend(invalid);
+            }
+        }
+    }
+
     /// Returns the effects that `fill` adds.
     pub(crate) fn list(since: Option<Bookmark>, fill: impl FnOnce(&mut Effects<M>)) -> (Vec<Effect<M>>, Listing) {
         let mut effects = Effects(Mode::List { effects: Vec::new(), listing: Listing::default(), since });

@@ -1,6 +1,7 @@
 //! The trait that users implement, and the types in its signatures.
 
 pub(crate) mod agenda;
+pub(crate) mod calls;
 pub mod container;
 pub(crate) mod effects;
 pub mod hints;

@@ -2,6 +2,7 @@
 
 use std::io::Write;
 
+use crate::api::agenda::Agendas;
 use crate::base::payload_error::PayloadError;
 use crate::base::room::{ROOM_MARK, RoomName};
 
@@ -39,48 +40,53 @@ pub fn without_mark(saved: &[u8], has_rooms: bool) -> Result<&[u8], PayloadError
     }
 }
 
-/// Access to the rooms of a container with state `S`, methods `M` and actions `A`.
+/// Access to the rooms of a container with state `S`, methods `M` and actions `A`. Applications only pass it on from
+/// [`Container::rooms`](crate::Container::rooms). Its methods are internal, and may change in any release.
 ///
 /// Only an action creates a room, from the initial state. The JSON of the state is an object of all rooms by name. The
 /// JSON of an action is `{"room", "action"}`, or `{"room", "removed": true}`.
-pub trait RoomAccess<S, M, A>: Send + Sync {
+pub trait RoomAccess<S, M, A>: Agendas<S, M> + Send + Sync {
     /// Returns the room of a call. A call without one fails.
+    #[doc(hidden)]
     fn room_of_method<'a>(&self, method: &'a M) -> Option<&'a RoomName>;
 
     /// Returns the room that an action changes.
+    #[doc(hidden)]
     fn room_of_action<'a>(&self, action: &'a A) -> Option<&'a RoomName>;
 
     /// Assigns a call to a room.
+    #[doc(hidden)]
     fn in_room(&self, room: &RoomName, method: M) -> M;
 
     /// Returns the call that removes a room. It has nothing to do if the room does not exist, and users cannot make it.
+    #[doc(hidden)]
     fn removal(&self, room: &RoomName) -> M;
 
     /// Returns the number of rooms, in constant time.
+    #[doc(hidden)]
     fn count(&self, state: &S) -> usize;
 
     /// Returns whether a room exists, without running the container's code.
+    #[doc(hidden)]
     fn contains(&self, state: &S, room: &RoomName) -> bool;
 
     /// Returns the names of all rooms, in any order.
+    #[doc(hidden)]
     fn names(&self, state: &S) -> Vec<RoomName>;
 
     /// Checks the invariant of one room. Returns `None` if it can only be checked for all rooms together.
-    fn invariant_in(&self, state: &S, room: &RoomName) -> Option<Result<(), String>> {
-        let _ = (state, room);
-        None
-    }
+    #[doc(hidden)]
+    fn invariant_in(&self, state: &S, room: &RoomName) -> Option<Result<(), String>>;
 
     /// Returns the nesting depth of one room, capped at `levels_max + 1`, or 0 if it does not exist. Returns `None` if only
     /// all rooms together can be measured.
-    fn levels_in(&self, state: &S, room: &RoomName, levels_max: usize) -> Option<usize> {
-        let _ = (state, room, levels_max);
-        None
-    }
+    #[doc(hidden)]
+    fn levels_in(&self, state: &S, room: &RoomName, levels_max: usize) -> Option<usize>;
 
     /// Appends the JSON of a room's state, which is the initial state if the room does not exist.
     ///
     /// # Errors
     /// Fails if JSON cannot represent the state.
+    #[doc(hidden)]
     fn write_room(&self, state: &S, room: &RoomName, text: &mut Vec<u8>) -> Result<(), PayloadError>;
 }

@@ -8,6 +8,9 @@ use crate::api::hints;
 use crate::base::failure::Failure;
 use crate::base::payload_error::PayloadError;
 
+crate::forward_runtime!(C, Arc<C>, Arc::<C>::as_ref, Arc::new);
+
+#[deny(clippy::missing_trait_methods)]
 impl<C: Container> Container for Arc<C> {
     crate::forward_container!(C, Arc::<C>::as_ref, Arc::new);
 

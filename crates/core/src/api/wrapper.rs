@@ -5,7 +5,8 @@ pub use serde_json::Value;
 /// Expands to the associated types and methods of `Container` for a wrapper around a container of type `$C`.
 ///
 /// `$inner` borrows that container from the wrapper, and `$wrap` creates a wrapper. The wrapper implements the methods
-/// that produce committed states itself: `initial`, `restore`, `reduce_batch` and `copies_at_once`.
+/// that produce committed states itself: `initial`, `restore`, `reduce_batch` and `copies_at_once`. It also needs
+/// [`forward_runtime`].
 #[doc(hidden)]
 #[macro_export]
 macro_rules! forward_container {
@@ -56,37 +57,8 @@ macro_rules! forward_container {
             $inner(self).other_version().map($wrap)
         }
 
-        fn for_history(&self, version: u32, code: $crate::Digest) -> Option<Self> {
-            $inner(self).for_history(version, code).map($wrap)
-        }
-
-        fn fingerprint(&self, method: &Self::Method) -> Result<$crate::Digest, $crate::PayloadError> {
-            $inner(self).fingerprint(method)
-        }
-
-        fn shape(&self) -> $crate::Shape {
-            $inner(self).shape()
-        }
-
-        fn judge(
-            &self,
-            state: &Self::State,
-            method: Self::Method,
-            context: &$crate::Context<'_>,
-        ) -> Result<Result<Option<Self::Action>, Self::Rejection>, $crate::Failure> {
-            $inner(self).judge(state, method, context)
-        }
-
         fn take_over(&self, before: &Self, state: &mut Self::State, is_trial: bool) -> Result<(), $crate::Failure> {
             $inner(self).take_over($inner(before), state, is_trial)
-        }
-
-        fn ignored_version(&self) -> Option<u32> {
-            $inner(self).ignored_version()
-        }
-
-        fn newer_features(&self) -> Vec<&'static str> {
-            $inner(self).newer_features()
         }
 
         fn migrates(&self) -> bool {
@@ -125,33 +97,12 @@ macro_rules! forward_container {
             $inner(self).ended(state)
         }
 
-        fn rooms(&self) -> Option<&dyn $crate::room_access::RoomAccess<Self::State, Self::Method, Self::Action>> {
+        fn rooms(&self) -> Option<&dyn $crate::RoomAccess<Self::State, Self::Method, Self::Action>> {
             $inner(self).rooms()
         }
 
-        fn agendas(
-            &self,
-            state: &Self::State,
-            rooms: &[Option<$crate::RoomName>],
-            is_whole: bool,
-            since: &[Option<$crate::Bookmark>],
-        ) -> Vec<$crate::Agenda<Self::Method>> {
-            $inner(self).agendas(state, rooms, is_whole, since)
-        }
-
-        fn is_effect_open(&self, state: &Self::State, method: &Self::Method, id: &::std::sync::Arc<str>) -> bool {
-            $inner(self).is_effect_open(state, method, id)
-        }
-
-        fn decide_for(
-            &self,
-            state: &mut Self::State,
-            batch: &$crate::BatchContext,
-            calls: Vec<$crate::Call<Self::Method>>,
-            requesters: &[$crate::Requester],
-        ) -> $crate::Decided<Self> {
-            let $crate::Decided { decisions, damaged } = $inner(self).decide_for(state, batch, calls, requesters);
-            $crate::Decided { decisions, damaged }
+        fn runtime(&self) -> $crate::runtime::RuntimeRef<'_, Self> {
+            $crate::runtime::RuntimeRef::Own(self)
         }
 
         fn methods(&self) -> Vec<String> {
@@ -199,6 +150,71 @@ macro_rules! forward_container {
             action: &$crate::Reduction<'_, Self::Action>,
         ) -> Result<(), $crate::Failure> {
             $inner(self).try_reduce(state, batch, action)
+        }
+    };
+}
+
+/// Implements `Runtime` for the wrapper `$W` around a container of type `C`. The arguments are as for
+/// [`forward_container`].
+#[doc(hidden)]
+#[macro_export]
+macro_rules! forward_runtime {
+    ($C:ident, $W:ty, $inner:path, $wrap:path) => {
+        impl<$C: $crate::Container> $crate::Agendas<$C::State, $C::Method> for $W {
+            fn agendas(
+                &self,
+                state: &$C::State,
+                rooms: &[Option<$crate::RoomName>],
+                is_whole: bool,
+                since: &[Option<$crate::Bookmark>],
+            ) -> Vec<$crate::Agenda<$C::Method>> {
+                $inner(self).runtime().agendas(state, rooms, is_whole, since)
+            }
+
+            fn is_effect_open(&self, state: &$C::State, method: &$C::Method, id: &::std::sync::Arc<str>) -> bool {
+                $inner(self).runtime().is_effect_open(state, method, id)
+            }
+        }
+
+        impl<$C: $crate::Container> $crate::runtime::Runtime<$W> for $W {
+            fn decide_calls(
+                &self,
+                state: &mut $C::State,
+                batch: &$crate::BatchContext,
+                calls: Vec<$crate::runtime::Submission<$C::Method>>,
+            ) -> $crate::Decided<Self> {
+                let $crate::Decided { decisions, damaged } = $inner(self).runtime().decide_calls(state, batch, calls);
+                $crate::Decided { decisions, damaged }
+            }
+
+            fn judge(
+                &self,
+                state: &$C::State,
+                method: $C::Method,
+                context: &$crate::Context<'_>,
+            ) -> $crate::runtime::Judgement<Self> {
+                $inner(self).runtime().judge(state, method, context)
+            }
+
+            fn fingerprint(&self, method: &$C::Method) -> Result<$crate::Digest, $crate::PayloadError> {
+                $inner(self).runtime().fingerprint(method)
+            }
+
+            fn shape(&self) -> $crate::Shape {
+                $inner(self).runtime().shape()
+            }
+
+            fn for_history(&self, version: u32, code: $crate::Digest) -> Option<Self> {
+                $inner(self).runtime().for_history(version, code).map($wrap)
+            }
+
+            fn ignored_version(&self) -> Option<u32> {
+                $inner(self).runtime().ignored_version()
+            }
+
+            fn newer_features(&self) -> Vec<&'static str> {
+                $inner(self).runtime().newer_features()
+            }
         }
     };
 }

@@ -42,3 +42,9 @@ pub fn caught<T>(what: &str, run: impl FnOnce() -> T) -> Result<T, Failure> {
             .map_or_else(|panic| Failure { at: place, ..Failure::of_panic(what, &*panic) }, |failure| *failure)
     })
 }
+
+/// Returns the value, or panics so that [`caught`] returns the same failure.
+#[doc(hidden)]
+pub fn resumed<T>(result: Result<T, Failure>) -> T {
+    result.unwrap_or_else(|failure| std::panic::panic_any(failure))
+}

@@ -5,12 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::api::container::{BatchContext, Call, Container, Decided, Decision};
+use crate::api::calls::Submission;
+use crate::api::container::{BatchContext, Container, Decided, Decision};
 use crate::api::hints;
 use crate::api::users::Users;
 use crate::api::wake::Wake;
 use crate::base::bugs::{self, Bug};
-use crate::base::caller::{Refusal, Requester, UserCall};
+use crate::base::caller::{Refusal, UserCall};
 use crate::base::context::{Origin, Stamps};
 use crate::base::digest::Digest;
 use crate::base::failure::Failure;
@@ -300,12 +301,11 @@ impl<C: Container> Fork<C> {
             // Sweep first, so that requests are checked against the swept table. Applying it again later is a no-op.
             self.store.sessions.change(sweep, stamps.elapsed).expect("a sweep contradicts nothing");
         }
-        let Admitted { roster, opens, calls, requesters, open, mut records } =
-            self.admit(requests, first_tries, user_calls);
+        let Admitted { roster, opens, calls, open, mut records } = self.admit(requests, first_tries, user_calls);
         let context = BatchContext { base: self.store.index, stamps, seed };
         if !calls.is_empty() {
             let key = self.addendum.as_ref().map(|addendum| addendum.key);
-            let decided = random::scope(seed, key, || self.decide(&context, calls, &requesters));
+            let decided = random::scope(seed, key, || self.decide(&context, calls));
             if let Some(first) = open.get(decided.decisions.len()) {
                 // The container stopped before this call.
                 records.truncate(*first);
@@ -339,23 +339,14 @@ impl<C: Container> Fork<C> {
     }
 
     /// Runs the calls, or a prefix of them, on the working copy of the state.
-    fn decide(
-        &mut self,
-        context: &BatchContext,
-        mut calls: Vec<Call<C::Method>>,
-        requesters: &[Requester],
-    ) -> Decided<C> {
+    fn decide(&mut self, context: &BatchContext, mut calls: Vec<Submission<C::Method>>) -> Decided<C> {
         // The remaining calls will be resent.
         calls.truncate(self.nesting.calls_max());
         let is_one = calls.len() == 1;
         let state = Arc::make_mut(&mut self.store.state);
-        let requesters = requesters.get(..calls.len()).filter(|all| all.iter().any(|it| *it != Requester::Operator));
         // A panic that the container does not catch would stop this leader, and the call's retry the next one.
         let decided = panics::caught("deciding the call", || {
-            let decided = match requesters {
-                Some(requesters) => C::decide_for(&self.store.container, state, context, calls, requesters),
-                None => C::decide_batch(&self.store.container, state, context, calls),
-            };
+            let decided = C::runtime(&self.store.container).decide_calls(state, context, calls);
             if !decided.damaged && self.nesting.is_too_deep(&*self.store.container, state, &decided.decisions) {
                 let message = format!("the state would nest deeper than {LEVELS_MAX} levels");
                 return Err(Failure { message, at: None });
@@ -392,7 +383,6 @@ impl<C: Container> Fork<C> {
             roster: None,
             opens: Vec::new(),
             calls: Vec::with_capacity(most),
-            requesters: Vec::new(),
             open: Vec::with_capacity(most),
             // One more for the addendum.
             records: Vec::with_capacity(most + 1),
@@ -480,10 +470,9 @@ impl<C: Container> Fork<C> {
                             // not see it. So no call may follow in this batch; the origins resend the rest.
                             break;
                         }
-                        if !user_calls.is_empty() {
-                            admitted.requesters.push(user.map(|user| user.requester.clone()).unwrap_or_default());
-                        }
-                        admitted.calls.push(Call { method, origin: Origin { session: by.id().clone(), number } });
+                        let requester = user.map(|user| user.requester.clone()).unwrap_or_default();
+                        let origin = Origin { session: by.id().clone(), number };
+                        admitted.calls.push(Submission { method, origin, requester });
                         admitted.open.push(admitted.records.len());
                     }
                     // `Nothing` is a placeholder until `decide` fills in the verdict.
@@ -533,9 +522,7 @@ impl<C: Container> Fork<C> {
 struct Admitted<C: Container> {
     roster: Option<Roster>,
     opens: Vec<SessionId>,
-    calls: Vec<Call<C::Method>>,
-    /// The requester of each entry of `calls`. Empty if all are plain operator's calls.
-    requesters: Vec<Requester>,
+    calls: Vec<Submission<C::Method>>,
     /// For each entry of `calls`, the position of its record, whose verdict is still a placeholder.
     open: Vec<usize>,
     records: Vec<Record<C>>,

@@ -33,7 +33,7 @@ pub fn next_wake<C: Container>(
     check_wake(panics::caught("wake", || container.wake(state))?, elapsed)
 }
 
-/// Returns the checked agenda of each of `rooms`: see [`Container::agendas`]. Runs the container's code.
+/// Returns the checked agenda of each of `rooms`: see [`Agendas::agendas`](crate::Agendas::agendas). Runs the container's code.
 pub fn agendas<C: Container>(
     container: &C,
     state: &C::State,
@@ -68,7 +68,7 @@ pub fn agendas_since<C: Container>(
         agenda.effects.iter_mut().for_each(|effects| effects.retain(&mut is_valid));
         Agenda { wake: agenda.wake.and_then(|wake| check_wake(wake, elapsed)), ..agenda }
     };
-    match panics::caught("wake", || container.agendas(state, rooms, is_whole, since)) {
+    match panics::caught("wake", || container.runtime().agendas(state, rooms, is_whole, since)) {
         Ok(agendas) => agendas.into_iter().map(check).collect(),
         Err(failure) => rooms.iter().map(|_| failed(&failure)).collect(),
     }

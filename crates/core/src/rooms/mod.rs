@@ -8,12 +8,17 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use crate::api::agenda::Agenda;
-use crate::api::container::{Container, holds, sampled};
-use crate::api::effects::Bookmark;
+use crate::api::agenda::{Agenda, Agendas, Presence};
+use crate::api::calls::Submission;
+use crate::api::container::{
+    BatchContext, Call, Container, Decided, Judgement, Reduction, Runtime, RuntimeRef, decide_each, holds, reduce_each,
+    sampled,
+};
+use crate::api::effects::{Bookmark, Effects};
 use crate::api::hints;
 use crate::api::room_access::{NEEDS_ROOM, RoomAccess};
 use crate::api::users::Users;
+use crate::api::wake::Wake;
 use crate::base::context::{Context, Random};
 use crate::base::digest::Digest;
 use crate::base::failure::Failure;
@@ -108,6 +113,78 @@ impl<C: Container> RoomAccess<RoomStates<C::State>, InRoom<C::Method>, InRoom<C:
     }
 }
 
+impl<C: Container> Agendas<RoomStates<C::State>, InRoom<C::Method>> for Rooms<C> {
+    fn agendas(
+        &self,
+        state: &RoomStates<C::State>,
+        rooms: &[Option<RoomName>],
+        is_whole: bool,
+        since: &[Option<Bookmark>],
+    ) -> Vec<Agenda<InRoom<C::Method>>> {
+        let agenda = |nth: usize, room: &Option<RoomName>| {
+            let room = room.clone()?;
+            let agenda = self
+                .inner
+                .runtime()
+                .agendas(state.get(&room)?, &[None], is_whole, since.get(nth..=nth).unwrap_or_default())
+                .pop()?;
+            Some(agenda.map(move |method| InRoom::new(&room, method)))
+        };
+        let in_time = rooms.iter().enumerate().take_while(|(nth, _)| *nth == 0 || !laps::is_over());
+        in_time.map(|(nth, room)| agenda(nth, room).unwrap_or_default()).collect()
+    }
+
+    fn is_effect_open(&self, state: &RoomStates<C::State>, method: &InRoom<C::Method>, id: &Arc<str>) -> bool {
+        let state = method.room().and_then(|room| state.get(room));
+        state.zip(method.value()).is_some_and(|(state, method)| self.inner.runtime().is_effect_open(state, method, id))
+    }
+}
+
+impl<C: Container> Runtime<Self> for Rooms<C> {
+    fn decide_calls(
+        &self,
+        state: &mut RoomStates<C::State>,
+        batch: &BatchContext,
+        calls: Vec<Submission<InRoom<C::Method>>>,
+    ) -> Decided<Self> {
+        decide_each(self, state, batch, calls.into_iter())
+    }
+
+    fn judge(
+        &self,
+        state: &RoomStates<C::State>,
+        InRoom { room, value }: InRoom<C::Method>,
+        context: &Context<'_>,
+    ) -> Judgement<Self> {
+        let room = room.ok_or_else(needs_room)?;
+        let own = state.get(&room);
+        let Some(method) = value else { return Ok(Ok(own.map(|_| InRoom::removal(&room)))) };
+        let decided = self.inner.runtime().judge(own.unwrap_or(&self.initial), method, &context.with_room(&room))?;
+        Ok(decided.map(|action| action.map(|action| InRoom { room: Some(room), value: Some(action) })))
+    }
+
+    fn fingerprint(&self, method: &InRoom<C::Method>) -> Result<Digest, PayloadError> {
+        method.digest_by(|method| self.inner.runtime().fingerprint(method))
+    }
+
+    fn shape(&self) -> Shape {
+        self.inner.runtime().shape()
+    }
+
+    fn for_history(&self, version: u32, code: Digest) -> Option<Self> {
+        self.inner.runtime().for_history(version, Digest(code.0 ^ CODE_MARK)).map(Rooms::new)
+    }
+
+    fn ignored_version(&self) -> Option<u32> {
+        self.inner.runtime().ignored_version()
+    }
+
+    fn newer_features(&self) -> Vec<&'static str> {
+        self.inner.runtime().newer_features()
+    }
+}
+
+#[deny(clippy::missing_trait_methods)]
 impl<C: Container> Container for Rooms<C> {
     type State = RoomStates<C::State>;
     type Method = InRoom<C::Method>;
@@ -127,19 +204,6 @@ impl<C: Container> Container for Rooms<C> {
         self.judge(state, method, context).unwrap_or_else(|failure| panic!("{failure}"))
     }
 
-    fn judge(
-        &self,
-        state: &Self::State,
-        InRoom { room, value }: Self::Method,
-        context: &Context<'_>,
-    ) -> Result<Result<Option<Self::Action>, C::Rejection>, Failure> {
-        let room = room.ok_or_else(needs_room)?;
-        let own = state.get(&room);
-        let Some(method) = value else { return Ok(Ok(own.map(|_| InRoom::removal(&room)))) };
-        let decided = self.inner.judge(own.unwrap_or(&self.initial), method, &context.with_room(&room))?;
-        Ok(decided.map(|action| action.map(|action| InRoom { room: Some(room), value: Some(action) })))
-    }
-
     fn reduce(&self, state: &mut Self::State, action: &Self::Action, context: &Context<'_>) {
         let room = action.room().expect("the action has no room: it belongs to a container without rooms");
         match action.value() {
@@ -152,28 +216,50 @@ impl<C: Container> Container for Rooms<C> {
         Some(self)
     }
 
-    fn agendas(
-        &self,
-        state: &Self::State,
-        rooms: &[Option<RoomName>],
-        is_whole: bool,
-        since: &[Option<Bookmark>],
-    ) -> Vec<Agenda<Self::Method>> {
-        let agenda = |nth: usize, room: &Option<RoomName>| {
-            let room = room.clone()?;
-            let agenda = self
-                .inner
-                .agendas(state.get(&room)?, &[None], is_whole, since.get(nth..=nth).unwrap_or_default())
-                .pop()?;
-            Some(agenda.map(move |method| InRoom::new(&room, method)))
-        };
-        let in_time = rooms.iter().enumerate().take_while(|(nth, _)| *nth == 0 || !laps::is_over());
-        in_time.map(|(nth, room)| agenda(nth, room).unwrap_or_default()).collect()
+    fn runtime(&self) -> RuntimeRef<'_, Self> {
+        RuntimeRef::Own(self)
     }
 
-    fn is_effect_open(&self, state: &Self::State, method: &Self::Method, id: &Arc<str>) -> bool {
-        let state = method.room().and_then(|room| state.get(room));
-        state.zip(method.value()).is_some_and(|(state, method)| self.inner.is_effect_open(state, method, id))
+    // Only the rooms have timers, effects, presence and an end.
+    fn wake(&self, _: &Self::State) -> Option<Wake<Self::Method>> {
+        None
+    }
+
+    fn effects(&self, _: &Self::State, _: &mut Effects<Self::Method>) {}
+
+    fn presence(&self, _: &Self::State) -> Option<Presence<Self::Method>> {
+        None
+    }
+
+    fn ended(&self, _: &Self::State) -> bool {
+        false
+    }
+
+    fn decide_batch(
+        &self,
+        state: &mut Self::State,
+        batch: &BatchContext,
+        calls: Vec<Call<Self::Method>>,
+    ) -> Decided<Self> {
+        decide_each(self, state, batch, calls.into_iter().map(Submission::from))
+    }
+
+    fn reduce_batch(
+        &self,
+        state: &mut Self::State,
+        batch: &BatchContext,
+        actions: &[Reduction<'_, Self::Action>],
+    ) -> Result<(), Failure> {
+        reduce_each(self, state, batch, actions)
+    }
+
+    fn try_reduce(
+        &self,
+        state: &mut Self::State,
+        batch: &BatchContext,
+        action: &Reduction<'_, Self::Action>,
+    ) -> Result<(), Failure> {
+        reduce_each(self, state, batch, std::slice::from_ref(action))
     }
 
     fn users(&self) -> Users<Self::State, Self::Method> {
@@ -249,22 +335,6 @@ impl<C: Container> Container for Rooms<C> {
 
     fn other_version(&self) -> Option<Self> {
         self.inner.other_version().map(Rooms::new)
-    }
-
-    fn for_history(&self, version: u32, code: Digest) -> Option<Self> {
-        self.inner.for_history(version, Digest(code.0 ^ CODE_MARK)).map(Rooms::new)
-    }
-
-    fn fingerprint(&self, method: &Self::Method) -> Result<Digest, PayloadError> {
-        method.digest_by(|method| self.inner.fingerprint(method))
-    }
-
-    fn shape(&self) -> Shape {
-        self.inner.shape()
-    }
-
-    fn ignored_version(&self) -> Option<u32> {
-        self.inner.ignored_version()
     }
 
     fn may_take_long(&self) -> bool {

@@ -184,7 +184,7 @@ impl Halt {
     /// # Errors
     /// As [`check_code`](Self::check_code), if neither matches.
     pub fn maker<C: Container>(container: &C, version: u32, code: Digest) -> Result<Option<C>, Halt> {
-        match container.for_history(version, code) {
+        match container.runtime().for_history(version, code) {
             Some(other) => Ok(Some(other)),
             None => Halt::check_code(container, version, code).map(|()| None),
         }

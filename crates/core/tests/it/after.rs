@@ -112,9 +112,9 @@ fn calls_keep_their_fingerprints_and_fields_across_versions() {
     let before = after.other_version().expect("it has both");
     let by = |by: Option<&str>| More::Add { word: "b".into(), by: by.map(str::to_owned) };
     let of_old = Old::Add { word: "b".into() }.digest().expect("it is written");
-    assert_eq!(before.fingerprint(&by(None)), Ok(of_old));
-    assert_eq!(after.fingerprint(&by(None)), by(None).digest());
-    let refused = before.fingerprint(&by(Some("anna"))).unwrap_err().to_string();
+    assert_eq!(before.runtime().fingerprint(&by(None)), Ok(of_old));
+    assert_eq!(after.runtime().fingerprint(&by(None)), by(None).digest());
+    let refused = before.runtime().fingerprint(&by(Some("anna"))).unwrap_err().to_string();
     assert!(refused.contains("needs version 2"), "{refused}");
     let mut leader = fork(&opened(before));
     let batch = next_batch(&mut leader, vec![call(1, 1, None, by(Some("anna"))), call(2, 1, None, by(None))]);

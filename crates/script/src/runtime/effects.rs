@@ -29,7 +29,7 @@ struct Progress {
 }
 
 impl Engine {
-    /// Returns an agenda with only the effects of one room's state. `since` is as in [`conflux_core::Container::agendas`].
+    /// Returns an agenda with only the effects of one room's state. `since` is as in [`conflux_core::Agendas::agendas`].
     pub(super) fn effects(
         &self,
         state: &Tree,

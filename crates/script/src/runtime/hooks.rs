@@ -56,7 +56,7 @@ impl Engine {
     }
 
     /// Returns whether one room's state lists the effect `id`.
-    pub(crate) fn is_effect_open(&self, state: &Tree, id: &str) -> Result<bool, Failure> {
+    pub(crate) fn lists_effect(&self, state: &Tree, id: &str) -> Result<bool, Failure> {
         Ok(self.consult_about(Hook::Effects, state, Some(id), |_| Ok(()))?.is_some())
     }
 

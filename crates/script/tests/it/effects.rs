@@ -32,7 +32,7 @@ fn change(script: &ScriptContainer, state: &mut ScriptState, action: Value) {
 }
 
 fn list(script: &ScriptContainer, state: &ScriptState, since: Option<Bookmark>) -> Agenda<Method> {
-    script.agendas(state, &[None], true, &[since]).pop().unwrap()
+    script.runtime().agendas(state, &[None], true, &[since]).pop().unwrap()
 }
 
 /// The arguments of each effect, or `None` if it is invalid, as a leader learns them from listings.

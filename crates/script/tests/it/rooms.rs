@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use conflux_core::room_access::NEEDS_ROOM;
+use conflux_core::runtime::Submission;
 use conflux_core::{Call, Caller, Container, Decision, EffectOutcome, Payload, Random, Requester, RoomName};
 use conflux_script::{Action, Method, Options, ScriptContainer, ScriptState};
 use serde_json::{Value, json};
@@ -165,7 +166,7 @@ fn a_failing_hook_affects_only_itself() {
     let wrong = json!({"hangs": true, "at": 1, "here": [1], "outbox": {"x": {"run": "mail", "method": "set"}}});
     let right = json!({"isOver": true, "at": 5, "here": ["anna"]});
     decide(&game, &mut state, &[set("a", wrong), set("b", right)]);
-    let mut agendas = game.agendas(&state, &[Some(room("a")), Some(room("b"))], true, &[]);
+    let mut agendas = game.runtime().agendas(&state, &[Some(room("a")), Some(room("b"))], true, &[]);
     let (b, a) = (agendas.pop().unwrap(), agendas.pop().unwrap());
     assert!(matches!(a.wake, Ok(Some(_))));
     assert!(a.listing.invalid[0].failure.message.contains("it must be in `internal`"));
@@ -185,15 +186,15 @@ fn an_outcome_is_recorded_only_once() {
     let mut state = game.initial();
     let outbox = json!({"outbox": {"x": {"run": "mail", "args": [1], "method": "sent", "until": 1500}}});
     decide(&game, &mut state, &[set("a", outbox)]);
-    let effect = game.agendas(&state, &[Some(room("a"))], true, &[]).pop().unwrap().effects.unwrap().pop().unwrap();
+    let effect =
+        game.runtime().agendas(&state, &[Some(room("a"))], true, &[]).pop().unwrap().effects.unwrap().pop().unwrap();
     assert_eq!((&*effect.kind, &*effect.arguments, effect.until), ("mail", "[1]", Some(Duration::from_millis(1500))));
     assert_eq!((effect.method)(EffectOutcome::Result(json!(u64::MAX))).arguments(), r#"["x",{"result":null}]"#);
 
     let method = (effect.method)(EffectOutcome::Result(json!(7)));
-    assert!(game.is_effect_open(&state, &method, &effect.id));
-    let calls = vec![Call { method, origin: origin() }; 2];
-    let requesters = vec![Requester::Effect(effect.id); 2];
-    let mut decisions = game.decide_for(&mut state, &batch(1), calls, &requesters).decisions;
+    assert!(game.runtime().is_effect_open(&state, &method, &effect.id));
+    let calls = vec![Submission { method, origin: origin(), requester: Requester::Effect(effect.id) }; 2];
+    let mut decisions = game.runtime().decide_calls(&mut state, &batch(1), calls).decisions;
     assert!(matches!(decisions.pop(), Some(Decision::Nothing)));
     assert_eq!(action(decisions.pop().unwrap()), r#"{"outbox":{},"outcome":{"result":7}}"#);
 }
@@ -219,7 +220,7 @@ fn data_of_an_earlier_release_has_no_rooms() {
     let edition = json!({"entry": "game.js", "files": {"game.js": GAME}}).to_string();
     let earlier = game.of_edition(edition.as_bytes()).unwrap();
     assert!(earlier.rooms().is_none() && earlier.code() != game.code());
-    let found = game.for_history(1, earlier.code()).unwrap();
+    let found = game.runtime().for_history(1, earlier.code()).unwrap();
     assert_eq!((found.code(), &*found.initial().json().unwrap()), (earlier.code(), r#"{"n":0}"#));
     assert!(game.of_edition(&game.edition().unwrap()).unwrap().rooms().is_some());
 }
@@ -230,7 +231,7 @@ fn effects_need_neither_rooms_nor_views() {
         "export const initialState = { x: { run: 'mail', method: 'sent' } }, reduce = () => {}, effects = (state) => state
         export const methods = { go: ({ room }) => [room] }, internal = { sent() {} }",
     );
-    let effects = script.agendas(&script.initial(), &[None], true, &[]).pop().unwrap().effects.unwrap();
+    let effects = script.runtime().agendas(&script.initial(), &[None], true, &[]).pop().unwrap().effects.unwrap();
     assert_eq!((&*effects[0].id, &*effects[0].arguments, effects[0].until), ("x", "null", None));
     assert_eq!(action(crate::common::go(&script)), "[null]");
 }

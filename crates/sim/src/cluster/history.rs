@@ -7,9 +7,10 @@ use std::sync::Arc;
 use conflux::container::holds;
 use conflux::disk::EntryId;
 use conflux::level::SettledFiles;
+use conflux::runtime::Submission;
 use conflux::{
-    Applied, Batch, Call, CallNumber, Caller, Changes, Container, Decided, Digest, Failure, Halt, Origin, Outcome,
-    Payload, Random, Record, RoomName, SessionId, SessionKey, Store, Verdict,
+    Applied, Batch, CallNumber, Caller, Changes, Container, Decided, Digest, Failure, Halt, Origin, Outcome, Payload,
+    Random, Record, RoomName, SessionId, SessionKey, Store, Verdict,
 };
 
 use crate::base::display;
@@ -350,7 +351,7 @@ impl<C: Container> History<C> {
     ) -> Checked {
         let id = batch.header.id;
         let mut judged = Vec::new();
-        let (mut calls, mut requesters) = (Vec::new(), Vec::new());
+        let mut calls = Vec::new();
         for record in batch.records.iter() {
             let Record::Call { session, number, verdict, .. } = record else { continue };
             if matches!(verdict, Verdict::Repeated | Verdict::Conflict) {
@@ -374,9 +375,8 @@ impl<C: Container> History<C> {
                 is_public(self.words(method.tag), self.rules.allows(&method.value).is_ok())?;
             }
             self.page_order.decided(method.tag)?;
-            requesters.push(requester);
             let origin = Origin { session: session.clone(), number: *number };
-            calls.push(Call { method, origin });
+            calls.push(Submission { method, origin, requester });
             judged.push(Judged { session, number: *number, verdict });
         }
         if calls.is_empty() {
@@ -384,7 +384,7 @@ impl<C: Container> History<C> {
         }
         let mut state = Marked::clone(before);
         let Decided { decisions, .. } =
-            batch.with_context(|context| self.container.decide_for(&mut state, context, calls, &requesters));
+            batch.with_context(|context| self.container.runtime().decide_calls(&mut state, context, calls));
         comes_to_the_same::<C>(id, &judged, &decisions)
     }
 

@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
+use conflux::runtime::Submission;
 use conflux::{
-    Agenda, BatchContext, Call, CallNumber, Caller, Container, Decision, Effect, EffectOutcome, Failure, Incarnation,
-    Index, Origin, Payload, ROOM_EFFECT, Requester, RoomName, SessionId, Stamps, agendas,
+    Agenda, BatchContext, CallNumber, Caller, Container, Decision, Effect, EffectOutcome, Failure, Incarnation, Index,
+    Origin, Payload, ROOM_EFFECT, RoomName, SessionId, Stamps, agendas,
 };
 use serde_json::Value;
 
@@ -189,11 +190,9 @@ impl<'a, C: Container> History<'a, C> {
     ) -> Decision<C::Action, C::Rejection> {
         let batch = BatchContext { base: self.index, stamps: self.stamps(), seed };
         let session = SessionId { node: name(0).into(), incarnation: Incarnation(1), number: 1 };
-        let calls = vec![Call { method, origin: Origin { session, number: self.number } }];
-        let mut decided = match caller {
-            Some(caller) => C::decide_for(self.container, state, &batch, calls, &[Requester::User(caller.clone())]),
-            None => C::decide_batch(self.container, state, &batch, calls),
-        };
+        let (origin, requester) = (Origin { session, number: self.number }, caller.cloned().into());
+        let mut decided =
+            C::runtime(self.container).decide_calls(state, &batch, vec![Submission { method, origin, requester }]);
         decided.decisions.pop().expect("a container decides at least one call of a batch")
     }
 

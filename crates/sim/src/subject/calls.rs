@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use conflux::{Call, CallNumber, Container, Requester, RoomName, SessionId, Wake};
+use conflux::runtime::Submission;
+use conflux::{CallNumber, Container, Requester, RoomName, SessionId, Wake};
 
 use crate::subject::tagged::{Tagged, fnv, mix};
 
@@ -74,11 +75,10 @@ impl<C: Container> Default for Calls<C> {
 
 impl<C: Container> Calls<C> {
     /// Records calls that are about to be decided. Calls beyond `requesters` are an operator's.
-    pub(crate) fn record(&self, calls: &[Call<Tagged<C::Method>>], requesters: &[Requester]) {
+    pub(crate) fn record(&self, calls: &[Submission<Tagged<C::Method>>]) {
         let mut tables = self.lock();
-        for (nth, Call { method, origin }) in calls.iter().enumerate() {
-            let requester = requesters.get(nth).cloned().unwrap_or_default();
-            tables.decided.insert((origin.session.clone(), origin.number), (method.clone(), requester));
+        for Submission { method, origin, requester } in calls {
+            tables.decided.insert((origin.session.clone(), origin.number), (method.clone(), requester.clone()));
         }
     }
 

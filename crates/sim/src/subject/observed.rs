@@ -4,10 +4,10 @@
 use std::io::{Read, Write};
 use std::sync::Arc;
 
-use conflux::room_access::RoomAccess;
+use conflux::runtime::{Derived, Judgement, Runtime, RuntimeRef, Submission};
 use conflux::{
-    Agenda, BatchContext, Bookmark, Call, CallError, Container, Context, Decided, Decision, Digest, Effect, Failure,
-    Payload, PayloadError, Presence, Reduction, Reject, Requester, RoomName, Users, ViewError, Wake,
+    Agenda, Agendas, BatchContext, Bookmark, Call, CallError, Container, Context, Decided, Decision, Digest, Effect,
+    Failure, Payload, PayloadError, Presence, Reduction, Reject, RoomAccess, RoomName, Shape, Users, ViewError, Wake,
 };
 use serde_json::{Value, json};
 
@@ -125,8 +125,97 @@ impl<C: Container> RoomAccess<Marked<C::State>, Tagged<C::Method>, Tagged<C::Act
         self.inner_rooms().names(&state.state)
     }
 
+    fn invariant_in(&self, _: &Marked<C::State>, _: &RoomName) -> Option<Result<(), String>> {
+        None
+    }
+
+    fn levels_in(&self, _: &Marked<C::State>, _: &RoomName, _: usize) -> Option<usize> {
+        None
+    }
+
     fn write_room(&self, state: &Marked<C::State>, room: &RoomName, text: &mut Vec<u8>) -> Result<(), PayloadError> {
         self.inner_rooms().write_room(&state.state, room, text)
+    }
+}
+
+impl<C: Container> Agendas<Marked<C::State>, Tagged<C::Method>> for Observed<C> {
+    fn agendas(
+        &self,
+        state: &Marked<C::State>,
+        rooms: &[Option<RoomName>],
+        is_whole: bool,
+        since: &[Option<Bookmark>],
+    ) -> Vec<Agenda<Tagged<C::Method>>> {
+        let agendas = C::runtime(&self.inner).agendas(&state.state, rooms, is_whole, since);
+        rooms.iter().zip(agendas).map(|(room, agenda)| self.tag_agenda(room, agenda)).collect()
+    }
+
+    fn is_effect_open(&self, state: &Marked<C::State>, method: &Tagged<C::Method>, id: &Arc<str>) -> bool {
+        C::runtime(&self.inner).is_effect_open(&state.state, &method.value, id)
+    }
+}
+
+impl<C: Container> Runtime<Self> for Observed<C> {
+    fn decide_calls(
+        &self,
+        state: &mut Marked<C::State>,
+        batch: &BatchContext,
+        calls: Vec<Submission<Tagged<C::Method>>>,
+    ) -> Decided<Self> {
+        self.decided.record(&calls);
+        let marks: Vec<_> =
+            calls.iter().map(|call| (call.method.tag, call.method.padding, call.origin.clone())).collect();
+        let untagged = |Submission { method, origin, requester }: Submission<Tagged<_>>| Submission {
+            method: method.value,
+            origin,
+            requester,
+        };
+        let calls = calls.into_iter().map(untagged).collect();
+        let Decided { decisions, damaged } = C::runtime(&self.inner).decide_calls(&mut state.state, batch, calls);
+        let mut index = batch.base;
+        let mut marked = Decided::with_capacity(decisions.len());
+        marked.damaged = damaged;
+        for (nth, (decision, (tag, padding, origin))) in decisions.into_iter().zip(marks).enumerate() {
+            let seen = state.trail;
+            marked.decisions.push(match decision {
+                Decision::Action(value) => {
+                    index = index.next();
+                    let action = Tagged { tag, seen, value, padding };
+                    let (session, number) = (&origin.session, origin.number);
+                    let reduction = Reduction { action: &action, index, nth, session, number };
+                    state.trail = self.follow(state.trail, batch, &reduction);
+                    Decision::Action(action)
+                }
+                Decision::Nothing => Decision::Nothing,
+                Decision::Rejected(value) => Decision::Rejected(Tagged { tag, seen, value, padding: 0 }),
+                Decision::Failed(failure) => Decision::Failed(failure),
+            });
+        }
+        marked
+    }
+
+    fn judge(&self, state: &Marked<C::State>, method: Tagged<C::Method>, context: &Context<'_>) -> Judgement<Self> {
+        Derived(self).judge(state, method, context)
+    }
+
+    fn fingerprint(&self, method: &Tagged<C::Method>) -> Result<Digest, PayloadError> {
+        method.digest()
+    }
+
+    fn shape(&self) -> Shape {
+        Shape::of::<Self>()
+    }
+
+    fn for_history(&self, version: u32, code: Digest) -> Option<Self> {
+        Derived(self).for_history(version, code)
+    }
+
+    fn ignored_version(&self) -> Option<u32> {
+        None
+    }
+
+    fn newer_features(&self) -> Vec<&'static str> {
+        Vec::new()
     }
 }
 
@@ -212,19 +301,8 @@ impl<C: Container> Container for Observed<C> {
         Some(self)
     }
 
-    fn agendas(
-        &self,
-        state: &Self::State,
-        rooms: &[Option<RoomName>],
-        is_whole: bool,
-        since: &[Option<Bookmark>],
-    ) -> Vec<Agenda<Self::Method>> {
-        let agendas = C::agendas(&self.inner, &state.state, rooms, is_whole, since);
-        rooms.iter().zip(agendas).map(|(room, agenda)| self.tag_agenda(room, agenda)).collect()
-    }
-
-    fn is_effect_open(&self, state: &Self::State, method: &Self::Method, id: &Arc<str>) -> bool {
-        C::is_effect_open(&self.inner, &state.state, &method.value, id)
+    fn runtime(&self) -> RuntimeRef<'_, Self> {
+        RuntimeRef::Own(self)
     }
 
     fn users(&self) -> Users<Self::State, Self::Method> {
@@ -280,45 +358,7 @@ impl<C: Container> Container for Observed<C> {
         batch: &BatchContext,
         calls: Vec<Call<Self::Method>>,
     ) -> Decided<Self> {
-        self.decide_for(state, batch, calls, &[])
-    }
-
-    fn decide_for(
-        &self,
-        state: &mut Self::State,
-        batch: &BatchContext,
-        calls: Vec<Call<Self::Method>>,
-        requesters: &[Requester],
-    ) -> Decided<Self> {
-        self.decided.record(&calls, requesters);
-        let marks: Vec<_> =
-            calls.iter().map(|call| (call.method.tag, call.method.padding, call.origin.clone())).collect();
-        let calls = calls.into_iter().map(|Call { method, origin }| Call { method: method.value, origin }).collect();
-        let Decided { decisions, damaged } = if requesters.iter().any(|it| *it != Requester::Operator) {
-            self.inner.decide_for(&mut state.state, batch, calls, requesters)
-        } else {
-            self.inner.decide_batch(&mut state.state, batch, calls)
-        };
-        let mut index = batch.base;
-        let mut marked = Decided::with_capacity(decisions.len());
-        marked.damaged = damaged;
-        for (nth, (decision, (tag, padding, origin))) in decisions.into_iter().zip(marks).enumerate() {
-            let seen = state.trail;
-            marked.decisions.push(match decision {
-                Decision::Action(value) => {
-                    index = index.next();
-                    let action = Tagged { tag, seen, value, padding };
-                    let (session, number) = (&origin.session, origin.number);
-                    let reduction = Reduction { action: &action, index, nth, session, number };
-                    state.trail = self.follow(state.trail, batch, &reduction);
-                    Decision::Action(action)
-                }
-                Decision::Nothing => Decision::Nothing,
-                Decision::Rejected(value) => Decision::Rejected(Tagged { tag, seen, value, padding: 0 }),
-                Decision::Failed(failure) => Decision::Failed(failure),
-            });
-        }
-        marked
+        self.decide_calls(state, batch, calls.into_iter().map(Submission::from).collect())
     }
 
     fn reduce_batch(

@@ -5,10 +5,10 @@ use std::fmt;
 
 use conflux_core::container::holds;
 use conflux_core::difference::paths_that_differ;
+use conflux_core::runtime::Submission;
 use conflux_core::{
     BatchContext, Call, CallError, CallNumber, Caller, Container, Decided, Decision, Digest, Failure, Incarnation,
-    Index, Origin, Payload, PayloadError, Random, Reduction, Requester, RoomName, SessionId, Stamps, ViewError,
-    check_agendas,
+    Index, Origin, Payload, PayloadError, Random, Reduction, RoomName, SessionId, Stamps, ViewError, check_agendas,
 };
 use serde_json::Value;
 
@@ -333,10 +333,7 @@ fn decide<C: Container>(
     call: Call<C::Method>,
     caller: Option<Caller>,
 ) -> Decided<C> {
-    match caller {
-        Some(caller) => container.decide_for(state, batch, vec![call], &[Requester::User(caller)]),
-        None => container.decide_batch(state, batch, vec![call]),
-    }
+    container.runtime().decide_calls(state, batch, vec![Submission { requester: caller.into(), ..call.into() }])
 }
 
 fn digest<T: Payload>(state: &T) -> Result<Digest, Refusal> {

@@ -44,7 +44,7 @@ pub(crate) struct Marked {
 
 impl Marked {
     fn of<C: Container>(container: &C) -> Marked {
-        let shape = container.shape();
+        let shape = container.runtime().shape();
         Marked { version: container.version(), mark: shape.mark().max(UNKNOWN), shape }
     }
 }
