@@ -175,6 +175,30 @@ impl JsonState for Value {
     }
 }
 
+/// The party for which a page or a call acts.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Principal {
+    /// Sees the state itself, indexes, actions and failures, and may call internal methods.
+    Operator,
+    /// Sees only views, and may call only public methods.
+    User(Caller),
+}
+
+impl Principal {
+    /// Returns whether the party has full access.
+    #[must_use]
+    pub fn is_operator(&self) -> bool {
+        matches!(self, Principal::Operator)
+    }
+
+    /// Returns the user, if the party is one.
+    #[must_use]
+    pub fn user(&self) -> Option<&Caller> {
+        if let Principal::User(caller) = self { Some(caller) } else { None }
+    }
+}
+
 /// The data with which the cluster keeps the calls from one browser tab in order, and detects their retries.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
@@ -228,7 +252,7 @@ pub trait JsonUsers: Send + Sync {
     /// operator: it may name internal methods.
     fn perform_as(
         &self,
-        caller: Option<&Caller>,
+        principal: &Principal,
         call: (Option<&RoomName>, &str, Vec<Value>),
         order: Option<PageOrder>,
         wants_action: bool,

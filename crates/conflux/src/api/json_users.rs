@@ -6,15 +6,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use conflux_core::level::USERS_NEED_LEVEL;
 use conflux_core::{
-    CallError, Caller, Container, Digest, FORMAT_LEVEL, Failure, NodeName, Owed, RoomName, UserCall, Users, ViewError,
-    ViewRun,
+    CallError, Caller, Container, Digest, FORMAT_LEVEL, Failure, NodeName, Owed, Requester, RoomName, UserCall, Users,
+    ViewError, ViewRun,
 };
 use futures_core::future::BoxFuture;
 use futures_core::stream::BoxStream;
 use futures_util::{FutureExt, StreamExt};
 use serde_json::Value;
 
-use crate::api::json::{JsonOutcome, JsonState, JsonUsers, JsonViews, OnChanges, PageOrder, StateVersion};
+use crate::api::json::{JsonOutcome, JsonState, JsonUsers, JsonViews, OnChanges, PageOrder, Principal, StateVersion};
 use crate::api::json_node::{comparable, to_json_outcome};
 use crate::api::node::Node;
 use crate::base::usage::{Stopwatch, Usage};
@@ -73,25 +73,29 @@ impl<C: Container> JsonUsers for Node<C> {
 
     fn perform_as(
         &self,
-        caller: Option<&Caller>,
+        principal: &Principal,
         (room, name, arguments): (Option<&RoomName>, &str, Vec<Value>),
         order: Option<PageOrder>,
         wants_action: bool,
     ) -> Result<BoxFuture<'static, JsonOutcome>, CallError> {
         let container = self.container();
         // With audit, the leader refuses the invalid call of a user's page, so that it appears in the log of calls.
-        let is_audited = caller.is_some() && order.is_some() && self.core().node.options.audit;
+        let is_audited = !principal.is_operator() && order.is_some() && self.core().node.options.audit;
         let copy = is_audited.then(|| arguments.clone());
         let method = method_in(&*container, room, name, arguments).or_else(|error| {
             copy.and_then(|arguments| invalid_method(&*container, room, name, arguments)).ok_or(error)
         })?;
-        if caller.is_some() && !is_audited {
+        if !principal.is_operator() && !is_audited {
             // The leader checks again. Refusing here as well makes an internal method look like one that does not exist.
             let refused = |failure: Failure| CallError::Arguments { name: name.into(), message: failure.message };
             container.users().allows(&method).map_err(refused)?;
         }
         let (oldest_open, source) = (order.map(|it| it.oldest_open), order.map_or(0, |it| it.source));
-        let user = UserCall { requester: caller.cloned().into(), oldest_open, source, refusal: None };
+        let requester = match principal {
+            Principal::Operator => Requester::Operator,
+            Principal::User(caller) => Requester::User(caller.clone()),
+        };
+        let user = UserCall { requester, oldest_open, source, refusal: None };
         let turn = room.cloned().zip(order).map(|(room, order)| (room, Some(order.call)));
         let mut perform = Node::perform(self, method).sender(Sender { user, turn });
         if let Some(PageOrder { call, first_try, .. }) = order {

@@ -17,7 +17,7 @@ use futures_util::{FutureExt, StreamExt};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
-use crate::api::json::{JsonNode, JsonUsers, StateVersion};
+use crate::api::json::{JsonNode, JsonUsers, Principal, StateVersion};
 use crate::base::offload::Offload;
 use crate::base::process;
 use crate::base::usage::Stopwatch;
@@ -66,7 +66,7 @@ pub(super) enum Command {
     Open {
         id: PageId,
         link: Arc<Link>,
-        caller: Option<Caller>,
+        principal: Principal,
     },
     Close {
         id: PageId,
@@ -216,11 +216,11 @@ impl Hub {
 
     fn handle_command(&mut self, command: Command) {
         match command {
-            Command::Open { id, link, caller } => drop(self.tabs.insert(id, Tab::new(link, caller))),
+            Command::Open { id, link, principal } => drop(self.tabs.insert(id, Tab::new(link, principal))),
             Command::Close { id } => self.close(id),
             Command::Renew { id, caller } => {
                 let Some(tab) = self.tabs.get_mut(&id) else { return };
-                tab.caller = Some(caller);
+                tab.principal = Principal::User(caller);
                 tab.views.values_mut().for_each(|view| view.is_stale = true);
                 self.enqueue(id);
             }
@@ -256,7 +256,7 @@ impl Hub {
     fn close_view(&mut self, id: PageId, view: u32) {
         let Some(tab) = self.tabs.get_mut(&id) else { return };
         let Some(open) = tab.views.remove(&view) else { return };
-        if let (Some(users), Some(caller), true) = (self.node.users(), &tab.caller, open.is_granted) {
+        if let (Some(users), Some(caller), true) = (self.node.users(), tab.principal.user(), open.is_granted) {
             users.count_view(open.room(), caller.id(), false);
         }
         if let Some((room, views)) = open.room().and_then(|room| Some((room, self.by_room.get_mut(room)?))) {
@@ -381,7 +381,7 @@ impl Hub {
         }
         tab.served_at = begun.at;
         let mut items = String::new();
-        round.write_changes(&mut items, tab.caller.as_ref(), &mut tab.views, &*tab.link.account, begun);
+        round.write_changes(&mut items, &tab.principal, &mut tab.views, &*tab.link.account, begun);
         let ended = Stopwatch::start();
         let now = ended.at;
         tab.link.account.charge_views(begun.until(ended));
@@ -395,7 +395,7 @@ impl Hub {
         if !items.is_empty() || !tab.answers.is_empty() {
             let last = last.filter(|last| *last > tab.last);
             tab.last = last.unwrap_or(tab.last);
-            let index = self.version.filter(|_| tab.caller.is_none()).map(|(index, _)| index);
+            let index = self.version.filter(|_| tab.principal.is_operator()).map(|(index, _)| index);
             tab.link.deliver(update::message(&items, &std::mem::take(&mut tab.answers), last, index));
         }
         ended

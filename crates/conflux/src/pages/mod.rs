@@ -33,6 +33,7 @@ use crate::pages::hub::{Answer, Command, Hub};
 use crate::pages::tab::Link;
 use crate::pages::update::ViewKey;
 
+pub use crate::api::json::Principal;
 pub use account::Account;
 
 /// The time that a new page waits for its node to catch up with the leader.
@@ -53,8 +54,8 @@ pub struct Pages {
 pub struct Hello {
     /// Identifies the page in request ids. It must be a hash that includes the user.
     pub key: u128,
-    /// The user, or `None` for an operator, who sees the state itself, indexes, actions and failures.
-    pub caller: Option<Caller>,
+    /// The operator or user.
+    pub principal: Principal,
     /// The highest number among the unanswered calls that the page has sent on earlier connections.
     pub sent: u64,
     /// See [`PageOrder::source`].
@@ -81,7 +82,7 @@ pub struct Page {
     node: Arc<dyn JsonNode>,
     hub: UnboundedSender<Command>,
     link: Arc<Link>,
-    caller: Option<Caller>,
+    principal: Principal,
     source: u64,
     /// The size of the arguments of each open view.
     views: BTreeMap<u32, usize>,
@@ -104,12 +105,12 @@ impl Pages {
     ///
     /// # Errors
     /// Fails if the node cannot serve the page now. The text is safe to show to a user.
-    pub async fn open(&self, Hello { key, caller, sent, source, account }: Hello) -> Result<Page, &'static str> {
+    pub async fn open(&self, Hello { key, principal, sent, source, account }: Hello) -> Result<Page, &'static str> {
         let users = self.node.users().ok_or("users are not supported")?;
         if !bugs::is(Bug::PageWithoutCatchUp) {
             self.node.serves(CATCH_UP_TIME).await.map_err(|_| hub::NO_LEADER)?;
         }
-        if let Some(why) = caller.as_ref().and_then(|_| users.obstacle()) {
+        if let Some(why) = principal.user().and_then(|_| users.obstacle()) {
             account.log("user_unavailable", &why);
             return Err("this cluster admits no users now");
         }
@@ -119,9 +120,9 @@ impl Pages {
         let running = known.as_ref().and_then(|hub| hub.upgrade()).filter(|hub| !hub.is_closed());
         let hub = running.unwrap_or_else(|| Hub::start(self.node.clone()));
         *known = Some(hub.downgrade());
-        hub.send(Command::Open { id, link: link.clone(), caller: caller.clone() }).map_err(|_| hub::NO_LEADER)?;
+        hub.send(Command::Open { id, link: link.clone(), principal: principal.clone() }).map_err(|_| hub::NO_LEADER)?;
         let (node, views) = (self.node.clone(), BTreeMap::new());
-        Ok(Page { id, node, hub, link, caller, source, views, argument_bytes: 0, has_rooms, has_update_out: false })
+        Ok(Page { id, node, hub, link, principal, source, views, argument_bytes: 0, has_rooms, has_update_out: false })
     }
 }
 
@@ -134,17 +135,17 @@ impl Page {
     /// Returns the user, or `None` for an operator.
     #[must_use]
     pub fn caller(&self) -> Option<&Caller> {
-        self.caller.as_ref()
+        self.principal.user()
     }
 
     /// Replaces the user's claims, and runs the views again. Returns `false`, and does nothing, if `caller` is another
     /// user.
     #[must_use]
     pub fn renew(&mut self, caller: Caller) -> bool {
-        if self.caller.as_ref().map(Caller::id) != Some(caller.id()) {
+        if self.caller().map(Caller::id) != Some(caller.id()) {
             return false;
         }
-        self.caller = Some(caller.clone());
+        self.principal = Principal::User(caller.clone());
         self.send(Command::Renew { id: self.id, caller });
         true
     }
@@ -202,7 +203,12 @@ impl Page {
         let order = PageOrder { call, oldest_open: oldest, first_try: since, source: self.source };
         let users = self.node.users().expect("a page is only opened on a node with users");
         let audience = self.audience(room.is_some());
-        match users.perform_as(self.caller(), (room.as_ref(), &method, args), Some(order), self.caller.is_none()) {
+        match users.perform_as(
+            &self.principal,
+            (room.as_ref(), &method, args),
+            Some(order),
+            self.principal.is_operator(),
+        ) {
             Ok(outcome) => {
                 let (id, link, queued) = (self.id, self.link.clone(), Instant::now());
                 let text = outcome.map(move |outcome| link.answer(number, outcome, queued.elapsed(), audience));
@@ -220,7 +226,7 @@ impl Page {
     }
 
     fn audience(&self, has_room: bool) -> Audience {
-        if self.caller.is_none() {
+        if self.principal.is_operator() {
             return Audience::Operator;
         }
         let problem = (has_room != self.has_rooms).then_some(if has_room { HAS_NO_ROOMS } else { NEEDS_ROOM });

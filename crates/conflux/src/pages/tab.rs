@@ -5,10 +5,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 use std::time::Duration;
 
-use conflux_core::{Caller, RoomName};
+use conflux_core::RoomName;
 use tokio::time::Instant;
 
-use crate::api::json::JsonOutcome;
+use crate::api::json::{JsonOutcome, Principal};
 use crate::pages::account::Account;
 use crate::pages::answer::{Audience, CONFLICT, answer_of};
 use crate::pages::backlog::Lane;
@@ -77,7 +77,7 @@ impl Link {
 /// The part of a page that belongs to the task that computes updates.
 pub(super) struct Tab {
     pub(super) link: Arc<Link>,
-    pub(super) caller: Option<Caller>,
+    pub(super) principal: Principal,
     pub(super) views: BTreeMap<u32, OpenView>,
     /// Answers to calls, held back until they can be sent with views that show the calls' effects.
     pub(super) answers: Vec<String>,
@@ -95,10 +95,10 @@ pub(super) struct Tab {
 }
 
 impl Tab {
-    pub(super) fn new(link: Arc<Link>, caller: Option<Caller>) -> Tab {
+    pub(super) fn new(link: Arc<Link>, principal: Principal) -> Tab {
         Tab {
             link,
-            caller,
+            principal,
             views: BTreeMap::new(),
             answers: Vec::new(),
             answers_room: None,

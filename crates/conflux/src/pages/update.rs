@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conflux_core::json_patch::patch_between_texts;
-use conflux_core::{Caller, Failure, Index, RoomName, VIEW_BYTES_MAX, ViewError, reason};
+use conflux_core::{Failure, Index, RoomName, VIEW_BYTES_MAX, ViewError, reason};
 use serde_json::{Value, json};
 use smol_str::SmolStr;
 
-use crate::api::json::{JsonState, JsonUsers, JsonViews};
+use crate::api::json::{JsonState, JsonUsers, JsonViews, Principal};
 use crate::base::usage::Stopwatch;
 use crate::pages::account::Account;
 use crate::pages::answer::explained;
@@ -162,7 +162,7 @@ impl<'a> Round<'a> {
     pub(super) fn write_changes(
         &mut self,
         items: &mut String,
-        caller: Option<&Caller>,
+        principal: &Principal,
         views: &mut BTreeMap<u32, OpenView>,
         account: &dyn Account,
         begun: Stopwatch,
@@ -170,7 +170,7 @@ impl<'a> Round<'a> {
         let mut bytes: usize = views.values().filter(|view| !view.is_stale).map(OpenView::bytes).sum();
         for (nth, (id, view)) in views.iter_mut().filter(|(_, view)| view.is_stale).enumerate() {
             let is_over = bytes > PAGE_BYTES_MAX || (nth > 0 && begun.used() > PAGE_TIME_MAX);
-            let result = view.key.as_ref().filter(|_| !is_over).map(|key| self.run(key, caller, account));
+            let result = view.key.as_ref().filter(|_| !is_over).map(|key| self.run(key, principal, account));
             let before = std::mem::replace(&mut view.sent, result.as_ref().map(|(now, _)| now.clone()));
             bytes += view.bytes();
             let (now, is_shared) = result.filter(|_| bytes <= PAGE_BYTES_MAX).unwrap_or_else(|| {
@@ -182,7 +182,7 @@ impl<'a> Round<'a> {
             view.is_stale = false;
             view.is_late = now.is_failed() && begun.used() > LATE;
             let is_granted = matches!(*now, Rendered::Value(_)) && self.state.contains(view.room());
-            if let Some(caller) = caller.filter(|_| is_granted != view.is_granted) {
+            if let Some(caller) = principal.user().filter(|_| is_granted != view.is_granted) {
                 view.is_granted = is_granted;
                 self.users.count_view(view.room(), caller.id(), is_granted);
             }
@@ -209,22 +209,24 @@ impl<'a> Round<'a> {
     }
 
     /// Returns a view's result, and whether other pages share it.
-    fn run(&mut self, key: &ViewKey, caller: Option<&Caller>, account: &dyn Account) -> (Arc<Rendered>, bool) {
-        let ((room, name, arguments), audience) = (&*key.0, usize::from(caller.is_none()));
+    fn run(&mut self, key: &ViewKey, principal: &Principal, account: &dyn Account) -> (Arc<Rendered>, bool) {
+        let ((room, name, arguments), audience) = (&*key.0, usize::from(principal.is_operator()));
         if let Some(shared) = self.caches.0.get(room).and_then(|cache| cache.shared[audience].get(key)) {
             return (shared.clone(), true);
         }
         let begun = Stopwatch::start();
-        let (rendered, is_shared) = match caller {
-            Some(caller) => {
+        let (rendered, is_shared) = match principal {
+            Principal::User(caller) => {
                 let Ok(arguments) = conflux_core::plain_json::from_str::<Vec<Value>>(arguments) else {
                     return (failed(None, None), false);
                 };
                 let run = self.state.run(room.as_ref(), name, caller, &arguments);
                 (render(name, run.value, account), run.is_shared)
             }
-            None if name == "state" => (Arc::new(Rendered::State(self.state.state(room.as_ref()))), true),
-            None => (failed(None, None), false),
+            Principal::Operator if name == "state" => {
+                (Arc::new(Rendered::State(self.state.state(room.as_ref()))), true)
+            }
+            Principal::Operator => (failed(None, None), false),
         };
         let took = begun.used();
         // Each page must see for itself that a view ran out of time, so that it runs the view again.

@@ -8,7 +8,7 @@ use axum::extract::ws::rejection::WebSocketUpgradeRejection;
 use axum::extract::{State, WebSocketUpgrade};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::Response;
-use conflux::pages::{Account, Call, Hello, Page, Pages};
+use conflux::pages::{Account, Call, Hello, Page, Pages, Principal};
 use conflux::room_access::HAS_NO_ROOMS;
 use conflux::{FORMAT_LEVEL, JsonNode, RoomName};
 use serde_json::{Value, json};
@@ -193,7 +193,7 @@ impl Visitor for Operator {
         let (app, sockets) = (self.app.clone(), self.sockets.clone());
         let account = Arc::new(Subscriber { app, sockets, unsent: Mutex::default(), _permit: permit });
         self.key = page_key(None, &page);
-        let hello = Hello { key: self.key, caller: None, sent, source: 0, account };
+        let hello = Hello { key: self.key, principal: Principal::Operator, sent, source: 0, account };
         let page = self.sockets.pages.open(hello).await.map_err(End::unavailable)?;
         // The node has caught up now, so it knows the level.
         if self.app.node.metrics().format_level.is_some_and(|level| level < FORMAT_LEVEL) {

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use conflux::ids::PageCall;
-use conflux::pages::{Account, Call, Hello, Page, Pages};
+use conflux::pages::{Account, Call, Hello, Page, Pages, Principal};
 use conflux::{Caller, JsonNode};
 use ring::digest::{SHA256, digest};
 use tokio::time::{Instant, timeout};
@@ -175,7 +175,7 @@ impl Visitor for User {
             self.port.quotas.admit_user(caller.id()).ok_or_else(|| busy("this user has too many sockets", ""))?;
         self.budgets.user.get_or_init(|| user);
         let (key, source) = (page_key(Some(&caller), &page), self.budgets.admitted.source);
-        let hello = Hello { key, caller: Some(caller), sent, source, account: self.budgets.clone() };
+        let hello = Hello { key, principal: Principal::User(caller), sent, source, account: self.budgets.clone() };
         self.port.release.clone().refresh().await;
         self.port.pages.open(hello).await.map_err(End::unavailable)
     }

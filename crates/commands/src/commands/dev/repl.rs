@@ -4,6 +4,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
+use conflux::json::Principal;
 use conflux::json::{JsonNode, JsonOutcome, JsonPerform, JsonUsers, JsonViews};
 use conflux::status::Role;
 use conflux_core::difference::paths_that_differ;
@@ -201,9 +202,12 @@ impl Session {
         self.last = Some(node.id().into());
         let Request { method, arguments } = request;
         let queued = match caller {
-            Some(caller) => {
-                users_of(&*node)?.perform_as(Some(&caller), (self.room.as_ref(), &method, arguments), None, true)
-            }
+            Some(caller) => users_of(&*node)?.perform_as(
+                &Principal::User(caller),
+                (self.room.as_ref(), &method, arguments),
+                None,
+                true,
+            ),
             None => node.perform(&method, arguments, JsonPerform::default()),
         };
         let outcome = queued.map_err(|error| Refusal::new(invalid_call(&error)))?;

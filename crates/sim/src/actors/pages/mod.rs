@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use conflux::ids::PageCall;
-use conflux::pages::{Account, Call, Hello, Page, Pages};
+use conflux::pages::{Account, Call, Hello, Page, Pages, Principal};
 use conflux::process::Process;
 use conflux::{Caller, ClusterTime, Container, Node, Random, RoomName};
 use serde_json::Value;
@@ -149,7 +149,8 @@ impl<C: Container> Tab<C> {
         };
         let sent = self.calls.iter().rev().find(|(_, call)| call.was_sent).map_or(0, |(number, _)| *number);
         let (key, source) = (u128::from(self.number) + 1, self.number + 1);
-        let hello = Hello { key, caller: Some(self.user.clone()), sent, source, account: Arc::new(Unlimited) };
+        let hello =
+            Hello { key, principal: Principal::User(self.user.clone()), sent, source, account: Arc::new(Unlimited) };
         // Opening starts the task that computes updates, which must pause and die with its node.
         let port = pages.clone();
         let page = process.spawn(async move { port.open(hello).await }).await.ok()?.ok()?;
