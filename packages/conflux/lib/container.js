@@ -4,9 +4,10 @@
 const { types } = require('node:util')
 const { produce } = require('immer')
 const { ChangeIsLost, reduced, returnedState } = require('../cjs/draft')
+const { partsOf } = require('../cjs/exports')
 const { Unfit, copied, isObject, settled } = require('../cjs/values')
 const { noteChange } = require('./changes')
-const { partsOf } = require('./options')
+const { warnOnce } = require('./options')
 const { DECIDE, REDUCE, randomOf } = require('./random')
 
 /** How long the JSON of an action or a rejection may be, in characters, as in scripts. */
@@ -161,7 +162,7 @@ class Container {
   /** Why the container admits no users; `undefined` if it does. */
   obstacleToUsers
   hasRooms
-  /** @type {Record<'wake' | 'invariant' | 'migrate' | 'effects' | 'present' | 'ended', Function | undefined>} */
+  hasAgenda
   hooks
 
   /** Methods get a context before their arguments. */
@@ -175,16 +176,18 @@ class Container {
 
   /** @param {Definition} definition */
   constructor(definition) {
-    const { methods, reduce, initialState, code, version = 1, wake, invariant, migrate } = definition
-    const { views, internal, obstacle, effects, present, ended } = partsOf(definition)
+    const { methods, reduce, initialState, code, version = 1, invariant, migrate } = definition
+    this.hasRooms = definition.rooms === true
+    const whyNoContext = initialState === undefined ? 'without "initialState", methods get no context' : undefined
+    const { views, internal, obstacle, hooks } = partsOf(definition, { whyNoContext, hasRooms: this.hasRooms, isMethodName: () => true, warn: warnOnce })
+    this.hasAgenda = Object.values(hooks).some((hook) => hook !== undefined)
     this.#methods = new Map([...Object.entries(methods), ...Object.entries(internal)])
     this.#views = new Map(Object.entries(views))
     this.internalNames = Object.keys(internal)
     this.obstacleToUsers = obstacle
     this.#reduce = reduce
     this.#withContext = initialState !== undefined
-    this.hasRooms = definition.rooms === true
-    this.hooks = { wake: ifFunction(wake), invariant: ifFunction(invariant), migrate: ifFunction(migrate), effects, present, ended }
+    this.hooks = { ...hooks, invariant: ifFunction(invariant), migrate: ifFunction(migrate) }
     this.version = version
     for (const [name, written] of [...this.#methods, ...this.#views, /** @type {const} */ (['reduce', reduce])]) {
       if (hasLabel(written)) process.emitWarning(`conflux: ${name} returns nothing, as braces after => begin a body: write => ({ ... }) to return an object`)
@@ -198,11 +201,6 @@ class Container {
 
   get hasWake() {
     return this.hooks.wake !== undefined
-  }
-
-  get hasAgenda() {
-    const { wake, effects, present, ended } = this.hooks
-    return (wake ?? effects ?? present ?? ended) !== undefined
   }
 
   get names() {

@@ -2,8 +2,9 @@
 // Checks the options of `conflux(...)`, and describes them for Rust.
 
 const { URL } = require('node:url')
+const { PARTS } = require('../cjs/exports')
 
-const OF_ROOMS_AND_USERS = ['views', 'internal', 'disguise', 'revealing', 'rooms', 'effects', 'present', 'ended']
+const OF_ROOMS_AND_USERS = ['rooms', ...PARTS.filter((name) => name !== 'wake')]
 
 /** The lowest value of each option of a node that is a whole number. */
 const MINIMUMS = { requestIdsMax: 1, effectsRunningMax: 1, releaseEffects: 0, roomsMax: 0, roomBytesMax: 1 }
@@ -107,7 +108,7 @@ function checkContainer(options, others, prefix = '') {
   }
   if (reduce === undefined) wrong(`${prefix}reduce`, 'is required: a function that takes a state and an action, and returns the next state')
   if (typeof reduce !== 'function') wrong(`${prefix}reduce`, `must be a function, not ${shown('reduce', reduce)}`)
-  for (const name of ['wake', 'invariant', 'migrate', 'effects', 'present', 'ended']) {
+  for (const name of ['invariant', 'migrate']) {
     if (options[name] !== undefined && typeof options[name] !== 'function') warnOnce(`"${prefix}${name}" is not a function, and is ignored`)
   }
   if (options.rooms !== undefined && typeof options.rooms !== 'boolean') warnOnce(`"${prefix}rooms" is not true or false, and is ignored`)
@@ -118,52 +119,6 @@ function checkContainer(options, others, prefix = '') {
     wrong(`${prefix}rooms`, 'differs from that of "previous". An upgrade cannot add or remove rooms: start a new cluster with the new code, and import the data by calls')
   }
   checkContainer(previous, others, `${prefix}previous.`)
-}
-
-/** @param {any} table */
-const isTableOfFunctions = (table) =>
-  typeof table === 'object' && table !== null && !Array.isArray(table) && Object.values(table).every((value) => typeof value === 'function')
-
-/** Returns why a container's `internal` cannot be used, or `undefined` if it can. @param {any} internal @param {any} options */
-function obstacleToInternal(internal, { methods, initialState }) {
-  if (initialState === undefined) return 'without "initialState", methods get no context, so they cannot know the caller'
-  if (!isTableOfFunctions(internal)) return '"internal" is not an object of functions'
-  const twice = Object.keys(internal).find((name) => Object.hasOwn(methods, name))
-  return twice === undefined ? undefined : `"${twice}" is both in "methods" and in "internal"`
-}
-
-/** Returns why a container's `views` cannot be used, or `undefined` if they can. @param {any} options */
-function obstacleToUsers(options) {
-  const { views, internal = {} } = options
-  if (!isTableOfFunctions(views) || Object.keys(views).length === 0) return '"views" is not an object with at least one function'
-  return obstacleToInternal(internal, options)
-}
-
-/**
- * Returns the parts of a container that depend on each other. A program for an earlier release may export these names for something else,
- * so a wrong form is only a warning, as in scripts.
- *
- * @param {any} options
- * @returns {{ views: Record<string, Function>, internal: Record<string, Function>, obstacle?: string, effects?: Function, present?: Function, ended?: Function }}
- */
-function partsOf(options) {
-  /** @type {(name: string, obstacle: string | undefined) => Function | undefined} */
-  const hook = (name, obstacle) => {
-    if (typeof options[name] !== 'function') return undefined
-    if (obstacle === undefined) return options[name]
-    warnOnce(`"${name}" is ignored: ${obstacle}`)
-    return undefined
-  }
-  const obstacle = obstacleToUsers(options)
-  const effects = hook('effects', obstacleToInternal(options.internal, options))
-  const hasInternal = obstacle === undefined || effects !== undefined
-  if (obstacle !== undefined && (options.views !== undefined || (options.internal !== undefined && !hasInternal))) {
-    warnOnce(`the container admits no users, and its "views" ${hasInternal ? '' : 'and "internal" '}are ignored: ${obstacle}`)
-  }
-  const internal = hasInternal ? options.internal ?? {} : {}
-  const present = hook('present', Object.hasOwn(internal, 'presence') ? undefined : 'it needs "views" and the method "internal.presence"')
-  const ended = hook('ended', options.rooms === true ? undefined : 'it needs rooms: true')
-  return { views: obstacle === undefined ? options.views : {}, internal, obstacle, effects, present, ended }
 }
 
 /** @param {any} options */
@@ -313,4 +268,4 @@ const named = (text) => withoutFlags(text).replace('default_deadline', 'timeout'
   .replace('see `Recovery::changed`', 'pass changed: true')
   .replace(/\b(?:cluster_size|election_timeout|heartbeat_interval)\b/g, (name) => name.replace(/_(.)/g, (_, letter) => letter.toUpperCase()))
 
-module.exports = { OF_NODE, WAY_FORWARD, checkContainer, checkId, checkNames, checkUsed, checked, describeOptions, named, partsOf, warnOnce, withoutFlags, wrong }
+module.exports = { OF_NODE, WAY_FORWARD, checkContainer, checkId, checkNames, checkUsed, checked, describeOptions, named, warnOnce, withoutFlags, wrong }

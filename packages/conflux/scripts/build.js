@@ -1,5 +1,5 @@
 'use strict'
-// Converts the browser modules to CommonJS, for `require`.
+// Converts the browser modules to CommonJS, for `require`, and copies the rules for a container's exports, which scripts also use.
 
 const fs = require('node:fs')
 const path = require('node:path')
@@ -18,3 +18,4 @@ for (const found of fs.readdirSync('browser', { encoding: 'utf8', recursive: tru
   fs.writeFileSync(`cjs/${name}`, `"use strict";\n${code}${PLAIN_EXPORTS}`)
   fs.writeFileSync(`cjs/${name.replace(/js$/, 'd.ts')}`, `export * from '${path.posix.relative(folder, `browser/${name}`)}'\n`)
 }
+fs.copyFileSync('../../crates/script/src/exports.js', 'cjs/exports.js')

@@ -25,8 +25,8 @@ function adopt(exports, isPlain, mayHaveAccessors, allowsRooms) {
   if (typeof table !== 'object' || table === null || isArray(table)) {
     return problem('"methods" is ' + show(table) + ', but must be an object of functions');
   }
-  hasViews = isTableOfFunctions(source.views) && keys(source.views).length > 0;
-  hasEffects = typeof source.effects === 'function' && isTableOfFunctions(source.internal);
+  hasViews = rules.isTableOfFunctions(source.views) && keys(source.views).length > 0;
+  hasEffects = typeof source.effects === 'function' && rules.isTableOfFunctions(source.internal);
   adoptRooms(source, allowsRooms);
   plain = isPlain && !wasModule(source, table, exports.__esModule === true);
   const found = keys(table);
@@ -58,8 +58,11 @@ function adopt(exports, isPlain, mayHaveAccessors, allowsRooms) {
   }
   ({ reduce: reducer, invariant = null, sample: sampler = null, migrate: migrator = null } = source);
   publicCount = names.length;
-  adoptUsers(source);
-  adoptHooks(source);
+  const parts = rules.partsOf(source, {
+    whyNoContext: plain ? 'its methods get no context' : undefined, hasRooms, isMethodName: (name) => matches(METHOD_NAME, name), warn,
+  });
+  adoptUsers(parts);
+  adoptHooks(parts);
   let version = 1;
   if (migrator !== null) {
     // Only beside `migrate`: without it, the name is the script's own.

@@ -10,6 +10,9 @@ pub(crate) mod watchdog;
 pub(crate) const TEXT: &str = concat!(
     "(function (host) {\n'use strict';\n",
     include_str!("standard.js"),
+    "const rules = ((module) => {\n",
+    include_str!("../exports.js"),
+    "return module.exports;\n})({});\n",
     include_str!("turn.js"),
     include_str!("values.js"),
     include_str!("drafts.js"),

@@ -13,40 +13,15 @@ function copyContext() {
   return { state, time, elapsed, origin, index, caller, claims, room, random, uuid, reject };
 }
 
-function isTableOfFunctions(table) {
-  if (typeof table !== 'object' || table === null || isArray(table)) return false;
-  const found = keys(table);
-  for (let i = 0; i < found.length; i++) {
-    if (typeof table[found[i]] !== 'function') return false;
-  }
-  return true;
-}
-
-// Adds the views, and appends the internal methods to the public ones. A script for an earlier release may export these names
-// for something else, so a wrong form is a warning, and the script then runs without users.
-function adoptUsers(source) {
-  const { views, internal = {} } = source;
-  if (views === undefined && source.internal === undefined) return;
-  const whyNoViews = views === undefined ? 'it exports neither `views` nor `effects`' : '`views` is not an object with at least one function';
-  const why = !hasViews && !hasEffects ? whyNoViews
-    : !isTableOfFunctions(internal) ? '`internal` is not an object of functions'
-      : plain ? 'its methods get no context, so they cannot know the caller'
-        : badInternalName(keys(internal));
-  if (why !== null) {
-    hasEffects = false;
-    host.log(1, 'the script admits no users, and its exports `views` and `internal` are ignored: ' + why, '');
-    return;
-  }
+// Adds the views, and appends the internal methods to the public ones.
+function adoptUsers(parts) {
+  const { views, internal } = parts;
   for (const name of keys(internal)) {
     const at = names.length;
     methods[at] = internal[name];
     names[at] = name;
     places[at] = place(internal[name]);
     lengths[at] = lengthOf(internal[name]);
-  }
-  if (!hasViews) {
-    if (views !== undefined) warnOfIgnored('views', whyNoViews);
-    return;
   }
   for (const name of keys(views)) {
     const at = viewNames.length;
@@ -55,19 +30,8 @@ function adoptUsers(source) {
     viewPlaces[at] = place(views[name]);
     viewLengths[at] = lengthOf(views[name]);
   }
-  if (typeof source.disguise === 'function') disguiser = source.disguise;
-  if (isArray(source.revealing)) revealing = source.revealing.filter((name) => typeof name === 'string');
-  for (const name of revealing) {
-    if (!apply(ArrayPrototype_includes, names, [name])) host.log(1, '`revealing` names ' + stringify(name) + ', which is not a method', '');
-  }
-}
-
-function badInternalName(found) {
-  for (const name of found) {
-    if (apply(ArrayPrototype_includes, names, [name])) return stringify(name) + ' is both in `methods` and in `internal`';
-    if (!matches(METHOD_NAME, name)) return stringify(name) + ' in `internal` is not a valid name for a method';
-  }
-  return null;
+  disguiser = parts.disguise ?? null;
+  revealing = parts.revealing;
 }
 
 // Calls a view. `argumentsText` is undefined if there are no arguments. Rust serializes the value.

@@ -1,0 +1,149 @@
+// The rules for the exports of a JavaScript container: which of them count, and what its hooks may return.
+//
+// Scripts evaluate this file in their prelude, and the npm package requires a copy. It imports nothing, and captures the built-ins that
+// it needs, because a script may replace them while it loads.
+'use strict'
+
+const { isArray } = Array
+const { getPrototypeOf, hasOwn, keys } = Object
+
+/** @typedef {Record<string, Function>} Functions */
+
+/**
+ * @typedef {object} Host the differences between a script and a container inside Node
+ * @property {string | undefined} whyNoContext why the methods get no context, if they get none
+ * @property {boolean} hasRooms
+ * @property {(name: string) => boolean} isMethodName
+ * @property {(text: string) => void} warn
+ */
+
+/**
+ * @typedef {object} Parts the optional exports that count
+ * @property {Functions} views
+ * @property {Functions} internal
+ * @property {string | undefined} obstacle why the container admits no users
+ * @property {Record<keyof typeof HOOKS, Function | undefined>} hooks
+ * @property {Function | undefined} disguise
+ * @property {string[]} revealing
+ */
+
+/** @typedef {{ names: string[], show: (value: unknown) => string }} Reader the container's methods, and how a message shows a value */
+
+/** The error for a result that a hook must not return. Its message follows the hook's name. */
+class InvalidResult extends Error {}
+
+/** The latest time that `wake` can name, in milliseconds: Rust counts nanoseconds in 64 bits. */
+const ELAPSED_MAX = 1.8e13
+
+/** @param {unknown} value @returns {value is Record<string, any>} */
+const isRecord = (value) => typeof value === 'object' && value !== null && !isArray(value)
+
+/** @param {unknown} table @returns {table is Functions} */
+function isTableOfFunctions(table) {
+  if (!isRecord(table)) return false
+  const names = keys(table)
+  for (let i = 0; i < names.length; i++) if (typeof table[names[i]] !== 'function') return false
+  return true
+}
+
+/** Returns a timer, or `null` for none. @param {any} wake @param {Reader} reader */
+function readWake(wake, { names, show }) {
+  if (wake === null) return null
+  const expected = 'it must return null, or { at, method, args }: milliseconds of `elapsed`, a name and an array. `time` in place of `at` is in milliseconds since 1970'
+  const invalid = (/** @type {string} */ what) => new InvalidResult(`returned ${what}; ${expected}`)
+  if (typeof wake !== 'object') throw invalid(show(wake))
+  const { at, time, method, args = [] } = wake
+  const isWall = at === undefined && time !== undefined
+  const due = isWall ? time : at
+  if (!(typeof due === 'number' && due > -Infinity && due <= ELAPSED_MAX)) throw invalid(`${show(due)} as \`${isWall ? 'time' : 'at'}\``)
+  if (typeof method !== 'string') throw invalid(`${show(method)} as \`method\``)
+  if (!isArray(args)) throw invalid(`${show(args)} as \`args\``)
+  if (!names.includes(method)) throw new InvalidResult(`names the unknown method ${show(method)}; the methods are ${names.join(', ')}`)
+  return { at: due > 0 ? due : 0, isWall, method, args: [...args] }
+}
+
+/** Returns the open effects by their ids, or `null` for none. @param {any} effects @param {Reader} reader @returns {Record<string, any> | null} */
+function readEffects(effects, { show }) {
+  // A Set or a Map has no keys, so it would hide its effects. Another realm has another `Object.prototype`.
+  if (effects === null || (isRecord(effects) && getPrototypeOf(getPrototypeOf(effects) ?? effects) === null)) return effects
+  throw new InvalidResult(`returned ${show(effects)}; it must return an object { [uuid]: { run, args, method, until } }`)
+}
+
+/** Returns the ids of the present users. @param {any} users @param {Reader} reader @returns {string[]} */
+function readPresent(users, { show }) {
+  const invalid = (/** @type {string} */ what) => new InvalidResult(`returned ${what}; it must return an array of users' ids`)
+  if (!isArray(users)) throw invalid(show(users))
+  for (let i = 0; i < users.length; i++) {
+    if (typeof users[i] !== 'string' || !users[i].isWellFormed()) throw invalid(`an array with ${show(users[i])}`)
+  }
+  return users
+}
+
+/** Returns `true`, or `null` if the room continues. Only `true` ends a room, because its removal cannot be undone. @param {any} isEnded @param {Reader} reader */
+function readEnded(isEnded, { show }) {
+  if (isEnded === null || typeof isEnded === 'boolean') return isEnded || null
+  throw new InvalidResult(`returned ${show(isEnded)}; it must return true or false`)
+}
+
+/**
+ * The exports through which a state asks the leader for work, in the order of Rust's `Hook`. Each function takes the hook's result,
+ * with `null` for `undefined`. It returns `null` if the hook asks for nothing, and may throw `InvalidResult`.
+ */
+const HOOKS = { wake: readWake, effects: readEffects, present: readPresent, ended: readEnded }
+
+/** The optional exports that `partsOf` reads. */
+const PARTS = ['views', 'internal', 'disguise', 'revealing', ...keys(HOOKS)]
+
+/** Returns the fields of an effect that Rust checks. @param {any} effect */
+const fieldsOfEffect = (effect) => (isRecord(effect) ? { run: effect.run, args: effect.args, method: effect.method, until: effect.until } : effect)
+
+/** Returns why `internal` cannot be used, or `undefined` if it can. @param {any} internal @param {Functions} methods @param {Host} host */
+function obstacleToInternal(internal, methods, { whyNoContext, isMethodName }) {
+  if (whyNoContext !== undefined) return `${whyNoContext}, so they cannot know the caller`
+  if (!isTableOfFunctions(internal)) return '"internal" is not an object of functions'
+  for (const name of keys(internal)) {
+    if (hasOwn(methods, name)) return `"${name}" is both in "methods" and in "internal"`
+    if (!isMethodName(name)) return `"${name}" in "internal" is not a valid name for a method`
+  }
+  return undefined
+}
+
+/**
+ * Returns the optional exports of a container, which depend on each other. Code for an earlier release may export these names for
+ * something else, so a wrong form is only a warning.
+ *
+ * @param {any} source the exports, whose `methods` are valid @param {Host} host @returns {Parts}
+ */
+function partsOf(source, host) {
+  const { methods, views } = source
+  /** @type {(name: keyof typeof HOOKS, obstacle: string | undefined) => Function | undefined} */
+  const hook = (name, obstacle) => {
+    const why = typeof source[name] === 'function' ? obstacle : 'it is not a function'
+    if (why === undefined) return source[name]
+    if (source[name] !== undefined) host.warn(`"${name}" is ignored: ${why}`)
+    return undefined
+  }
+  const obstacle = isTableOfFunctions(views) && keys(views).length > 0
+    ? obstacleToInternal(source.internal === undefined ? {} : source.internal, methods, host)
+    : '"views" is not an object with at least one function'
+  const effects = hook('effects', source.internal === undefined ? 'it needs "internal", with the methods that record the outcomes' : obstacleToInternal(source.internal, methods, host))
+  const hasInternal = obstacle === undefined || effects !== undefined
+  if (obstacle !== undefined && (views !== undefined || (source.internal !== undefined && !hasInternal))) {
+    host.warn(`the container admits no users, and its "views" ${hasInternal ? '' : 'and "internal" '}are ignored: ${obstacle}`)
+  }
+  const internal = hasInternal ? source.internal ?? {} : {}
+  const hooks = {
+    wake: hook('wake', undefined),
+    effects,
+    present: hook('present', hasOwn(internal, 'presence') ? undefined : 'it needs "views" and the method "internal.presence"'),
+    ended: hook('ended', host.hasRooms ? undefined : 'it needs "rooms" to be true'),
+  }
+  if (obstacle !== undefined) return { views: {}, internal, obstacle, hooks, disguise: undefined, revealing: [] }
+  const revealing = isArray(source.revealing) ? source.revealing.filter((/** @type {unknown} */ name) => typeof name === 'string') : []
+  for (const name of revealing) {
+    if (!hasOwn(methods, name) && !hasOwn(internal, name)) host.warn(`"revealing" names "${name}", which is not a method`)
+  }
+  return { views, internal, obstacle, hooks, disguise: typeof source.disguise === 'function' ? source.disguise : undefined, revealing }
+}
+
+module.exports = { HOOKS, InvalidResult, PARTS, fieldsOfEffect, isTableOfFunctions, partsOf }
