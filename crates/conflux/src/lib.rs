@@ -121,6 +121,8 @@ pub use archive::{incident, observe};
 pub use base::pem;
 #[doc(hidden)]
 pub use base::platform;
+#[doc(hidden)]
+pub use base::settings;
 pub use base::{address, options, process, secret, text_file};
 pub use node::health::{metrics, status};
 

@@ -45,6 +45,13 @@ static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
         .expect("the machine has a thread to give")
 });
 
+/// Returns the JSON of the table of a node's settings.
+#[cfg_attr(test, allow(dead_code, reason = "a test build registers no exports"))]
+#[napi(catch_unwind)]
+fn settings() -> String {
+    options::settings_json()
+}
+
 struct Opened {
     asked: Arc<OpenNode>,
     calls: UnboundedSender<String>,

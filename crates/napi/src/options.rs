@@ -10,6 +10,7 @@ use conflux::channel::redis::{RedisChannel, RedisOptions};
 use conflux::channel::shared::ClusterKey;
 use conflux::channel::tcp::{TcpChannel, TcpOptions, TlsFiles};
 use conflux::channel::websocket::{WebsocketChannel, WebsocketOptions};
+use conflux::settings::{Needs, SETTINGS, Setting};
 use conflux::timeline::HistoryLimit;
 use conflux::{Container, Digest, FileDisk, MemoryChannel, Node, NodeBuilder, OpenError};
 use serde::Deserialize;
@@ -45,10 +46,9 @@ pub(crate) struct Description {
     /// The kinds of `effectTimeouts`, with their milliseconds.
     #[serde(default)]
     effect_timeouts: Vec<(String, f64)>,
-    effects_running_max: Option<usize>,
-    release_effects: Option<u64>,
-    rooms_max: Option<usize>,
-    room_bytes_max: Option<usize>,
+    /// The values of [`SETTINGS`], by their names in Rust.
+    #[serde(default)]
+    settings: BTreeMap<String, u64>,
     #[serde(default)]
     audit: bool,
     /// The limit of the history on disk. It is present only together with `disk`.
@@ -100,6 +100,18 @@ struct Tls {
     cert: String,
     key: String,
     ca: String,
+}
+
+/// Returns the JSON of the table of settings, as `options.js` reads it.
+pub(crate) fn settings_json() -> String {
+    let describe = |Setting { name, flag, min, needs, .. }: &Setting| {
+        let needs = match needs {
+            Needs::Rooms => "rooms",
+            Needs::Effects => "effects",
+        };
+        serde_json::json!({"key": name, "flag": flag, "min": min, "needs": needs})
+    };
+    serde_json::Value::from_iter(SETTINGS.iter().map(describe)).to_string()
 }
 
 fn milliseconds(name: &str, time: f64) -> Result<Duration, String> {
@@ -222,10 +234,7 @@ pub(crate) async fn open(
     for (kind, time) in &parsed.effect_timeouts {
         builder = builder.effect_timeout(kind, milliseconds("effectTimeouts", *time)?);
     }
-    builder = parsed.effects_running_max.into_iter().fold(builder, Builder::effects_running_max);
-    builder = parsed.release_effects.into_iter().fold(builder, Builder::release_effects);
-    builder = parsed.rooms_max.into_iter().fold(builder, Builder::rooms_max);
-    builder = parsed.room_bytes_max.into_iter().fold(builder, Builder::room_bytes_max);
+    builder = builder.settings(SETTINGS.iter().map(|it| (it.name, parsed.settings.get(it.name).copied())).collect());
     if let Some(directory) = parsed.disk {
         builder = builder.disk(file_disk(&directory, parsed.moved, parsed.machine));
         if let Some(limit) = parsed.history {

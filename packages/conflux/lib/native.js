@@ -75,7 +75,7 @@ function oldLibc(message) {
   return `conflux: this build needs glibc 2.${Math.max(...needed)} or later, and this system has an older one. ${REBUILD}`
 }
 
-/** @returns {{ Realm: new (wake: () => void) => NativeRealm, plantPanic: (place: string) => void }} */
+/** @returns {{ Realm: new (wake: () => void) => NativeRealm, settings: () => string, plantPanic: (place: string) => void }} */
 function load() {
   const file = built('conflux.node')
   try {

@@ -3,16 +3,20 @@
 
 const { URL } = require('node:url')
 const { PARTS } = require('../cjs/exports')
+const { load } = require('./native')
 
 const OF_ROOMS_AND_USERS = ['rooms', ...PARTS.filter((name) => name !== 'wake')]
 
-/** The lowest value of each option of a node that is a whole number. */
-const MINIMUMS = { requestIdsMax: 1, effectsRunningMax: 1, releaseEffects: 0, roomsMax: 0, roomBytesMax: 1 }
+/** The options that Rust declares for all hosts. @type {{ name: string, key: string, flag: string, min: number, needs: string }[]} */
+const SETTINGS = JSON.parse(load().settings()).map((/** @type {any} */ setting) => ({ ...setting, name: camelCase(setting.key) }))
 
 const EFFECT_TIMEOUT_MS_MAX = 86_400_000
 
-const OF_EFFECTS = ['runEffects', 'effectTimeouts', 'effectsRunningMax', 'releaseEffects']
-const OF_ROOMS = ['roomsMax', 'roomBytesMax']
+/** @param {string} feature */
+const settingsOf = (feature) => SETTINGS.filter(({ needs }) => needs === feature).map(({ name }) => name)
+
+const OF_EFFECTS = ['runEffects', 'effectTimeouts', ...settingsOf('effects')]
+const OF_ROOMS = settingsOf('rooms')
 
 /** A program for an earlier release may export names similar to these, such as `_internal` or `ROOMS_MAX`. */
 const RECENT = new Set([...OF_ROOMS_AND_USERS, ...OF_EFFECTS, ...OF_ROOMS, 'audit', 'history'])
@@ -24,6 +28,11 @@ const OF_NODE = [
   'id', 'clusterSize', 'founders', 'channel', 'disk', 'moved', 'machine', 'electionTimeout', 'heartbeatInterval', 'timeout', 'check',
   'requestIdTime', 'requestIdsMax', 'audit', 'history', ...OF_EFFECTS, ...OF_ROOMS,
 ]
+
+/** @param {string} name */
+function camelCase(name) {
+  return name.replace(/_(.)/g, (_, letter) => letter.toUpperCase())
+}
 
 /** @param {string} name @param {string} what @returns {never} */
 function wrong(name, what) {
@@ -58,7 +67,7 @@ function checkNames(what, given, known) {
 
 /** @param {any} options */
 function checkNumbers(options) {
-  for (const [name, min] of Object.entries(MINIMUMS)) {
+  for (const { name, min } of [{ name: 'requestIdsMax', min: 1 }, ...SETTINGS]) {
     if (options[name] !== undefined && !(Number.isSafeInteger(options[name]) && options[name] >= min)) {
       wrong(name, `is ${shown(name, options[name])}; it must be a whole number ${min === 0 ? 'of at least' : 'above'} 0`)
     }
@@ -242,10 +251,10 @@ function describeChannel(channel) {
  */
 function describeOptions(options, program) {
   const { id, clusterSize, founders, channel, disk, moved, machine, electionTimeout, heartbeatInterval, timeout, requestIdTime, requestIdsMax } = options
-  const { runEffects = {}, effectTimeouts = {}, effectsRunningMax, releaseEffects, roomsMax, roomBytesMax, audit, history } = options
+  const { runEffects = {}, effectTimeouts = {}, audit, history } = options
   return {
     id, clusterSize, founders, disk, moved: Boolean(moved), machine, electionTimeout, heartbeatInterval, timeout, requestIdTime, requestIdsMax, program,
-    effectKinds: Object.keys(runEffects), effectTimeouts: Object.entries(effectTimeouts), effectsRunningMax, releaseEffects, roomsMax, roomBytesMax,
+    effectKinds: Object.keys(runEffects), effectTimeouts: Object.entries(effectTimeouts), settings: Object.fromEntries(SETTINGS.map(({ name, key }) => [key, options[name]])),
     channel: describeChannel(channel), audit: audit === true || undefined, history: isLimit(history) ? history : undefined,
   }
 }
@@ -255,9 +264,11 @@ const WAY_FORWARD = 'To change the code, keep the old container unedited, give t
   + 'conflux({ ...next, previous: old }). See "Changing the code" in docs/guide/nodejs.md'
 
 /** Replaces the program's flags in a message from Rust by this package's options. @param {string} text */
-const withoutFlags = (text) => text.replace('or webhook for them (`--effect`)', 'for them in `runEffects`').replace(/`--release-effects (\d+)`/g, '`releaseEffects: $1`')
-  .replace(/`--(rooms-max|room-bytes-max)`/g, (_, flag) => (flag === 'rooms-max' ? '`roomsMax`' : '`roomBytesMax`'))
-  .replace(/`--(audit|history)`/g, '`$1`')
+const withoutFlags = (text) => text.replace('or webhook for them (`--effect`)', 'for them in `runEffects`')
+  .replace(/`--([a-z-]+)(?: (\d+))?`/g, (whole, flag, value) => {
+    const name = flag === 'audit' || flag === 'history' ? flag : SETTINGS.find((setting) => setting.flag === flag)?.name
+    return name === undefined ? whole : `\`${name}${value === undefined ? '' : `: ${value}`}\``
+  })
 
 /** Replaces the names of options in a message from Rust by those of this package. @param {string} text */
 const named = (text) => withoutFlags(text).replace('default_deadline', 'timeout')
@@ -266,6 +277,6 @@ const named = (text) => withoutFlags(text).replace('default_deadline', 'timeout'
   .replace(/start (it|both) with the (?:same source|version that the cluster runs)/, `start $1 with the same functions and initial state. ${WAY_FORWARD}`)
   .replace('open it with `moved`', 'pass moved: true')
   .replace('see `Recovery::changed`', 'pass changed: true')
-  .replace(/\b(?:cluster_size|election_timeout|heartbeat_interval)\b/g, (name) => name.replace(/_(.)/g, (_, letter) => letter.toUpperCase()))
+  .replace(/\b(?:cluster_size|election_timeout|heartbeat_interval)\b/g, camelCase)
 
 module.exports = { OF_NODE, WAY_FORWARD, checkContainer, checkId, checkNames, checkUsed, checked, describeOptions, named, warnOnce, withoutFlags, wrong }

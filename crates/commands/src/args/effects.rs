@@ -1,7 +1,6 @@
 //! The options that send a container's effects as webhooks.
 
 use std::env::{self, VarError};
-use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -34,12 +33,6 @@ pub(crate) struct EffectArguments {
     /// [default: 30s]
     #[arg(long, value_name = "NAME=TIME")]
     pub(crate) effect_timeout: Vec<String>,
-    /// The maximum number of effects of each kind that run at once [default: 64]
-    #[arg(long, value_name = "N")]
-    pub(crate) effects_running: Option<NonZeroUsize>,
-    /// Let a restored or recovered cluster send effects, if it has the generation that `restore` or `recover` printed
-    #[arg(long, value_name = "GENERATION")]
-    pub(crate) release_effects: Option<u64>,
 }
 
 /// The response to `--effect` without a secret.
@@ -55,8 +48,6 @@ pub(crate) enum MissingSecret {
 pub(crate) struct EffectOptions {
     webhooks: Vec<(String, Webhook)>,
     timeouts: Vec<(String, Duration)>,
-    running_max: Option<NonZeroUsize>,
-    pub(crate) released_generation: Option<u64>,
 }
 
 impl EffectArguments {
@@ -66,17 +57,14 @@ impl EffectArguments {
             effect: if self.effect.is_empty() { file.effect } else { self.effect },
             effect_secret_file: self.effect_secret_file.or(file.effect_secret_file),
             effect_timeout: if self.effect_timeout.is_empty() { file.effect_timeout } else { self.effect_timeout },
-            effects_running: self.effects_running.or(file.effects_running),
-            release_effects: self.release_effects.or(file.release_effects),
         }
     }
 
     /// Validates the options and reads the secret. Does not contact a receiver.
     pub(crate) fn load(&self, missing: MissingSecret) -> Result<EffectOptions, Refusal> {
-        let (running_max, released_generation) = (self.effects_running, self.release_effects);
         let targets = self.effect.iter().map(|text| split_target(text)).collect::<Result<Vec<_>, _>>()?;
         let timeouts = self.timeouts(&targets)?;
-        let mut options = EffectOptions { webhooks: Vec::new(), timeouts, running_max, released_generation };
+        let mut options = EffectOptions { webhooks: Vec::new(), timeouts };
         if self.effect.is_empty() {
             return match self.effect_secret_file {
                 Some(_) => Err(Refusal::new("--effect-secret-file requires a webhook: pass --effect NAME=URL")),
@@ -175,12 +163,6 @@ impl EffectOptions {
         for (kind, time) in &self.timeouts {
             builder = builder.effect_timeout(kind, *time);
         }
-        if let Some(count) = self.running_max {
-            builder = builder.effects_running_max(count.get());
-        }
-        match self.released_generation {
-            Some(generation) => builder.release_effects(generation),
-            None => builder,
-        }
+        builder
     }
 }

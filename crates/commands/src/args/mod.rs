@@ -4,7 +4,7 @@ pub(crate) mod disk;
 pub(crate) mod effects;
 pub(crate) mod history;
 pub(crate) mod paths;
-pub(crate) mod rooms;
+pub(crate) mod settings;
 pub(crate) mod timing;
 pub(crate) mod usage;
 pub(crate) mod users;

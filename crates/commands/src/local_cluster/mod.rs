@@ -232,7 +232,7 @@ impl Cluster {
         if factory.has_rooms() != self.has_rooms() {
             return Err(Refusal::new("an edit cannot add or remove rooms: restart `dev`, without the old data"));
         }
-        let released = self.ground.effects().released_generation;
+        let released = self.ground.released_generation();
         let generation = self.latest().map_or(0, |node| node.status().generation);
         // The new code loads the snapshot unchanged but reduces later actions itself, so there should be none.
         // A node without actions refuses to take a snapshot, and needs none.

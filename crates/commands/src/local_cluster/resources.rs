@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use crate::args::effects::EffectOptions;
 use crate::args::history::HistoryOptions;
-use crate::args::rooms::RoomLimits;
+use crate::args::settings::SettingFlags;
 use crate::args::timing::Timing;
 use crate::container::factory::Factory;
 use crate::local_cluster::data_migration::{self, Allowed, MigratedData};
@@ -26,7 +26,7 @@ const OPEN_WAIT: Duration = Duration::from_secs(30);
 #[derive(Clone, Default)]
 pub(crate) struct NodeOptions {
     pub(crate) timing: Timing,
-    pub(crate) rooms: RoomLimits,
+    pub(crate) limits: SettingFlags,
     pub(crate) effects: EffectOptions,
     pub(crate) history: HistoryOptions,
     pub(crate) seed: Option<u64>,
@@ -58,9 +58,14 @@ impl Ground {
         &self.options.effects
     }
 
+    /// Returns the generation whose effects the nodes may send.
+    pub(crate) fn released_generation(&self) -> Option<u64> {
+        self.options.limits.0.release_effects()
+    }
+
     /// Lets nodes that open from now on send the effects of this generation.
     pub(crate) fn release_effects(&mut self, generation: u64) {
-        self.options.effects.released_generation = Some(generation);
+        self.options.limits.0.set("release_effects", generation);
     }
 
     fn directory(&self, name: &NodeName) -> Option<PathBuf> {
@@ -81,7 +86,8 @@ impl Ground {
             None => builder.disk(disk),
         };
         let builder = self.options.history.give(builder, self.directory(name).as_deref());
-        let builder = self.options.effects.give(self.options.rooms.give(self.options.timing.give(builder)));
+        let builder =
+            self.options.effects.give(self.options.timing.give(builder.settings(self.options.limits.0.clone())));
         match self.options.seed {
             Some(seed) => builder.seed(seed_of(seed, name, opened)),
             None => builder,

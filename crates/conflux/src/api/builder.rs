@@ -13,6 +13,7 @@ use crate::api::node::Node;
 use crate::api::room_effect;
 use crate::base::clock::WallClock;
 use crate::base::options::{BadOption, Timing, written};
+use crate::base::settings::{SETTINGS, Setting, Settings};
 use crate::channel::{Channel, ChannelError};
 use crate::disk::history::limit::HistoryLimit;
 use crate::disk::{Disk, DiskError, MemoryDisk};
@@ -87,14 +88,22 @@ impl<C: Container> Node<C> {
             effects: Vec::new(),
             other_effects: None,
             effect_timeouts: BTreeMap::new(),
-            effects_running_max: 64,
-            released_generation: None,
-            rooms_max: 100_000,
-            room_bytes_max: 1 << 20,
+            settings: Settings::default(),
         };
         let id = id.into();
         NodeBuilder { container, id, size: None, founders: None, channel: None, disk: None, seed: None, options }
     }
+}
+
+macro_rules! setters {
+    ($($(#[doc = $help:literal])+ $name:ident: $type:ty $(= $default:literal)?, flag $flag:literal $value:literal, min $min:literal, needs $needs:ident;)+) => {$(
+        $(#[doc = $help])+
+        $(#[doc = concat!("\nDefaults to ", $default, ".")])?
+        pub fn $name(mut self, value: $type) -> Self {
+            self.options.settings.set(stringify!($name), value as u64);
+            self
+        }
+    )+};
 }
 
 impl<C: Container> NodeBuilder<C> {
@@ -241,30 +250,12 @@ impl<C: Container> NodeBuilder<C> {
         self
     }
 
-    /// Sets how many effects of each kind may run at once. Defaults to 64.
-    pub fn effects_running_max(mut self, effects: usize) -> Self {
-        self.options.effects_running_max = effects;
-        self
-    }
+    crate::node_settings!(setters);
 
-    /// Lets a restored or recovered cluster run effects, if it has this [generation](crate::Status::generation).
-    /// Otherwise its effects wait, so that a copy of production data sends no mail.
-    pub fn release_effects(mut self, generation: u64) -> Self {
-        self.options.released_generation = Some(generation);
-        self
-    }
-
-    /// Sets the number of [rooms](crate::Rooms) at which users can create no more. Defaults to 100,000. The leader's
-    /// setting applies.
-    pub fn rooms_max(mut self, rooms: usize) -> Self {
-        self.options.rooms_max = rooms;
-        self
-    }
-
-    /// Sets the size of a room's JSON above which users' calls in that room fail. Defaults to 1 MiB. The leader measures
-    /// changed rooms in the background, so a room can grow somewhat larger.
-    pub fn room_bytes_max(mut self, bytes: usize) -> Self {
-        self.options.room_bytes_max = bytes;
+    /// Sets the given settings, and keeps the others.
+    #[doc(hidden)]
+    pub fn settings(mut self, given: Settings) -> Self {
+        self.options.settings = given.or(self.options.settings);
         self
     }
 
@@ -392,8 +383,10 @@ impl<C: Container> NodeBuilder<C> {
         if *digest_every == 0 {
             return Err(BadOption::new("digest_every", 0, "it must be at least 1"));
         }
-        if self.options.effects_running_max == 0 {
-            return Err(BadOption::new("effects_running_max", 0, "it must be at least 1"));
+        for Setting { name, min, .. } in SETTINGS {
+            if let Some(value) = self.options.settings.given(name).filter(|value| value < min) {
+                return Err(BadOption::new(name, value, format!("it must be at least {min}")));
+            }
         }
         let mut kinds = BTreeSet::from([ROOM_EFFECT, ""]);
         if let Some((kind, _)) = self.options.effects.iter().find(|(kind, _)| !kinds.insert(kind)) {

@@ -244,7 +244,7 @@ pub trait JsonUsers: Send + Sync {
     /// Returns why the cluster cannot serve end users now, or `None` if it can. The text is meant for the operator.
     fn obstacle(&self) -> Option<String>;
 
-    /// Queues a method call on behalf of the end user `caller`, or of an operator. With `wants_action` unset, the outcome
+    /// Queues a method call on behalf of an end user or an operator. With `wants_action` unset, the outcome
     /// omits the action.
     ///
     /// # Errors

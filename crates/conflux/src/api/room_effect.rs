@@ -39,7 +39,7 @@ fn run<C: Container>(node: Option<Node<C>>, call: &EffectCall) -> BoxFuture<'sta
         let RoomCall { room, method, args } = call.arguments().map_err(EffectError::permanent)?;
         let room = RoomName::new(&room).map_err(EffectError::permanent)?;
         // The leader checks this, too, but that costs a batch.
-        let rooms_max = node.core().node.options.rooms_max;
+        let rooms_max = node.core().node.options.settings.rooms_max();
         if node.core().node.published.news_now().rooms >= Some(rooms_max) && node.is_new_room(&room) {
             return Err(EffectError::permanent(too_many_rooms(rooms_max)));
         }

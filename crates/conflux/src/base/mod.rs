@@ -17,6 +17,7 @@ pub mod platform;
 pub mod process;
 pub(crate) mod responder_pool;
 pub mod secret;
+pub mod settings;
 pub mod text_file;
 pub(crate) mod usage;
 pub(crate) mod watch;

@@ -13,6 +13,7 @@ use tokio::sync::Notify;
 
 use crate::base::clock::WallClock;
 use crate::base::options::Timing;
+use crate::base::settings::Settings;
 use crate::base::{process, watch};
 use crate::calls::call_queue::AnyCalls;
 use crate::disk::history::limit::HistoryLimit;
@@ -55,11 +56,7 @@ pub(crate) struct Options {
     pub(crate) other_effects: Option<Runner>,
     /// The time limit of an attempt, for the kinds that do not have the default.
     pub(crate) effect_timeouts: BTreeMap<String, Duration>,
-    pub(crate) effects_running_max: usize,
-    /// The generation of a restored or recovered cluster that may run effects.
-    pub(crate) released_generation: Option<u64>,
-    pub(crate) rooms_max: usize,
-    pub(crate) room_bytes_max: usize,
+    pub(crate) settings: Settings,
 }
 
 /// The services that all components of a node share: Raft, messaging, the replica and the node's identity. It holds no

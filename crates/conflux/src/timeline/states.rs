@@ -224,7 +224,7 @@ impl<C: Container> Past<C> {
         let call = Call { method, origin: Origin { session, number: CallNumber(1) } };
         let context = BatchContext { base: index, stamps, seed: stamps.elapsed.as_nanos() as u64 };
         let text = |state| text_of(&*container, state, room.as_ref());
-        let (rooms_max, bytes_max) = (node.options.rooms_max, node.options.room_bytes_max);
+        let (rooms_max, bytes_max) = (node.options.settings.rooms_max(), node.options.settings.room_bytes_max());
         let refusal = match container.rooms().zip(room.as_ref()).filter(|_| caller.is_some()) {
             Some((rooms, room)) if rooms.contains(&state, room) => {
                 (text(&state)?.len() > bytes_max).then(|| room_too_large(room, bytes_max))

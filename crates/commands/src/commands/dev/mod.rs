@@ -21,7 +21,7 @@ use tokio::sync::mpsc;
 
 use crate::args::effects::{EffectArguments, MissingSecret};
 use crate::args::history::HistoryOptions;
-use crate::args::rooms::RoomLimits;
+use crate::args::settings::SettingFlags;
 use crate::args::timing::Timing;
 use crate::args::values::{nodes, seed};
 use crate::commands::dev::hot_reload::Edits;
@@ -66,7 +66,7 @@ pub(crate) struct DevOptions {
     #[command(flatten)]
     pub(crate) http: DevHttpOptions,
     #[command(flatten)]
-    pub(crate) rooms: RoomLimits,
+    pub(crate) limits: SettingFlags,
     #[command(flatten)]
     pub(crate) effects: EffectArguments,
     #[command(flatten)]
@@ -86,10 +86,10 @@ const INTERRUPTED_CLOSE: Duration = Duration::from_millis(500);
 
 /// Runs a cluster until the input ends.
 pub(crate) async fn run<F: Factory>(factory: F, options: DevOptions, edits: Option<Edits>) -> Result<Exit, Refusal> {
-    let DevOptions { nodes: size, seed, data, changed, ignore_actions, http, rooms, effects, history, timing } =
+    let DevOptions { nodes: size, seed, data, changed, ignore_actions, http, limits, effects, history, timing } =
         options;
     let name = factory.name();
-    rooms.check(&name, factory.has_rooms())?;
+    limits.check(&name, factory.has_rooms())?;
     history.check(data.as_deref())?;
     let private: Vec<PathBuf> = data.iter().chain(&effects.effect_secret_file).cloned().collect();
     let effects = effects.load(MissingSecret::Generate)?;
@@ -109,7 +109,7 @@ pub(crate) async fn run<F: Factory>(factory: F, options: DevOptions, edits: Opti
     }
     let http = DevHttp::bind(http, size, &factory, private).await?;
     let deadline = timing.deadline.unwrap_or(DEADLINE);
-    let ground = Ground::new(size, NodeOptions { timing, rooms, effects, history: history.for_dev(), seed, data });
+    let ground = Ground::new(size, NodeOptions { timing, limits, effects, history: history.for_dev(), seed, data });
     let opening = async {
         let mut cluster = Cluster::open(Box::new(factory), ground, size).await?;
         cluster.serve(http).await?;

@@ -121,7 +121,7 @@ fn can_be_created(directory: &Path) -> io::Result<()> {
 
 /// Runs a node until it is signalled or stops by itself. With `--check`, only prints what would run.
 pub(crate) async fn run<F: Factory>(factory: F, settings: Settings) -> Result<Exit, Refusal> {
-    settings.rooms.check(&factory.name(), factory.has_rooms())?;
+    settings.limits.check(&factory.name(), factory.has_rooms())?;
     let effects = settings.effects.load(MissingSecret::Refuse)?;
     if settings.check {
         return check(factory, &settings, &effects).await;
@@ -280,7 +280,7 @@ fn describe<C: Container>(container: C, settings: &Settings, effects: &EffectOpt
         builder = builder.disk(disk(data, settings.moved, settings.machine.as_deref()));
     }
     builder = settings.history.give(builder, settings.data.as_deref());
-    effects.give(settings.rooms.give(settings.timing.give(builder)))
+    effects.give(settings.timing.give(builder.settings(settings.limits.0.clone())))
 }
 
 async fn http(settings: &Settings, ports: Ports) -> Result<Option<(TcpListener, SocketAddr, Options)>, Refusal> {

@@ -86,7 +86,7 @@ impl Drop for Attempt {
 impl EffectRunner {
     pub(crate) fn new(node: Arc<Handle>) -> EffectRunner {
         let mut queue = Queue::default();
-        queue.running_max = node.options.effects_running_max;
+        queue.running_max = node.options.settings.effects_running_max();
         node.options.effects.iter().for_each(|(kind, runner)| queue.register(kind, runner.clone()));
         EffectRunner { node, queue: Mutex::new(queue), changed: Notify::new(), notice: Notice::default() }
     }
@@ -107,8 +107,8 @@ impl EffectRunner {
 
     /// Forgets all effects, at the start or end of a term as the leader of the history `generation`.
     pub(crate) fn reset(&self, generation: u64) {
-        let is_released = generation == 0 || self.node.options.released_generation == Some(generation);
-        if let Some(named) = self.node.options.released_generation.filter(|_| !is_released) {
+        let is_released = generation == 0 || self.node.options.settings.release_effects() == Some(generation);
+        if let Some(named) = self.node.options.settings.release_effects().filter(|_| !is_released) {
             tracing::warn!("effects are released for generation {named}, but the cluster has generation {generation}");
         }
         self.change(|queue| {

@@ -35,8 +35,8 @@ pub(crate) struct Screen {
 impl Screen {
     pub(super) fn new(options: &Options) -> Screen {
         Screen {
-            rooms_max: options.rooms_max,
-            sizes: RoomSizes::new(options.room_bytes_max),
+            rooms_max: options.settings.rooms_max(),
+            sizes: RoomSizes::new(options.settings.room_bytes_max()),
             penalties: BTreeMap::new(),
             fail_at: Instant::now(),
         }

@@ -6,7 +6,7 @@ use clap::Args;
 
 use crate::args::effects::EffectArguments;
 use crate::args::history::HistoryOptions;
-use crate::args::rooms::RoomLimits;
+use crate::args::settings::SettingFlags;
 use crate::args::timing::Timing;
 use crate::args::users::UserArguments;
 use crate::args::values::{Peers, peers};
@@ -58,7 +58,7 @@ pub(crate) struct NodeArguments {
     #[command(flatten)]
     pub(crate) for_users: UserArguments,
     #[command(flatten)]
-    pub(crate) rooms: RoomLimits,
+    pub(crate) limits: SettingFlags,
     #[command(flatten)]
     pub(crate) effects: EffectArguments,
     #[command(flatten)]

@@ -5,6 +5,7 @@ use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use conflux::settings::Settings;
 use conflux::timeline::HistoryLimit;
 use serde::Deserialize;
 use toml::Spanned;
@@ -12,7 +13,6 @@ use toml::Spanned;
 use crate::args::effects::EffectArguments;
 use crate::args::history::HistoryOptions;
 use crate::args::paths::path_from;
-use crate::args::rooms::RoomLimits;
 use crate::args::timing::Timing;
 use crate::args::users::UserArguments;
 use crate::args::values::duration;
@@ -22,60 +22,87 @@ use crate::ui::exit::Refusal;
 
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "kebab-case", deny_unknown_fields)]
-pub(super) struct File {
-    pub(super) app: Option<PathBuf>,
-    pub(super) id: Option<String>,
-    pub(super) data: Option<PathBuf>,
-    pub(super) machine: Option<String>,
-    pub(super) listen: Option<String>,
-    pub(super) advertise: Option<String>,
-    #[serde(default)]
-    pub(super) peers: BTreeMap<Spanned<String>, toml::Value>,
-    pub(super) channel: Option<String>,
-    pub(super) cluster_key_file: Option<PathBuf>,
-    pub(super) room_token_file: Option<PathBuf>,
-    pub(super) cluster_size: Option<usize>,
-    pub(super) http: Option<String>,
-    pub(super) token_file: Option<PathBuf>,
-    #[serde(default)]
-    pub(super) cors: Vec<String>,
-    pub(super) www: Option<PathBuf>,
-    users: Option<String>,
-    #[serde(default)]
-    guests: bool,
-    issuer: Option<Repeated>,
-    audience: Option<Repeated>,
-    users_cert: Option<PathBuf>,
-    users_key: Option<PathBuf>,
-    issuer_key: Option<PathBuf>,
-    origin: Option<Repeated>,
-    trusted_proxy: Option<Repeated>,
-    user_rate: Option<u32>,
-    address_rate: Option<u32>,
-    user_sockets: Option<u32>,
-    address_sockets: Option<u32>,
-    rooms_max: Option<usize>,
-    room_bytes_max: Option<NonZeroUsize>,
-    effect: Option<Repeated>,
-    effect_secret_file: Option<PathBuf>,
-    effect_timeout: Option<Repeated>,
-    effects_running: Option<NonZeroUsize>,
-    release_effects: Option<u64>,
-    audit: Option<bool>,
-    history: Option<Limit>,
-    pub(super) tls_cert: Option<PathBuf>,
-    pub(super) tls_key: Option<PathBuf>,
-    pub(super) tls_ca: Option<PathBuf>,
-    #[serde(default)]
-    pub(super) insecure: bool,
-    election_timeout_min: Option<Span>,
-    election_timeout_max: Option<Span>,
-    heartbeat_interval: Option<Span>,
-    deadline: Option<Span>,
-    request_id_time: Option<Span>,
-    request_ids_max: Option<NonZeroUsize>,
+/// Declares the keys of the file: those below, and one for each of the node's settings.
+macro_rules! declare_file {
+    ($($(#[doc = $help:literal])+ $name:ident: $type:ty $(= $default:literal)?, flag $flag:literal $value:literal, min $min:literal, needs $needs:ident;)+) => {
+        #[derive(Debug, Default, Deserialize)]
+        #[serde(rename_all = "kebab-case", deny_unknown_fields)]
+        pub(super) struct File {
+            pub(super) app: Option<PathBuf>,
+            pub(super) id: Option<String>,
+            pub(super) data: Option<PathBuf>,
+            pub(super) machine: Option<String>,
+            pub(super) listen: Option<String>,
+            pub(super) advertise: Option<String>,
+            #[serde(default)]
+            pub(super) peers: BTreeMap<Spanned<String>, toml::Value>,
+            pub(super) channel: Option<String>,
+            pub(super) cluster_key_file: Option<PathBuf>,
+            pub(super) room_token_file: Option<PathBuf>,
+            pub(super) cluster_size: Option<usize>,
+            pub(super) http: Option<String>,
+            pub(super) token_file: Option<PathBuf>,
+            #[serde(default)]
+            pub(super) cors: Vec<String>,
+            pub(super) www: Option<PathBuf>,
+            users: Option<String>,
+            #[serde(default)]
+            guests: bool,
+            issuer: Option<Repeated>,
+            audience: Option<Repeated>,
+            users_cert: Option<PathBuf>,
+            users_key: Option<PathBuf>,
+            issuer_key: Option<PathBuf>,
+            origin: Option<Repeated>,
+            trusted_proxy: Option<Repeated>,
+            user_rate: Option<u32>,
+            address_rate: Option<u32>,
+            user_sockets: Option<u32>,
+            address_sockets: Option<u32>,
+            effect: Option<Repeated>,
+            effect_secret_file: Option<PathBuf>,
+            effect_timeout: Option<Repeated>,
+            audit: Option<bool>,
+            history: Option<Limit>,
+            pub(super) tls_cert: Option<PathBuf>,
+            pub(super) tls_key: Option<PathBuf>,
+            pub(super) tls_ca: Option<PathBuf>,
+            #[serde(default)]
+            pub(super) insecure: bool,
+            election_timeout_min: Option<Span>,
+            election_timeout_max: Option<Span>,
+            heartbeat_interval: Option<Span>,
+            deadline: Option<Span>,
+            request_id_time: Option<Span>,
+            request_ids_max: Option<NonZeroUsize>,
+            $(#[serde(rename = $flag)] $name: Option<AtLeast<$min>>,)+
+        }
+
+        impl File {
+            pub(super) fn settings(&self) -> Settings {
+                Settings::from_iter([$((stringify!($name), self.$name.as_ref().map(|value| value.0))),+])
+            }
+        }
+    };
+}
+
+conflux::node_settings!(declare_file);
+
+/// A whole number of at least `MIN`.
+#[derive(Debug, Deserialize)]
+#[serde(try_from = "u64")]
+struct AtLeast<const MIN: u64>(u64);
+
+impl<const MIN: u64> TryFrom<u64> for AtLeast<MIN> {
+    type Error = String;
+
+    fn try_from(value: u64) -> Result<Self, String> {
+        if value < MIN {
+            Err(format!("a whole number of at least {MIN} is expected, got {value}"))
+        } else {
+            Ok(AtLeast(value))
+        }
+    }
 }
 
 /// The value of an option that may be repeated on the command line.
@@ -211,21 +238,11 @@ impl File {
         }
     }
 
-    /// Returns the room limits, with those of `flags` in place of the file's.
-    pub(super) fn rooms(&self, flags: RoomLimits) -> RoomLimits {
-        RoomLimits {
-            rooms_max: flags.rooms_max.or(self.rooms_max),
-            room_bytes_max: flags.room_bytes_max.or(self.room_bytes_max),
-        }
-    }
-
     pub(super) fn effects(&self) -> EffectArguments {
         EffectArguments {
             effect: list(&self.effect),
             effect_secret_file: self.effect_secret_file.clone(),
             effect_timeout: list(&self.effect_timeout),
-            effects_running: self.effects_running,
-            release_effects: self.release_effects,
         }
     }
 

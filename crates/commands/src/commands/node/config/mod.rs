@@ -18,7 +18,7 @@ pub(crate) use self::medium::Medium;
 use self::medium::medium_of;
 use crate::args::effects::EffectArguments;
 use crate::args::history::HistoryOptions;
-use crate::args::rooms::RoomLimits;
+use crate::args::settings::SettingFlags;
 use crate::args::timing::Timing;
 use crate::args::users::UserSettings;
 use crate::args::values::{meet, socket};
@@ -40,7 +40,7 @@ pub(crate) struct Settings {
     pub(crate) cors: Vec<String>,
     pub(crate) www: Option<PathBuf>,
     pub(crate) users: Option<UserSettings>,
-    pub(crate) rooms: RoomLimits,
+    pub(crate) limits: SettingFlags,
     pub(crate) effects: EffectArguments,
     pub(crate) history: HistoryOptions,
     pub(crate) insecure: bool,
@@ -116,7 +116,7 @@ fn merge(
         }
     };
     let users = arguments.for_users.or(file.for_users()).settings()?;
-    let (rooms, timing) = (file.rooms(arguments.rooms), file.timing(&arguments.timing));
+    let (limits, timing) = (SettingFlags(arguments.limits.0.or(file.settings())), file.timing(&arguments.timing));
     let effects = arguments.effects.or(file.effects());
     let history = arguments.history.or(file.history());
     let data = arguments.data.or(file.data);
@@ -153,7 +153,7 @@ fn merge(
         cors,
         www,
         users,
-        rooms,
+        limits,
         effects,
         history,
         insecure: arguments.insecure || file.insecure,
