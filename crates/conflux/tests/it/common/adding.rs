@@ -3,10 +3,63 @@
 use std::sync::Arc;
 
 use conflux::{Container, Context, Digest, Never, NewEdition};
+use conflux_core::runtime::{Derived, Judgement, Runtime, RuntimeRef, Submission};
+use conflux_core::{Agenda, Agendas, BatchContext, Bookmark, Decided, PayloadError, RoomName, Shape};
 
 /// Adds each number, times its factor. The factor is its code: 0 does not load.
 #[derive(Clone, Copy)]
 pub(crate) struct Adding(pub(crate) u8);
+
+impl Agendas<(u64, Vec<u32>), u64> for Adding {
+    fn agendas(
+        &self,
+        state: &(u64, Vec<u32>),
+        rooms: &[Option<RoomName>],
+        is_whole: bool,
+        since: &[Option<Bookmark>],
+    ) -> Vec<Agenda<u64>> {
+        Derived(self).agendas(state, rooms, is_whole, since)
+    }
+
+    fn is_effect_open(&self, state: &(u64, Vec<u32>), method: &u64, id: &Arc<str>) -> bool {
+        Derived(self).is_effect_open(state, method, id)
+    }
+}
+
+impl Runtime<Self> for Adding {
+    fn decide_calls(
+        &self,
+        state: &mut (u64, Vec<u32>),
+        batch: &BatchContext,
+        calls: Vec<Submission<u64>>,
+    ) -> Decided<Self> {
+        Derived(self).decide_calls(state, batch, calls)
+    }
+
+    fn judge(&self, state: &(u64, Vec<u32>), method: u64, context: &Context<'_>) -> Judgement<Self> {
+        Derived(self).judge(state, method, context)
+    }
+
+    fn fingerprint(&self, method: &u64) -> Result<Digest, PayloadError> {
+        Derived(self).fingerprint(method)
+    }
+
+    fn shape(&self) -> Shape {
+        Derived(self).shape()
+    }
+
+    fn for_history(&self, version: u32, code: Digest) -> Option<Self> {
+        Derived(self).for_history(version, code)
+    }
+
+    fn ignored_version(&self) -> Option<u32> {
+        None
+    }
+
+    fn newer_features(&self) -> Vec<&'static str> {
+        if self.0 == NEWER { vec!["`uuid()`"] } else { vec![] }
+    }
+}
 
 impl Container for Adding {
     type State = (u64, Vec<u32>);
@@ -62,8 +115,8 @@ impl Container for Adding {
         }
     }
 
-    fn newer_features(&self) -> Vec<&'static str> {
-        if self.0 == NEWER { vec!["`uuid()`"] } else { vec![] }
+    fn runtime(&self) -> RuntimeRef<'_, Self> {
+        RuntimeRef::Own(self)
     }
 
     fn migrates(&self) -> bool {
