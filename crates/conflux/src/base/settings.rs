@@ -13,7 +13,7 @@ macro_rules! node_settings {
             rooms_max: usize = 100_000, flag "rooms-max" "N", min 0, needs Rooms;
             /// The size of a room's JSON, in bytes, above which users' calls in that room fail. The leader measures rooms in
             /// the background, so a room can grow somewhat larger.
-            room_bytes_max: usize = 1_048_576, flag "room-bytes-max" "N", min 1, needs Rooms;
+            room_bytes_max: usize = 67_108_864, flag "room-bytes-max" "N", min 1, needs Rooms;
             /// The maximum number of effects of each kind that run at once.
             effects_running_max: usize = 64, flag "effects-running" "N", min 1, needs Effects;
             /// Lets a restored or recovered cluster run effects, if it has the generation that `restore` or `recover` reported.

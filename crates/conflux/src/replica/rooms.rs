@@ -78,3 +78,14 @@ pub(crate) fn too_many_rooms(most: usize) -> String {
 pub(crate) fn room_too_large(room: &RoomName, most: usize) -> String {
     format!("room {room:?} has more than {most} {ROOM_FULL}")
 }
+
+/// The share of its limit above which a room causes a warning.
+pub(crate) const WARNING_PERCENT: usize = 80;
+
+/// Returns the warning for a room that will soon be too large.
+pub(crate) fn room_nearly_full(room: &RoomName, most: usize) -> String {
+    format!(
+        "room {room:?} has more than {WARNING_PERCENT} % of the {most} bytes at which it refuses users: move old data to \
+         another room, or raise `--room-bytes-max`"
+    )
+}

@@ -258,7 +258,7 @@ impl<'a, C: Container> Leadership<'a, C> {
             if let Record::Call { verdict: Verdict::Action(action), .. } = record
                 && let Some(room) = rooms.room_of_action(action)
             {
-                self.screen.sizes.touch(room);
+                self.screen.sizes.change(room, &**action);
                 self.planner.touch(Some(room.clone()));
             }
         }

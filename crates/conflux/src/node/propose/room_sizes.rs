@@ -6,11 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use conflux_core::{Container, RoomName, Store, panics};
+use conflux_core::{Container, Payload, RoomName, Store, panics};
 use tokio::sync::oneshot::{self, error::TryRecvError};
 use tokio::time::Instant;
 
 use crate::base::process;
+use crate::replica::rooms::WARNING_PERCENT;
 
 /// A job measures rooms for this long, and the next one starts after this pause.
 const JOB_TIME: Duration = Duration::from_millis(2);
@@ -26,8 +27,21 @@ const JOB_POLL: Duration = Duration::from_millis(10);
 /// users' calls, they have no rate limit.
 const UNMEASURED_FRACTION: usize = 8;
 
-/// After its measurement, a room of at least this many MiB rests for one second for each.
-const HUGE_ROOM_MIB: usize = 4;
+/// A room of at least this size rests after its measurement, so that measuring takes a fixed share of the time. The rest ends
+/// early once the room's actions could have filled half of its remaining space.
+const LARGE_ROOM: usize = 128 << 10;
+const REST_PER_MIB: Duration = Duration::from_secs(1);
+
+/// A room of at least this size blocks the leader while it is measured, and rests even if it is full.
+const HUGE_ROOM: usize = 4 << 20;
+
+/// The last measurement of a large room.
+struct Rest {
+    until: Instant,
+    bytes: usize,
+    /// The size of the room's actions since then.
+    changed: usize,
+}
 
 /// A measurement in progress.
 struct Job {
@@ -42,12 +56,12 @@ struct Job {
 pub(super) struct RoomSizes {
     pub(super) bytes_max: usize,
     pub(super) too_large: BTreeSet<RoomName>,
+    pub(super) nearly_full: BTreeSet<RoomName>,
     /// The rooms that have changed since they were measured: in order, and as a set.
     unmeasured: (VecDeque<RoomName>, BTreeSet<RoomName>),
     /// The bytes of the calls that `room` effects have made in each room since it was measured.
     received: BTreeMap<RoomName, usize>,
-    /// The huge rooms, each with the earliest time of its next measurement.
-    resting: BTreeMap<RoomName, Instant>,
+    large: BTreeMap<RoomName, Rest>,
     job: Option<Job>,
     due_at: Instant,
 }
@@ -57,16 +71,26 @@ impl RoomSizes {
         RoomSizes {
             bytes_max,
             too_large: BTreeSet::new(),
+            nearly_full: BTreeSet::new(),
             unmeasured: Default::default(),
             received: BTreeMap::new(),
-            resting: BTreeMap::new(),
+            large: BTreeMap::new(),
             job: None,
             due_at: Instant::now(),
         }
     }
 
     /// Records that an action has changed a room.
-    pub(super) fn touch(&mut self, room: &RoomName) {
+    pub(super) fn change(&mut self, room: &RoomName, action: &impl Payload) {
+        if let Some(rest) = self.large.get_mut(room) {
+            let mut bytes = Vec::new();
+            let _ = panics::caught("writing it", || action.encode(&mut bytes));
+            rest.changed += bytes.len();
+        }
+        self.touch(room);
+    }
+
+    fn touch(&mut self, room: &RoomName) {
         if !self.unmeasured.1.contains(room) {
             self.unmeasured.1.insert(room.clone());
             self.unmeasured.0.push_back(room.clone());
@@ -81,7 +105,9 @@ impl RoomSizes {
 
     /// Returns whether a room needs [`measure_now`](Self::measure_now) before the next `room` effect.
     pub(super) fn must_measure(&self, room: &RoomName) -> bool {
-        self.received.get(room).is_some_and(|bytes| *bytes > self.bytes_max / UNMEASURED_FRACTION)
+        let huge = self.large.get(room).filter(|rest| rest.bytes >= HUGE_ROOM);
+        let space = huge.map_or(0, |rest| self.bytes_max.saturating_sub(rest.bytes));
+        self.received.get(room).is_some_and(|bytes| *bytes > space.max(self.bytes_max / UNMEASURED_FRACTION))
     }
 
     pub(super) fn measure_now<C: Container>(&mut self, store: &Store<C>, room: &RoomName) {
@@ -109,9 +135,16 @@ impl RoomSizes {
 
     fn start<C: Container>(&mut self, store: &Store<C>) -> Option<Job> {
         let (now, (queue, set)) = (Instant::now(), &mut self.unmeasured);
-        self.resting.retain(|_, until| *until > now);
+        let is_resting = |rest: &Rest| {
+            let allowed = match self.bytes_max.checked_sub(rest.bytes) {
+                Some(space) => (space / 2).max(self.bytes_max / 100),
+                None if rest.bytes >= HUGE_ROOM => usize::MAX,
+                None => 0,
+            };
+            now < rest.until && rest.changed < allowed
+        };
         let (resting, names): (Vec<_>, Vec<_>) =
-            queue.drain(..queue.len().min(JOB_ROOMS)).partition(|room| self.resting.contains_key(room));
+            queue.drain(..queue.len().min(JOB_ROOMS)).partition(|room| self.large.get(room).is_some_and(is_resting));
         queue.extend(resting);
         if names.is_empty() {
             return None;
@@ -155,13 +188,18 @@ impl RoomSizes {
     }
 
     fn record(&mut self, room: &RoomName, bytes: usize) {
-        if let mebibytes @ HUGE_ROOM_MIB.. = bytes >> 20 {
-            self.resting.insert(room.clone(), Instant::now() + Duration::from_secs(mebibytes as u64));
+        self.large.remove(room);
+        if bytes >= LARGE_ROOM {
+            let until = Instant::now() + REST_PER_MIB * u32::try_from(bytes >> 10).unwrap_or(u32::MAX) / 1024;
+            self.large.insert(room.clone(), Rest { until, bytes, changed: 0 });
         }
-        if bytes > self.bytes_max {
-            self.too_large.insert(room.clone());
-        } else {
-            self.too_large.remove(room);
+        let warning = self.bytes_max / 100 * WARNING_PERCENT + self.bytes_max % 100 * WARNING_PERCENT / 100;
+        for (rooms, most) in [(&mut self.too_large, self.bytes_max), (&mut self.nearly_full, warning)] {
+            if bytes > most {
+                rooms.insert(room.clone());
+            } else {
+                rooms.remove(room);
+            }
         }
     }
 }

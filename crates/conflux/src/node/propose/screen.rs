@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::node::handle::Options;
 use crate::node::propose::room_sizes::RoomSizes;
-use crate::replica::rooms::{room_too_large, too_many_rooms};
+use crate::replica::rooms::{room_nearly_full, room_too_large, too_many_rooms};
 
 /// A batch that takes this long has a call that nearly reached, or hit, its time limit.
 const SLOW_BATCH: Duration = Duration::from_millis(250);
@@ -113,7 +113,9 @@ impl Screen {
     }
 
     pub(super) fn problem(&self) -> Option<String> {
-        self.sizes.too_large.first().map(|room| room_too_large(room, self.sizes.bytes_max))
+        let (sizes, most) = (&self.sizes, self.sizes.bytes_max);
+        let full = sizes.too_large.first().map(|room| room_too_large(room, most));
+        full.or_else(|| sizes.nearly_full.first().map(|room| room_nearly_full(room, most)))
     }
 
     /// Penalizes the address of the call that made a batch slow. A container with a time limit ends a batch after such a
