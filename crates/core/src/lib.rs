@@ -97,6 +97,8 @@ pub use value::payload;
 pub mod runtime {
     pub use crate::api::calls::Submission;
     pub use crate::api::container::{Derived, Judgement, Runtime, RuntimeRef};
+    pub use crate::api::live_view::{Liveness, Reads, SharedJson, ViewValue};
+    pub use crate::api::users::{LiveRun, Trace};
 }
 
 /// Compatibility module for the former name of `SharedAction`.

@@ -7,7 +7,7 @@
 /** @typedef {'actions' | 'state' | 'see-as' | 'rooms' | 'nodes' | 'editions'} Tab */
 /** @typedef {{index: number, action: unknown}} Edit An `action` of `null` leaves the action out. */
 /** @typedef {{index: number | null, room: string | null, what_if: Edit[]}} Moment */
-/** @typedef {{name: string, share: number}} Busy A `share` of 1 is one processor. */
+/** @typedef {{name: string, share: number, runs?: {count: number, skipped: number, mean_ms: number}}} Busy A `share` of 1 is one processor. */
 /** @typedef {{file: string, nodes: {name: string, up: boolean, wiped: boolean}[], groups: string[][] | null, delay_ms: number}} DevCluster */
 
 /**

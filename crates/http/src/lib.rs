@@ -110,8 +110,8 @@ pub use embed::{performed, status_of};
 pub use handlers::metrics::metrics_text;
 pub use protocol::event_id::{EventId, EventIdError};
 pub use protocol::status::{
-    BusiestReport, BusyReport, EditionReport, EffectReport, MemberReport, NodeReport, RoomList, SnapshotReport,
-    StatusReport, TrialReport,
+    BusiestReport, BusyReport, EditionReport, EffectReport, MemberReport, NodeReport, RoomList, RunsReport,
+    SnapshotReport, StatusReport, TrialReport,
 };
 pub use router::router;
 pub use server::{ServeError, serve};

@@ -1,45 +1,73 @@
 //! Exposes a script to end users: which methods they may call, and the views that compute what each user may see.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock, Weak};
 
-use conflux_core::{Caller, Failure, Random, Users, ViewError, Viewer};
+use conflux_core::runtime::{Reads, ViewValue};
+use conflux_core::{Caller, Failure, Random, RoomName, Users, ViewError, Viewer};
 use serde_json::Value;
 
 use crate::base::argument;
 use crate::base::call::Method;
 use crate::base::options::Options;
 use crate::runtime::exports::{Script, failure, placed};
-use crate::runtime::heap::Viewed;
 use crate::runtime::host::{Purpose, Streams};
 use crate::runtime::shared_heap::Engine;
+use crate::runtime::view::Viewed;
 use crate::source::Sources;
 use crate::state::ScriptState;
 use crate::tree;
+use crate::tree::reads::ReadSet;
 
 /// A second heap for the script's views, so that they do not delay methods and reducers. It is loaded on first use.
 struct ViewHeap {
     sources: Arc<Sources>,
     options: Options,
     engine: OnceLock<Engine>,
+    /// Set once the development check has reported a view that is not a function of its inputs.
+    has_warned: AtomicBool,
+}
+
+/// The reads of one run of a view.
+struct Run {
+    /// Identifies the script. After an upgrade, every view runs again.
+    heap: Weak<ViewHeap>,
+    reads: ReadSet,
+    /// Only the development check keeps this.
+    repeat: Option<Box<Repeat>>,
+}
+
+/// The inputs and the result of a run.
+struct Repeat {
+    nth: usize,
+    caller: Caller,
+    arguments: Vec<Value>,
+    result: Result<String, ViewError>,
 }
 
 /// Builds the access rules for end users from the script's exports: its public methods, views and `disguise`.
 pub(crate) fn of_script(script: &Script, sources: &Arc<Sources>, options: &Options) -> Users<ScriptState, Method> {
     let is_among = |names: Vec<String>| move |method: &Method| names.iter().any(|name| name == method.name());
-    let heap = Arc::new(ViewHeap { sources: sources.clone(), options: options.clone(), engine: OnceLock::new() });
+    let heap = Arc::new(ViewHeap {
+        sources: sources.clone(),
+        options: options.clone(),
+        engine: OnceLock::new(),
+        has_warned: false.into(),
+    });
     let mut users = Users::new(is_among(script.methods[..script.public_count].to_vec()))
         .revealing(is_among(script.revealing.clone()));
     for (nth, name) in script.views.iter().enumerate() {
         let heap = heap.clone();
-        users = users.json_view(name, move |state, viewer, arguments| heap.view(nth, state, viewer, arguments));
+        users = users.value_view(name, move |state, viewer, arguments| heap.view(nth, state, viewer, arguments));
         if script.view_lengths[nth] == 0 {
             users = users.without_arguments(name);
         }
     }
     if script.has_disguise {
+        let heap = heap.clone();
         users = users.try_disguise(move |state, caller, random| heap.disguise(state, caller, random));
     }
-    users
+    users.skipping(move |state, room, reads| heap.is_unchanged(state, room, reads))
 }
 
 impl ViewHeap {
@@ -54,13 +82,45 @@ impl ViewHeap {
         Ok(self.engine.get_or_init(|| engine))
     }
 
+    /// Returns whether `state` still has everything that a run has read.
+    fn is_unchanged(self: &Arc<Self>, state: &ScriptState, room: Option<&RoomName>, reads: &Reads) -> bool {
+        let run = reads.downcast_ref::<Run>().filter(|run| run.heap.as_ptr() == Arc::as_ptr(self));
+        let Some((run, engine)) = run.zip(self.engine.get()) else { return false };
+        run.reads.holds_for(engine.script.state_of(state.tree(), room))
+            && run.repeat.as_ref().is_none_or(|repeat| self.has_same_result(engine, state, room, repeat))
+    }
+
+    /// Runs a view that could be skipped, and warns if its result has changed nevertheless.
+    fn has_same_result(
+        self: &Arc<Self>,
+        engine: &Engine,
+        state: &ScriptState,
+        room: Option<&RoomName>,
+        repeat: &Repeat,
+    ) -> bool {
+        let (heap, nth, name) = (self.clone(), repeat.nth, &engine.script.views[repeat.nth]);
+        let fresh = Users::<_, Method>::none()
+            .value_view(name, move |state, viewer, arguments| heap.view(nth, state, viewer, arguments));
+        let fresh = fresh.run_in(room, name, state, &repeat.caller, &repeat.arguments).value;
+        let is_same = fresh == repeat.result;
+        // A failure may be due to the time limit.
+        if !is_same && !matches!(fresh, Err(ViewError::Failed(_))) && !self.has_warned.swap(true, Ordering::Relaxed) {
+            let place = engine.script.view_places[nth].as_deref().unwrap_or(self.sources.entry());
+            tracing::error!(
+                "the view {name} ({place}) has another result, although nothing that it read has changed. In production its pages \
+                 would keep the old one. Does it use a variable of the module?"
+            );
+        }
+        is_same
+    }
+
     fn view(
-        &self,
+        self: &Arc<Self>,
         nth: usize,
         state: &ScriptState,
         viewer: &Viewer<'_>,
         arguments: &[Value],
-    ) -> Result<String, ViewError> {
+    ) -> Result<ViewValue, ViewError> {
         let engine = self.engine().map_err(ViewError::Failed)?;
         let (name, place) = (&engine.script.views[nth], &engine.script.view_places[nth]);
         let room = viewer.room();
@@ -69,19 +129,27 @@ impl ViewHeap {
             engine.script.check_room(None).map_err(ViewError::Failed)?;
         }
         argument::check(name, arguments).map_err(|error| ViewError::failed(error.to_string()))?;
-        let arguments =
+        let text =
             (!arguments.is_empty()).then(|| serde_json::to_string(arguments).expect("JSON can be written to memory"));
-        let result = engine.enter().view(nth, engine.script.state_of(state.tree(), room), viewer, arguments.as_deref());
+        let result = engine.enter().view(nth, engine.script.state_of(state.tree(), room), viewer, text.as_deref());
         // A view that was stopped may have read the user, too.
         if !matches!(result, Ok(Viewed { was_user_read: false, .. })) {
             let _ = viewer.caller();
         }
         let failed = |failure| ViewError::Failed(placed(failure, place));
         let viewed = result.map_err(|cut| failed(cut.into_failure(&format!("the view {name}"), &self.options)))?;
-        viewed.json.map_err(|line| match line.strip_prefix('R').map(conflux_core::plain_json::from_str) {
+        let value = viewed.value.map_err(|line| match line.strip_prefix('R').map(conflux_core::plain_json::from_str) {
             Some(Ok(rejection)) => ViewError::Rejected(rejection),
             _ => failed(failure(&line)),
-        })
+        });
+        if let Some(reads) = viewed.reads {
+            let repeat = self.options.check.then(|| {
+                let result = value.clone().map(ViewValue::into_json);
+                Box::new(Repeat { nth, caller: viewer.peek().clone(), arguments: arguments.into(), result })
+            });
+            viewer.record(Arc::new(Run { heap: Arc::downgrade(self), reads, repeat }));
+        }
+        value
     }
 
     fn disguise(&self, state: &ScriptState, caller: &Caller, random: &mut Random) -> Result<ScriptState, Failure> {

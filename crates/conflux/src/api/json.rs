@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use conflux_core::ids::PageCall;
 use conflux_core::json_patch::patch_between;
+use conflux_core::runtime::{LiveRun, Liveness, Trace};
 use conflux_core::{CallError, Caller, Digest, Edition, Failure, Index, NodeName, RoomName, ViewRun};
 use futures_core::future::BoxFuture;
 use futures_core::stream::BoxStream;
@@ -224,7 +225,22 @@ pub trait JsonViews: Send {
     fn version(&self) -> StateVersion;
 
     /// Runs a view. It may block for as long as the container allows.
-    fn run(&self, room: Option<&RoomName>, name: &str, caller: &Caller, arguments: &[Value]) -> ViewRun;
+    fn run(&self, room: Option<&RoomName>, name: &str, caller: &Caller, arguments: &[Value]) -> ViewRun {
+        self.run_live(room, name, caller, arguments, Liveness::Once).into()
+    }
+
+    /// Like [`run`](Self::run), for a view that may stay open.
+    fn run_live(
+        &self,
+        room: Option<&RoomName>,
+        name: &str,
+        caller: &Caller,
+        arguments: &[Value],
+        liveness: Liveness<'_>,
+    ) -> LiveRun;
+
+    /// Returns whether the run of the view `name` that left `trace` would have the same result on this state.
+    fn is_current(&self, room: Option<&RoomName>, name: &str, caller: &Caller, trace: &Trace) -> bool;
 
     /// Returns whether a room exists. The single state of a container without rooms always does.
     fn contains(&self, room: Option<&RoomName>) -> bool;

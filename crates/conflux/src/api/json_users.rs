@@ -5,14 +5,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use conflux_core::level::USERS_NEED_LEVEL;
+use conflux_core::runtime::{LiveRun, Liveness, Trace};
 use conflux_core::{
     CallError, Caller, Container, Digest, FORMAT_LEVEL, Failure, NodeName, Owed, Requester, RoomName, UserCall, Users,
-    ViewError, ViewRun,
+    ViewError,
 };
 use futures_core::future::BoxFuture;
 use futures_core::stream::BoxStream;
 use futures_util::{FutureExt, StreamExt};
 use serde_json::Value;
+use tokio::time::Instant;
 
 use crate::api::json::{JsonOutcome, JsonState, JsonUsers, JsonViews, OnChanges, PageOrder, Principal, StateVersion};
 use crate::api::json_node::{comparable, to_json_outcome};
@@ -36,22 +38,37 @@ impl<C: Container> JsonViews for Views<C> {
         self.version
     }
 
-    fn run(&self, room: Option<&RoomName>, name: &str, caller: &Caller, arguments: &[Value]) -> ViewRun {
+    fn run_live(
+        &self,
+        room: Option<&RoomName>,
+        name: &str,
+        caller: &Caller,
+        arguments: &[Value],
+        liveness: Liveness<'_>,
+    ) -> LiveRun {
         if let Err(why) = check_room(&*self.container, room) {
-            return ViewError::failed(why).into();
+            return LiveRun { value: Err(ViewError::failed(why)), is_shared: false, trace: None };
         }
         let begun = Stopwatch::start();
-        let run = self.users.run_in(room, name, &self.state, caller, arguments);
+        let run = self.users.run_live(room, name, &self.state, caller, arguments, liveness);
         // A page can send any name.
         if self.users.views().any(|view| view == name) {
             let now = Stopwatch::start();
             let took = begun.until(now);
             self.usage.record(now.at, |period| {
-                period.views.add(name, took);
+                period.views.add_run(name, took);
                 room.into_iter().for_each(|room| period.rooms.add(room, took));
             });
         }
         run
+    }
+
+    fn is_current(&self, room: Option<&RoomName>, name: &str, caller: &Caller, trace: &Trace) -> bool {
+        let is_current = self.users.is_current(room, &self.state, caller, trace);
+        if is_current {
+            self.usage.record(Instant::now(), |period| period.views.add_skip(name));
+        }
+        is_current
     }
 
     fn contains(&self, room: Option<&RoomName>) -> bool {

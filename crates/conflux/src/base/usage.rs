@@ -15,9 +15,10 @@ const PERIOD: Duration = Duration::from_secs(5);
 const NAMES_MAX: usize = 512;
 
 const REPORTED_MAX: usize = 5;
+const VIEWS_REPORTED_MAX: usize = 64;
 
-/// The rooms, methods and views on which a node spent the most time in the last five to ten seconds. Each list has at most
-/// five entries, the busiest first.
+/// The rooms, methods and views on which a node spent the most time in the last five to ten seconds. There are at most
+/// five rooms, five methods and 64 views, the busiest first.
 #[derive(Clone, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct Busiest {
@@ -37,6 +38,20 @@ pub struct Busy {
     pub name: String,
     /// Its share of the elapsed time. 1 equals one processor.
     pub share: f64,
+    /// How often it ran. Only views have this.
+    pub runs: Option<Runs>,
+}
+
+/// How often a view ran recently.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Runs {
+    /// The number of runs.
+    pub count: u64,
+    /// The number of runs that were skipped, because nothing that the view had read had changed.
+    pub skipped: u64,
+    /// The mean time of a run.
+    pub mean: Duration,
 }
 
 /// Measures synchronous work on one thread, without the time for which the container reports that it only waited.
@@ -62,22 +77,48 @@ impl Stopwatch {
     }
 }
 
+/// The work of one name.
+#[derive(Clone, Copy, Default)]
+struct Sum {
+    time: Duration,
+    runs: u64,
+    skips: u64,
+}
+
+impl std::ops::AddAssign for Sum {
+    fn add_assign(&mut self, other: Sum) {
+        *self = Sum { time: self.time + other.time, runs: self.runs + other.runs, skips: self.skips + other.skips };
+    }
+}
+
 /// The time that each name took.
 #[derive(Default)]
-pub(crate) struct Times(BTreeMap<SmolStr, Duration>);
+pub(crate) struct Times(BTreeMap<SmolStr, Sum>);
 
 impl Times {
     pub(crate) fn add(&mut self, name: &str, time: Duration) {
+        self.add_sum(name, Sum { time, ..Sum::default() });
+    }
+
+    pub(crate) fn add_run(&mut self, name: &str, time: Duration) {
+        self.add_sum(name, Sum { time, runs: 1, skips: 0 });
+    }
+
+    pub(crate) fn add_skip(&mut self, name: &str) {
+        self.add_sum(name, Sum { skips: 1, ..Sum::default() });
+    }
+
+    fn add_sum(&mut self, name: &str, added: Sum) {
         if let Some(sum) = self.0.get_mut(name) {
-            *sum += time;
+            *sum += added;
             return;
         }
         if self.0.len() >= NAMES_MAX {
-            let mut sums = Vec::from_iter(self.0.values().copied());
-            let median = *sums.select_nth_unstable(NAMES_MAX / 2).1;
-            self.0.retain(|_, sum| *sum > median);
+            let mut times = Vec::from_iter(self.0.values().map(|sum| sum.time));
+            let median = *times.select_nth_unstable(NAMES_MAX / 2).1;
+            self.0.retain(|_, sum| sum.time > median);
         }
-        self.0.insert(name.into(), time);
+        self.0.insert(name.into(), added);
     }
 }
 
@@ -121,20 +162,29 @@ impl Usage {
     pub(crate) fn busiest(&self, now: Instant) -> Busiest {
         let (begun, current, previous) = &*self.periods(now);
         let elapsed = now.saturating_duration_since(*begun) + previous.as_ref().map_or(Duration::ZERO, |_| PERIOD);
-        let list = |times: fn(&Period) -> &Times| {
-            let mut sums: BTreeMap<&str, Duration> = BTreeMap::new();
-            for (name, time) in previous.iter().chain([current]).flat_map(|period| &times(period).0) {
-                *sums.entry(name).or_default() += *time;
+        let list = |times: fn(&Period) -> &Times, most: usize| {
+            let mut sums: BTreeMap<&str, Sum> = BTreeMap::new();
+            for (name, sum) in previous.iter().chain([current]).flat_map(|period| &times(period).0) {
+                *sums.entry(name).or_default() += *sum;
             }
-            let mut sums = Vec::from_iter(sums.into_iter().filter(|(_, time)| !time.is_zero()));
-            sums.sort_by_key(|(_, time)| std::cmp::Reverse(*time));
-            let busy = |(name, time): (&str, Duration)| Busy {
-                name: name.into(),
-                share: time.div_duration_f64(elapsed.max(Duration::from_secs(1))),
+            let mut sums =
+                Vec::from_iter(sums.into_iter().filter(|(_, sum)| !sum.time.is_zero() || sum.runs + sum.skips > 0));
+            sums.sort_by_key(|(_, sum)| std::cmp::Reverse(sum.time));
+            let busy = |(name, Sum { time, runs, skips }): (&str, Sum)| {
+                let mean = time.checked_div(runs.try_into().unwrap_or(u32::MAX)).unwrap_or_default();
+                Busy {
+                    name: name.into(),
+                    share: time.div_duration_f64(elapsed.max(Duration::from_secs(1))),
+                    runs: (runs + skips > 0).then_some(Runs { count: runs, skipped: skips, mean }),
+                }
             };
-            sums.into_iter().take(REPORTED_MAX).map(busy).collect()
+            sums.into_iter().take(most).map(busy).collect()
         };
-        Busiest { rooms: list(|it| &it.rooms), methods: list(|it| &it.methods), views: list(|it| &it.views) }
+        Busiest {
+            rooms: list(|it| &it.rooms, REPORTED_MAX),
+            methods: list(|it| &it.methods, REPORTED_MAX),
+            views: list(|it| &it.views, VIEWS_REPORTED_MAX),
+        }
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! The task works in short rounds. A round reads one committed state, and builds updates for pages that are behind and
 //! whose previous update has been sent. Rooms take turns by the time that their pages use. Only the views of changed
-//! rooms run, so idle pages cost nothing.
+//! rooms are considered, so idle pages cost nothing. Of those, a view runs unless its runtime knows that it is current.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use crate::base::process;
 use crate::base::usage::Stopwatch;
 use crate::pages::backlog::{Backlog, Lane, PageId, Reason};
 use crate::pages::tab::{Link, Tab};
-use crate::pages::update::{self, Caches, OpenView, Round, ViewKey};
+use crate::pages::update::{self, Caches, OpenView, Round, ViewKey, Watch};
 
 pub(super) const NO_LEADER: &str = "this node has no leader";
 
@@ -80,6 +80,7 @@ pub(super) enum Command {
         id: PageId,
         view: u32,
         key: Option<ViewKey>,
+        watch: Watch,
     },
     CloseView {
         id: PageId,
@@ -224,9 +225,9 @@ impl Hub {
                 tab.views.values_mut().for_each(|view| view.is_stale = true);
                 self.enqueue(id);
             }
-            Command::OpenView { id, view, key } => {
+            Command::OpenView { id, view, key, watch } => {
                 let Some(tab) = self.tabs.get_mut(&id) else { return };
-                let open = OpenView::new(key);
+                let open = OpenView::new(key, watch);
                 if !tab.is_postponed {
                     self.backlog.join((open.room().cloned(), Reason::View), id, &mut tab.lanes);
                 }
@@ -376,7 +377,7 @@ impl Hub {
             self.postponed.insert((until, *id));
             return begun;
         }
-        for (number, view) in tab.views.iter().filter(|(_, view)| view.is_stale) {
+        for (number, view) in tab.views.iter().filter(|(_, view)| view.is_stale && view.watch != Watch::Once) {
             view.room().map(|room| self.by_room.entry(room.clone()).or_default().insert((*id, *number)));
         }
         tab.served_at = begun.at;

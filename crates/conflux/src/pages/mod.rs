@@ -35,6 +35,7 @@ use crate::pages::update::ViewKey;
 
 pub use crate::api::json::Principal;
 pub use account::Account;
+pub use update::Watch;
 
 /// The time that a new page waits for its node to catch up with the leader.
 const CATCH_UP_TIME: Duration = Duration::from_secs(5);
@@ -159,6 +160,19 @@ impl Page {
     /// Opens a view. An operator's only view is `state`. Returns `false`, and does nothing, if `view` is open already.
     #[must_use]
     pub fn open_view(&mut self, view: u32, room: Option<RoomName>, name: String, arguments: Vec<Value>) -> bool {
+        self.watch_view(view, room, name, arguments, Watch::Present)
+    }
+
+    /// Like [`open_view`](Self::open_view), in any mode. A view that runs once counts as open until it is closed.
+    #[must_use]
+    pub fn watch_view(
+        &mut self,
+        view: u32,
+        room: Option<RoomName>,
+        name: String,
+        arguments: Vec<Value>,
+        watch: Watch,
+    ) -> bool {
         if self.views.contains_key(&view) {
             return false;
         }
@@ -167,7 +181,7 @@ impl Page {
         let bytes = key.as_ref().map_or(0, ViewKey::bytes);
         self.views.insert(view, bytes);
         self.argument_bytes += bytes;
-        self.send(Command::OpenView { id: self.id, view, key });
+        self.send(Command::OpenView { id: self.id, view, key, watch });
         true
     }
 

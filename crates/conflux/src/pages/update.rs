@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conflux_core::json_patch::patch_between_texts;
+use conflux_core::runtime::{Liveness, Trace, ViewValue};
 use conflux_core::{Failure, Index, RoomName, VIEW_BYTES_MAX, ViewError, reason};
 use serde_json::{Value, json};
 use smol_str::SmolStr;
@@ -44,10 +44,29 @@ impl ViewKey {
     }
 }
 
+/// How a page watches a view.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Watch {
+    /// The view stays up to date, and makes its user present in its room.
+    #[default]
+    Present,
+    /// The view stays up to date, and makes no user present.
+    Absent,
+    /// The view runs once, and makes no user present.
+    Once,
+}
+
 /// A view's result.
-enum Rendered {
-    /// The JSON of a user's view.
-    Value(String),
+struct Rendered {
+    content: Content,
+    /// Whether the result is the same for all users.
+    is_shared: bool,
+    trace: Option<Trace>,
+}
+
+enum Content {
+    /// The value of a user's view.
+    Value(ViewValue),
     /// The JSON of the error.
     Error(String),
     /// The state itself, for an operator.
@@ -55,16 +74,29 @@ enum Rendered {
 }
 
 impl Rendered {
+    fn own(content: Content) -> Arc<Rendered> {
+        Arc::new(Rendered { content, is_shared: false, trace: None })
+    }
+
+    fn value(&self) -> Option<&ViewValue> {
+        if let Content::Value(value) = &self.content { Some(value) } else { None }
+    }
+
     fn is_failed(&self) -> bool {
-        matches!(self, Rendered::Error(error) if error.starts_with(r#"{"code":"failed""#))
+        matches!(&self.content, Content::Error(error) if error.starts_with(r#"{"code":"failed""#))
+    }
+
+    fn bytes(&self) -> usize {
+        match &self.content {
+            Content::Value(value) => value.bytes(),
+            Content::Error(text) => text.len(),
+            Content::State(_) => 0,
+        }
     }
 
     /// Estimates the memory of a cached result. A state's size is not known, so it counts as a large view.
     fn cost(&self) -> usize {
-        match self {
-            Rendered::Value(text) | Rendered::Error(text) => text.len() + 256,
-            Rendered::State(_) => VIEW_BYTES_MAX,
-        }
+        if matches!(self.content, Content::State(_)) { VIEW_BYTES_MAX } else { self.bytes() + 256 }
     }
 }
 
@@ -77,9 +109,10 @@ type CachedChange = (Option<Arc<Rendered>>, Change<'static>);
 pub(super) struct OpenView {
     /// `None` if the arguments were too large to keep, in which case the view fails.
     key: Option<ViewKey>,
+    pub(super) watch: Watch,
     /// The last result that was sent.
     sent: Option<Arc<Rendered>>,
-    /// Whether the view must run again.
+    /// Whether the view's room has changed since the view was last brought up to date.
     pub(super) is_stale: bool,
     /// Whether the view makes its user present: it has a value, and its room exists.
     pub(super) is_granted: bool,
@@ -88,8 +121,8 @@ pub(super) struct OpenView {
 }
 
 impl OpenView {
-    pub(super) fn new(key: Option<ViewKey>) -> OpenView {
-        OpenView { key, sent: None, is_stale: true, is_granted: false, is_late: false }
+    pub(super) fn new(key: Option<ViewKey>, watch: Watch) -> OpenView {
+        OpenView { key, watch, sent: None, is_stale: true, is_granted: false, is_late: false }
     }
 
     pub(super) fn room(&self) -> Option<&RoomName> {
@@ -97,7 +130,7 @@ impl OpenView {
     }
 
     fn bytes(&self) -> usize {
-        if let Some(Rendered::Value(text) | Rendered::Error(text)) = self.sent.as_deref() { text.len() } else { 0 }
+        self.sent.as_deref().map_or(0, Rendered::bytes)
     }
 }
 
@@ -143,8 +176,8 @@ pub(super) struct Round<'a> {
     pub(super) shared_time: Duration,
 }
 
-fn failed(reason: Option<&str>, revealed: Option<&Failure>) -> Arc<Rendered> {
-    Arc::new(Rendered::Error(explained(json!({"code": "failed"}), reason, revealed).to_string()))
+fn failed(reason: Option<&str>, revealed: Option<&Failure>) -> Content {
+    Content::Error(explained(json!({"code": "failed"}), reason, revealed).to_string())
 }
 
 impl<'a> Round<'a> {
@@ -170,24 +203,28 @@ impl<'a> Round<'a> {
         let mut bytes: usize = views.values().filter(|view| !view.is_stale).map(OpenView::bytes).sum();
         for (nth, (id, view)) in views.iter_mut().filter(|(_, view)| view.is_stale).enumerate() {
             let is_over = bytes > PAGE_BYTES_MAX || (nth > 0 && begun.used() > PAGE_TIME_MAX);
-            let result = view.key.as_ref().filter(|_| !is_over).map(|key| self.run(key, principal, account));
-            let before = std::mem::replace(&mut view.sent, result.as_ref().map(|(now, _)| now.clone()));
+            let before = view.sent.take();
+            let key = view.key.as_ref().filter(|_| !is_over);
+            view.sent = key.map(|key| self.result(key, view.watch, before.as_ref(), principal, account));
             bytes += view.bytes();
-            let (now, is_shared) = result.filter(|_| bytes <= PAGE_BYTES_MAX).unwrap_or_else(|| {
+            let now = view.sent.clone().filter(|_| bytes <= PAGE_BYTES_MAX).unwrap_or_else(|| {
                 let message = "the views of one page exceed the limit for their size, arguments or time";
                 account.log("user_view", message);
                 let revealed = account.reveals_errors().then(|| Failure { message: message.into(), at: None });
-                (view.sent.insert(failed(Some(reason::LIMIT), revealed.as_ref())).clone(), false)
+                view.sent.insert(Rendered::own(failed(Some(reason::LIMIT), revealed.as_ref()))).clone()
             });
             view.is_stale = false;
             view.is_late = now.is_failed() && begun.used() > LATE;
-            let is_granted = matches!(*now, Rendered::Value(_)) && self.state.contains(view.room());
+            let is_granted = view.watch == Watch::Present && now.value().is_some() && self.state.contains(view.room());
             if let Some(caller) = principal.user().filter(|_| is_granted != view.is_granted) {
                 view.is_granted = is_granted;
                 self.users.count_view(view.room(), caller.id(), is_granted);
             }
+            if before.as_ref().is_some_and(|before| Arc::ptr_eq(before, &now)) {
+                continue;
+            }
             let own;
-            let change = if is_shared {
+            let change = if now.is_shared {
                 let key = (before.as_ref().map_or(0, |it| Arc::as_ptr(it).addr()), Arc::as_ptr(&now).addr());
                 let owned = || change(before.as_deref(), &now).map(|(field, json)| (field, json.into_owned().into()));
                 let Cache { changes, bytes, .. } = self.caches.of(view.room());
@@ -205,51 +242,69 @@ impl<'a> Round<'a> {
                 items.extend([comma, r#"{"id":"#, itoa::Buffer::new().format(*id), ",\"", field, "\":", json, "}"]);
             }
         }
+        views.retain(|_, view| view.watch != Watch::Once);
         self.shared_time = self.shared_time.max(std::mem::take(&mut self.page_shared_time));
     }
 
-    /// Returns a view's result, and whether other pages share it.
-    fn run(&mut self, key: &ViewKey, principal: &Principal, account: &dyn Account) -> (Arc<Rendered>, bool) {
-        let ((room, name, arguments), audience) = (&*key.0, usize::from(principal.is_operator()));
+    /// Returns a view's result: that of another page, the one from `before` if it is still current, or a new one.
+    fn result(
+        &mut self,
+        key: &ViewKey,
+        watch: Watch,
+        before: Option<&Arc<Rendered>>,
+        principal: &Principal,
+        account: &dyn Account,
+    ) -> Arc<Rendered> {
+        let ((room, name, _), audience) = (&*key.0, usize::from(principal.is_operator()));
         if let Some(shared) = self.caches.0.get(room).and_then(|cache| cache.shared[audience].get(key)) {
-            return (shared.clone(), true);
+            return shared.clone();
         }
         let begun = Stopwatch::start();
-        let (rendered, is_shared) = match principal {
-            Principal::User(caller) => {
-                let Ok(arguments) = conflux_core::plain_json::from_str::<Vec<Value>>(arguments) else {
-                    return (failed(None, None), false);
-                };
-                let run = self.state.run(room.as_ref(), name, caller, &arguments);
-                (render(name, run.value, account), run.is_shared)
-            }
-            Principal::Operator if name == "state" => {
-                (Arc::new(Rendered::State(self.state.state(room.as_ref()))), true)
-            }
-            Principal::Operator => (failed(None, None), false),
+        let is_current = |before: &&Arc<Rendered>| {
+            let inputs = principal.user().zip(before.trace.as_ref());
+            inputs.is_some_and(|(caller, trace)| self.state.is_current(room.as_ref(), name, caller, trace))
         };
-        let took = begun.used();
-        // Each page must see for itself that a view ran out of time, so that it runs the view again.
-        let is_shared = is_shared && !(rendered.is_failed() && took > LATE);
-        if is_shared {
+        let rendered = before.filter(is_current).cloned().unwrap_or_else(|| {
+            let liveness =
+                if watch == Watch::Once { Liveness::Once } else { Liveness::Live(before.and_then(|it| it.value())) };
+            let mut rendered = self.run(key, liveness, principal, account);
+            // Each page must see for itself that a view ran out of time, so that it runs the view again.
+            rendered.is_shared &= !(rendered.is_failed() && begun.used() > LATE);
+            Arc::new(rendered)
+        });
+        if rendered.is_shared {
             let cache = self.caches.of(room.as_ref());
             cache.bytes += key.bytes() + rendered.cost();
             cache.shared[audience].insert(key.clone(), rendered.clone());
-            self.page_shared_time += took;
+            self.page_shared_time += begun.used();
         }
-        (rendered, is_shared)
+        rendered
+    }
+
+    fn run(&self, key: &ViewKey, liveness: Liveness<'_>, principal: &Principal, account: &dyn Account) -> Rendered {
+        let (room, name, arguments) = &*key.0;
+        match (principal, conflux_core::plain_json::from_str::<Vec<Value>>(arguments)) {
+            (Principal::User(caller), Ok(arguments)) => {
+                let run = self.state.run_live(room.as_ref(), name, caller, &arguments, liveness);
+                Rendered { content: render(name, run.value, account), is_shared: run.is_shared, trace: run.trace }
+            }
+            (Principal::Operator, _) if name == "state" => {
+                Rendered { content: Content::State(self.state.state(room.as_ref())), is_shared: true, trace: None }
+            }
+            _ => Rendered { content: failed(None, None), is_shared: false, trace: None },
+        }
     }
 }
 
-fn render(name: &str, value: Result<String, ViewError>, account: &dyn Account) -> Arc<Rendered> {
+fn render(name: &str, value: Result<ViewValue, ViewError>, account: &dyn Account) -> Content {
     match value {
-        Ok(json) => Arc::new(Rendered::Value(json)),
+        Ok(value) => Content::Value(value),
         Err(ViewError::Rejected(rejection)) => {
             let mut error = json!({"code": "rejected", "message": rejection.message});
             if let Some(data) = rejection.data {
                 error["data"] = data;
             }
-            Arc::new(Rendered::Error(error.to_string()))
+            Content::Error(error.to_string())
         }
         Err(error) => {
             account.log("user_view", &format!("the view {name:?} failed: {error}"));
@@ -261,24 +316,26 @@ fn render(name: &str, value: Result<String, ViewError>, account: &dyn Account) -
 
 fn change<'a>(before: Option<&Rendered>, now: &'a Rendered) -> Change<'a> {
     let text = |json: Vec<u8>| Cow::Owned(String::from_utf8_lossy(&json).into_owned());
-    let patch = match (before, now) {
-        (Some(Rendered::Value(old)), Rendered::Value(new)) | (Some(Rendered::Error(old)), Rendered::Error(new))
+    let patch = match (before.map(|before| &before.content), &now.content) {
+        (Some(Content::Value(ViewValue::Text(old))), Content::Value(ViewValue::Text(new)))
+        | (Some(Content::Error(old)), Content::Error(new))
             if old == new =>
         {
             return None;
         }
-        (Some(Rendered::Value(old)), Rendered::Value(new)) if new.len() > SHORT_VALUE => {
+        (Some(Content::Value(old)), Content::Value(new)) if new.bytes() > SHORT_VALUE => match new.patch_from(old) {
+            Some(patch) if patch == b"[]" => return None,
             // Prefer a patch that is slightly longer, because the page applies it faster.
-            patch_between_texts(old, new).filter(|patch| patch.len() <= new.len() + 1024)
-        }
-        (Some(Rendered::State(old)), Rendered::State(new)) => new.patch_from(&**old),
+            patch => patch.filter(|patch| patch.len() <= new.bytes() + 1024),
+        },
+        (Some(Content::State(old)), Content::State(new)) => new.patch_from(&**old),
         _ => None,
     };
-    match (patch, now) {
+    match (patch, &now.content) {
         (Some(patch), _) => Some(("patch", text(patch))),
-        (None, Rendered::Value(value)) => Some(("value", value.into())),
-        (None, Rendered::Error(error)) => Some(("error", error.into())),
-        (None, Rendered::State(state)) => {
+        (None, Content::Value(value)) => Some(("value", value.json())),
+        (None, Content::Error(error)) => Some(("error", error.into())),
+        (None, Content::State(state)) => {
             let mut json = Vec::new();
             state.write(&mut json);
             Some(("value", text(json)))

@@ -5,6 +5,7 @@ pub(crate) mod calls;
 pub mod container;
 pub(crate) mod effects;
 pub mod hints;
+pub(crate) mod live_view;
 #[doc(hidden)]
 pub mod reason;
 pub mod reject;

@@ -8,6 +8,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+use crate::api::live_view::{Liveness, Reads, ViewValue};
 use crate::api::reason::{INTERNAL, NO_VIEW, VIEW_TOO_LARGE};
 use crate::api::reject::Reject;
 use crate::base::caller::Caller;
@@ -20,7 +21,8 @@ use crate::base::room::RoomName;
 pub const VIEW_BYTES_MAX: usize = 1 << 20;
 
 type Predicate<M> = Arc<dyn Fn(&M) -> bool + Send + Sync>;
-type View<S> = Arc<dyn Fn(&S, &Viewer<'_>, &[Value]) -> Result<String, ViewError> + Send + Sync>;
+type View<S> = Arc<dyn Fn(&S, &Viewer<'_>, &[Value]) -> Result<ViewValue, ViewError> + Send + Sync>;
+type Freshness<S> = Arc<dyn Fn(&S, Option<&RoomName>, &Reads) -> bool + Send + Sync>;
 type Disguise<S> = Arc<dyn Fn(&S, &Caller, &mut Random) -> Result<S, Failure> + Send + Sync>;
 
 /// The methods that end users may call, and the parts of the state that they may see, for a container with state `S`
@@ -28,6 +30,8 @@ type Disguise<S> = Arc<dyn Fn(&S, &Caller, &mut Random) -> Result<S, Failure> + 
 pub struct Users<S, M> {
     is_public: Option<Predicate<M>>,
     views: Vec<(Arc<str>, View<S>)>,
+    /// Returns whether a state still has everything that a run has read.
+    is_unchanged: Option<Freshness<S>>,
     disguise: Option<Disguise<S>>,
     is_revealing: Option<Predicate<M>>,
     /// The views that are known to take no arguments.
@@ -40,6 +44,7 @@ impl<S, M> Clone for Users<S, M> {
         Users {
             is_public: self.is_public.clone(),
             views: self.views.clone(),
+            is_unchanged: self.is_unchanged.clone(),
             disguise: self.disguise.clone(),
             is_revealing: self.is_revealing.clone(),
             without_arguments: self.without_arguments.clone(),
@@ -52,6 +57,8 @@ pub struct Viewer<'a> {
     caller: &'a Caller,
     room: Option<&'a RoomName>,
     was_read: Cell<bool>,
+    liveness: Liveness<'a>,
+    reads: Cell<Option<Reads>>,
 }
 
 impl<'a> Viewer<'a> {
@@ -74,6 +81,19 @@ impl<'a> Viewer<'a> {
     #[must_use]
     pub fn peek(&self) -> &'a Caller {
         self.caller
+    }
+
+    /// Returns whether the view stays open.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn liveness(&self) -> Liveness<'a> {
+        self.liveness
+    }
+
+    /// Records everything that this run has read of the state. See [`Users::skipping`].
+    #[doc(hidden)]
+    pub fn record(&self, reads: Reads) {
+        self.reads.set(Some(reads));
     }
 }
 
@@ -112,11 +132,41 @@ impl From<ViewError> for ViewRun {
     }
 }
 
+/// The result of running a view that may stay open.
+pub struct LiveRun {
+    /// The value.
+    pub value: Result<ViewValue, ViewError>,
+    /// See [`ViewRun::is_shared`].
+    pub is_shared: bool,
+    /// The inputs of the run, if the runtime records them. A failed run has none.
+    pub trace: Option<Trace>,
+}
+
+/// The inputs on which the result of a view depends, apart from its arguments.
+pub struct Trace {
+    reads: Reads,
+    /// The user, if the view has read the caller or the claims.
+    caller: Option<Caller>,
+}
+
+impl From<LiveRun> for ViewRun {
+    fn from(run: LiveRun) -> ViewRun {
+        ViewRun { value: run.value.map(ViewValue::into_json), is_shared: run.is_shared }
+    }
+}
+
 impl<S: 'static, M: 'static> Users<S, M> {
     /// Returns rules that admit no user.
     #[must_use]
     pub fn none() -> Self {
-        Users { is_public: None, views: Vec::new(), disguise: None, is_revealing: None, without_arguments: Vec::new() }
+        Users {
+            is_public: None,
+            views: Vec::new(),
+            is_unchanged: None,
+            disguise: None,
+            is_revealing: None,
+            without_arguments: Vec::new(),
+        }
     }
 
     /// Returns rules under which users may call the methods for which `is_public` returns `true`. Users are admitted
@@ -149,9 +199,30 @@ impl<S: 'static, M: 'static> Users<S, M> {
     #[doc(hidden)]
     #[must_use]
     pub fn json_view(
-        mut self,
+        self,
         name: &str,
         view: impl Fn(&S, &Viewer<'_>, &[Value]) -> Result<String, ViewError> + Send + Sync + 'static,
+    ) -> Self {
+        self.value_view(name, move |state, viewer, arguments| view(state, viewer, arguments).map(ViewValue::Text))
+    }
+
+    /// Lets a node skip runs. `is_unchanged` returns whether a state still has what a view has [recorded](Viewer::record).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn skipping(
+        self,
+        is_unchanged: impl Fn(&S, Option<&RoomName>, &Reads) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        Users { is_unchanged: Some(Arc::new(is_unchanged)), ..self }
+    }
+
+    /// Like [`view`](Self::view), for a runtime whose values may share parts with the state.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn value_view(
+        mut self,
+        name: &str,
+        view: impl Fn(&S, &Viewer<'_>, &[Value]) -> Result<ViewValue, ViewError> + Send + Sync + 'static,
     ) -> Self {
         assert!(self.views().all(|known| known != name), "there are two views named {name:?}");
         self.views.push((name.into(), Arc::new(view)));
@@ -232,7 +303,30 @@ impl<S: 'static, M: 'static> Users<S, M> {
         caller: &Caller,
         arguments: &[Value],
     ) -> ViewRun {
-        let viewer = Viewer { caller, room, was_read: Cell::new(false) };
+        self.run_live(room, name, state, caller, arguments, Liveness::Once).into()
+    }
+
+    /// Returns whether the run that left `trace` would have the same result on `state`, for `caller`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_current(&self, room: Option<&RoomName>, state: &S, caller: &Caller, trace: &Trace) -> bool {
+        trace.caller.as_ref().is_none_or(|earlier| earlier == caller)
+            && self.is_unchanged.as_ref().is_some_and(|is_unchanged| is_unchanged(state, room, &trace.reads))
+    }
+
+    /// Like [`run_in`](Self::run_in), for a view that may stay open.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn run_live(
+        &self,
+        room: Option<&RoomName>,
+        name: &str,
+        state: &S,
+        caller: &Caller,
+        arguments: &[Value],
+        liveness: Liveness<'_>,
+    ) -> LiveRun {
+        let viewer = Viewer { caller, room, was_read: Cell::new(false), liveness, reads: Cell::new(None) };
         let value = match self.views.iter().find(|(known, _)| **known == *name) {
             Some((_, view)) => panics::caught("the view", || view(state, &viewer, arguments))
                 .unwrap_or_else(|failure| Err(ViewError::Failed(failure))),
@@ -242,13 +336,19 @@ impl<S: 'static, M: 'static> Users<S, M> {
                 Err(ViewError::failed(format!("{NO_VIEW} {name:?}; the views are {known}")))
             }
         };
-        let value = value.and_then(|json| match json.len() {
-            ..=VIEW_BYTES_MAX => Ok(json),
+        let value = value.and_then(|value| match value.bytes() {
+            ..=VIEW_BYTES_MAX => Ok(value),
             bytes => Err(ViewError::failed(format!(
                 "the view {name:?} has {bytes} bytes; at most {VIEW_BYTES_MAX} are allowed: {VIEW_TOO_LARGE}"
             ))),
         });
-        ViewRun { value, is_shared: !viewer.was_read.get() }
+        let is_shared = !viewer.was_read.get();
+        let reads = viewer.reads.take().filter(|_| !matches!(value, Err(ViewError::Failed(_))));
+        LiveRun {
+            value,
+            is_shared,
+            trace: reads.map(|reads| Trace { reads, caller: (!is_shared).then(|| caller.clone()) }),
+        }
     }
 
     /// Returns a copy of `state` in which everything that `caller` must not know is changed at random. Returns `None`
@@ -284,12 +384,16 @@ impl<S: 'static, M: 'static> Users<S, M> {
                 inner(state(outer, viewer.room).map_err(ViewError::Failed)?, viewer, arguments)
             })
         };
+        let is_unchanged = |inner: Freshness<S>| -> Freshness<T> {
+            Arc::new(move |outer, room, reads| state(outer, room).is_ok_and(|state| inner(state, room, reads)))
+        };
         let disguise = |inner: Disguise<S>| -> Disguise<T> {
             Arc::new(move |outer, caller, random| disguise(outer, &mut |state| inner(state, caller, random)))
         };
         Users {
             is_public: self.is_public.map(predicate),
             views: self.views.into_iter().map(|(name, inner)| (name, view(inner))).collect(),
+            is_unchanged: self.is_unchanged.map(is_unchanged),
             disguise: self.disguise.map(disguise),
             is_revealing: self.is_revealing.map(predicate),
             without_arguments: self.without_arguments,

@@ -112,12 +112,38 @@ pub struct BusyReport {
     pub name: String,
     /// Its share of the elapsed time. 1 equals one processor.
     pub share: f64,
+    /// How often it ran. Only views have this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub runs: Option<RunsReport>,
+}
+
+/// How often a view ran recently.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RunsReport {
+    /// The number of runs.
+    pub count: u64,
+    /// The number of runs that were skipped, because nothing that the view had read had changed.
+    pub skipped: u64,
+    /// The mean time of a run, in milliseconds.
+    pub mean_ms: f64,
+}
+
+impl From<Busy> for BusyReport {
+    fn from(Busy { name, share, runs, .. }: Busy) -> BusyReport {
+        let runs = runs.map(|runs| RunsReport {
+            count: runs.count,
+            skipped: runs.skipped,
+            mean_ms: runs.mean.as_secs_f64() * 1e3,
+        });
+        BusyReport { name, share, runs }
+    }
 }
 
 impl From<Busiest> for BusiestReport {
     fn from(busiest: Busiest) -> BusiestReport {
         let [rooms, methods, views] = [busiest.rooms, busiest.methods, busiest.views]
-            .map(|list| list.into_iter().map(|Busy { name, share, .. }| BusyReport { name, share }).collect());
+            .map(|list| list.into_iter().map(BusyReport::from).collect());
         BusiestReport { rooms, methods, views }
     }
 }

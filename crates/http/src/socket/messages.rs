@@ -6,7 +6,7 @@ use std::marker::PhantomData;
 use std::str::FromStr;
 
 use conflux::ids::PageCall;
-use conflux::pages::Call;
+use conflux::pages::{Call, Watch};
 use conflux::{ClusterTime, RoomName};
 use serde::de::{self, Visitor};
 use serde::{Deserialize, Deserializer};
@@ -42,6 +42,19 @@ pub(crate) struct View {
     pub(super) name: String,
     #[serde(default)]
     pub(super) args: Vec<Value>,
+    presence: Option<bool>,
+    #[serde(default)]
+    once: bool,
+}
+
+impl View {
+    pub(super) fn watch(&self) -> Watch {
+        match (self.once, self.presence) {
+            (true, _) => Watch::Once,
+            (false, Some(false)) => Watch::Absent,
+            (false, _) => Watch::Present,
+        }
+    }
 }
 
 /// The fields of the message `hello`.
@@ -90,6 +103,9 @@ struct Fields {
     room: Option<Parsed<RoomName>>,
     #[serde(default)]
     args: Vec<Value>,
+    presence: Option<bool>,
+    #[serde(default)]
+    once: bool,
     number: Option<u64>,
     oldest: Option<u64>,
     taken: Option<u64>,
@@ -165,6 +181,8 @@ pub(crate) fn parse(text: &str) -> Result<FromPage, End> {
         name,
         room,
         args,
+        presence,
+        once,
         number,
         oldest,
         taken,
@@ -180,7 +198,7 @@ pub(crate) fn parse(text: &str) -> Result<FromPage, End> {
         Kind::Token => FromPage::Token(required(token, "token")?),
         Kind::View => FromPage::Views {
             close: Vec::new(),
-            open: vec![View { id: required(id, "id")?, room, name: required(name, "name")?, args }],
+            open: vec![View { id: required(id, "id")?, room, name: required(name, "name")?, args, presence, once }],
         },
         Kind::Close => FromPage::Views { close: vec![required(id, "id")?], open: Vec::new() },
         Kind::Views => FromPage::Views { close, open },

@@ -257,7 +257,8 @@ fn handle<V: Visitor>(message: FromPage, page: &mut Page, visitor: &mut V) -> Re
         FromPage::Views { close, open } => {
             let (views_max, _) = visitor.limits();
             close.into_iter().for_each(|id| page.close_view(id));
-            for View { id, room, name, args } in open {
+            for view in open {
+                let (watch, View { id, room, name, args, .. }) = (view.watch(), view);
                 let room = room.map(|room| room.0);
                 if page.view_count() >= views_max {
                     return Err(End::bad_message(format!("a page may have at most {views_max} open views")));
@@ -265,7 +266,7 @@ fn handle<V: Visitor>(message: FromPage, page: &mut Page, visitor: &mut V) -> Re
                 if let Some(room) = &room {
                     visitor.check_room(room)?;
                 }
-                if !page.open_view(id, room, name, args) {
+                if !page.watch_view(id, room, name, args, watch) {
                     return Err(End::bad_message(format!("the view {id} is open already")));
                 }
             }
@@ -284,7 +285,7 @@ fn welcome<V: Visitor>(page: &Page, visitor: &V) -> String {
         "time": time(visitor.node()),
         "expires": expires,
         "limits": {"views": views, "messageBytes": message_bytes, "argumentBytes": VIEW_ARGUMENT_BYTES_MAX},
-        "features": ["views", "taken"],
+        "features": ["views", "taken", "query"],
         "release": visitor.release().map(release_text),
     });
     visitor.extend_welcome(&mut welcome);

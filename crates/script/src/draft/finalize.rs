@@ -8,11 +8,12 @@ use crate::draft::access::Lent;
 use crate::draft::copy_lint::LARGE;
 use crate::draft::ffi::{Atom, Engine, Key, Kind, OwnedValue, Thrown};
 use crate::draft::overlay::Entry;
+use crate::draft::recording::Access;
 use crate::draft::types::{Drafts, Inner, View};
 use crate::tree::{Builder, Tree};
 
 /// Maximum nesting depth, as in `values.js`. Like all limits, it applies only on the leader.
-pub(super) const DEPTH_MAX: usize = 100;
+pub(crate) const DEPTH_MAX: usize = 100;
 
 /// A string with more bytes than this triggers an immediate check of the limits.
 const TEXT_LONG: usize = 4096;
@@ -259,6 +260,7 @@ impl<'a> Settling<'a> {
     /// Collects the script's changes to the object or list `view`.
     fn changes(&mut self, view: &View, depth: usize) -> Result<Changed, Refused> {
         view.holds(self.engine)?;
+        view.record(Access::Conversion, None);
         view.gather(self.engine)?;
         let (tree, has_other_names, entries): (_, _, Vec<_>) = {
             let inner = &mut *view.inner.borrow_mut();

@@ -14,6 +14,7 @@ mod from_json;
 mod immer;
 mod lookup;
 mod overlay;
+pub(crate) mod recording;
 mod to_json;
 pub(crate) mod types;
 mod view;
@@ -28,8 +29,8 @@ use self::access::Lent;
 use self::copy_lint::Advice;
 use self::copy_lint::LARGE;
 use self::ffi::{Atom, Engine, OwnedValue, Thrown};
-pub(crate) use self::finalize::Refused;
 use self::finalize::Settling;
+pub(crate) use self::finalize::{DEPTH_MAX, Refused};
 use self::from_json::Names;
 use self::immer::Immer;
 pub(crate) use self::types::Drafts;
@@ -321,6 +322,12 @@ impl Drafts {
     pub(crate) fn tree(&self, value: &Value<'_>) -> Result<Tree, Refused> {
         let engine = Engine::of(value.ctx());
         Settling::new(engine, self, true).value(&engine.hold_value(value), 0)
+    }
+
+    /// Like [`tree`](Self::tree), but does not visit the parts of the state in `value`. The caller must limit the depth.
+    pub(crate) fn shared_tree(&self, value: &Value<'_>) -> Result<Tree, Refused> {
+        let engine = Engine::of(value.ctx());
+        Settling::new(engine, self, false).value(&engine.hold_value(value), 0)
     }
 
     pub(crate) fn json(&self, value: &Value<'_>) -> Result<String, Refused> {

@@ -89,6 +89,15 @@ pub(super) struct View {
     /// The view's nesting depth in the state when the view was created.
     pub(crate) depth: usize,
     pub(crate) inner: RefCell<Inner>,
+    pub(super) seen: RefCell<Seen>,
+}
+
+/// The reads of one object or list. See `recording.rs`.
+pub(super) enum Seen {
+    /// Everything counts as read, so nothing is recorded.
+    Whole,
+    /// The keys that were read, each with whether its value was, and not only its existence.
+    Keys { keys: Vec<(Atom, bool)>, has_length: bool },
 }
 
 pub(super) struct Inner {

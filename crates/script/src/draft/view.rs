@@ -21,7 +21,8 @@ use crate::draft::aliases::{Edit, Origins};
 use crate::draft::copy_lint::LARGE;
 use crate::draft::ffi::{Atom, Engine, Key, Kind, OwnedValue, Thrown};
 use crate::draft::overlay::{Entry, Values, index};
-use crate::draft::types::{Account, Drafts, ENTRY_BYTES, Inner, VIEW_BYTES, View};
+use crate::draft::recording::Access;
+use crate::draft::types::{Account, Drafts, ENTRY_BYTES, Inner, Seen, VIEW_BYTES, View};
 use crate::tree::Tree;
 
 /// Property flags reported to the engine.
@@ -60,7 +61,13 @@ impl View {
             is_busy: false,
             account,
         };
-        Ok(View { drafts: drafts.clone(), lent: Cell::new(lent), depth, inner: RefCell::new(inner) })
+        Ok(View {
+            drafts: drafts.clone(),
+            lent: Cell::new(lent),
+            depth,
+            inner: RefCell::new(inner),
+            seen: RefCell::new(Seen::Whole),
+        })
     }
 
     pub(super) fn lent(&self) -> Lent {
@@ -103,6 +110,7 @@ impl View {
 
     pub(super) fn has(&self, engine: Engine<'_>, name: &Atom) -> Result<bool, Thrown> {
         self.holds(engine)?;
+        self.record(Access::Existence, Some(name));
         let inner = self.inner.borrow();
         Ok(inner.values.has(name) || inner.find(engine, name)?.is_some() || (inner.tree.is_list() && name.is_length()))
     }
@@ -131,6 +139,7 @@ impl View {
     ) -> Result<Option<(OwnedValue, u32)>, Thrown> {
         self.holds(engine)?;
         self.was_read(engine);
+        self.record(Access::Value, Some(name));
         if let Some(value) = self.drafts.special(engine, object, name, self.is_list())? {
             return Ok(Some((value, 0)));
         }
@@ -166,7 +175,13 @@ impl View {
         let lent = origin.map_or_else(|| self.lent(), |origin| origin.lent);
         let part = match theirs {
             Some(part) => part,
-            None => self.drafts.show(engine, View::new(engine, &self.drafts, tree, lent, self.depth + 1)?)?,
+            None => {
+                let part = View::new(engine, &self.drafts, tree, lent, self.depth + 1)?;
+                if self.is_recording() {
+                    part.start_recording();
+                }
+                self.drafts.show(engine, part)?
+            }
         };
         self.keep(engine, name, part.clone(), false)?;
         Ok(part)
@@ -201,6 +216,7 @@ impl View {
     /// Returns all keys in order.
     pub(super) fn names(&self, engine: Engine<'_>) -> Result<Vec<Atom>, Thrown> {
         self.holds(engine)?;
+        self.record(Access::Scan, None);
         let tree = self.inner.borrow().tree.clone();
         let mut names = Vec::with_capacity(tree.len() + 1);
         if tree.is_list() {

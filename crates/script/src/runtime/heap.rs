@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conflux_core::{BatchContext, Call, Caller, Decision, Failure, Index, Reduction, Stamps, Viewer, laps};
-use rquickjs::{CatchResultExt, CaughtError, Context, Ctx, Function, Runtime, Value};
+use rquickjs::{CatchResultExt, CaughtError, Context, Ctx, Runtime, Value};
 
 use crate::base::barrier::{self, Callback, Panic};
 use crate::base::call::{Action, Method};
@@ -12,12 +12,12 @@ use crate::base::error::ScriptError;
 use crate::base::error_hints::explain;
 use crate::base::options::{MIGRATION_TIME, Options};
 use crate::base::source_location;
-use crate::draft::Refused;
 use crate::draft::types::Drafts;
 use crate::runtime::batch::{Outcomes, Running};
-use crate::runtime::exports::{Cut, Hook, Script, function, name, thrown, world};
+use crate::runtime::exports::{Cut, Hook, Script, function, name};
 use crate::runtime::host::{Purpose, Randomness};
 use crate::runtime::load::{Files, caught_limit_message, load_script};
+use crate::runtime::view::{self, Viewed};
 use crate::source::Sources;
 use crate::tree::Tree;
 use crate::world::memory::{Counting, Memory};
@@ -89,13 +89,6 @@ pub(crate) enum Effects {
     Stored(Tree),
     /// The answer for any other value, in the encoding of [`Heap::consult`].
     Computed(String),
-}
-
-/// The result of a view that ran to its end.
-pub(crate) struct Viewed {
-    /// The value as JSON, or an encoded rejection or failure.
-    pub(crate) json: Result<String, String>,
-    pub(crate) was_user_read: bool,
 }
 
 impl Heap {
@@ -320,7 +313,7 @@ impl Heap {
     ) -> Result<Viewed, Cut> {
         let drafts = self.drafts.clone();
         self.randomness.begin(Turn::Invariant, 0);
-        self.ask(|ctx| run_view(ctx, &drafts, (nth, state), viewer, arguments))
+        self.ask(|ctx| view::run(ctx, &drafts, (nth, state), viewer, arguments))
     }
 
     /// Calls the script's `disguise`, which alters the parts of a state that `caller` must not see. Returns `S` plus
@@ -369,32 +362,6 @@ fn watched<T>(
         Ok(done) => (done, watch.hit()),
         Err(failure) => (Err(Cut::Other(failure)), None),
     }
-}
-
-fn run_view<'js>(
-    ctx: &Ctx<'js>,
-    drafts: &Arc<Drafts>,
-    (nth, state): (usize, &Tree),
-    viewer: &Viewer<'_>,
-    arguments: Option<&str>,
-) -> rquickjs::Result<Viewed> {
-    let (world, caller) = (world(ctx)?, viewer.peek());
-    let room: Option<&str> = viewer.room().map(|room| &**room);
-    let arguments = (nth, drafts.lend(ctx, state)?, room, arguments, caller.id(), caller.claims_json());
-    let returned: rquickjs::Result<Value<'js>> = world.get::<_, Function>("runView")?.call(arguments);
-    let threw = |error: rquickjs::Error| -> rquickjs::Result<String> {
-        let error = thrown(ctx, error)?;
-        function(ctx, "viewThrew")?.call((nth, error))
-    };
-    let json = match returned {
-        Ok(value) => match drafts.lossy_json(&value) {
-            Ok(json) => Ok(json),
-            Err(Refused::Thrown) => Err(threw(rquickjs::Error::Exception)?),
-            Err(_) => Err(function(ctx, "viewReturned")?.call::<_, String>((nth, value))?),
-        },
-        Err(error) => Err(threw(error)?),
-    };
-    Ok(Viewed { json, was_user_read: world.get("wasUserRead")? })
 }
 
 /// Discards the result if a limit was hit, even if the script caught the error.

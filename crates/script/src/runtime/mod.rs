@@ -9,3 +9,4 @@ pub(crate) mod host;
 pub(crate) mod load;
 pub(crate) mod rooms;
 pub(crate) mod shared_heap;
+pub(crate) mod view;

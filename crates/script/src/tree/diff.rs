@@ -11,13 +11,7 @@ impl Diff for Tree {
             return Ok(());
         }
         if self.is_list() && after.is_list() {
-            let (old, new) = (self.chunks(), after.chunks());
-            let is_shared = |(old, new): &(&&[Tree], &&[Tree])| std::ptr::eq(**old, **new);
-            let head = old.iter().zip(&new).take_while(is_shared).count();
-            let tail = old[head..].iter().rev().zip(new[head..].iter().rev()).take_while(is_shared).count();
-            let start = old[..head].iter().map(|chunk| chunk.len()).sum();
-            let [old, new] =
-                [old, new].map(|all| Vec::from_iter(all[head..all.len() - tail].iter().copied().flatten()));
+            let (start, [old, new]) = self.unshared_items(after);
             return patch.items(start, &old, &new);
         }
         if let (Tree::Map(old), Tree::Map(new)) = (self, after)
@@ -105,6 +99,16 @@ impl Tree {
                 see(name);
             }
         });
+    }
+
+    /// Skips the storage that two lists share at both ends. Returns the index of the first other item, and those items of each.
+    pub(super) fn unshared_items<'a>(&'a self, after: &'a Tree) -> (usize, [Vec<&'a Tree>; 2]) {
+        let (old, new) = (self.chunks(), after.chunks());
+        let is_shared = |(old, new): &(&&[Tree], &&[Tree])| std::ptr::eq(**old, **new);
+        let head = old.iter().zip(&new).take_while(is_shared).count();
+        let tail = old[head..].iter().rev().zip(new[head..].iter().rev()).take_while(is_shared).count();
+        let start = old[..head].iter().map(|chunk| chunk.len()).sum();
+        (start, [old, new].map(|all| Vec::from_iter(all[head..all.len() - tail].iter().copied().flatten())))
     }
 
     /// Returns the items of a list in the slices in which they are stored.

@@ -8,6 +8,8 @@ mod json;
 mod keys;
 mod list;
 mod map;
+mod measure;
+pub(crate) mod reads;
 mod slots;
 
 use conflux_core::json_patch::Diff;

@@ -6,7 +6,7 @@ use conflux_core::{Index, NodeName};
 
 use crate::base::histogram::Histogram;
 pub use crate::base::histogram::{COUNT_BOUNDS, Distribution, TIME_BOUNDS_US};
-pub use crate::base::usage::{Busiest, Busy};
+pub use crate::base::usage::{Busiest, Busy, Runs};
 pub use crate::calls::outcome::Answers;
 pub use crate::channel::ChannelMetrics;
 pub use crate::disk::DiskMetrics;

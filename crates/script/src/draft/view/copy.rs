@@ -5,6 +5,7 @@ use crate::draft::access::Lent;
 use crate::draft::aliases::{Edit, Origin, Origins, before, places};
 use crate::draft::ffi::{Atom, Engine, OwnedValue, Thrown};
 use crate::draft::overlay::{Entry, index};
+use crate::draft::recording::Access;
 use crate::draft::types::{ENTRY_BYTES, Since, View};
 use crate::tree::Tree;
 
@@ -34,6 +35,7 @@ impl View {
         part: Option<(usize, usize)>,
     ) -> Result<View, Thrown> {
         self.holds(engine)?;
+        self.record(Access::Copy, None);
         let origins = {
             let inner = &mut *self.inner.borrow_mut();
             if inner.is_copied {
