@@ -236,8 +236,11 @@ async fn a_held_call_that_expires_has_a_truthful_outcome() {
         let took_effect = state.get("busy").unwrap().contains(&(0, number));
         match outcome {
             JsonOutcome::Committed { .. } | JsonOutcome::NotVisible { .. } => assert!(took_effect, "{number}"),
-            // A call with a chosen id may repeat one that has taken effect.
-            JsonOutcome::NeverProposed(_) => assert!(!took_effect && number % 2 == 0, "{number}"),
+            // A held call with a chosen id may repeat one that has taken effect. One that expires between its turn and the next
+            // batch ends like every call that has not left its node.
+            JsonOutcome::NeverProposed(why) => {
+                assert!(!took_effect && (number % 2 == 0 || !why.contains("of its room")), "{number}: {why}");
+            }
             JsonOutcome::Unknown { request_id } => assert!(number % 2 == 0 || *request_id == format!("id {number}")),
             other => panic!("{other:?}"),
         }
