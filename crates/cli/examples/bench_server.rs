@@ -14,8 +14,14 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     match std::env::var("BENCH_CONTAINER").unwrap_or_default().as_str() {
-        "bank" => conflux_cli::main(Bank),
+        "bank" => conflux_cli::main(Bank(100_000)),
         "table" => conflux_cli::main(Rooms::new(Table)),
+        // Only the conformance suite uses this.
+        #[cfg(debug_assertions)]
+        "kinds" => {
+            let kinds = conflux_core::Kinds::new().kind("table", Table).kind("bank", Bank(0));
+            conflux_cli::main(kinds.build().expect("the kinds are valid"))
+        }
         other => {
             eprintln!("BENCH_CONTAINER is {other:?}; set it to bank or table");
             conflux_cli::Exit::Usage.into()
@@ -23,8 +29,8 @@ fn main() -> ExitCode {
     }
 }
 
-/// The counterpart of `bench/src/users/bank.js`.
-struct Bank;
+/// The counterpart of `bench/src/users/bank.js`, with this many accounts.
+struct Bank(usize);
 
 #[derive(Clone, Serialize, Deserialize)]
 struct BankState {
@@ -46,7 +52,7 @@ impl Container for Bank {
     type Rejection = Reject;
 
     fn initial(&self) -> BankState {
-        BankState { balances: (0..100_000).map(|_| 1_000_000).collect(), notice: 0 }
+        BankState { balances: (0..self.0).map(|_| 1_000_000).collect(), notice: 0 }
     }
 
     fn decide(&self, state: &BankState, call: BankCall, _: &Context<'_>) -> Result<Option<BankCall>, Reject> {

@@ -24,7 +24,7 @@ use crate::base::failure::Failure;
 use crate::base::panics;
 use crate::base::payload_error::PayloadError;
 use crate::base::room::RoomName;
-use crate::log::edition;
+use crate::log::edition::{self, UNSTABLE_CONVERSION};
 use crate::reflect::call::CallError;
 use crate::reflect::shape::Shape;
 use crate::value::payload::Payload;
@@ -438,9 +438,7 @@ impl<Old: Container, New: Container> Container for After<Old, New> {
         let Some(again) = &mut again else { return Ok(()) };
         convert(again)?;
         if again.digest().map_err(failed)? != state.digest().map_err(failed)? {
-            let message = "converting the same state twice gives two different states, so the nodes would differ: does it depend \
-                           on the order of a HashMap?";
-            return Err(Failure { message: message.into(), at: None });
+            return Err(Failure { message: UNSTABLE_CONVERSION.into(), at: None });
         }
         Ok(())
     }

@@ -58,7 +58,7 @@ pub use api::room_access;
 pub use api::shared;
 pub use api::wake;
 #[doc(hidden)]
-pub use api::wrapper;
+pub use api::{addressing, room_kind, wrapper};
 #[doc(hidden)]
 pub use base::bugs;
 pub use base::codec;
@@ -118,6 +118,7 @@ pub use api::effects::{Bookmark, Effect, InvalidEffect, Listing};
 pub use api::effects::{EffectOutcome, Effects};
 pub use api::reject::{Never, Reject};
 pub use api::room_access::RoomAccess;
+pub use api::room_kind::RoomKind;
 pub use api::users::{Users, VIEW_BYTES_MAX, ViewError, ViewRun, Viewer};
 pub use api::wake::Wake;
 pub use base::caller::{Caller, CallerError};
@@ -143,7 +144,7 @@ pub use log::roster::{Roster, RosterChange, RosterError};
 pub use log::shared_action::SharedAction;
 pub use reflect::call::CallError;
 pub use reflect::shape::Shape;
-pub use rooms::{InRoom, RoomStates, Rooms};
+pub use rooms::{Encoded, InRoom, KindSet, KindState, Kinds, KindsError, RoomStates, Rooms};
 #[doc(hidden)]
 pub use state::changes::DecidedCall;
 pub use state::history::{History, Owed};

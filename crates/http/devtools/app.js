@@ -113,3 +113,8 @@ export function editAction(index, action) {
   const others = app.edits.filter((edit) => edit.index !== index)
   update({ edits: action === undefined ? others : [...others, { index, action }].toSorted((a, b) => a.index - b.index) })
 }
+
+/** @typedef {{name: string, version: number, methods: string[], views: string[]}} RoomKind */
+
+/** Returns the kind of the page's room, if it has one. @param {{kinds?: RoomKind[]} | null} agendas an answer of `/inspect/agendas` */
+export const kindOfRoom = (agendas) => agendas?.kinds?.find(({ name }) => name === app.room?.split('/', 1)[0])

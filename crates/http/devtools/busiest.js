@@ -12,7 +12,7 @@ const BARS_MAX = 5
 
 /** Returns each name once, with the node that spends the most time on it. @param {Peer[]} peers @param {'rooms' | 'methods' | 'views'} list @returns {Bar[]} */
 function barsOf(peers, list) {
-  const all = peers.flatMap(({ name: node, vitals }) => (vitals?.status.busiest[list] ?? []).map((busy) => ({ ...busy, node })))
+  const all = peers.flatMap(({ name: node, vitals }) => (vitals?.status.busiest[list] ?? []).map(({ name, share, runs }) => ({ name, share, runs, node })))
   return all.toSorted((a, b) => b.share - a.share).filter((one, at, sorted) => sorted.findIndex(({ name }) => name === one.name) === at).slice(0, list === 'views' ? Infinity : BARS_MAX)
 }
 

@@ -2,7 +2,7 @@
 // main.js shows it only if the role may perform.
 
 import { poll, post } from './api.js'
-import { MOMENT, app, hasRooms, isLive, moment, subscribe } from './app.js'
+import { MOMENT, app, hasRooms, isLive, kindOfRoom, moment, subscribe } from './app.js'
 import { badge, button, code, failure, field, fill, form, h, input, muted, notice, offer, patch } from './dom.js'
 import { TONES, askAgain, draftLine, isOpen, perform, performs, sendAgain, stageList, stageOf, watchPerforms } from './performs.js'
 import { claimsText, count, differences, jsonBlock, oneLine, parseArguments, parseClaims } from './values.js'
@@ -182,9 +182,9 @@ export function mount(root) {
     /** @type {string[]} */
     const present = (await api.get('/methods')).methods
     // A dry run in the past can call a method that an upgrade has since removed. It reports its own errors.
-    const past = app.index === null ? null : await api.post('/inspect/agendas', { at: { index: app.index }, limit: 0 }).catch(() => null)
+    const past = app.index === null && app.room === null ? null : await api.post('/inspect/agendas', { at: { index: app.index }, limit: 0 }).catch(() => null)
     const before = method.value
-    offer(method, Array.from(new Set([...present, ...(past?.methods ?? [])])))
+    offer(method, kindOfRoom(past)?.methods ?? Array.from(new Set([...present, ...(past?.methods ?? [])])))
     if (method.value !== before) showPreview()
-  }, { every: 3000, on: ['index'], errors })
+  }, { every: 3000, on: ['index', 'room'], errors })
 }

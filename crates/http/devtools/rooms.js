@@ -10,7 +10,7 @@ import { callCode, clip, count, duration, json, plural, shortIds } from './value
  * @typedef {{id: string, kind: string, args: unknown, attempts: number | null, problem: string | null}} Effect
  * @typedef {{room: string | null, timer: {method: string, args: unknown[], due_in_ms: number} | null, effects: Effect[],
  *   effect_count: number, present: string[] | null, present_count: number, ended: boolean, failure: string | null}} Agenda
- * @typedef {{index: number, room_count: number | null, agendas: Agenda[], more: boolean}} Agendas
+ * @typedef {{index: number, room_count: number | null, agendas: Agenda[], more: boolean, kinds?: import('./app.js').RoomKind[]}} Agendas
  * @typedef {{kind: string, open: number, running: number, stuck: number, succeeded: number, given_up: number, problem: string | null}} Kind
  */
 
@@ -96,6 +96,12 @@ export function mount(root) {
     refresh()
   }
 
+  /** @param {string} name */
+  function showKind(name) {
+    prefix.value = name
+    turn([])
+  }
+
   const query = () => ({ at: moment(), limit: PAGE_ROOMS, ...(app.room === null && { prefix: prefix.value, after: trail.at(-1) ?? '' }) })
 
   const refresh = poll(root, async ({ get, post }) => {
@@ -111,7 +117,7 @@ export function mount(root) {
       live ? get('/status', { node }) : null,
     ])
     if (JSON.stringify(asked) !== JSON.stringify(query())) return
-    const { index, room_count: rooms, agendas, more } = answer
+    const { index, room_count: rooms, agendas, more, kinds = [] } = answer
     const { room } = asked.at
     const lists = rooms !== null && room === null
     const leads = status?.role === 'leader'
@@ -128,6 +134,9 @@ export function mount(root) {
         lists && !previous.hidden && `page ${count(trail.length + 1)}, `,
         `at index ${count(index)}`, asked.at.what_if.length > 0 && ' of the what-if', node !== app.node && ` on the leader, node ${node}`, rooms === null && '. This container has no rooms.'))
     patch(content,
+      lists && kinds.length > 0 && card('Kinds of room', table('Kinds of room', ['Kind', 'Version', 'Methods', 'Views'], kinds.map((kind) => [
+        link(kind.name, () => showKind(kind.name), `kind ${kind.name}`), String(kind.version), kind.methods.join(', '), kind.views.join(', ') || none(),
+      ]))),
       lists && leads && totals(status.effects.filter((/** @type {Kind} */ kind) => kind.open + kind.succeeded + kind.given_up > 0)),
       agendas.length === 0
         ? room !== null

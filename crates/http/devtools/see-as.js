@@ -1,7 +1,7 @@
 // The See as tab: the result of a view for any user, at the page's moment.
 
 import { poll } from './api.js'
-import { MOMENT, app, hasRooms, moment, subscribe } from './app.js'
+import { MOMENT, app, hasRooms, kindOfRoom, moment, subscribe } from './app.js'
 import { badge, button, card, code, debounce, empty, field, form, h, input, notice, offer, render } from './dom.js'
 import { roomInput } from './room-input.js'
 import { callCode, claimsText, clip, jsonBlock, parseArguments, parseClaims, shortIds } from './values.js'
@@ -44,13 +44,15 @@ export function mount(root) {
   /** @param {import('./api.js').Api} api */
   async function showView(api) {
     const at = moment()
-    /** @type {{views: string[], room_count: number | null}} */
-    const { views, room_count: rooms } = await api.post('/inspect/agendas', { at: { ...at, what_if: [] }, limit: 0 })
-    offer(view, views)
+    /** @type {{views: string[], room_count: number | null, kinds?: import('./app.js').RoomKind[]}} */
+    const { views, room_count: rooms, kinds } = await api.post('/inspect/agendas', { at: { ...at, what_if: [] }, limit: 0 })
+    const kind = kindOfRoom({ kinds })
+    offer(view, kind?.views ?? views)
     layout.hidden = views.length === 0
     render(none, layout.hidden, () => layout.hidden && empty('This container has no views',
       'A view is the part of the state that one user may see. Export ', code('views'), ' to add one.'))
     if (views.length === 0) return
+    if (kind?.views.length === 0) return render(result, kind.name, () => empty(`The kind ${kind.name} has no views`, 'Its rooms admit no users.'))
     await suggestCallers(api)
     const missing = rooms !== null && at.room === null ? 'a room' : caller.value === '' ? 'a caller' : null
     if (missing) return render(result, missing, () => empty(`Choose ${missing}`, 'The view runs on this node, and shows exactly what that user’s page would get.'))

@@ -11,7 +11,7 @@ use conflux_core::runtime::{Derived, Judgement, Runtime, RuntimeRef, Submission}
 use conflux_core::{
     Agenda, Agendas, BatchContext, Bookmark, Call, CallError, Container, Context, Decided, Decision, Digest, Effects,
     Failure, Origin, Payload, PayloadError, Presence, Random, Reduction, Reject, RoomAccess, RoomName, Shape, Users,
-    Wake, panics,
+    Wake, panics, room_kind,
 };
 use serde_json::Value;
 
@@ -20,6 +20,7 @@ use crate::base::error::ScriptError;
 use crate::base::finding::Report;
 use crate::base::options::Options;
 use crate::check::Check;
+use crate::migration::{self, Earlier};
 use crate::runtime::exports::placed;
 use crate::runtime::host::{Purpose, Streams};
 use crate::runtime::rooms::{key, named};
@@ -27,7 +28,7 @@ use crate::runtime::shared_heap::{Broken, Engine, Pace};
 use crate::source::semantics_version::RULES;
 use crate::source::{Sources, supported};
 use crate::state::ScriptState;
-use crate::tree::{self, Builder, Tree};
+use crate::tree::{self, Builder};
 use crate::users;
 
 /// A container whose methods and reducer are in a JavaScript file.
@@ -132,42 +133,6 @@ impl ScriptContainer {
         Ok(ScriptContainer { edition: self.edition.clone(), ..again })
     }
 
-    /// Converts a state from an earlier script: runs `migrate`, if there is one, then adds the top-level keys that are
-    /// new in the initial state, because methods rely on them. `before` is the previous script, if known. A missing key
-    /// that its initial state also had was deleted, and is not added again. Each room is converted separately.
-    fn migrate_within(
-        &self,
-        from_version: u32,
-        before: Option<&ScriptContainer>,
-        state: &mut ScriptState,
-        is_limited: bool,
-    ) -> Result<(), Failure> {
-        let script = &self.engine.script;
-        let before = before.map(|before| &before.engine.script);
-        if before.is_some_and(|before| before.has_rooms != script.has_rooms) {
-            return Err(Failure { message: ROOMS_CHANGED.into(), at: None });
-        }
-        let mut migrated = state.tree().clone();
-        if script.has_migrator {
-            self.engine.migrate(&mut migrated, from_version, is_limited)?;
-        }
-        // An upgrade that is in the log already is never refused.
-        let may_refuse = is_limited || before.is_none();
-        let is_null = |tree: &Tree| matches!(tree, Tree::Null);
-        let completed = script.try_map(&migrated, |room, next| {
-            let earlier = room.and_then(|room| state.tree().get(key(room))).unwrap_or(state.tree());
-            if may_refuse && is_null(next) && !is_null(earlier) && !is_null(&script.initial) {
-                let message = "migrate returned null, which would delete everything: return the state".into();
-                return Err(placed(Failure { message, at: None }, &script.migrator_place));
-            }
-            let mut next = next.clone();
-            next.complete(&script.initial, before.map(|before| &before.initial));
-            Ok(next)
-        })?;
-        *state = ScriptState::new(completed);
-        Ok(())
-    }
-
     fn new(sources: Arc<Sources>, options: Options, shown: PathBuf) -> Result<ScriptContainer, ScriptError> {
         let show = |name: &str| shown.join(name).display().to_string();
         let engine = Engine::load(&sources, &options, &show, Purpose::Node)?;
@@ -176,7 +141,8 @@ impl ScriptContainer {
             engine.watch_copies();
             check.check_initial(&engine);
         }
-        let initial = if engine.script.has_rooms { Builder::default().build() } else { engine.script.initial.clone() };
+        let initial =
+            if engine.script.has_rooms { Builder::default().build() } else { engine.script.kinds[0].initial.clone() };
         let initial = ScriptState::new(initial);
         let (code, earlier_codes) = (sources.digest(), sources.earlier_digests());
         let users = AssertUnwindSafe(users::of_script(&engine.script, &sources, &options));
@@ -320,7 +286,7 @@ impl Runtime<Self> for ScriptContainer {
     }
 
     fn ignored_version(&self) -> Option<u32> {
-        self.engine.script.ignored_version
+        self.engine.script.kinds[0].ignored_version
     }
 
     fn newer_features(&self) -> Vec<&'static str> {
@@ -371,15 +337,26 @@ impl Container for ScriptContainer {
     /// # Panics
     /// Panics if `migrate` fails.
     fn migrate(&self, from_version: u32, state: &mut ScriptState) {
-        self.migrate_within(from_version, None, state, false).unwrap_or_else(|failure| std::panic::panic_any(failure));
+        *state = ScriptState::new(panics::resumed(migration::convert(
+            &self.engine,
+            Earlier::Version(from_version),
+            state.tree(),
+            false,
+        )));
     }
 
     fn take_over(&self, before: &ScriptContainer, state: &mut ScriptState, is_trial: bool) -> Result<(), Failure> {
-        self.migrate_within(before.version(), Some(before), state, is_trial)
+        *state = ScriptState::new(migration::convert(
+            &self.engine,
+            Earlier::Known(&before.engine.script),
+            state.tree(),
+            is_trial,
+        )?);
+        Ok(())
     }
 
     fn migrates(&self) -> bool {
-        self.engine.script.has_migrator
+        self.engine.script.kinds.iter().any(|kind| kind.has_migrator)
     }
 
     fn extends(&self, earlier: &ScriptState, state: &ScriptState) -> bool {
@@ -453,11 +430,11 @@ impl Container for ScriptContainer {
     }
 
     fn methods(&self) -> Vec<String> {
-        self.engine.script.methods.clone()
+        room_kind::union(self.engine.script.kinds.iter().map(|kind| &kind.methods))
     }
 
     fn method(&self, name: &str, arguments: Vec<Value>) -> Result<Method, CallError> {
-        if !self.engine.script.methods.iter().any(|method| method == name) {
+        if !self.engine.script.kinds.iter().flat_map(|kind| &kind.methods).any(|method| method == name) {
             return Err(CallError::unknown_method(name, self.methods()));
         }
         Method::from_call(name, arguments)
@@ -466,20 +443,22 @@ impl Container for ScriptContainer {
     /// Calls the script's `sample({ random })` within the limits of a method. Without that export, picks a random
     /// method and generates as many arguments as its function declares.
     fn sample(&self, random: &mut Random) -> Result<Option<Method>, String> {
-        let room = self.engine.script.has_rooms.then(|| RoomName::sample(random));
-        let method = self.engine.sample(random).map_err(|failure| failure.to_string())?;
+        let script = &self.engine.script;
+        let room = script.has_rooms.then(|| room_kind::sample_room(&script.named_kinds, random));
+        let method = self.engine.sample(script.kind(room.as_ref()), random).map_err(|failure| failure.to_string())?;
         Ok(method.map(|method| method.with_room(room.as_ref())))
     }
 
     /// Calls the script's `invariant(state)`, if it exports one, on the state or on each of its rooms.
     fn invariant(&self, state: &ScriptState) -> Result<(), String> {
         let script = &self.engine.script;
-        if !script.has_invariant {
+        if !script.kinds.iter().any(|kind| kind.has_invariant) {
             return Ok(());
         }
         script.parts(state.tree()).into_iter().try_for_each(|(room, own)| {
-            let holds = self.engine.holds(own);
-            holds.map_err(|Broken { failure, .. }| named(room, placed(failure, &script.invariant_place)).to_string())
+            let kind = script.kind_named(room);
+            let holds = self.engine.holds(kind, own);
+            holds.map_err(|Broken { failure, .. }| named(room, placed(failure, &kind.invariant_place)).to_string())
         })
     }
 

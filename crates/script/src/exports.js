@@ -71,10 +71,10 @@ function readEffects(effects, { show }) {
 
 /** Returns the ids of the present users. @param {any} users @param {Reader} reader @returns {string[]} */
 function readPresent(users, { show }) {
-  const invalid = (/** @type {string} */ what) => new InvalidResult(`returned ${what}; it must return an array of users' ids`)
-  if (!isArray(users)) throw invalid(show(users))
+  const expected = 'it must return an array of user ids'
+  if (!isArray(users)) throw new InvalidResult(`returned ${show(users)}; ${expected}`)
   for (let i = 0; i < users.length; i++) {
-    if (typeof users[i] !== 'string' || !users[i].isWellFormed()) throw invalid(`an array with ${show(users[i])}`)
+    if (typeof users[i] !== 'string' || !users[i].isWellFormed()) throw new InvalidResult(`returned an array with ${show(users[i])}; ${expected}`)
   }
   return users
 }
@@ -146,4 +146,41 @@ function partsOf(source, host) {
   return { views, internal, obstacle, hooks, disguise: typeof source.disguise === 'function' ? source.disguise : undefined, revealing }
 }
 
-module.exports = { HOOKS, InvalidResult, PARTS, fieldsOfEffect, isTableOfFunctions, partsOf }
+/** The exports that belong to each kind of room, and not beside `rooms`. */
+const OF_KIND = ['initialState', 'invariant', 'migrate', 'sample', ...PARTS]
+
+/** Returns whether the exports declare kinds of room. Beside `methods`, `rooms` may be the application's own name. @param {any} source */
+const hasKinds = (source) => isRecord(source.rooms) && source.methods === undefined && source.reduce === undefined
+
+/**
+ * Returns the name and the exports of each kind of room, or why they are invalid.
+ *
+ * @param {any} source exports for which `hasKinds` holds @returns {[string, any][] | string}
+ */
+function kindsOf(source) {
+  const names = keys(source.rooms)
+  if (names.length === 0) return '"rooms" is empty: name a container for each kind of room, as in { lobby, table }'
+  const misplaced = OF_KIND.find((name) => source[name] !== undefined)
+  if (misplaced !== undefined) return `"${misplaced}" is beside "rooms", where it has no effect: move it into a kind, such as "${names[0]}"`
+  if (source.sortRoom !== undefined && typeof source.sortRoom !== 'function') return '"sortRoom" must be a function'
+  /** @type {[string, any][]} */
+  const kinds = []
+  for (const name of names) {
+    // `RoomKind::is_valid_name` has the same rule.
+    if (!/^[\w-]{1,64}$/.test(name)) return `the kind of room "${name}" has an invalid name: use 1 to 64 ASCII letters, digits, _ and -`
+    const given = source.rooms[name]
+    const kind = given?.methods === undefined && isRecord(given?.default) ? given.default : given
+    if (!isRecord(kind)) return `"rooms.${name}" must be a container, as in: import * as ${name} from './${name}.js'`
+    if (hasKinds(kind)) return `"rooms.${name}" has kinds of its own: list them all in the outer "rooms"`
+    kinds.push([name, kind])
+  }
+  return kinds
+}
+
+/** Returns a room's new name, or `null` to drop the room. @param {unknown} name the result of `sortRoom` @param {Pick<Reader, 'show'>} reader */
+function readSorted(name, { show }) {
+  if (name === null || (typeof name === 'string' && name.isWellFormed())) return name
+  throw new InvalidResult(`returned ${show(name)}; it must return the room's new name, or null to drop the room`)
+}
+
+module.exports = { HOOKS, InvalidResult, PARTS, fieldsOfEffect, hasKinds, isTableOfFunctions, kindsOf, partsOf, readSorted }

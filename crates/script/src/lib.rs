@@ -25,7 +25,7 @@
 //! called with random arguments.
 //!
 //! With `export const rooms = true`, the state is an object of rooms by name. Each call names its room, and the
-//! script sees only that room's state.
+//! script sees only that room's state. With `export const rooms = { lobby, table }`, each kind of room has its own container.
 //!
 //! # Costs
 //! A batch takes one lock and enters the heap once. After an action, only the values that it created are traversed.
@@ -52,6 +52,7 @@ mod base;
 mod check;
 mod container;
 mod draft;
+mod migration;
 #[cfg(test)]
 mod panic_tests;
 mod room_access;
@@ -60,6 +61,8 @@ mod source;
 mod state;
 mod tree;
 mod users;
+#[cfg(test)]
+mod view_tests;
 mod world;
 
 #[doc(hidden)]

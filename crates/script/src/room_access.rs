@@ -3,7 +3,11 @@
 use std::sync::Arc;
 
 use conflux_core::json_patch::Diff;
-use conflux_core::{Agenda, Agendas, Bookmark, PayloadError, RoomAccess, RoomName, laps, panics};
+use conflux_core::{
+    Agenda, Agendas, Bookmark, CallError, Payload, PayloadError, RoomAccess, RoomKind, RoomName, laps, panics,
+    room_kind,
+};
+use serde_json::Value;
 
 use crate::base::call::{Action, Method};
 use crate::runtime::exports::went_over_a_limit;
@@ -11,6 +15,15 @@ use crate::runtime::shared_heap::Engine;
 use crate::state::ScriptState;
 
 impl RoomAccess<ScriptState, Method, Action> for Engine {
+    fn kinds(&self) -> &[RoomKind] {
+        &self.script.named_kinds
+    }
+
+    fn method_of_kind(&self, room: &RoomName, name: &str, arguments: Vec<Value>) -> Result<Method, CallError> {
+        room_kind::position_of_call(self.kinds(), room, name)?;
+        Ok(Method::from_call(name, arguments)?.in_room(room))
+    }
+
     fn room_of_method<'a>(&self, method: &'a Method) -> Option<&'a RoomName> {
         method.room()
     }
@@ -48,6 +61,7 @@ impl RoomAccess<ScriptState, Method, Action> for Engine {
     }
 
     fn write_room(&self, state: &ScriptState, room: &RoomName, text: &mut Vec<u8>) -> Result<(), PayloadError> {
+        self.script.check_room(Some(room)).map_err(PayloadError::new)?;
         self.script.state_of(state.tree(), Some(room)).append_json(text);
         Ok(())
     }
@@ -62,10 +76,9 @@ impl Agendas<ScriptState, Method> for Engine {
         since: &[Option<Bookmark>],
     ) -> Vec<Agenda<Method>> {
         let script = &self.script;
-        let has_hooks = script.has_hooks.contains(&true);
         let agenda = |nth: usize, room: &Option<RoomName>| {
             let room = room.as_ref();
-            if !has_hooks || script.has_rooms != room.is_some() {
+            if !script.kind(room).has_hooks.contains(&true) || script.has_rooms != room.is_some() {
                 return None;
             }
             Some(self.agenda(script.existing(state.tree(), room)?, room, is_whole, since.get(nth)))
@@ -86,6 +99,6 @@ impl Agendas<ScriptState, Method> for Engine {
     /// Panics if the script's `effects` fails.
     fn is_effect_open(&self, state: &ScriptState, method: &Method, id: &Arc<str>) -> bool {
         let Some(own) = self.script.existing(state.tree(), method.room()) else { return false };
-        panics::resumed(self.lists_effect(own, id))
+        panics::resumed(self.lists_effect(self.script.kind(method.room()), own, id))
     }
 }

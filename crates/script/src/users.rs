@@ -10,7 +10,7 @@ use serde_json::Value;
 use crate::base::argument;
 use crate::base::call::Method;
 use crate::base::options::Options;
-use crate::runtime::exports::{Script, failure, placed};
+use crate::runtime::exports::{Kind, Script, failure, placed};
 use crate::runtime::host::{Purpose, Streams};
 use crate::runtime::shared_heap::Engine;
 use crate::runtime::view::Viewed;
@@ -47,26 +47,38 @@ struct Repeat {
 
 /// Builds the access rules for end users from the script's exports: its public methods, views and `disguise`.
 pub(crate) fn of_script(script: &Script, sources: &Arc<Sources>, options: &Options) -> Users<ScriptState, Method> {
-    let is_among = |names: Vec<String>| move |method: &Method| names.iter().any(|name| name == method.name());
     let heap = Arc::new(ViewHeap {
         sources: sources.clone(),
         options: options.clone(),
         engine: OnceLock::new(),
         has_warned: false.into(),
     });
-    let mut users = Users::new(is_among(script.methods[..script.public_count].to_vec()))
-        .revealing(is_among(script.revealing.clone()));
-    for (nth, name) in script.views.iter().enumerate() {
+    match script.has_kinds() {
+        true => Users::of_kinds(
+            &script.named_kinds,
+            script.kinds.iter().map(|kind| of_kind(kind, &heap)).collect(),
+            Method::room,
+        ),
+        false => of_kind(&script.kinds[0], &heap),
+    }
+}
+
+fn of_kind(kind: &Kind, heap: &Arc<ViewHeap>) -> Users<ScriptState, Method> {
+    let is_among = |names: Vec<String>| move |method: &Method| names.iter().any(|name| name == method.name());
+    let mut users =
+        Users::new(is_among(kind.methods[..kind.public_count].to_vec())).revealing(is_among(kind.revealing.clone()));
+    for (nth, name) in kind.views.iter().enumerate() {
         let heap = heap.clone();
         users = users.value_view(name, move |state, viewer, arguments| heap.view(nth, state, viewer, arguments));
-        if script.view_lengths[nth] == 0 {
+        if kind.view_lengths[nth] == 0 {
             users = users.without_arguments(name);
         }
     }
-    if script.has_disguise {
-        let heap = heap.clone();
-        users = users.try_disguise(move |state, caller, random| heap.disguise(state, caller, random));
+    if kind.has_disguise {
+        let (heap, nth) = (heap.clone(), kind.nth);
+        users = users.try_disguise(move |state, caller, random| heap.disguise(nth, state, caller, random));
     }
+    let heap = heap.clone();
     users.skipping(move |state, room, reads| heap.is_unchanged(state, room, reads))
 }
 
@@ -98,14 +110,15 @@ impl ViewHeap {
         room: Option<&RoomName>,
         repeat: &Repeat,
     ) -> bool {
-        let (heap, nth, name) = (self.clone(), repeat.nth, &engine.script.views[repeat.nth]);
+        let kind = engine.script.kind(room);
+        let (heap, nth, name) = (self.clone(), repeat.nth, &kind.views[repeat.nth]);
         let fresh = Users::<_, Method>::none()
             .value_view(name, move |state, viewer, arguments| heap.view(nth, state, viewer, arguments));
         let fresh = fresh.run_in(room, name, state, &repeat.caller, &repeat.arguments).value;
         let is_same = fresh == repeat.result;
         // A failure may be due to the time limit.
         if !is_same && !matches!(fresh, Err(ViewError::Failed(_))) && !self.has_warned.swap(true, Ordering::Relaxed) {
-            let place = engine.script.view_places[nth].as_deref().unwrap_or(self.sources.entry());
+            let place = kind.view_places[nth].as_deref().unwrap_or(self.sources.entry());
             tracing::error!(
                 "the view {name} ({place}) has another result, although nothing that it read has changed. In production its pages \
                  would keep the old one. Does it use a variable of the module?"
@@ -122,8 +135,8 @@ impl ViewHeap {
         arguments: &[Value],
     ) -> Result<ViewValue, ViewError> {
         let engine = self.engine().map_err(ViewError::Failed)?;
-        let (name, place) = (&engine.script.views[nth], &engine.script.view_places[nth]);
-        let room = viewer.room();
+        let (room, kind) = (viewer.room(), engine.script.kind(viewer.room()));
+        let (name, place) = (&kind.views[nth], &kind.view_places[nth]);
         // A script without rooms does get one inside `Rooms`.
         if room.is_none() {
             engine.script.check_room(None).map_err(ViewError::Failed)?;
@@ -131,7 +144,8 @@ impl ViewHeap {
         argument::check(name, arguments).map_err(|error| ViewError::failed(error.to_string()))?;
         let text =
             (!arguments.is_empty()).then(|| serde_json::to_string(arguments).expect("JSON can be written to memory"));
-        let result = engine.enter().view(nth, engine.script.state_of(state.tree(), room), viewer, text.as_deref());
+        let result =
+            engine.enter().view((kind, nth), engine.script.state_of(state.tree(), room), viewer, text.as_deref());
         // A view that was stopped may have read the user, too.
         if !matches!(result, Ok(Viewed { was_user_read: false, .. })) {
             let _ = viewer.caller();
@@ -152,12 +166,23 @@ impl ViewHeap {
         value
     }
 
-    fn disguise(&self, state: &ScriptState, caller: &Caller, random: &mut Random) -> Result<ScriptState, Failure> {
+    /// Disguises the rooms of the `nth` kind.
+    fn disguise(
+        &self,
+        nth: Option<usize>,
+        state: &ScriptState,
+        caller: &Caller,
+        random: &mut Random,
+    ) -> Result<ScriptState, Failure> {
         let engine = self.engine()?;
-        let disguised = engine.script.try_map(state.tree(), |_, own| {
+        let disguised = engine.script.try_map(state.tree(), |room, own| {
+            let kind = engine.script.kind_named(room);
+            if kind.nth != nth {
+                return Ok(own.clone());
+            }
             let mut heap = engine.enter();
             heap.randomness.set(Streams::One(Random::new(random.next_u64())));
-            let text = heap.disguise(&String::from_utf8_lossy(&own.to_json()), caller);
+            let text = heap.disguise(kind, &String::from_utf8_lossy(&own.to_json()), caller);
             let text = text.map_err(|cut| cut.into_failure("disguise", &self.options))?;
             let json = text.strip_prefix('S').ok_or_else(|| failure(&text))?;
             tree::read(json).map_err(|error| Failure { message: error.to_string(), at: None })

@@ -89,6 +89,32 @@ fn lines_run_in_the_selected_room() {
 }
 
 #[test]
+fn dev_check_and_sim_know_kinds() {
+    let place = TestDir::new("rooms-kinds");
+    place.write("table.js", format!("{TABLES}export const sample = () => ['add', 1]"));
+    place.write(
+        "note.js",
+        "export const initialState = '', methods = { write: (_, text) => ({ text }) }, reduce = (_, { text }) => text
+        export const views = { text: ({ state }) => state }, sample = () => ['write', 'hello']",
+    );
+    let imports = "import * as table from './table.js'\nimport * as note from './note.js'";
+    let app = place.write("app.js", format!("{imports}\nexport const rooms = {{ table, note }}"));
+    let lines = ":room table/1\nadd 2\n:room note\nas u1 write \"hi\"\n:view u1 text\n";
+    let answers =
+        conflux(&["dev", &app, "--nodes", "1"], &format!("{lines}add 1\n:room chair/1\n")).ended_with(1).answers();
+    assert_eq!(
+        (&answers[1]["action"], &answers[4]["value"]),
+        (&json!({"room": "table/1", "action": {"n": 2}}), &json!("hi"))
+    );
+    assert!(
+        answers[5].to_string().contains("write") && answers[6].to_string().contains("the kinds are table, note"),
+        "{answers:?}"
+    );
+    conflux(&["check", &app, "-"], lines).ended_with(0).prints(&["kind table: ", "kind note: ", "2 actions"]);
+    conflux(&["sim", &app, "--seeds", "1", "--seconds", "5"], "").ended_with(0);
+}
+
+#[test]
 fn dev_names_the_flag_for_a_stuck_effect() {
     let app = TestDir::new("rooms-stuck").write("tables.js", TABLES);
     let mut dev = Running::start(&mut program(&["dev", &app, "--nodes", "1"]));

@@ -170,6 +170,11 @@ impl Cluster {
         self.factory.views()
     }
 
+    /// Returns the kinds of room. Empty if no node is running.
+    pub(crate) fn kinds(&self) -> Vec<conflux::RoomKind> {
+        self.living().next().map(|node| node.kinds()).unwrap_or_default()
+    }
+
     pub(crate) fn has_rooms(&self) -> bool {
         self.factory.has_rooms()
     }

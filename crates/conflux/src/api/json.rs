@@ -8,7 +8,7 @@ use bytes::Bytes;
 use conflux_core::ids::PageCall;
 use conflux_core::json_patch::patch_between;
 use conflux_core::runtime::{LiveRun, Liveness, Trace};
-use conflux_core::{CallError, Caller, Digest, Edition, Failure, Index, NodeName, RoomName, ViewRun};
+use conflux_core::{CallError, Caller, Digest, Edition, Failure, Index, NodeName, RoomKind, RoomName, ViewRun};
 use futures_core::future::BoxFuture;
 use futures_core::stream::BoxStream;
 use serde_json::Value;
@@ -331,6 +331,11 @@ pub trait JsonNode: Send + Sync {
     /// no rooms.
     fn rooms(&self) -> Option<(Index, Vec<RoomName>)> {
         None
+    }
+
+    /// Returns the kinds of room. Empty unless the container has rooms of several kinds.
+    fn kinds(&self) -> Vec<RoomKind> {
+        Vec::new()
     }
 
     /// Returns this node restricted to one room, or `None` if the container has no rooms.

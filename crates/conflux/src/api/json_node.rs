@@ -199,6 +199,10 @@ impl<C: Container> JsonNode for Node<C> {
         Some((present.index, names))
     }
 
+    fn kinds(&self) -> Vec<conflux_core::RoomKind> {
+        conflux_core::addressing::kinds(&*self.container()).to_vec()
+    }
+
     fn in_room(&self, room: &RoomName) -> Option<Arc<dyn JsonNode>> {
         self.container().rooms()?;
         let mut node = self.clone();

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use conflux_core::addressing::kinds;
 use conflux_core::level::USERS_NEED_LEVEL;
 use conflux_core::runtime::{LiveRun, Liveness, Trace};
 use conflux_core::{
@@ -14,6 +15,7 @@ use futures_core::future::BoxFuture;
 use futures_core::stream::BoxStream;
 use futures_util::{FutureExt, StreamExt};
 use serde_json::Value;
+use smol_str::SmolStr;
 use tokio::time::Instant;
 
 use crate::api::json::{JsonOutcome, JsonState, JsonUsers, JsonViews, OnChanges, PageOrder, Principal, StateVersion};
@@ -31,6 +33,16 @@ struct Views<C: Container> {
     state: Arc<C::State>,
     version: StateVersion,
     usage: Arc<Usage>,
+}
+
+impl<C: Container> Views<C> {
+    /// Returns the name under which a view's runs are counted. Several kinds may have a view of the same name.
+    fn label(&self, room: Option<&RoomName>, name: &str) -> SmolStr {
+        match room.filter(|_| !kinds(&*self.container).is_empty()) {
+            Some(room) => SmolStr::from_iter([room.kind(), ".", name]),
+            None => name.into(),
+        }
+    }
 }
 
 impl<C: Container> JsonViews for Views<C> {
@@ -56,7 +68,7 @@ impl<C: Container> JsonViews for Views<C> {
             let now = Stopwatch::start();
             let took = begun.until(now);
             self.usage.record(now.at, |period| {
-                period.views.add_run(name, took);
+                period.views.add_run(&self.label(room, name), took);
                 room.into_iter().for_each(|room| period.rooms.add(room, took));
             });
         }
@@ -66,7 +78,7 @@ impl<C: Container> JsonViews for Views<C> {
     fn is_current(&self, room: Option<&RoomName>, name: &str, caller: &Caller, trace: &Trace) -> bool {
         let is_current = self.users.is_current(room, &self.state, caller, trace);
         if is_current {
-            self.usage.record(Instant::now(), |period| period.views.add_skip(name));
+            self.usage.record(Instant::now(), |period| period.views.add_skip(&self.label(room, name)));
         }
         is_current
     }

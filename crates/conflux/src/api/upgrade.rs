@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use conflux_core::addressing::methods_beyond;
 use conflux_core::container::holds;
 use conflux_core::difference::Difference;
 use conflux_core::edition::EDITION_BYTES_MAX;
@@ -298,10 +299,6 @@ impl<C: Container> Node<C> {
         // The leader loads the code in advance, then converts the state. Followers then do both, and their callers wait
         // for that too.
         let took = if self.members().len() > 1 { loading + 2 * converting } else { converting };
-        let (before, after) = (running.methods(), new.methods());
-        let without = |of: &[String], others: &[String]| {
-            of.iter().filter(|name| !others.contains(name)).cloned().collect::<Vec<_>>()
-        };
         let (calls_tried, rejected_calls, untried_calls) =
             on_copy::run(|| rehearsal::try_calls(self.core().clone(), self.local().clone(), &store, &new));
         let warnings = [
@@ -317,8 +314,8 @@ impl<C: Container> Node<C> {
             code: new.code(),
             version: new.version(),
             took,
-            new_methods: without(&after, &before),
-            gone_methods: without(&before, &after),
+            new_methods: methods_beyond(&new, running),
+            gone_methods: methods_beyond(&**running, &new),
             differences: fit::differences(&**state, &*converted),
             tried: ignored.tried,
             calls_tried,

@@ -1,5 +1,6 @@
 //! The answers to a page's calls, and how much of a failure each kind of page learns.
 
+use conflux_core::room_kind::NO_KIND;
 use conflux_core::{CallError, Failure, reason};
 use serde_json::{Value, json};
 
@@ -39,8 +40,9 @@ pub(super) fn invalid_call(number: u64, is_repeat: bool, error: &CallError, audi
     let outcome = if is_repeat { "unknown" } else { "failed" };
     if let Audience::User { reveals_errors, misplaced } = audience {
         // Wrong arguments have the same reason, because only a method that exists can have them.
-        let (reason, failure) =
-            (misplaced.or(Some(reason::UNKNOWN_METHOD)), Failure { message: error.to_string(), at: None });
+        let has_no_kind = matches!(error, CallError::Arguments { message, .. } if message.starts_with(NO_KIND));
+        let reason = misplaced.or(Some(if has_no_kind { reason::UNKNOWN_KIND } else { reason::UNKNOWN_METHOD }));
+        let failure = Failure { message: error.to_string(), at: None };
         return explained(json!({"number": number, "outcome": outcome}), reason, reveals_errors.then_some(&failure))
             .to_string();
     }

@@ -4,9 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use conflux_core::addressing::{kinds, sorts_rooms};
 use conflux_core::difference::{Difference, missing_paths, paths_in_texts};
-use conflux_core::hints;
 use conflux_core::{Container, Payload, RoomName, Store, all_agendas};
+use conflux_core::{hints, room_kind};
+use serde_json::Value;
+
+use crate::replica::rooms::state_text;
 
 fn text(state: &impl Payload) -> String {
     let mut text = Vec::new();
@@ -24,24 +28,27 @@ pub(crate) fn differences<S: Payload>(before: &S, after: &S) -> Vec<Difference> 
 /// Returns a warning if the initial state of the `new` container has added fields that the migrated state, `converted`,
 /// lacks.
 pub(crate) fn missing_fields<C: Container>(store: &Store<C>, new: &C, converted: &C::State) -> Option<String> {
-    let of_room = |container: &C, state: &C::State, room: &RoomName| {
-        let mut text = Vec::new();
-        container.rooms()?.write_room(state, room, &mut text).ok()?;
-        String::from_utf8(text).ok()
-    };
-    // A room that does not exist has the initial state.
-    let any_room = RoomName::new("any").expect("the name is valid");
-    let [earlier, initial] = [&**store.container(), new].map(|it| match of_room(it, &it.initial(), &any_room) {
-        Some(text) => conflux_core::plain_json::from_str(&text).unwrap_or_default(),
-        None => it.initial().to_json().unwrap_or_default(),
-    });
-    if earlier == initial || store.goes_back_to(new) {
+    if store.goes_back_to(new) {
         return None;
     }
-    let missing_in = |text: String| Some(missing_paths(&earlier, &initial, &text)).filter(|paths| !paths.is_empty());
+    let of_room = |container: &C, state: &C::State, room: Option<&RoomName>| state_text(container, state, room).ok();
+    let missing_like = |example: Option<RoomName>| {
+        // A room that does not exist has the initial state. A new kind has no earlier one, and no rooms.
+        let [earlier, initial] = [&**store.container(), new]
+            .map(|it| conflux_core::plain_json::from_str::<Value>(&of_room(it, &it.initial(), example.as_ref())?).ok());
+        let (earlier, initial) = earlier.zip(initial).filter(|(earlier, initial)| earlier != initial)?;
+        let is_alike =
+            |room: &RoomName| kinds(new).is_empty() || example.as_ref().is_some_and(|it| it.kind() == room.kind());
+        let rooms =
+            new.rooms().map_or(vec![None], |it| it.names(converted).into_iter().filter(is_alike).map(Some).collect());
+        let mut missing = rooms
+            .iter()
+            .filter_map(|room| Some(missing_paths(&earlier, &initial, &of_room(new, converted, room.as_ref())?)));
+        missing.find(|paths| !paths.is_empty())
+    };
     let missing = match new.rooms() {
-        Some(rooms) => rooms.names(converted).iter().find_map(|room| missing_in(of_room(new, converted, room)?)),
-        None => missing_in(text(converted)),
+        Some(rooms) => room_kind::one_of_each(rooms.kinds(), "any").into_iter().map(Some).find_map(missing_like),
+        None => missing_like(None),
     };
     missing.map(|missing| {
         format!(
@@ -55,11 +62,13 @@ pub(crate) fn missing_fields<C: Container>(store: &Store<C>, new: &C, converted:
 /// Returns a warning each for the open effects and for the timers that the `new` container would no longer list.
 pub(crate) fn lost_work<C: Container>(store: &Store<C>, new: &C, converted: &C::State) -> Vec<String> {
     let elapsed = store.stamps().elapsed;
-    let before = Work::of(&**store.container(), store.state(), elapsed);
+    // Rooms that are sorted into kinds may get other names.
+    let has_names = !sorts_rooms(&**store.container(), new);
+    let before = Work::of(&**store.container(), store.state(), elapsed, has_names);
     if before.effects.is_empty() && before.timers.is_empty() {
         return Vec::new();
     }
-    let after = Work::of(new, converted, elapsed);
+    let after = Work::of(new, converted, elapsed, has_names);
     let mut warnings = Vec::new();
     let lost: Vec<_> = before.effects.iter().filter(|(id, _)| !after.effects.contains_key(*id)).collect();
     if !lost.is_empty() && !after.has_failed {
@@ -68,7 +77,10 @@ pub(crate) fn lost_work<C: Container>(store: &Store<C>, new: &C, converted: &C::
         warnings
             .push(format!("open effects would never run, because `effects` would not list them: {count} of {kinds}"));
     }
-    let count = before.timers.difference(&after.timers).count();
+    let count = match has_names {
+        true => before.timers.difference(&after.timers).count(),
+        false => before.timers.len().saturating_sub(after.timers.len()),
+    };
     if count > 0 && !after.has_failed {
         warnings.push(format!("timers would never fire, because `wake` would not return them: {count}"));
     }
@@ -86,22 +98,26 @@ struct Work {
 }
 
 impl Work {
-    fn of<C: Container>(container: &C, state: &C::State, elapsed: Duration) -> Work {
+    fn of<C: Container>(container: &C, state: &C::State, elapsed: Duration, has_names: bool) -> Work {
         let mut work = Work::default();
         for (room, agenda) in all_agendas(container, state, elapsed) {
             work.has_failed |= agenda.failure().is_some();
             work.timers.extend(agenda.wake.ok().flatten().map(|_| room.clone()));
             let effects = agenda.effects.into_iter().flatten();
-            work.effects.extend(effects.map(|effect| ((room.clone(), effect.id), effect.kind)));
+            work.effects.extend(effects.map(|effect| ((room.clone().filter(|_| has_names), effect.id), effect.kind)));
         }
         work
     }
 }
 
+/// The name of a feature that some nodes of format level 3 lack, too.
+pub(crate) const KINDS: &str = "kinds of room";
+
 /// Names the features that nodes of format level 2 lack, and that only the `new` container uses.
 pub(crate) fn added_features<C: Container>(running: &C, new: &C) -> Vec<&'static str> {
     let known = running.runtime().newer_features();
-    new.runtime().newer_features().into_iter().filter(|feature| !known.contains(feature)).collect()
+    let added = new.runtime().newer_features().into_iter().filter(|feature| !known.contains(feature));
+    added.chain(sorts_rooms(running, new).then_some(KINDS)).collect()
 }
 
 /// Describes how `version` and `migrate` contradict each other, if they do.
@@ -109,6 +125,13 @@ pub(crate) fn version_mismatch<C: Container>(store: &Store<C>, new: &C, converte
     let (running, version) = (store.container(), new.version());
     if store.goes_back_to(new) {
         return None;
+    }
+    // The `migrate` of a kind runs only if its version changes.
+    if !kinds(new).is_empty() {
+        let (kind, present, version) = store.lowered_version(new)?;
+        return Some(format!(
+            "the version of {kind} decreases from {present} to {version}: keep `version` in all later code"
+        ));
     }
     if let Some(ignored) =
         new.runtime().ignored_version().filter(|ignored| Some(*ignored) != running.runtime().ignored_version())

@@ -6,6 +6,7 @@ use std::io::{BufRead, BufReader, Read};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
+use conflux_core::addressing::{check_room, sorts_rooms};
 use conflux_core::bugs::{self, Bug};
 use conflux_core::hints;
 use conflux_core::level::SettledFiles;
@@ -205,7 +206,11 @@ impl<C: Container> Local<C> {
             let begins = history.path_to(history.first()).map(|(state, _)| state);
             (begins, history.tail(usize::MAX).collect::<Vec<_>>())
         });
-        let Some(begins) = begins.filter(|_| !actions.is_empty()) else { return Ignored::default() };
+        // Actions cannot be replayed in rooms that get other names, or whose kind is removed.
+        let room_of = |action| running.rooms().and_then(|rooms| rooms.room_of_action(action));
+        let actions = Vec::from_iter(actions.iter().filter(|it| check_room(new, room_of(&it.action)).is_ok()));
+        let begins = begins.filter(|_| !actions.is_empty() && !sorts_rooms(running, new));
+        let Some(begins) = begins else { return Ignored::default() };
         let converted = |state: &C::State| {
             let mut state = state.clone();
             (store.goes_back_to(new) || new.take_over(running, &mut state, true).is_ok()).then_some(state)
@@ -213,7 +218,7 @@ impl<C: Container> Local<C> {
         let (mut by_running, by_new) = (C::State::clone(&begins), converted(&begins));
         let (is_converted, mut by_new) = (by_new.is_some(), by_new.unwrap_or_else(|| by_running.clone()));
         let (mut detector, begun, mut converting) = (IgnoredActions::default(), Instant::now(), Duration::ZERO);
-        for action in &actions {
+        for action in actions {
             if is_converted && begun.elapsed() <= REHEARSAL_MAX {
                 let is_lost = detector.compare_action(action, (running, &mut by_running), (new, &mut by_new));
                 // Later actions may depend on the lost change. They get a state that has it, so that they are not

@@ -1,33 +1,9 @@
 //! Addresses the rooms of a container by name.
 
+pub(crate) use conflux_core::addressing::{check_room, method_in};
 use conflux_core::reason::{ROOM_FULL, TOO_MANY_ROOMS};
-use conflux_core::room_access::{HAS_NO_ROOMS, NEEDS_ROOM};
 use conflux_core::{CallError, Container, Payload, PayloadError, RoomName};
 use serde_json::Value;
-
-/// Checks that a room is named if, and only if, the container has rooms.
-pub(crate) fn check_room<C: Container>(container: &C, room: Option<&RoomName>) -> Result<(), &'static str> {
-    match (container.rooms(), room) {
-        (Some(_), None) => Err(NEEDS_ROOM),
-        (None, Some(_)) => Err(HAS_NO_ROOMS),
-        _ => Ok(()),
-    }
-}
-
-/// Builds a call from its name and JSON arguments, in `room` if the container has rooms.
-pub(crate) fn method_in<C: Container>(
-    container: &C,
-    room: Option<&RoomName>,
-    name: &str,
-    arguments: Vec<Value>,
-) -> Result<C::Method, CallError> {
-    let method = container.method(name, arguments)?;
-    check_room(container, room).map_err(|why| CallError::Arguments { name: name.into(), message: why.into() })?;
-    Ok(match container.rooms().zip(room) {
-        Some((rooms, room)) => rooms.in_room(room, method),
-        None => method,
-    })
-}
 
 /// Builds a user's call that [`method_in`] has refused because its method is unknown or its room is missing. Returns
 /// `None` unless the container's type of methods can express it, and the leader is certain to fail it.
@@ -38,6 +14,10 @@ pub(crate) fn invalid_method<C: Container>(
     arguments: Vec<Value>,
 ) -> Option<C::Method> {
     let is_refused = |method: &C::Method| container.users().allows(method).is_err();
+    if room.is_some() && !conflux_core::addressing::kinds(container).is_empty() {
+        let method = container.rooms()?.in_room(room?, C::Method::from_call(name, arguments).ok()?);
+        return Some(method).filter(is_refused);
+    }
     let method = match container.method(name, arguments.clone()) {
         Err(CallError::UnknownMethod { .. }) => C::Method::from_call(name, arguments).ok().filter(is_refused)?,
         known => known.ok()?,

@@ -5,7 +5,9 @@
 
 use std::time::Duration;
 
+use conflux_core::addressing::{kinds, sorts_rooms, views_beyond};
 use conflux_core::plain_json::{entries, items};
+use conflux_core::room_kind;
 use conflux_core::{Caller, Container, RoomName, Users, ViewError};
 use serde_json::Value;
 use tokio::time::Instant;
@@ -33,31 +35,42 @@ pub(crate) fn warnings<C: Container>(
     (new, converted): (&C, &C::State),
 ) -> Vec<String> {
     let (before, after) = (Side::<C>(running.users(), state), Side::<C>(new.users(), converted));
-    let removed: Vec<&str> = before.0.views().filter(|name| after.0.views().all(|kept| kept != *name)).collect();
+    let removed = views_beyond(running, new);
     let lost =
         (!removed.is_empty()).then(|| format!("pages that are open would lose these views: {}", removed.join(", ")));
-    if after.0.views().next().is_none() {
+    // Pages must open the rooms by their new names in any case.
+    if after.0.views().next().is_none() || sorts_rooms(running, new) {
         return lost.into_iter().collect();
     }
-    let rooms = running.rooms().map_or_else(
-        || vec![None],
-        // A room that does not exist has the initial state.
-        |rooms| rooms.names(state).into_iter().take(ROOMS_MAX).chain(RoomName::new("any")).map(Some).collect(),
-    );
+    let rooms = running.rooms().map_or(vec![None], |rooms| {
+        let names = rooms.names(state);
+        let like = |example: RoomName| {
+            let alike = names.iter().filter(|room| rooms.kinds().is_empty() || room.kind() == example.kind());
+            // A room that does not exist has the initial state.
+            Vec::from_iter(alike.take(ROOMS_MAX).chain([&example]).cloned().map(Some))
+        };
+        room_kind::one_of_each(kinds(new), "any").into_iter().flat_map(like).collect()
+    });
     let with_guesses = |room: Option<RoomName>| {
         let mut guesses = vec![Value::from("anyone"), Value::from(0)];
         guess(&state_text(running, state, room.as_ref()).unwrap_or_default(), 0, &mut guesses);
         (room, guesses)
     };
     let rooms: Vec<_> = rooms.into_iter().map(with_guesses).collect();
-    lost.into_iter().chain(after.0.views().filter_map(|name| try_view(name, &before, &after, &rooms))).collect()
+    let tried = after.0.views().filter_map(|name| {
+        let has_view = |room: Option<&RoomName>| {
+            room_kind::find(kinds(new), room).is_none_or(|kind| kind.views.iter().any(|view| view == name))
+        };
+        try_view(name, &before, &after, rooms.iter().filter(|(room, _)| has_view(room.as_ref())))
+    });
+    lost.into_iter().chain(tried).collect()
 }
 
-fn try_view<C: Container>(
+fn try_view<'a, C: Container>(
     name: &str,
     before: &Side<'_, C>,
     after: &Side<'_, C>,
-    rooms: &[(Option<RoomName>, Vec<Value>)],
+    rooms: impl Iterator<Item = &'a (Option<RoomName>, Vec<Value>)>,
 ) -> Option<String> {
     let (is_new, is_bare) = (before.0.views().all(|known| known != name), !after.0.may_take_arguments(name));
     let (mut failure, mut has_answered, begun) = (None, false, Instant::now());

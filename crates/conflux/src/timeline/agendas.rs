@@ -42,7 +42,8 @@ impl<C: Container> Past<C> {
             listed.extend(rest.iter().zip(some).map(|(room, agenda)| describe(room, agenda, stamps, &progress)));
         }
         let (methods, views) = (container.methods(), container.users().views().map(Into::into).collect());
-        Ok(Agendas { index, room_count, agendas: listed, more, methods, views, history: self.reach() })
+        let kinds = conflux_core::addressing::kinds(&*container).to_vec();
+        Ok(Agendas { index, room_count, agendas: listed, more, methods, views, kinds, history: self.reach() })
     }
 }
 

@@ -344,6 +344,9 @@ pub struct Agendas {
     pub methods: Vec<String>,
     /// The names of the views at that index.
     pub views: Vec<String>,
+    /// The kinds of room at that index, if the container has any.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub kinds: Vec<conflux_core::RoomKind>,
     /// How far back the history reaches.
     pub history: Reach,
 }

@@ -54,6 +54,10 @@ pub(crate) fn try_calls<C: Container>(
     store: &Store<C>,
     new: &C,
 ) -> (u64, Option<String>, Option<String>) {
+    // The recent calls name rooms that may get other names.
+    if conflux_core::addressing::sorts_rooms(&**store.container(), new) {
+        return (0, None, None);
+    }
     let mut trial = Trial::default();
     let stopped = trial.run(&mut Past::new(core, local), store, new).err();
     let Trial { tried, refused } = trial;

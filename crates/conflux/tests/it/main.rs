@@ -13,6 +13,7 @@ mod effects;
 mod far;
 mod incident;
 mod killed;
+mod kinds;
 mod members;
 mod metrics;
 mod notices;

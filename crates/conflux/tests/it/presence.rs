@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use conflux::pages::{Page, Pages};
+use conflux::pages::{Page, Pages, Watch};
 use conflux::{MemoryChannel, MemoryDisk, Node, Rooms};
 use futures_util::FutureExt;
 use tokio::time::{Instant, sleep};
@@ -45,6 +45,24 @@ async fn granted_users_are_present_across_elections_and_leave_after_ten_seconds(
     let closed = Instant::now();
     present(&nodes[0], &["bob"]).await;
     assert!((10..12).contains(&closed.elapsed().as_secs()));
+    close(&nodes).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn queries_and_views_without_presence_make_no_user_present() {
+    let nodes = three(&MemoryChannel::new(), |builder| builder).await;
+    perform(&nodes[0], "a", say("hello")).await.unwrap();
+    let mut page = open_page(&Pages::new(Arc::new(nodes[0].clone())), Some("anna"), 1, 1).await;
+    for (id, watch) in [(1, Watch::Once), (2, Watch::Absent)] {
+        assert!(page.watch_view(id, Some(room("a")), "words".into(), Vec::new(), watch));
+        assert!(page.next().await.unwrap().contains(&format!(r#"{{"id":{id},"value":["hello"]}}"#)));
+    }
+    perform(&nodes[0], "a", say("again")).await.unwrap();
+    let update = page.next().await.unwrap();
+    assert!(update.contains(r#"{"id":2,"#) && !update.contains(r#"{"id":1,"#), "{update}");
+    let _bob = visit(&nodes[1], "bob", "a").await;
+    sleep(Duration::from_secs(5)).await;
+    present(&nodes[0], &["bob"]).await;
     close(&nodes).await;
 }
 

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use conflux::{After, Caller, Container, InRoom, JsonNode, MemoryChannel, Payload, PerformError, Rooms};
+use conflux::{
+    After, Caller, Container, Context, InRoom, JsonNode, MemoryChannel, Payload, PerformError, RoomAccess, Rooms,
+};
 use serde_json::json;
 
 use crate::common::containers::Program;
@@ -68,6 +70,58 @@ async fn users_cannot_exceed_the_limits_of_rooms_but_operators_can() {
     close(&nodes).await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_nearly_full_room_causes_a_warning() {
+    let nodes = three(&MemoryChannel::new(), |builder| builder.room_bytes_max(10_000)).await;
+    let as_user =
+        |word: String| nodes[0].perform(InRoom::new(&room("a"), say(&word))).caller(Caller::new("anna").unwrap());
+    as_user("x".repeat(8500)).await.unwrap();
+    wait_for_notice(&nodes[leading(&nodes)], "room \"a\" has more than 80 % of the 10000 bytes").await;
+    as_user("more".into()).await.unwrap();
+    close(&nodes).await;
+}
+
+/// Forwards only the documented methods.
+struct Wrapper<C>(C);
+
+impl<C: Container> Container for Wrapper<C> {
+    type State = C::State;
+    type Method = C::Method;
+    type Action = C::Action;
+    type Rejection = C::Rejection;
+
+    fn initial(&self) -> C::State {
+        self.0.initial()
+    }
+
+    fn decide(
+        &self,
+        state: &C::State,
+        method: C::Method,
+        context: &Context<'_>,
+    ) -> Result<Option<C::Action>, C::Rejection> {
+        self.0.decide(state, method, context)
+    }
+
+    fn reduce(&self, state: &mut C::State, action: &C::Action, context: &Context<'_>) {
+        self.0.reduce(state, action, context);
+    }
+
+    fn rooms(&self) -> Option<&dyn RoomAccess<C::State, C::Method, C::Action>> {
+        self.0.rooms()
+    }
+}
+
+#[test]
+fn a_wrapper_keeps_the_effects_and_presence_of_rooms() {
+    let wrapper = Wrapper(Rooms::new(Table));
+    let (mut state, send) = (wrapper.initial(), Method::Send("mail".into(), json!(1), None));
+    wrapper.reduce(&mut state, &InRoom::new(&room("a"), send), &Context::for_tests());
+    let agenda = wrapper.runtime().agendas(&state, &[Some(room("a"))], true, &[]).remove(0);
+    assert_eq!(agenda.effects.unwrap().len(), 1);
+    assert!(agenda.presence.unwrap().is_some());
+}
+
 #[test]
 fn rooms_are_saved_restored_and_converted_one_by_one() {
     let program = |version| Program { version, ..Program::new(0, |sum: &mut u64, add: &u64| *sum += add) };
@@ -75,7 +129,7 @@ fn rooms_are_saved_restored_and_converted_one_by_one() {
     let old = new.other_version().unwrap();
     let (mut state, mut bytes) = (old.initial(), Vec::new());
     for (name, add) in [("b", 2), ("a", 1), ("b", 3)] {
-        old.reduce(&mut state, &InRoom::new(&room(name), add), &conflux::Context::for_tests());
+        old.reduce(&mut state, &InRoom::new(&room(name), add), &Context::for_tests());
     }
     assert_eq!(old.save(&state, &mut bytes).unwrap(), state.digest().unwrap());
     let mut restored = old.restore(&mut &*bytes).unwrap();

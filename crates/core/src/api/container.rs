@@ -647,13 +647,18 @@ impl Shape {
     /// Returns the combined schema of a container's action, method, state and rejection types.
     #[must_use]
     pub fn of<C: Container>() -> Shape {
-        let mut types = vec![Type::of_kind(CONTAINER)];
-        for (role, Shape { types: of_role }) in [
+        Shape::of_parts([
             ("action", C::Action::shape()),
             ("method", C::Method::shape()),
             ("state", C::State::shape()),
             ("rejection", C::Rejection::shape()),
-        ] {
+        ])
+    }
+
+    /// Combines the schemas of a container's named parts.
+    pub(crate) fn of_parts<'a>(parts: impl IntoIterator<Item = (&'a str, Shape)>) -> Shape {
+        let mut types = vec![Type::of_kind(CONTAINER)];
+        for (role, Shape { types: of_role }) in parts {
             let first = types.len();
             types[0].parts.push((role.into(), first));
             types.extend(of_role.into_iter().map(|mut of_role| {

@@ -1,5 +1,7 @@
 //! The trait that users implement, and the types in its signatures.
 
+#[doc(hidden)]
+pub mod addressing;
 pub(crate) mod agenda;
 pub(crate) mod calls;
 pub mod container;
@@ -10,6 +12,8 @@ pub(crate) mod live_view;
 pub mod reason;
 pub mod reject;
 pub mod room_access;
+#[doc(hidden)]
+pub mod room_kind;
 pub mod shared;
 pub(crate) mod users;
 pub mod wake;

@@ -4,6 +4,7 @@
 //! text, and the code that writes such a text uses the constants of this module.
 
 use crate::api::room_access::{HAS_NO_ROOMS, NEEDS_ROOM};
+use crate::api::room_kind::NO_KIND;
 
 /// Begins the failure of a call that would create one room too many.
 pub const TOO_MANY_ROOMS: &str = "users may create at most";
@@ -20,6 +21,8 @@ const NO_METHOD: &str = "there is no method \"";
 
 /// The reason for a method that does not exist. An internal one must look the same.
 pub const UNKNOWN_METHOD: &str = "unknown_method";
+/// The reason for a room whose name has no kind.
+pub const UNKNOWN_KIND: &str = "unknown_kind";
 /// The reason for any limit of time, memory or size.
 pub const LIMIT: &str = "limit";
 
@@ -31,6 +34,7 @@ pub fn of(message: &str) -> Option<&'static str> {
         HAS_NO_ROOMS => "no_rooms",
         INTERNAL => UNKNOWN_METHOD,
         _ if message.starts_with(NO_METHOD) => UNKNOWN_METHOD,
+        _ if message.starts_with(NO_KIND) => UNKNOWN_KIND,
         _ if message.starts_with(NO_VIEW) => "unknown_view",
         _ if message.starts_with(TOO_MANY_ROOMS) => "too_many_rooms",
         _ if message.ends_with(ROOM_FULL) => "room_full",

@@ -2,9 +2,13 @@
 
 use std::io::Write;
 
+use serde_json::Value;
+
 use crate::api::agenda::Agendas;
+use crate::api::room_kind::RoomKind;
 use crate::base::payload_error::PayloadError;
 use crate::base::room::{ROOM_MARK, RoomName};
+use crate::reflect::call::CallError;
 
 /// The error message for a call or view without a room, in a container with rooms.
 pub const NEEDS_ROOM: &str = "the container has rooms, so name one";
@@ -46,6 +50,17 @@ pub fn without_mark(saved: &[u8], has_rooms: bool) -> Result<&[u8], PayloadError
 /// Only an action creates a room, from the initial state. The JSON of the state is an object of all rooms by name. The
 /// JSON of an action is `{"room", "action"}`, or `{"room", "removed": true}`.
 pub trait RoomAccess<S, M, A>: Agendas<S, M> + Send + Sync {
+    /// Returns the kinds of room. Empty if all rooms have the same container.
+    #[doc(hidden)]
+    fn kinds(&self) -> &[RoomKind];
+
+    /// Builds a call in `room` from a name and JSON arguments. Only a container with kinds is asked.
+    ///
+    /// # Errors
+    /// The error says which kind, name or argument is wrong.
+    #[doc(hidden)]
+    fn method_of_kind(&self, room: &RoomName, name: &str, arguments: Vec<Value>) -> Result<M, CallError>;
+
     /// Returns the room of a call. A call without one fails.
     #[doc(hidden)]
     fn room_of_method<'a>(&self, method: &'a M) -> Option<&'a RoomName>;
@@ -86,7 +101,7 @@ pub trait RoomAccess<S, M, A>: Agendas<S, M> + Send + Sync {
     /// Appends the JSON of a room's state, which is the initial state if the room does not exist.
     ///
     /// # Errors
-    /// Fails if JSON cannot represent the state.
+    /// Fails if JSON cannot represent the state, or the room has no kind.
     #[doc(hidden)]
     fn write_room(&self, state: &S, room: &RoomName, text: &mut Vec<u8>) -> Result<(), PayloadError>;
 }

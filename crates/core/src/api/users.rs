@@ -11,6 +11,8 @@ use serde_json::Value;
 use crate::api::live_view::{Liveness, Reads, ViewValue};
 use crate::api::reason::{INTERNAL, NO_VIEW, VIEW_TOO_LARGE};
 use crate::api::reject::Reject;
+use crate::api::room_access::NEEDS_ROOM;
+use crate::api::room_kind::{self, RoomKind};
 use crate::base::caller::Caller;
 use crate::base::failure::Failure;
 use crate::base::panics;
@@ -331,10 +333,7 @@ impl<S: 'static, M: 'static> Users<S, M> {
             Some((_, view)) => panics::caught("the view", || view(state, &viewer, arguments))
                 .unwrap_or_else(|failure| Err(ViewError::Failed(failure))),
             None if self.views.is_empty() => Err(ViewError::failed("the container has no views")),
-            None => {
-                let known = self.views().collect::<Vec<_>>().join(", ");
-                Err(ViewError::failed(format!("{NO_VIEW} {name:?}; the views are {known}")))
-            }
+            None => Err(self.unknown_view(name)),
         };
         let value = value.and_then(|value| match value.bytes() {
             ..=VIEW_BYTES_MAX => Ok(value),
@@ -349,6 +348,47 @@ impl<S: 'static, M: 'static> Users<S, M> {
             is_shared,
             trace: reads.map(|reads| Trace { reads, caller: (!is_shared).then(|| caller.clone()) }),
         }
+    }
+
+    fn unknown_view(&self, name: &str) -> ViewError {
+        ViewError::failed(match &*self.views().collect::<Vec<_>>().join(", ") {
+            "" => format!("{NO_VIEW} {name:?}; this kind of room has none"),
+            known => format!("{NO_VIEW} {name:?}; the views are {known}"),
+        })
+    }
+
+    /// Combines the `rules` of each of `kinds`. Each sees the state of all rooms, and disguises only the rooms of its kind.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_kinds(kinds: &[RoomKind], rules: Vec<Self>, room_of: fn(&M) -> Option<&RoomName>) -> Self {
+        let (mut users, all) = (Users::none(), Arc::new(ByKind { kinds: kinds.to_vec(), rules }));
+        for name in room_kind::union(kinds.iter().map(|kind| &kind.views)) {
+            let name: Arc<str> = name.into();
+            let mut owners = all.rules.iter().filter(|rules| rules.views().any(|view| *view == *name));
+            users.without_arguments.extend(owners.all(|rules| !rules.may_take_arguments(&name)).then(|| name.clone()));
+            let all = all.clone();
+            users = users.value_view(&name.clone(), move |state, viewer, arguments| {
+                let rules = all.of(viewer.room).map_err(ViewError::failed)?;
+                let view =
+                    rules.views.iter().find(|(known, _)| *known == name).ok_or_else(|| rules.unknown_view(&name))?;
+                view.1(state, viewer, arguments)
+            });
+        }
+        let [public, revealing, unchanged] = [(); 3].map(|()| all.clone());
+        users.is_public = Some(Arc::new(move |method| match room_of(method) {
+            // Such a call fails because it needs a room.
+            None => public.rules.iter().any(|rules| rules.allows(method).is_ok()),
+            room => public.of(room).is_ok_and(|rules| rules.allows(method).is_ok()),
+        }));
+        users = users.revealing(move |method| revealing.of(room_of(method)).is_ok_and(|rules| rules.reveals(method)));
+        users = users.skipping(move |state, room, reads| {
+            let is_unchanged = unchanged.of(room).ok().and_then(|rules| rules.is_unchanged.as_ref());
+            is_unchanged.is_some_and(|is_unchanged| is_unchanged(state, room, reads))
+        });
+        users.disguise = all.rules.iter().filter_map(|rules| rules.disguise.clone()).reduce(|first, second| {
+            Arc::new(move |state, caller, random| second(&first(state, caller, random)?, caller, random))
+        });
+        users
     }
 
     /// Returns a copy of `state` in which everything that `caller` must not know is changed at random. Returns `None`
@@ -398,6 +438,18 @@ impl<S: 'static, M: 'static> Users<S, M> {
             is_revealing: self.is_revealing.map(predicate),
             without_arguments: self.without_arguments,
         }
+    }
+}
+
+/// The rules of each kind of room.
+struct ByKind<S, M> {
+    kinds: Vec<RoomKind>,
+    rules: Vec<Users<S, M>>,
+}
+
+impl<S, M> ByKind<S, M> {
+    fn of(&self, room: Option<&RoomName>) -> Result<&Users<S, M>, String> {
+        Ok(&self.rules[room_kind::position(&self.kinds, room.ok_or(NEEDS_ROOM)?)?])
     }
 }
 

@@ -43,6 +43,13 @@ impl RoomName {
         Ok(RoomName(name.into()))
     }
 
+    /// Returns the part of the name before the first `/`, or the whole name. In a container with kinds of room, it selects
+    /// the kind.
+    #[must_use]
+    pub fn kind(&self) -> &str {
+        kind_name(self)
+    }
+
     /// Draws one of the three rooms that simulations use.
     #[doc(hidden)]
     pub fn sample(random: &mut Random) -> RoomName {
@@ -68,6 +75,12 @@ impl RoomName {
         let name = RoomName::new(std::str::from_utf8(name).map_err(PayloadError::new)?).map_err(PayloadError::new)?;
         Ok((Some(name), rest))
     }
+}
+
+/// Like [`RoomName::kind`], for any text.
+#[must_use]
+pub fn kind_name(room: &str) -> &str {
+    room.split_once('/').map_or(room, |(kind, _)| kind)
 }
 
 impl FromStr for RoomName {

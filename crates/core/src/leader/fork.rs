@@ -5,9 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::api::addressing::method_in;
 use crate::api::calls::Submission;
 use crate::api::container::{BatchContext, Container, Decided, Decision};
 use crate::api::hints;
+use crate::api::room_kind::NO_KIND;
 use crate::api::users::Users;
 use crate::api::wake::Wake;
 use crate::base::bugs::{self, Bug};
@@ -499,11 +501,15 @@ impl<C: Container> Fork<C> {
         if !bugs::is(Bug::LeaderAdmitsInternal) {
             users.as_ref().map_err(Failure::clone)?.allows(method).map_err(|refused| {
                 // A method that does not exist is not public either.
-                let rebuild =
-                    || method.to_call().map(|(name, arguments)| self.store.container.method(&name, arguments));
+                let container = &*self.store.container;
+                let room = container.rooms().and_then(|rooms| rooms.room_of_method(method));
+                let rebuild = || method.to_call().map(|(name, arguments)| method_in(container, room, &name, arguments));
                 match panics::caught("writing it", rebuild) {
                     Ok(Ok(Err(error @ CallError::UnknownMethod { .. }))) => {
                         Failure { message: error.to_string(), at: None }
+                    }
+                    Ok(Ok(Err(CallError::Arguments { message, .. }))) if message.starts_with(NO_KIND) => {
+                        Failure { message, at: None }
                     }
                     _ => refused,
                 }

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use crate::api::addressing::{check_kinds, kind_versions, kinds, methods_beyond};
 use crate::api::container::{Container, holds};
 use crate::api::hints;
 use crate::base::codec::{CodecError, Reader, Writer};
@@ -87,6 +88,18 @@ impl<C: Container> Store<C> {
         is_older.then(|| ran.split_off(last + 1))
     }
 
+    /// Returns the first part of `next` whose version is lower than the running one: its description, and both versions.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn lowered_version(&self, next: &C) -> Option<(String, u32, u32)> {
+        if kinds(next).is_empty() {
+            let (is, comes) = (self.container.version(), next.version());
+            return (comes < is).then(|| ("the new code".into(), is, comes));
+        }
+        let (kind, is) = kind_versions(&*self.container, next).find(|(kind, is)| kind.version < *is)?;
+        Some((format!("the kind {}", kind.name), is, kind.version))
+    }
+
     /// Returns the state as it would be after an upgrade to `next`. In a rollback the state is unchanged, because the
     /// older code's `migrate` expects even older states. For `is_trial`, see [`Container::take_over`].
     ///
@@ -98,10 +111,12 @@ impl<C: Container> Store<C> {
             return Err(Failure { message: crate::api::room_access::ROOMS_CHANGED.into(), at: None });
         }
         let Some(since) = self.returns_to(next) else {
-            let (is, comes) = (self.container.version(), next.version());
-            if is_trial && comes < is && self.editions.ran.iter().any(|edition| edition.has_converted) {
+            if let Some((subject, is, comes)) = self.lowered_version(next)
+                && is_trial
+                && self.editions.ran.iter().any(|edition| edition.has_converted)
+            {
                 let message = format!(
-                    "the new code has version {comes}, and the state was converted for version {is}: is it from an \
+                    "{subject} has version {comes}, and the state was converted for version {is}: is it from an \
                      old branch? If it handles the current shape of the state, keep `migrate` and `version` {is} in \
                      it; if it converts the state, give it a higher version"
                 );
@@ -112,7 +127,9 @@ impl<C: Container> Store<C> {
             return Ok(Arc::new(state));
         };
         let Some(Edition { index, .. }) = since.iter().find(|edition| is_trial && edition.has_converted) else {
-            return Ok(self.state.clone());
+            let rooms = next.rooms().filter(|rooms| !rooms.kinds().is_empty()).map(|rooms| rooms.names(&self.state));
+            let checked = check_kinds(kinds(next), rooms.iter().flatten().map(|room| &**room), false);
+            return checked.map(|()| self.state.clone()).map_err(|message| Failure { message, at: None });
         };
         let message = format!(
             "cannot go back: the upgrade at index {index} converted the state, and the earlier code does not know its shape. Give \
@@ -147,7 +164,9 @@ impl<C: Container> Store<C> {
             self.editions.add(self.first_edition(), None);
         }
         // This holds even if `migrate` changed nothing: a list that it converts may have been empty.
-        let has_new_shape = hints::migrates(&*container) && container.version() != self.container.version();
+        let has_new_shape = hints::migrates(&*container)
+            && (container.version() != self.container.version()
+                || kind_versions(&*self.container, &container).any(|(kind, before)| kind.version != before));
         let edition = Edition {
             code: container.code(),
             version: container.version(),
@@ -211,8 +230,7 @@ impl<C: Container> Fork<C> {
         let before = self.store.clone();
         let batch = self.upgrade(counter, stamps, seed, upgrade)?;
         let now = self.store.container.clone();
-        let methods = now.methods();
-        let gone: Vec<String> = before.container.methods().into_iter().filter(|name| !methods.contains(name)).collect();
+        let gone = methods_beyond(&*before.container, &now);
         let lost = match gone.is_empty() {
             false => format!("these methods would be removed: {}", gone.join(", ")),
             true if !hints::extends(&*now, &before.state, &self.store.state) => {

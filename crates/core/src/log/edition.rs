@@ -9,6 +9,9 @@ use crate::base::codec::{CodecError, Reader, Writer};
 use crate::base::digest::Digest;
 use crate::base::ids::Index;
 
+/// The failure of an upgrade whose conversion of the state is not deterministic.
+pub(crate) const UNSTABLE_CONVERSION: &str = "converting the same state twice gives two different states, so the nodes would differ: does it depend on the order of a HashMap?";
+
 /// The maximum size of a container's code in an upgrade, which has to fit in one log entry.
 pub const EDITION_BYTES_MAX: usize = ACTION_BYTES_MAX;
 

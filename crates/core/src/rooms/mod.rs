@@ -1,6 +1,11 @@
 //! Rooms: many independent states of one container, in one log.
 
+mod by_name;
+mod encoded;
+mod erased;
 mod in_room;
+mod kind_set;
+mod kinds;
 mod states;
 
 use std::io::{Read, Write};
@@ -17,6 +22,7 @@ use crate::api::container::{
 use crate::api::effects::{Bookmark, Effects};
 use crate::api::hints;
 use crate::api::room_access::{NEEDS_ROOM, RoomAccess};
+use crate::api::room_kind::{self, RoomKind};
 use crate::api::users::Users;
 use crate::api::wake::Wake;
 use crate::base::context::{Context, Random};
@@ -30,7 +36,14 @@ use crate::reflect::call::CallError;
 use crate::reflect::shape::Shape;
 use crate::value::payload::Payload;
 
+use self::by_name::ByName;
+use self::states::Initial;
+
+pub use encoded::Encoded;
+pub use erased::KindState;
 pub use in_room::InRoom;
+pub use kind_set::KindSet;
+pub use kinds::{Kinds, KindsError};
 pub use states::RoomStates;
 
 /// Mixed into the code digest, so that a container and its rooms refuse each other's nodes and data.
@@ -44,11 +57,15 @@ const CODE_MARK: u128 = u128::from_be_bytes(*b"conflux rooms v1");
 ///
 /// To upgrade, wrap [`After`](crate::After) in `Rooms`. The container's own
 /// [`decide_batch`](Container::decide_batch) and [`reduce_batch`](Container::reduce_batch) are not used.
-/// `docs/guide/rooms.md` has an example.
+/// [`Kinds`] builds rooms of several containers. `docs/guide/rooms.md` has an example.
 pub struct Rooms<C: Container> {
     inner: C,
-    initial: Arc<C::State>,
+    /// Set if `inner` is a [`KindSet`].
+    by_name: Option<AsKinds<C>>,
+    initial: Arc<Initial<C::State>>,
 }
+
+type AsKinds<C> = fn(&C) -> &dyn ByName<C>;
 
 impl<C: Container> Rooms<C> {
     /// Creates the container of all rooms from that of one room.
@@ -57,7 +74,49 @@ impl<C: Container> Rooms<C> {
     /// Panics if `container` has rooms already.
     pub fn new(container: C) -> Rooms<C> {
         assert!(container.rooms().is_none(), "Rooms::new: the container has rooms already");
-        Rooms { initial: Arc::new(container.initial()), inner: container }
+        Rooms::with_kinds(container, None)
+    }
+
+    fn with_kinds(inner: C, by_name: Option<AsKinds<C>>) -> Rooms<C> {
+        let initial = match by_name.map(|by_name| by_name(&inner)) {
+            Some(set) => {
+                let states = (0..set.kinds().len().max(1)).map(|nth| set.initial_of(nth));
+                Initial { kinds: set.kinds().to_vec(), states: states.collect() }
+            }
+            None => Initial { kinds: Vec::new(), states: vec![inner.initial()] },
+        };
+        Rooms { inner, by_name, initial: Arc::new(initial) }
+    }
+
+    /// Wraps another version of the inner container.
+    fn wrap(&self, inner: C) -> Rooms<C> {
+        Rooms::with_kinds(inner, self.by_name)
+    }
+
+    fn by_name(&self) -> Option<&dyn ByName<C>> {
+        self.by_name.map(|by_name| by_name(&self.inner))
+    }
+
+    /// Converts the rooms of `before` to this container's kinds.
+    fn take_kinds(
+        set: &dyn ByName<C>,
+        before: &Self,
+        states: &RoomStates<C::State>,
+        is_trial: bool,
+    ) -> Result<RoomStates<C::State>, Failure> {
+        let convert =
+            |states: &RoomStates<C::State>| states.try_sort(|room, state| set.take_room(&before.inner, room, state));
+        let converted = convert(states)?;
+        if is_trial {
+            // In a saved and restored copy, a `HashMap` has a different order, as on another node.
+            let (failed, mut saved) = (|error| erased::failure(format!("the state: {error}")), Vec::new());
+            before.save(states, &mut saved).map_err(failed)?;
+            let again = convert(&before.restore(&mut &*saved).map_err(failed)?)?;
+            if again.digest().map_err(failed)? != converted.digest().map_err(failed)? {
+                return Err(erased::failure(crate::log::edition::UNSTABLE_CONVERSION));
+            }
+        }
+        Ok(converted)
     }
 }
 
@@ -66,6 +125,21 @@ fn needs_room() -> Failure {
 }
 
 impl<C: Container> RoomAccess<RoomStates<C::State>, InRoom<C::Method>, InRoom<C::Action>> for Rooms<C> {
+    fn kinds(&self) -> &[RoomKind] {
+        &self.initial.kinds
+    }
+
+    fn method_of_kind(
+        &self,
+        room: &RoomName,
+        name: &str,
+        arguments: Vec<Value>,
+    ) -> Result<InRoom<C::Method>, CallError> {
+        let nth = room_kind::position_of_call(self.kinds(), room, name)?;
+        let set = self.by_name().expect("the room has a kind");
+        Ok(InRoom::new(room, set.method_of(nth, name, arguments)?))
+    }
+
     fn room_of_method<'a>(&self, method: &'a InRoom<C::Method>) -> Option<&'a RoomName> {
         method.room()
     }
@@ -109,7 +183,7 @@ impl<C: Container> RoomAccess<RoomStates<C::State>, InRoom<C::Method>, InRoom<C:
         room: &RoomName,
         text: &mut Vec<u8>,
     ) -> Result<(), PayloadError> {
-        state.get(room).unwrap_or(&self.initial).write_json(text)
+        state.get(room).unwrap_or(self.initial.of(room).map_err(PayloadError::new)?).write_json(text)
     }
 }
 
@@ -157,9 +231,9 @@ impl<C: Container> Runtime<Self> for Rooms<C> {
         context: &Context<'_>,
     ) -> Judgement<Self> {
         let room = room.ok_or_else(needs_room)?;
-        let own = state.get(&room);
+        let (own, initial) = (state.get(&room), self.initial.of(&room).map_err(erased::failure)?);
         let Some(method) = value else { return Ok(Ok(own.map(|_| InRoom::removal(&room)))) };
-        let decided = self.inner.runtime().judge(own.unwrap_or(&self.initial), method, &context.with_room(&room))?;
+        let decided = self.inner.runtime().judge(own.unwrap_or(initial), method, &context.with_room(&room))?;
         Ok(decided.map(|action| action.map(|action| InRoom { room: Some(room), value: Some(action) })))
     }
 
@@ -172,7 +246,7 @@ impl<C: Container> Runtime<Self> for Rooms<C> {
     }
 
     fn for_history(&self, version: u32, code: Digest) -> Option<Self> {
-        self.inner.runtime().for_history(version, Digest(code.0 ^ CODE_MARK)).map(Rooms::new)
+        self.inner.runtime().for_history(version, Digest(code.0 ^ CODE_MARK)).map(|inner| self.wrap(inner))
     }
 
     fn ignored_version(&self) -> Option<u32> {
@@ -206,8 +280,9 @@ impl<C: Container> Container for Rooms<C> {
 
     fn reduce(&self, state: &mut Self::State, action: &Self::Action, context: &Context<'_>) {
         let room = action.room().expect("the action has no room: it belongs to a container without rooms");
+        let initial = self.initial.of(room).unwrap_or_else(|why| panic!("{why}"));
         match action.value() {
-            Some(action) => self.inner.reduce(state.get_mut(room, &self.initial), action, context),
+            Some(action) => self.inner.reduce(state.get_mut(room, initial), action, context),
             None => state.remove(room),
         }
     }
@@ -263,11 +338,20 @@ impl<C: Container> Container for Rooms<C> {
     }
 
     fn users(&self) -> Users<Self::State, Self::Method> {
-        self.inner.users().wrapped(
-            |states: &Self::State, room| room.and_then(|room| states.get_or_initial(room)).ok_or_else(needs_room),
-            |states, disguise| states.try_map(disguise),
-            |method: &Self::Method| method.value.clone(),
-        )
+        let in_rooms = |users: Users<C::State, C::Method>| {
+            users.wrapped(
+                |states: &Self::State, room| room.and_then(|room| states.get_or_initial(room)).ok_or_else(needs_room),
+                |states, disguise| states.try_map(disguise),
+                |method: &Self::Method| method.value.clone(),
+            )
+        };
+        match (self.by_name(), self.kinds()) {
+            (None, _) => in_rooms(self.inner.users()),
+            (Some(set), []) => in_rooms(set.users_of(0)),
+            (Some(set), kinds) => {
+                Users::of_kinds(kinds, (0..kinds.len()).map(|nth| in_rooms(set.users_of(nth))).collect(), InRoom::room)
+            }
+        }
     }
 
     fn invariant(&self, state: &Self::State) -> Result<(), String> {
@@ -275,8 +359,12 @@ impl<C: Container> Container for Rooms<C> {
     }
 
     fn sample(&self, random: &mut Random) -> Result<Option<Self::Method>, String> {
-        let room = RoomName::sample(random);
-        Ok(sampled(&self.inner, random)?.map(|method| InRoom::new(&room, method)))
+        let room = room_kind::sample_room(self.kinds(), random);
+        let method = match self.by_name() {
+            Some(set) => set.sample_of(self.initial.position(&room)?, random),
+            None => sampled(&self.inner, random),
+        };
+        Ok(method?.map(|method| InRoom::new(&room, method)))
     }
 
     fn version(&self) -> u32 {
@@ -296,7 +384,11 @@ impl<C: Container> Container for Rooms<C> {
             let mut state = state.clone();
             self.inner.take_over(&before.inner, &mut state, is_trial).map(|()| state)
         };
-        *states = states.try_map(take_over)?.with_initial(&self.initial);
+        let converted = match self.by_name() {
+            Some(set) => Rooms::take_kinds(set, before, states, is_trial),
+            None => states.try_map(take_over),
+        };
+        *states = converted?.with_initial(&self.initial);
         Ok(())
     }
 
@@ -313,7 +405,11 @@ impl<C: Container> Container for Rooms<C> {
     }
 
     fn restore(&self, input: &mut dyn Read) -> Result<Self::State, PayloadError> {
-        Ok(RoomStates::read_by(input, |mut bytes| self.inner.restore(&mut bytes))?.with_initial(&self.initial))
+        let restore = |room: &RoomName, mut bytes: &[u8]| match self.by_name() {
+            Some(set) => set.restore_of(self.initial.position(room).map_err(PayloadError::new)?, bytes),
+            None => self.inner.restore(&mut bytes),
+        };
+        Ok(RoomStates::read_by(input, restore)?.with_initial(&self.initial))
     }
 
     fn code(&self) -> Digest {
@@ -330,11 +426,11 @@ impl<C: Container> Container for Rooms<C> {
 
     fn of_edition(&self, edition: &[u8]) -> Result<Self, String> {
         let inner = self.inner.of_edition(edition)?;
-        if inner.rooms().is_some() { Err("the code has rooms of its own".into()) } else { Ok(Rooms::new(inner)) }
+        if inner.rooms().is_some() { Err("the code has rooms of its own".into()) } else { Ok(self.wrap(inner)) }
     }
 
     fn other_version(&self) -> Option<Self> {
-        self.inner.other_version().map(Rooms::new)
+        self.inner.other_version().map(|inner| self.wrap(inner))
     }
 
     fn may_take_long(&self) -> bool {

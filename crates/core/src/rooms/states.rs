@@ -9,6 +9,7 @@ use serde_json::Value;
 use xxhash_rust::xxh3::Xxh3;
 
 use crate::api::room_access::{mark_saved, without_mark};
+use crate::api::room_kind::{self, RoomKind};
 use crate::base::codec::{Reader, Writer};
 use crate::base::digest::Digest;
 use crate::base::failure::Failure;
@@ -21,8 +22,26 @@ use crate::value::payload::Payload;
 /// The states of all rooms, by name. Cloning takes constant time, and clones share their unchanged rooms.
 pub struct RoomStates<S> {
     rooms: OrdMap<RoomName, Arc<Room<S>>>,
-    /// The state of a room that does not exist. `None` in a value that was decoded without its container.
-    initial: Option<Arc<S>>,
+    /// `None` in a value that was decoded without its container.
+    initial: Option<Arc<Initial<S>>>,
+}
+
+/// The states of the rooms that do not exist.
+pub(super) struct Initial<S> {
+    pub(super) kinds: Vec<RoomKind>,
+    /// One for each kind, or one for all rooms.
+    pub(super) states: Vec<S>,
+}
+
+impl<S> Initial<S> {
+    /// Returns the position of a room's kind, which is 0 if there are no kinds.
+    pub(super) fn position(&self, room: &str) -> Result<usize, String> {
+        if self.kinds.is_empty() { Ok(0) } else { room_kind::position(&self.kinds, room) }
+    }
+
+    pub(super) fn of(&self, room: &str) -> Result<&S, String> {
+        Ok(&self.states[self.position(room)?])
+    }
 }
 
 struct Room<S> {
@@ -50,7 +69,7 @@ impl<S> Clone for RoomStates<S> {
 }
 
 impl<S> RoomStates<S> {
-    pub(super) fn new(initial: Option<Arc<S>>) -> RoomStates<S> {
+    pub(super) fn new(initial: Option<Arc<Initial<S>>>) -> RoomStates<S> {
         RoomStates { rooms: OrdMap::new(), initial }
     }
 
@@ -78,7 +97,7 @@ impl<S> RoomStates<S> {
     }
 
     pub(super) fn get_or_initial(&self, room: &str) -> Option<&S> {
-        self.get(room).or(self.initial.as_deref())
+        self.get(room).or_else(|| self.initial.as_ref()?.of(room).ok())
     }
 
     pub(super) fn remove(&mut self, room: &RoomName) {
@@ -87,16 +106,27 @@ impl<S> RoomStates<S> {
 
     /// Converts each room's state. A failure names its room.
     pub(super) fn try_map(&self, mut convert: impl FnMut(&S) -> Result<S, Failure>) -> Result<Self, Failure> {
+        self.try_sort(|name, state| Ok(Some((name.clone(), convert(state)?))))
+    }
+
+    /// Like [`try_map`](Self::try_map), but `convert` may also rename or drop a room.
+    pub(super) fn try_sort(
+        &self,
+        mut convert: impl FnMut(&RoomName, &S) -> Result<Option<(RoomName, S)>, Failure>,
+    ) -> Result<Self, Failure> {
         let mut converted = RoomStates::new(self.initial.clone());
         for (name, state) in self.iter() {
             let named =
                 |failure: Failure| Failure { message: format!("room {name:?}: {}", failure.message), ..failure };
-            converted.rooms.insert(name.clone(), Room::new(convert(state).map_err(named)?));
+            let Some((name, state)) = convert(name, state).map_err(named)? else { continue };
+            if converted.rooms.insert(name.clone(), Room::new(state)).is_some() {
+                return Err(named(Failure { message: format!("another room gets the name {name:?}, too"), at: None }));
+            }
         }
         Ok(converted)
     }
 
-    pub(super) fn with_initial(self, initial: &Arc<S>) -> Self {
+    pub(super) fn with_initial(self, initial: &Arc<Initial<S>>) -> Self {
         RoomStates { initial: Some(initial.clone()), ..self }
     }
 
@@ -123,7 +153,7 @@ impl<S> RoomStates<S> {
     /// Reads what [`write_by`](Self::write_by) wrote.
     pub(super) fn read_by(
         input: &mut dyn Read,
-        read: impl Fn(&[u8]) -> Result<S, PayloadError>,
+        read: impl Fn(&RoomName, &[u8]) -> Result<S, PayloadError>,
     ) -> Result<Self, PayloadError> {
         let mut bytes = Vec::new();
         input.read_to_end(&mut bytes).map_err(PayloadError::new)?;
@@ -132,7 +162,7 @@ impl<S> RoomStates<S> {
         while reader.left() > 0 {
             let name = reader.text("a room's name", u8::MAX.into()).map_err(PayloadError::new)?;
             let name = RoomName::new(name).map_err(PayloadError::new)?;
-            let state = read(reader.bytes("a room").map_err(PayloadError::new)?);
+            let state = read(&name, reader.bytes("a room").map_err(PayloadError::new)?);
             let state = state.map_err(|error| PayloadError::new(format!("room {name:?}: {error}")))?;
             states.rooms.insert(name, Room::new(state));
         }
@@ -165,7 +195,7 @@ impl<S: Payload> Payload for RoomStates<S> {
     }
 
     fn decode(mut bytes: &[u8]) -> Result<Self, PayloadError> {
-        RoomStates::read_by(&mut bytes, S::decode)
+        RoomStates::read_by(&mut bytes, |_, bytes| S::decode(bytes))
     }
 
     fn to_json(&self) -> Result<Value, PayloadError> {

@@ -225,7 +225,12 @@ impl<C: Container> Store<C> {
         let container = if code == Code::Same { maker } else { container };
         let known_by = if code == Code::Same { got } else { container.code() };
         if check(&container).is_err() {
-            let migrated = panics::caught("migrate", || container.migrate(version, &mut restored));
+            // Each kind has its own version, which only the code in the snapshot knows.
+            let has_kinds = !crate::api::addressing::kinds(&*container).is_empty();
+            let migrated = match has_kinds.then(|| C::of_edition(&container, &carried)) {
+                Some(Ok(before)) => C::take_over(&container, &before, &mut restored, true),
+                _ => panics::caught("migrate", || container.migrate(version, &mut restored)),
+            };
             migrated.map_err(|failure| unreadable(PayloadError::new(failure)))?;
         }
         let stamps = Stamps { time_ms, elapsed };

@@ -19,7 +19,16 @@ impl Scope {
     pub(crate) fn new(node: &Arc<dyn JsonNode>, room: Option<&str>) -> Result<Scope, Refused> {
         let Some(room) = room else { return Ok(Scope { node: node.clone(), is_room: false }) };
         let room = RoomName::new(room).map_err(|error| Refused::bad("bad_room", error.to_string()))?;
-        let node = node.in_room(&room).ok_or_else(|| Refused::bad("bad_room", HAS_NO_ROOMS))?;
+        let node = in_room(&**node, &room).map_err(|why| Refused::bad("bad_room", why))?;
         Ok(Scope { node, is_room: true })
     }
+}
+
+/// Restricts `node` to a room, or returns why its container cannot have that room.
+pub(crate) fn in_room(node: &dyn JsonNode, room: &RoomName) -> Result<Arc<dyn JsonNode>, String> {
+    let kinds = node.kinds();
+    if !kinds.is_empty() {
+        conflux::room_kind::position(&kinds, room)?;
+    }
+    node.in_room(room).ok_or_else(|| HAS_NO_ROOMS.into())
 }

@@ -9,7 +9,6 @@ use axum::extract::{State, WebSocketUpgrade};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::Response;
 use conflux::pages::{Account, Call, Hello, Page, Pages, Principal};
-use conflux::room_access::HAS_NO_ROOMS;
 use conflux::{FORMAT_LEVEL, JsonNode, RoomName};
 use serde_json::{Value, json};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -213,7 +212,7 @@ impl Visitor for Operator {
     }
 
     fn check_room(&self, room: &RoomName) -> Result<(), End> {
-        self.app.node.in_room(room).map(drop).ok_or_else(|| End::bad_message(HAS_NO_ROOMS))
+        crate::context::scope::in_room(&*self.app.node, room).map(drop).map_err(End::bad_message)
     }
 
     fn call(&mut self, page: &mut Page, call: Call) -> Option<String> {

@@ -42,7 +42,7 @@ use crate::base::json;
 use crate::base::options::Options;
 use crate::check::budget::Allowance;
 use crate::runtime::batch::ScriptDecision;
-use crate::runtime::exports::Cut;
+use crate::runtime::exports::{Cut, Kind};
 use crate::runtime::host::Purpose;
 use crate::runtime::shared_heap::{Engine, Pace};
 use crate::source::Sources;
@@ -166,7 +166,8 @@ impl Check {
             steps.truncate(nth);
             let after = last_of(&steps, state).clone();
             let method = &rest[nth].method;
-            let place = if is_state { &engine.script.reducer_place } else { engine.script.place_of(method.name()) };
+            let kind = engine.script.kind(method.room());
+            let place = if is_state { &kind.reducer_place } else { kind.place_of(method.name()) };
             let message = self.report(place, format!("the call {method:?}"), Finding::Differs(differences));
             let at = place.clone().or_else(|| Some(self.sources.entry().to_owned()));
             done.append(&mut steps);
@@ -209,43 +210,45 @@ impl Check {
 
     /// Checks the invariant on the final state of a room. If it is violated, looks for the first action that broke it.
     fn check_invariant(&self, engine: &Engine, room: Option<&RoomName>, before: &Tree, base: Index, done: &[Step]) {
-        let script = &engine.script;
+        let (script, kind) = (&engine.script, engine.script.kind(room));
         let last = script.state_of(last_of(done, before), room);
-        let Some(mut message) = self.news(engine, room, last) else { return };
+        let Some(mut message) = self.news(engine, kind, room, last) else { return };
         let of_room = room.map(|room| format!(" of the room {room:?}")).unwrap_or_default();
         let mut what = format!("the state{of_room} at {}", base.plus(actions_of(done)));
-        if !self.is_invariant_off() && self.ask(engine, script.state_of(before, room)).is_none() {
+        if !self.is_invariant_off() && self.ask(engine, kind, script.state_of(before, room)).is_none() {
             let mut index = base;
             for step in done {
                 let Decision::Action(action) = &step.decision else { continue };
                 index = index.next();
                 if action.room() == room
-                    && let Some(first) = self.ask(engine, script.state_of(&step.after, room))
+                    && let Some(first) = self.ask(engine, kind, script.state_of(&step.after, room))
                 {
                     (what, message) = (format!("the action {action:?} at {index}"), first);
                     break;
                 }
             }
         }
-        if !self.is_invariant_off() && self.fresh().is_some_and(|fresh| fresh.holds(last).is_ok()) {
+        if !self.is_invariant_off() && self.fresh().is_some_and(|fresh| fresh.holds(kind, last).is_ok()) {
             message += "; but in a second heap that state holds: the invariant looks at more than the state";
         }
-        self.report(&engine.script.invariant_place, what, Finding::Broken(message));
+        self.report(&kind.invariant_place, what, Finding::Broken(message));
     }
 
     pub(crate) fn check_initial(&self, engine: &Engine) {
-        if let Some(message) = self.news(engine, None, &engine.script.initial) {
-            self.report(&engine.script.invariant_place, "the initial state".into(), Finding::Broken(message));
+        for kind in &engine.script.kinds {
+            if let Some(message) = self.news(engine, kind, None, &kind.initial) {
+                self.report(&kind.invariant_place, "the initial state".into(), Finding::Broken(message));
+            }
         }
     }
 
     /// Checks the invariant on `state` and returns a new violation's message. Returns `None` if the invariant holds, is
     /// disabled, or gave the same message last time.
-    fn news(&self, engine: &Engine, room: Option<&RoomName>, state: &Tree) -> Option<String> {
+    fn news(&self, engine: &Engine, kind: &Kind, room: Option<&RoomName>, state: &Tree) -> Option<String> {
         if self.is_invariant_off() {
             return None;
         }
-        let message = self.ask(engine, state);
+        let message = self.ask(engine, kind, state);
         let mut broken = self.broken.lock().unwrap_or_else(PoisonError::into_inner);
         let before = match &message {
             Some(message) => broken.insert(room.cloned(), message.clone()),
@@ -254,8 +257,8 @@ impl Check {
         message.filter(|message| before.as_ref() != Some(message))
     }
 
-    fn ask(&self, engine: &Engine, state: &Tree) -> Option<String> {
-        let broken = engine.holds(state).err()?;
+    fn ask(&self, engine: &Engine, kind: &Kind, state: &Tree) -> Option<String> {
+        let broken = engine.holds(kind, state).err()?;
         self.is_invariant_off.fetch_or(broken.is_cut, Ordering::Relaxed);
         Some(broken.failure.to_string())
     }
@@ -292,7 +295,8 @@ impl Check {
                 [first, .., last] => format!("the actions from {} to {}", shown(first), shown(last)),
                 _ => format!("the action {}", actions.iter().map(shown).collect::<String>()),
             };
-            self.report(&engine.script.reducer_place, what, Finding::Differs(found));
+            let kind = engine.script.kind(actions.first().and_then(|first| first.action.room()));
+            self.report(&kind.reducer_place, what, Finding::Differs(found));
         }
         self.applying.spend(started.elapsed());
     }

@@ -17,7 +17,7 @@ use crate::base::call::{Action, Method};
 use crate::base::json::quoted;
 use crate::draft::Refused;
 use crate::draft::types::Drafts;
-use crate::runtime::exports::{Hook, Script, failure, function, placed, thrown, world};
+use crate::runtime::exports::{Hook, Kind, Script, failure, function, placed, thrown, world};
 use crate::runtime::host::Randomness;
 use crate::runtime::rooms::{key, named};
 use crate::tree::{Builder, Tree};
@@ -39,13 +39,15 @@ pub(crate) struct Running<'js, 'a> {
     ctx: Ctx<'js>,
     world: Object<'js>,
     script: &'a Script,
+    /// The kind of the room in which a function runs.
+    kind: &'a Kind,
     randomness: &'a Randomness,
     seal_text: Function<'js>,
     /// The state after the calls and actions so far. While a reducer or `migrate` runs in a room, it is that room's.
     pub(crate) state: Tree,
     drafts: &'a Arc<Drafts>,
     is_limited: bool,
-    /// Method functions, cached on first call.
+    /// The method functions of `kind`, cached on first call.
     methods: Vec<Option<Function<'js>>>,
     reduce: Function<'js>,
     lent: Lent<'js>,
@@ -67,15 +69,18 @@ impl<'js, 'a> Running<'js, 'a> {
         let world = world(ctx)?;
         let times = (number(batch.stamps.time_ms), milliseconds(batch));
         function(ctx, "clock")?.call::<_, ()>(times)?;
+        let kind = &script.kinds[0];
+        kind.select(ctx)?;
         Ok(Running {
             ctx: ctx.clone(),
             script,
+            kind,
             randomness,
             drafts,
             is_limited,
             seal_text: world.get("sealText")?,
             state: Tree::Null,
-            methods: vec![None; script.methods.len()],
+            methods: vec![None; kind.methods.len()],
             reduce: world.get("reduce")?,
             lent: Lent::new(world.get("methodContext")?, times)?,
             plain_this: if world.get("plain")? { Some(world.get("plainThis")?) } else { None },
@@ -127,6 +132,14 @@ impl<'js, 'a> Running<'js, 'a> {
         Ok(Ok(()))
     }
 
+    fn select(&mut self, kind: &'a Kind) -> rquickjs::Result<()> {
+        if kind.nth != self.kind.nth {
+            kind.select(&self.ctx)?;
+            (self.kind, self.methods) = (kind, vec![None; kind.methods.len()]);
+        }
+        Ok(())
+    }
+
     /// Runs a method. Returns the decision and the length of its text.
     fn judge(
         &mut self,
@@ -136,11 +149,12 @@ impl<'js, 'a> Running<'js, 'a> {
         length_max: usize,
     ) -> rquickjs::Result<(ScriptDecision, usize)> {
         let (name, room) = (call.method.name(), call.method.room());
+        self.select(self.script.kind(room))?;
         if let Some(decision) = self.screen(&call.method)? {
             return Ok((decision, 0));
         }
-        let Some(method) = self.script.methods.iter().position(|known| known == name) else {
-            let known = self.script.methods.join(", ");
+        let Some(method) = self.kind.methods.iter().position(|known| known == name) else {
+            let known = self.kind.methods.join(", ");
             let message = format!("there is no method {}; the methods are {known}", quoted(name));
             return Ok((Decision::Failed(Failure { message, at: None }), 0));
         };
@@ -163,8 +177,8 @@ impl<'js, 'a> Running<'js, 'a> {
                 lent.fill(place, origin, user, room)?;
                 // A memoized selector would take the shared object for an unchanged argument, and keep its first caller
                 // or room.
-                let has_effects = self.script.has_hooks[Hook::Effects as usize];
-                match self.script.views.is_empty() && !self.script.has_rooms && !has_effects {
+                let has_effects = self.kind.has_hooks[Hook::Effects as usize];
+                match self.kind.views.is_empty() && !self.script.has_rooms && !has_effects {
                     true => args.push_arg(lent.object.clone())?,
                     false => args.push_arg(self.world.get::<_, Function>("copyContext")?.call::<_, Value>(())?)?,
                 }
@@ -192,7 +206,7 @@ impl<'js, 'a> Running<'js, 'a> {
             Err(error) => function(&self.ctx, "threw")?.call((name, thrown(&self.ctx, error)?))?,
         };
         Ok(match decision(&line) {
-            Decision::Failed(failure) => (Decision::Failed(placed(failure, &self.script.places[method])), line.len()),
+            Decision::Failed(failure) => (Decision::Failed(placed(failure, &self.kind.places[method])), line.len()),
             other => (other, line.len()),
         })
     }
@@ -213,7 +227,7 @@ impl<'js, 'a> Running<'js, 'a> {
             return Ok(None);
         }
         let hook = Hook::Effects as usize;
-        let Some(state) = self.script.existing(&self.state, room).filter(|_| self.script.has_hooks[hook]) else {
+        let Some(state) = self.script.existing(&self.state, room).filter(|_| self.kind.has_hooks[hook]) else {
             return Ok(Some(Decision::Nothing));
         };
         let returned: String =
@@ -221,7 +235,7 @@ impl<'js, 'a> Running<'js, 'a> {
         Ok(match returned.as_str() {
             "S" => None,
             "" => Some(Decision::Nothing),
-            line => Some(Decision::Failed(placed(failure(line), &self.script.hook_places[hook]))),
+            line => Some(Decision::Failed(placed(failure(line), &self.kind.hook_places[hook]))),
         })
     }
 
@@ -265,7 +279,7 @@ impl<'js, 'a> Running<'js, 'a> {
         if json.len() <= length_max || length() <= length_max {
             return (Decision::Action(Action::of_trusted(json, room)), json.len());
         }
-        let (name, at) = (&self.script.methods[method], self.script.places[method].clone());
+        let (name, at) = (&self.kind.methods[method], self.kind.places[method].clone());
         let message = format!("{name} returned an action of {} {ACTION_TOO_LARGE} {length_max} are allowed", length());
         let written = message.len();
         (Decision::Failed(Failure { message, at }), written)
@@ -283,6 +297,7 @@ impl<'js, 'a> Running<'js, 'a> {
             return Ok(Err(failure));
         }
         let Some(room) = action.room() else { return self.run_reducer(action, nth, place, node) };
+        self.select(self.script.kind(Some(room)))?;
         let room = key(room);
         if action.is_removal() {
             self.state.remove(room);
@@ -291,7 +306,7 @@ impl<'js, 'a> Running<'js, 'a> {
         // Move the room's state out, so that it stays unshared and can be changed in place.
         let own = self.state.change(room, std::mem::take);
         let exists = own.is_some();
-        let own = own.unwrap_or_else(|| self.script.initial.clone());
+        let own = own.unwrap_or_else(|| self.kind.initial.clone());
         let rooms = std::mem::replace(&mut self.state, own);
         let done = self.run_reducer(action, nth, place, node);
         let own = std::mem::replace(&mut self.state, rooms);
@@ -318,17 +333,18 @@ impl<'js, 'a> Running<'js, 'a> {
         self.settle("reduce", &draft, next)
     }
 
-    /// Runs the script's `migrate`, if it has one, on a state of an earlier version, or on each of its rooms. After an
-    /// error, the caller must restore the state.
-    pub(crate) fn migrate(&mut self, version: u32) -> rquickjs::Result<Result<(), Failure>> {
+    /// Runs `migrate` on a state of an earlier version, or on each of its rooms. `versions` has the earlier version of each kind
+    /// that is to be migrated. After an error, the caller must restore the state.
+    pub(crate) fn migrate(&mut self, versions: &[Option<u32>]) -> rquickjs::Result<Result<(), Failure>> {
         if !self.script.has_rooms {
-            return self.run_migrate(version);
+            return self.run_migrate(versions);
         }
         let rooms = std::mem::take(&mut self.state);
         let mut migrated = Builder::with_capacity(rooms.len());
         for (room, own) in self.script.parts(&rooms) {
             self.state = own.clone();
-            if let Err(failure) = self.run_migrate(version)? {
+            self.select(self.script.kind_named(room))?;
+            if let Err(failure) = self.run_migrate(versions)? {
                 return Ok(Err(named(room, failure)));
             }
             migrated.add(room.unwrap_or_default().as_bytes(), std::mem::take(&mut self.state));
@@ -337,7 +353,31 @@ impl<'js, 'a> Running<'js, 'a> {
         Ok(Ok(()))
     }
 
-    fn run_migrate(&mut self, version: u32) -> rquickjs::Result<Result<(), Failure>> {
+    /// Gives each room the name that the script's `sortRoom` returns. After an error, the caller must restore the state.
+    pub(crate) fn sort(&mut self) -> rquickjs::Result<Result<(), Failure>> {
+        let (rooms, sort) = (std::mem::take(&mut self.state), function(&self.ctx, "sortRoom")?);
+        self.state = Builder::default().build();
+        for (room, own) in self.script.parts(&rooms) {
+            let line: String = sort.call((room, self.drafts.lend(&self.ctx, own)?))?;
+            let refusal = match line.strip_prefix('S').map(RoomName::new) {
+                Some(Ok(name)) if self.state.get(key(&name)).is_none() => {
+                    self.state.put(key(&name), own.clone());
+                    continue;
+                }
+                Some(Ok(name)) => {
+                    Failure { message: format!("sortRoom gives another room the name {name:?}, too"), at: None }
+                }
+                Some(Err(error)) => Failure { message: format!("sortRoom: {error}"), at: None },
+                None if line.is_empty() => continue,
+                None => failure(&line),
+            };
+            return Ok(Err(named(room, placed(refusal, &self.script.sorter_place))));
+        }
+        Ok(Ok(()))
+    }
+
+    fn run_migrate(&mut self, versions: &[Option<u32>]) -> rquickjs::Result<Result<(), Failure>> {
+        let Some(version) = versions[self.kind.nth.unwrap_or(0)] else { return Ok(Ok(())) };
         let Some(migrate) = self.world.get::<_, Option<Function>>("migrate")? else { return Ok(Ok(())) };
         self.randomness.begin(Turn::Reducer, 0);
         let (draft, returned) = self.on_draft(0, |_, draft| migrate.call((draft, version)))?;
@@ -402,7 +442,7 @@ impl<'js, 'a> Running<'js, 'a> {
         };
         self.drafts.take_back(&self.ctx, draft, &mut self.state);
         self.drafts.over();
-        let place = if name == "migrate" { &self.script.migrator_place } else { &self.script.reducer_place };
+        let place = if name == "migrate" { &self.kind.migrator_place } else { &self.kind.reducer_place };
         Ok(Err(placed(failure(&failed?), place)))
     }
 

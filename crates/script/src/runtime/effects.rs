@@ -36,11 +36,12 @@ impl Engine {
         room: Option<&RoomName>,
         since: Option<&Option<Bookmark>>,
     ) -> Agenda<Method> {
-        if !self.script.has_hooks[Hook::Effects as usize] {
+        let kind = self.script.kind(room);
+        if !kind.has_hooks[Hook::Effects as usize] {
             return Agenda::default();
         }
-        let mut reader = EffectReader::new(&self.script.methods[self.script.public_count..], room);
-        let found = self.enter().effects(state).map_err(|cut| cut.into_failure("effects", &self.options));
+        let mut reader = EffectReader::new(&kind.methods[kind.public_count..], room);
+        let found = self.enter().effects(kind, state).map_err(|cut| cut.into_failure("effects", &self.options));
         let listing = found.and_then(|found| match (found, since) {
             (Effects::Stored(all), Some(since)) if all.len() > SHORT_LIST => {
                 Ok(list_changes(all, since.as_ref().and_then(|it| it.downcast_ref()), &mut reader))
@@ -55,7 +56,7 @@ impl Engine {
                 None => Err(failure(&line)),
             },
         });
-        let place = &self.script.hook_places[Hook::Effects as usize];
+        let place = &kind.hook_places[Hook::Effects as usize];
         reader.into_agenda(listing.map_err(|failure| placed(failure, place)))
     }
 }

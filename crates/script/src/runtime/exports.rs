@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use conflux_core::Failure;
 use conflux_core::reason::STOPPED;
+use conflux_core::{Failure, RoomKind};
 use rquickjs::{Ctx, Exception, Function, Object, Value};
 
 use crate::base::error_hints::explain;
@@ -14,9 +14,25 @@ use crate::world::watchdog::{Limit, Turn};
 /// The metadata that Rust needs about a script.
 #[derive(Clone)]
 pub(crate) struct Script {
+    pub(crate) has_rooms: bool,
+    /// One container for each kind of room, or the script's only one.
+    pub(crate) kinds: Vec<Kind>,
+    /// The descriptions of `kinds`. Empty unless the script exports kinds of room.
+    pub(crate) named_kinds: Vec<RoomKind>,
+    /// The exported version. With kinds, the default is the highest of theirs.
+    pub(crate) version: u32,
+    /// Whether the script exports `sortRoom`.
+    pub(crate) has_sorter: bool,
+    pub(crate) sorter_place: Option<String>,
+}
+
+/// The metadata of one kind of room, or of a script without kinds.
+#[derive(Clone)]
+pub(crate) struct Kind {
+    /// The position in [`Script::named_kinds`], if there are any.
+    pub(crate) nth: Option<usize>,
     /// The exported initial state. With rooms, it is that of each room.
     pub(crate) initial: Tree,
-    pub(crate) has_rooms: bool,
     /// The names of the methods, in the order of the file.
     pub(crate) methods: Vec<String>,
     /// The `file:line` at which each method begins, in the order of `methods`.
@@ -67,7 +83,12 @@ impl Hook {
     }
 }
 
-impl Script {
+impl Kind {
+    /// Makes the prelude call this kind's functions.
+    pub(crate) fn select(&self, ctx: &Ctx<'_>) -> rquickjs::Result<()> {
+        self.nth.map_or(Ok(()), |nth| function(ctx, "select")?.call((nth,)))
+    }
+
     /// Builds the failure for a call of `method` that was stopped. `turn` says whether the method or the reducer was
     /// running.
     pub(crate) fn failure_of(&self, cut: Cut, method: &str, turn: Turn, options: &Options) -> Failure {

@@ -14,7 +14,7 @@ use crate::base::options::{MIGRATION_TIME, Options};
 use crate::base::source_location;
 use crate::draft::types::Drafts;
 use crate::runtime::batch::{Outcomes, Running};
-use crate::runtime::exports::{Cut, Hook, Script, function, name};
+use crate::runtime::exports::{Cut, Hook, Kind, Script, function, name};
 use crate::runtime::host::{Purpose, Randomness};
 use crate::runtime::load::{Files, caught_limit_message, load_script};
 use crate::runtime::view::{self, Viewed};
@@ -81,6 +81,15 @@ pub(crate) enum Ended {
     /// One of the calls hit a resource limit but kept running, or panicked, and it is not known which. No result can be trusted, so
     /// the state was reset to before the calls. Never returned for a single call.
     Unsure,
+}
+
+/// A step in converting the state of an earlier script.
+#[derive(Clone, Copy)]
+pub(crate) enum Conversion<'a> {
+    /// Runs `sortRoom`.
+    Sort,
+    /// Runs the `migrate` of each kind that has an earlier version here.
+    Migrate(&'a [Option<u32>]),
 }
 
 /// The result of a script's `effects`.
@@ -252,21 +261,24 @@ impl Heap {
     }
 
     /// Calls the script's invariant. Returns its violation message, or an empty string if it holds.
-    pub(crate) fn holds(&mut self, state: &Tree) -> Result<String, Cut> {
+    pub(crate) fn holds(&mut self, kind: &Kind, state: &Tree) -> Result<String, Cut> {
         let drafts = self.drafts.clone();
-        self.ask(|ctx| function(ctx, "holds")?.call((drafts.lend(ctx, state)?,)))
+        self.ask(kind, |ctx| function(ctx, "holds")?.call((drafts.lend(ctx, state)?,)))
     }
 
-    /// Runs the script's `migrate`, if it has one. A time limit, one for all rooms, applies only while a caller waits
+    /// Runs one step of a conversion. A time limit, one for all rooms, applies only while a caller waits
     /// and nothing is decided yet: on a leader, and with the development check.
-    pub(crate) fn migrate(&mut self, state: &mut Tree, version: u32, is_limited: bool) -> Result<(), Cut> {
+    pub(crate) fn convert(&mut self, state: &mut Tree, step: Conversion<'_>, is_limited: bool) -> Result<(), Cut> {
         self.enter(None);
         if is_limited || self.options.check {
             self.watch.start(Some(MIGRATION_TIME));
         }
         let batch = BatchContext { base: Index(0), stamps: Stamps::default(), seed: 0 };
         let before = state.clone();
-        let (returned, hit, _) = self.run(state, &batch, false, |running| running.migrate(version));
+        let (returned, hit, _) = self.run(state, &batch, false, |running| match step {
+            Conversion::Sort => running.sort(),
+            Conversion::Migrate(versions) => running.migrate(versions),
+        });
         // A script that catches a limit's error may compute a different result on each node.
         let done = unless_hit(returned, hit).and_then(|returned| returned.map_err(Cut::Other));
         if done.is_err() {
@@ -277,15 +289,15 @@ impl Heap {
 
     /// Calls a hook. Returns `S` plus its answer as JSON, `F` plus a failure as JSON, or an empty string if it asks for
     /// nothing. With `id`, the answer only says that this effect is open.
-    pub(crate) fn consult(&mut self, hook: Hook, state: &Tree, id: Option<&str>) -> Result<String, Cut> {
+    pub(crate) fn consult(&mut self, kind: &Kind, hook: Hook, state: &Tree, id: Option<&str>) -> Result<String, Cut> {
         let drafts = self.drafts.clone();
-        self.ask(|ctx| function(ctx, "consult")?.call((hook as u8, drafts.lend(ctx, state)?, id)))
+        self.ask(kind, |ctx| function(ctx, "consult")?.call((hook as u8, drafts.lend(ctx, state)?, id)))
     }
 
     /// Calls the script's `effects`.
-    pub(crate) fn effects(&mut self, state: &Tree) -> Result<Effects, Cut> {
+    pub(crate) fn effects(&mut self, kind: &Kind, state: &Tree) -> Result<Effects, Cut> {
         let drafts = self.drafts.clone();
-        self.ask(|ctx| {
+        self.ask(kind, |ctx| {
             let all: Value<'_> = function(ctx, "consult")?.call((Hook::Effects as u8, drafts.lend(ctx, state)?))?;
             if let Some(line) = all.as_string() {
                 return line.to_string().map(Effects::Computed);
@@ -299,33 +311,33 @@ impl Heap {
 
     /// Calls the script's `sample`. Returns `S` plus the call as JSON, `F` plus a failure as JSON, or an empty string
     /// for no call.
-    pub(crate) fn invent(&mut self) -> Result<String, Cut> {
-        self.ask(|ctx| function(ctx, "invent")?.call(()))
+    pub(crate) fn invent(&mut self, kind: &Kind) -> Result<String, Cut> {
+        self.ask(kind, |ctx| function(ctx, "invent")?.call(()))
     }
 
     /// Calls the script's `nth` view. `arguments` is a JSON array, or `None` if there are none.
     pub(crate) fn view(
         &mut self,
-        nth: usize,
+        (kind, nth): (&Kind, usize),
         state: &Tree,
         viewer: &Viewer<'_>,
         arguments: Option<&str>,
     ) -> Result<Viewed, Cut> {
         let drafts = self.drafts.clone();
         self.randomness.begin(Turn::Invariant, 0);
-        self.ask(|ctx| view::run(ctx, &drafts, (nth, state), viewer, arguments))
+        self.ask(kind, |ctx| view::run(ctx, &drafts, (nth, state), viewer, arguments))
     }
 
     /// Calls the script's `disguise`, which alters the parts of a state that `caller` must not see. Returns `S` plus
     /// the new state as JSON, or `F` plus a failure as JSON.
-    pub(crate) fn disguise(&mut self, state: &str, caller: &Caller) -> Result<String, Cut> {
-        self.ask(|ctx| function(ctx, "runDisguise")?.call((state, caller.id(), caller.claims_json())))
+    pub(crate) fn disguise(&mut self, kind: &Kind, state: &str, caller: &Caller) -> Result<String, Cut> {
+        self.ask(kind, |ctx| function(ctx, "runDisguise")?.call((state, caller.id(), caller.claims_json())))
     }
 
     /// Runs script code that is not part of a call, such as the invariant, within the resource limits of a call.
-    fn ask<T>(&mut self, run: impl FnOnce(&Ctx<'_>) -> rquickjs::Result<T>) -> Result<T, Cut> {
+    fn ask<T>(&mut self, kind: &Kind, run: impl FnOnce(&Ctx<'_>) -> rquickjs::Result<T>) -> Result<T, Cut> {
         self.enter(Some(self.options.method_time));
-        let (returned, hit) = watched(&mut self.quickjs, &self.watch, run);
+        let (returned, hit) = watched(&mut self.quickjs, &self.watch, |ctx| kind.select(ctx).and_then(|()| run(ctx)));
         self.enter(None);
         unless_hit(returned, hit)
     }

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::base::agenda::presence;
 use crate::base::call::Method;
-use crate::runtime::exports::{Hook, failure, placed};
+use crate::runtime::exports::{Hook, Kind, failure, placed};
 use crate::runtime::shared_heap::Engine;
 use crate::tree::Tree;
 
@@ -26,10 +26,11 @@ impl Engine {
         if !is_whole {
             return Agenda { wake, ..Agenda::default() };
         }
+        let kind = self.script.kind(room);
         let effects = laps::run(Lap::Effects, || self.effects(state, room, since));
         let present = |json: &str| Ok(presence(parse(Hook::Present, json)?, room));
-        let presence = laps::run(Lap::Present, || self.consult(Hook::Present, state, present));
-        let ended = laps::run(Lap::Ended, || self.consult(Hook::Ended, state, |_| Ok(())));
+        let presence = laps::run(Lap::Present, || self.consult(kind, Hook::Present, state, present));
+        let ended = laps::run(Lap::Ended, || self.consult(kind, Hook::Ended, state, |_| Ok(())));
         Agenda { wake, presence, is_ended: ended.map(|ended| ended.is_some()), ..effects }
     }
 
@@ -43,7 +44,7 @@ impl Engine {
             method: String,
             args: Vec<Value>,
         }
-        self.consult(Hook::Wake, state, |json| {
+        self.consult(self.script.kind(room), Hook::Wake, state, |json| {
             let Written { at, is_wall, method, args } = parse(Hook::Wake, json)?;
             let method = Method::from_call(&method, args)
                 .map_err(|error| Failure { message: format!("wake returned {error}"), at: None })?
@@ -56,39 +57,41 @@ impl Engine {
     }
 
     /// Returns whether one room's state lists the effect `id`.
-    pub(crate) fn lists_effect(&self, state: &Tree, id: &str) -> Result<bool, Failure> {
-        Ok(self.consult_about(Hook::Effects, state, Some(id), |_| Ok(()))?.is_some())
+    pub(crate) fn lists_effect(&self, kind: &Kind, state: &Tree, id: &str) -> Result<bool, Failure> {
+        Ok(self.consult_about(kind, Hook::Effects, state, Some(id), |_| Ok(()))?.is_some())
     }
 
     /// Calls a hook within the limits of a method, and reads its JSON. Returns `None` if the script lacks the hook, or
     /// the hook asks for nothing.
     fn consult<T>(
         &self,
+        kind: &Kind,
         hook: Hook,
         state: &Tree,
         read: impl FnOnce(&str) -> Result<T, Failure>,
     ) -> Result<Option<T>, Failure> {
-        self.consult_about(hook, state, None, read)
+        self.consult_about(kind, hook, state, None, read)
     }
 
     fn consult_about<T>(
         &self,
+        kind: &Kind,
         hook: Hook,
         state: &Tree,
         id: Option<&str>,
         read: impl FnOnce(&str) -> Result<T, Failure>,
     ) -> Result<Option<T>, Failure> {
-        if !self.script.has_hooks[hook as usize] {
+        if !kind.has_hooks[hook as usize] {
             return Ok(None);
         }
         let returned =
-            self.enter().consult(hook, state, id).map_err(|cut| cut.into_failure(hook.name(), &self.options));
+            self.enter().consult(kind, hook, state, id).map_err(|cut| cut.into_failure(hook.name(), &self.options));
         let answer = returned.and_then(|returned| match returned.strip_prefix('S') {
             Some(json) => read(json).map(Some),
             None if returned.is_empty() => Ok(None),
             None => Err(failure(&returned)),
         });
-        answer.map_err(|failure| placed(failure, &self.script.hook_places[hook as usize]))
+        answer.map_err(|failure| placed(failure, &kind.hook_places[hook as usize]))
     }
 }
 

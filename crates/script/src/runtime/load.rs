@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 use std::sync::Arc;
 
+use conflux_core::RoomKind;
 use rquickjs::context::EvalOptions;
 use rquickjs::loader::{ImportAttributes, Loader, Resolver};
 use rquickjs::module::Declared;
@@ -17,7 +18,7 @@ use crate::base::options::Options;
 use crate::base::source_location;
 use crate::draft::Refused;
 use crate::draft::types::Drafts;
-use crate::runtime::exports::{Script, function, name, over};
+use crate::runtime::exports::{Kind, Script, function, name, over};
 use crate::runtime::host::{self, Purpose, Randomness};
 use crate::source::Sources;
 use crate::tree::Tree;
@@ -55,11 +56,21 @@ pub(crate) fn load_script(
     let mut script =
         adopted.map_err(|problem| ScriptError::Shape { file: shown(entry), message: explain(&problem) })?;
     sources.set_has_rooms(script.has_rooms);
-    let Script {
-        places, view_places, hook_places, reducer_place, invariant_place, migrator_place, sampler_place, ..
-    } = &mut script;
-    let others = [reducer_place, invariant_place, migrator_place, sampler_place];
-    for place in places.iter_mut().chain(view_places).chain(hook_places).chain(others).flatten() {
+    let places = script.kinds.iter_mut().flat_map(|kind| {
+        let Kind {
+            places,
+            view_places,
+            hook_places,
+            reducer_place,
+            invariant_place,
+            migrator_place,
+            sampler_place,
+            ..
+        } = kind;
+        let others = [reducer_place, invariant_place, migrator_place, sampler_place];
+        places.iter_mut().chain(view_places).chain(hook_places).chain(others)
+    });
+    for place in places.chain([&mut script.sorter_place]).flatten() {
         if let Some(original) = sources.unbundled(place) {
             *place = original;
         }
@@ -78,9 +89,38 @@ fn adopt<'js>(
     if let Some(problem) = adopted.get("problem")? {
         return Ok(Err(problem));
     }
-    let script = Script {
-        initial: Tree::Null,
+    let (mut kinds, mut named_kinds) = (Vec::new(), Vec::new());
+    for described in adopted.get::<_, Vec<Object<'js>>>("kinds")? {
+        let name: Option<String> = described.get("name")?;
+        let kind = match (adopt_kind(ctx, drafts, &described, name.as_ref().map(|_| kinds.len()))?, &name) {
+            (Ok(kind), _) => kind,
+            (Err(problem), Some(name)) => return Ok(Err(format!("the kind {name:?}: {problem}"))),
+            (Err(problem), None) => return Ok(Err(problem)),
+        };
+        named_kinds
+            .extend(name.map(|name| RoomKind::new(name, kind.version, kind.methods.clone(), kind.views.clone())));
+        kinds.push(kind);
+    }
+    let version = adopted.get::<_, Option<u32>>("version")?.or(kinds.iter().map(|kind| kind.version).max());
+    Ok(Ok(Script {
         has_rooms: adopted.get("hasRooms")?,
+        kinds,
+        named_kinds,
+        version: version.unwrap_or(1),
+        has_sorter: adopted.get::<_, Option<bool>>("hasSorter")? == Some(true),
+        sorter_place: adopted.get("sorterPlace")?,
+    }))
+}
+
+fn adopt_kind<'js>(
+    ctx: &Ctx<'js>,
+    drafts: &Arc<Drafts>,
+    adopted: &Object<'js>,
+    nth: Option<usize>,
+) -> rquickjs::Result<Result<Kind, String>> {
+    let kind = Kind {
+        nth,
+        initial: Tree::Null,
         methods: adopted.get("names")?,
         places: adopted.get("places")?,
         lengths: adopted.get("lengths")?,
@@ -108,7 +148,7 @@ fn adopt<'js>(
             if !drafts.seal(&initial, &tree) {
                 function(ctx, "seal")?.call::<_, ()>((initial,))?;
             }
-            Ok(Ok(Script { initial: tree, ..script }))
+            Ok(Ok(Kind { initial: tree, ..kind }))
         }
         Err(Refused::Thrown) => Err(rquickjs::Error::Exception),
         Err(Refused::NotJson | Refused::ChangeIsLost) => function(ctx, "notInitial")?.call((initial,)).map(Err),

@@ -1,19 +1,38 @@
 //! Finds the state that a script's function sees: that of one room, or the whole state of a script without rooms.
 
 use conflux_core::room_access::{HAS_NO_ROOMS, NEEDS_ROOM};
-use conflux_core::{Failure, RoomName};
+use conflux_core::{Failure, RoomName, room_kind};
 
-use crate::runtime::exports::Script;
+use crate::runtime::exports::{Kind, Script};
 use crate::tree::{Builder, Name, Tree};
 
 impl Script {
-    /// Checks that a call, action or view has a room if and only if the script has rooms.
+    /// Checks that a call, action or view has a room if and only if the script has rooms, and that the room has a kind
+    /// if it needs one.
     pub(crate) fn check_room(&self, room: Option<&RoomName>) -> Result<(), Failure> {
         match (self.has_rooms, room) {
             (true, None) => Err(Failure { message: NEEDS_ROOM.into(), at: None }),
             (false, Some(_)) => Err(Failure { message: HAS_NO_ROOMS.into(), at: None }),
+            (true, Some(room)) if self.has_kinds() => {
+                room_kind::position(&self.named_kinds, room).map(drop).map_err(|message| Failure { message, at: None })
+            }
             _ => Ok(()),
         }
+    }
+
+    pub(crate) fn has_kinds(&self) -> bool {
+        !self.named_kinds.is_empty()
+    }
+
+    /// Returns the container of a room that [`check_room`](Self::check_room) accepts. Otherwise returns any.
+    pub(crate) fn kind(&self, room: Option<&RoomName>) -> &Kind {
+        self.kind_named(room.map(|room| &**room))
+    }
+
+    /// Like [`kind`](Self::kind), for one of the [`parts`](Self::parts).
+    pub(crate) fn kind_named(&self, room: Option<&str>) -> &Kind {
+        let is_it = |kind: &conflux_core::RoomKind| room.is_some_and(|room| kind.name == room_kind::kind_name(room));
+        &self.kinds[self.named_kinds.iter().position(is_it).unwrap_or(0)]
     }
 
     /// Returns the state of `room`, or `None` if it does not exist. Without a room, returns the whole state.
@@ -26,7 +45,7 @@ impl Script {
 
     /// Like [`existing`](Self::existing), but returns the initial state for a room that does not exist.
     pub(crate) fn state_of<'a>(&'a self, state: &'a Tree, room: Option<&RoomName>) -> &'a Tree {
-        self.existing(state, room).unwrap_or(&self.initial)
+        self.existing(state, room).unwrap_or_else(|| &self.kind(room).initial)
     }
 
     /// Returns the name and state of each room. For a script without rooms, returns the whole state without a name.

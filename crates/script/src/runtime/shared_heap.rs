@@ -14,8 +14,8 @@ use crate::base::call::{Action, Method};
 use crate::base::error::ScriptError;
 use crate::base::options::{MIGRATION_TIME, Options};
 use crate::runtime::batch::ScriptDecision;
-use crate::runtime::exports::{Cut, Script, failure, over, placed};
-use crate::runtime::heap::{Ended, Heap};
+use crate::runtime::exports::{Cut, Kind, Script, failure, over, placed};
+use crate::runtime::heap::{Conversion, Ended, Heap};
 use crate::runtime::host::{Purpose, Streams};
 use crate::source::Sources;
 use crate::tree::Tree;
@@ -141,8 +141,13 @@ impl Engine {
             is_swept = false;
             late |= matches!(cut, Cut::Limit(Limit::Time, _));
             was_cut = true;
-            let name = calls[done].method.name();
-            decisions.push(Decision::Failed(self.script.failure_of(cut, name, turn, &self.options)));
+            let (method, options) = (&calls[done].method, &self.options);
+            decisions.push(Decision::Failed(self.script.kind(method.room()).failure_of(
+                cut,
+                method.name(),
+                turn,
+                options,
+            )));
         }
         Judged { decisions, cut: was_cut }
     }
@@ -163,9 +168,12 @@ impl Engine {
         let calls = std::slice::from_ref(call);
         match heap.decide(&mut state.clone(), batch, (base, 0), calls, false, self.options.method_time) {
             Ended::Whole(mut outcomes) => outcomes.decisions.pop().expect("a call that was not cut short is decided"),
-            Ended::Short { cut, .. } => {
-                Decision::Failed(self.script.failure_of(cut, call.method.name(), Turn::Method, &self.options))
-            }
+            Ended::Short { cut, .. } => Decision::Failed(self.script.kind(call.method.room()).failure_of(
+                cut,
+                call.method.name(),
+                Turn::Method,
+                &self.options,
+            )),
             Ended::Unsure => unreachable!("of one call it is sure"),
         }
     }
@@ -179,11 +187,11 @@ impl Engine {
     ) -> Result<(), Failure> {
         let mut heap = self.enter();
         heap.randomness.set(streams);
+        // With kinds, it is not known here whose reducer was stopped.
+        let place = &self.script.kinds[0].reducer_place.clone().filter(|_| !self.script.has_kinds());
         heap.reduce(state, batch, actions, false).map_err(|cut| match cut {
-            Cut::Limit(limit, at) => {
-                placed(Failure { message: exhausted(limit, &self.options), at }, &self.script.reducer_place)
-            }
-            Cut::Other(failure) => placed(failure, &self.script.reducer_place),
+            Cut::Limit(limit, at) => placed(Failure { message: exhausted(limit, &self.options), at }, place),
+            Cut::Other(failure) => placed(failure, place),
         })
     }
 
@@ -200,11 +208,11 @@ impl Engine {
     }
 
     /// Checks the script's invariant on one room's state. Succeeds if the script has none.
-    pub(crate) fn holds(&self, state: &Tree) -> Result<(), Broken> {
-        if !self.script.has_invariant {
+    pub(crate) fn holds(&self, kind: &Kind, state: &Tree) -> Result<(), Broken> {
+        if !kind.has_invariant {
             return Ok(());
         }
-        match self.enter().holds(state) {
+        match self.enter().holds(kind, state) {
             Ok(returned) if returned.is_empty() => Ok(()),
             Ok(message) => Err(Broken { failure: Failure { message, at: None }, is_cut: false }),
             Err(cut) => {
@@ -214,13 +222,14 @@ impl Engine {
         }
     }
 
-    pub(crate) fn migrate(&self, state: &mut Tree, version: u32, is_limited: bool) -> Result<(), Failure> {
-        self.enter().migrate(state, version, is_limited).map_err(|cut| match cut {
+    pub(crate) fn convert(&self, state: &mut Tree, step: Conversion<'_>, is_limited: bool) -> Result<(), Failure> {
+        let name = if matches!(step, Conversion::Sort) { "sortRoom" } else { "migrate" };
+        self.enter().convert(state, step, is_limited).map_err(|cut| match cut {
             Cut::Limit(Limit::Time, at) => {
                 let message = over(Limit::Time, &self.options, MIGRATION_TIME);
-                Failure { message: format!("migrate {message}: an endless loop?"), at }
+                Failure { message: format!("{name} {message}: an endless loop?"), at }
             }
-            cut => cut.into_failure("migrate", &self.options),
+            cut => cut.into_failure(name, &self.options),
         })
     }
 
@@ -234,22 +243,22 @@ impl Engine {
 
     /// Generates a call with the script's `sample`, or else of a random method. Returns `None` if `sample` yields
     /// no call.
-    pub(crate) fn sample(&self, random: &mut Random) -> Result<Option<Method>, Failure> {
-        if self.script.has_sampler {
-            return self.invented(Random::new(random.next_u64()));
+    pub(crate) fn sample(&self, kind: &Kind, random: &mut Random) -> Result<Option<Method>, Failure> {
+        if kind.has_sampler {
+            return self.invented(kind, Random::new(random.next_u64()));
         }
-        let nth = random.below(self.script.methods.len() as u64) as usize;
-        let arguments = (0..self.script.lengths.get(nth).copied().unwrap_or(0)).map(|_| Value::sample(random));
+        let nth = random.below(kind.methods.len() as u64) as usize;
+        let arguments = (0..kind.lengths.get(nth).copied().unwrap_or(0)).map(|_| Value::sample(random));
         let arguments = arguments.collect::<Result<Vec<_>, _>>();
         let mut arguments = arguments.map_err(|error| Failure { message: error.to_string(), at: None })?;
         arguments.iter_mut().for_each(argument::shorten);
-        Ok(Some(Method::new(&self.script.methods[nth], arguments)))
+        Ok(Some(Method::new(&kind.methods[nth], arguments)))
     }
 
-    fn invented(&self, random: Random) -> Result<Option<Method>, Failure> {
+    fn invented(&self, kind: &Kind, random: Random) -> Result<Option<Method>, Failure> {
         let mut heap = self.enter();
         heap.randomness.set(Streams::One(random));
-        let returned = heap.invent().map_err(|cut| cut.into_failure("sample", &self.options));
+        let returned = heap.invent(kind).map_err(|cut| cut.into_failure("sample", &self.options));
         let created = returned.and_then(|returned| match returned.strip_prefix('S') {
             _ if returned.is_empty() => Ok(None),
             Some(json) => Method::decode(json.as_bytes())
@@ -257,7 +266,7 @@ impl Engine {
                 .map_err(|error| Failure { message: format!("sample returned {error}"), at: None }),
             None => Err(failure(&returned)),
         });
-        created.map_err(|failure| placed(failure, &self.script.sampler_place))
+        created.map_err(|failure| placed(failure, &kind.sampler_place))
     }
 
     pub(crate) fn enter(&self) -> MutexGuard<'_, Heap> {

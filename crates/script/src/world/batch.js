@@ -1,6 +1,6 @@
 // Batches: what Rust, which goes through them (batch.rs), leaves to this side.
 
-const methods = [], names = [], places = [], lengths = [];
+let methods = [], names = [], places = [], lengths = [];
 let reducer = null, invariant = null, sampler = null, migrator = null;
 let publicCount = 0; // the internal methods follow the public ones in `names`
 let plain = false; // the 2016 form: methods get their arguments only

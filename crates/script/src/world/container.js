@@ -2,10 +2,11 @@
 
 const METHOD_NAME = /^[\p{L}_$][\p{L}\p{N}_$.-]*$/u;
 
+const problem = (message) => ({ problem: message });
+
 // Takes what the script exports; gives what is wrong with it, or what Rust has to know.
 function adopt(exports, isPlain, mayHaveAccessors, allowsRooms) {
   if (mayHaveAccessors) look.closely = true;
-  const problem = (message) => ({ problem: message });
   // Nothing is exported: nothing says which form is meant.
   const isBare = isPlain && typeof exports === 'object' && exports !== null && keys(exports).length === 0;
   const how = isBare
@@ -17,9 +18,29 @@ function adopt(exports, isPlain, mayHaveAccessors, allowsRooms) {
   }
   let source = exports;
   // A bundler gives a CommonJS default export this form.
-  if (source.reduce === undefined && source.methods === undefined && typeof source.default === 'object' && source.default !== null) {
+  if (source.reduce === undefined && source.methods === undefined && !rules.hasKinds(source) && typeof source.default === 'object' && source.default !== null) {
     source = source.default;
   }
+  if (allowsRooms && rules.hasKinds(source)) return adoptKinds(source);
+  const described = adoptContainer(source, { isPlain, isMarked: exports.__esModule === true, how, allowsRooms });
+  if (described.problem !== undefined) return described;
+  endLoading();
+  const initial = initialState(source);
+  return initial.problem === undefined ? { kinds: [{ ...described, initial: initial.state }], hasRooms } : initial;
+}
+
+function endLoading() {
+  // Rust knows nothing of what all values inherit, such as `toJSON`.
+  if (ownKeys(ObjectPrototype).length !== inherited || 'toJSON' in ArrayPrototype) look.closely = true;
+  freezeRealm();
+}
+
+const isVersion = (version) => typeof version === 'number' && version === version >>> 0 && version > 0;
+const versionProblem = (version) => problem('"version" is ' + show(version) + ', but must be a whole number from 1 on: migrate is told the one before');
+
+// Takes the functions of the script, or of one kind of room if `file` is null.
+function adoptContainer(source, file) {
+  const { isPlain = false, isMarked = false, how = 'export const methods = { ... }' } = file ?? {};
   const table = source.methods;
   if (table === undefined) return problem('there is no "methods"; write ' + how);
   if (typeof table !== 'object' || table === null || isArray(table)) {
@@ -27,10 +48,11 @@ function adopt(exports, isPlain, mayHaveAccessors, allowsRooms) {
   }
   hasViews = rules.isTableOfFunctions(source.views) && keys(source.views).length > 0;
   hasEffects = typeof source.effects === 'function' && rules.isTableOfFunctions(source.internal);
-  adoptRooms(source, allowsRooms);
-  plain = isPlain && !wasModule(source, table, exports.__esModule === true);
+  if (file !== null) adoptRooms(source, file.allowsRooms);
+  plain = isPlain && !wasModule(source, table, isMarked);
   const found = keys(table);
-  if (found.length === 0) return problem('"methods" is empty: a container without methods can never change');
+  const noMethods = problem('"methods" is empty: a container without methods can never change');
+  if (found.length === 0 && file !== null) return noMethods;
   for (let i = 0; i < found.length; i++) {
     const name = found[i];
     // In a line, `with space` would be two words, `:state` a command, `#x` a comment and `@b` a node.
@@ -63,25 +85,17 @@ function adopt(exports, isPlain, mayHaveAccessors, allowsRooms) {
   });
   adoptUsers(parts);
   adoptHooks(parts);
+  if (names.length === 0) return noMethods;
   let version = 1;
-  if (migrator !== null) {
-    // Only beside `migrate`: without it, the name is the script's own.
-    version = source.version ?? 1;
-    if (typeof version !== 'number' || version !== version >>> 0 || version === 0) {
-      return problem('"version" is ' + show(version) + ', but must be a whole number from 1 on: migrate is told the one before');
-    }
-  }
-  // Rust knows nothing of what all values inherit, such as `toJSON`.
-  if (ownKeys(ObjectPrototype).length !== inherited || 'toJSON' in ArrayPrototype) look.closely = true;
-  freezeRealm();
-  const initial = initialState(source);
-  if (initial.problem !== undefined) return initial;
+  // Only in a kind, or beside `migrate`: otherwise the name is the script's own.
+  const hasVersion = migrator !== null || file === null;
+  if (hasVersion && !isVersion(version = source.version ?? 1)) return versionProblem(version);
   return {
-    initial: initial.state, names, places, lengths, version, reducerPlace: place(reducer),
-    ignoredVersion: migrator === null && typeof source.version === 'number' && source.version !== 1 ? (source.version > 0 ? source.version >>> 0 : 0) : undefined,
+    names, places, lengths, version, reducerPlace: place(reducer),
+    ignoredVersion: !hasVersion && typeof source.version === 'number' && source.version !== 1 ? (source.version > 0 ? source.version >>> 0 : 0) : undefined,
     publicCount, viewNames, viewPlaces, viewLengths, revealing, disguiser: disguiser !== null,
     migrator: migrator !== null, migratorPlace: place(migrator),
-    hasRooms, hasHooks, hookPlaces,
+    hasHooks, hookPlaces,
     sampler: sampler !== null, samplerPlace: place(sampler), invariant: invariant !== null, invariantPlace: place(invariant),
   };
 }

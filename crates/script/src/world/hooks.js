@@ -2,8 +2,8 @@
 
 const EFFECTS = 1;
 const HOOK_NAMES = keys(rules.HOOKS);
-const hooks = [], hasHooks = [], hookPlaces = [];
-const hookReader = { names, show };
+let hooks = [], hasHooks = [], hookPlaces = [];
+const hookReader = { get names() { return names; }, show };
 let hasRooms = false, hasEffects = false;
 
 const warn = (text) => host.log(1, text.toWellFormed(), '');
@@ -12,7 +12,7 @@ const warn = (text) => host.log(1, text.toWellFormed(), '');
 function adoptRooms({ rooms = false }, allowsRooms) {
   hasRooms = rooms === true && allowsRooms;
   if (rooms === false || hasRooms) return;
-  warn('"rooms" is ignored: ' + (rooms === true ? 'the data come from a release without rooms; start a new cluster to use them' : 'it is not `true`'));
+  warn('"rooms" is ignored: ' + (rooms === true ? 'the data come from a release without rooms; start a new cluster to use them' : 'it is not `true`' + (typeof rooms === 'object' ? '. Kinds of room have no "methods" and "reduce" beside them' : '')));
 }
 
 function adoptHooks(parts) {

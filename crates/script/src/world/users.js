@@ -1,6 +1,6 @@
 // Users: the views and internal methods that a script exports.
 
-const viewFunctions = [], viewNames = [], viewPlaces = [], viewLengths = [];
+let viewFunctions = [], viewNames = [], viewPlaces = [], viewLengths = [];
 let disguiser = null, revealing = [];
 
 let hasViews = false, isViewing = false;

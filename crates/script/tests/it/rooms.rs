@@ -214,6 +214,95 @@ fn an_upgrade_migrates_each_room() {
     assert_eq!(&*state.json().unwrap(), r#"{"a":{"n":2,"m":0},"b":{"n":10,"m":0}}"#);
 }
 
+/// Loads `GAME` as the kind `game`, beside the kind `notes`.
+fn load_kinds(entry: &str) -> Result<ScriptContainer, String> {
+    let notes = "export const initialState = [], methods = { note: (_, text) => ({ text }) }, views = { all: ({ state }) => state }
+        export const reduce = (notes, { text }) => { notes.push(text) }";
+    let entry = format!("import * as game from './game.js'\nimport * as notes from './notes.js'\n{entry}");
+    let files = [("app.js", entry.as_str()), ("game.js", GAME), ("notes.js", notes)];
+    let options = Options { method_time: Duration::from_secs(60), ..Options::default() };
+    ScriptContainer::from_sources("app.js", files, options).map_err(|error| error.to_string())
+}
+
+const KINDS: &str = "export const rooms = { game, notes }";
+
+fn note(name: &str) -> Method {
+    Method::new("note", vec![json!("hello")]).in_room(&room(name))
+}
+
+#[test]
+fn one_batch_runs_each_room_with_its_kind() {
+    let app = load_kinds(KINDS).unwrap();
+    let (mut state, mut follower) = (app.initial(), app.initial());
+    let methods =
+        [set("game/1", json!({"at": 5})), note("notes"), note("game/1"), note("note/1"), set("game/2", json!({}))];
+    let (mut actions, mut failures) = (Vec::new(), Vec::new());
+    for decision in decide(&app, &mut state, &methods) {
+        match decision {
+            Decision::Action(action) => actions.push(sent(&action)),
+            other => failures.push(failure(other).message),
+        }
+    }
+    assert!(failures[0].contains("note") && failures[1].contains("the kinds are game, notes"), "{failures:?}");
+    assert_eq!(&*state.json().unwrap(), r#"{"game/1":{"n":1,"at":5},"notes":["hello"],"game/2":{"n":1}}"#);
+    apply(&app, &mut follower, &actions, 0).unwrap();
+    assert_eq!(follower, state);
+
+    let agendas = app.runtime().agendas(&state, &[Some(room("notes")), Some(room("game/1"))], true, &[]);
+    let hooks = agendas.into_iter().map(|it| (it.wake.unwrap().is_some(), it.presence.unwrap().is_some()));
+    assert_eq!(Vec::from_iter(hooks), [(false, false), (true, true)]);
+    let (users, anna) = (app.users(), Caller::new("anna").unwrap());
+    let view = |name, view| users.run_in(Some(&room(name)), view, &state, &anna, &[]).value.ok();
+    assert_eq!(
+        [view("notes/new", "all"), view("notes", "mine"), view("other", "all")],
+        [Some("[]".into()), None, None]
+    );
+    assert!(users.allows(&note("notes")).is_ok() && users.allows(&note("game/1")).is_err());
+}
+
+#[test]
+fn upgrades_sort_rooms_and_keep_their_kinds() {
+    let game = load(GAME);
+    let mut state = game.initial();
+    decide(&game, &mut state, &[set("a", json!({})), set("b", json!({}))]);
+    let earlier = state.clone();
+    for (sort, problem) in [
+        ("", "give each room a name of the form KIND/ID in `sortRoom`"),
+        (", sortRoom = () => 'game/1'", "another room"),
+        (", sortRoom = () => {}", "sortRoom returned undefined"),
+        (", sortRoom = (name) => name.no.such", "sortRoom"),
+    ] {
+        let refused = load_kinds(&format!("{KINDS}{sort}")).unwrap().take_over(&game, &mut state, true).unwrap_err();
+        assert!(refused.message.contains(problem) && state == earlier, "{refused}");
+    }
+    let sorted = load_kinds(&format!("{KINDS}, sortRoom = (name) => name === 'a' ? 'game/a' : null")).unwrap();
+    sorted.take_over(&game, &mut state, true).unwrap();
+    assert_eq!(&*state.json().unwrap(), r#"{"game/a":{"n":1}}"#);
+
+    let without = |kinds: &str| load_kinds(&format!("export const rooms = {{ {kinds} }}")).unwrap();
+    let refused = without("notes").take_over(&sorted, &mut state, true).unwrap_err();
+    assert!(refused.message.contains("keep the kind until its rooms have ended"), "{refused}");
+    let migrating =
+        |version| without(&format!("game: {{ ...game, version: {version}, migrate: (state) => {{ state.n *= 10 }} }}"));
+    migrating(1).take_over(&sorted, &mut state, true).unwrap();
+    migrating(2).take_over(&sorted, &mut state, true).unwrap();
+    assert_eq!(&*state.json().unwrap(), r#"{"game/a":{"n":10}}"#);
+}
+
+#[test]
+fn invalid_kinds_are_refused() {
+    for (entry, problem) in [
+        ("export const rooms = {}", "is empty"),
+        ("export const rooms = { 'a/b': game }", "invalid name"),
+        ("export const rooms = { game: 1 }", "must be a container"),
+        ("export const rooms = { game: { ...game, reduce: undefined } }", "the kind \"game\""),
+        ("export const rooms = { game }, views = {}", "move it into a kind"),
+    ] {
+        let refused = load_kinds(entry).err().unwrap();
+        assert!(refused.contains(problem), "{refused}");
+    }
+}
+
 #[test]
 fn data_of_an_earlier_release_has_no_rooms() {
     let game = load(GAME).with_editions().unwrap();

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use conflux::container::holds;
 use conflux::disk::EntryId;
 use conflux::level::SettledFiles;
+use conflux::room_kind;
 use conflux::runtime::Submission;
 use conflux::{
     Applied, Batch, CallNumber, Caller, Changes, Container, Decided, Digest, Failure, Halt, Origin, Outcome, Payload,
@@ -72,7 +73,7 @@ pub(crate) struct History<C: Container> {
     pub(crate) rules: Rules<C>,
     /// The views that pages open. One that loops on the initial state is left to the leak check, because each run of it
     /// takes real time.
-    pub(crate) usable_views: Vec<String>,
+    usable_views: Vec<(Option<String>, Vec<String>)>,
     /// The user behind each call that has one.
     callers: BTreeMap<u64, Caller>,
     pub(crate) page_order: PageOrder,
@@ -105,13 +106,20 @@ impl<C: Container> History<C> {
     pub(crate) fn new(container: Arc<Observed<C>>, subject: Subject<C>) -> Self {
         let store = Store::new(container.clone());
         let rules = C::users(&container.inner);
-        let room = store.container().rooms().map(|_| RoomName::sample(&mut Random::new(0)));
-        let is_usable = |name: &&str| {
-            let run = rules.run_in(room.as_ref(), name, &store.state().state, &subject.users.all()[0], &[]);
-            !matches!(run.value, Err(conflux::ViewError::Failed(failure)) if failure.at.is_some() && subject.is_fatal(&failure))
+        let rooms = C::rooms(&container.inner).map(|rooms| room_kind::one_of_each(rooms.kinds(), "r1"));
+        let kinds = conflux::addressing::kinds::<C>(&container.inner);
+        let usable_views = |room: Option<RoomName>| {
+            let kind = room_kind::find(kinds, room.as_ref());
+            let is_usable = |name: &&str| {
+                let run = rules.run_in(room.as_ref(), name, &store.state().state, &subject.users.all()[0], &[]);
+                !matches!(run.value, Err(conflux::ViewError::Failed(failure)) if failure.at.is_some() && subject.is_fatal(&failure))
+            };
+            let views = rules.views().filter(|name| kind.is_none_or(|kind| kind.views.iter().any(|view| view == name)));
+            (kind.map(|kind| kind.name.clone()), views.filter(is_usable).map(str::to_owned).collect())
         };
+        let rooms = rooms.map_or(vec![None], |rooms| rooms.into_iter().map(Some).collect());
         History {
-            usable_views: rules.views().filter(is_usable).map(str::to_owned).collect(),
+            usable_views: rooms.into_iter().map(usable_views).collect(),
             rules,
             callers: BTreeMap::new(),
             page_order: PageOrder::default(),
@@ -138,6 +146,12 @@ impl<C: Container> History<C> {
             subject,
             words: BTreeMap::new(),
         }
+    }
+
+    /// Returns the views that pages may open in `room`.
+    pub(crate) fn usable_views(&self, room: Option<&RoomName>) -> Vec<String> {
+        let fits = |kind: &Option<String>| kind.is_none() || kind.as_deref() == room.map(RoomName::kind);
+        self.usable_views.iter().find(|(kind, _)| fits(kind)).map(|(_, views)| views.clone()).unwrap_or_default()
     }
 
     /// Returns whether the container admits users.

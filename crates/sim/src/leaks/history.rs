@@ -125,8 +125,9 @@ impl<'a, C: Container> History<'a, C> {
     fn run_room_effect(&mut self, effect: &Effect<C::Method>, seed: u64) -> Option<()> {
         let call: Value = conflux::plain_json::from_str(&effect.arguments).ok()?;
         let arguments = call["args"].as_array().cloned().unwrap_or_default();
-        let method = self.container.method(call["method"].as_str()?, arguments).ok()?;
-        let method = self.container.rooms()?.in_room(&RoomName::new(call["room"].as_str()?).ok()?, method);
+        let room = RoomName::new(call["room"].as_str()?).ok()?;
+        let method =
+            conflux::addressing::method_in(self.container, Some(&room), call["method"].as_str()?, arguments).ok()?;
         self.lines.push("# the effect `room` performs:".into());
         matches!(self.call(None, method, seed), Ok(true)).then_some(())
     }

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use conflux::{Caller, Container, Decision, Failure, Payload, Random, RoomName, ViewError};
+use conflux::{Caller, Container, Decision, Failure, Payload, Random, RoomName, ViewError, room_kind};
 use serde_json::{Value, json};
 
 use crate::base::display::cut;
@@ -55,7 +55,8 @@ pub(super) fn draw<C: Container>(
     while rooms.len() > ROOMS {
         rooms.remove(random.below(rooms.len() as u64) as usize);
     }
-    rooms.extend(container.rooms().map(|_| RoomName::new(MISSING_ROOM).ok()));
+    let kinds = conflux::addressing::kinds(container);
+    rooms.extend(container.rooms().into_iter().flat_map(|_| room_kind::one_of_each(kinds, MISSING_ROOM)).map(Some));
     let ids: Vec<Value> = users.iter().map(|user| Value::from(user.id())).collect();
     let lists = calls.iter().map(|method| name_and_arguments(container, method).1);
     let lists: Vec<Vec<Value>> = lists.filter(|arguments| !arguments.is_empty()).collect();
@@ -70,6 +71,9 @@ pub(super) fn draw<C: Container>(
     }
     let mut probes = Vec::new();
     for (room, name) in rooms.iter().flat_map(|room| rules.views().map(move |name| (room, name))) {
+        if room_kind::find(kinds, room.as_ref()).is_some_and(|kind| kind.views.iter().all(|view| view != name)) {
+            continue;
+        }
         // The simplest arguments come first, because the first leak is the one reported.
         let mut tried = vec![Vec::new(), vec![pick(random, &ids)], vec![pick(random, &values)]];
         tried.extend((!lists.is_empty()).then(|| pick(random, &lists)));

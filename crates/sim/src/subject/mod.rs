@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use conflux::Payload;
 use conflux::container::sampled;
 use conflux::panics::caught;
 use conflux::{Container, Failure, Random, RoomName};
@@ -97,7 +98,10 @@ impl<C: Container> Subject<C> {
             None => sampled(container, random).map_err(broken),
         }?;
         Ok(call.map(|call| match container.rooms() {
-            Some(rooms) if rooms.room_of_method(&call).is_none() => rooms.in_room(&RoomName::sample(random), call),
+            Some(rooms) if rooms.room_of_method(&call).is_none() => {
+                let name = call.call_name().unwrap_or_default();
+                rooms.in_room(&conflux::room_kind::sample_room_for(rooms.kinds(), &name, random), call)
+            }
             _ => call,
         }))
     }

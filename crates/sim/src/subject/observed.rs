@@ -4,6 +4,7 @@
 use std::io::{Read, Write};
 use std::sync::Arc;
 
+use conflux::RoomKind;
 use conflux::runtime::{Derived, Judgement, Runtime, RuntimeRef, Submission};
 use conflux::{
     Agenda, Agendas, BatchContext, Bookmark, Call, CallError, Container, Context, Decided, Decision, Digest, Effect,
@@ -96,6 +97,22 @@ impl<C: Container> Observed<C> {
 }
 
 impl<C: Container> RoomAccess<Marked<C::State>, Tagged<C::Method>, Tagged<C::Action>> for Observed<C> {
+    fn kinds(&self) -> &[RoomKind] {
+        self.inner_rooms().kinds()
+    }
+
+    fn method_of_kind(
+        &self,
+        room: &RoomName,
+        name: &str,
+        arguments: Vec<Value>,
+    ) -> Result<Tagged<C::Method>, CallError> {
+        if name == PREPARED_CALL {
+            return self.method(name, arguments).map(|method| self.in_room(room, method));
+        }
+        Ok(self.decided.own(None, Purpose::RoomEffect, self.inner_rooms().method_of_kind(room, name, arguments)?))
+    }
+
     fn room_of_method<'a>(&self, method: &'a Tagged<C::Method>) -> Option<&'a RoomName> {
         self.inner_rooms().room_of_method(&method.value)
     }

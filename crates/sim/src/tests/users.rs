@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use conflux::bugs::{Bug, plant};
-use conflux::{Caller, Rooms};
+use conflux::{Caller, Encoded, InRoom, Kinds, Rooms};
 
 use super::ledger::seeds_of_the_environment;
 use super::seeds::run_seeds;
@@ -114,6 +114,18 @@ fn seeds_cover_every_event_without_rooms() {
     let simulation =
         crate::check(Table { leaks: false }).calls(draw).length(Duration::from_secs(16)).adjusted(make_cheap);
     simulation.seeds(100..200).try_run().unwrap_or_else(|failed| panic!("{failed}"));
+}
+
+#[test]
+fn kinds_of_room_keep_every_promise() {
+    let kinds = (0..6).fold(Kinds::new(), |kinds, nth| kinds.kind(&format!("r{nth}"), Table { leaks: false }));
+    let draw = |random: &mut conflux::Random| {
+        let call = Method::draw(random);
+        InRoom::new(call.room().unwrap(), Encoded::new(call.value().unwrap()).unwrap())
+    };
+    let simulation =
+        crate::check(kinds.build().unwrap()).calls(draw).length(Duration::from_secs(16)).adjusted(make_cheap);
+    simulation.fatal_failures(|_| true).seeds(0..4).try_run().unwrap_or_else(|failed| panic!("{failed}"));
 }
 
 #[test]

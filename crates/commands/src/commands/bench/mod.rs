@@ -15,7 +15,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use conflux::Node;
-use conflux_core::{Container, Random, RoomName};
+use conflux_core::addressing::method_in;
+use conflux_core::room_kind::sample_room_for;
+use conflux_core::{Container, Random};
 use tempfile::TempDir;
 
 use crate::commands::bench::args::{BenchAt, BenchChannel, BenchOptions};
@@ -40,13 +42,12 @@ const WARM_UP: Duration = Duration::from_millis(300);
 /// Parses a call. In a container with rooms, all calls go to one room.
 fn parse<C: Container>(container: &C, flag: &str, line: &str) -> Result<C::Method, Refusal> {
     match Line::parse(line).map_err(|error| Refusal::new(format!("{flag}: {error}")))? {
-        Some(Line { at: None, body: Body::Request(request), .. }) => container
-            .method(&request.method, request.arguments)
-            .map(|method| match container.rooms() {
-                Some(rooms) => rooms.in_room(&RoomName::sample(&mut Random::new(0)), method),
-                None => method,
-            })
-            .map_err(|error| Refusal::new(format!("{flag}: {error}"))),
+        Some(Line { at: None, body: Body::Request(request), .. }) => {
+            let room =
+                container.rooms().map(|rooms| sample_room_for(rooms.kinds(), &request.method, &mut Random::new(0)));
+            let method = method_in(container, room.as_ref(), &request.method, request.arguments);
+            method.map_err(|error| Refusal::new(format!("{flag}: {error}")))
+        }
         _ => Err(Refusal::new(format!("{flag}: expected a method and its arguments, as in: append \"foo\""))),
     }
 }

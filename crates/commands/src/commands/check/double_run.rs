@@ -3,6 +3,7 @@
 
 use std::fmt;
 
+use conflux_core::addressing::{check_room, kinds, method_in};
 use conflux_core::container::holds;
 use conflux_core::difference::paths_that_differ;
 use conflux_core::runtime::Submission;
@@ -42,7 +43,7 @@ pub(crate) struct Trial<'a, F: Factory> {
     container: F::Container,
     origin: Origin,
     stamps: Stamps,
-    /// The room of later calls and views, if the container has rooms.
+    /// The room of later calls and views, if the container has rooms. With kinds, it must be selected.
     room: Option<RoomName>,
     index: Index,
     calls: u64,
@@ -122,7 +123,10 @@ impl<'a, F: Factory> Trial<'a, F> {
         container.save(&state, &mut saved).map_err(|error| unusable("the initial state", &error))?;
         let mut trial = Trial {
             factory,
-            room: container.rooms().map(|_| RoomName::sample(&mut Random::new(0))),
+            room: container
+                .rooms()
+                .filter(|rooms| rooms.kinds().is_empty())
+                .map(|_| RoomName::sample(&mut Random::new(0))),
             container,
             origin: Origin { session, number: CallNumber::FIRST },
             stamps: Stamps::default(),
@@ -153,14 +157,32 @@ impl<'a, F: Factory> Trial<'a, F> {
         self.agenda_failure = failure;
     }
 
-    /// Selects the room of later calls and views. Returns `false` if the container has no rooms.
-    pub(crate) fn select_room(&mut self, room: RoomName) -> bool {
-        self.room.as_mut().map(|selected| *selected = room).is_some()
+    /// Selects the room of later calls and views, or returns why the container cannot have it.
+    pub(crate) fn select_room(&mut self, room: RoomName) -> Result<(), String> {
+        check_room(&self.container, Some(&room))?;
+        self.room = Some(room);
+        Ok(())
     }
 
-    /// Runs a view on the current state, and returns its failure. A rejection is not a failure.
+    /// Runs a view in the selected room, and returns its failure. A rejection is not a failure.
     pub(crate) fn view_failure(&self, name: &str, caller: &Caller, arguments: &[Value]) -> Option<Failure> {
-        match self.container.users().run_in(self.room.as_ref(), name, &self.state, caller, arguments).value {
+        self.failure_in(self.room.as_ref(), name, caller, arguments)
+    }
+
+    /// Like [`view_failure`](Self::view_failure) without arguments, in a room of each kind that has the view.
+    pub(crate) fn bare_view_failure(&self, name: &str, caller: &Caller) -> Option<Failure> {
+        let (kinds, selected) = (kinds(&self.container), self.room.as_ref());
+        if kinds.is_empty() {
+            return self.view_failure(name, caller, &[]);
+        }
+        kinds.iter().filter(|kind| kind.views.iter().any(|view| view == name)).find_map(|kind| {
+            let room = selected.filter(|room| room.kind() == kind.name).cloned().unwrap_or_else(|| kind.room("r1"));
+            self.failure_in(Some(&room), name, caller, &[])
+        })
+    }
+
+    fn failure_in(&self, room: Option<&RoomName>, name: &str, caller: &Caller, arguments: &[Value]) -> Option<Failure> {
+        match self.container.users().run_in(room, name, &self.state, caller, arguments).value {
             Err(ViewError::Failed(failure)) => Some(failure),
             _ => None,
         }
@@ -175,13 +197,9 @@ impl<'a, F: Factory> Trial<'a, F> {
         name: &str,
         arguments: Vec<Value>,
     ) -> Result<Result<Answered, CallError>, Refusal> {
-        let method = match self.container.method(name, arguments) {
+        let method = match method_in(&self.container, self.room.as_ref(), name, arguments) {
             Ok(method) => method,
             Err(error) => return Ok(Err(error)),
-        };
-        let method = match self.container.rooms().zip(self.room.as_ref()) {
-            Some((rooms, room)) => rooms.in_room(room, method),
-            None => method,
         };
         if caller.is_some()
             && let Err(failure) = self.container.users().allows(&method)

@@ -7,7 +7,6 @@ use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 
 use conflux::regression::Regression;
-use conflux_core::room_access::HAS_NO_ROOMS;
 use conflux_core::{CallError, Caller, Container};
 use serde_json::Value;
 
@@ -72,8 +71,8 @@ fn perform<F: Factory>(factory: &F, path: &Path, lines: Box<dyn BufRead>, method
             Ok(Some(Line { caller, body: Body::Request(request), .. })) => (caller, request),
             Ok(None) => continue,
             Ok(Some(Line { body: Body::Command(Command::Room { room: Some(room) }), .. })) => {
-                if !trial.select_room(room) {
-                    counts.bad(input.number, &HAS_NO_ROOMS)?;
+                if let Err(why) = trial.select_room(room) {
+                    counts.bad(input.number, &why)?;
                 }
                 continue;
             }
@@ -138,7 +137,7 @@ fn perform<F: Factory>(factory: &F, path: &Path, lines: Box<dyn BufRead>, method
 fn try_views<F: Factory>(trial: &Trial<'_, F>, views: &[String], caller: Option<Caller>) -> Result<(), Refusal> {
     let caller = caller.unwrap_or_else(|| Caller::new("u1").expect("the id is valid"));
     for name in views {
-        if let Some(failure) = trial.view_failure(name, &caller, &[]) {
+        if let Some(failure) = trial.bare_view_failure(name, &caller) {
             say!(
                 "warning: view {name} fails without arguments: {failure}. To check it with arguments, add a line \
                  `:view USER {name} [JSON]...`"

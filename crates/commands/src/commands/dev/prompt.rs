@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
-use conflux::JsonNode;
+use conflux::{JsonNode, RoomKind, RoomName, room_kind};
 use rustyline::completion::Completer;
 use rustyline::error::ReadlineError;
 use rustyline::highlight::Highlighter;
@@ -30,6 +30,9 @@ const AGAIN: Duration = Duration::from_secs(1);
 pub(crate) struct Vocabulary {
     methods: Vec<String>,
     views: Vec<String>,
+    kinds: Vec<RoomKind>,
+    /// The kind of the selected room. Only its methods and views are offered.
+    kind: Option<RoomKind>,
     nodes: Vec<String>,
     /// A running node, if the container has rooms. Its rooms are listed only when the user asks for completions.
     rooms: Option<Weak<dyn JsonNode>>,
@@ -38,7 +41,23 @@ pub(crate) struct Vocabulary {
 impl Vocabulary {
     pub(crate) fn of(cluster: &Cluster) -> Vocabulary {
         let rooms = cluster.living().next().filter(|_| cluster.has_rooms()).map(Arc::downgrade);
-        Vocabulary { methods: cluster.methods(), views: cluster.views(), nodes: cluster.names(), rooms }
+        let kinds = cluster.kinds();
+        Vocabulary {
+            methods: cluster.methods(),
+            views: cluster.views(),
+            kinds,
+            kind: None,
+            nodes: cluster.names(),
+            rooms,
+        }
+    }
+
+    fn methods(&self) -> &[String] {
+        self.kind.as_ref().map_or(&self.methods, |kind| &kind.methods)
+    }
+
+    fn views(&self) -> &[String] {
+        self.kind.as_ref().map_or(&self.views, |kind| &kind.views)
     }
 
     /// Returns the names of the rooms, in quotes unless they are plain words.
@@ -48,7 +67,8 @@ impl Vocabulary {
             true => name.to_owned(),
             false => serde_json::Value::from(name).to_string(),
         };
-        listed.into_iter().flat_map(|(_, names)| names).map(|name| written(&name)).collect()
+        let kinds = self.kinds.iter().map(|kind| format!("{}/", kind.name));
+        kinds.chain(listed.into_iter().flat_map(|(_, names)| names).map(|name| written(&name))).collect()
     }
 
     /// Returns the offset of the last word in `before`, and its completions.
@@ -68,13 +88,13 @@ impl Vocabulary {
             parts => self.after_user(parts),
         };
         let fitting = candidates.into_iter().filter(|candidate| candidate.starts_with(word));
-        (start, fitting.map(|candidate| candidate + " ").collect())
+        (start, fitting.map(|candidate| if candidate.ends_with('/') { candidate } else { candidate + " " }).collect())
     }
 
     fn beginnings(&self) -> Vec<String> {
-        let for_users = (!self.views.is_empty()).then_some("as");
+        let for_users = (!self.views().is_empty()).then_some("as");
         let words = for_users.into_iter().chain(meta_command::names());
-        self.methods.iter().cloned().chain(words.map(str::to_owned)).collect()
+        self.methods().iter().cloned().chain(words.map(str::to_owned)).collect()
     }
 
     /// Returns the method or view names to offer as completions after `as USER` or `:view USER`.
@@ -83,8 +103,8 @@ impl Vocabulary {
         let claims = claims.concat();
         let is_at_name = claims.is_empty() || claims.starts_with('{') && claims.ends_with('}');
         match *first {
-            "as" if is_at_name => self.methods.clone(),
-            ":view" if is_at_name => self.views.clone(),
+            "as" if is_at_name => self.methods().to_vec(),
+            ":view" if is_at_name => self.views().to_vec(),
             _ => Vec::new(),
         }
     }
@@ -97,9 +117,11 @@ impl Vocabulary {
         };
         let method = self.methods.first().map_or("METHOD", String::as_str);
         let at = self.nodes.last().map_or("a", String::as_str);
+        let kinds = Vec::from_iter(self.kinds.iter().map(|kind| format!("`:room {}/NAME`", kind.name)));
         let first = match self.rooms {
-            Some(_) => "Select a room with `:room NAME`, then perform a method",
-            None => "Perform a method",
+            Some(_) if !kinds.is_empty() => format!("Select a room with {}, then perform a method", kinds.join(" or ")),
+            Some(_) => "Select a room with `:room NAME`, then perform a method".into(),
+            None => "Perform a method".into(),
         };
         format!(
             "{container} runs on {nodes}: every node goes through the same states.\n{first}, here or at \
@@ -121,7 +143,16 @@ type Voice = Box<dyn FnMut(String) -> rustyline::Result<()> + Send>;
 impl News {
     /// Updates the names offered for completion.
     pub(crate) fn learn(&self, vocabulary: Vocabulary) {
-        *self.vocabulary.lock().unwrap_or_else(PoisonError::into_inner) = vocabulary;
+        let known = &mut *self.vocabulary.lock().unwrap_or_else(PoisonError::into_inner);
+        let kind =
+            known.kind.as_ref().and_then(|old| vocabulary.kinds.iter().find(|kind| kind.name == old.name)).cloned();
+        *known = Vocabulary { kind, ..vocabulary };
+    }
+
+    /// Restricts the completions to the kind of the selected room.
+    pub(crate) fn select(&self, room: Option<&RoomName>) {
+        let known = &mut *self.vocabulary.lock().unwrap_or_else(PoisonError::into_inner);
+        known.kind = room_kind::find(&known.kinds, room).cloned();
     }
 
     /// Prints a message and updates the names offered for completion.
@@ -269,6 +300,8 @@ mod tests {
             views: vec!["mine".into()],
             nodes: vec!["a".into(), "b".into()],
             rooms: None,
+            kinds: Vec::new(),
+            kind: None,
         };
         let (start, candidates) = vocabulary.completions(before);
         (start, candidates.concat())
@@ -298,6 +331,8 @@ mod tests {
             views: Vec::new(),
             nodes: vec!["a".into(), "b".into()],
             rooms: None,
+            kinds: Vec::new(),
+            kind: None,
         };
         let banner = vocabulary.banner("words.js");
         assert_eq!(banner.lines().count(), 3);

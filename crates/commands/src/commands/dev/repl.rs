@@ -253,6 +253,11 @@ impl Session {
             Command::Provisional => Report::Provisional { state: self.node(at)?.provisional_state().1 },
             Command::Room { .. } if !self.cluster.has_rooms() => return Err(no_rooms()),
             Command::Room { room } => {
+                let kinds = self.cluster.kinds();
+                if let Some(room) = room.as_ref().filter(|_| !kinds.is_empty()) {
+                    conflux_core::room_kind::position(&kinds, room).map_err(Refusal::new)?;
+                }
+                self.news.iter().for_each(|news| news.select(room.as_ref()));
                 let users = users_of(&**self.cluster.choose(at)?)?;
                 let is_new = room.as_ref().is_some_and(|room| users.is_new_room(room));
                 self.room.clone_from(&room);

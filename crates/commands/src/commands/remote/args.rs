@@ -113,12 +113,15 @@ Reconnects automatically and resumes where it left off.
     #[command(after_help = format!("\
 Examples:
   conflux rooms
-  conflux rooms --prefix table- | wc -l
+  conflux rooms --kind table | wc -l
 
 A long list is read in parts, so it may miss rooms that are created meanwhile.
 {AT_HELP}
 {STATUS_HELP}"))]
     Rooms {
+        /// List only the rooms of this kind, which is the part of a name before the first `/`
+        #[arg(long, value_name = "KIND", conflicts_with = "prefix")]
+        kind: Option<String>,
         /// List only the rooms whose names start with this text
         #[arg(long, value_name = "TEXT")]
         prefix: Option<String>,

@@ -65,7 +65,9 @@ fn ask(name: &str, command: RemoteCommand) -> Result<Exit, End> {
         RemoteCommand::Diff(options) => options.run(),
         RemoteCommand::Provisional { at } => show_state(&at.client()?.provisional()?),
         RemoteCommand::Watch { from, room, at } => watch(&at.client_in(room.as_ref())?, from.map(Index)),
-        RemoteCommand::Rooms { prefix, at } => rooms(&at.client()?, &prefix.unwrap_or_default()),
+        RemoteCommand::Rooms { kind, prefix, at } => {
+            rooms(&at.client()?, kind.as_deref().or(prefix.as_deref()).unwrap_or_default(), kind.is_some())
+        }
         RemoteCommand::Status { json, watch, at } => status::run(&at.client()?, json, watch),
         RemoteCommand::Member { command } => member::run(command),
         RemoteCommand::Leader { command: LeaderCommand::Transfer { to, at } } => {
@@ -111,11 +113,14 @@ fn show_state(State { index, state }: &State) -> Result<Exit, End> {
     print_answer(&state_text(*index, state))
 }
 
-fn rooms(client: &Client, prefix: &str) -> Result<Exit, End> {
+fn rooms(client: &Client, prefix: &str, is_kind: bool) -> Result<Exit, End> {
     let mut after: Option<String> = None;
     loop {
         let mut list = client.rooms(prefix, after.as_deref(), ROOMS_PER_REQUEST)?;
-        list.rooms.iter().try_for_each(print_line)?;
+        list.rooms
+            .iter()
+            .filter(|room| !is_kind || conflux_core::room_kind::kind_name(room) == prefix)
+            .try_for_each(print_line)?;
         after = list.rooms.pop();
         if !list.more || after.is_none() {
             return Ok(Exit::Good);

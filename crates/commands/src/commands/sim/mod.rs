@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
+use conflux_core::addressing::method_in;
 use conflux_core::{Caller, Container, Failure};
 #[cfg(feature = "scripts")]
 use conflux_script::{Options, went_over_a_limit};
@@ -21,6 +22,7 @@ use crate::args::values::{number_between, seconds, seed, threads};
 use crate::container::factory::Factory;
 #[cfg(feature = "scripts")]
 use crate::container::script::ScriptFactory;
+use crate::input::meta_command::Command;
 use crate::input::parser::{Body, Line};
 use crate::input::reader;
 use crate::ui::exit::{Exit, Refusal};
@@ -244,7 +246,7 @@ fn refuse_impossible(faults: &[FaultKind], nodes: Option<usize>) -> Result<(), R
 
 fn calls_of<C: Container>(container: &C, file: &Path) -> Result<Vec<C::Method>, Refusal> {
     let text = reader::text_of(file, CALLS_BYTES_MAX)?;
-    let mut calls = Vec::new();
+    let (mut calls, mut room) = (Vec::new(), None);
     for (number, line) in text.lines().enumerate() {
         let wrong = |why: String| Refusal::new(format!("{}:{}: {why}", file.display(), number + 1));
         match Line::parse(line).map_err(|error| wrong(error.to_string()))? {
@@ -253,8 +255,14 @@ fn calls_of<C: Container>(container: &C, file: &Path) -> Result<Vec<C::Method>, 
                 return Err(wrong(format!("leave out @{node}: the simulation picks a random node for each call")));
             }
             Some(Line { body: Body::Request(request), .. }) => {
-                let call = container.method(&request.method, request.arguments);
+                let call = match &room {
+                    Some(room) => method_in(container, Some(room), &request.method, request.arguments),
+                    None => container.method(&request.method, request.arguments),
+                };
                 calls.push(call.map_err(|error| wrong(error.to_string()))?);
+            }
+            Some(Line { body: Body::Command(Command::Room { room: selected }), .. }) if container.rooms().is_some() => {
+                room = selected
             }
             Some(Line { body: Body::Command(_), .. }) => {
                 let why =

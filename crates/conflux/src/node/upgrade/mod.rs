@@ -35,6 +35,7 @@ use crate::node::read::{ReadError, Reader};
 use crate::node::upgrade::objection::Examiner;
 use crate::node::upgrade::request::{DeployNews, Offer, UpgradeWanted};
 use crate::raft::View;
+use crate::replica::fit::KINDS;
 use crate::wire::{Arrival, Kind, kind};
 
 /// The time that an upgrade may take to load the new code and convert the state, excluding message delays.
@@ -42,6 +43,9 @@ const LOAD_TIME: Duration = Duration::from_secs(20);
 
 /// How many refused upgrade requests a leader remembers, so that it also refuses their duplicates.
 const REFUSALS_MAX: usize = 64;
+
+/// Follows the format level in a request for an [`Offer`]. Earlier releases ignore it.
+const ASKS_FOR_KINDS: u8 = 1;
 
 /// An error from an upgrade that failed or is not complete yet.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -285,6 +289,13 @@ impl Upgrades {
 
     /// Checks that an upgrade introduces no `features` while nodes that lack them may serve, now or after a rollback.
     fn check_features(&self, features: &[&str], raises_level: bool, offers: &Offers) -> Result<(), String> {
+        let lacking = offers.iter().filter(|(_, offer)| offer.as_ref().is_some_and(|offer| !offer.has_kinds));
+        let lacking = Vec::from_iter(lacking.map(|(member, _)| &*member.name)).join(", ");
+        if features.contains(&KINDS) && !lacking.is_empty() {
+            return Err(format!(
+                "the new code has {KINDS}, which earlier releases of conflux cannot run: start {lacking} with this release"
+            ));
+        }
         let behind = behind(offers).join(", ");
         let level = self.node.published.news_now().level;
         if features.is_empty() || raises_level || level.map_or(behind.is_empty(), |level| level == FORMAT_LEVEL) {
@@ -320,7 +331,8 @@ impl Upgrades {
         let members = members.filter(|member| member != self.node.me() && !without.contains(&member.name));
         // Send all requests before awaiting the first answer.
         let ask = |member: Member| {
-            let answer = self.node.request(&member.name, kind::EDITION, Bytes::from_static(&[FORMAT_LEVEL]));
+            let answer =
+                self.node.request(&member.name, kind::EDITION, Bytes::from_static(&[FORMAT_LEVEL, ASKS_FOR_KINDS]));
             (member, answer)
         };
         let asked: Vec<_> = members.map(ask).collect();
@@ -400,9 +412,17 @@ impl Upgrades {
             let (running, follows) = (self.node.published.running(), self.node.program.follows);
             let methods = if follows && running.carried.is_some() { running.methods.clone() } else { Vec::new() };
             let level = arrival.body.first().map_or(FORMAT_LEVEL_MIN, |asked| FORMAT_LEVEL.min(*asked));
+            let has_kinds = arrival.body.get(1) == Some(&ASKS_FOR_KINDS);
             reply.send(
-                Offer { source: self.node.program.own_source(), follows, is_fresh: self.is_fresh(), methods, level }
-                    .encode(),
+                Offer {
+                    source: self.node.program.own_source(),
+                    follows,
+                    is_fresh: self.is_fresh(),
+                    methods,
+                    level,
+                    has_kinds,
+                }
+                .encode(),
             );
         }
     }

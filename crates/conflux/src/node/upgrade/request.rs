@@ -33,6 +33,8 @@ pub(crate) struct Offer {
     /// The highest version of the disk and message formats that both nodes support. The lowest version is not sent,
     /// because earlier releases would reject the field.
     pub(crate) level: u8,
+    /// Whether the node can run kinds of room. It is sent only to a node that asks for it.
+    pub(crate) has_kinds: bool,
 }
 
 /// The progress of a rolling deploy, sent so that nodes not yet restarted with the new code can show it in their
@@ -89,6 +91,7 @@ impl Message for Offer {
         }
         if self.level > FORMAT_LEVEL_MIN {
             bytes.put_u8(self.level);
+            bytes.extend(self.has_kinds.then_some(1));
         }
     }
 
@@ -102,7 +105,8 @@ impl Message for Offer {
         let method = |_| reader.text("a method's name", NAME_BYTES_MAX).map(str::to_owned);
         let methods = (0..count).map(method).collect::<Result<_, _>>()?;
         let level = if reader.left() == 0 { FORMAT_LEVEL_MIN } else { reader.u8("a format level")? };
-        Ok(Offer { source, follows, is_fresh, methods, level })
+        let has_kinds = reader.left() > 0 && reader.flag("whether it can run kinds of room")?;
+        Ok(Offer { source, follows, is_fresh, methods, level, has_kinds })
     }
 }
 
@@ -148,8 +152,14 @@ mod tests {
     fn messages_round_trip() {
         let source = Source { version: 2, code: Digest(9) };
         let long = "ä".repeat(NAME_BYTES_MAX);
-        let mut offer =
-            Offer { source, follows: true, is_fresh: false, methods: vec!["add".to_owned(), long], level: 3 };
+        let mut offer = Offer {
+            source,
+            follows: true,
+            is_fresh: false,
+            methods: vec!["add".to_owned(), long],
+            level: 3,
+            has_kinds: true,
+        };
         let bytes = offer.encode();
         offer.methods[1].truncate(NAME_BYTES_MAX);
         assert_eq!(Offer::decode(&bytes), Ok(offer));

@@ -280,7 +280,7 @@ impl<C: Container> Tab<C> {
     fn open_view(&mut self, connection: &mut Connection<C>) {
         // View the rooms that calls go to.
         let Some((_, room)) = self.draw(0) else { return };
-        let names = self.world.known().history.usable_views.clone();
+        let names = self.world.known().history.usable_views(room.as_ref());
         if names.is_empty() {
             return;
         }

@@ -1,0 +1,74 @@
+//! Converts the state of an earlier script for a new one.
+
+use conflux_core::addressing::check_kinds;
+use conflux_core::room_access::ROOMS_CHANGED;
+use conflux_core::{Failure, RoomKind};
+
+use crate::runtime::exports::{Kind, Script, placed};
+use crate::runtime::heap::Conversion;
+use crate::runtime::rooms::key;
+use crate::runtime::shared_heap::Engine;
+use crate::tree::Tree;
+
+/// The script that produced a state.
+#[derive(Clone, Copy)]
+pub(crate) enum Earlier<'a> {
+    Known(&'a Script),
+    /// Only its version is known.
+    Version(u32),
+}
+
+fn refusal(message: String) -> Failure {
+    Failure { message, at: None }
+}
+
+/// Sorts the rooms into kinds if they had none, and runs `migrate`. Then adds the top-level keys that are new in the initial
+/// state, because methods rely on them. A missing key that the earlier initial state also had was deleted, and is not added again.
+pub(crate) fn convert(engine: &Engine, earlier: Earlier<'_>, state: &Tree, is_limited: bool) -> Result<Tree, Failure> {
+    let script = &engine.script;
+    let (before, from_version) = match earlier {
+        Earlier::Known(before) => (Some(before), before.version),
+        Earlier::Version(version) => (None, version),
+    };
+    if before.is_some_and(|before| before.has_rooms != script.has_rooms) {
+        return Err(refusal(ROOMS_CHANGED.into()));
+    }
+    if script.has_kinds() && before.is_none() && from_version != script.version {
+        return Err(refusal(format!(
+            "the data of version {from_version} lack their script, so the versions of its kinds are unknown: open them with that script, and upgrade"
+        )));
+    }
+    let (mut sorted, is_sorting) =
+        (state.clone(), script.has_kinds() && before.is_some_and(|before| !before.has_kinds()));
+    if is_sorting && script.has_sorter {
+        engine.convert(&mut sorted, Conversion::Sort, is_limited)?;
+    }
+    if script.has_kinds() {
+        check_kinds(&script.named_kinds, script.parts(&sorted).iter().filter_map(|(room, _)| *room), is_sorting)
+            .map_err(refusal)?;
+    }
+    let version_before = |kind: &Kind| match kind.nth.map(|nth| &script.named_kinds[nth]) {
+        Some(RoomKind { name, .. }) => {
+            Some(before?.kind_named(Some(name)).version).filter(|version| *version != kind.version)
+        }
+        None => Some(from_version),
+    };
+    let versions = Vec::from_iter(script.kinds.iter().map(|kind| version_before(kind).filter(|_| kind.has_migrator)));
+    let mut migrated = sorted.clone();
+    if versions.iter().any(Option::is_some) {
+        engine.convert(&mut migrated, Conversion::Migrate(&versions), is_limited)?;
+    }
+    // An upgrade that is in the log already is never refused.
+    let may_refuse = is_limited || before.is_none();
+    let is_null = |tree: &Tree| matches!(tree, Tree::Null);
+    script.try_map(&migrated, |room, next| {
+        let (kind, earlier) = (script.kind_named(room), room.and_then(|room| sorted.get(key(room))).unwrap_or(&sorted));
+        if may_refuse && is_null(next) && !is_null(earlier) && !is_null(&kind.initial) {
+            let message = "migrate returned null, which would delete everything: return the state".into();
+            return Err(placed(refusal(message), &kind.migrator_place));
+        }
+        let mut next = next.clone();
+        next.complete(&kind.initial, before.map(|before| &before.kind_named(room).initial));
+        Ok(next)
+    })
+}

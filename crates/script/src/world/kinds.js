@@ -1,0 +1,50 @@
+// Kinds of room. Each is adopted like a container, and `select` makes its functions the ones that the other files call.
+
+const kinds = [];
+let selected = 0, sorter = null;
+
+const currentKind = () => ({ methods, names, reducer, invariant, sampler, migrator, viewFunctions, viewNames, disguiser, hooks });
+
+function select(nth) {
+  if (nth === selected) return;
+  selected = nth;
+  ({ methods, names, reducer, invariant, sampler, migrator, viewFunctions, viewNames, disguiser, hooks } = kinds[nth]);
+}
+
+// Returns what Rust has to know about each kind, or a problem.
+function adoptKinds(source) {
+  const listed = rules.kindsOf(source), described = [];
+  if (typeof listed === 'string') return { problem: listed };
+  hasRooms = true;
+  sorter = source.sortRoom ?? null;
+  const ofKind = (nth, { problem }) => ({ problem: 'the kind "' + listed[nth][0] + '": ' + problem });
+  for (let nth = 0; nth < listed.length; nth++) {
+    [methods, names, places, lengths, viewFunctions, viewNames, viewPlaces, viewLengths] = [[], [], [], [], [], [], [], []];
+    [hooks, hasHooks, hookPlaces] = [[], [], []];
+    described[nth] = adoptContainer(listed[nth][1], null);
+    if (described[nth].problem !== undefined) return ofKind(nth, described[nth]);
+    kinds[selected = nth] = currentKind();
+  }
+  if (source.version !== undefined && !isVersion(source.version)) return versionProblem(source.version);
+  endLoading();
+  for (let nth = 0; nth < listed.length; nth++) {
+    select(nth);
+    const initial = initialState(listed[nth][1]);
+    if (initial.problem !== undefined) return ofKind(nth, initial);
+    described[nth] = { ...described[nth], initial: initial.state, name: listed[nth][0] };
+  }
+  return { kinds: described, hasRooms, version: source.version, hasSorter: sorter !== null, sorterPlace: place(sorter) };
+}
+
+// Calls `sortRoom`. Returns S and the new name, '' to drop the room, or a failure.
+function sortRoom(name, state) {
+  host.begin(INVARIANT);
+  try {
+    const call = sorter, sorted = rules.readSorted(call(name, state), hookReader);
+    return sorted === null ? '' : 'S' + sorted;
+  } catch (error) {
+    return error instanceof rules.InvalidResult ? failed('sortRoom ' + error.message) : broke('sortRoom', error);
+  } finally {
+    host.begin(LOADING);
+  }
+}
