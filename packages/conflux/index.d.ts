@@ -22,6 +22,17 @@ type Performed<Methods extends Functions, HasContext> = {
 type NodeOf<HasRooms, State, Methods extends Functions, Views extends Functions = {}> =
   true extends HasRooms ? conflux.RoomsNode<State, Methods, Views> : conflux.Node<State, Methods, Views>
 
+type Kinds = Record<string, conflux.Container & { initialState: unknown }>
+
+/** The kind of the room `Name`. For a plain `string`, it is any kind. */
+type KindOf<All, Name extends string> = All[string extends Name ? keyof All : (Name extends `${infer Kind}/${string}` ? Kind : Name) & keyof All]
+
+type StateOf<Kind> = Kind extends { initialState: infer State } ? State : never
+
+type PartOf<Kind, Part extends string> = Kind extends Record<Part, infer Table extends Functions> ? Performed<Table, true> : {}
+
+type RoomOf<Kind> = Kind extends unknown ? conflux.Room<StateOf<Kind>, PartOf<Kind, 'methods'> & PartOf<Kind, 'internal'>, PartOf<Kind, 'views'>> : never
+
 declare namespace conflux {
   /** A JSON value. */
   type Json = null | boolean | number | string | readonly Json[] | { readonly [name: string]: Json | undefined }
@@ -202,7 +213,7 @@ declare namespace conflux {
     /** Identifies the code when nodes compare their containers. Default: the source text of `methods`, `internal` and `reduce`. */
     code?: string
     /** The container that the cluster has run so far, unedited. The cluster upgrades once all voters run this program. */
-    previous?: Container
+    previous?: Container | Application
     /** Whether the development check runs. Default: true, unless NODE_ENV is "production". */
     check?: boolean
     /** The function for each kind of effect. It runs while this node leads, so give every voter the same functions. */
@@ -215,7 +226,7 @@ declare namespace conflux {
     releaseEffects?: number
     /** The number of rooms at which users can create no more. Default: 100,000. */
     roomsMax?: number
-    /** The size of a room's JSON above which users' calls in that room fail, in bytes. Default: 1,048,576. */
+    /** The size of a room's JSON above which users' calls in that room fail, in bytes. Default: 67,108,864 (64 MiB). */
     roomBytesMax?: number
   }
 
@@ -296,6 +307,13 @@ declare namespace conflux {
     reduce: (state: any, action: any, world: any) => unknown
   }
 
+  /** An application with kinds of room. The part of a room's name before the first `/` selects its container. */
+  interface Application<All extends Kinds = Kinds> extends Pick<NodeOptions, 'version' | 'code' | 'previous'> {
+    rooms: All
+    /** In an upgrade from `rooms: true`, returns a room's new name, or `null` to drop the room. */
+    sortRoom?: (name: string, state: any) => string | null
+  }
+
   /** A container, a node's id and its directory. The other options of a node are accepted, too. */
   interface RecoveryOptions extends Container, Partial<Omit<NodeOptions, 'version' | 'code' | 'previous'>> {
     id: string
@@ -303,6 +321,8 @@ declare namespace conflux {
     /** Continue with data written by different code. The stored actions are reduced by this code. */
     changed?: boolean
   }
+
+  type KindsRecoveryOptions = Application & Omit<RecoveryOptions, keyof Container>
 
   /** The start of a new cluster. */
   interface Recovered {
@@ -318,9 +338,9 @@ declare namespace conflux {
   }
 
   /** Starts a new cluster of one node from a backup, in an empty directory. Open the node afterwards. */
-  function restore(options: RecoveryOptions & { backup: string }): Promise<Recovered>
+  function restore(options: (RecoveryOptions | KindsRecoveryOptions) & { backup: string }): Promise<Recovered>
   /** Starts a new cluster of one node from its directory, after the majority is lost for good. Open the node afterwards. */
-  function recover(options: RecoveryOptions & { dryRun?: boolean, ignoreActions?: boolean }): Promise<Recovered>
+  function recover(options: (RecoveryOptions | KindsRecoveryOptions) & { dryRun?: boolean, ignoreActions?: boolean }): Promise<Recovered>
 
   /** An error with a machine-readable `code`. */
   interface ConfluxError extends Error {
@@ -383,6 +403,8 @@ declare namespace conflux {
     name: string
     /** Its share of the elapsed time. 1 equals one processor. */
     share: number
+    /** For a view: how often it ran, how often a run was skipped, and the mean time of a run. */
+    runs?: { count: number, skipped: number, mean_ms: number }
   }
 
   interface Status {
@@ -415,7 +437,7 @@ declare namespace conflux {
     /** The number of rooms, or `null` if the container has no rooms. */
     rooms: number | null
     effects: EffectStatus[]
-    /** Up to five of each that took the most time on this node in the last five to ten seconds, the busiest first. Only the leader runs methods. */
+    /** Up to five rooms and methods, and 64 views, that took the most time on this node in the last five to ten seconds, the busiest first. Only the leader runs methods. */
     busiest: { rooms: Busy[], methods: Busy[], views: Busy[] }
   }
 
@@ -542,6 +564,12 @@ declare namespace conflux {
     changes(options?: { from?: number }): AsyncGenerator<RoomChange<State, ActionOf<Methods[keyof Methods]>>, void, void>
   }
 
+  /** A node whose rooms are of several kinds. `room` returns a handle with the types of its kind. */
+  interface KindsNode<All extends Kinds> extends Omit<RoomsNode<StateOf<All[keyof All]>, Record<string, any>, Record<string, any>>, 'room'> {
+    room<Name extends (keyof All & string) | `${keyof All & string}/${string}`>(name: Name): RoomOf<KindOf<All, Name>>
+    room<Name extends string>(name: string extends Name ? Name : never): Room<StateOf<All[keyof All]>, Record<string, any>, Record<string, any>>
+  }
+
   /** The part of Node's `http.Server` that a relay needs. */
   interface HttpServer {
     on(event: 'upgrade', listener: (...args: any[]) => void): unknown
@@ -553,6 +581,9 @@ declare namespace conflux {
   /** Adds a relay, as in conflux 1. Returns a function that closes the server. */
   function enhanceServerForSocketIOChannel(server: HttpServer): (callback?: (error?: Error) => void) => void
 }
+
+/** Opens a node with kinds of room. */
+declare function conflux<All extends Kinds>(options: conflux.NodeOptions & conflux.Application<All>): conflux.KindsNode<All>
 
 /** Opens a node. With `initialState`, methods get a context before their arguments. */
 declare function conflux<

@@ -11,7 +11,7 @@ use conflux::runtime::{Derived, Judgement, Runtime, RuntimeRef, Submission};
 use conflux::{
     Agenda, Agendas, BatchContext, Bookmark, Call, CallError, Caller, Container, Context, Decided, Decision, Digest,
     Failure, Index, Origin, Payload, PayloadError, Random, RandomKey, Reduction, Reject, Requester, RoomAccess,
-    RoomName, Shape, Users, ViewError, Viewer, Wake, long, on_copy,
+    RoomKind, RoomName, Shape, Users, ViewError, Viewer, Wake, long, on_copy, room_kind,
 };
 use conflux_script::{Action, Method};
 use imbl::OrdSet;
@@ -75,10 +75,29 @@ impl JsContainer {
     /// Migrates a state of another version. `from` is the position of that version in `Program::editions`, or -1 if the
     /// program lacks it.
     fn convert(&self, from: isize, version: u32, state: &mut JsState, is_trial: bool) -> Result<(), Failure> {
-        let next = state.successor();
+        let mut next = state.successor();
         self.attempt("migrate", format_args!("{},{},{from},{version},{is_trial}", state.number(), next.number()))?;
+        if !self.about().kinds.is_empty() {
+            // `sortRoom` may have renamed rooms.
+            next.read_rooms().map_err(|error| Failure { message: error.to_string(), at: None })?;
+        }
         *state = next;
         Ok(())
+    }
+
+    /// Returns the rules for users of the `nth` kind, or of a container without kinds.
+    fn users_of(&self, nth: usize) -> Users<JsState, Method> {
+        // JavaScript fails a method that this edition lacks, and says which version has it.
+        let container = self.clone();
+        let mut users = Users::new(move |method: &Method| {
+            !method.is_removal() && container.about().rules[nth].internal.iter().all(|name| name != method.name())
+        });
+        for name in &self.about().rules[nth].views {
+            let (container, own) = (self.clone(), name.clone());
+            users =
+                users.json_view(name, move |state, viewer, arguments| container.view(&own, state, viewer, arguments));
+        }
+        users
     }
 
     /// Runs a view. The answer has the microseconds that it ran and a space, then 1 or 0 for whether it read the user,
@@ -185,6 +204,15 @@ const REPLAYED_MAX: usize = 64;
 
 /// Only `write_room` waits for the JavaScript thread.
 impl RoomAccess<JsState, Method, Action> for JsContainer {
+    fn kinds(&self) -> &[RoomKind] {
+        &self.about().kinds
+    }
+
+    fn method_of_kind(&self, room: &RoomName, name: &str, arguments: Vec<Value>) -> Result<Method, CallError> {
+        room_kind::position_of_call(self.kinds(), room, name)?;
+        Ok(Method::from_call(name, arguments)?.in_room(room))
+    }
+
     fn room_of_method<'a>(&self, method: &'a Method) -> Option<&'a RoomName> {
         method.room()
     }
@@ -222,6 +250,7 @@ impl RoomAccess<JsState, Method, Action> for JsContainer {
     }
 
     fn write_room(&self, state: &JsState, room: &RoomName, text: &mut Vec<u8>) -> Result<(), PayloadError> {
+        conflux::addressing::check_room(self, Some(room)).map_err(PayloadError::new)?;
         text.extend_from_slice(state.text(true, Some(room))?.as_bytes());
         Ok(())
     }
@@ -242,7 +271,10 @@ impl Agendas<JsState, Method> for JsContainer {
             answer = self.ask("agendas", format_args!("{},[{names}],{is_whole}", state.number())).unwrap_or_default();
         }
         let mut lines = answer.split('\n');
-        rooms.iter().map(|room| agenda(&mut lines, room.as_ref(), &self.about().internal)).collect()
+        rooms
+            .iter()
+            .map(|room| agenda(&mut lines, room.as_ref(), &self.about().rules_in(room.as_ref()).internal))
+            .collect()
     }
 
     fn is_effect_open(&self, state: &JsState, method: &Method, id: &Arc<str>) -> bool {
@@ -401,18 +433,10 @@ impl Container for JsContainer {
     }
 
     fn users(&self) -> Users<JsState, Method> {
-        // JavaScript fails a method that this edition lacks, and says which version has it.
-        let container = self.clone();
-        let mut users = Users::new(move |method: &Method| {
-            !method.is_removal() && container.about().internal.iter().all(|name| name != method.name())
-        });
-        for (nth, name) in self.about().views.iter().enumerate() {
-            let container = self.clone();
-            users = users.json_view(name, move |state, viewer, arguments| {
-                container.view(&container.about().views[nth], state, viewer, arguments)
-            });
+        match self.kinds() {
+            [] => self.users_of(0),
+            kinds => Users::of_kinds(kinds, (0..kinds.len()).map(|nth| self.users_of(nth)).collect(), Method::room),
         }
-        users
     }
 
     fn invariant(&self, state: &JsState) -> Result<(), String> {

@@ -3,7 +3,7 @@
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use conflux::{Digest, Failure};
+use conflux::{Digest, Failure, RoomKind};
 use serde::Deserialize;
 
 use crate::job_queue::Queue;
@@ -32,10 +32,18 @@ struct EditionOptions {
     is_legacy: bool,
     has_wake: bool,
     has_agenda: bool,
-    #[serde(default)]
-    views: Vec<String>,
-    #[serde(default)]
-    internal: Vec<String>,
+    /// One for each of `kinds`, or one for a container without kinds.
+    rules: Vec<Rules>,
+    kinds: Vec<RoomKind>,
+}
+
+/// The exports of one container that concern users.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Rules {
+    pub(crate) views: Vec<String>,
+    /// The methods that users may not call.
+    pub(crate) internal: Vec<String>,
 }
 
 /// One version of the container's code. JavaScript identifies it by its position in `Program::editions`.
@@ -48,12 +56,17 @@ pub(crate) struct Edition {
     pub(crate) has_wake: bool,
     /// Whether the code has any of `wake`, `effects`, `present` and `ended`.
     pub(crate) has_agenda: bool,
-    pub(crate) views: Vec<String>,
-    /// The methods that users may not call.
-    pub(crate) internal: Vec<String>,
+    /// One for each of `kinds`, or one for a container without kinds.
+    pub(crate) rules: Vec<Rules>,
+    pub(crate) kinds: Vec<RoomKind>,
 }
 
 impl Edition {
+    /// Returns the rules of a room's kind, or any if the room has none.
+    pub(crate) fn rules_in(&self, room: Option<&conflux::RoomName>) -> &Rules {
+        &self.rules[self.kinds.iter().position(|kind| room.is_some_and(|room| room.kind() == kind.name)).unwrap_or(0)]
+    }
+
     /// Returns the JSON that identifies this code in the log and in snapshots: its version and its digest.
     pub(crate) fn name(&self) -> Vec<u8> {
         format!(r#"{{"version":{},"code":"{:032x}"}}"#, self.version, self.code.0).into_bytes()
@@ -82,10 +95,18 @@ impl Program {
     ) -> Result<Arc<Program>, String> {
         let ProgramOptions { methods, has_rooms, functions, editions } = options;
         let edition = |options: EditionOptions| {
-            let EditionOptions { version, functions: nth, initial, is_legacy, has_wake, has_agenda, views, internal } =
+            let EditionOptions { version, functions: nth, initial, is_legacy, has_wake, has_agenda, rules, kinds } =
                 options;
             let code = Digest::of_bytes(format!("{}\n{initial}", functions.get(nth)?).as_bytes());
-            Some(Edition { version, code, is_legacy, has_wake, has_agenda, views, internal })
+            (rules.len() == kinds.len().max(1)).then_some(Edition {
+                version,
+                code,
+                is_legacy,
+                has_wake,
+                has_agenda,
+                rules,
+                kinds,
+            })
         };
         let editions = editions.into_iter().map(edition).collect::<Option<Vec<_>>>().filter(|all| !all.is_empty());
         let editions = editions.ok_or("the list of editions is invalid")?;

@@ -63,6 +63,17 @@ impl JsState {
         Ok((JsState::to_come(queue, has_rooms.then(names).transpose()?), json))
     }
 
+    /// Reads the names of the rooms from JavaScript, after a job has changed them.
+    pub(crate) fn read_rooms(&mut self) -> Result<(), PayloadError> {
+        let (queue, number) = (&self.handle.queue, self.number());
+        let reply = queue.ask(|jobs, ticket| jobs.push_str(&format!("[\"rooms\",{ticket},{number}]")));
+        let reply = reply.map_err(|_| PayloadError::new("the JavaScript thread has ended"))?;
+        let names: Vec<String> = serde_json::from_str(&reply).map_err(PayloadError::new)?;
+        self.rooms =
+            Some(names.iter().map(|name| RoomName::new(name).map_err(PayloadError::new)).collect::<Result<_, _>>()?);
+        Ok(())
+    }
+
     pub(crate) fn number(&self) -> u64 {
         self.handle.number
     }

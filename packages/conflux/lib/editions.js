@@ -4,9 +4,12 @@
 // Besides the application's own, they are that of `previous`, each with fewer top-level keys, and each under the rules of the package's
 // first release. A node runs the one whose digest its cluster has, and the cluster upgrades once all voters have the same own edition.
 
+const { hasKinds } = require('../cjs/exports')
 const { changeHashOf } = require('./changes')
 const { Broken, Container, isRecord } = require('./container')
+const { Kinds } = require('./kinds')
 const { wrong } = require('./options')
+const { kindOf, roomMismatch } = require('./rooms')
 
 /** The limits of the editions with fewer keys: their number, and the total length of their initial states. */
 const VARIANTS_MAX = 256
@@ -14,6 +17,7 @@ const VARIANTS_LENGTH_MAX = 4 << 20
 const SUFFIXES_MAX = 32
 
 /** @typedef {import('./container').Batch} Batch */
+/** @typedef {import('./rooms').Room} Room */
 
 const NO_BATCH = { time: 0, elapsed: 0, seed: '0'.repeat(32) }
 
@@ -31,6 +35,16 @@ class Edition {
     this.missing = missing
     this.isLegacy = isLegacy
     this.initial = without(container.initial, missing)
+  }
+
+  /** The editions of the kinds of room. Without kinds, there is only this one. @returns {Edition[]} */
+  get parts() {
+    return [this]
+  }
+
+  /** Returns the edition that runs in a room. @param {Room} _room @returns {Edition} */
+  in(_room) {
+    return this
   }
 
   /** Returns a state as the functions expect it. @param {any} state */
@@ -82,6 +96,30 @@ class Edition {
   }
 }
 
+/** An edition with kinds of room. A new top-level key of a kind needs a new version, so no keys are missing. */
+class KindsEdition {
+  isLegacy = false
+  #byKind
+
+  /** @param {InstanceType<typeof Kinds>} container */
+  constructor(container) {
+    this.container = container
+    this.#byKind = new Map([...container.kinds].map(([name, kind]) => [name, new Edition(kind, [], false)]))
+    this.parts = [...this.#byKind.values()]
+    this.initial = Object.fromEntries([...container.kinds].map(([name, { initial }]) => [name, initial]))
+  }
+
+  /** Returns the edition of a room's kind. Throws `Broken` if it has none. @param {Room} room */
+  in(room) {
+    const edition = room === null ? undefined : this.#byKind.get(kindOf(room))
+    if (edition === undefined) throw new Broken(roomMismatch(this.container, room))
+    return edition
+  }
+}
+
+/** @param {any} options */
+const containerOf = (options) => (hasKinds(options) ? new Kinds(options) : new Container(options))
+
 /** @param {any} state @param {string[]} keys */
 function without(state, keys) {
   if (keys.length === 0 || !isRecord(state)) return state
@@ -119,17 +157,17 @@ function* newKeys(initial) {
 }
 
 class Editions {
-  /** The application's own edition is first. @type {Edition[]} */
+  /** The application's own edition is first. @type {(Edition | KindsEdition)[]} */
   all = []
 
   /** @param {any} options as `checkContainer` has checked them @param {boolean} [isOwnOnly] */
   constructor(options, isOwnOnly = false) {
-    this.own = new Container(options)
-    this.all.push(new Edition(this.own, [], false))
+    this.own = containerOf(options)
+    this.all.push(this.own instanceof Kinds ? new KindsEdition(this.own) : new Edition(this.own, [], false))
     if (isOwnOnly) return
     const containers = [this.own]
     for (let { previous } = options; previous !== undefined; previous = previous.previous) {
-      const [later, container] = [containers[containers.length - 1], new Container(previous)]
+      const [later, container] = [containers[containers.length - 1], containerOf(previous)]
       if (container.version >= later.version) {
         wrong('version', `is ${later.version}, and must be higher than that of "previous": pass version: ${container.version + 1}`)
       }
@@ -137,8 +175,9 @@ class Editions {
     }
     // The first release had no rooms.
     const rules = this.hasRooms ? [false] : [false, true]
-    this.all = containers.flatMap((container) =>
-      [...newKeys(container.initial)].flatMap((missing) => rules.map((isLegacy) => new Edition(container, missing, isLegacy))))
+    this.all = containers.flatMap(/** @returns {(Edition | KindsEdition)[]} */ (container) => (container instanceof Kinds
+      ? [new KindsEdition(container)]
+      : [...newKeys(container.initial)].flatMap((missing) => rules.map((isLegacy) => new Edition(container, missing, isLegacy)))))
   }
 
   /** Either all editions have rooms, or none has. */
@@ -147,18 +186,24 @@ class Editions {
   }
 
   get hasEffects() {
-    return this.all.some(({ container }) => container.hooks.effects !== undefined)
+    return this.all.some(({ parts }) => parts.some(({ container }) => container.hooks.effects !== undefined))
   }
 
   /** Returns what `program.rs` reads. */
   describe() {
     /** @type {string[]} */
     const functions = []
-    const editions = this.all.map(({ container, initial, isLegacy }) => {
-      const text = isLegacy ? container.legacyCode : container.code
+    const editions = this.all.map(({ container, parts, initial, isLegacy }) => {
+      const text = isLegacy && container instanceof Container ? container.legacyCode : container.code
       if (!functions.includes(text)) functions.push(text)
-      const { version, hasWake, hasAgenda, viewNames: views, internalNames: internal } = container
-      return { version, functions: functions.indexOf(text), initial: JSON.stringify(initial), isLegacy, hasWake, hasAgenda, views, internal }
+      const all = parts.map((part) => part.container)
+      const named = container instanceof Kinds ? [...container.kinds] : []
+      return {
+        version: container.version, functions: functions.indexOf(text), initial: JSON.stringify(initial), isLegacy,
+        hasWake: all.some(({ hasWake }) => hasWake), hasAgenda: all.some(({ hasAgenda }) => hasAgenda),
+        rules: all.map(({ viewNames: views, internalNames: internal }) => ({ views, internal })),
+        kinds: named.map(([name, { version, names: methods, viewNames: views }]) => ({ name, version, methods, views })),
+      }
     })
     return { methods: this.own.names, hasRooms: this.hasRooms, functions, editions }
   }
@@ -166,9 +211,9 @@ class Editions {
   /**
    * Converts a state for another edition, as scripts do: by `migrate`, and by adding the top-level keys that are new.
    *
-   * @param {any} state @param {{ version: number, initial?: any }} from @param {Edition} [to]
+   * @param {any} state @param {{ version: number, initial?: any }} from @param {Edition} to
    */
-  converted(state, from, to = this.all[0]) {
+  converted(state, from, to) {
     const next = from.version === to.container.version ? state : to.container.migrated(state, from.version)
     if (!isRecord(next) || !isRecord(to.initial)) return next
     // A key that the earlier initial state had was deleted on purpose.
@@ -177,4 +222,4 @@ class Editions {
   }
 }
 
-module.exports = { Edition, Editions }
+module.exports = { Edition, Editions, KindsEdition }

@@ -108,7 +108,7 @@ class ConfluxNode {
 
   /** Returns a handle for one room, which need not exist. @param {string} given its name */
   room(given) {
-    const room = checkedRoom(this.#replica.editions.hasRooms, text('room', 'the name of a room', given))
+    const room = checkedRoom(this.#replica.editions.own, text('room', 'the name of a room', given))
     return Object.freeze({
       name: room,
       /** @type {ConfluxNode['perform']} */
@@ -188,7 +188,9 @@ class ConfluxNode {
     if (requestId !== undefined && !(typeof requestId === 'string' && requestId.isWellFormed())) {
       throw failure('invalid', `the requestId is ${String(requestId)}; it must be a string without lone surrogates`)
     }
-    room ??= checkedRoom(own.hasRooms, options.room)
+    room ??= checkedRoom(own, options.room)
+    const kind = this.#replica.editions.all[0].in(room).container
+    if (!kind.has(name)) throw failure('unknown_method', `${name} is not a method of the room ${JSON.stringify(room)}`, { methods: kind.names })
     const more = requestId === undefined && user === undefined && room === null ? '' : ` ${JSON.stringify({ requestId, user, room })}`
     return `${isDefault ? 0 : Math.ceil(timeout)}${more}\n${call}`
   }
@@ -284,7 +286,7 @@ class ConfluxNode {
   async #view(room, name, args, options) {
     const user = checkedUser(options ?? {})
     checkNames('view', options, ['caller', 'claims', ...(room === null ? ['room'] : [])])
-    room ??= checkedRoom(this.#replica.editions.hasRooms, options.room)
+    room ??= checkedRoom(this.#replica.editions.own, options.room)
     const view = { room, name: text('view', 'the name of a view', name), args: checkedArguments('view', name, args ?? []), user }
     if (this.#phase === 'closing' || this.#phase === 'closed') throw failure('closed', `the node is closed${this.#becauseStopped()}`)
     const { value, code, error } = await this.#ask({ view })
@@ -337,7 +339,7 @@ class ConfluxNode {
     checkOptions('dryRun', options, ['caller', 'claims', 'room'])
     const { own } = this.#replica.editions
     if (!own.has(text('dryRun', 'the name of a method', name))) throw failure('unknown_method', `${name} is not a registered method`, { methods: own.names })
-    const at = { room: checkedRoom(own.hasRooms, options.room) }
+    const at = { room: checkedRoom(own, options.room) }
     return this.#inspect({ dryRun: { at, method: name, args: checkedArguments('dryRun', name, args ?? []), ...userOfCall(options) } })
   }
 

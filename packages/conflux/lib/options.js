@@ -2,13 +2,13 @@
 // Checks the options of `conflux(...)`, and describes them for Rust.
 
 const { URL } = require('node:url')
-const { PARTS } = require('../cjs/exports')
+const { PARTS, hasKinds, kindsOf } = require('../cjs/exports')
 const { load } = require('./native')
 
-const OF_ROOMS_AND_USERS = ['rooms', ...PARTS.filter((name) => name !== 'wake')]
+const OF_ROOMS_AND_USERS = ['rooms', 'sortRoom', ...PARTS.filter((name) => name !== 'wake')]
 
 /** The options that Rust declares for all hosts. @type {{ name: string, key: string, flag: string, min: number, needs: string }[]} */
-const SETTINGS = JSON.parse(load().settings()).map((/** @type {any} */ setting) => ({ ...setting, name: camelCase(setting.key) }))
+const SETTINGS = JSON.parse(load().settings()).map((/** @type {any} */ setting) => Object.assign(setting, { name: camelCase(setting.key) }))
 
 const EFFECT_TIMEOUT_MS_MAX = 86_400_000
 
@@ -109,7 +109,42 @@ function warnOnce(text) {
 /** Checks the options that make a container. @param {any} options @param {string[]} others the other known options @param {string} [prefix] */
 function checkContainer(options, others, prefix = '') {
   checkUnknown(options, [...OF_CONTAINER, ...others], prefix)
-  const { methods, reduce, version, previous } = options
+  if (hasKinds(options)) checkKinds(options, prefix)
+  else checkFunctions(options, prefix)
+  const { version, previous } = options
+  checkVersion(version, prefix)
+  if (previous === undefined) return
+  if (typeof previous !== 'object' || previous === null) wrong(`${prefix}previous`, `must be a container, not ${shown('previous', previous)}`)
+  if (hasRooms(options) !== hasRooms(previous)) {
+    wrong(`${prefix}rooms`, 'differs from that of "previous". An upgrade cannot add or remove rooms: start a new cluster with the new code, and import the data by calls')
+  }
+  checkContainer(previous, others, `${prefix}previous.`)
+}
+
+/** @param {any} options */
+const hasRooms = (options) => options.rooms === true || hasKinds(options)
+
+/** @param {any} version @param {string} prefix */
+function checkVersion(version, prefix) {
+  if (version !== undefined && version !== version >>> 0) wrong(`${prefix}version`, `must be a whole number, not ${shown('version', version)}`)
+}
+
+/** A kind is a module, whose other exports are its own. @param {any} options @param {string} prefix */
+function checkKinds(options, prefix) {
+  const kinds = kindsOf(options)
+  if (typeof kinds === 'string') return wrong(`${prefix}rooms`, `is invalid: ${kinds}`)
+  for (const [name, kind] of kinds) {
+    const within = `${prefix}rooms.${name}.`
+    checkFunctions(kind, within)
+    checkVersion(kind.version, within)
+    if (kind.initialState === undefined) wrong(`${within}initialState`, 'is required in a kind of room')
+    if (kind.previous !== undefined) wrong(`${within}previous`, 'belongs beside "rooms": pass the whole earlier application there')
+  }
+}
+
+/** @param {any} options @param {string} prefix */
+function checkFunctions(options, prefix) {
+  const { methods, reduce } = options
   if (methods === undefined) wrong(`${prefix}methods`, 'is required: an object of functions that return actions')
   if (typeof methods !== 'object' || methods === null) wrong(`${prefix}methods`, `must be an object of functions, not ${shown('methods', methods)}`)
   for (const [name, method] of Object.entries(methods)) {
@@ -121,13 +156,6 @@ function checkContainer(options, others, prefix = '') {
     if (options[name] !== undefined && typeof options[name] !== 'function') warnOnce(`"${prefix}${name}" is not a function, and is ignored`)
   }
   if (options.rooms !== undefined && typeof options.rooms !== 'boolean') warnOnce(`"${prefix}rooms" is not true or false, and is ignored`)
-  if (version !== undefined && version !== version >>> 0) wrong(`${prefix}version`, `must be a whole number, not ${shown('version', version)}`)
-  if (previous === undefined) return
-  if (typeof previous !== 'object' || previous === null) wrong(`${prefix}previous`, `must be a container, not ${shown('previous', previous)}`)
-  if ((options.rooms === true) !== (previous.rooms === true)) {
-    wrong(`${prefix}rooms`, 'differs from that of "previous". An upgrade cannot add or remove rooms: start a new cluster with the new code, and import the data by calls')
-  }
-  checkContainer(previous, others, `${prefix}previous.`)
 }
 
 /** @param {any} options */
@@ -165,8 +193,8 @@ function checkHistory({ audit, history, disk }) {
 }
 
 /** Warns of a node's options that its container has no use for. @param {any} options @param {{ hasRooms: boolean, hasEffects: boolean }} editions */
-function checkUsed(options, { hasRooms, hasEffects }) {
-  for (const name of [...(hasRooms ? [] : OF_ROOMS), ...(hasEffects ? [] : OF_EFFECTS)]) {
+function checkUsed(options, editions) {
+  for (const name of [...(editions.hasRooms ? [] : OF_ROOMS), ...(editions.hasEffects ? [] : OF_EFFECTS)]) {
     if (options[name] !== undefined) warnOnce(`"${name}" is ignored: the container has no "${OF_ROOMS.includes(name) ? 'rooms' : 'effects'}"`)
   }
 }

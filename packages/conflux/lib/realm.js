@@ -296,6 +296,9 @@ class Realm {
     migrate: (node, edition, ticket, from, to, earlier, version, isTrial) => this.#attempt(ticket, to, () =>
       this.#replica(node).migrate(edition, this.#moment(from), earlier, version, isTrial)),
 
+    /** @param {number} ticket @param {number} number */
+    rooms: (ticket, number) => this.#write(ticket, [number], ({ state }) => JSON.stringify(state.names())),
+
     /** @param {number} node @param {number} edition @param {number} ticket @param {number} to @param {string} text */
     restore: (node, edition, ticket, to, text) => this.#attempt(ticket, to, () => this.#replica(node).restore(edition, text)),
 

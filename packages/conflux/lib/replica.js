@@ -7,6 +7,7 @@ const { agendaOf, unlessOpen } = require('./agenda')
 const { changeHashOf, changeHashText, patchBetween } = require('./changes')
 const { Check } = require('./check')
 const { Broken, failed } = require('./container')
+const { Kinds } = require('./kinds')
 const { WAY_FORWARD, warnOnce } = require('./options')
 const { withoutClock } = require('./other-world')
 const { RoomMap } = require('./room-map')
@@ -16,7 +17,7 @@ const { fromPlain, mapStates, roomMismatch, plain, stateIn, withState } = requir
 /** @typedef {import('./container').Decision} Decision */
 /** @typedef {import('./container').User} User */
 /** @typedef {import('./rooms').Room} Room */
-/** @typedef {InstanceType<typeof import('./editions').Edition>} Edition */
+/** @typedef {InstanceType<typeof import('./editions').Editions>['all'][number]} Edition */
 
 /**
  * @typedef {object} Moment a state that Rust knows by a number
@@ -76,7 +77,8 @@ const describeAction = (action, room) => (room === null ? typeOf(action) : `${ty
 function applied(edition, whole, { room, action, origin, index, batch, nth, changeHash }) {
   if (edition.container.hasRooms !== (room !== null)) throw new Broken('only one of the action and the container has rooms')
   if (room !== null && action === null) return withState(whole, room, undefined)
-  return withState(whole, room, edition.next(stateIn(whole, room, edition.initial), action, origin, index, batch, nth, changeHash))
+  const own = edition.in(room)
+  return withState(whole, room, own.next(stateIn(whole, room, own.initial), action, origin, index, batch, nth, changeHash))
 }
 
 class Replica {
@@ -102,7 +104,7 @@ class Replica {
     this.#options = options
     this.#check = options.checks ? new Check(options.id) : null
     this.committed = this.initial(0)
-    this.#check?.invariant(editions.own, editions.own.initial, 'in the initial state')
+    for (const { container } of editions.all[0].parts) this.#check?.invariant(container, container.initial, 'in the initial state')
   }
 
   /** @param {number} edition */
@@ -127,19 +129,28 @@ class Replica {
    */
   migrate(edition, { state: whole, isBroken }, earlier, version, isTrial) {
     if (isBroken) throw new Broken('the reducer failed before')
-    const [to, from] = [this.editions.all[edition], { version, initial: this.editions.all[earlier]?.initial }]
-    const migrated = (/** @type {any} */ state) => {
-      const convert = () => this.editions.converted(state, from, to)
+    /** @type {[Edition, Edition | undefined]} */
+    const [to, before] = [this.editions.all[edition], this.editions.all[earlier]]
+    const migrated = (/** @type {any} */ state, /** @type {Room} */ room) => {
+      const [own, old] = [to.in(room), before?.in(room)]
+      const from = { version: old?.container.version ?? (to.container instanceof Kinds ? own.container.version : version), initial: old?.initial }
+      const convert = () => this.editions.converted(state, from, own)
       const next = convert()
-      if (isTrial && version !== to.container.version) {
+      if (isTrial && from.version !== own.container.version) {
         const found = Check.rerun(convert, next)
         if (found !== null) throw new Broken(`migrate returned a different state when it was run again (${found}): it may depend on its arguments only`)
-        const violation = to.container.violation(next)
+        const violation = own.container.violation(next)
         if (violation !== '') throw new Broken(`the invariant would not hold: ${violation}`)
       }
       return next
     }
     try {
+      if (to.container instanceof Kinds) {
+        if (before === undefined && version !== to.container.version) throw new Broken('the earlier versions of its kinds are unknown: pass that code as "previous"')
+        const isSorting = before !== undefined && !(before.container instanceof Kinds)
+        if (isSorting) whole = to.container.sorted(whole)
+        to.container.checkRooms(whole.names(), isSorting)
+      }
       return this.#start(edition, mapStates(whole, migrated))
     } catch (error) {
       if (error instanceof Broken) warnOnce(`version ${to.container.version} cannot continue with the state of version ${version}: ${error.message}`)
@@ -161,13 +172,13 @@ class Replica {
 
   /** Like `shown`, for one room. A room that does not exist has the initial state. @param {Pick<Moment, 'edition' | 'state'>} moment @param {Room} room */
   shownIn({ edition, state: whole }, room) {
-    const state = stateIn(whole, room)
-    return state === undefined ? this.editions.own.initial : this.#shown(edition, state)
+    const [state, current] = [stateIn(whole, room), roomMismatch(this.editions.own, room) === undefined ? this.editions.all[0] : edition]
+    return state === undefined ? current.in(room).initial : this.#shown(edition, state, room)
   }
 
   /** @param {Pick<Moment, 'edition' | 'state'>} moment @param {string[]} [rooms] the default is all */
   #shownRooms({ edition, state: whole }, rooms) {
-    return plain(whole, (state) => this.#shown(edition, state), rooms)
+    return plain(whole, (state, room) => this.#shown(edition, state, room), rooms)
   }
 
   /** Returns the JSON patch between two shown states, or `null`. @param {Moment} before @param {Moment} after */
@@ -177,11 +188,13 @@ class Replica {
     return patchBetween(this.#shownRooms(before, rooms), this.#shownRooms(after, rooms))
   }
 
-  /** @param {Edition} edition @param {any} state */
-  #shown({ container, initial, missing }, state) {
-    if (container === this.editions.own && missing.length === 0) return state
+  /** A room whose name has no kind yet is shown unchanged. @param {Edition} edition @param {any} state @param {Room} room */
+  #shown(edition, state, room) {
+    if (edition === this.editions.all[0] || roomMismatch(this.editions.own, room) !== undefined) return state
+    const [{ container, initial, missing }, own] = [edition.in(room), this.editions.all[0].in(room)]
+    if (container === own.container && missing.length === 0) return state
     try {
-      return this.editions.converted(state, { version: container.version, initial })
+      return this.editions.converted(state, { version: container.version, initial }, own)
     } catch (error) {
       if (!(error instanceof Broken)) throw error
       warnOnce(`the state is shown in the format of version ${container.version}: ${error.message}`)
@@ -203,7 +216,7 @@ class Replica {
     const [lines, micros] = [/** @type {string[]} */ ([]), /** @type {number[]} */ ([])]
     let [length, last] = [0, performance.now()]
     const until = last + BATCH_MS
-    this.judged = () => plain(moment.state, (state) => edition.completed(state))
+    this.judged = () => plain(moment.state, (state, room) => edition.in(room).completed(state))
     for (let nth = 0, index = base + 1; 4 * nth < calls.length; nth++) {
       const [origin, room, name, args] = [calls[4 * nth], calls[4 * nth + 1], calls[4 * nth + 2], calls[4 * nth + 3]]
       const requester = requesters[nth] ?? null
@@ -214,13 +227,14 @@ class Replica {
         const { action } = decision
         line = decision.line
         if (action !== undefined) {
-          const before = stateIn(moment.state, room, edition.initial)
+          const own = edition.in(room)
+          const before = stateIn(moment.state, room, own.initial)
           copies.slots = 0
           let [next, changeHash] = [undefined, -1]
           if (action !== null) {
             next = check === null
-              ? edition.next(before, action, origin, index, batch, nth)
-              : check.reducer(edition, before, () => edition.next(before, action, origin, index, batch, nth), `after an action${describeAction(action, room)}`)
+              ? own.next(before, action, origin, index, batch, nth)
+              : check.reducer(own, before, () => own.next(before, action, origin, index, batch, nth), `after an action${describeAction(action, room)}`)
             if (!edition.isLegacy) changeHash = changeHashOf(before, next)
           }
           if (changeHash >= 0) line += changeHashText(changeHash)
@@ -251,13 +265,15 @@ class Replica {
    */
   #withoutMethod(edition, whole, room, name, requester) {
     const [{ container }, { own }] = [edition, this.editions]
-    const why = roomMismatch(container.hasRooms, room)
+    const why = roomMismatch(container, room)
     if (why !== undefined) return failed(why)
     if (name === null) return stateIn(whole, room) === undefined ? { line: 'N' } : { line: 'X', action: null }
-    if (!container.has(name) && own.has(name)) {
+    const part = edition.in(room)
+    if (!part.container.has(name) && own.has(name)) {
+      if (container === own) return failed(`there is no method ${JSON.stringify(name)}; the methods are ${part.container.names.join(', ')}`)
       return failed(`${name} needs version ${own.version}. The cluster runs version ${container.version} until all voters run the new code`)
     }
-    return typeof requester === 'string' ? unlessOpen(container, edition.completed(stateIn(whole, room)), requester) : undefined
+    return typeof requester === 'string' ? unlessOpen(part.container, part.completed(stateIn(whole, room)), requester) : undefined
   }
 
   /**
@@ -267,8 +283,9 @@ class Replica {
    * @param {Edition} edition @param {any} whole @param {import('./container').Call} call @param {number} index @param {Batch} batch @param {number} nth
    */
   #decided(check, edition, whole, call, index, batch, nth) {
-    const { container } = edition
-    const state = edition.completed(stateIn(whole, call.room, edition.initial))
+    const own = edition.in(call.room)
+    const { container } = own
+    const state = own.completed(stateIn(whole, call.room, own.initial))
     const decision = container.judge(state, call, index, batch, nth)
     if (decision.isSilent) check?.method(call.name, state, () => container.stateAfterMethod(state, call, index, batch, nth))
     return decision
@@ -281,23 +298,24 @@ class Replica {
    */
   view(which, { state }, room, name, args, user) {
     const edition = this.editions.all[which]
-    const why = roomMismatch(this.editions.hasRooms, room)
+    const why = roomMismatch(edition.container, room)
     if (why !== undefined) return `0${failed(why).line}`
-    const run = () => edition.container.view(edition.completed(stateIn(state, room, edition.initial)), room, name, args, user)
+    const own = edition.in(room)
+    const run = () => own.container.view(own.completed(stateIn(state, room, own.initial)), room, name, args, user)
     return this.#check === null ? run() : withoutClock(run)
   }
 
   /** Returns the agendas of rooms, as `answers.rs` reads them. @param {number} which the edition @param {Moment} moment @param {Room[]} rooms @param {boolean} isWhole */
   agendas(which, { state }, rooms, isWhole) {
     const edition = this.editions.all[which]
-    return rooms.flatMap((room) => agendaOf(edition.container, edition.completed(stateIn(state, room)), isWhole)).join('\n')
+    return rooms.flatMap((room) => agendaOf(edition.in(room).container, edition.in(room).completed(stateIn(state, room)), isWhole)).join('\n')
   }
 
   /** Returns why a state breaks the invariant, or '' if it does not. @param {number} which the edition @param {Moment} moment */
   violation(which, moment) {
     const edition = this.editions.all[which]
     for (const room of this.editions.hasRooms ? moment.state.names() : [null]) {
-      const violation = edition.container.violation(edition.completed(stateIn(moment.state, room)))
+      const violation = edition.in(room).container.violation(edition.in(room).completed(stateIn(moment.state, room)))
       if (violation !== '') return room === null ? violation : `room ${JSON.stringify(room)}: ${violation}`
     }
     return ''
@@ -322,7 +340,7 @@ class Replica {
         if (!(error instanceof Broken)) throw error
         throw new Broken(`the reducer fails on the committed action${describeAction(action, room)} at index ${index} (${error.message}). ${CAUSES}`)
       }
-      if (changeHash >= 0 && !this.#options.isChanged) this.#verify(moment, changeHashOf(stateIn(moment.state, room, edition.initial), stateIn(step.state, room)), step)
+      if (changeHash >= 0 && !this.#options.isChanged) this.#verify(moment, changeHashOf(stateIn(moment.state, room, edition.in(room).initial), stateIn(step.state, room)), step)
       else if (edition.isLegacy && this.#storedTypes?.get(typeOf(action)) !== true) this.#storedTypes?.set(typeOf(action), step.state !== moment.state)
       moment = this.#after(moment, edition, step)
     }
@@ -349,12 +367,12 @@ class Replica {
    * @returns {Moment}
    */
   replay(which, moment, batch, actions) {
-    const { initial } = this.editions.all[which]
+    const edition = this.editions.all[which]
     for (let i = 0; i < actions.length && !moment.isBroken; i += 6) {
       const parts = actions.slice(i, i + 6)
       const [index, , , changeHash, room, action] = parts
       try {
-        const before = stateIn(moment.state, room, initial)
+        const before = stateIn(moment.state, room, edition.in(room).initial)
         moment = this.tried(which, moment, batch, parts)
         if (changeHash >= 0 && changeHash !== changeHashOf(before, stateIn(moment.state, room))) throw new Broken('it has a different effect than it had')
       } catch (error) {

@@ -11,20 +11,32 @@ const { RoomMap } = require('./room-map')
 
 const NAME_BYTES_MAX = 128
 
-/** Returns why a call or view in `room` does not fit a container, or `undefined` if it fits. @param {boolean} hasRooms @param {unknown} room */
-function roomMismatch(hasRooms, room) {
-  if (hasRooms === (room !== null)) return undefined
-  return hasRooms ? 'the container has rooms, so name one' : 'the container has no rooms, so leave the room out'
+/** @typedef {{ hasRooms: boolean, kinds?: Map<string, unknown> }} Application */
+
+/** Returns the part of a room's name that selects its kind. @param {string} room */
+const kindOf = (room) => room.split('/', 1)[0]
+
+/** Checks a name as `RoomName::new` does. @param {unknown} room @returns {room is string} */
+const isRoomName = (room) => typeof room === 'string' && /^(?!\$serde_json::)[^\p{Cc}\p{Cs}]+$/u.test(room) && Buffer.byteLength(room) <= NAME_BYTES_MAX
+
+/** Returns why a call or view in `room` does not fit a container, or `undefined` if it fits. @param {Application} container @param {unknown} room */
+function roomMismatch({ hasRooms, kinds }, room) {
+  if (hasRooms !== (room !== null)) return hasRooms ? 'the container has rooms, so name one' : 'the container has no rooms, so leave the room out'
+  if (kinds === undefined || typeof room !== 'string' || kinds.has(kindOf(room))) return undefined
+  const names = [...kinds.keys()]
+  return `there is no kind of room ${JSON.stringify(kindOf(room))}; the kinds are ${names.join(', ')}, and a room has a name such as "${names[0]}/1"`
 }
 
-/** Returns the room that the application named, checked as in `RoomName::new`. @param {boolean} hasRooms @param {unknown} [room] @returns {Room} */
-function checkedRoom(hasRooms, room = null) {
-  const why = roomMismatch(hasRooms, room)
-  if (why !== undefined) throw failure('invalid', hasRooms ? `${why}: pass { room }, or use node.room(name)` : `${why}, or pass rooms: true to conflux()`)
-  if (room === null) return null
-  if (typeof room === 'string' && /^(?!\$serde_json::)[^\p{Cc}\p{Cs}]+$/u.test(room) && Buffer.byteLength(room) <= NAME_BYTES_MAX) return room
-  const shown = inspect(room, { depth: 0, breakLength: Infinity, maxStringLength: 80 })
-  throw failure('invalid', `the room is ${shown}; its name must be a string of 1 to ${NAME_BYTES_MAX} bytes without control characters or a reserved prefix`)
+/** Returns the room that the application named. @param {Application} container @param {unknown} [room] @returns {Room} */
+function checkedRoom(container, room = null) {
+  if (container.hasRooms && room !== null && !isRoomName(room)) {
+    const shown = inspect(room, { depth: 0, breakLength: Infinity, maxStringLength: 80 })
+    throw failure('invalid', `the room is ${shown}; its name must be a string of 1 to ${NAME_BYTES_MAX} bytes without control characters or a reserved prefix`)
+  }
+  const why = roomMismatch(container, room)
+  if (why === undefined) return /** @type {Room} */ (room)
+  if (!container.hasRooms) throw failure('invalid', `${why}, or pass rooms: true to conflux()`)
+  throw failure('invalid', room === null ? `${why}: pass { room }, or use node.room(name)` : why)
 }
 
 /** Returns the state of one room, or `initial` if the room does not exist. @param {any} whole @param {Room} room @param {any} [initial] */
@@ -36,29 +48,29 @@ function stateIn(whole, room, initial) {
 /** Returns the whole state after one room has changed. `undefined` removes the room. @param {any} whole @param {Room} room @param {any} state */
 const withState = (whole, room, state) => (room === null ? state : whole.with(room, state))
 
-/** Converts the state of each room. A `Broken` gets the name of its room. @param {any} whole @param {(state: any) => any} convert */
-function mapStates(whole, convert) {
-  if (!(whole instanceof RoomMap)) return convert(whole)
-  return whole.map((state, room) => {
-    try {
-      return convert(state)
-    } catch (error) {
-      throw error instanceof Broken ? new Broken(`room ${JSON.stringify(room)}: ${error.message}`) : error
-    }
-  })
+/** Runs `work`, and adds the name of the room to a `Broken` that it throws. @template R @param {string} room @param {() => R} work */
+function inRoom(room, work) {
+  try {
+    return work()
+  } catch (error) {
+    throw error instanceof Broken ? new Broken(`room ${JSON.stringify(room)}: ${error.message}`) : error
+  }
 }
+
+/** Converts the state of each room. @param {any} whole @param {(state: any, room: Room) => any} convert */
+const mapStates = (whole, convert) => (whole instanceof RoomMap ? whole.map((state, room) => inRoom(room, () => convert(state, room))) : convert(whole, null))
 
 /**
  * Returns a whole state as a JSON value. The order of its keys depends only on the names, so equal states have equal digests.
  *
- * @param {any} whole @param {(state: any) => any} [convert] is applied to the state of each room @param {string[]} [rooms] the rooms to include
+ * @param {any} whole @param {(state: any, room: Room) => any} [convert] is applied to the state of each room @param {string[]} [rooms] the rooms to include
  */
 function plain(whole, convert = (state) => state, rooms = undefined) {
-  if (!(whole instanceof RoomMap)) return convert(whole)
+  if (!(whole instanceof RoomMap)) return convert(whole, null)
   // Unlike an assignment, `fromEntries` treats `__proto__` like any other key.
   return Object.freeze(Object.fromEntries((rooms ?? whole.names()).flatMap((room) => {
     const state = whole.get(room)
-    return state === undefined ? [] : [[room, convert(state)]]
+    return state === undefined ? [] : [[room, convert(state, room)]]
   })))
 }
 
@@ -68,4 +80,4 @@ function fromPlain(value, hasRooms) {
   return Object.entries(value).reduce((rooms, [room, state]) => rooms.with(room, settled(state, undefined, `state[${JSON.stringify(room)}]`)), new RoomMap())
 }
 
-module.exports = { checkedRoom, fromPlain, mapStates, roomMismatch, plain, stateIn, withState }
+module.exports = { checkedRoom, fromPlain, inRoom, isRoomName, kindOf, mapStates, roomMismatch, plain, stateIn, withState }

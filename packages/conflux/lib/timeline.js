@@ -32,7 +32,7 @@ function checkOptions(what, options, known) {
 }
 
 /** Returns the room that a question is limited to, or `null` for the whole state. @param {boolean} hasRooms @param {unknown} [room] */
-const optionalRoom = (hasRooms, room = null) => (room === null ? null : checkedRoom(hasRooms, room))
+const optionalRoom = (hasRooms, room = null) => (room === null ? null : checkedRoom({ hasRooms }, room))
 
 /** Returns a `LogQuery`. @param {boolean} hasRooms @param {any} query */
 function logQuery(hasRooms, query) {

@@ -204,6 +204,41 @@ test('an upgrade migrates every room', async () => {
   assert.deepEqual(Object.values(second.getState()).map(({ n, added }) => [n, added]), [[10, true], [20, true], [3, true]])
 })
 
+const notes = { initialState: [], methods: { note: (_, text) => ({ text }) }, reduce: (list, { text }) => [...list, text] }
+
+test('upgrades sort rooms into kinds, and migrate only a kind with a new version', async () => {
+  let node = opened({ ...tables, ...place('kinds') })
+  await Promise.all([node.room('x').perform('add', [1]), node.room('old').perform('add', [2])])
+  await node.close()
+  const table = { ...tables, version: 2, migrate: (state) => ({ ...state, n: state.n * 10 }) }
+  const second = { rooms: { table, notes }, sortRoom: (name) => (name === 'old' ? null : `table/${name}`), previous: tables }
+  node = opened({ ...second, ...place('kinds'), timeout })
+  await until(() => node.rooms().join() === 'table/x')
+  await Promise.all([node.room('notes').perform('note', ['a']), node.room('table/x').perform('add', [1])])
+  assert.throws(() => node.room('x'), /there is no kind of room "x"; the kinds are table, notes/)
+  await assert.rejects(node.room('notes').perform('add', [1]), { code: 'unknown_method', methods: ['note'] })
+  await node.close()
+
+  const third = { rooms: { table, notes: { ...notes, version: 3, migrate: (list) => list.map((text) => text.toUpperCase()) } }, previous: second }
+  for (let start = 0; start < 2; start++) {
+    node = opened({ ...third, ...place('kinds'), timeout })
+    await until(() => node.room('notes').getState()[0] === 'A')
+    assert.deepEqual([node.room('table/x').getState().n, (await node.stateAt((await node.status()).index, { room: 'notes' })).state], [11, ['A']])
+    await node.close()
+  }
+
+  node = opened({ rooms: { table }, version: 4, previous: third, ...place('kinds'), timeout })
+  await until(async () => /no kind for the room "notes"/.test((await node.status()).notice))
+})
+
+const opening = (options) => () => conflux({ ...place('invalid'), ...options })
+
+test('invalid kinds are refused', () => {
+  assert.throws(opening({ rooms: { notes }, reduce() {} }), /move it into a kind/)
+  assert.throws(opening({ rooms: { notes: { ...notes, methods: undefined } } }), /rooms\.notes\.methods/)
+  assert.throws(opening({ rooms: { 'a/b': notes } }), /invalid name/)
+})
+
 test('both ports serve rooms, and a user with a view is present', async (t) => {
   const node = single({})
   await node.room('x').perform('add', [1])

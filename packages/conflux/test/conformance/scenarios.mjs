@@ -161,12 +161,52 @@ const PRESENCE = [
   ...inRoom('__proto__', [
     { method: 'add', args: [1] },
     { user: 'ben', view: 'secret', stays: true, code: 'rejected' },
+    { user: 'cy', view: 'table', stays: true, presence: false, value: ['__proto__', 1] },
+    { user: 'cy', view: 'table', once: true, value: ['__proto__', 1] },
+    { user: 'cy', view: 'secret', once: true, code: 'rejected' },
     { user: 'anna', view: 'table', stays: true, until: ({ here }) => here.length > 0, has: { here: ['login:anna'], by: ['__proto__', null] }, lists: ['__proto__'] },
     { user: 'anna', view: 'table', args: ['again'], stays: true },
     { user: 'anna', method: 'presence', args: [['login:cy'], []], code: 'failed' },
     { user: 'ben', view: 'table', stays: true, until: ({ here }) => here.length > 1, has: { here: ['login:anna', 'login:ben'] } },
   ]),
   { room: 'none', ...set({ here: [''] }, { until: ({ here }) => here.length > 1, has: { here: ['', 'login:ben'] } }) },
+]
+
+const NOTES = `{
+  initialState: { notes: [] },
+  methods: { add: ({ caller }, text) => ({ text, caller }), ring: () => ({ text: 'public here' }) },
+  views: { table: ({ state }) => state.notes, count: ({ state }) => state.notes.length },
+  reduce(state, { text }) { state.notes.push(text) },
+}`
+
+const WITH_KINDS = `const table = { ${Object.entries({ ...TABLE, rooms: undefined, present: '({ here }) => here' }).map(([name, text]) => `${name}: ${text}`).join(',\n')} }
+export const rooms = { table, notes: ${NOTES} }`
+
+/** Both kinds have the methods `add` and `ring`, and the view `table`. */
+const KINDS = [
+  { room: 'table/a/b', user: 'anna', method: 'add', args: [2], has: { n: 2 } },
+  { room: 'notes', user: 'anna', method: 'add', args: [2], has: { notes: [2] }, lists: ['notes', 'table/a/b'] },
+  { room: 'table/a/b', user: 'anna', method: 'ring', code: 'failed' },
+  { room: 'notes/1', user: 'anna', method: 'ring', has: { notes: ['public here'] } },
+  { room: 'notes', user: 'anna', view: 'table', value: [2] },
+  { room: 'notes/new', user: 'anna', view: 'count', once: true, value: 0 },
+  { room: 'table/new', user: 'anna', view: 'table', value: ['table/new', 0] },
+  { room: 'table/a/b', user: 'anna', view: 'count', code: 'failed' },
+  { room: 'notes', method: 'set', args: [{}], code: 'invalid' },
+  ...['chair/1', 'tables', '/table', 'constructor/1'].map((room) => ({ room, method: 'add', args: [1], code: 'invalid' })),
+  ...inRoom('table/timer', [{ ...RING, has: { rang: 'table/timer' } }, set({ isClosed: true }, { until: isGone })]),
+  { room: 'table/mail', ...sending(mail({ result: 1 }), { result: 1 }, { attempts: 1 }) },
+  { room: 'table/call', method: 'send', args: [[{ run: 'room', args: { room: 'notes', method: 'add', args: ['sent'] } }]], until: hasOutcomes(1) },
+  { room: 'notes', user: 'ben', view: 'table', value: [2, 'sent'], lists: ['notes', 'notes/1', 'table/a/b', 'table/call', 'table/mail'] },
+]
+
+/** A node's own functions throw for these mistakes, and a port answers. */
+const KINDS_THROUGH_PORTS = [
+  { room: 'notes', user: 'anna', method: 'set', args: [{}], code: 'failed' },
+  { room: 'chair/1', user: 'anna', method: 'add', args: [1], code: 'failed' },
+  { room: 'chair/1', user: 'anna', view: 'table', code: 'failed', lists: [] },
+  ...['notes', 'table/a'].flatMap((room) => inRoom(room, [{ method: 'add', args: [1] }, { user: 'anna', view: 'table', stays: true }])),
+  { room: 'table/a', method: 'nothing', until: ({ here }) => here.length > 0, has: { here: ['login:anna'] } },
 ]
 
 /** Returns a hook whose result the state's `wrong` selects. */
@@ -209,10 +249,17 @@ const TRACKED_TABLE = `
     else table.reduce(state, action)
   }`
 
+const TABLE_AND_BANK = `
+  import * as table from './table.js'
+  const bank = {
+    initialState: { notice: 0 }, methods: { announce: (_, notice) => ({ notice }) }, reduce: (_, action) => action, views: { notice: ({ state }) => state.notice },
+  }
+  export const rooms = { table, bank }`
+
 /** The benchmark's table in Rust, and a counterpart in JavaScript. Their actions differ, and their states have only `keys` in common. */
-const benchmark = (contents, keys, steps) => ({
+const benchmark = (contents, keys, steps, container = 'table') => ({
   titles: IN.rust,
-  program: ['env', 'BENCH_CONTAINER=table', BENCH_SERVER],
+  program: ['env', `BENCH_CONTAINER=${container}`, BENCH_SERVER],
   source: buildSync({ stdin: { contents, resolveDir: path.join(ROOT, 'bench/tables/containers') }, bundle: true, format: 'esm', write: false }).outputFiles[0].text,
   common: ({ outcome: { code, message, action }, state, ...rest }, { view }) => ({
     ...rest,
@@ -230,6 +277,8 @@ export const SCENARIOS = {
     steps: EFFECTS,
   },
   'presence: users arrive by views of existing rooms': { source: table({ present: '({ here }) => here' }), titles: IN.ports, steps: PRESENCE },
+  'kinds: each has its own methods, views, timer and effects': { source: WITH_KINDS, kinds: ['mail'], steps: KINDS },
+  'kinds: users reach only their kind': { source: WITH_KINDS, kinds: ['mail'], titles: IN.ports, steps: KINDS_THROUGH_PORTS },
   'hooks: the status reports wrong results': {
     source: table({ effects: wrongHook('effects', 'undefined'), present: wrongHook('present', '[]'), ended: wrongHook('ended', 'null') }),
     titles: IN.operators,
@@ -257,6 +306,16 @@ export const SCENARIOS = {
     // A recorded user without a view leaves.
     { method: 'track', args: [['login:cy'], []], until: ({ here }) => here.length < 3, has: { here: ['login:anna', 'login:ben'] } },
   ])),
+  'Rust: kinds': benchmark(TABLE_AND_BANK, ['counter', 'seats', 'notice'], [
+    ...inRoom('table/1', [{ user: 'anna', method: 'sit', args: [0] }, { user: 'anna', method: 'move', args: [0, 51] }, { user: 'anna', view: 'table' }]),
+    ...inRoom('bank', [{ user: 'anna', method: 'announce', args: [7], has: { notice: 7 } }, { user: 'ben', view: 'notice', once: true, value: 7 }]),
+    { room: 'table/2', user: 'anna', view: 'table', code: 'rejected' },
+    ...['bank', 'chair/1'].flatMap((room) => inRoom(room, [
+      { user: 'anna', method: 'sit', args: [0], code: 'failed' },
+      { user: 'anna', view: 'table', code: 'failed' },
+      { method: 'sit', args: [0], code: 'invalid', lists: ['bank', 'table/1'] },
+    ])),
+  ], 'kinds'),
   'Rust: timers and effects': {
     kinds: ['hook'],
     ...benchmark("export * from './limits.js'", ['counter', 'due'], [

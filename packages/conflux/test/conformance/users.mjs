@@ -30,8 +30,9 @@ function throughPort(operator, url) {
   return {
     ...operator,
     performAs: (user, name, args, room) => clientOf(user).perform(name, args, { room }),
-    view(user, name, args, room, stays) {
-      const view = clientOf(user).view(name, args, { room })
+    view(user, name, args, { room, stays, once, presence }) {
+      if (once) return clientOf(user).query(name, args, { room })
+      const view = clientOf(user).view(name, args, { room, presence })
       return stays ? view.ready() : view.ready().finally(view.close)
     },
     close() {
@@ -67,7 +68,7 @@ async function inNode({ file, kinds, earlierWarnings }, receiver, check) {
     status: () => node.status(),
     log: () => warnings.slice(earlierWarnings),
     performAs: (user, name, args, room) => node.perform(name, args, optionsOf(user, room)),
-    view: (user, name, args, room) => node.view(name, args, optionsOf(user, room)),
+    view: (user, name, args, { room }) => node.view(name, args, optionsOf(user, room)),
   }
 }
 
@@ -96,8 +97,8 @@ export const IN = {
 }
 
 /** A user does not get the action from a port, so the state shows it. */
-async function run(subject, { user, view, method, args = [], room, stays }) {
-  if (view !== undefined) return subject.view(user, view, structuredClone(args), room, stays)
+async function run(subject, { user, view, method, args = [], room, ...mode }) {
+  if (view !== undefined) return subject.view(user, view, structuredClone(args), { room, ...mode })
   if (user === undefined) return subject.perform(method, structuredClone(args), room)
   return subject.performAs(user, method, structuredClone(args), room).then(() => null)
 }
@@ -133,7 +134,8 @@ async function resultOf({ title, subject, receiver }, step, hasRooms) {
  *
  * - `room`.
  * - `until(state, { ...status, log })`: whether the leader's own calls are done. `state` is that of the step's room.
- * - `stays`: the view stays open.
+ * - `stays`: the view stays open, with the option `presence`.
+ * - `once`: a query runs the view.
  * - `lists`: the list of rooms is compared, too.
  *
  * A `Receiver` runs the effects of `kinds`. `program` is the command of the subject Rust, and `common` reduces a result to what is compared.
@@ -152,7 +154,7 @@ export async function conformUsers({ source, name = 'app.mjs', stepsOf, titles =
     const subjects = opened.map(({ value, reason }, nth) => ({ title: titles[nth], subject: value ?? assert.ifError(reason), receiver: receivers[nth] }))
     const [container, references] = [containerOf(file), []]
     for (const step of stepsOf(container)) {
-      const results = await Promise.all(subjects.map(async (one) => common(await resultOf(one, step, container.rooms === true), step)))
+      const results = await Promise.all(subjects.map(async (one) => common(await resultOf(one, step, container.rooms === true || typeof container.rooms === 'object'), step)))
       for (const [nth, title] of titles.entries()) assertSame(results[nth], results[0], `${JSON.stringify(step)}\n${title} differs from a script`)
       references.push(results[0])
     }
