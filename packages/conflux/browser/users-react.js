@@ -6,7 +6,7 @@
  *     const { value, status } = useView('mine', [])
  *     const book = usePerform('book', { predict: (seat) => ({ mine: (seats) => [...seats, seat] }) })
  */
-import { createContext, createElement, useCallback, useContext, useInsertionEffect, useMemo, useRef, useSyncExternalStore } from 'react'
+import { createContext, createElement, useCallback, useContext, useEffect, useInsertionEffect, useMemo, useRef, useState, useSyncExternalStore } from 'react'
 import { ConfluxError } from './users.js'
 import { copied } from './values.js'
 
@@ -37,20 +37,54 @@ export function useClient() {
  *
  * @param {string} name
  * @param {any[]} [args]
- * @param {{ room?: string }} [options]
+ * @param {{ room?: string, presence?: boolean }} [options]
  * @returns {Snapshot}
  */
 export function useView(name, args = [], options = {}) {
   const client = useClient()
-  let [json, problem] = ['', '']
-  try {
-    json = JSON.stringify([copied(args, 'args'), copied(options, 'options')])
-  } catch (error) {
-    problem = `${name} cannot be called with ${/** @type {Error} */ (error).message}`
-  }
+  const [json, problem] = textOf(name, args, options)
   const { subscribe, get } = useMemo(() => sourceOf(client, name, json, problem), [client, name, json, problem])
   // Hydration must see what the server rendered, even if the value has arrived since.
   return useSyncExternalStore(subscribe, get, () => LOADING)
+}
+
+/**
+ * Runs a view once, and again whenever the arguments or the user change, or `refresh` is called.
+ *
+ * @param {string} name
+ * @param {any[]} [args]
+ * @param {{ room?: string, timeout?: number, enabled?: boolean }} [options] with `enabled: false`, nothing runs and the status stays `loading`
+ * @returns {Snapshot & { refresh: () => void }}
+ */
+export function useQuery(name, args = [], { enabled = true, ...options } = {}) {
+  const [client, caller] = [useClient(), useCaller()]
+  const [json, problem] = textOf(name, args, options)
+  const [runs, setRuns] = useState(0)
+  const refresh = useCallback(() => setRuns((count) => count + 1), [])
+  // A result is shown only while this object is the current one, so never for other arguments or another user.
+  const request = useMemo(() => ({ client, caller, name, json, problem, enabled }), [client, caller, name, json, problem, enabled])
+  const [result, setResult] = useState({ request, snapshot: LOADING })
+  useEffect(() => {
+    if (!enabled || problem) return undefined
+    let isCurrent = true
+    const show = (/** @type {Snapshot} */ snapshot) => isCurrent && setResult({ request, snapshot })
+    // The sign-in changes the request, so a query before it would run twice.
+    const answer = caller === null ? client.ready().then(() => LOADING)
+      : client.query(name, ...JSON.parse(json)).then((value) => /** @type {Snapshot} */ ({ value, status: 'ready', error: null }))
+    answer.then(show, (error) => show(refused(error)))
+    return () => { isCurrent = false }
+  }, [request, runs])
+  const current = result.request === request ? result.snapshot : LOADING
+  return useMemo(() => ({ ...problem ? refused(new ConfluxError(problem, 'invalid')) : current, refresh }), [current, problem, refresh])
+}
+
+/** Returns the JSON of arguments and options, or else why they are not JSON. @param {string} name @param {any[]} args @param {object} options */
+function textOf(name, args, options) {
+  try {
+    return [JSON.stringify([copied(args, 'args'), copied(options, 'options')]), '']
+  } catch (error) {
+    return ['', `${name} cannot be called with ${/** @type {Error} */ (error).message}`]
+  }
 }
 
 /**

@@ -6,11 +6,12 @@
  *     const mine = client.view('mine', [])
  *     mine.subscribe(() => console.log(mine.get()))
  *     await client.perform('book', [12], { predict: { mine: (seats) => [...seats, 12] } })
- *     await client.room('table-7').perform('play', ['QH'])
+ *     await client.room('table/7').perform('play', ['QH'])
+ *     const found = await client.room('chat/acme').query('search', ['invoice'])
  *
  * One WebSocket carries all views and calls. `docs/reference/users-socket.md` describes its messages.
  */
-import { checkOptions, checkedArguments, checkedPredict, checkedRoom, checkedTimeout, roomOf, socketUrl } from './users/checks.js'
+import { checkOptions, checkedArguments, checkedPredict, checkedRoom, checkedTimeout, modeOf, roomOf, socketUrl } from './users/checks.js'
 import { ConfluxError, invalid, kindOf } from './users/errors.js'
 import { Identity } from './users/identity.js'
 import { Listeners, until } from './users/listeners.js'
@@ -23,7 +24,7 @@ export { ConfluxError }
  * @property {string | import('./users/identity.js').TokenFunction} [token] returns the user's token, or `null` for a guest
  * @property {any} [WebSocket] the class of sockets; the global one by default
  * @property {string} [guest] the secret that identifies a guest
- * @property {number} [timeout] of performs, in milliseconds
+ * @property {number} [timeout] of performs and queries, in milliseconds
  * @property {(error: Error) => void} [onError] receives the errors that belong to no call or view
  * @property {boolean} [lazy] connects at first use, so that rendering on a server opens no connection
  */
@@ -111,15 +112,50 @@ class Client {
    *
    * @param {string} name
    * @param {any[]} [args]
-   * @param {{ room?: string }} [options]
+   * @param {{ room?: string, presence?: boolean }} [options] with `presence: false`, the view does not make the user present
    */
   view = (name, args = [], options = {}) => {
-    checkOptions('view', options, ['room'])
+    checkOptions('view', options, ['room', 'presence'])
+    return this.#open(roomOf(options), name, checkedArguments('view', name, args), modeOf(options))
+  }
+
+  /**
+   * Runs a view once, after all earlier calls of this client. It makes no user present.
+   *
+   * @param {string} name
+   * @param {any[]} [args]
+   * @param {{ room?: string, timeout?: number }} [options]
+   * @returns {Promise<any>}
+   */
+  query = async (name, args = [], options = {}) => {
+    checkOptions('query', options, ['room', 'timeout'])
+    const [room, copy, timeout] = [roomOf(options), checkedArguments('query', name, args), checkedTimeout(options.timeout ?? this.#timeout)]
+    const { caller } = this
+    /** @type {ReturnType<typeof setTimeout> | undefined} */
+    let timer
+    /** @type {Promise<never>} */
+    const late = new Promise((_, reject) => {
+      timer = setTimeout(() => reject(new ConfluxError(`the query ${name} got no answer within ${timeout} ms`, 'timeout')), timeout)
+    })
+    let view
+    try {
+      await Promise.race([this.#session.afterCalls(), late])
+      view = this.#open(room, name, copy, { once: true })
+      const value = await Promise.race([view.ready(), late])
+      if (caller !== null && caller !== this.caller) throw new ConfluxError(`the query ${name} has no answer, because the user has changed`, 'unauthorized')
+      return value
+    } finally {
+      clearTimeout(timer)
+      view?.close()
+    }
+  }
+
+  /** @param {string | undefined} room @param {string} name @param {any[]} args @param {import('./users/view.js').Mode} mode */
+  #open(room, name, args, mode) {
     const session = this.#session
-    const [room, copy] = [roomOf(options), checkedArguments('view', name, args)]
     if (session.status === 'closed') throw session.stopped
     this.#start()
-    const view = session.views.acquire(room, name, copy)
+    const view = session.views.acquire(room, name, args, mode)
     // Other handles' listeners must not miss a change.
     if (view.listeners.isEmpty) session.refresh(view)
     /** @type {Pick<typeof view, 'value' | 'status' | 'shownError'>} */
@@ -160,16 +196,23 @@ class Client {
    *
    * @param {string} name
    * @param {any[]} [args]
-   * @param {{ room?: string }} [options]
+   * @param {{ room?: string, presence?: boolean }} [options]
    */
-  peek = (name, args = [], options = {}) => this.#session.views.find(options.room, name, args)?.snapshot
+  peek = (name, args = [], options = {}) => this.#session.views.find(options.room, name, args, options.presence === false ? { presence: false } : {})?.snapshot
 
-  /** Returns `view` and `perform` for one room. This sends nothing. @param {string} room */
+  /** Returns `view`, `query` and `perform` for one room. This sends nothing. @param {string} room */
   room = (room) => {
     checkedRoom(room)
     return {
       name: room,
-      view: (/** @type {string} */ name, /** @type {any[]} */ args = []) => this.view(name, args, { room }),
+      view: (/** @type {string} */ name, /** @type {any[]} */ args = [], options = NO_OPTIONS) => {
+        checkOptions("a room's view", options, ['presence'])
+        return this.view(name, args, { ...options, room })
+      },
+      query: async (/** @type {string} */ name, /** @type {any[]} */ args = [], options = NO_OPTIONS) => {
+        checkOptions("a room's query", options, ['timeout'])
+        return this.query(name, args, { ...options, room })
+      },
       perform: (/** @type {string} */ method, /** @type {any[]} */ args = [], options = NO_OPTIONS) => this.#perform(method, args, options, room),
     }
   }

@@ -119,6 +119,48 @@ test('retried calls are repeated in order after a pause, before new ones', async
   assert.deepEqual(sent, [[2, 2, 't-1', true], [3, 2, 't-1', true], [4, 2, 't-2', false]])
 })
 
+const WITH_QUERIES = { features: ['views', 'query'] }
+
+test('a query runs once, after the earlier calls, and without predictions', async (t) => {
+  const { client, accept } = scripted(t)
+  const socket = await accept(WITH_QUERIES)
+  const first = outcomeOf(client.perform('add'))
+  const found = client.room('a').query('list', [1])
+  outcomeOf(client.room('a').perform('add', [], appending('predicted')))
+  await settle()
+  assert.deepEqual(numbersOf(socket), [1, 2])
+  socket.update({ answers: [answer(1, 'failed')] })
+  await settle()
+  assert.deepEqual([await first, socket.take()[0].open], ['failed', [{ id: 1, room: 'a', name: 'list', args: [1], once: true }]])
+  socket.update({ views: [{ id: 1, value: ['x'] }] })
+  assert.deepEqual(await found, ['x'])
+  await settle()
+  assert.deepEqual(socket.take()[0].close, [1])
+})
+
+test('a query survives a reconnect, and ends by a rejection or its timeout', async (t) => {
+  const { client, accept } = scripted(t)
+  let socket = await accept(WITH_QUERIES)
+  const [rejected, late] = [client.query('list'), client.query('list', [], { timeout: 9000 })].map(outcomeOf)
+  await settle()
+  socket.close()
+  socket = await accept(WITH_QUERIES)
+  await settle()
+  assert.deepEqual(socket.take()[0].open.map(({ id, once }) => [id, once]), [[1, true], [2, true]])
+  socket.update({ views: [{ id: 1, error: { code: 'rejected', message: 'no' } }] })
+  assert.equal(await rejected, 'rejected')
+  t.mock.timers.tick(9000)
+  assert.equal(await late, 'timeout')
+})
+
+test('a node of an earlier release gets no query and no view without presence', async (t) => {
+  const { client, accept } = scripted(t)
+  const view = client.view('list', [], { presence: false })
+  const socket = await accept()
+  assert.equal(await outcomeOf(client.query('list')), 'invalid')
+  assert.deepEqual([stateOf(view), socket.take()], [['refused', undefined, 'invalid'], []])
+})
+
 test('each final answer settles its call', async (t) => {
   const { client, accept } = scripted(t)
   const socket = await accept()

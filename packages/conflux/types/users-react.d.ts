@@ -1,6 +1,7 @@
 import type { ReactElement, ReactNode } from 'react'
 import type {
-  ArgumentsParameter, Client, Container, MethodArguments, MethodName, Predict, RoomOption, ViewArguments, ViewName, ViewSnapshot, ViewValue,
+  Application, Client, ContainerOf, Having, MethodArguments, MethodName, Predict, QueryOptions, RoomOption, ViewName, ViewOptions, ViewParameters,
+  ViewSnapshot, ViewValue,
 } from './users.js'
 
 /**
@@ -12,23 +13,34 @@ import type {
  */
 export interface Register {}
 
-type App = Register extends { container: infer Own extends Container } ? Own : any
+type App = Register extends { container: infer Own extends Application } ? Own : any
 
 /** Gives a client to all components inside. */
-export function UsersProvider<Own extends Container>(props: { client: Client<Own>, children?: ReactNode }): ReactElement
+export function UsersProvider<Own extends Application>(props: { client: Client<Own>, children?: ReactNode }): ReactElement
 
 /** Returns the client of the nearest `UsersProvider`. */
 export function useClient(): Client<App>
 
 /** Keeps a view open while the component is mounted. Arguments are compared as JSON. On a server, the status is `loading`. */
-export function useView<Name extends ViewName<App>>(
-  name: Name, ...more: ArgumentsParameter<ViewArguments<App, Name>, [options?: RoomOption]>
-): ViewSnapshot<ViewValue<App, Name>>
+export function useView<Name extends ViewName<ContainerOf<App>>, In extends string = string>(
+  name: Name, ...more: ViewParameters<App, In, Name, ViewOptions>
+): ViewSnapshot<ViewValue<ContainerOf<App, In>, Name>>
+
+/**
+ * Runs a view once, and again whenever the arguments or the user change, or `refresh` is called. It makes no user present. With
+ * `enabled: false`, nothing runs and the status stays `loading`.
+ */
+export function useQuery<Name extends ViewName<ContainerOf<App>>, In extends string = string>(
+  name: Name, ...more: ViewParameters<App, In, Name, QueryOptions & { enabled?: boolean }>
+): Exclude<ViewSnapshot<ViewValue<ContainerOf<App, In>, Name>>, { status: 'offline' }> & { refresh: () => void }
 
 /** Returns a function that performs a method with its arguments. `predict` gets them, too. The function changes only with the room. */
-export function usePerform<Name extends MethodName<App>>(
-  name: Name, options?: RoomOption & { predict?: (...args: MethodArguments<App, Name>) => Predict<App>, timeout?: number },
-): (...args: MethodArguments<App, Name>) => Promise<void>
+export function usePerform<Name extends MethodName<ContainerOf<App>>, In extends string = string>(
+  name: Name,
+  options?: RoomOption<In> & Having<App, In, 'methods', Name> & {
+    predict?: (...args: MethodArguments<ContainerOf<App>, Name>) => Predict<ContainerOf<App>>, timeout?: number,
+  },
+): (...args: MethodArguments<ContainerOf<App, In>, Name>) => Promise<void>
 
 /** Returns the user's id, or `null` until a node has signed the user in. */
 export function useCaller(): string | null

@@ -6,6 +6,26 @@ export interface Container {
   views: Functions
 }
 
+/** An application with kinds of room. The part of a room's name before the first `/` selects the container. */
+export interface Kinds {
+  rooms: Record<string, { methods: Functions }>
+}
+
+export type Application = Container | Kinds
+
+/** A kind without views admits no users. */
+type Reachable<Kind> = Kind extends Container ? Kind : { methods: {}, views: {} }
+
+type KindName<Name extends string> = Name extends `${infer Kind}/${string}` ? Kind : Name
+
+/** The names that a room may have. A plain `string`, such as `'table/' + id`, is checked only by the node. */
+export type RoomName<App, Name extends string> = IfTyped<App, App extends Container ? Name
+  : App extends Kinds ? (string extends Name ? Name : KindName<Name> extends keyof App['rooms'] ? Name : `${keyof App['rooms'] & string}/${string}`) : never, Name>
+
+/** The container of the room `Name`. For a plain `string`, it is that of any kind. */
+export type ContainerOf<App, Name extends string = string> = IfTyped<App, App extends Container ? App
+  : App extends Kinds ? Reachable<App['rooms'][KindName<Name> extends keyof App['rooms'] ? KindName<Name> : keyof App['rooms']]> : never, any>
+
 /** The parameters after the context. */
 type Arguments<Run> = Run extends (context: any, ...args: infer Args) => unknown ? Args : never
 
@@ -18,11 +38,15 @@ type Returned<Run> = Run extends (...args: any[]) => infer Value ? (Value extend
 /** Gives `Typed` for a known container, and `Untyped` for `any`. */
 type IfTyped<App, Typed, Untyped> = 0 extends 1 & App ? Untyped : Typed
 
-export type MethodName<App extends Container> = keyof App['methods'] & string
-export type MethodArguments<App extends Container, Name extends MethodName<App>> = IfTyped<App, Arguments<App['methods'][Name]>, any[]>
-export type ViewName<App extends Container> = keyof App['views'] & string
-export type ViewArguments<App extends Container, Name extends ViewName<App>> = IfTyped<App, Arguments<App['views'][Name]>, any[]>
-export type ViewValue<App extends Container, Name extends ViewName<App>> = IfTyped<App, Returned<App['views'][Name]>, any>
+// Each of these distributes over a union of containers.
+type Member<Table, Name> = Table extends unknown ? (Name extends keyof Table ? Table[Name] : never) : never
+type Names<Table> = Table extends unknown ? keyof Table & string : never
+
+export type MethodName<App extends Container> = Names<App['methods']>
+export type MethodArguments<App extends Container, Name extends string> = IfTyped<App, Arguments<Member<App['methods'], Name>>, any[]>
+export type ViewName<App extends Container> = Names<App['views']>
+export type ViewArguments<App extends Container, Name extends string> = IfTyped<App, Arguments<Member<App['views'], Name>>, any[]>
+export type ViewValue<App extends Container, Name extends string> = IfTyped<App, Returned<Member<App['views'], Name>>, any>
 
 /** The parameter for an array of arguments. It is optional if the array may be empty. */
 export type ArgumentsParameter<Args extends unknown[], More extends unknown[] = []> =
@@ -43,6 +67,8 @@ export type ErrorCode =
   | 'closed'
   /** An argument or an option is wrong. Nothing was sent. */
   | 'invalid'
+  /** A query got no answer in time. */
+  | 'timeout'
   /** Only for `onError`: no node accepts the connection. The client keeps trying. */
   | 'unreachable'
 
@@ -50,6 +76,8 @@ export type FailureReason =
   /** No public method has this name and takes these arguments. */
   | 'unknown_method'
   | 'unknown_view'
+  /** The room's name does not start with a kind of room. */
+  | 'unknown_kind'
   /** The container has rooms, and none was named. */
   | 'room_required'
   /** A room was named, and the container has none. */
@@ -91,7 +119,7 @@ export interface Options {
   WebSocket?: new (url: string) => unknown
   /** The secret that identifies a guest, of 32 to 256 bytes. Default: a random one, kept in `localStorage` if possible. */
   guest?: string
-  /** The timeout of performs, in milliseconds. Default: 30,000. */
+  /** The timeout of performs and queries, in milliseconds. Default: 30,000. */
   timeout?: number
   /** Receives connection errors, and errors thrown by `token`, `predict` and listeners. Default: `console.error`. */
   onError?: (error: Error) => void
@@ -104,12 +132,22 @@ export type Predict<App extends Container = any> = {
   [Name in ViewName<App>]?: (value: ViewValue<App, Name>, viewArgs: ViewArguments<App, Name>) => Frozen<ViewValue<App, Name>>
 }
 
-export interface RoomOption {
+export interface RoomOption<Name extends string = string> {
   /** For a container with rooms: the room's name, of 1 to 128 bytes without control characters. */
-  room?: string | undefined
+  room?: Name | undefined
 }
 
-export interface PerformOptions<App extends Container = any> extends RoomOption {
+export interface ViewOptions {
+  /** With `false`, the view does not make the user present in its room. Default: `true`. */
+  presence?: boolean
+}
+
+export interface QueryOptions {
+  /** In milliseconds. Default: that of the client. */
+  timeout?: number
+}
+
+export interface PerformOptions<App extends Container = any, In extends string = string> extends RoomOption<In> {
   /** Changes the views of the call's room at once, until the cluster's views include the call or the call ends. */
   predict?: Predict<App>
   /** In milliseconds. Default: that of the client. */
@@ -144,14 +182,25 @@ export interface View<Value = any> {
 /** One room of a cluster. It shares the client's socket and order of calls, and needs no closing. */
 export interface Room<App extends Container = any> {
   readonly name: string
-  view: <Name extends ViewName<App>>(name: Name, ...more: ArgumentsParameter<ViewArguments<App, Name>>) => View<ViewValue<App, Name>>
+  view: <Name extends ViewName<App>>(name: Name, ...more: ArgumentsParameter<ViewArguments<App, Name>, [options?: ViewOptions]>) => View<ViewValue<App, Name>>
+  query: <Name extends ViewName<App>>(
+    name: Name, ...more: ArgumentsParameter<ViewArguments<App, Name>, [options?: QueryOptions]>
+  ) => Promise<ViewValue<App, Name>>
   perform: <Name extends MethodName<App>>(
     name: Name, ...more: ArgumentsParameter<MethodArguments<App, Name>, [options?: Omit<PerformOptions<App>, 'room'>]>
   ) => Promise<void>
 }
 
+/** Restricts the option `room` to the kinds that have a method or view. */
+export type Having<App, In extends string, Table extends 'methods' | 'views', Name extends string> =
+  IfTyped<App, Name extends Names<ContainerOf<App, In>[Table]> ? { room?: RoomName<App, In> | undefined } : { room: never }, unknown>
+
+/** The arguments and the options of the view `Name` in the room `In`. */
+export type ViewParameters<App, In extends string, Name extends string, More> =
+  ArgumentsParameter<ViewArguments<ContainerOf<App>, Name>, [options?: RoomOption<In> & More & Having<App, In, 'views', Name>]>
+
 /** One user's connection to a cluster. */
-export interface Client<App extends Container = any> {
+export interface Client<App extends Application = any> {
   /** The user's id, or `null` until a node has signed the user in. */
   readonly caller: string | null
   status: () => ClientStatus
@@ -162,18 +211,23 @@ export interface Client<App extends Container = any> {
   /** Resolves once the user is signed in. Rejects if the user is refused or the client is closed. */
   ready: () => Promise<void>
   /** Opens a view. Equal views count once towards the node's limit, which is 1,024 by default. A view beyond it is `refused` until another closes. */
-  view: <Name extends ViewName<App>>(
-    name: Name, ...more: ArgumentsParameter<ViewArguments<App, Name>, [options?: RoomOption]>
-  ) => View<ViewValue<App, Name>>
-  /** Returns `view` and `perform` for one room. This sends nothing. */
-  room: (name: string) => Room<App>
+  view: <Name extends ViewName<ContainerOf<App>>, In extends string = string>(
+    name: Name, ...more: ViewParameters<App, In, Name, ViewOptions>
+  ) => View<ViewValue<ContainerOf<App, In>, Name>>
+  /** Runs a view once, after all earlier calls of this client. It makes no user present, and counts as an open view while it runs. */
+  query: <Name extends ViewName<ContainerOf<App>>, In extends string = string>(
+    name: Name, ...more: ViewParameters<App, In, Name, QueryOptions>
+  ) => Promise<ViewValue<ContainerOf<App, In>, Name>>
+  /** Returns `view`, `query` and `perform` for one room. This sends nothing. A name such as `table/${id}` gives them the types of its kind. */
+  room: <In extends string>(name: In & RoomName<App, In>) => Room<ContainerOf<App, In>>
   /** Returns the state of a view if it is open, without opening it. */
-  peek: <Name extends ViewName<App>>(
-    name: Name, ...more: ArgumentsParameter<ViewArguments<App, Name>, [options?: RoomOption]>
-  ) => ViewSnapshot<ViewValue<App, Name>> | undefined
+  peek: <Name extends ViewName<ContainerOf<App>>, In extends string = string>(
+    name: Name, ...more: ViewParameters<App, In, Name, ViewOptions>
+  ) => ViewSnapshot<ViewValue<ContainerOf<App, In>, Name>> | undefined
   /** Performs a method, after all earlier calls of this client. Resolves once the views include its effect. */
-  perform: <Name extends MethodName<App>>(
-    name: Name, ...more: ArgumentsParameter<MethodArguments<App, Name>, [options?: PerformOptions<App>]>
+  perform: <Name extends MethodName<ContainerOf<App>>, In extends string = string>(
+    name: Name,
+    ...more: ArgumentsParameter<MethodArguments<ContainerOf<App>, Name>, [options?: PerformOptions<ContainerOf<App>, In> & Having<App, In, 'methods', Name>]>
   ) => Promise<void>
   /** Asks `token` again, after a sign-in or sign-out. Settles like `ready`. Later calls are the new user's, and earlier ones never are. */
   reconnect: () => Promise<void>
@@ -188,4 +242,4 @@ export interface Client<App extends Container = any> {
  *     import type * as app from './app.js'
  *     const client = connect<typeof app>('http://127.0.0.1:3000')
  */
-export function connect<App extends Container = any>(addresses?: string | URL | readonly (string | URL)[], options?: Options): Client<App>
+export function connect<App extends Application = any>(addresses?: string | URL | readonly (string | URL)[], options?: Options): Client<App>

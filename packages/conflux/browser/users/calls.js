@@ -17,6 +17,7 @@ import { ConfluxError, refusalOf } from './errors.js'
  * @property {Predict | null} predict
  * @property {Map<View, { before: any, after: any } | null> | null} runs the last run of `predict` for each view; `null` if it threw
  * @property {(error?: ConfluxError) => void} settle
+ * @property {(() => void)[] | null} followers are called when it has ended
  */
 
 /** @typedef {import('../connection.js').Numbered & Perform} Call */
@@ -55,9 +56,10 @@ export class Calls {
       if (predict !== null) this.#predicting.delete(call)
       if (error) reject(error)
       else resolve()
+      call.followers?.forEach((follow) => follow())
     }
     /** @type {Call} */
-    const call = { user, method, room, body: JSON.stringify({ room, method, args }), number: 0, since: '', isDue: false, predict, runs: null, settle }
+    const call = { user, method, room, body: JSON.stringify({ room, method, args }), number: 0, since: '', isDue: false, predict, runs: null, settle, followers: null }
     if (predict !== null) this.#predicting.add(call)
     this.#connection.add(call)
   }
@@ -95,7 +97,7 @@ export class Calls {
   /** Returns a view's value with all predictions. @param {View} view */
   predictedValueOf(view) {
     let value = view.committed
-    if (value !== undefined) for (const call of this.#predicting) value = this.#predicted(call, view, value)
+    if (value !== undefined && !view.mode.once) for (const call of this.#predicting) value = this.#predicted(call, view, value)
     return value
   }
 

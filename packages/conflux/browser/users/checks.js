@@ -6,6 +6,12 @@ import { invalid, kindOf, overLimit } from './errors.js'
 /** @param {{ room?: string }} options */
 export const roomOf = ({ room }) => (room === undefined ? undefined : checkedRoom(room))
 
+/** @param {{ presence?: boolean }} options @returns {import('./view.js').Mode} */
+export function modeOf({ presence = true }) {
+  if (typeof presence !== 'boolean') throw invalid(`the option presence must be true or false, got ${kindOf(presence)}`)
+  return presence ? {} : { presence }
+}
+
 /** @param {string} room */
 export function checkedRoom(room) {
   const problem = roomProblem(room)
@@ -58,7 +64,7 @@ export function checkedTimeout(timeout) {
 /**
  * Returns a copy of the arguments. Throws for those that JSON would change.
  *
- * @param {'view' | 'perform'} action @param {string} name @param {any[]} args @returns {any[]}
+ * @param {'view' | 'query' | 'perform'} action @param {string} name @param {any[]} args @returns {any[]}
  */
 export function checkedArguments(action, name, args) {
   if (typeof name !== 'string') throw invalid(`${action} takes a name and an array of arguments, got ${kindOf(name)} as the name`)

@@ -113,6 +113,11 @@ export class Session {
     if (request.predict !== null) this.#show()
   }
 
+  /** Resolves once all calls that are unanswered now have ended. */
+  afterCalls() {
+    return Promise.all(this.#calls.all().map((call) => new Promise((resolve) => void (call.followers ??= []).push(() => resolve(undefined)))))
+  }
+
   /** Returns whether the view's snapshot has changed. @param {View} view */
   refresh(view) {
     const { status } = this
@@ -177,7 +182,7 @@ export class Session {
     if (expires !== null) this.#renewBefore(Date.now() + expires)
     if (!isRenewal) {
       this.#enter('welcome')
-      this.views.attach(features.includes('views'))
+      this.views.attach(features)
     }
     return true
   }

@@ -8,8 +8,10 @@ import { Listeners } from './listeners.js'
 
 /** @typedef {Readonly<{ value: any, status: 'loading' | 'ready' | 'offline' | 'refused', error: ConfluxError | null }>} Snapshot */
 
-/** @param {string | undefined} room @param {string} name @param {any[]} args */
-export const keyOf = (room, name, args) => JSON.stringify([room, name, args])
+/** @typedef {{ presence?: false, once?: true }} Mode the fields of the message that opens a view. By default, it stays live and makes its user present */
+
+/** @param {string | undefined} room @param {string} name @param {any[]} args @param {Mode} mode */
+export const keyOf = (room, name, args, { presence }) => JSON.stringify([room, name, args, presence])
 
 /** An open view. All handles with the same name and arguments share it. */
 export class View {
@@ -34,11 +36,13 @@ export class View {
   #snapshot = null
   #wasPredicted = false
 
-  /** @param {number} id @param {string | undefined} room @param {string} name @param {any[]} args */
-  constructor(id, room, name, args) {
+  /** @param {number} id @param {string | undefined} room @param {string} name @param {any[]} args @param {Mode} mode */
+  constructor(id, room, name, args, mode) {
     this.id = id
     this.room = room
-    this.key = keyOf(room, name, args)
+    this.mode = mode
+    // A query is never shared, because it must run after the calls that precede it.
+    this.key = keyOf(room, name, args, mode) + (mode.once ? id : '')
     this.bytes = bytesOf(JSON.stringify(args))
     this.name = name
     this.args = args

@@ -2,11 +2,12 @@
 import { ENVELOPE_BYTES, bytesOf } from '../connection.js'
 import { frozen } from '../patch.js'
 import { sizeError } from './checks.js'
-import { overLimit } from './errors.js'
+import { invalid, overLimit } from './errors.js'
 import { View, keyOf } from './view.js'
 
 /** @typedef {{ views?: any[], answers?: any[], last?: number }} Update */
-/** @typedef {Pick<View, 'id' | 'room' | 'name' | 'args'>} Opening */
+/** @typedef {import('./view.js').Mode} Mode */
+/** @typedef {Pick<View, 'id' | 'room' | 'name' | 'args'> & Mode} Opening */
 
 /**
  * A node delays all messages of a user who sends more than 100 a second, after a burst of 200. Views use about half of
@@ -34,6 +35,8 @@ export class Views {
   #isLive = false
   /** Whether its node takes many changes in one message. */
   #takesLists = false
+  /** Whether its node knows queries and views without presence. */
+  #takesModes = false
   #isFlushDue = false
   /** The size of the messages that the node has not answered, and the last view in them. More would delay calls on a slow link. */
   #unanswered = { bytes: 0, id: 0 }
@@ -70,9 +73,9 @@ export class Views {
     return this.#byKey.values()
   }
 
-  /** @param {string | undefined} room @param {string} name @param {any[]} args */
-  find(room, name, args) {
-    return this.#byKey.get(keyOf(room, name, args))
+  /** @param {string | undefined} room @param {string} name @param {any[]} args @param {Mode} mode */
+  find(room, name, args, mode) {
+    return mode.once ? undefined : this.#byKey.get(keyOf(room, name, args, mode))
   }
 
   /** Returns the view for an item of an update, unless it has closed. @param {number} id */
@@ -80,11 +83,11 @@ export class Views {
     return this.#sent.get(id)
   }
 
-  /** Adds a handle to a view, which is opened if it has none. @param {string | undefined} room @param {string} name @param {any[]} args */
-  acquire(room, name, args) {
-    let view = this.find(room, name, args)
+  /** Adds a handle to a view, which is opened if it has none. @param {string | undefined} room @param {string} name @param {any[]} args @param {Mode} mode */
+  acquire(room, name, args, mode) {
+    let view = this.find(room, name, args, mode)
     if (view === undefined) {
-      view = new View(++this.#lastId, room, name, frozen(args))
+      view = new View(++this.#lastId, room, name, frozen(args), mode)
       if (this.#excessOf(view) !== null) this.#removeUnused()
       this.#byKey.set(view.key, view)
       this.#unsent.add(view)
@@ -105,9 +108,10 @@ export class Views {
     })
   }
 
-  /** Opens all views on a new socket. @param {boolean} takesLists */
-  attach(takesLists) {
-    this.#takesLists = takesLists
+  /** Opens all views on a new socket. @param {string[]} features those of its node */
+  attach(features) {
+    this.#takesLists = features.includes('views')
+    this.#takesModes = features.includes('query')
     this.#unanswered.bytes = 0
     this.#isLive = true
     this.#credit = CREDIT_MAX
@@ -204,11 +208,11 @@ export class Views {
 
   /** @param {View} view */
   #open(view) {
-    const { id, room, name, args } = view
+    const { id, room, name, args, mode } = view
     this.#unsent.delete(view)
     this.#sent.set(id, view)
     this.#sentBytes += view.bytes
-    return { id, room, name, args }
+    return { id, room, name, args, ...mode }
   }
 
   /** @param {object} message @param {number} cost */
@@ -248,7 +252,10 @@ export class Views {
   }
 
   /** If the node would not accept a view beside the open ones, returns a function that creates the error. @param {View} view */
-  #excessOf({ name, key, bytes }) {
+  #excessOf({ name, key, bytes, mode }) {
+    if ((mode.once || mode.presence === false) && this.#isLive && !this.#takesModes) {
+      return () => invalid(`the view ${name} cannot be opened: the node runs a release of conflux without queries and the option presence`)
+    }
     const { views, argumentBytes, messageBytes } = this.#connection.limits
     const total = this.#sentBytes + bytes
     if (this.#sent.size >= views) return () => overLimit(`the view ${name} cannot be opened: ${views} views are open; close one, or combine some`)

@@ -6,7 +6,7 @@ import path from 'node:path'
 import { test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { connect } from 'conflux/users'
-import { UsersProvider, useCaller, useOutdated, usePerform, useView } from 'conflux/users/react'
+import { UsersProvider, useCaller, useOutdated, usePerform, useQuery, useView } from 'conflux/users/react'
 import { act, createElement, StrictMode } from 'react'
 import { createRoot, hydrateRoot } from 'react-dom/client'
 import { renderToString } from 'react-dom/server'
@@ -99,6 +99,31 @@ test('a view opens once under StrictMode, follows its arguments, and closes on u
   await shows('row 2')
   await act(async () => root.unmount())
   assert.deepEqual(sent.toSorted(), ['close', 'close', 'close', 'view', 'view', 'view'])
+}))
+
+function Query({ name, args }) {
+  const { value, status, error, refresh } = useQuery(name, args ?? [], { enabled: args !== undefined })
+  return createElement('button', { onClick: refresh }, `${status} [${value ?? error?.code ?? ''}]`)
+}
+
+test('a query runs again only for a refresh, other arguments or another user', quietly(async (t) => {
+  let user = 'anna'
+  const { client, element, shows } = await signIn(t, () => user)
+  const root = createRoot(element)
+  const render = (props) => act(async () => root.render(page(client, Query, props)))
+  await render({ name: 'mine', args: [] })
+  await shows('ready []')
+  await act(() => client.perform('book', [12]))
+  await shows('ready []')
+  act(() => element.querySelector('button').click())
+  await shows('ready [12]')
+  user = 'bob'
+  await act(client.reconnect)
+  await shows('ready []')
+  await render({ name: 'row' })
+  await shows('loading []')
+  await render({ name: 'row', args: [10] })
+  await shows('refused [rejected]')
 }))
 
 test('a server renders without a socket, and hydration succeeds when the view arrives first', quietly(async (t) => {

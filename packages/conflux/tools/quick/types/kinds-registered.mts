@@ -1,0 +1,19 @@
+import { usePerform, useQuery, useView } from 'conflux/users/react'
+import { exact } from './exact.mjs'
+import type { app } from './kinds.mjs'
+
+declare module 'conflux/users/react' {
+  interface Register { container: typeof app }
+}
+
+declare const id: string
+
+const found = useQuery('search', ['a'], { room: `notes/${id}`, enabled: true })
+if (found.status === 'ready') exact<string[]>()(found.value)
+found.refresh()
+exact<number[] | undefined>()(useView('mine', [], { room: 'seats/1', presence: false }).value)
+// @ts-expect-error: the view belongs to another kind
+useView('mine', [], { room: 'notes/1' })
+await usePerform('book', { room: `seats/${id}` })(12)
+// @ts-expect-error: a note has a title
+await usePerform('book', { room: `notes/${id}` })(12)
