@@ -15,7 +15,8 @@ export const NAME_LENGTH_MAX = 16
 export const suitOf = (card: Card) => card.slice(-1) as Suit
 export const rankOf = (card: Card) => card.slice(0, -1) as Rank
 export const isEight = (card: Card) => rankOf(card) === '8'
-export const isTableName = (room: string) => room !== LOBBY && /^[a-z0-9-]{1,40}$/.test(room)
+export const isTableName = (name: string) => /^[a-z0-9-]{1,40}$/.test(name)
+export const tableRoom = (name: string) => `table/${name}` as const
 
 /** `suit` is the suit of `top`, or the suit that the player of an eight chose. */
 export const fits = (card: Card, top: Card, suit: Suit) => isEight(card) || suitOf(card) === suit || rankOf(card) === rankOf(top)

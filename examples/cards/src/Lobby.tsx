@@ -1,5 +1,5 @@
 import { useClient, useView } from 'conflux/users/react'
-import { LOBBY, SEATS_MAX } from '../rules.ts'
+import { LOBBY, SEATS_MAX, tableRoom } from '../rules.ts'
 import { Face } from './Card.tsx'
 import { SitForm } from './SitForm.tsx'
 
@@ -20,7 +20,7 @@ export function Lobby() {
 
   async function openTable(name: string) {
     const room = newTableName()
-    await client.room(room).perform('sit', [name])
+    await client.room(tableRoom(room)).perform('sit', [name])
     location.hash = room
   }
 

@@ -1,7 +1,7 @@
 import { useClient, usePerform, useView } from 'conflux/users/react'
 import { useEffect, useRef, useState } from 'react'
-import type { views } from '../app.ts'
-import { SEATS_MAX, SUITS, fits, isEight, suitOf } from '../rules.ts'
+import type { views } from '../table.ts'
+import { SEATS_MAX, SUITS, fits, isEight, suitOf, tableRoom } from '../rules.ts'
 import type { Card, Suit } from '../rules.ts'
 import { Back, Face, SUIT_NAMES, SYMBOLS, nameOf } from './Card.tsx'
 import { titleOf } from './Lobby.tsx'
@@ -23,7 +23,8 @@ const predictPlay = (card: Card, suit: Suit) => ({
   }),
 })
 
-export function Table({ room }: { room: string }) {
+export function Table({ name: tableName }: { name: string }) {
+  const room = tableRoom(tableName)
   const table = useClient().room(room)
   const { value: view, error: refusal } = useView('table', [], { room })
   const play = usePerform('play', { room, predict: predictPlay })
@@ -39,7 +40,7 @@ export function Table({ room }: { room: string }) {
   return (
     <main>
       <div className="heading">
-        <h1 className="title">{titleOf(room)}</h1>
+        <h1 className="title">{titleOf(tableName)}</h1>
         {spectators > 0 && <span className="muted">{spectators} watching</span>}
         {me && <button onClick={() => report(table.perform('leave'))}>{game ? 'Give up' : 'Stand up'}</button>}
       </div>

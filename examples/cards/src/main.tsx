@@ -29,7 +29,7 @@ function App() {
         <span role="status" className="error">{status === 'offline' ? 'Reconnecting…' : status === 'refused' && 'The server refused this browser.'}</span>
         {isTableName(room) && <a href="#">All tables</a>}
       </header>
-      {isTableName(room) ? <Table key={room} room={room} /> : <Lobby />}
+      {isTableName(room) ? <Table key={room} name={room} /> : <Lobby />}
     </>
   )
 }

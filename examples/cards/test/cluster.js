@@ -22,8 +22,8 @@ export async function until(what, condition) {
   throw new Error(`timed out waiting for ${what}`)
 }
 
-/** @param {{ hook: string, secret: string }} options the webhook's address and secret */
-export async function createCluster({ hook, secret }) {
+/** @param {{ hook: string, secret: string, app?: string }} options the webhook's address and secret, and the container */
+export async function createCluster({ hook, secret, app = 'app.ts' }) {
   const directory = mkdtempSync(path.join(tmpdir(), 'cards-'))
   const addresses = await freeAddresses(9)
   const peers = ['a', 'b', 'c'].map((id, i) => `${id}=${addresses[i]}`).join(',')
@@ -36,7 +36,7 @@ export async function createCluster({ hook, secret }) {
     async function start() {
       // The script starts the program as its child, so a crash must end the process group.
       const child = spawn(process.execPath, [
-        CONFLUX, 'node', 'app.ts', '--id', id, '--peers', peers, '--data', path.join(directory, id), '--http', http,
+        CONFLUX, 'node', app, '--id', id, '--peers', peers, '--data', path.join(directory, id), '--http', http,
         '--users', users, '--guests', '--www', 'dist', '--effect', `result=${hook}`,
       ], { cwd: ROOT, detached: true, stdio: ['ignore', 'ignore', 'pipe'], env: { ...process.env, CONFLUX_EFFECT_SECRET: secret } })
       let log = ''

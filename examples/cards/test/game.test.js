@@ -82,7 +82,8 @@ test('a game and its webhook survive two killed leaders', async (t) => {
 
   // The lobby follows the table.
   await sit(anna, 'Anna')
-  const room = new URL(anna.url()).hash.slice(1)
+  const { hash } = new URL(anna.url())
+  const room = `table/${hash.slice(1)}`
   await shows(ben, 'AnnaJoin')
   await press(ben, '.tables a')
   await shows(ben, 'Take a seat')
@@ -108,7 +109,7 @@ test('a game and its webhook survive two killed leaders', async (t) => {
   await ben.goto(new URL('/users.js', a.page).href)
   await c.start()
   await Promise.all([shows(anna, 'away'), shows(cleo, 'Ben ran out of time')])
-  await ben.goto(`${b.page}#${room}`)
+  await ben.goto(`${b.page}${hash}`)
   await shows(ben, 'Give up')
   const returned = await handOf(ben)
   assert.deepEqual(returned.filter((card) => kept.includes(card)), kept)

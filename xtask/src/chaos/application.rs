@@ -71,13 +71,15 @@ impl Application {
         }
     }
 
-    /// Returns the script. Without `users`, the ledger lacks the part that needs format level 3.
-    pub(super) fn source(self, root: &Path, users: bool) -> Result<String, Failure> {
+    /// Returns the script. Without `users`, the ledger lacks the part that needs format level 3. An earlier release gets the card
+    /// game without kinds of room.
+    pub(super) fn source(self, root: &Path, users: bool, is_released: bool) -> Result<String, Failure> {
         match self {
             Application::Ledger if users => Ok(LEDGER.to_owned()),
             Application::Ledger => {
                 Ok(LEDGER.split_once("// For users.").expect("the ledger has this comment").0.into())
             }
+            Application::Cards if is_released => bundled(root, "examples/cards/test/version-1/app.ts"),
             Application::Cards => bundled(root, "examples/cards/app.ts"),
             Application::Jobs => read(&root.join("examples/jobs/queue.js")),
             Application::Users | Application::Rooms | Application::Effects => {
@@ -91,6 +93,10 @@ impl Application {
     /// Returns the script for upgrade number `upgrades`, given the original.
     pub(super) fn upgraded(self, source: &str, upgrades: u64) -> String {
         let version = format!("export const version = {upgrades} + 1");
+        // Each kind has its own `migrate`, and the version of the application starts at theirs.
+        if source.contains("sortRoom") {
+            return format!("{source}\n{version} + 1\n");
+        }
         if self != Application::Ledger {
             return format!("{source}\n{version}\nexport const migrate = (state) => ({{ ...state }})\n");
         }

@@ -85,7 +85,7 @@ fn one(root: &Path, options: &Options, interrupted: &Arc<AtomicBool>) -> Result<
         return Err("--channel redis needs redis-server: `sudo apt-get install redis-server`".to_owned());
     }
     let released = options.release.map(|release| release.program(root)).transpose()?;
-    let source = application.source(root, options.has_level_3())?;
+    let source = application.source(root, options.has_level_3(), released.is_some())?;
     println!(
         "\n     {}, seed {seed}: {nodes} nodes over {}, weather {}, faults for at least {}",
         application.word(),

@@ -1,5 +1,5 @@
 // Plays the card game. Pages open tables and leave them again. Meanwhile two people play a game, and one plays against a bot.
-import { invariant, views } from '../app.js'
+import * as app from '../app.js'
 import { expectView, expectVisit, forEach, openPage, range, read, until } from './cluster.mjs'
 import { Outcomes } from './outcomes.mjs'
 import { receive } from './receiver.mjs'
@@ -8,6 +8,8 @@ import { count, expectEqual } from './report.mjs'
 /** @typedef {import('./cluster.mjs').Page} Page */
 
 const LOBBY = 'lobby'
+/** The last release runs the game's first version, which has one container for all rooms. */
+const [lobbyKind, tableKind, PREFIX] = app.rooms === true ? [app, app, ''] : [app.rooms.lobby, app.rooms.table, 'table/']
 /** The game closes a table that was idle for ten minutes. */
 const IDLE_MS = 540_000
 /** A person leaves a game that has lasted this many moves, which ends it too. */
@@ -26,28 +28,28 @@ export const sizeOf = (rooms) => Object.keys(rooms).length
 
 /** @param {number} tables */
 export const grow = (tables) => forEach(range(tables), () => {
-  const [page, room] = [pages[(number += 1) % pages.length], `table-${number}`]
+  const [page, room] = [pages[(number += 1) % pages.length], `${PREFIX}table-${number}`]
   return seats.add(`${room} ${page.caller}`, page.perform('sit', [`Player ${number % pages.length}`], room))
 })
 
 /** @param {Record<string, any>} rooms */
 export function check(rooms) {
   if (performance.now() - begun > IDLE_MS) throw new Error('the first tables will close before the last are open: pass a smaller --size')
-  seats.check(Object.entries(rooms).flatMap(([room, state]) => state.seats.map((/** @type {any} */ { id }) => `${room} ${id}`)))
+  seats.check(Object.entries(rooms).flatMap(([room, { seats: taken = [] }]) => taken.map((/** @type {any} */ { id }) => `${room} ${id}`)))
 }
 
 export async function atPeak() {
   await Promise.all([playGame(pages.slice(0, 2)), playGame(pages.slice(2, 3))])
   await until('every table has told the lobby', async () => {
     const { state } = await read()
-    const open = Object.values(state).filter(({ outbox }) => Object.keys(outbox).length > 0).length
+    const open = Object.values(state).filter(({ outbox = {} }) => Object.keys(outbox).length > 0).length
     if (open > 0) return open
     for (const { room, players } of state[LOBBY].tables) {
-      expectEqual(`the lobby's players of ${room}`, players, state[room]?.seats.map((/** @type {any} */ { name }) => name))
+      expectEqual(`the lobby's players of ${room}`, players, state[PREFIX + room]?.seats.map((/** @type {any} */ { name }) => name))
     }
     return true
   })
-  await expectView(pages[0], views, 'lobby', LOBBY)
+  await expectView(pages[0], lobbyKind.views, 'lobby', LOBBY)
 }
 
 /**
@@ -57,14 +59,14 @@ export async function atPeak() {
  * @param {Page[]} people
  */
 async function playGame(people) {
-  const room = `game-${number += 1}`
+  const room = `${PREFIX}game-${number += 1}`
   const tables = people.map(({ client }) => client.view('table', [], { room }))
   let moves = 0
   const isBotGame = people.length === 1
   await until(`the game at ${room} is over`, async () => {
     const { state } = await read(room)
     const { game, result } = state
-    expectEqual(`the invariant of ${room}`, invariant(state), true)
+    expectEqual(`the invariant of ${room}`, tableKind.invariant(state), true)
     const absent = people.find(({ caller }) => !state.seats.some((/** @type {any} */ { id }) => id === caller))
     if (result?.delivery === 'saved') {
       expectEqual(`the scores that the receiver got from ${room}`, receiver.effects.get(result.id)?.data, { scores: result.scores })
@@ -82,7 +84,7 @@ async function playGame(people) {
     else await people[0].perform(state.seats.length < 2 ? 'addBot' : 'deal', [], room)
     return { moves, seats: state.seats.length, game: game?.last }
   })
-  if (!isBotGame) await Promise.all(people.map((page) => expectView(page, views, 'table', room)))
+  if (!isBotGame) await Promise.all(people.map((page) => expectView(page, tableKind.views, 'table', room)))
   for (const table of tables) table.close()
   count('games')
 
@@ -101,14 +103,14 @@ async function playGame(people) {
 
 /** @param {Record<string, any>} rooms */
 export function drain(rooms) {
-  const taken = Object.entries(rooms).flatMap(([room, state]) => pages.filter(({ caller }) => state.seats.some((/** @type {any} */ { id }) => id === caller)).map((page) => ({ room, page })))
+  const taken = Object.entries(rooms).flatMap(([room, state]) => pages.filter(({ caller }) => state.seats?.some((/** @type {any} */ { id }) => id === caller)).map((page) => ({ room, page })))
   return forEach(taken, ({ room, page }) => page.perform('leave', [], room))
 }
 
 export async function drained() {
   seats = new Outcomes()
   begun = performance.now()
-  await expectView(pages[0], views, 'lobby', LOBBY)
+  await expectView(pages[0], lobbyKind.views, 'lobby', LOBBY)
 }
 
-export const healed = () => expectVisit('table', `table-${number}`)
+export const healed = () => expectVisit('table', `${PREFIX}table-${number}`)
