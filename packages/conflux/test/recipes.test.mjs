@@ -110,6 +110,37 @@ test('the hourly count restarts when its hour ends', async () => {
   assert.deepEqual(methods.add({ state, caller: 'login:anna', elapsed: 50, reject: assert.fail }, 'note').rate, { count: 1, until: 3_600_050 })
 })
 
+test('paging shows each message once, also beside new posts', async (t) => {
+  const heading = 'Paging through a long list'
+  const { programs, anna, ben } = await start(t, heading)
+  const page = /```js\n(export function follow.*?)```/s.exec(manualPage('guide/recipes.md'))[1]
+  const { follow } = await import(`data:text/javascript,${encodeURIComponent(page)}`)
+  let [posted, shown] = [0, []]
+  const post = (count) => Promise.all(Array.from({ length: count }, () => anna.perform('post', [`${posted++}`])))
+  await post(180)
+  const { loadOlder } = follow(ben, (messages) => { shown = messages.map(({ text }) => Number(text)) })
+  await programs.until(() => shown.length === 50)
+  while (shown[0] > 0) await Promise.all([loadOlder(), post(posted < 300 ? 60 : 0)])
+  await programs.until(() => shown.at(-1) === posted - 1)
+  while (shown[0] > 0) await loadOlder()
+  assert.deepEqual(shown, Array.from({ length: posted }, (_, nth) => nth))
+  assert.equal(await ben.query('unread'), posted)
+  assert.equal((await Promise.all([ben.perform('markRead'), ben.query('unread')]))[1], 0)
+  await rejected(ben.query('page', ['length']), /whole number/)
+})
+
+test("the guide's kinds of room keep their methods apart", async (t) => {
+  const programs = new Programs(t, { 'app.js': blockOf(manualPage('guide/rooms.md').split('## Kinds of room\n')[1], 'js') })
+  const guest = programs.connect((await programs.node(['--guests'])).users)
+  await guest.ready()
+  const [acme, own] = ['workspace/acme', `account/${guest.caller}`].map(guest.room)
+  await Promise.all([acme.perform('setTopic', ['tea']), own.perform('rename', ['Anna'])])
+  assert.deepEqual([await acme.query('topic'), await own.query('name')], ['tea', 'Anna'])
+  await rejected(guest.room('account/other').perform('rename', ['Ben']), 'not your account')
+  await assert.rejects(own.perform('setTopic', ['tea']), { reason: 'unknown_method' })
+  await assert.rejects(guest.room('acme').query('topic'), { reason: 'unknown_kind' })
+})
+
 // These mostly wait for their clusters to form.
 describe('inherited keys have the outcomes of other words', { concurrency: 13 }, () => {
   for (const container of documents) test(container.title, async () => assert.deepEqual(await misreadKeys(container), []))
