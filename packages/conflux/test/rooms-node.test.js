@@ -234,7 +234,7 @@ test('upgrades sort rooms into kinds, and migrate only a kind with a new version
 const opening = (options) => () => conflux({ ...place('invalid'), ...options })
 
 test('invalid kinds are refused', () => {
-  assert.throws(opening({ rooms: { notes }, reduce() {} }), /move it into a kind/)
+  assert.throws(opening({ rooms: { notes }, views: {} }), /move it into a kind/)
   assert.throws(opening({ rooms: { notes: { ...notes, methods: undefined } } }), /rooms\.notes\.methods/)
   assert.throws(opening({ rooms: { 'a/b': notes } }), /invalid name/)
 })
