@@ -1,4 +1,4 @@
-//! Counts the instructions of the core's hot paths. Unlike timings on a shared machine, the counts are stable, so they
+//! Counts the instructions of the core's hot paths, and the work of one move at a table. Unlike timings on a shared machine, the counts are stable, so they
 //! reveal regressions regardless of load.
 
 use std::collections::BTreeMap;
@@ -6,7 +6,9 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use crate::steps::{Failure, typed};
+use crate::checks::WORKSPACE;
+use crate::examples::target;
+use crate::steps::{Failure, run, typed};
 use crate::tools::{on_path, package};
 
 /// The measured paths, as named in `crates/core/benches/hot_paths.rs`.
@@ -36,6 +38,7 @@ pub(crate) fn check(root: &Path, bless: bool) -> Result<(), Failure> {
     for path in PATHS {
         counted.insert(path.to_owned(), count(root, &program, path)?);
     }
+    counted.extend(count_move(root)?);
     let file = root.join(KNOWN);
     let failed = |error: std::io::Error| format!("{}: {error}", file.display());
     if bless {
@@ -52,7 +55,7 @@ pub(crate) fn check(root: &Path, bless: bool) -> Result<(), Failure> {
             known.get(path).ok_or_else(|| format!("{KNOWN} has no entry for {path:?}; regenerate it with --bless"))?;
         println!("     {count:>12}  {path} (known: {known})");
         if *count > known + known * PERCENT_MAX / 100 {
-            above.push(format!("{path}: {count} instructions, baseline {known}"));
+            above.push(format!("{path}: {count}, baseline {known}"));
         }
     }
     if above.is_empty() {
@@ -102,4 +105,44 @@ fn count(root: &Path, program: &Path, path: &str) -> Result<u64, Failure> {
         Some(count) if count > 0 => Ok(count),
         _ => Err(format!("no instructions were counted for {path:?}:\n{printed}")),
     }
+}
+
+/// The number of moves that `crates/http/examples/one_move.rs` measures.
+const MOVES: u64 = 100;
+
+/// Counts the work of one Rust node for one move, from the socket to the four updates. The program is not optimized, because
+/// that build would take longer than all other lints. Each layer on the path then adds instructions, even if it can be inlined.
+fn count_move(root: &Path) -> Result<[(String, u64); 4], Failure> {
+    run(root, &format!("cargo build {WORKSPACE} --example one_move"), &[])?;
+    let file = target(root).join("one_move.callgrind");
+    let mut command = Command::new("valgrind");
+    command.args(["--tool=callgrind", "--quiet", "--compress-strings=no", "--separate-threads=yes"]);
+    command.args(["--zero-before=one_move::measured", "--dump-after=one_move::measured"]);
+    command.arg(format!("--callgrind-out-file={}", file.display()));
+    let status = command.arg(target(root).join("debug/examples/one_move")).status();
+    if !status.map_err(|error| format!("cannot run valgrind: {error}"))?.success() {
+        return Err("the example one_move failed".into());
+    }
+    // The first dump, of the first thread.
+    let file = file.with_extension("callgrind.1-01");
+    let profile = std::fs::read_to_string(&file).map_err(|error| format!("{}: {error}", file.display()))?;
+    let instructions = profile.lines().find_map(|line| line.strip_prefix("totals: ")?.parse().ok());
+    let counts = [
+        ("instructions, unoptimized", instructions.unwrap_or(0)),
+        // The number of waits depends on how soon the players answer.
+        ("system calls, except waits", calls(&profile, &["=send", "=recv", "=read", "=write", "=writev", "=syscall"])),
+        ("allocations", calls(&profile, &["__rust_alloc", "__rust_alloc_zeroed", "__rust_realloc"])),
+        ("wake-ups of tasks", calls(&profile, &["tokio::runtime::task::raw::poll"])),
+    ];
+    match counts.iter().find(|(_, count)| *count == 0) {
+        Some((name, _)) => Err(format!("{} has no {name}", file.display())),
+        None => Ok(counts.map(|(name, count)| (format!("{MOVES} moves: {name}"), count))),
+    }
+}
+
+/// Returns how often a profile has calls of the functions whose names end with one of `names`.
+fn calls(profile: &str, names: &[&str]) -> u64 {
+    let is_wanted = |line: &str| line.starts_with("cfn=") && names.iter().any(|name| line.ends_with(name));
+    let after = profile.lines().zip(profile.lines().skip(1)).filter(|(line, _)| is_wanted(line));
+    after.filter_map(|(_, next)| next.strip_prefix("calls=")?.split(' ').next()?.parse::<u64>().ok()).sum()
 }

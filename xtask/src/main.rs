@@ -54,7 +54,7 @@ Commands:
   bench [compare|transfer|users|tables|neighbours|large|devtools|npm|alone]
           benchmark conflux against its peers, the machine's limits and databases, and alone; see `cargo xtask bench --help`
   instructions [--bless]
-          count the instructions of the core's hot paths, and compare them with the baseline
+          count the instructions of the core's hot paths and the work of a move, and compare them with the baseline
           --bless         save the counts as the new baseline
   documents
           check the links of all pages, and run the README's commands; a step of `test`
