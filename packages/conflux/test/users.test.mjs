@@ -135,7 +135,9 @@ test('a query runs once, after the earlier calls, and without predictions', asyn
   socket.update({ views: [{ id: 1, value: ['x'] }] })
   assert.deepEqual(await found, ['x'])
   await settle()
-  assert.deepEqual(socket.take()[0].close, [1])
+  client.view('list')
+  await settle()
+  assert.deepEqual(socket.take().map(({ close, open }) => [close, open.length]), [[[1], 1]])
 })
 
 test('a query survives a reconnect, and ends by a rejection or its timeout', async (t) => {

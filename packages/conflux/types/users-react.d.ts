@@ -1,6 +1,6 @@
 import type { ReactElement, ReactNode } from 'react'
 import type {
-  Application, Client, ContainerOf, Having, MethodArguments, MethodName, Predict, QueryOptions, RoomOption, ViewName, ViewOptions, ViewParameters,
+  Application, Client, ContainerOf, Having, MethodArguments, MethodName, Predict, QueryOptions, ViewName, ViewOptions, ViewParameters,
   ViewSnapshot, ViewValue,
 } from './users.js'
 
@@ -37,7 +37,7 @@ export function useQuery<Name extends ViewName<ContainerOf<App>>, In extends str
 /** Returns a function that performs a method with its arguments. `predict` gets them, too. The function changes only with the room. */
 export function usePerform<Name extends MethodName<ContainerOf<App>>, In extends string = string>(
   name: Name,
-  options?: RoomOption<In> & Having<App, In, 'methods', Name> & {
+  options?: Having<App, In, 'methods', Name> & {
     predict?: (...args: MethodArguments<ContainerOf<App>, Name>) => Predict<ContainerOf<App>>, timeout?: number,
   },
 ): (...args: MethodArguments<ContainerOf<App, In>, Name>) => Promise<void>

@@ -132,9 +132,9 @@ export type Predict<App extends Container = any> = {
   [Name in ViewName<App>]?: (value: ViewValue<App, Name>, viewArgs: ViewArguments<App, Name>) => Frozen<ViewValue<App, Name>>
 }
 
-export interface RoomOption<Name extends string = string> {
+export interface RoomOption {
   /** For a container with rooms: the room's name, of 1 to 128 bytes without control characters. */
-  room?: Name | undefined
+  room?: string | undefined
 }
 
 export interface ViewOptions {
@@ -147,7 +147,7 @@ export interface QueryOptions {
   timeout?: number
 }
 
-export interface PerformOptions<App extends Container = any, In extends string = string> extends RoomOption<In> {
+export interface PerformOptions<App extends Container = any> extends RoomOption {
   /** Changes the views of the call's room at once, until the cluster's views include the call or the call ends. */
   predict?: Predict<App>
   /** In milliseconds. Default: that of the client. */
@@ -191,13 +191,15 @@ export interface Room<App extends Container = any> {
   ) => Promise<void>
 }
 
-/** Restricts the option `room` to the kinds that have a method or view. */
-export type Having<App, In extends string, Table extends 'methods' | 'views', Name extends string> =
-  IfTyped<App, Name extends Names<ContainerOf<App, In>[Table]> ? { room?: RoomName<App, In> | undefined } : { room: never }, unknown>
+/** The option `room`, restricted to the kinds that have a method or view. An intersection would infer `table/${id}` as `string`. */
+export interface Having<App, In extends string, Table extends 'methods' | 'views', Name extends string> {
+  /** For a container with rooms: the room's name, of 1 to 128 bytes without control characters. */
+  room?: IfTyped<App, Name extends Names<ContainerOf<App, In>[Table]> ? RoomName<App, In> : `a room whose kind has ${Name}`, In> | undefined
+}
 
 /** The arguments and the options of the view `Name` in the room `In`. */
 export type ViewParameters<App, In extends string, Name extends string, More> =
-  ArgumentsParameter<ViewArguments<ContainerOf<App>, Name>, [options?: RoomOption<In> & More & Having<App, In, 'views', Name>]>
+  ArgumentsParameter<ViewArguments<ContainerOf<App>, Name>, [options?: More & Having<App, In, 'views', Name>]>
 
 /** One user's connection to a cluster. */
 export interface Client<App extends Application = any> {
@@ -219,7 +221,7 @@ export interface Client<App extends Application = any> {
     name: Name, ...more: ViewParameters<App, In, Name, QueryOptions>
   ) => Promise<ViewValue<ContainerOf<App, In>, Name>>
   /** Returns `view`, `query` and `perform` for one room. This sends nothing. A name such as `table/${id}` gives them the types of its kind. */
-  room: <In extends string>(name: In & RoomName<App, In>) => Room<ContainerOf<App, In>>
+  room: <In extends string>(name: RoomName<App, In>) => Room<ContainerOf<App, In>>
   /** Returns the state of a view if it is open, without opening it. */
   peek: <Name extends ViewName<ContainerOf<App>>, In extends string = string>(
     name: Name, ...more: ViewParameters<App, In, Name, ViewOptions>
@@ -227,7 +229,7 @@ export interface Client<App extends Application = any> {
   /** Performs a method, after all earlier calls of this client. Resolves once the views include its effect. */
   perform: <Name extends MethodName<ContainerOf<App>>, In extends string = string>(
     name: Name,
-    ...more: ArgumentsParameter<MethodArguments<ContainerOf<App>, Name>, [options?: PerformOptions<ContainerOf<App>, In> & Having<App, In, 'methods', Name>]>
+    ...more: ArgumentsParameter<MethodArguments<ContainerOf<App>, Name>, [options?: Omit<PerformOptions<ContainerOf<App>>, 'room'> & Having<App, In, 'methods', Name>]>
   ) => Promise<void>
   /** Asks `token` again, after a sign-in or sign-out. Settles like `ready`. Later calls are the new user's, and earlier ones never are. */
   reconnect: () => Promise<void>

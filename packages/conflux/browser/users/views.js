@@ -103,7 +103,8 @@ export class Views {
     // A view that is opened again in the same task keeps its value. React does that when it replaces a component.
     queueMicrotask(() => {
       if (view.handles === 0 && this.#byKey.get(view.key) === view) this.#remove(view)
-      this.#sendWithCredit()
+      // An answered query costs the node no time, so the next message can close it.
+      if (!view.mode.once || this.#unsent.size > 0) this.#sendWithCredit()
       this.#releaseUpdates()
     })
   }
