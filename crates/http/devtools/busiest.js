@@ -21,7 +21,7 @@ const percent = (share) => (share < 0.001 ? '< 0.1 %' : `${(100 * share).toFixed
 
 /** @param {NonNullable<Bar['runs']>} runs */
 function describeRuns({ count, skipped, mean_ms: mean }) {
-  const time = count === 0 ? '' : ` of ${mean < 1 ? `${Math.ceil(1000 * mean)} µs` : `${mean.toFixed(1)} ms`}`
+  const time = count === 0 ? '' : ` (mean ${mean < 1 ? `${Math.ceil(1000 * mean)} µs` : `${mean.toFixed(1)} ms`})`
   return `${count.toLocaleString('en')} ${count === 1 ? 'run' : 'runs'}${time}, ${skipped.toLocaleString('en')} skipped`
 }
 
