@@ -62,7 +62,7 @@ pub fn program() -> ExitCode {
     let name = "conflux".to_owned();
     run(&name, |program: Program| match program.command {
         ProgramCommand::Dev { app, no_check, watch, options } => {
-            let factory = ScriptFactory::load(&app, !no_check)?;
+            let factory = ScriptFactory::for_dev(&app, !no_check)?;
             let edits = watch.then(|| Edits::watch(&app, !no_check, &factory));
             block_on(None, commands::dev::run(factory, options, edits))
         }

@@ -444,9 +444,14 @@ impl Container for ScriptContainer {
     /// method and generates as many arguments as its function declares.
     fn sample(&self, random: &mut Random) -> Result<Option<Method>, String> {
         let script = &self.engine.script;
-        let room = script.has_rooms.then(|| room_kind::sample_room(&script.named_kinds, random));
-        let method = self.engine.sample(script.kind(room.as_ref()), random).map_err(|failure| failure.to_string())?;
-        Ok(method.map(|method| method.with_room(room.as_ref())))
+        let sample = |room: Option<&RoomName>, random: &mut Random| {
+            let method = self.engine.sample(script.kind(room), random).map_err(|failure| failure.to_string())?;
+            Ok(method.map(|method| method.with_room(room)))
+        };
+        match script.has_rooms {
+            true => room_kind::sample_call(&script.named_kinds, random, |room, random| sample(Some(room), random)),
+            false => sample(None, random),
+        }
     }
 
     /// Calls the script's `invariant(state)`, if it exports one, on the state or on each of its rooms.

@@ -33,23 +33,28 @@ pub(crate) fn convert(engine: &Engine, earlier: Earlier<'_>, state: &Tree, is_li
     if before.is_some_and(|before| before.has_rooms != script.has_rooms) {
         return Err(refusal(ROOMS_CHANGED.into()));
     }
-    if script.has_kinds() && before.is_none() && from_version != script.version {
+    let rooms = |state| script.parts(state).into_iter().filter_map(|(room, _)| room);
+    let is_sorting = script.has_kinds()
+        && match before {
+            Some(before) => !before.has_kinds(),
+            None => script.has_sorter && check_kinds(&script.named_kinds, rooms(state), false).is_err(),
+        };
+    if script.has_kinds() && before.is_none() && !is_sorting && script.kinds.iter().any(|kind| kind.has_migrator) {
         return Err(refusal(format!(
             "the data of version {from_version} lack their script, so the versions of its kinds are unknown: open them with that script, and upgrade"
         )));
     }
-    let (mut sorted, is_sorting) =
-        (state.clone(), script.has_kinds() && before.is_some_and(|before| !before.has_kinds()));
+    let mut sorted = state.clone();
     if is_sorting && script.has_sorter {
         engine.convert(&mut sorted, Conversion::Sort, is_limited)?;
     }
     if script.has_kinds() {
-        check_kinds(&script.named_kinds, script.parts(&sorted).iter().filter_map(|(room, _)| *room), is_sorting)
-            .map_err(refusal)?;
+        check_kinds(&script.named_kinds, rooms(&sorted), is_sorting).map_err(refusal)?;
     }
     let version_before = |kind: &Kind| match kind.nth.map(|nth| &script.named_kinds[nth]) {
         Some(RoomKind { name, .. }) => {
-            Some(before?.kind_named(Some(name)).version).filter(|version| *version != kind.version)
+            Some(before.map_or(from_version, |before| before.kind_named(Some(name)).version))
+                .filter(|version| *version != kind.version)
         }
         None => Some(from_version),
     };

@@ -47,7 +47,7 @@ class Kinds {
       }
       if (name === null) return sorted
       if (!isRoomName(name)) throw new Broken(`sortRoom returned ${show(name)}, which is not a valid name for a room`)
-      if (sorted.get(name) !== undefined) throw new Broken(`sortRoom gives another room the name ${JSON.stringify(name)}, too`)
+      if (sorted.get(name) !== undefined) throw new Broken(`sortRoom returned ${JSON.stringify(name)} for two rooms`)
       return sorted.with(name, rooms.get(room))
     }), new RoomMap())
   }

@@ -146,7 +146,10 @@ class Replica {
     }
     try {
       if (to.container instanceof Kinds) {
-        if (before === undefined && version !== to.container.version) throw new Broken('the earlier versions of its kinds are unknown: pass that code as "previous"')
+        // A kind's version can change while the application's stays the same.
+        if (before === undefined && (version !== to.container.version || to.parts.some(({ container }) => container.hooks.migrate !== undefined))) {
+          throw new Broken('the earlier versions of its kinds are unknown: pass that code as "previous"')
+        }
         const isSorting = before !== undefined && !(before.container instanceof Kinds)
         if (isSorting) whole = to.container.sorted(whole)
         to.container.checkRooms(whole.names(), isSorting)

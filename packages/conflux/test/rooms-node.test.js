@@ -231,6 +231,18 @@ test('upgrades sort rooms into kinds, and migrate only a kind with a new version
   await until(async () => /no kind for the room "notes"/.test((await node.status()).notice))
 })
 
+test('a restore with changed kinds migrates them, or asks for their earlier code', async () => {
+  const [backup, previous] = [path.join(root, 'kinds.backup'), { rooms: { notes, table: { ...tables, version: 3 } } }]
+  const first = opened({ ...previous, ...place('before restore'), timeout })
+  await first.room('notes').perform('note', ['a'])
+  await first.backup(backup)
+  const rooms = { ...previous.rooms, notes: { ...notes, version: 2, migrate: (list) => [...list, 'migrated'] } }
+  await assert.rejects(conflux.restore({ rooms, ...place('not restored'), backup, changed: true }), /pass that code as "previous"/)
+  const options = { rooms, version: 4, previous, ...place('restored kinds') }
+  await conflux.restore({ ...options, backup, changed: true })
+  assert.deepEqual(await opened({ ...options, timeout }).linearizableState(), { notes: ['a', 'migrated'] })
+})
+
 const opening = (options) => () => conflux({ ...place('invalid'), ...options })
 
 test('invalid kinds are refused', () => {

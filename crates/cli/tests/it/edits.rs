@@ -33,8 +33,12 @@ struct Dev {
 
 impl Dev {
     fn start(name: &str, flags: &[&str]) -> Dev {
+        Dev::of(BEFORE, name, flags)
+    }
+
+    fn of(script: &str, name: &str, flags: &[&str]) -> Dev {
         let place = TestDir::new(name);
-        let app = place.write("app.js", BEFORE);
+        let app = place.write("app.js", script);
         let data = place.path("data");
         let flags: Vec<&str> = flags.iter().map(|flag| if *flag == "DATA" { &*data } else { flag }).collect();
         let mut running = Running::start(&mut program(&[&["dev", &app, "--watch"], &*flags].concat()));
@@ -65,6 +69,33 @@ impl Dev {
         let stderr: Vec<String> = self.stderr.map(|line| line.expect("it is text")).collect();
         assert_eq!(self.running.end(), Some(0), "{stderr:#?}");
         self.place
+    }
+}
+
+#[test]
+fn edits_sort_rooms_and_migrate_each_kind_by_its_version() {
+    for (name, flags) in [("watched-kinds", &[][..]), ("watched-kinds-data", &["--data", "DATA"])] {
+        let mut dev = Dev::of(&format!("{BEFORE}export const rooms = true"), name, flags);
+        dev.ask(":room 1");
+        dev.ask("append \"foo\"");
+        let mut edit = |version: u32, report: &str| {
+            let kinds = format!(
+                "{}
+                const kind = {{ initialState, methods, reduce, migrate: (state, from) => {{ state.words.push(from) }} }}
+                export const rooms = {{ list: {{ ...kind, version: {version} }}, other: {{ ...kind, version: 3 }} }}
+                export const sortRoom = (name) => `list/${{name}}`",
+                BEFORE.replace("export ", "")
+            );
+            dev.place.write("app.js", kinds);
+            dev.wait_for(report);
+            dev.ask(":room");
+            dev.ask(":state")["state"]["list/1"]["words"].clone()
+        };
+        assert_eq!(edit(2, "was edited and reloaded"), json!(["foo", 1]));
+        assert_eq!(edit(3, "was edited and reloaded"), json!(["foo", 1, 2]));
+        assert_eq!(edit(2, "the kind list has version 2, and its data have version 3"), json!(["foo", 1, 2]));
+        assert_eq!(edit(4, "was edited and reloaded"), json!(["foo", 1, 2, 3]));
+        dev.end();
     }
 }
 

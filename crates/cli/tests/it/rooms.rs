@@ -115,6 +115,33 @@ fn dev_check_and_sim_know_kinds() {
 }
 
 #[test]
+fn a_new_kind_starts_at_any_version_and_can_be_rolled_back() {
+    let place = TestDir::new("rooms-new-kinds");
+    let node = Node::start(&place.write("first.js", TABLES), &[]);
+    node.ask(&["perform", "add", "1", "--room", "a"]).ended_with(0);
+    let table =
+        place.write("table.js", format!("{TABLES}export const version = 2, migrate = (state) => {{ state.n *= 10 }}"));
+    node.ask(&["upgrade", &table]).ended_with(0);
+    let dropping = place
+        .write("drop.js", "import * as table from './table.js'\nexport const rooms = { table }, sortRoom = () => null");
+    node.ask(&["upgrade", &dropping, "--dry-run"]).ended_with(1).prints(&[
+        "would drop 1 of 1 rooms",
+        "1 without a kind",
+        "0 of table",
+    ]);
+    for (nth, version) in [(1, 1), (2, 3)] {
+        let kinds = format!(
+            "import * as table from './table.js'
+            export const rooms = {{ table, new{nth}: {{ ...table, version: {version} }} }}, sortRoom = (name) => `table/${{name}}`"
+        );
+        node.ask(&["upgrade", &place.write(&format!("kinds-{nth}.js"), kinds)]).ended_with(0);
+    }
+    node.ask(&["upgrade", "--back"]).ended_with(0);
+    node.ask(&["perform", "add", "1", "--room", "new1"]).ended_with(0);
+    assert_eq!(state_of(&node, "table/a")["n"], 10);
+}
+
+#[test]
 fn dev_names_the_flag_for_a_stuck_effect() {
     let app = TestDir::new("rooms-stuck").write("tables.js", TABLES);
     let mut dev = Running::start(&mut program(&["dev", &app, "--nodes", "1"]));

@@ -103,6 +103,12 @@ impl ScriptFactory {
         }
     }
 
+    /// Loads a script for `dev`. With kinds of room, its nodes store it, because an edit needs the earlier version of each kind.
+    pub(crate) fn for_dev(path: &Path, check: bool) -> Result<Self, Refusal> {
+        let factory = Self::load(path, check)?;
+        if conflux_core::addressing::kinds(&factory.first).is_empty() { Ok(factory) } else { factory.for_nodes() }
+    }
+
     /// Returns the script's files as the JSON that nodes store, if `with_editions` has enabled that.
     pub(crate) fn edition(&self) -> Option<Arc<[u8]>> {
         self.first.edition()

@@ -304,6 +304,7 @@ impl<C: Container> Node<C> {
         let warnings = [
             fit::version_mismatch(&store, &new, &converted),
             fit::missing_fields(&store, &new, &converted),
+            fit::dropped_rooms(&store, &new, &converted),
             rejected_calls,
         ];
         let views = on_copy::run(|| view_fit::warnings((&**running, &**state), (&new, &*converted)));
@@ -316,7 +317,7 @@ impl<C: Container> Node<C> {
             took,
             new_methods: methods_beyond(&new, running),
             gone_methods: methods_beyond(&**running, &new),
-            differences: fit::differences(&**state, &*converted),
+            differences: fit::changes(&store, &new, &converted),
             tried: ignored.tried,
             calls_tried,
             ignored: ignored.kinds,

@@ -25,6 +25,29 @@ pub(crate) fn differences<S: Payload>(before: &S, after: &S) -> Vec<Difference> 
     }
 }
 
+/// Like [`differences`], for an upgrade to `new`. If that sorts rooms into kinds, returns the number of rooms of each kind
+/// instead, because a renamed room would look like a removed one.
+pub(crate) fn changes<C: Container>(store: &Store<C>, new: &C, converted: &C::State) -> Vec<Difference> {
+    let Some(rooms) = new.rooms().filter(|_| sorts_rooms(&**store.container(), new)) else {
+        return differences(&**store.state(), converted);
+    };
+    let names = rooms.names(converted);
+    let count = |kind: &str| names.iter().filter(|room| room.kind() == kind).count();
+    let counts = Vec::from_iter(rooms.kinds().iter().map(|kind| format!("{} of {}", count(&kind.name), kind.name)));
+    let (left, right) = (format!("{} without a kind", room_count(store)), counts.join(", "));
+    vec![Difference { path: " (rooms)".into(), left: Some(left.into()), right: Some(right.into()) }]
+}
+
+fn room_count<C: Container>(store: &Store<C>) -> usize {
+    store.container().rooms().map_or(0, |rooms| rooms.count(store.state()))
+}
+
+/// Returns a warning if an upgrade to `new` would drop rooms.
+pub(crate) fn dropped_rooms<C: Container>(store: &Store<C>, new: &C, converted: &C::State) -> Option<String> {
+    let (before, after) = (room_count(store), new.rooms()?.count(converted));
+    (after < before).then(|| format!("`sortRoom` would drop {} of {before} rooms, with their states", before - after))
+}
+
 /// Returns a warning if the initial state of the `new` container has added fields that the migrated state, `converted`,
 /// lacks.
 pub(crate) fn missing_fields<C: Container>(store: &Store<C>, new: &C, converted: &C::State) -> Option<String> {

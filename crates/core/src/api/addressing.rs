@@ -5,6 +5,7 @@ use serde_json::Value;
 use crate::api::container::Container;
 use crate::api::room_access::{HAS_NO_ROOMS, NEEDS_ROOM};
 use crate::api::room_kind::{self, RoomKind};
+use crate::base::failure::Failure;
 use crate::base::room::RoomName;
 use crate::reflect::call::CallError;
 
@@ -84,6 +85,17 @@ pub fn kind_versions<'a, C: Container>(before: &'a C, after: &'a C) -> impl Iter
     })
 }
 
+/// Checks that no kind has a lower version in `after` than in `before`.
+pub(crate) fn check_kind_versions<C: Container>(before: &C, after: &C) -> Result<(), Failure> {
+    let lowered = kind_versions(before, after).find(|(kind, was)| kind.version < *was && !sorts_rooms(before, after));
+    lowered.map_or(Ok(()), |(RoomKind { name, version, .. }, was)| {
+        Err(Failure {
+            message: format!("the kind {name} has version {version}, and its data have version {was}"),
+            at: None,
+        })
+    })
+}
+
 /// Checks that each of `rooms` has one of `kinds`.
 ///
 /// # Errors
@@ -94,9 +106,9 @@ pub fn check_kinds<'a>(
     is_sorting: bool,
 ) -> Result<(), String> {
     let has_kind = |room: &str| kinds.is_empty() || kinds.iter().any(|kind| kind.name == room_kind::kind_name(room));
-    let mut homeless = rooms.filter(|room| !has_kind(room));
-    let Some(first) = homeless.next() else { return Ok(()) };
-    let others = match homeless.count() {
+    let mut without_kind = rooms.filter(|room| !has_kind(room));
+    let Some(first) = without_kind.next() else { return Ok(()) };
+    let others = match without_kind.count() {
         0 => String::new(),
         count => format!(", nor for {count} more"),
     };

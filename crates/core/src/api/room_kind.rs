@@ -97,6 +97,19 @@ pub fn sample_room(kinds: &[RoomKind], random: &mut Random) -> RoomName {
     }
 }
 
+/// Generates a call in a random room. If its kind generates none, other rooms are tried, so that it does not lower the rate of calls.
+///
+/// # Errors
+/// Returns the error of `sample`.
+pub fn sample_call<M, E>(
+    kinds: &[RoomKind],
+    random: &mut Random,
+    mut sample: impl FnMut(&RoomName, &mut Random) -> Result<Option<M>, E>,
+) -> Result<Option<M>, E> {
+    let mut tries = (0..=2 * kinds.len()).map(|_| sample(&sample_room(kinds, random), random));
+    tries.find(|call| !matches!(call, Ok(None))).unwrap_or(Ok(None))
+}
+
 /// Like [`sample_room`], among the kinds that have the method `name`, if any has.
 pub fn sample_room_for(kinds: &[RoomKind], name: &str, random: &mut Random) -> RoomName {
     let fitting = Vec::from_iter(kinds.iter().filter(|kind| kind.check_method(name).is_ok()).cloned());

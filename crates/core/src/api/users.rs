@@ -31,6 +31,8 @@ type Disguise<S> = Arc<dyn Fn(&S, &Caller, &mut Random) -> Result<S, Failure> + 
 /// and methods `M`. See [`Container::users`](crate::Container::users).
 pub struct Users<S, M> {
     is_public: Option<Predicate<M>>,
+    /// Returns whether a method is for a kind of room without views.
+    lacks_views: Option<Predicate<M>>,
     views: Vec<(Arc<str>, View<S>)>,
     /// Returns whether a state still has everything that a run has read.
     is_unchanged: Option<Freshness<S>>,
@@ -45,6 +47,7 @@ impl<S, M> Clone for Users<S, M> {
     fn clone(&self) -> Self {
         Users {
             is_public: self.is_public.clone(),
+            lacks_views: self.lacks_views.clone(),
             views: self.views.clone(),
             is_unchanged: self.is_unchanged.clone(),
             disguise: self.disguise.clone(),
@@ -163,6 +166,7 @@ impl<S: 'static, M: 'static> Users<S, M> {
     pub fn none() -> Self {
         Users {
             is_public: None,
+            lacks_views: None,
             views: Vec::new(),
             is_unchanged: None,
             disguise: None,
@@ -282,6 +286,9 @@ impl<S: 'static, M: 'static> Users<S, M> {
         let message = match &self.is_public {
             Some(is_public) if !self.views.is_empty() => match panics::caught("users", || is_public(method))? {
                 true => return Ok(()),
+                false if self.lacks_views.as_ref().is_some_and(|lacks_views| lacks_views(method)) => {
+                    "this kind of room has no views, so it admits no users: add a view, or perform without a caller"
+                }
                 false => INTERNAL,
             },
             _ => "the container has no views, so it admits no users: add a view, or perform without a caller",
@@ -374,7 +381,9 @@ impl<S: 'static, M: 'static> Users<S, M> {
                 view.1(state, viewer, arguments)
             });
         }
-        let [public, revealing, unchanged] = [(); 3].map(|()| all.clone());
+        let [public, closed, revealing, unchanged] = [(); 4].map(|()| all.clone());
+        users.lacks_views =
+            Some(Arc::new(move |method| closed.of(room_of(method)).is_ok_and(|rules| rules.views.is_empty())));
         users.is_public = Some(Arc::new(move |method| match room_of(method) {
             // Such a call fails because it needs a room.
             None => public.rules.iter().any(|rules| rules.allows(method).is_ok()),
@@ -432,6 +441,7 @@ impl<S: 'static, M: 'static> Users<S, M> {
         };
         Users {
             is_public: self.is_public.map(predicate),
+            lacks_views: self.lacks_views.map(predicate),
             views: self.views.into_iter().map(|(name, inner)| (name, view(inner))).collect(),
             is_unchanged: self.is_unchanged.map(is_unchanged),
             disguise: self.disguise.map(disguise),

@@ -92,7 +92,8 @@ impl<C: Container> Store<C> {
     #[doc(hidden)]
     #[must_use]
     pub fn lowered_version(&self, next: &C) -> Option<(String, u32, u32)> {
-        if kinds(next).is_empty() {
+        // The kinds to which rooms are sorted may be new, so they have no earlier version.
+        if kinds(next).is_empty() || kinds(&*self.container).is_empty() {
             let (is, comes) = (self.container.version(), next.version());
             return (comes < is).then(|| ("the new code".into(), is, comes));
         }
@@ -165,8 +166,10 @@ impl<C: Container> Store<C> {
         }
         // This holds even if `migrate` changed nothing: a list that it converts may have been empty.
         let has_new_shape = hints::migrates(&*container)
-            && (container.version() != self.container.version()
-                || kind_versions(&*self.container, &container).any(|(kind, before)| kind.version != before));
+            && match kinds(&*container) {
+                [] => container.version() != self.container.version(),
+                _ => kind_versions(&*self.container, &container).any(|(kind, before)| kind.version != before),
+            };
         let edition = Edition {
             code: container.code(),
             version: container.version(),

@@ -359,12 +359,13 @@ impl<C: Container> Container for Rooms<C> {
     }
 
     fn sample(&self, random: &mut Random) -> Result<Option<Self::Method>, String> {
-        let room = room_kind::sample_room(self.kinds(), random);
-        let method = match self.by_name() {
-            Some(set) => set.sample_of(self.initial.position(&room)?, random),
-            None => sampled(&self.inner, random),
-        };
-        Ok(method?.map(|method| InRoom::new(&room, method)))
+        room_kind::sample_call(self.kinds(), random, |room, random| {
+            let method = match self.by_name() {
+                Some(set) => set.sample_of(self.initial.position(room)?, random),
+                None => sampled(&self.inner, random),
+            };
+            Ok(method?.map(|method| InRoom::new(room, method)))
+        })
     }
 
     fn version(&self) -> u32 {

@@ -15,6 +15,7 @@ use std::io::{self, Read, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::api::addressing::{check_kind_versions, kinds};
 use crate::api::container::Container;
 use crate::base::bugs::{self, Bug};
 use crate::base::codec::{CodecError, Reader, Writer};
@@ -222,13 +223,20 @@ impl<C: Container> Store<C> {
             return Err(CodecError::invalid("bytes that follow the state of a snapshot", unread).into());
         }
         let stored_digest = Reader::new(&read(input, DIGEST_BYTES as u64)?).digest("the digest of a snapshot")?;
-        let container = if code == Code::Same { maker } else { container };
+        let container = if code == Code::Same { maker.clone() } else { container };
         let known_by = if code == Code::Same { got } else { container.code() };
         if check(&container).is_err() {
-            // Each kind has its own version, which only the code in the snapshot knows.
-            let has_kinds = !crate::api::addressing::kinds(&*container).is_empty();
-            let migrated = match has_kinds.then(|| C::of_edition(&container, &carried)) {
-                Some(Ok(before)) => C::take_over(&container, &before, &mut restored, true),
+            // Each kind has its own version, which only the code that wrote the snapshot knows.
+            let has_kinds = !kinds(&*container).is_empty();
+            let writer = || {
+                check(&maker)
+                    .ok()
+                    .map(|_| maker.clone())
+                    .or_else(|| C::of_edition(&container, &carried).ok().map(Arc::new))
+            };
+            let migrated = match has_kinds.then(writer).flatten() {
+                Some(before) => check_kind_versions(&*before, &*container)
+                    .and_then(|()| C::take_over(&container, &before, &mut restored, true)),
                 _ => panics::caught("migrate", || container.migrate(version, &mut restored)),
             };
             migrated.map_err(|failure| unreadable(PayloadError::new(failure)))?;

@@ -364,9 +364,7 @@ impl<'js, 'a> Running<'js, 'a> {
                     self.state.put(key(&name), own.clone());
                     continue;
                 }
-                Some(Ok(name)) => {
-                    Failure { message: format!("sortRoom gives another room the name {name:?}, too"), at: None }
-                }
+                Some(Ok(name)) => Failure { message: format!("sortRoom returned {name:?} for two rooms"), at: None },
                 Some(Err(error)) => Failure { message: format!("sortRoom: {error}"), at: None },
                 None if line.is_empty() => continue,
                 None => failure(&line),

@@ -13,7 +13,7 @@ pub(crate) enum Step {
     Property(Tree),
 }
 
-/// The knowledge that a function has gained about one value.
+/// The result of one read.
 pub(crate) enum Fact {
     Missing,
     Exists,

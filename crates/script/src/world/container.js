@@ -18,8 +18,9 @@ function adopt(exports, isPlain, mayHaveAccessors, allowsRooms) {
   }
   let source = exports;
   // A bundler gives a CommonJS default export this form.
-  if (source.reduce === undefined && source.methods === undefined && !rules.hasKinds(source) && typeof source.default === 'object' && source.default !== null) {
-    source = source.default;
+  if (source.reduce === undefined && source.methods === undefined && typeof source.default === 'object' && source.default !== null) {
+    // Beside a default export with methods, `rooms` is the application's own name.
+    if (!rules.hasKinds(source) || source.default.methods !== undefined) source = source.default;
   }
   if (allowsRooms && rules.hasKinds(source)) return adoptKinds(source);
   const described = adoptContainer(source, { isPlain, isMarked: exports.__esModule === true, how, allowsRooms });

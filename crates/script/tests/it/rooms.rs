@@ -268,7 +268,7 @@ fn upgrades_sort_rooms_and_keep_their_kinds() {
     let earlier = state.clone();
     for (sort, problem) in [
         ("", "give each room a name of the form KIND/ID in `sortRoom`"),
-        (", sortRoom = () => 'game/1'", "another room"),
+        (", sortRoom = () => 'game/1'", "for two rooms"),
         (", sortRoom = () => {}", "sortRoom returned undefined"),
         (", sortRoom = (name) => name.no.such", "sortRoom"),
     ] {
@@ -287,6 +287,22 @@ fn upgrades_sort_rooms_and_keep_their_kinds() {
     migrating(1).take_over(&sorted, &mut state, true).unwrap();
     migrating(2).take_over(&sorted, &mut state, true).unwrap();
     assert_eq!(&*state.json().unwrap(), r#"{"game/a":{"n":10}}"#);
+}
+
+#[test]
+fn a_kind_without_views_admits_no_users() {
+    let app = load_kinds("export const rooms = { game, notes: { ...notes, views: undefined } }").unwrap();
+    assert!(app.users().allows(&note("notes")).unwrap_err().message.contains("this kind of room has no views"));
+}
+
+#[test]
+fn rooms_beside_a_default_export_are_not_kinds() {
+    assert!(
+        load_kinds("export const rooms = { kitchen: { seats: 4 } }\nexport default { ...notes }")
+            .unwrap()
+            .rooms()
+            .is_none()
+    );
 }
 
 #[test]

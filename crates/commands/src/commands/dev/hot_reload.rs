@@ -166,7 +166,7 @@ impl Watcher {
                 continue;
             }
             let began = Instant::now();
-            let edit = ScriptFactory::load(&self.path, self.check);
+            let edit = ScriptFactory::for_dev(&self.path, self.check);
             let is_news = match &edit {
                 Ok(factory) => {
                     let files = factory.files();
