@@ -35,7 +35,7 @@ const STACKS: [(&str, &str); 7] = [
     ),
     (
         "crates/script/src",
-        "lib.rs panic_tests.rs container.rs users.rs room_access.rs state.rs check runtime source draft world tree base",
+        "lib.rs panic_tests.rs view_tests.rs container.rs migration.rs users.rs room_access.rs state.rs check runtime source draft world tree base",
     ),
     (
         "crates/sim/src",

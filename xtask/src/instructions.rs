@@ -6,7 +6,6 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use crate::checks::WORKSPACE;
 use crate::examples::target;
 use crate::steps::{Failure, run, typed};
 use crate::tools::{on_path, package};
@@ -113,7 +112,8 @@ const MOVES: u64 = 100;
 /// Counts the work of one Rust node for one move, from the socket to the four updates. The program is not optimized, because
 /// that build would take longer than all other lints. Each layer on the path then adds instructions, even if it can be inlined.
 fn count_move(root: &Path) -> Result<[(String, u64); 4], Failure> {
-    run(root, &format!("cargo build {WORKSPACE} --example one_move"), &[])?;
+    // This selection of packages shares its dependencies with the tests.
+    run(root, "cargo build --workspace --exclude conflux-model --example one_move", &[])?;
     let file = target(root).join("one_move.callgrind");
     let mut command = Command::new("valgrind");
     command.args(["--tool=callgrind", "--quiet", "--compress-strings=no", "--separate-threads=yes"]);

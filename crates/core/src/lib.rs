@@ -58,7 +58,7 @@ pub use api::room_access;
 pub use api::shared;
 pub use api::wake;
 #[doc(hidden)]
-pub use api::{addressing, room_kind, wrapper};
+pub use api::{addressing, room_kind, runtime, wrapper};
 #[doc(hidden)]
 pub use base::bugs;
 pub use base::codec;
@@ -91,15 +91,6 @@ pub use value::difference;
 #[doc(hidden)]
 pub use value::json_patch;
 pub use value::payload;
-
-/// The internal side of a container.
-#[doc(hidden)]
-pub mod runtime {
-    pub use crate::api::calls::Submission;
-    pub use crate::api::container::{Derived, Judgement, Runtime, RuntimeRef};
-    pub use crate::api::live_view::{Liveness, Reads, SharedJson, ViewValue};
-    pub use crate::api::users::{LiveRun, Trace};
-}
 
 /// Compatibility module for the former name of `SharedAction`.
 pub mod held {

@@ -14,6 +14,7 @@ pub mod reject;
 pub mod room_access;
 #[doc(hidden)]
 pub mod room_kind;
+pub mod runtime;
 pub mod shared;
 pub(crate) mod users;
 pub mod wake;
