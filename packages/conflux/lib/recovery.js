@@ -1,6 +1,7 @@
 'use strict'
 // Starts a new cluster of one node from a backup, or from the data of one node. No node may have the directory open.
 
+const { hasKinds } = require('../cjs/exports')
 const { Editions } = require('./editions')
 const { failure } = require('./error')
 const { OF_NODE, checkContainer, checkId, wrong } = require('./options')
@@ -18,7 +19,8 @@ async function startCluster(options, name, own) {
   if (own.includes('backup') && typeof backup !== 'string') wrong('backup', 'is required: the path of a file that node.backup() wrote')
   const [moved, changed, ignoreActions, dryRun] = ['moved', 'changed', 'ignoreActions', 'dryRun'].map((flag) => Boolean(options[flag]))
   if (backup !== undefined && dryRun) wrong('dryRun', 'is an option of recover only: restore writes to an empty directory')
-  const editions = new Editions(options, changed)
+  // Only `previous` knows the earlier version of each kind.
+  const editions = new Editions(options, changed && !hasKinds(options))
   /** @type {string | undefined} */
   let cause
   const replica = new Replica(editions, { id, checks: false, isChanged: changed, onFailure: (why) => { cause = why } })
