@@ -10,7 +10,8 @@ import { CONFLUX, ROOT } from './cluster.js'
 
 /** @param {string} cwd */
 function simulate(cwd) {
-  const args = [CONFLUX, 'sim', 'app.ts', '--seeds', '1', '--seconds', '5', '--nodes', '3']
+  // The leak check needs a seed whose random calls start a game.
+  const args = [CONFLUX, 'sim', 'app.ts', '--seeds', '7..8', '--seconds', '5', '--nodes', '3']
   const { status, stdout, stderr } = spawnSync(process.execPath, args, { cwd, encoding: 'utf8' })
   return { status, output: stdout + stderr }
 }
