@@ -507,7 +507,7 @@ impl Faults<'_> {
     fn reads(&mut self, at: usize, patience: Duration) -> Result<bool, Halt> {
         let deadline = Instant::now() + patience;
         // A room that does not exist is quick to read.
-        let room = if self.cluster.application.has_rooms() { "&room=none" } else { "" };
+        let room = if self.cluster.application.has_rooms() { "&room=lobby" } else { "" };
         while Instant::now() < deadline {
             let reply = self.cluster.world.slots[at].client.get(&format!("/state?linearizable=true{room}"), patience);
             if reply.is_ok_and(|reply| reply.status == 200) {
