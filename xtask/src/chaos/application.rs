@@ -93,9 +93,9 @@ impl Application {
     /// Returns the script for upgrade number `upgrades`, given the original.
     pub(super) fn upgraded(self, source: &str, upgrades: u64) -> String {
         let version = format!("export const version = {upgrades} + 1");
-        // Each kind has its own `migrate`, and the version of the application starts at theirs.
+        // Each kind has its own `migrate`, and the bundle has their variable `version`, which is 2.
         if source.contains("sortRoom") {
-            return format!("{source}\n{version} + 1\n");
+            return format!("{source}\nconst upgraded = {upgrades} + 2\nexport {{ upgraded as version }}\n");
         }
         if self != Application::Ledger {
             return format!("{source}\n{version}\nexport const migrate = (state) => ({{ ...state }})\n");
