@@ -15,6 +15,8 @@ export async function conformScenario({ steps, ...scenario }) {
     const { room, code, value, lists, has, attempts: count } = steps[nth]
     const own = stateIn(state, room)
     const expect = (found, wanted) => assert.deepEqual(found, wanted, `${JSON.stringify(steps[nth])}\ngot ${JSON.stringify(found)}`)
+    // The leader records presence after a view has its value. Without `until`, the subjects would agree only most of the time.
+    if (nth > 0 && steps[nth].view !== undefined && steps[nth].until === undefined) expect(state, results[nth - 1].state)
     expect(outcome.code, code)
     expect(rooms, lists)
     if (value !== undefined) expect(outcome.action, value)
@@ -205,8 +207,9 @@ const KINDS_THROUGH_PORTS = [
   { room: 'notes', user: 'anna', method: 'set', args: [{}], code: 'failed' },
   { room: 'chair/1', user: 'anna', method: 'add', args: [1], code: 'failed' },
   { room: 'chair/1', user: 'anna', view: 'table', code: 'failed', lists: [] },
-  ...['notes', 'table/a'].flatMap((room) => inRoom(room, [{ method: 'add', args: [1] }, { user: 'anna', view: 'table', stays: true }])),
-  { room: 'table/a', method: 'nothing', until: ({ here }) => here.length > 0, has: { here: ['login:anna'] } },
+  ...['notes', 'table/a'].map((room) => ({ room, method: 'add', args: [1] })),
+  { room: 'notes', user: 'anna', view: 'table', stays: true },
+  { room: 'table/a', user: 'anna', view: 'table', stays: true, until: ({ here }) => here.length > 0, has: { here: ['login:anna'] } },
 ]
 
 /** Returns a hook whose result the state's `wrong` selects. */
