@@ -2,6 +2,7 @@
 //! that computes the part of the state that one user may see.
 
 use std::cell::Cell;
+use std::panic::UnwindSafe;
 use std::sync::Arc;
 
 use serde::Serialize;
@@ -65,6 +66,9 @@ pub struct Viewer<'a> {
     liveness: Liveness<'a>,
     reads: Cell<Option<Reads>>,
 }
+
+// Released programs may rely on this. A panic cannot leave the fields half changed.
+impl UnwindSafe for Viewer<'_> {}
 
 impl<'a> Viewer<'a> {
     /// Returns the user. A view that does not call this runs only once for all users who pass the same arguments.
