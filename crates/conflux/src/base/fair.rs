@@ -1,14 +1,17 @@
 //! A queue in which keys, such as rooms, take turns by the time that they use (start-time fair queueing).
 
 use std::collections::BTreeMap;
+use std::hash::Hash;
 use std::time::Duration;
+
+use crate::base::lookup::{Lookup, trim};
 
 /// Orders the waiting keys by the time that they were charged. A key that begins to wait counts as having used as much
 /// as the key that was served last, so idle time earns no credit. Keys with equal times keep their order of arrival.
 pub(crate) struct FairQueue<K> {
     waiting: BTreeMap<(Duration, u64), K>,
     /// The waiting keys, and those that may be ahead of `clock`.
-    shares: BTreeMap<K, Share>,
+    shares: Lookup<K, Share>,
     clock: Duration,
     arrivals: u64,
     /// The size of `shares` at which the entries that no longer matter are removed.
@@ -24,11 +27,11 @@ struct Share {
 
 impl<K> Default for FairQueue<K> {
     fn default() -> Self {
-        FairQueue { waiting: BTreeMap::new(), shares: BTreeMap::new(), clock: Duration::ZERO, arrivals: 0, sweep_at: 0 }
+        FairQueue { waiting: BTreeMap::new(), shares: Lookup::new(), clock: Duration::ZERO, arrivals: 0, sweep_at: 0 }
     }
 }
 
-impl<K: Ord + Clone> FairQueue<K> {
+impl<K: Hash + Eq + Clone> FairQueue<K> {
     /// Iterates over the waiting keys in the order of their turns.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &K> {
         self.waiting.values()
@@ -79,6 +82,7 @@ impl<K: Ord + Clone> FairQueue<K> {
         let forgotten = if idle.is_empty() { self.clock } else { self.clock.max(*idle.select_nth_unstable(middle).1) };
         self.shares.retain(|_, share| share.arrival.is_some() || share.used > forgotten);
         self.sweep_at = self.shares.len() * 3 / 2 + 256;
+        trim(&mut self.shares);
     }
 }
 

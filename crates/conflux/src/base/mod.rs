@@ -8,6 +8,7 @@ pub(crate) mod fair;
 pub(crate) mod histogram;
 pub(crate) mod inline_task;
 pub(crate) mod json;
+pub(crate) mod lookup;
 pub(crate) mod notice;
 pub(crate) mod offload;
 pub mod options;

@@ -8,6 +8,8 @@ use conflux_core::long;
 use smol_str::SmolStr;
 use tokio::time::Instant;
 
+use crate::base::lookup::Lookup;
+
 /// Times are summed in periods of this length. A report covers the current period and the one before it.
 const PERIOD: Duration = Duration::from_secs(5);
 
@@ -93,7 +95,7 @@ impl std::ops::AddAssign for Sum {
 
 /// The time that each name took.
 #[derive(Default)]
-pub(crate) struct Times(BTreeMap<SmolStr, Sum>);
+pub(crate) struct Times(Lookup<SmolStr, Sum>);
 
 impl Times {
     pub(crate) fn add(&mut self, name: &str, time: Duration) {

@@ -1,16 +1,17 @@
 //! The pages that wait for an update, in the order in which their rooms take turns.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use conflux_core::RoomName;
 
 use crate::base::fair::FairQueue;
+use crate::base::lookup::{Lookup, trim};
 
 pub(super) type PageId = u64;
 
 /// The reason why a page waits. A room's answers have turns of their own, so they do not wait behind all of its views.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Reason {
     Answer,
     View,
@@ -22,7 +23,7 @@ pub(super) type Lane = (Option<RoomName>, Reason);
 pub(super) struct Backlog {
     turns: FairQueue<Lane>,
     /// No queue is empty.
-    pages: BTreeMap<Lane, VecDeque<PageId>>,
+    pages: Lookup<Lane, VecDeque<PageId>>,
 }
 
 impl Backlog {
@@ -43,7 +44,7 @@ impl Backlog {
             return pages.push_back(page);
         }
         self.turns.set_waiting(&lane, true);
-        self.pages.insert(lane, VecDeque::from([page]));
+        self.pages.entry(lane).or_default().push_back(page);
     }
 
     /// Iterates over all pages, lane by lane.
@@ -58,6 +59,7 @@ impl Backlog {
         self.turns.charge(lane, took);
         if pages.is_empty() {
             self.pages.remove(lane);
+            trim(&mut self.pages);
             self.turns.set_waiting(lane, false);
         }
     }

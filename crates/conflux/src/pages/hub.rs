@@ -18,6 +18,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use crate::api::json::{JsonNode, JsonUsers, Principal, StateVersion};
+use crate::base::lookup::{Lookup, trim};
 use crate::base::offload::Offload;
 use crate::base::process;
 use crate::base::usage::Stopwatch;
@@ -101,7 +102,7 @@ pub(super) struct Hub {
     answers: FuturesUnordered<BoxFuture<'static, Answer>>,
     tabs: BTreeMap<PageId, Tab>,
     /// The open views of each room that are not stale.
-    by_room: BTreeMap<RoomName, BTreeSet<(PageId, u32)>>,
+    by_room: Lookup<RoomName, BTreeSet<(PageId, u32)>>,
     backlog: Backlog,
     caches: Caches,
     /// The number of pages that the last round served.
@@ -123,7 +124,7 @@ impl Hub {
             commands,
             answers: FuturesUnordered::new(),
             tabs: BTreeMap::new(),
-            by_room: BTreeMap::new(),
+            by_room: Lookup::new(),
             backlog: Backlog::default(),
             caches: Caches::default(),
             served: 0,
@@ -266,6 +267,7 @@ impl Hub {
                 self.by_room.remove(room);
             }
         }
+        trim(&mut self.by_room);
     }
 
     fn close(&mut self, id: PageId) {
@@ -381,8 +383,7 @@ impl Hub {
             view.room().map(|room| self.by_room.entry(room.clone()).or_default().insert((*id, *number)));
         }
         tab.served_at = begun.at;
-        let mut items = String::new();
-        round.write_changes(&mut items, &tab.principal, &mut tab.views, &*tab.link.account, begun);
+        let items = round.changes(&tab.principal, &mut tab.views, &*tab.link.account, begun);
         let ended = Stopwatch::start();
         let now = ended.at;
         tab.link.account.charge_views(begun.until(ended));
@@ -397,7 +398,7 @@ impl Hub {
             let last = last.filter(|last| *last > tab.last);
             tab.last = last.unwrap_or(tab.last);
             let index = self.version.filter(|_| tab.principal.is_operator()).map(|(index, _)| index);
-            tab.link.deliver(update::message(&items, &std::mem::take(&mut tab.answers), last, index));
+            tab.link.deliver(update::message(items, &std::mem::take(&mut tab.answers), last, index));
         }
         ended
     }

@@ -170,6 +170,10 @@ pub(super) struct Round<'a> {
     state: Box<dyn JsonViews>,
     users: &'a dyn JsonUsers,
     caches: Caches,
+    /// The changes of the current page. All pages use one buffer.
+    items: String,
+    /// The room of the previous view, and whether it exists. The pages of a room follow each other.
+    last_room: Option<(Option<RoomName>, bool)>,
     /// The time that the current page has spent on computing shared results.
     page_shared_time: Duration,
     /// The longest such time of any page.
@@ -182,7 +186,13 @@ fn failed(reason: Option<&str>, revealed: Option<&Failure>) -> Content {
 
 impl<'a> Round<'a> {
     pub(super) fn new(state: Box<dyn JsonViews>, users: &'a dyn JsonUsers, caches: Caches) -> Round<'a> {
-        Round { state, users, caches, page_shared_time: Duration::ZERO, shared_time: Duration::ZERO }
+        let (items, time) = (String::with_capacity(SHORT_VALUE), Duration::ZERO);
+        Round { state, users, caches, items, last_room: None, page_shared_time: time, shared_time: time }
+    }
+
+    fn has_room(&mut self, room: Option<&RoomName>) -> bool {
+        self.last_room.take_if(|(last, _)| last.as_ref() != room);
+        self.last_room.get_or_insert_with(|| (room.cloned(), self.state.contains(room))).1
     }
 
     /// Ends the round, and returns the caches of the rooms that `is_needed` accepts.
@@ -191,15 +201,15 @@ impl<'a> Round<'a> {
         self.caches
     }
 
-    /// Runs the stale views, stores their results, and writes the JSON items for those that changed.
-    pub(super) fn write_changes(
+    /// Runs the stale views, stores their results, and returns the JSON items for those that changed.
+    pub(super) fn changes(
         &mut self,
-        items: &mut String,
         principal: &Principal,
         views: &mut BTreeMap<u32, OpenView>,
         account: &dyn Account,
         begun: Stopwatch,
-    ) {
+    ) -> &str {
+        self.items.clear();
         let mut bytes: usize = views.values().filter(|view| !view.is_stale).map(OpenView::bytes).sum();
         for (nth, (id, view)) in views.iter_mut().filter(|(_, view)| view.is_stale).enumerate() {
             let is_over = bytes > PAGE_BYTES_MAX || (nth > 0 && begun.used() > PAGE_TIME_MAX);
@@ -215,7 +225,7 @@ impl<'a> Round<'a> {
             });
             view.is_stale = false;
             view.is_late = now.is_failed() && begun.used() > LATE;
-            let is_granted = view.watch == Watch::Present && now.value().is_some() && self.state.contains(view.room());
+            let is_granted = view.watch == Watch::Present && now.value().is_some() && self.has_room(view.room());
             if let Some(caller) = principal.user().filter(|_| is_granted != view.is_granted) {
                 view.is_granted = is_granted;
                 self.users.count_view(view.room(), caller.id(), is_granted);
@@ -238,12 +248,22 @@ impl<'a> Round<'a> {
                 &own
             };
             if let Some((field, json)) = change {
-                let comma = if items.is_empty() { "" } else { "," };
-                items.extend([comma, r#"{"id":"#, itoa::Buffer::new().format(*id), ",\"", field, "\":", json, "}"]);
+                let comma = if self.items.is_empty() { "" } else { "," };
+                self.items.extend([
+                    comma,
+                    r#"{"id":"#,
+                    itoa::Buffer::new().format(*id),
+                    ",\"",
+                    field,
+                    "\":",
+                    json,
+                    "}",
+                ]);
             }
         }
         views.retain(|_, view| view.watch != Watch::Once);
         self.shared_time = self.shared_time.max(std::mem::take(&mut self.page_shared_time));
+        &self.items
     }
 
     /// Returns a view's result: that of another page, the one from `before` if it is still current, or a new one.
@@ -346,18 +366,21 @@ fn change<'a>(before: Option<&Rendered>, now: &'a Rendered) -> Change<'a> {
 /// Builds the `update` message from the JSON of changed views and of answers. `last` is the number of the page's latest
 /// call that the views include, if it has changed. `index` is given only for an operator.
 pub(super) fn message(views: &str, answers: &[String], last: Option<u64>, index: Option<Index>) -> String {
-    let mut text = String::with_capacity(views.len() + answers.len() * 40 + 64);
-    text.push_str(r#"{"type":"update""#);
-    if !views.is_empty() {
-        text.extend([r#","views":["#, views, "]"]);
-    }
-    if !answers.is_empty() {
-        text.extend([r#","answers":["#, &answers.join(","), "]"]);
-    }
-    for (name, number) in [("last", last), ("index", index.map(|index| index.0))] {
-        if let Some(number) = number {
-            text.extend([",\"", name, "\":", itoa::Buffer::new().format(number)]);
-        }
-    }
-    text + "}"
+    let (mut last_digits, mut index_digits) = (itoa::Buffer::new(), itoa::Buffer::new());
+    let answers = match answers {
+        [only] => Cow::Borrowed(&**only),
+        _ => answers.join(",").into(),
+    };
+    let fields = [
+        [r#","views":["#, views, "]"],
+        [r#","answers":["#, &answers, "]"],
+        [r#","last":"#, last.map_or("", |last| last_digits.format(last)), ""],
+        [r#","index":"#, index.map_or("", |index| index_digits.format(index.0)), ""],
+    ];
+    let fields = fields.iter().filter(|[_, value, _]| !value.is_empty()).flatten().copied();
+    let parts = [r#"{"type":"update""#].into_iter().chain(fields).chain(["}"]);
+    // With spare capacity, the conversion to `Bytes` would need another allocation.
+    let mut text = String::with_capacity(parts.clone().map(str::len).sum());
+    text.extend(parts);
+    text
 }
