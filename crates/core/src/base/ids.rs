@@ -194,14 +194,15 @@ impl fmt::Display for PageCall {
 
 /// Writes `{kind}{series:032x}:{number:016x}`. `write!` is slow at this, because it pads one character at a time.
 fn write_series_id(f: &mut fmt::Formatter<'_>, kind: &str, series: u128, number: u64) -> fmt::Result {
-    let digit = |value: u128, from_end: usize| b"0123456789abcdef"[(value >> (4 * from_end)) as usize & 0xf];
-    let digits: [u8; 49] = std::array::from_fn(|at| match at {
-        ..32 => digit(series, 31 - at),
-        32 => b':',
-        _ => digit(number.into(), 48 - at),
-    });
-    f.write_str(kind)?;
-    f.write_str(std::str::from_utf8(&digits).expect("digits are ASCII"))
+    let mut text = [b':'; 56];
+    let length = kind.len() + 49;
+    text[..kind.len()].copy_from_slice(kind.as_bytes());
+    for (at, value) in [(0, (series >> 64) as u64), (16, series as u64), (33, number)] {
+        let digits: [u8; 16] = std::array::from_fn(|nth| b"0123456789abcdef"[(value >> (60 - 4 * nth)) as usize & 0xf]);
+        text[kind.len() + at..][..16].copy_from_slice(&digits);
+    }
+    // With a single write, `to_string` allocates once.
+    f.write_str(std::str::from_utf8(&text[..length]).expect("the id is ASCII"))
 }
 
 /// A parsed request id of a client that numbers its calls ([`NumberedCall`]) or of a browser tab ([`PageCall`]).

@@ -48,7 +48,7 @@ impl<T> InRoom<T> {
         &self,
         digest: impl FnOnce(&T) -> Result<Digest, PayloadError>,
     ) -> Result<Digest, PayloadError> {
-        let mut bytes = Vec::new();
+        let mut bytes = Vec::with_capacity(64);
         self.room.iter().for_each(|room| room.encode_prefix(&mut bytes));
         bytes.extend(self.value.as_ref().map(digest).transpose()?.into_iter().flat_map(|it| it.0.to_le_bytes()));
         Ok(Digest::of_bytes(&bytes))
