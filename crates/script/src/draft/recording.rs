@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use rquickjs::{Ctx, Value};
 
-use super::lookup::{find, with_name};
+use super::lookup::with_name;
 use crate::draft::ffi::{Atom, Engine, Key, Thrown};
 use crate::draft::types::{Drafts, Seen, View};
 use crate::tree::Tree;
@@ -91,12 +91,14 @@ impl View {
             false => (step, Fact::Object { parts }),
         });
         for (name, is_value) in keys {
-            let (step, is_symbol) = engine.with_key(&name, |key| match key {
-                Key::Index(nth) if tree.is_list() => (Step::Item(nth as usize), false),
-                key => (Step::Property(with_name(key, |name| Tree::text(name.text()))), matches!(key, Key::Symbol)),
+            let (step, found, is_symbol) = engine.with_key(&name, |key| match key {
+                Key::Index(nth) if tree.is_list() => (Step::Item(nth as usize), tree.item(nth as usize), false),
+                key => with_name(key, |name| {
+                    (Step::Property(Tree::text(name.text())), tree.get(name), matches!(key, Key::Symbol))
+                }),
             })?;
             let part = inner.values.get(&name).filter(|_| is_value).and_then(|entry| self.drafts.view(&entry.value));
-            match (part, find(engine, tree, &name)?) {
+            match (part, found) {
                 // No state has a symbol as a key. An object has no items, so this fact always holds.
                 _ if is_symbol => reads.0.push((Step::Item(0), Fact::Missing)),
                 (Some(part), _) => part.collect(engine, step, reads)?,

@@ -23,7 +23,7 @@ impl Settling<'_> {
                 return if is_whole { Ok(()) } else { Err(Refused::NotJson) };
             }
             // A part of the state.
-            Kind::Object if self.drafts.view(value).is_some() => text.append(&mut self.value(value, depth)?.to_json()),
+            Kind::Object if self.drafts.view(value).is_some() => self.value(value, depth)?.append_text(text),
             Kind::Object if depth >= DEPTH_MAX || self.engine.is_function(value) => return Err(Refused::NotJson),
             Kind::Object if self.engine.is_array(value) => {
                 let mut separator = b'[';

@@ -16,7 +16,7 @@ impl Tree {
         text
     }
 
-    pub(super) fn append_text(&self, text: &mut Vec<u8>) {
+    pub(crate) fn append_text(&self, text: &mut Vec<u8>) {
         self.push_json(text, &mut |_| Ok(())).expect("writing to memory cannot fail");
     }
 
