@@ -12,7 +12,17 @@ const directory = mkdtempSync(join(tmpdir(), 'tables-'))
 /** The running servers, by process id. @type {Map<number, import('node:child_process').ChildProcess>} */
 const servers = new Map()
 
+/** Stops the servers cleanly, and blocks until they have ended, for at most a minute. */
+function stopServers() {
+  for (const server of servers.values()) server.kill('SIGTERM')
+  const isRunning = (/** @type {number} */ pid) => !/^State:\s+Z/m.test(readFileSync(`/proc/${pid}/status`, 'utf8'))
+  const deadline = performance.now() + 60_000
+  while ([...servers.keys()].some(isRunning) && performance.now() < deadline) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 50)
+}
+
 process.on('exit', () => {
+  // An instrumented program writes its profile only when it exits by itself.
+  if (process.env.LLVM_PROFILE_FILE !== undefined) stopServers()
   for (const server of servers.values()) server.kill('SIGKILL')
   rmSync(directory, { recursive: true, force: true, maxRetries: 10 })
 })

@@ -5,6 +5,7 @@ use std::process::Command;
 
 use super::platforms::{GLIBC, Platform};
 use super::toolchain::{self, CHECKED, path_with};
+use super::training;
 use crate::packing::{create_directory, write};
 use crate::steps::{Failure, execute, run, typed};
 
@@ -25,10 +26,18 @@ exports:
 
 /// Builds the binaries, and returns their directory.
 pub(super) fn build(root: &Path, platform: Platform) -> Result<PathBuf, Failure> {
-    let mut cargo = if cfg!(target_os = "linux") { with_zig(root, platform)? } else { natively(root, platform)? };
     let directory = toolchain::directory(root);
-    execute(cargo.args(["--profile", "dist"]).env("CARGO_TARGET_DIR", &directory))?;
-    Ok(directory.join(platform.target).join("dist"))
+    let cargo = || -> Result<Command, Failure> {
+        let mut cargo = if cfg!(target_os = "linux") { with_zig(root, platform)? } else { natively(root, platform)? };
+        cargo.args(["--profile", "dist"]).env("CARGO_TARGET_DIR", &directory);
+        Ok(cargo)
+    };
+    let (mut release, built) = (cargo()?, directory.join(platform.target).join("dist"));
+    if training::applies(platform) {
+        let profile = training::profile(root, cargo()?, &built.join("conflux"))?;
+        release.env("CARGO_ENCODED_RUSTFLAGS", format!("-Cprofile-use={}", profile.display()));
+    }
+    execute(&mut release).map(|()| built)
 }
 
 fn natively(root: &Path, Platform { target, .. }: Platform) -> Result<Command, Failure> {
@@ -42,10 +51,12 @@ fn natively(root: &Path, Platform { target, .. }: Platform) -> Result<Command, F
 }
 
 fn with_zig(root: &Path, platform: Platform) -> Result<Command, Failure> {
-    let mut cargo = typed(root, &format!("cargo zigbuild -Zbuild-std {CRATES}"));
+    let mut cargo = typed(root, &format!("cargo zigbuild {CRATES}"));
     cargo.env("PATH", path_with(&[&toolchain::rust(root)?, &toolchain::zig(root)?])?);
-    // A stable compiler then builds the standard library from its source, for any target.
-    cargo.env("RUSTC_BOOTSTRAP", "1");
+    // A stable compiler then builds the standard library from its source, for any target. That source lacks the profiler.
+    if !training::applies(platform) {
+        cargo.arg("-Zbuild-std").env("RUSTC_BOOTSTRAP", "1");
+    }
     let (mut target, mut flag) = (platform.target.to_owned(), String::new());
     match platform.parts() {
         ["darwin", ..] => {

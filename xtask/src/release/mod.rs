@@ -5,6 +5,7 @@ mod emulators;
 mod packages;
 mod platforms;
 mod toolchain;
+mod training;
 
 use std::path::Path;
 
@@ -19,7 +20,8 @@ Usage: cargo xtask release [PLATFORM,...] [--test]
 
 Platforms: linux-x64-gnu, linux-x64-musl, linux-arm64-gnu, linux-arm64-musl, darwin-arm64, darwin-x64, win32-x64
 The default is all that this machine can build. Linux builds all, and needs micromamba and Python to install its
-compilers in target/cross. macOS and Windows build for their own system.
+compilers in target/cross. macOS and Windows build for their own system. On x86-64 Linux, linux-x64-gnu is built twice:
+the first program runs benchmarks for a few minutes, and their profile guides the optimization of the second.
 
   conflux-VERSION-PLATFORM.tgz       the whole npm package for one platform, for `npm install FILE`
   conflux-VERSION-PLATFORM.tar.gz    the program alone; a .zip for Windows

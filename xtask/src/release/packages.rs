@@ -15,7 +15,7 @@ pub(super) fn directory(root: &Path) -> PathBuf {
 }
 
 /// Returns an empty directory for intermediate files.
-fn scratch(root: &Path, name: &str) -> Result<PathBuf, Failure> {
+pub(super) fn scratch(root: &Path, name: &str) -> Result<PathBuf, Failure> {
     let path = target(root).join("tmp/release").join(name);
     let _ = fs::remove_dir_all(&path);
     create_directory(&path).map(|()| path)

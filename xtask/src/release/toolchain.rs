@@ -10,6 +10,8 @@ use crate::steps::{Failure, execute, typed};
 use crate::tools::on_path;
 
 const RUST: &str = "1.96.0";
+/// The version that `rustc -vV` reports for [`RUST`]. Another may not read its profiles.
+const LLVM: &str = "22.1.2";
 const ZIG: &str = "cargo-zigbuild==0.24.1 ziglang==0.15.2";
 
 /// The targets whose types CI checks. [`rust`] has their standard libraries.
@@ -52,6 +54,11 @@ pub(super) fn rust(root: &Path) -> Result<PathBuf, Failure> {
     let libraries = [&host, CHECKED[0], CHECKED[1]].map(|target| format!("rust-std-{target}={RUST}")).join(" ");
     // The dependencies are a C compiler, which this machine has.
     conda(root, "rust", &format!("--no-deps rust={RUST} rust-src={RUST} {libraries}"))
+}
+
+/// Installs LLVM's tools.
+pub(super) fn llvm(root: &Path) -> Result<PathBuf, Failure> {
+    conda(root, "llvm", &format!("llvm-tools={LLVM}"))
 }
 
 /// Installs Zig, which compiles C and links for all platforms, in a Python environment.
