@@ -137,6 +137,22 @@ mod tests {
     }
 
     #[test]
+    fn turns_do_not_depend_on_hash_order() {
+        // Each queue has its own hash keys. There are enough keys for many sweeps, and many have equal times.
+        let turns = || {
+            let (random, mut queue) = (&mut Random::new(1), FairQueue::default());
+            Vec::from_iter((0..20_000).map(|_| {
+                (0..2).for_each(|_| queue.set_waiting(&random.below(3000), true));
+                let key = *queue.first().unwrap();
+                queue.charge(&key, MS * (1 + random.below(5) as u32));
+                queue.set_waiting(&key, false);
+                key
+            }))
+        };
+        assert!(turns() == turns());
+    }
+
+    #[test]
     fn idle_keys_take_bounded_memory() {
         let mut queue = FairQueue::default();
         for key in 0..100_000 {

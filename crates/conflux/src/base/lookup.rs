@@ -2,12 +2,30 @@
 
 use std::hash::Hash;
 
-/// A map whose order differs between processes, so no result may depend on it. With keys such as room names, it is several
-/// times faster than a `BTreeMap`. Its hash is keyed, so users cannot choose names that collide.
+/// A map whose order differs between processes, so no result may depend on it. Its hash is keyed, so users cannot choose
+/// names that collide.
 #[expect(clippy::disallowed_types, reason = "its users do not depend on the order")]
 pub(crate) type Lookup<K, V> = std::collections::HashMap<K, V>;
 
 /// Frees most of the memory that a map has kept from a burst. Amortized, this takes constant time.
 pub(crate) fn trim<K: Eq + Hash, V>(map: &mut Lookup<K, V>) {
     map.shrink_to(4 * map.len().max(256));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_drained_map_frees_its_memory_each_time() {
+        let mut map = Lookup::new();
+        for _ in 0..2 {
+            map.extend((0..50_000).map(|key| (key, ())));
+            for key in 0..50_000 {
+                assert_eq!(map.remove(&key), Some(()));
+                trim(&mut map);
+            }
+            assert!(map.capacity() < 2048, "space for {} keys is kept", map.capacity());
+        }
+    }
 }
