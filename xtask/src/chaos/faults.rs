@@ -506,7 +506,7 @@ impl Faults<'_> {
     /// Returns whether a node answers a linearizable read in time.
     fn reads(&mut self, at: usize, patience: Duration) -> Result<bool, Halt> {
         let deadline = Instant::now() + patience;
-        // A room that does not exist is quick to read.
+        // One room is quicker to read than all. This name is valid with kinds of room, too.
         let room = if self.cluster.application.has_rooms() { "&room=lobby" } else { "" };
         while Instant::now() < deadline {
             let reply = self.cluster.world.slots[at].client.get(&format!("/state?linearizable=true{room}"), patience);
