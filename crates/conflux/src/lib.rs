@@ -110,6 +110,7 @@ mod node;
 pub mod pages;
 mod raft;
 mod replica;
+mod signals;
 pub mod stop;
 pub mod timeline;
 pub mod wire;
@@ -123,6 +124,8 @@ pub use base::pem;
 pub use base::platform;
 #[doc(hidden)]
 pub use base::settings;
+#[doc(hidden)]
+pub use base::{activity, test_clock};
 pub use base::{address, options, process, secret, text_file};
 pub use node::health::{metrics, status};
 
@@ -156,10 +159,14 @@ pub use node::effect_call::{EFFECT_ATTEMPT_MAX, EFFECT_TIMEOUT_MAX, EffectCall, 
 pub use node::export::{CompactError, Compacted, TakeError};
 pub use node::leader_requests::MemberError;
 pub use node::membership::reconfigure::MemberStatus;
+pub use node::purge::{FORGET_AFTER_MIN, MemberPurge, Purge};
 pub use node::read::ReadError;
 pub use node::upgrade::UpgradeError;
 pub use raft::seed_thread;
 pub use replica::subscription::{Change, Event, Guard, Subscription};
+#[doc(hidden)]
+pub use signals::{Board, fuzz_signals};
+pub use signals::{Publisher, SIGNAL_LIFE, SIGNAL_LIFE_MAX, SignalError};
 pub use status::{Role, Status, StatusWatch};
 pub use stop::Stop;
 

@@ -83,6 +83,8 @@ mod context;
 #[doc(hidden)]
 pub mod devtools;
 mod embed;
+#[doc(hidden)]
+pub mod functions;
 mod handlers;
 mod protocol;
 mod router;

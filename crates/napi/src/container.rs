@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use conflux::laps::Lap;
-use conflux::runtime::{Derived, Judgement, Runtime, RuntimeRef, Submission};
+use conflux::runtime::{Derived, Judgement, Reader, Runtime, RuntimeRef, Submission, ViewValue};
 use conflux::{
     Agenda, Agendas, BatchContext, Bookmark, Call, CallError, Caller, Container, Context, Decided, Decision, Digest,
     Failure, Index, Origin, Payload, PayloadError, Random, RandomKey, Reduction, Reject, Requester, RoomAccess,
@@ -20,7 +20,7 @@ use serde_json::Value;
 use crate::answers::{agenda, decision, failure, record_laps};
 use crate::barrier;
 use crate::job_queue::Ended;
-use crate::program::{Edition, Program};
+use crate::program::{Edition, Program, Rules};
 use crate::state::{JsState, room_json};
 
 /// One version of a container whose methods and reducer are JavaScript closures of the application.
@@ -92,20 +92,34 @@ impl JsContainer {
         let mut users = Users::new(move |method: &Method| {
             !method.is_removal() && container.about().rules[nth].internal.iter().all(|name| name != method.name())
         });
-        for name in &self.about().rules[nth].views {
-            let (container, own) = (self.clone(), name.clone());
-            users =
-                users.json_view(name, move |state, viewer, arguments| container.view(&own, state, viewer, arguments));
+        let Rules { views, signals, audience, .. } = &self.about().rules[nth];
+        let readers = views
+            .iter()
+            .map(|name| (Reader::View, &**name))
+            .chain(signals.iter().map(|name| (Reader::Signal, &**name)));
+        for (reader, name) in readers.chain(audience.then_some((Reader::Audience, ""))) {
+            let (container, own) = (self.clone(), name.to_owned());
+            users = users.reader(reader, name, move |state, viewer, arguments| {
+                container.view((reader, &own), state, viewer, arguments).map(ViewValue::Text)
+            });
         }
         users
     }
 
-    /// Runs a view. The answer has the microseconds that it ran and a space, then 1 or 0 for whether it read the user,
+    /// Runs a view, a signal or the audience. The answer has the microseconds that it ran and a space, then 1 or 0 for whether it read the user,
     /// one letter for the kind, and JSON.
-    fn view(&self, name: &str, state: &JsState, viewer: &Viewer<'_>, arguments: &[Value]) -> Result<String, ViewError> {
+    fn view(
+        &self,
+        (reader, name): (Reader, &str),
+        state: &JsState,
+        viewer: &Viewer<'_>,
+        arguments: &[Value],
+    ) -> Result<String, ViewError> {
         barrier::trigger("viewing");
-        let call = Method::from_call(name, arguments.to_vec()).map_err(|error| ViewError::failed(error.to_string()))?;
-        let (room, name, user) = (room_json(viewer.room()), quoted(name), user_json(viewer.peek()));
+        let name = format!("{reader} {name}");
+        let call = Method::from_call(name.trim_end(), arguments.to_vec())
+            .map_err(|error| ViewError::failed(error.to_string()))?;
+        let (room, name, user) = (room_json(viewer.room()), quoted(name.trim_end()), user_json(viewer.peek()));
         let begun = Instant::now();
         let answer = self.ask("view", format_args!("{},{room},{name},{},{user}", state.number(), call.arguments()));
         let answer = answer.map_err(|Ended| ViewError::failed("the JavaScript thread has ended"))?;
@@ -299,10 +313,14 @@ impl Runtime<Self> for JsContainer {
         };
         barrier::trigger("deciding");
         let (mut decided, mut lines) = (Decided::with_capacity(calls.len()), reply.lines());
-        // The first line is `whole`, followed by the time of each call.
+        // The first line is `whole`, followed by the time of each call, a tab, and the lines that they have logged.
         let times = lines.next().and_then(|line| line.strip_prefix("whole"));
         decided.damaged = times.is_none();
-        record_laps((0..).map(Lap::Call), times.unwrap_or_default());
+        let (times, logged) = times.and_then(|rest| rest.split_once('\t')).unwrap_or_default();
+        record_laps((0..).map(Lap::Call), times);
+        for (nth, line) in serde_json::from_str::<Vec<(usize, String)>>(logged).unwrap_or_default() {
+            conflux::laps::log(Some(nth), &line);
+        }
         for (line, Submission { method, .. }) in lines.zip(&calls) {
             let decision = decision(line, method.room());
             if let Decision::Action(action) = &decision {

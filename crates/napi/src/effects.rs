@@ -1,24 +1,20 @@
 //! Runs the application's effect functions on the JavaScript thread.
 
 use std::fmt::Write as _;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::sync::{Arc, OnceLock, Weak};
 
-use conflux::{EffectCall, EffectError};
-use serde::Deserialize;
-use serde_json::{Value, json};
+use conflux::{EffectCall, EffectError, JsonNode};
+use conflux_http::functions::{Functions, result_of_attempt};
+use serde_json::Value;
 
 use crate::job_queue::{Ended, Queue};
 
-/// The result of one attempt, as `effects.js` writes it.
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-enum Attempted {
-    Result(Value),
-    Permanent(String),
-    /// The error, and the requested pause in milliseconds.
-    Retry(String, Option<u64>),
+/// The server functions of one node.
+#[derive(Default)]
+pub(crate) struct Server {
+    pub(crate) functions: Arc<Functions>,
+    /// Set once the node is open.
+    pub(crate) node: OnceLock<Weak<dyn JsonNode>>,
 }
 
 /// Aborts an attempt's `signal` on drop, unless the attempt has ended.
@@ -36,23 +32,23 @@ impl Drop for AbortGuard<'_> {
 }
 
 /// Makes one attempt with the function that `node` has for the effect's kind. Blocks no thread.
-pub(crate) async fn run(queue: Arc<Queue>, node: u32, call: EffectCall) -> Result<Value, EffectError> {
-    static ATTEMPTS: AtomicU64 = AtomicU64::new(0);
-    let attempt = ATTEMPTS.fetch_add(1, Ordering::Relaxed);
-    let room = call.room().map(|room| &**room);
-    let context = json!({"id": call.id(), "key": call.key(), "room": room, "attempt": call.attempt()});
-    let parts = format!("{attempt},{},{},{context}", json!(call.kind()), call.arguments_json());
+pub(crate) async fn run(
+    queue: Arc<Queue>,
+    node: u32,
+    server: Arc<Server>,
+    call: EffectCall,
+) -> Result<Value, EffectError> {
+    let attempt = server.functions.operations.begin(call, server.node.get().and_then(Weak::upgrade));
+    let description = attempt.description();
     let job = move |jobs: &mut String, ticket: u32| {
-        let _ = write!(jobs, "[\"effect\",{node},{ticket},{parts}]");
+        let _ = write!(jobs, "[\"effect\",{node},{ticket},{description}]");
     };
-    let mut guard = AbortGuard { queue: &queue, attempt: Some(attempt) };
+    let mut guard = AbortGuard { queue: &queue, attempt: Some(attempt.number) };
     let answer = queue.ask_async(job).await;
     guard.attempt.take();
-    match serde_json::from_str(&answer.map_err(|Ended| EffectError::retry("the JavaScript thread has ended"))?) {
-        Ok(Attempted::Result(value)) => Ok(value),
-        Ok(Attempted::Permanent(why)) => Err(EffectError::permanent(why)),
-        Ok(Attempted::Retry(why, None)) => Err(EffectError::retry(why)),
-        Ok(Attempted::Retry(why, Some(pause))) => Err(EffectError::retry_after(why, Duration::from_millis(pause))),
-        Err(error) => Err(EffectError::permanent(format!("the result of the function cannot be read: {error}"))),
-    }
+    attempt.end(
+        answer
+            .map_err(|Ended| EffectError::retry("the JavaScript thread has ended"))
+            .and_then(|it| result_of_attempt(&it)),
+    )
 }

@@ -53,6 +53,16 @@ pub(crate) struct Description {
     audit: bool,
     /// The limit of the history on disk. It is present only together with `disk`.
     history: Option<String>,
+    forget_after: Option<f64>,
+    test: Option<Test>,
+}
+
+/// The options of a node of `conflux/testing`, which runs the effects of all kinds.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Test {
+    time: u64,
+    seed: u64,
 }
 
 #[derive(Deserialize)]
@@ -203,7 +213,7 @@ pub(crate) async fn open(
 ) -> Result<Node<JsContainer>, NotOpened> {
     let parsed: Description = serde_json::from_str(description).map_err(|error| error.to_string())?;
     let container = JsContainer::new(Program::new((queue, node), parsed.program, failed.clone())?);
-    let own = (container.version(), container.code());
+    let (own, server) = ((container.version(), container.code()), container.program().server.clone());
     let mut builder = Node::builder(container, parsed.id).audit(parsed.audit);
     if let Some(size) = parsed.cluster_size {
         builder = builder.cluster_size(size);
@@ -227,9 +237,14 @@ pub(crate) async fn open(
     }
     retention.chosen_ids_max = parsed.request_ids_max.unwrap_or(retention.chosen_ids_max);
     builder = builder.retention(retention);
-    for kind in &parsed.effect_kinds {
-        let queue = queue.clone();
-        builder = builder.effect(kind, move |call| effects::run(queue.clone(), node, call));
+    let jobs = queue.clone();
+    let run = move |call| effects::run(jobs.clone(), node, server.clone(), call);
+    builder = parsed.effect_kinds.iter().fold(builder, |builder, kind| builder.effect(kind, run.clone()));
+    if let Some(Test { time, seed }) = parsed.test {
+        builder = builder.test_clock(time).seed(seed).other_effects(run);
+    }
+    if let Some(age) = parsed.forget_after {
+        builder = builder.forget_after(milliseconds("forgetAfter", age)?);
     }
     for (kind, time) in &parsed.effect_timeouts {
         builder = builder.effect_timeout(kind, milliseconds("effectTimeouts", *time)?);

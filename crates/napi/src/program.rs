@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use conflux::{Digest, Failure, RoomKind};
 use serde::Deserialize;
 
+use crate::effects::Server;
 use crate::job_queue::Queue;
 
 /// The container's part of a node's options.
@@ -42,6 +43,8 @@ struct EditionOptions {
 #[serde(deny_unknown_fields)]
 pub(crate) struct Rules {
     pub(crate) views: Vec<String>,
+    pub(crate) signals: Vec<String>,
+    pub(crate) audience: bool,
     /// The methods that users may not call.
     pub(crate) internal: Vec<String>,
 }
@@ -76,6 +79,7 @@ impl Edition {
 /// A handle to one node's JavaScript functions, in all code versions. JavaScript holds them until this is dropped.
 pub(crate) struct Program {
     pub(crate) queue: Arc<Queue>,
+    pub(crate) server: Arc<Server>,
     /// The node's number within its JavaScript thread.
     pub(crate) node: u32,
     pub(crate) methods: Vec<String>,
@@ -111,7 +115,16 @@ impl Program {
         let editions = editions.into_iter().map(edition).collect::<Option<Vec<_>>>().filter(|all| !all.is_empty());
         let editions = editions.ok_or("the list of editions is invalid")?;
         queue.post(|jobs| jobs.push_str(&format!("[\"attach\",{node}]")));
-        Ok(Arc::new(Program { queue: queue.clone(), node, methods, has_rooms, editions, failed, replayed: 0.into() }))
+        Ok(Arc::new(Program {
+            queue: queue.clone(),
+            server: Arc::default(),
+            node,
+            methods,
+            has_rooms,
+            editions,
+            failed,
+            replayed: 0.into(),
+        }))
     }
 }
 

@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use conflux::metrics::EffectMetrics;
-use conflux::{Event, Index, Metrics, Node, PastOutcome, RequestId, RoomName, Subscription};
+use conflux::{Event, Index, JsonNode, Metrics, Node, PastOutcome, RequestId, RoomName, Subscription};
+use conflux_http::functions::{Functions, PrivateSocket};
 use conflux_http::{Access, MemberReport, NodeReport, Options, ServeError, Tokens, router, serve, with_pages_except};
 use futures_util::FutureExt;
 use serde::Deserialize;
@@ -39,6 +40,13 @@ pub(crate) enum Question {
     /// Writes a backup to this file.
     Backup(String),
     Compact,
+    Purge,
+    /// The JSON of an operation of the server functions.
+    Operation(String),
+    /// Opens the socket through which `fetch` gets its requests. The answer is the invitation to it.
+    ServeFetch,
+    /// Moves the clock of a test by this many milliseconds, and waits until the node is idle.
+    AdvanceClock(u64),
     /// Writes an incident, because the reducer failed for this reason. The answer adds the next steps to it.
     FailedEntry(String),
     RaiseFormatLevel,
@@ -68,6 +76,8 @@ pub(crate) enum Question {
         host: String,
         port: u16,
         options: Box<PortOptions>,
+        #[serde(default)]
+        has_fetch: bool,
         www: Option<String>,
         private: Vec<PathBuf>,
     },
@@ -84,6 +94,7 @@ pub(crate) enum Question {
 /// An open node, with its subscriptions and HTTP servers.
 pub(crate) struct OpenNode {
     pub(crate) node: Node<JsContainer>,
+    json_node: Arc<dyn JsonNode>,
     pub(crate) notifier: Arc<Notifier>,
     streams: Mutex<HashMap<u32, Arc<Stream>>>,
     /// The servers stop when this is set to `true` or dropped.
@@ -109,8 +120,11 @@ fn effect_status(effects: &EffectMetrics) -> Value {
 
 impl OpenNode {
     pub(crate) fn new(node: Node<JsContainer>, notifier: Arc<Notifier>) -> OpenNode {
+        let json_node: Arc<dyn JsonNode> = Arc::new(node.clone());
+        node.container().program().server.node.get_or_init(|| Arc::downgrade(&json_node));
         OpenNode {
             node,
+            json_node,
             notifier,
             streams: Mutex::default(),
             closing: watch::channel(false).0,
@@ -176,6 +190,21 @@ impl OpenNode {
             }
             Question::FailedEntry(why) => json(&node.record_failed_entry(&why).await),
             Question::Compact => node.compact().await.map(|_| "null".into()).map_err(|error| error.to_string()),
+            Question::Purge => json(&node.purge().await.map_err(|error| error.to_string())?),
+            Question::Operation(operation) => {
+                Ok(self.functions().operations.run(&self.json_node, operation.as_bytes()).await)
+            }
+            Question::ServeFetch => self.serve_fetch(),
+            Question::AdvanceClock(ms) => {
+                let idle = tokio::select! {
+                    biased;
+                    () = self.closed() => None,
+                    why = node.stopped() => return Err(why),
+                    idle = node.advance_clock(ms) => idle,
+                };
+                let idle = idle.ok_or("the node is closed")?;
+                json(&(idle.running_effects, idle.next.map(|next| next.as_secs_f64() * 1000.0)))
+            }
             Question::AddMember(name) => done(node.add_member(&name).await),
             Question::DemoteMember(name) => done(node.demote_member(&name).await),
             Question::RemoveMember(name) => done(node.remove_member(&name).await),
@@ -193,8 +222,8 @@ impl OpenNode {
             Question::Listen { host, port, tokens, cors, www, private } => {
                 self.listen((&host, port), tokens.as_deref(), cors, (www, private)).await
             }
-            Question::ListenForUsers { host, port, options, www, private } => {
-                self.listen_for_users((&host, port), *options, (www, private)).await
+            Question::ListenForUsers { host, port, options, has_fetch, www, private } => {
+                self.listen_for_users((&host, port), (*options, has_fetch), (www, private)).await
             }
             Question::View { room, name, args, user } => {
                 let room = room.as_deref().map(RoomName::new).transpose().map_err(|error| error.to_string())?;
@@ -287,7 +316,7 @@ impl OpenNode {
     async fn listen_for_users(
         &self,
         (host, port): (&str, u16),
-        options: PortOptions,
+        (options, has_fetch): (PortOptions, bool),
         (www, private): (Option<String>, Vec<PathBuf>),
     ) -> Result<String, String> {
         let certificate = options.certificate()?;
@@ -295,11 +324,36 @@ impl OpenNode {
         if let Some(directory) = checked_directory(www)? {
             options = options.www(directory, private);
         }
+        let options = if has_fetch { options.functions(self.functions()) } else { options };
         let (listener, address) = bind(host, port).await?;
         log::start();
         let server = conflux_http::users::Server::new(listener, &options).tls(certificate);
         let routes = conflux_http::users::router(Arc::new(self.node.clone()), options);
         self.run_server(address, server.serve(routes, self.closed()))
+    }
+
+    fn functions(&self) -> Arc<Functions> {
+        self.node.container().program().server.functions.clone()
+    }
+
+    fn serve_fetch(&self) -> Result<String, String> {
+        let socket = PrivateSocket::bind().map_err(|error| error.to_string())?;
+        let (invitation, functions, node, closed) =
+            (socket.invitation(), self.functions(), self.json_node.clone(), self.closed());
+        let serve = async move {
+            match socket.accept().await {
+                Ok(connection) => functions.serve(node, connection, false, |_| {}).await,
+                Err(error) => error.to_string(),
+            }
+        };
+        tokio::spawn(async move {
+            tokio::select! {
+                biased;
+                () = closed => {}
+                why = serve => eprintln!("conflux: `fetch` gets no more requests: {why}"),
+            }
+        });
+        json(&invitation)
     }
 
     /// Returns a future that completes when the node starts to close.

@@ -20,6 +20,8 @@ const { getPrototypeOf, hasOwn, keys } = Object
 /**
  * @typedef {object} Parts the optional exports that count
  * @property {Functions} views
+ * @property {Functions} signals
+ * @property {Function | undefined} audience
  * @property {Functions} internal
  * @property {string | undefined} obstacle why the container admits no users
  * @property {Record<keyof typeof HOOKS, Function | undefined>} hooks
@@ -92,7 +94,7 @@ function readEnded(isEnded, { show }) {
 const HOOKS = { wake: readWake, effects: readEffects, present: readPresent, ended: readEnded }
 
 /** The optional exports that `partsOf` reads. */
-const PARTS = ['views', 'internal', 'disguise', 'revealing', ...keys(HOOKS)]
+const PARTS = ['views', 'signals', 'audience', 'internal', 'disguise', 'revealing', ...keys(HOOKS)]
 
 /** Returns the fields of an effect that Rust checks. @param {any} effect */
 const fieldsOfEffect = (effect) => (isRecord(effect) ? { run: effect.run, args: effect.args, method: effect.method, until: effect.until } : effect)
@@ -106,6 +108,19 @@ function obstacleToInternal(internal, methods, { whyNoContext, isMethodName }) {
     if (!isMethodName(name)) return `"${name}" in "internal" is not a valid name for a method`
   }
   return undefined
+}
+
+/** Returns the signals and their audience. @param {any} source @param {string | undefined} obstacle why the container admits no users @param {Host} host */
+function signalsOf({ signals, audience }, obstacle, { warn }) {
+  const why = isTableOfFunctions(signals) ? obstacle : 'it is not an object of functions'
+  if (signals === undefined) {
+    if (typeof audience === 'function') warn('"audience" is ignored: it needs "signals"')
+  } else if (why !== undefined) warn(`"signals" is ignored: ${why}`)
+  else {
+    if (typeof audience !== 'function') warn('no user receives signals: export a function "audience", which says who does')
+    return { signals, audience: typeof audience === 'function' ? audience : undefined }
+  }
+  return { signals: {}, audience: undefined }
 }
 
 /**
@@ -138,12 +153,13 @@ function partsOf(source, host) {
     present: hook('present', hasOwn(internal, 'presence') ? undefined : 'it needs "views" and the method "internal.presence"'),
     ended: hook('ended', host.hasRooms ? undefined : 'it needs "rooms" to be true'),
   }
-  if (obstacle !== undefined) return { views: {}, internal, obstacle, hooks, disguise: undefined, revealing: [] }
+  const ofSignals = signalsOf(source, obstacle, host)
+  if (obstacle !== undefined) return { views: {}, ...ofSignals, internal, obstacle, hooks, disguise: undefined, revealing: [] }
   const revealing = isArray(source.revealing) ? source.revealing.filter((/** @type {unknown} */ name) => typeof name === 'string') : []
   for (const name of revealing) {
     if (!hasOwn(methods, name) && !hasOwn(internal, name)) host.warn(`"revealing" names "${name}", which is not a method`)
   }
-  return { views, internal, obstacle, hooks, disguise: typeof source.disguise === 'function' ? source.disguise : undefined, revealing }
+  return { views, ...ofSignals, internal, obstacle, hooks, disguise: typeof source.disguise === 'function' ? source.disguise : undefined, revealing }
 }
 
 /** The exports that belong to each kind of room, and not beside `rooms`. */

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
-use conflux_core::runtime::{Reads, ViewValue};
+use conflux_core::runtime::{Reader, Reads, ViewValue};
 use conflux_core::{Caller, Failure, Random, RoomName, Users, ViewError, Viewer};
 use serde_json::Value;
 
@@ -67,10 +67,10 @@ fn of_kind(kind: &Kind, heap: &Arc<ViewHeap>) -> Users<ScriptState, Method> {
     let is_among = |names: Vec<String>| move |method: &Method| names.iter().any(|name| name == method.name());
     let mut users =
         Users::new(is_among(kind.methods[..kind.public_count].to_vec())).revealing(is_among(kind.revealing.clone()));
-    for (nth, name) in kind.views.iter().enumerate() {
+    for (nth, (reader, name)) in kind.readers.iter().enumerate() {
         let heap = heap.clone();
-        users = users.value_view(name, move |state, viewer, arguments| heap.view(nth, state, viewer, arguments));
-        if kind.view_lengths[nth] == 0 {
+        users = users.reader(*reader, name, move |state, viewer, arguments| heap.view(nth, state, viewer, arguments));
+        if *reader == Reader::View && kind.view_lengths[nth] == 0 {
             users = users.without_arguments(name);
         }
     }
@@ -111,16 +111,16 @@ impl ViewHeap {
         repeat: &Repeat,
     ) -> bool {
         let kind = engine.script.kind(room);
-        let (heap, nth, name) = (self.clone(), repeat.nth, &kind.views[repeat.nth]);
+        let (heap, nth, (reader, name)) = (self.clone(), repeat.nth, &kind.readers[repeat.nth]);
         let fresh = Users::<_, Method>::none()
-            .value_view(name, move |state, viewer, arguments| heap.view(nth, state, viewer, arguments));
+            .reader(Reader::View, name, move |state, viewer, arguments| heap.view(nth, state, viewer, arguments));
         let fresh = fresh.run_in(room, name, state, &repeat.caller, &repeat.arguments).value;
         let is_same = fresh == repeat.result;
         // A failure may be due to the time limit.
         if !is_same && !matches!(fresh, Err(ViewError::Failed(_))) && !self.has_warned.swap(true, Ordering::Relaxed) {
             let place = kind.view_places[nth].as_deref().unwrap_or(self.sources.entry());
             tracing::error!(
-                "the view {name} ({place}) has another result, although nothing that it read has changed. In production its pages \
+                "the {reader} {name} ({place}) has another result, although nothing that it read has changed. In production its pages \
                  would keep the old one. Does it use a variable of the module?"
             );
         }
@@ -136,7 +136,7 @@ impl ViewHeap {
     ) -> Result<ViewValue, ViewError> {
         let engine = self.engine().map_err(ViewError::Failed)?;
         let (room, kind) = (viewer.room(), engine.script.kind(viewer.room()));
-        let (name, place) = (&kind.views[nth], &kind.view_places[nth]);
+        let ((reader, name), place) = (&kind.readers[nth], &kind.view_places[nth]);
         // A script without rooms does get one inside `Rooms`.
         if room.is_none() {
             engine.script.check_room(None).map_err(ViewError::Failed)?;
@@ -151,7 +151,8 @@ impl ViewHeap {
             let _ = viewer.caller();
         }
         let failed = |failure| ViewError::Failed(placed(failure, place));
-        let viewed = result.map_err(|cut| failed(cut.into_failure(&format!("the view {name}"), &self.options)))?;
+        let viewed =
+            result.map_err(|cut| failed(cut.into_failure(format!("the {reader} {name}").trim_end(), &self.options)))?;
         let value = viewed.value.map_err(|line| match line.strip_prefix('R').map(conflux_core::plain_json::from_str) {
             Some(Ok(rejection)) => ViewError::Rejected(rejection),
             _ => failed(failure(&line)),

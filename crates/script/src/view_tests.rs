@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use conflux_core::runtime::{LiveRun, Liveness, ViewValue};
+use conflux_core::runtime::{LiveRun, Liveness, Reader, ViewValue};
 use conflux_core::{BatchContext, Call, Caller, Container, Context, Index, Random, Stamps, Users};
 use serde_json::{Value, json};
 
@@ -157,7 +157,7 @@ fn user(id: &str, role: u64) -> Caller {
 }
 
 fn open(users: &Users<ScriptState, Method>, name: &str, state: &ScriptState, caller: &Caller) -> LiveRun {
-    users.run_live(None, name, state, caller, &[], Liveness::Live(None))
+    users.run_live(None, (Reader::View, name), state, caller, &[], Liveness::Live(None))
 }
 
 fn is_current(users: &Users<ScriptState, Method>, run: &LiveRun, state: &ScriptState, caller: &Caller) -> bool {
@@ -198,7 +198,8 @@ fn compare(seed: u64) -> Result<usize, String> {
                 skipped += 1;
             } else {
                 let earlier = run.value.clone().ok();
-                *run = users.run_live(None, name, &state, &caller, &[], Liveness::Live(earlier.as_ref()));
+                *run =
+                    users.run_live(None, (Reader::View, name), &state, &caller, &[], Liveness::Live(earlier.as_ref()));
                 if let Some((earlier, value)) = earlier.zip(run.value.as_ref().ok()) {
                     assert_eq!(value.bytes(), value.json().len(), "seed {seed}, {name}");
                     let patched = value.patch_from(&earlier).map(|patch| patched(&earlier, &patch));

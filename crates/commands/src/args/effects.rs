@@ -1,4 +1,4 @@
-//! The options that send a container's effects as webhooks.
+//! The options for work outside the container: webhooks and server functions.
 
 use std::env::{self, VarError};
 use std::path::PathBuf;
@@ -10,6 +10,7 @@ use conflux_core::Container;
 use conflux_http::webhook::{Webhook, WebhookSecret};
 
 use crate::args::values::duration;
+use crate::process::server::ServerProgram;
 use crate::ui::exit::Refusal;
 use crate::ui::output::tell;
 
@@ -17,6 +18,10 @@ use crate::ui::output::tell;
 const SECRET_VARIABLE: &str = "CONFLUX_EFFECT_SECRET";
 
 const SECRET_BYTES_MAX: u64 = 4096;
+
+/// The default of `--server-memory`, and its lowest value. Node itself needs most of that.
+const SERVER_MEMORY_MB: u32 = 1024;
+const SERVER_MEMORY_MB_MIN: u32 = 128;
 
 /// The effect options of `dev` and `node`. An option that is not given keeps the library's default.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Args)]
@@ -33,6 +38,13 @@ pub(crate) struct EffectArguments {
     /// [default: 30s]
     #[arg(long, value_name = "NAME=TIME")]
     pub(crate) effect_timeout: Vec<String>,
+    /// Run the server functions of this file in Node, beside each node: `effects` at the leader, and `fetch` for the paths
+    /// under /api/ of --users
+    #[arg(long, value_name = "FILE")]
+    pub(crate) server: Option<PathBuf>,
+    /// Restart the process of --server when it holds more than this many megabytes [default: 1024]
+    #[arg(long, value_name = "MB")]
+    pub(crate) server_memory: Option<u32>,
 }
 
 /// The response to `--effect` without a secret.
@@ -48,6 +60,7 @@ pub(crate) enum MissingSecret {
 pub(crate) struct EffectOptions {
     webhooks: Vec<(String, Webhook)>,
     timeouts: Vec<(String, Duration)>,
+    pub(crate) server: Option<ServerProgram>,
 }
 
 impl EffectArguments {
@@ -57,6 +70,8 @@ impl EffectArguments {
             effect: if self.effect.is_empty() { file.effect } else { self.effect },
             effect_secret_file: self.effect_secret_file.or(file.effect_secret_file),
             effect_timeout: if self.effect_timeout.is_empty() { file.effect_timeout } else { self.effect_timeout },
+            server: self.server.or(file.server),
+            server_memory: self.server_memory.or(file.server_memory),
         }
     }
 
@@ -64,7 +79,13 @@ impl EffectArguments {
     pub(crate) fn load(&self, missing: MissingSecret) -> Result<EffectOptions, Refusal> {
         let targets = self.effect.iter().map(|text| split_target(text)).collect::<Result<Vec<_>, _>>()?;
         let timeouts = self.timeouts(&targets)?;
-        let mut options = EffectOptions { webhooks: Vec::new(), timeouts };
+        let mut server = self.server()?;
+        if let Some(server) = &mut server {
+            server.webhooks = targets.iter().map(|(kind, _)| (*kind).to_owned()).collect();
+            server.timed =
+                timeouts.iter().map(|(kind, _)| kind.clone()).filter(|kind| !server.webhooks.contains(kind)).collect();
+        }
+        let mut options = EffectOptions { webhooks: Vec::new(), timeouts, server };
         if self.effect.is_empty() {
             return match self.effect_secret_file {
                 Some(_) => Err(Refusal::new("--effect-secret-file requires a webhook: pass --effect NAME=URL")),
@@ -96,6 +117,17 @@ impl EffectArguments {
         Ok(options)
     }
 
+    fn server(&self) -> Result<Option<ServerProgram>, Refusal> {
+        match (&self.server, self.server_memory) {
+            (None, None) => Ok(None),
+            (None, Some(_)) => Err(Refusal::new("--server-memory requires server functions: pass --server FILE")),
+            (_, Some(mb @ ..SERVER_MEMORY_MB_MIN)) => Err(Refusal::new(format!(
+                "--server-memory is {mb}, but Node needs more: pass at least {SERVER_MEMORY_MB_MIN}"
+            ))),
+            (Some(file), mb) => ServerProgram::load(file, mb.unwrap_or(SERVER_MEMORY_MB)).map(Some),
+        }
+    }
+
     /// Parses each `NAME=TIME`. `targets` has the kinds with their URLs.
     fn timeouts(&self, targets: &[(&str, &str)]) -> Result<Vec<(String, Duration)>, Refusal> {
         let mut timeouts: Vec<(String, Duration)> = Vec::new();
@@ -106,7 +138,7 @@ impl EffectArguments {
             if time.is_zero() || time > EFFECT_TIMEOUT_MAX {
                 return Err(wrong("the time must be above zero and at most 24h"));
             }
-            if targets.iter().all(|(known, _)| *known != kind) {
+            if self.server.is_none() && targets.iter().all(|(known, _)| *known != kind) {
                 return Err(wrong(&format!("the kind {kind:?} has no webhook; name a kind of --effect NAME=URL")));
             }
             if timeouts.iter().any(|(known, _)| known == kind) {
@@ -154,8 +186,19 @@ impl EffectOptions {
         (!kinds.is_empty()).then(|| format!("sends webhooks while it leads: {}", kinds.join(", ")))
     }
 
-    /// Applies these options to a node's builder.
-    pub(crate) fn give<C: Container>(&self, mut builder: NodeBuilder<C>) -> NodeBuilder<C> {
+    /// Returns the files of the server functions, which no port may serve.
+    pub(crate) fn server_files(&self) -> Vec<PathBuf> {
+        self.server.iter().flat_map(|server| server.files.clone()).collect()
+    }
+
+    /// Applies these options to the builder of the node `id`.
+    pub(crate) fn give<C: Container>(&self, mut builder: NodeBuilder<C>, id: &str) -> NodeBuilder<C> {
+        if let Some(functions) = self.server.as_ref().map(|server| server.functions_of(id)) {
+            builder = builder.other_effects(move |call| {
+                let functions = functions.clone();
+                async move { functions.run_effect(call).await }
+            });
+        }
         for (kind, webhook) in &self.webhooks {
             let webhook = webhook.clone();
             builder = builder.effect(kind, move |call| webhook.send(call));

@@ -1,10 +1,11 @@
 //! The options that determine how much of its past a node records.
 
 use std::path::Path;
+use std::time::Duration;
 
 use clap::Args;
-use conflux::NodeBuilder;
 use conflux::timeline::HistoryLimit;
+use conflux::{FORGET_AFTER_MIN, NodeBuilder};
 use conflux_core::Container;
 
 use crate::ui::exit::Refusal;
@@ -23,17 +24,31 @@ pub(crate) struct HistoryOptions {
     /// [default: only recent ones, in memory]
     #[arg(long, value_name = "LIMIT")]
     pub(crate) history: Option<HistoryLimit>,
+    /// Purge continuously, so that no member keeps anything for longer than AGE after it has left the state: 90s, 12h, 30d.
+    /// The leader's setting applies [default: never]
+    #[arg(long, value_name = "AGE", value_parser = age)]
+    pub(crate) forget_after: Option<Duration>,
+}
+
+/// Parses the value of `--forget-after`.
+pub(crate) fn age(text: &str) -> Result<Duration, String> {
+    let age = text.parse::<HistoryLimit>().ok().and_then(HistoryLimit::only_age).filter(|age| *age >= FORGET_AFTER_MIN);
+    age.ok_or_else(|| "it must be an age of at least 10s, as in 90s, 12h or 30d".into())
 }
 
 impl HistoryOptions {
     /// Returns these options, with those of `defaults` in place of missing ones.
     pub(crate) fn or(self, defaults: HistoryOptions) -> HistoryOptions {
-        HistoryOptions { audit: self.audit.or(defaults.audit), history: self.history.or(defaults.history) }
+        HistoryOptions {
+            audit: self.audit.or(defaults.audit),
+            history: self.history.or(defaults.history),
+            forget_after: self.forget_after.or(defaults.forget_after),
+        }
     }
 
     /// Returns these options with the defaults of `dev`.
     pub(crate) fn for_dev(self) -> HistoryOptions {
-        self.or(HistoryOptions { audit: Some(true), history: None })
+        self.or(HistoryOptions { audit: Some(true), ..HistoryOptions::default() })
     }
 
     /// Fails if a history is requested without a data directory.
@@ -52,12 +67,15 @@ impl HistoryOptions {
         let kept = self.history.zip(data);
         let kept =
             kept.map(|(limit, data)| format!("keeps its history in {}, up to {limit}", data.join(FOLDER).display()));
-        kept.into_iter().chain(audit).collect()
+        let forgets =
+            self.forget_after.map(|age| format!("purges what is older than {} s while it leads", age.as_secs()));
+        kept.into_iter().chain(audit).chain(forgets).collect()
     }
 
     /// Applies these options to the builder of a node with the data directory `data`.
     pub(crate) fn give<C: Container>(&self, builder: NodeBuilder<C>, data: Option<&Path>) -> NodeBuilder<C> {
-        let builder = builder.audit(self.audit == Some(true));
+        let builder =
+            self.forget_after.into_iter().fold(builder.audit(self.audit == Some(true)), NodeBuilder::forget_after);
         match self.history.zip(data) {
             Some((limit, data)) => builder.keep_history(data.join(FOLDER), limit),
             None => builder,

@@ -23,6 +23,7 @@ use crate::local_cluster::devtools::Devtools;
 use crate::local_cluster::http_server::{HttpServer, check_web_options, check_www};
 use crate::local_cluster::names::name_of;
 use crate::local_cluster::user_server::{UserServer, check_public, check_views};
+use crate::process::server::{ServerProcess, ServerProgram};
 use crate::ui::exit::Refusal;
 use crate::ui::output::tell;
 
@@ -54,7 +55,7 @@ pub(crate) struct DevHttpOptions {
     devtools: Option<String>,
 }
 
-/// The HTTP servers of the nodes of `dev`. A node that is down does not listen.
+/// The HTTP servers and server functions of the nodes of `dev`. A node that is down does not listen.
 #[derive(Default)]
 pub(crate) struct DevHttp {
     addresses: Addresses,
@@ -72,6 +73,8 @@ pub(crate) struct DevHttp {
     private: Vec<PathBuf>,
     pub(crate) devtools: Option<Devtools>,
     has_explicit_devtools: bool,
+    server: Option<ServerProgram>,
+    server_processes: BTreeMap<NodeName, ServerProcess>,
 }
 
 type Addresses = Vec<(NodeName, SocketAddr)>;
@@ -83,6 +86,7 @@ impl DevHttp {
         size: usize,
         factory: &impl Factory,
         mut private: Vec<PathBuf>,
+        server: Option<ServerProgram>,
     ) -> Result<DevHttp, Refusal> {
         let DevHttpOptions { http, mut cors, mut users, www, devtools } = given;
         users.guests |= users.users.is_some() && users.issuer.is_empty();
@@ -135,6 +139,8 @@ impl DevHttp {
             private,
             devtools: devtools.map(|bound| Devtools::serve(bound, factory.name(), size)),
             has_explicit_devtools,
+            server,
+            server_processes: BTreeMap::new(),
         })
     }
 
@@ -155,7 +161,11 @@ impl DevHttp {
 
     /// Routes a node's ports to the newly started `node`, binding them again after a restart.
     pub(crate) async fn serve(&mut self, node: &Arc<dyn JsonNode>) -> Result<(), Refusal> {
-        let www = self.www.as_deref();
+        let (www, mut user_options) = (self.www.as_deref(), self.user_options.clone());
+        if let Some(server) = &self.server {
+            self.server_processes.insert(node.id().into(), server.start(node.clone(), self.users.is_some()));
+            user_options = user_options.functions(server.functions_of(node.id()));
+        }
         if let Some((name, address)) = self.addresses.iter().find(|(name, _)| **name == *node.id()) {
             if !self.servers.contains_key(name) {
                 let listener = bind_again(name, *address).await?;
@@ -172,7 +182,7 @@ impl DevHttp {
             let server = UserServer::serve(
                 listener,
                 node.clone(),
-                self.user_options.clone(),
+                user_options,
                 self.certificate.clone(),
                 www,
                 self.private.clone(),
@@ -190,6 +200,7 @@ impl DevHttp {
         if let Some(server) = self.user_servers.remove(name) {
             server.end(GRACE).await;
         }
+        self.server_processes.remove(name);
     }
 }
 

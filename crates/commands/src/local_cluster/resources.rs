@@ -87,7 +87,7 @@ impl Ground {
         };
         let builder = self.options.history.give(builder, self.directory(name).as_deref());
         let builder =
-            self.options.effects.give(self.options.timing.give(builder.settings(self.options.limits.0.clone())));
+            self.options.effects.give(self.options.timing.give(builder.settings(self.options.limits.0.clone())), name);
         match self.options.seed {
             Some(seed) => builder.seed(seed_of(seed, name, opened)),
             None => builder,

@@ -14,6 +14,7 @@ use crate::api::room_effect;
 use crate::base::clock::WallClock;
 use crate::base::options::{BadOption, Timing, written};
 use crate::base::settings::{SETTINGS, Setting, Settings};
+use crate::base::test_clock::TestClock;
 use crate::channel::{Channel, ChannelError};
 use crate::disk::history::limit::HistoryLimit;
 use crate::disk::{Disk, DiskError, MemoryDisk};
@@ -23,6 +24,7 @@ use crate::node::discovery::peers::Founders;
 use crate::node::effect_call::{EFFECT_TIMEOUT_MAX, EffectCall, EffectError, ROOM_EFFECT};
 use crate::node::handle::Options;
 use crate::node::instance::Instance;
+use crate::node::purge::FORGET_AFTER_MIN;
 use crate::raft::{Compaction, DiskImage, Unfit};
 use crate::stop::Stop;
 
@@ -83,6 +85,8 @@ impl<C: Container> Node<C> {
             compaction: Compaction { batches_max: 8_192, bytes_max: 16 * 1024 * 1024 },
             digest_every: 1000,
             wall_clock: WallClock::system(),
+            test_clock: None,
+            forget_after: None,
             is_seeded: false,
             starts_at_highest_level: None,
             effects: Vec::new(),
@@ -192,6 +196,14 @@ impl<C: Container> NodeBuilder<C> {
         self
     }
 
+    /// Makes the cluster [purge](Node::purge) continuously, so that no member keeps anything for longer than `age` after it
+    /// has left the state. The history on disk then reaches back at least half as far. The leader's setting applies. `age`
+    /// must be at least [`FORGET_AFTER_MIN`].
+    pub fn forget_after(mut self, age: Duration) -> Self {
+        self.options.forget_after = Some(age);
+        self
+    }
+
     /// Sets how long the cluster remembers calls to detect duplicates. By default, it remembers an idle node's calls
     /// for one hour, and at most 1,048,576 caller-chosen request ids for five minutes each.
     ///
@@ -233,7 +245,7 @@ impl<C: Container> NodeBuilder<C> {
         self
     }
 
-    /// Like [`effect`](Self::effect), for every kind without a function. For simulations, which do not know the kinds.
+    /// Like [`effect`](Self::effect), for every kind without a function. For programs that do not know the kinds in advance.
     #[doc(hidden)]
     pub fn other_effects<F>(mut self, run: impl Fn(EffectCall) -> F + Send + Sync + 'static) -> Self
     where
@@ -288,6 +300,13 @@ impl<C: Container> NodeBuilder<C> {
     /// Replaces the system's wall clock. `now_ms` returns milliseconds since the Unix epoch. For tests.
     pub fn wall_clock(mut self, now_ms: impl Fn() -> u64 + Send + Sync + 'static) -> Self {
         self.options.wall_clock = WallClock::of(now_ms);
+        self
+    }
+
+    /// Stops the cluster's clocks of a single node, until [`Node::advance_clock`] moves them.
+    #[doc(hidden)]
+    pub fn test_clock(mut self, start_ms: u64) -> Self {
+        self.options.test_clock = Some(Arc::new(TestClock::new(start_ms)));
         self
     }
 
@@ -388,12 +407,15 @@ impl<C: Container> NodeBuilder<C> {
                 return Err(BadOption::new(name, value, format!("it must be at least {min}")));
             }
         }
+        if let Some(age) = self.options.forget_after.filter(|age| *age < FORGET_AFTER_MIN) {
+            return Err(BadOption::time("forget_after", age, "it must be at least 10 s"));
+        }
         let mut kinds = BTreeSet::from([ROOM_EFFECT, ""]);
         if let Some((kind, _)) = self.options.effects.iter().find(|(kind, _)| !kinds.insert(kind)) {
             return Err(BadOption::new("effect", kind, "each kind needs a name of its own, and \"room\" is built in"));
         }
         for (kind, timeout) in &self.options.effect_timeouts {
-            if self.options.effects.iter().all(|(known, _)| known != kind) {
+            if self.options.other_effects.is_none() && self.options.effects.iter().all(|(known, _)| known != kind) {
                 return Err(BadOption::new(
                     "effect_timeout",
                     kind,

@@ -16,6 +16,7 @@ use serde_json::Value;
 use crate::api::upgrade::{NewEdition, UpgradeTrial};
 use crate::archive::backup::Backup;
 use crate::archive::incident::{Incident, RecordError};
+use crate::base::activity::Activity;
 use crate::calls::cluster_time::ClusterTime;
 use crate::node::export::{CompactError, Compacted, TakeError};
 use crate::node::files::FileSource;
@@ -23,9 +24,13 @@ use crate::node::health::metrics::Metrics;
 use crate::node::health::status::Status;
 use crate::node::leader_requests::MemberError;
 use crate::node::membership::reconfigure::MemberStatus;
+use crate::node::purge::Purge;
 use crate::node::read::ReadError;
 use crate::node::upgrade::UpgradeError;
+use crate::signals::Board;
 use crate::timeline::Timeline;
+use conflux_core::runtime::Reader;
+use std::collections::BTreeMap;
 
 /// Options for a method call through the JSON interface.
 #[derive(Clone, Debug, Default)]
@@ -226,21 +231,21 @@ pub trait JsonViews: Send {
 
     /// Runs a view. It may block for as long as the container allows.
     fn run(&self, room: Option<&RoomName>, name: &str, caller: &Caller, arguments: &[Value]) -> ViewRun {
-        self.run_live(room, name, caller, arguments, Liveness::Once).into()
+        self.run_live(room, (Reader::View, name), caller, arguments, Liveness::Once).into()
     }
 
-    /// Like [`run`](Self::run), for a view that may stay open.
+    /// Like [`run`](Self::run), for any reader, which may stay open.
     fn run_live(
         &self,
         room: Option<&RoomName>,
-        name: &str,
+        reader: (Reader, &str),
         caller: &Caller,
         arguments: &[Value],
         liveness: Liveness<'_>,
     ) -> LiveRun;
 
-    /// Returns whether the run of the view `name` that left `trace` would have the same result on this state.
-    fn is_current(&self, room: Option<&RoomName>, name: &str, caller: &Caller, trace: &Trace) -> bool;
+    /// Returns whether the run of `reader` that left `trace` would have the same result on this state.
+    fn is_current(&self, room: Option<&RoomName>, reader: (Reader, &str), caller: &Caller, trace: &Trace) -> bool;
 
     /// Returns whether a room exists. The single state of a container without rooms always does.
     fn contains(&self, room: Option<&RoomName>) -> bool;
@@ -304,6 +309,15 @@ pub trait JsonUsers: Send + Sync {
 
     /// Sends a request to a member's users' port. Returns `None` if it is refused, and may never return if it is lost.
     fn ask_for_files(&self, member: &NodeName, request: Bytes) -> BoxFuture<'static, Option<Bytes>>;
+
+    /// Returns the node's current signals.
+    fn signals(&self) -> &Arc<Board>;
+
+    /// Returns the node's recent events for the devtools.
+    fn activity(&self) -> &Activity;
+
+    /// Sets the time limits of the kinds of effects that have none in the node's options.
+    fn declare_effect_timeouts(&self, timeouts: BTreeMap<String, Duration>);
 
     /// Yields after the committed state or the container has changed. Ends when the node is closed.
     fn changes(&self) -> BoxStream<'static, ()>;
@@ -499,6 +513,11 @@ pub trait JsonNode: Send + Sync {
     /// [`Node::raise_format_level`](crate::Node::raise_format_level).
     fn raise_format_level(&self) -> BoxFuture<'static, Result<(), UpgradeError>> {
         Box::pin(std::future::ready(Err(UpgradeError::Refused("this node has no format level".into()))))
+    }
+
+    /// See [`Node::purge`](crate::Node::purge). The default implementation refuses.
+    fn purge(&self) -> BoxFuture<'static, Result<Purge, MemberError>> {
+        Box::pin(std::future::ready(Err(MemberError::Refused("this node cannot purge".into()))))
     }
 
     /// Returns the node's status.

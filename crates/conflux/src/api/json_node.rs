@@ -33,6 +33,7 @@ use crate::node::health::metrics::Metrics;
 use crate::node::health::status::Status;
 use crate::node::leader_requests::MemberError;
 use crate::node::membership::reconfigure::MemberStatus;
+use crate::node::purge::Purge;
 use crate::node::read::ReadError;
 use crate::node::upgrade::UpgradeError;
 use crate::replica::rooms::{method_in, room_text};
@@ -299,6 +300,11 @@ impl<C: Container> JsonNode for Node<C> {
     fn raise_format_level(&self) -> BoxFuture<'static, Result<(), UpgradeError>> {
         let node = self.clone();
         async move { Node::raise_format_level(&node).await }.boxed()
+    }
+
+    fn purge(&self) -> BoxFuture<'static, Result<Purge, MemberError>> {
+        let node = self.clone();
+        async move { Node::purge(&node).await }.boxed()
     }
 
     fn provisional_state(&self) -> (Index, Value) {

@@ -1,12 +1,13 @@
 //! The implementation of `JsonUsers` for `Node`.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use conflux_core::addressing::kinds;
 use conflux_core::level::USERS_NEED_LEVEL;
-use conflux_core::runtime::{LiveRun, Liveness, Trace};
+use conflux_core::runtime::{LiveRun, Liveness, Reader, Trace};
 use conflux_core::{
     CallError, Caller, Container, Digest, FORMAT_LEVEL, Failure, NodeName, Owed, Requester, RoomName, UserCall, Users,
     ViewError,
@@ -21,10 +22,12 @@ use tokio::time::Instant;
 use crate::api::json::{JsonOutcome, JsonState, JsonUsers, JsonViews, OnChanges, PageOrder, Principal, StateVersion};
 use crate::api::json_node::{comparable, to_json_outcome};
 use crate::api::node::Node;
+use crate::base::activity::Activity;
 use crate::base::usage::{Stopwatch, Usage};
 use crate::calls::call_queue::Sender;
 use crate::node::files::FileSource;
 use crate::replica::rooms::{check_room, invalid_method, method_in};
+use crate::signals::Board;
 use crate::wire::kind;
 
 struct Views<C: Container> {
@@ -53,7 +56,7 @@ impl<C: Container> JsonViews for Views<C> {
     fn run_live(
         &self,
         room: Option<&RoomName>,
-        name: &str,
+        (reader, name): (Reader, &str),
         caller: &Caller,
         arguments: &[Value],
         liveness: Liveness<'_>,
@@ -62,9 +65,9 @@ impl<C: Container> JsonViews for Views<C> {
             return LiveRun { value: Err(ViewError::failed(why)), is_shared: false, trace: None };
         }
         let begun = Stopwatch::start();
-        let run = self.users.run_live(room, name, &self.state, caller, arguments, liveness);
+        let run = self.users.run_live(room, (reader, name), &self.state, caller, arguments, liveness);
         // A page can send any name.
-        if self.users.views().any(|view| view == name) {
+        if reader == Reader::View && self.users.views().any(|view| view == name) {
             let now = Stopwatch::start();
             let took = begun.until(now);
             self.usage.record(now.at, |period| {
@@ -75,9 +78,15 @@ impl<C: Container> JsonViews for Views<C> {
         run
     }
 
-    fn is_current(&self, room: Option<&RoomName>, name: &str, caller: &Caller, trace: &Trace) -> bool {
+    fn is_current(
+        &self,
+        room: Option<&RoomName>,
+        (reader, name): (Reader, &str),
+        caller: &Caller,
+        trace: &Trace,
+    ) -> bool {
         let is_current = self.users.is_current(room, &self.state, caller, trace);
-        if is_current {
+        if is_current && reader == Reader::View {
             self.usage.record(Instant::now(), |period| period.views.add_skip(&self.label(room, name)));
         }
         is_current
@@ -189,6 +198,18 @@ impl<C: Container> JsonUsers for Node<C> {
 
     fn ask_for_files(&self, member: &NodeName, request: Bytes) -> BoxFuture<'static, Option<Bytes>> {
         self.core().node.request(member, kind::FILES, request).map(Result::ok).boxed()
+    }
+
+    fn signals(&self) -> &Arc<Board> {
+        &self.core().node.signals
+    }
+
+    fn activity(&self) -> &Activity {
+        &self.core().node.activity
+    }
+
+    fn declare_effect_timeouts(&self, timeouts: BTreeMap<String, Duration>) {
+        self.core().effects.declare_timeouts(timeouts);
     }
 
     fn changes(&self) -> BoxStream<'static, ()> {

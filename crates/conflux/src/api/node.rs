@@ -16,6 +16,7 @@ use crate::api::snapshot::{Snapshot, StateWatch};
 use crate::api::thread_handle::ThreadHandles;
 use crate::archive::backup::Backup;
 use crate::archive::incident::{Incident, RecordError};
+use crate::base::test_clock::Idle;
 use crate::calls::cluster_time::ClusterTime;
 use crate::calls::outcome::{Performed, answer};
 use crate::node::core::Core;
@@ -25,10 +26,12 @@ use crate::node::health::status::{Status, StatusWatch};
 use crate::node::instance::Instance;
 use crate::node::leader_requests::MemberError;
 use crate::node::membership::reconfigure::MemberStatus;
+use crate::node::purge::Purge;
 use crate::node::read::ReadError;
 use crate::replica::local::Local;
 use crate::replica::rooms::check_room;
 use crate::replica::subscription::{Actions, Event, Guard, Subscription};
+use crate::signals::Publisher;
 use crate::timeline::Timeline;
 
 /// One replica of a container, in this process.
@@ -251,6 +254,33 @@ impl<C: Container> Node<C> {
     /// Fails if the node is closed or has stopped.
     pub async fn compact(&self) -> Result<Compacted, CompactError> {
         self.core().compact_now().await
+    }
+
+    /// Makes every member forget what is not in the present state: the log, older snapshots, the outcomes of calls, the
+    /// history and the audit. Request ids are still recognized, but a retry then ends as unknown.
+    ///
+    /// It waits for the members that answer. The others purge when they return. Backups and incidents stay as they are.
+    ///
+    /// # Errors
+    /// Fails if no leader commits the purge in time, or the cluster's format level is below 3.
+    pub async fn purge(&self) -> Result<Purge, MemberError> {
+        self.core().purges.purge().await
+    }
+
+    /// Returns a new sender of signals, for values that do not come from a user.
+    #[must_use]
+    pub fn publisher(&self) -> Publisher {
+        Publisher::new(self.core().node.signals.clone(), None)
+    }
+
+    /// Moves a [test's clock](crate::NodeBuilder::test_clock), and waits until the node has done what is due. Returns
+    /// `None` without such a clock.
+    #[doc(hidden)]
+    pub async fn advance_clock(&self, by_ms: u64) -> Option<Idle> {
+        let node = &self.core().node;
+        let idle = node.options.test_clock.as_ref()?.advance(by_ms);
+        node.wake.notify_one();
+        idle.await.ok()
     }
 
     /// Records everything that this node holds: its last snapshot, its log and its status. Contacts no other node, and

@@ -1,5 +1,6 @@
 //! Foundations for the rest of the crate. Nothing here depends on nodes.
 
+pub mod activity;
 pub mod address;
 pub(crate) mod clock;
 #[cfg(feature = "tls")]
@@ -19,6 +20,7 @@ pub mod process;
 pub(crate) mod responder_pool;
 pub mod secret;
 pub mod settings;
+pub mod test_clock;
 pub mod text_file;
 pub(crate) mod usage;
 pub(crate) mod watch;

@@ -54,6 +54,8 @@ pub(super) struct Window<C: Container> {
     pub(super) session: SessionId,
     /// Whether this node has applied the log record that opens `session`.
     opened: bool,
+    /// Whether outcomes come from a snapshot. One that a purge has erased may then be that of this very try.
+    is_reconciling: bool,
     /// How long the cluster had served, by this node's state, when the node first asked the leader to open `session`.
     asked: Option<Duration>,
     pub(super) first: CallNumber,
@@ -125,6 +127,7 @@ impl<C: Container> Window<C> {
         Window {
             session,
             opened: false,
+            is_reconciling: false,
             asked: None,
             first: CallNumber::FIRST,
             pending: VecDeque::new(),
@@ -257,7 +260,7 @@ impl<C: Container> Window<C> {
             return None;
         };
         let call_answer = match (outcome, &pending.chosen) {
-            (outcome, _) if outcome.is_forgotten() => Err(Forgotten),
+            (outcome, _) if outcome.is_forgotten() && !self.is_reconciling => Err(Forgotten),
             // The caller is still waiting, so the void came from the leader and this try had no effect. The result of
             // any earlier try is known, unless the id may have been forgotten.
             (Outcome::Void, Some(_)) => match pending.first_try.as_deref() {
@@ -290,6 +293,7 @@ impl<C: Container> Window<C> {
         };
         self.opened = true;
         let session = sessions.get(key).expect("a key leads to its session");
+        self.is_reconciling = after_snapshot;
         while self.first < session.next() && !self.pending.is_empty() {
             // Unreachable: an outcome is dropped only after a later call from this node has acknowledged it.
             let Found::Decided(outcome) = session.find(self.first) else { break };
@@ -297,6 +301,7 @@ impl<C: Container> Window<C> {
                 send::<C>(answer);
             }
         }
+        self.is_reconciling = false;
         false
     }
 

@@ -29,6 +29,7 @@ use super::writer::{Pace, Writer};
 use super::{
     Change, Contents, Disk, DiskError, DiskMetrics, Done, Draft, Incidents, Journal, KeptSnapshot, Opened, SnapshotHead,
 };
+use conflux_core::bugs::{self, Bug};
 
 const LOCK: &str = "lock";
 
@@ -339,6 +340,30 @@ impl Journal for FileJournal {
 
     fn incidents(&self) -> Option<&dyn Incidents> {
         Some(self)
+    }
+
+    fn erase(&self) -> Result<Vec<PathBuf>, DiskError> {
+        // Changes are written in order, so this waits for the earlier ones.
+        self.writer.enqueue_and_wait(Change::Append(Vec::new()))?;
+        // The lock keeps the disk from closing.
+        let exclusive = self.exclusive.lock().unwrap_or_else(PoisonError::into_inner);
+        if exclusive.is_none() {
+            return Err(DiskError::Closed);
+        }
+        if !bugs::is(Bug::PurgeKeepsLogFile) {
+            self.writer.touch(Segments::rewrite)??;
+        }
+        let directory = &self.writer.directory;
+        let is_own = |name: &str| {
+            [LOCK, super::place::NAME, "diverged", "lost+found"].contains(&name)
+                || name.ends_with(super::directory::TEMPORARY)
+                || name.starts_with(super::snapshot::PREFIX)
+                || super::segments::number_of(name).is_some()
+        };
+        let mut left =
+            Vec::from_iter(directory.list()?.iter().filter(|name| !is_own(name)).map(|name| directory.file(name)));
+        left.sort_unstable();
+        Ok(left)
     }
 
     fn metrics(&self) -> Option<DiskMetrics> {

@@ -242,6 +242,16 @@ pub trait Journal: Send + Sync {
         None
     }
 
+    /// Removes all remains of the entries that were purged, truncated or replaced by earlier changes. Returns the paths of
+    /// other data that the disk holds beside its log and snapshot. Blocks. A disk that leaves no remains need not
+    /// implement this, but a wrapper must forward it.
+    ///
+    /// # Errors
+    /// Fails if remains may be left.
+    fn erase(&self) -> Result<Vec<PathBuf>, DiskError> {
+        Ok(Vec::new())
+    }
+
     /// Returns the disk's metrics, if it collects any.
     fn metrics(&self) -> Option<DiskMetrics> {
         None

@@ -1,4 +1,5 @@
-//! The log as a sequence of segment files. There is one writer, and the files are read only when the disk is opened.
+//! The log as a sequence of segment files. There is one writer. The files are read only when the disk is opened, and
+//! when a purge rewrites them.
 //!
 //! Each file starts with a summary of all earlier changes except the entries, so earlier files can be removed once
 //! their entries are purged. A group is the set of records in one write. A new file is written with its first group
@@ -122,82 +123,11 @@ impl Segments {
         directory: Directory,
         disk: u128,
         segment_bytes: u64,
-        mut numbers: Vec<u64>,
+        numbers: Vec<u64>,
     ) -> Result<OpenLog, DiskError> {
-        numbers.sort_unstable();
-        let mut read = Vec::with_capacity(numbers.len());
-        for number in &numbers {
-            read.push(Source::read(&directory, disk, *number)?);
-        }
-        // Files before the last base file are obsolete.
-        let base = read.iter().rposition(|source| source.header.base).unwrap_or(0);
-        for useless in read.drain(..base) {
-            directory.remove(&name_of(useless.header.number))?;
-        }
-        for pair in read.windows(2) {
-            if pair[0].header.number + 1 != pair[1].header.number {
-                let missing = directory.file(&name_of(pair[0].header.number + 1));
-                let what = "it is missing, although the log files before and after it exist";
-                return Err(DiskError::damaged(&missing, 0, None, what));
-            }
-        }
-        let mut replayed = Replayed::default();
-        let mut older = VecDeque::new();
-        // The last file's records that are not known to be durable. They are rewritten to the new file.
-        let mut again = Vec::new();
-        let mut durable_summary = Summary::default();
-        let (mut sequence, mut previous_end) = (0, 0);
-        for (nth, source) in read.iter().enumerate() {
-            let header = source.header;
-            let end = read.get(nth + 1).map(|next| next.header.previous_end);
-            let end = end.map(|end| usize::try_from(end).unwrap_or(usize::MAX));
-            let groups =
-                replay::groups(&source.path, &source.bytes, header.salt(), HEADER_BYTES, header.sequence, end)?;
-            let last = end.is_none();
-            // The first group was synced before the file got its final name.
-            let durable = groups.groups.iter().map(|group| group.durable).max().unwrap_or(0).max(header.sequence);
-            let mut highest = None;
-            durable_summary.clone_from(&replayed.summary);
-            if groups.groups.is_empty() {
-                let what = "its first group of records is corrupt";
-                return Err(DiskError::damaged(&source.path, HEADER_BYTES as u64, None, what));
-            }
-            for group in &groups.groups {
-                let known = !last || group.sequence <= durable;
-                let mut group_highest = None;
-                for record in &group.records {
-                    let offset = record.bytes.as_ptr() as usize - source.bytes.as_ptr() as usize;
-                    replayed
-                        .take_record(record)
-                        .map_err(|what| DiskError::damaged(&source.path, offset as u64, Some(record.index), what))?;
-                    if record.kind == RecordKind::Entry {
-                        group_highest = group_highest.max(Some(record.index));
-                    }
-                }
-                sequence = group.sequence;
-                if known {
-                    highest = highest.max(group_highest);
-                    durable_summary.clone_from(&replayed.summary);
-                    previous_end = group.end as u64;
-                } else {
-                    again.extend(group.records.iter().copied());
-                }
-            }
-            if let Some(torn) = groups.torn {
-                tracing::warn!(
-                    "{}: truncated a torn write of {} bytes at offset {torn}, left from when the node stopped: none \
-                     of it was acknowledged",
-                    source.path.display(),
-                    source.bytes[torn..].iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1),
-                );
-            }
-            older.push_back(Older { number: header.number, highest });
-        }
-        if let Some(index) = replayed.hole() {
-            let file = read.first().map_or_else(|| directory.file(&name_of(1)), |source| source.path.clone());
-            let what = format!("entry {index} is missing before the remaining entries: an earlier log file is gone");
-            return Err(DiskError::damaged(&file, 0, Some(index), what));
-        }
+        let read = Source::read_all(&directory, disk, numbers)?;
+        let Scan { replayed, mut older, again, durable_summary, mut sequence, previous_end, .. } =
+            Scan::of(&directory, &read)?;
 
         // Remove purged files before writing anything, because the disk may be full.
         remove_purged(&directory, &mut older, durable_summary.purged, 1)?;
@@ -210,12 +140,7 @@ impl Segments {
             let mut first = Vec::new();
             let mut highest = None;
             if base {
-                let purged = replayed.summary.purged;
-                let next = purged.map_or(0, |purged| purged.index + 1);
-                Summary { next, ..replayed.summary.clone() }.put(&mut first, salt);
-                let entries = replayed.entries.values().cloned().collect();
-                record::put_change(&mut first, salt, &Change::Append(entries));
-                highest = replayed.entries.keys().next_back().copied();
+                highest = put_whole(&mut first, salt, &replayed);
             } else {
                 durable_summary.put(&mut first, salt);
                 for record in &again {
@@ -256,6 +181,34 @@ impl Segments {
         }
         segments.remove_purged()?;
         Ok(OpenLog { segments, replayed })
+    }
+
+    /// Replaces the files by one that has only the remaining entries, unless they hold no others. The inner error is a lack
+    /// of space, after which the log is unchanged.
+    ///
+    /// Nothing may be written after an outer error.
+    pub(super) fn rewrite(&mut self) -> Result<Result<(), DiskError>, DiskError> {
+        self.sync()?;
+        let numbers = Vec::from_iter(self.older.iter().map(|older| older.number).chain([self.present.number]));
+        let read = Source::read_all(&self.directory, self.disk, numbers.clone())?;
+        let Scan { replayed, written, .. } = Scan::of(&self.directory, &read)?;
+        // Opening ignores what lies beyond the end of an earlier file, so only a single file is known to be clean.
+        if written == replayed.entries.len() && numbers.len() == 1 {
+            return self.directory.sync().map(Ok);
+        }
+        let (number, sequence) = (self.present.number + 1, self.sequence + 1);
+        let header = Header { disk: self.disk, number, base: true, previous_end: self.present.end, sequence };
+        let mut first = Vec::new();
+        let highest = put_whole(&mut first, header.salt(), &replayed);
+        let next = match Present::write(&self.directory, header, &mut first, highest, self.segment_bytes) {
+            Err(error) if error.is_full() => return Ok(Err(error)),
+            next => next?,
+        };
+        self.directory.put_in_place(&name_of(number))?;
+        (self.present, self.sequence, self.durable) = (next, sequence, sequence);
+        self.older.clear();
+        numbers.into_iter().try_for_each(|number| self.directory.remove(&name_of(number)))?;
+        self.directory.sync().map(Ok)
     }
 
     /// Returns whether the first log file is as it was created, with no changes written to it.
@@ -390,6 +343,14 @@ impl Segments {
     }
 }
 
+/// Writes the records of a file that needs no earlier ones. Returns its highest index.
+fn put_whole(first: &mut Vec<u8>, salt: Salt, replayed: &Replayed) -> Option<u64> {
+    let next = replayed.summary.purged.map_or(0, |purged| purged.index + 1);
+    Summary { next, ..replayed.summary.clone() }.put(first, salt);
+    record::put_change(first, salt, &Change::Append(replayed.entries.values().cloned().collect()));
+    replayed.entries.keys().next_back().copied()
+}
+
 /// Removes the oldest files whose entries are all purged, but retains at least the last `kept` files.
 fn remove_purged(
     directory: &Directory,
@@ -444,6 +405,28 @@ struct Source {
 }
 
 impl Source {
+    /// Reads the files with these numbers, and removes the obsolete ones.
+    fn read_all(directory: &Directory, disk: u128, mut numbers: Vec<u64>) -> Result<Vec<Source>, DiskError> {
+        numbers.sort_unstable();
+        let mut read = Vec::with_capacity(numbers.len());
+        for number in &numbers {
+            read.push(Source::read(directory, disk, *number)?);
+        }
+        // Files before the last base file are obsolete.
+        let base = read.iter().rposition(|source| source.header.base).unwrap_or(0);
+        for useless in read.drain(..base) {
+            directory.remove(&name_of(useless.header.number))?;
+        }
+        for pair in read.windows(2) {
+            if pair[0].header.number + 1 != pair[1].header.number {
+                let missing = directory.file(&name_of(pair[0].header.number + 1));
+                let what = "it is missing, although the log files before and after it exist";
+                return Err(DiskError::damaged(&missing, 0, None, what));
+            }
+        }
+        Ok(read)
+    }
+
     fn read(directory: &Directory, disk: u128, number: u64) -> Result<Source, DiskError> {
         let (path, bytes) = (directory.file(&name_of(number)), directory.read(&name_of(number), FILE_BYTES_MAX)?);
         let header = match Header::decode(&bytes) {
@@ -459,5 +442,83 @@ impl Source {
             return Err(DiskError::damaged(&path, 0, None, what));
         }
         Ok(Source { path, header, bytes })
+    }
+}
+
+/// The result of replaying the log's files.
+struct Scan<'a> {
+    replayed: Replayed,
+    older: VecDeque<Older>,
+    /// The last file's records that are not known to be durable.
+    again: Vec<record::Record<'a>>,
+    durable_summary: Summary,
+    /// The sequence number of the last write, and the end of the last one that is known to be durable.
+    sequence: u64,
+    previous_end: u64,
+    /// The number of entries in the files, including those that no longer count.
+    written: usize,
+}
+
+impl<'a> Scan<'a> {
+    fn of(directory: &Directory, read: &'a [Source]) -> Result<Scan<'a>, DiskError> {
+        let mut replayed = Replayed::default();
+        let mut older = VecDeque::new();
+        let mut again = Vec::new();
+        let mut durable_summary = Summary::default();
+        let (mut sequence, mut previous_end, mut written) = (0, 0, 0);
+        for (nth, source) in read.iter().enumerate() {
+            let header = source.header;
+            let end = read.get(nth + 1).map(|next| next.header.previous_end);
+            let end = end.map(|end| usize::try_from(end).unwrap_or(usize::MAX));
+            let groups =
+                replay::groups(&source.path, &source.bytes, header.salt(), HEADER_BYTES, header.sequence, end)?;
+            let last = end.is_none();
+            // The first group was synced before the file got its final name.
+            let durable = groups.groups.iter().map(|group| group.durable).max().unwrap_or(0).max(header.sequence);
+            let mut highest = None;
+            durable_summary.clone_from(&replayed.summary);
+            if groups.groups.is_empty() {
+                let what = "its first group of records is corrupt";
+                return Err(DiskError::damaged(&source.path, HEADER_BYTES as u64, None, what));
+            }
+            for group in &groups.groups {
+                let known = !last || group.sequence <= durable;
+                let mut group_highest = None;
+                for record in &group.records {
+                    let offset = record.bytes.as_ptr() as usize - source.bytes.as_ptr() as usize;
+                    replayed
+                        .take_record(record)
+                        .map_err(|what| DiskError::damaged(&source.path, offset as u64, Some(record.index), what))?;
+                    if record.kind == RecordKind::Entry {
+                        group_highest = group_highest.max(Some(record.index));
+                        written += 1;
+                    }
+                }
+                sequence = group.sequence;
+                if known {
+                    highest = highest.max(group_highest);
+                    durable_summary.clone_from(&replayed.summary);
+                    previous_end = group.end as u64;
+                } else {
+                    again.extend(group.records.iter().copied());
+                }
+            }
+            if let Some(torn) = groups.torn {
+                tracing::warn!(
+                    "{}: truncated a torn write of {} bytes at offset {torn}, left from when the node stopped: none \
+                     of it was acknowledged",
+                    source.path.display(),
+                    source.bytes[torn..].iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1),
+                );
+            }
+            older.push_back(Older { number: header.number, highest });
+        }
+        if let Some(index) = replayed.hole() {
+            let file = read.first().map_or_else(|| directory.file(&name_of(1)), |source| source.path.clone());
+            let what = format!("entry {index} is missing before the remaining entries: an earlier log file is gone");
+            return Err(DiskError::damaged(&file, 0, Some(index), what));
+        }
+
+        Ok(Scan { replayed, older, again, durable_summary, sequence, previous_end, written })
     }
 }

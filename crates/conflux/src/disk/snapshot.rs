@@ -32,7 +32,7 @@ const CHUNK_BYTES: usize = 64 * 1024;
 const CHUNKS_SYNCED: u64 = 16;
 /// Free space reserved for the log, because a node cannot run without writing its log.
 const LEFT_BYTES: u64 = 256 * 1024;
-const PREFIX: &str = "snapshot-";
+pub(super) const PREFIX: &str = "snapshot-";
 /// Limit on the metadata size. A membership of hundreds of nodes is far smaller.
 const META_BYTES_MAX: usize = 16 * 1024 * 1024;
 const FIXED_BYTES: usize = 8 + 4 + 16 + 1 + 8 + 8 + 4;

@@ -21,6 +21,7 @@ use crate::node::mailbox::Mailbox;
 use crate::node::membership::Membership;
 use crate::node::presence::Attendance;
 use crate::node::propose::Proposer;
+use crate::node::purge::Purges;
 use crate::node::read::Reader;
 use crate::node::upgrade::Upgrades;
 
@@ -41,6 +42,7 @@ pub(crate) struct Core {
     pub(crate) effects: Arc<EffectRunner>,
     pub(crate) attendance: Arc<Attendance>,
     pub(crate) files: Files,
+    pub(crate) purges: Arc<Purges>,
     pub(crate) usage: Arc<Usage>,
     pub(super) proposer: Arc<Proposer>,
     /// The last log entry in the snapshot that a new node takes only to persist the cluster's script. Cleared when
@@ -73,6 +75,7 @@ impl Core {
         let discovery = Arc::new(Discovery::new(node.clone(), health.clone(), membership.clone(), founding, shapes));
         let effects = Arc::new(EffectRunner::new(node.clone()));
         let attendance = Arc::new(Attendance::new(node.clone()));
+        let purges = Arc::new(Purges::new(node.clone(), reader.clone(), mailbox.clone(), requests.clone()));
         let proposer = Proposer::new(
             node.clone(),
             mailbox.clone(),
@@ -95,6 +98,7 @@ impl Core {
             effects,
             attendance,
             files: Files::new(),
+            purges,
             usage: proposer.usage.clone(),
             proposer: Arc::new(proposer),
             first_snapshot: Mutex::default(),

@@ -11,6 +11,7 @@ use crate::message::{Calls, Compared, DecidedCalls, Expect, Message, Postponed, 
 use crate::node::core::Core;
 use crate::node::presence::report::PresenceReport;
 use crate::raft::Engine;
+use crate::signals::SignalMessage;
 use crate::wire::{Arrival, Wire, kind};
 
 impl Core {
@@ -88,6 +89,8 @@ impl Core {
             kind::OLDER => self.membership.on_outdated(&arrival),
             kind::ROSTER | kind::HAND_OVER => self.requests.serve(self.membership.clone(), arrival),
             kind::UPGRADE | kind::LEVEL => self.requests.serve(self.upgrades.clone(), arrival),
+            kind::PURGE => self.requests.serve(self.purges.clone(), arrival),
+            kind::PURGED => self.purges.answer_progress(arrival),
             kind::CALLS => {
                 if let Ok(calls) = Calls::decode(&arrival.body)
                     && calls.session.node == arrival.from
@@ -125,6 +128,11 @@ impl Core {
             }
             kind::PRESENCE_WANTED => self.attendance.send_whole_list(),
             kind::FILES => self.files.answer(arrival),
+            kind::SIGNALS => {
+                if let Ok(message) = SignalMessage::decode(&arrival.body) {
+                    self.node.signals.receive(&arrival.from, message);
+                }
+            }
             kind::COMPARED => {
                 if let Ok(compared) = Compared::decode(&arrival.body) {
                     self.divergence.on_compared(arrival.from, compared);

@@ -6,10 +6,13 @@ use std::time::Duration;
 
 use conflux_core::RoomName;
 use futures_util::future::BoxFuture;
+use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 use tokio::time::Instant;
+
+use crate::signals::{Publisher, SIGNAL_LIFE_MAX, SignalError};
 
 /// The kind of the built-in effect that performs a method in another room.
 pub const ROOM_EFFECT: &str = "room";
@@ -32,6 +35,8 @@ pub struct EffectCall {
     pub(crate) attempt: u32,
     /// When the node drops the attempt. It is set when the attempt begins.
     pub(crate) deadline: Option<Instant>,
+    /// The sender of the attempt's signals. It is set when the attempt begins.
+    pub(crate) publisher: Option<Arc<Publisher>>,
 }
 
 impl EffectCall {
@@ -45,6 +50,7 @@ impl EffectCall {
             arguments: arguments.to_string().into(),
             attempt: 1,
             deadline: None,
+            publisher: None,
         }
     }
 
@@ -96,6 +102,15 @@ impl EffectCall {
     #[must_use]
     pub fn attempt(&self) -> u32 {
         self.attempt
+    }
+
+    /// Sends a signal in the effect's room, for example to show progress. The value lasts until the next one, until a
+    /// second after the attempt has ended, or for a minute. It does nothing on a call from [`new`](Self::new).
+    ///
+    /// # Errors
+    /// As [`Publisher::publish`].
+    pub fn publish(&self, name: &str, value: &(impl Serialize + ?Sized)) -> Result<(), SignalError> {
+        self.publisher.as_ref().map_or(Ok(()), |it| it.publish(self.room(), name, value, SIGNAL_LIFE_MAX))
     }
 
     /// Returns the time until the node drops this attempt and retries the effect.

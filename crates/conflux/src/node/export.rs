@@ -99,7 +99,11 @@ impl Core {
     /// Captures the node's snapshot, log and status, unless they exceed `bytes_max`. `why` is the reason for a stop
     /// that the status does not show yet.
     async fn record_within(&self, bytes_max: u64, why: Option<&str>) -> Result<Incident, RecordError> {
-        let status = self.status();
+        let mut status = self.status();
+        // The error of an effect's function may quote a secret.
+        if let Some((notice, of_effects)) = status.notice.as_mut().zip(self.effects.notice.get()) {
+            *notice = notice.replace(&of_effects, "effects are stuck");
+        }
         let (recorded, store) = self.node.engine.record(|| self.node.replica.freeze());
         let Recorded { applied, committed, purged, entries, snapshot } = recorded;
         let of_log: u64 = entries.iter().map(|entry| entry.bytes.len() as u64).sum();

@@ -11,9 +11,11 @@ use conflux_core::{NodeName, Random, RandomKey, Retention};
 use rand::TryRng;
 use tokio::sync::Notify;
 
+use crate::base::activity::Activity;
 use crate::base::clock::WallClock;
 use crate::base::options::Timing;
 use crate::base::settings::Settings;
+use crate::base::test_clock::TestClock;
 use crate::base::{process, watch};
 use crate::calls::call_queue::AnyCalls;
 use crate::disk::history::limit::HistoryLimit;
@@ -25,8 +27,10 @@ use crate::node::program::Program;
 use crate::raft::{ClusterId, Compaction, Engine, Progress};
 use crate::replica::any::AnyReplica;
 use crate::replica::published::Published;
+use crate::signals::Board;
 use crate::stop::Stop;
 use crate::wire::{Head, Kind, Pending, Wire};
+use tokio::time::Instant;
 
 /// The bit that marks the session of a leader's own calls. The numbers of other sessions begin with the node's start
 /// count, which never gets that high.
@@ -42,17 +46,20 @@ pub(crate) struct Options {
     pub(crate) kept_history: Option<(PathBuf, HistoryLimit)>,
     /// Whether this node records the method, arguments and caller of each call that it decides.
     pub(crate) audit: bool,
+    /// The age at which this node, as the leader, has the cluster forget its past.
+    pub(crate) forget_after: Option<Duration>,
     pub(crate) retention: Retention,
     pub(crate) compaction: Compaction,
     pub(crate) digest_every: u64,
     pub(crate) wall_clock: WallClock,
+    pub(crate) test_clock: Option<Arc<TestClock>>,
     /// Whether the random numbers for methods derive from a test's seed instead of the operating system's randomness.
     pub(crate) is_seeded: bool,
     /// Whether a new cluster starts at the highest format level or the lowest, if a test has fixed that.
     pub(crate) starts_at_highest_level: Option<bool>,
     /// The functions that run effects, by kind.
     pub(crate) effects: Vec<(String, Runner)>,
-    /// The function for all other kinds, in a simulation.
+    /// The function for all other kinds.
     pub(crate) other_effects: Option<Runner>,
     /// The time limit of an attempt, for the kinds that do not have the default.
     pub(crate) effect_timeouts: BTreeMap<String, Duration>,
@@ -72,6 +79,8 @@ pub(crate) struct Handle {
     pub(crate) replica: Arc<dyn AnyReplica>,
     pub(crate) calls: Arc<dyn AnyCalls>,
     pub(crate) cluster: ClusterId,
+    pub(crate) signals: Arc<Board>,
+    pub(crate) activity: Activity,
     /// Wakes the task that decides calls while this node leads, or the one that forwards them to a remote leader. Only
     /// one of them has work at a time.
     pub(crate) wake: Arc<Notify>,
@@ -90,6 +99,12 @@ impl Handle {
     /// Returns the id of this node's cluster, or 0 for none.
     pub(crate) fn cluster(&self) -> u64 {
         self.cluster.load(Ordering::Relaxed)
+    }
+
+    /// Returns the time by which timers and effects are scheduled. It is ahead of the runtime's by the moves of a test's
+    /// clock.
+    pub(crate) fn now(&self) -> Instant {
+        Instant::now() + self.options.test_clock.as_ref().map_or(Duration::ZERO, |clock| clock.moved())
     }
 
     /// Returns the disk's failure, if any. The Raft engine reports such a failure only as text.

@@ -7,6 +7,7 @@ use conflux_core::bugs::{self, Bug};
 use conflux_core::{Container, Digest, Incarnation, NodeName, Random};
 use tokio::sync::Notify;
 
+use crate::base::activity::Activity;
 use crate::base::{process, watch};
 use crate::calls::call_queue::CallQueue;
 use crate::channel::Attachment;
@@ -23,8 +24,10 @@ use crate::node::propose::sequencer::Sequencer;
 use crate::raft::{ClusterId, Engine, beginning};
 use crate::replica::local::Local;
 use crate::replica::recorder::Recorder;
+use crate::signals::Board;
 use crate::stop::Stop;
 use crate::wire::Wire;
+use conflux_core::addressing::check_room;
 
 /// The node's core, together with the parts that depend on the container type.
 pub(crate) struct Instance<C: Container> {
@@ -103,7 +106,15 @@ impl<C: Container> Instance<C> {
             local.apply_again();
         }
         let founding = (founders, Random::new(random.next_u64()));
+        let start = Random::new(identity.incarnation.0 ^ identity.starts.rotate_left(32)).next_u64();
+        let replica = Arc::downgrade(&local);
+        let has_signal = move |room: Option<&_>, name: &str| {
+            let container = replica.upgrade().map(|local| local.container());
+            container.is_some_and(|it| check_room(&*it, room).is_ok() && it.users().has_signal(room, name))
+        };
         let node = Handle {
+            signals: Arc::new(Board::new(start, Box::new(has_signal))),
+            activity: Activity::new(options.wall_clock.clone()),
             options,
             program: Program::of(&container, &identity),
             keeper,

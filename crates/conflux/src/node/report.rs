@@ -20,6 +20,8 @@ impl Core {
             self.health.obstacle(),
             self.proposer.waking_notice.get(),
             self.effects.notice.get(),
+            self.node.activity.notice.get(),
+            self.purges.notice(),
             self.upgrades.notice.get(),
         ];
         notices.into_iter().flatten().reduce(|before, notice| before + NOTICES + &notice)
@@ -62,7 +64,8 @@ impl Core {
     pub(crate) fn watch_status(self: &Arc<Self>) -> StatusWatch {
         let [a, b, c, d, e, f, g] = self.health.watch_obstacles();
         let (deploy, timers) = (self.upgrades.notice.watch(), self.proposer.waking_notice.watch());
-        let notices = [self.node.stopped.subscribe(), a, b, c, d, e, f, g, deploy, timers, self.effects.notice.watch()];
+        let (effects, server) = (self.effects.notice.watch(), self.node.activity.notice.watch());
+        let notices = [self.node.stopped.subscribe(), a, b, c, d, e, f, g, deploy, timers, effects, server];
         let (engine, published, core) = (self.node.engine.watch(), self.node.published.news(), self.clone());
         StatusWatch::new(move || core.status(), engine, published, notices)
     }

@@ -15,6 +15,7 @@ use crate::base::process;
 use crate::channel::Inbox;
 use crate::node::core::Core;
 use crate::node::discovery::peers::REFUSED_HEARTBEATS;
+use crate::node::signals::exchange_signals;
 use crate::stop::Stop;
 
 /// The delay before a new node without any calls takes its first snapshot, which persists the cluster's script.
@@ -40,6 +41,8 @@ impl Core {
             process::spawn(self.clone().supervise(self.membership.clone().resume())),
             process::spawn(self.clone().supervise(self.effects.clone().run_effects())),
             process::spawn(self.clone().supervise(self.attendance.clone().track_presence())),
+            process::spawn(self.clone().supervise(exchange_signals(self.node.clone()))),
+            process::spawn(self.clone().supervise(self.purges.clone().follow_purges())),
         ];
         *self.tasks.lock().unwrap_or_else(PoisonError::into_inner) = tasks;
     }

@@ -1,7 +1,7 @@
 //! The answers to a page's calls, and how much of a failure each kind of page learns.
 
 use conflux_core::room_kind::NO_KIND;
-use conflux_core::{CallError, Failure, reason};
+use conflux_core::{CallError, Failure, ViewError, reason};
 use serde_json::{Value, json};
 
 use crate::api::json::JsonOutcome;
@@ -29,6 +29,23 @@ pub(super) fn explained(mut fields: Value, reason: Option<&str>, revealed: Optio
         (fields["message"], fields["at"]) = (json!(message), json!(at));
     }
     fields
+}
+
+/// Returns what a user learns of the error of a view, a signal or the audience.
+pub(super) fn refusal(error: ViewError, reveals_errors: bool) -> Value {
+    match error {
+        ViewError::Rejected(rejection) => {
+            let mut error = json!({"code": "rejected", "message": rejection.message});
+            if let Some(data) = rejection.data {
+                error["data"] = data;
+            }
+            error
+        }
+        ViewError::Failed(failure) => {
+            explained(json!({"code": "failed"}), reason::of(&failure.message), reveals_errors.then_some(&failure))
+        }
+        _ => json!({"code": "failed"}),
+    }
 }
 
 pub(super) fn answer(number: u64, outcome: &str) -> String {

@@ -15,6 +15,8 @@ pub(super) type PageId = u64;
 pub(super) enum Reason {
     Answer,
     View,
+    /// The page has sent signals, or those of others have changed.
+    Signal,
 }
 
 pub(super) type Lane = (Option<RoomName>, Reason);
@@ -32,7 +34,9 @@ impl Backlog {
     }
 
     pub(super) fn has_room(&self, room: &Option<RoomName>) -> bool {
-        [Reason::Answer, Reason::View].into_iter().any(|reason| self.pages.contains_key(&(room.clone(), reason)))
+        [Reason::Answer, Reason::View, Reason::Signal]
+            .into_iter()
+            .any(|reason| self.pages.contains_key(&(room.clone(), reason)))
     }
 
     /// Adds a page to a lane, unless that is among the lanes that it has `joined`.

@@ -23,6 +23,7 @@ use crate::base::offload::Offload;
 use crate::base::process;
 use crate::base::usage::Stopwatch;
 use crate::pages::backlog::{Backlog, Lane, PageId, Reason};
+use crate::pages::sent_signals::{SentSignals, Signal};
 use crate::pages::tab::{Link, Tab};
 use crate::pages::update::{self, Caches, OpenView, Round, ViewKey, Watch};
 
@@ -87,6 +88,10 @@ pub(super) enum Command {
         id: PageId,
         view: u32,
     },
+    Signal {
+        id: PageId,
+        signal: Signal,
+    },
     Answer(Answer),
     /// Awaits the answer to a call.
     Await(BoxFuture<'static, Answer>),
@@ -103,6 +108,8 @@ pub(super) struct Hub {
     tabs: BTreeMap<PageId, Tab>,
     /// The open views of each room that are not stale.
     by_room: Lookup<RoomName, BTreeSet<(PageId, u32)>>,
+    /// The subscriptions to signals in each room.
+    subscriptions: BTreeSet<(Option<RoomName>, PageId, u32)>,
     backlog: Backlog,
     caches: Caches,
     /// The number of pages that the last round served.
@@ -125,6 +132,7 @@ impl Hub {
             answers: FuturesUnordered::new(),
             tabs: BTreeMap::new(),
             by_room: Lookup::new(),
+            subscriptions: BTreeSet::new(),
             backlog: Backlog::default(),
             caches: Caches::default(),
             served: 0,
@@ -153,7 +161,7 @@ impl Hub {
     async fn serve(&mut self) {
         let (node, offload) = (self.node.clone(), Offload::in_tasks());
         let Some(users) = node.users() else { return };
-        let (mut changes, has_rooms) = (users.changes(), users.has_rooms());
+        let (mut changes, has_rooms, signals) = (users.changes(), users.has_rooms(), users.signals().listen());
         loop {
             let again = self.postponed.first().into_iter().chain(self.retries.first()).map(|(at, _)| *at).min();
             let mut has_changed = false;
@@ -163,6 +171,7 @@ impl Hub {
                     Some(()) => has_changed = true,
                     None => return,
                 },
+                rooms = signals.changed() => rooms.into_iter().for_each(|room| self.mark_signals_stale(room)),
                 command = self.commands.recv() => match command {
                     Some(command) => self.handle_command(command),
                     None => return,
@@ -200,19 +209,23 @@ impl Hub {
         }
         for (_, id) in Vec::from_iter(self.retries.extract_if(due, |_| true)) {
             let views = self.tabs.get_mut(&id).into_iter().flat_map(|tab| tab.views.values_mut());
-            views.for_each(|view| view.is_stale |= view.is_late);
+            views.filter(|view| view.is_late).for_each(OpenView::invalidate);
             self.enqueue(id);
         }
     }
 
-    /// Puts a page into the backlog if it has answers or stale views.
+    /// Puts a page into the backlog if it has answers, stale views or unchecked signals.
     fn enqueue(&mut self, id: PageId) {
         let Some(tab) = self.tabs.get_mut(&id).filter(|tab| !tab.is_postponed) else { return };
         if !tab.answers.is_empty() {
             return self.backlog.join((tab.answers_room.clone(), Reason::Answer), id, &mut tab.lanes);
         }
         for view in tab.views.values().filter(|view| view.is_stale) {
-            self.backlog.join((view.room().cloned(), Reason::View), id, &mut tab.lanes);
+            let reason = if view.watch == Watch::Signals { Reason::Signal } else { Reason::View };
+            self.backlog.join((view.room().cloned(), reason), id, &mut tab.lanes);
+        }
+        if let Some(signal) = tab.signals.as_ref().and_then(|signals| signals.waiting.first()) {
+            self.backlog.join((signal.room.clone(), Reason::Signal), id, &mut tab.lanes);
         }
     }
 
@@ -223,7 +236,7 @@ impl Hub {
             Command::Renew { id, caller } => {
                 let Some(tab) = self.tabs.get_mut(&id) else { return };
                 tab.principal = Principal::User(caller);
-                tab.views.values_mut().for_each(|view| view.is_stale = true);
+                tab.views.values_mut().for_each(OpenView::invalidate);
                 self.enqueue(id);
             }
             Command::OpenView { id, view, key, watch } => {
@@ -232,9 +245,27 @@ impl Hub {
                 if !tab.is_postponed {
                     self.backlog.join((open.room().cloned(), Reason::View), id, &mut tab.lanes);
                 }
+                if let Some(users) = self.node.users().filter(|_| watch == Watch::Signals) {
+                    users.signals().watch(open.room().cloned(), true);
+                    self.subscriptions.insert((open.room().cloned(), id, view));
+                    // The cache is not kept up to date in a room without subscriptions.
+                    self.caches.forget_signals(&open.room().cloned());
+                }
                 tab.views.insert(view, open);
             }
             Command::CloseView { id, view } => self.close_view(id, view),
+            Command::Signal { id, signal } => {
+                let (Some(tab), Some(users)) = (self.tabs.get_mut(&id), self.node.users()) else { return };
+                let Some(caller) = tab.principal.user() else { return };
+                let signals =
+                    tab.signals.get_or_insert_with(|| Box::new(SentSignals::new(users.signals().clone(), caller)));
+                let room = signal.room.clone();
+                match signals.push(signal, &*tab.link.account) {
+                    Some(text) => self.handle_command(Command::Answer(Answer { id, room, text })),
+                    None if tab.is_postponed => {}
+                    None => self.backlog.join((room, Reason::Signal), id, &mut tab.lanes),
+                }
+            }
             Command::Answer(Answer { id, room, text }) => {
                 let Some(tab) = self.tabs.get_mut(&id) else { return };
                 if bugs::is(Bug::AnswerBeforeView) && !tab.link.lock().is_busy {
@@ -260,6 +291,10 @@ impl Hub {
         let Some(open) = tab.views.remove(&view) else { return };
         if let (Some(users), Some(caller), true) = (self.node.users(), tab.principal.user(), open.is_granted) {
             users.count_view(open.room(), caller.id(), false);
+        }
+        if let Some(users) = self.node.users().filter(|_| open.watch == Watch::Signals) {
+            users.signals().watch(open.room().cloned(), false);
+            self.subscriptions.remove(&(open.room().cloned(), id, view));
         }
         if let Some((room, views)) = open.room().and_then(|room| Some((room, self.by_room.get_mut(room)?))) {
             views.remove(&(id, view));
@@ -294,7 +329,7 @@ impl Hub {
         let Some(changed) = changed else {
             self.by_room.clear();
             for id in Vec::from_iter(self.tabs.iter().filter(|(_, tab)| !tab.views.is_empty()).map(|(id, _)| *id)) {
-                self.tabs.entry(id).and_modify(|tab| tab.views.values_mut().for_each(|view| view.is_stale = true));
+                self.tabs.entry(id).and_modify(|tab| tab.views.values_mut().for_each(OpenView::invalidate));
                 self.enqueue(id);
             }
             return;
@@ -303,7 +338,7 @@ impl Hub {
             for (id, view) in self.by_room.remove(room).unwrap_or_default() {
                 let Some(tab) = self.tabs.get_mut(&id) else { continue };
                 let Some(view) = tab.views.get_mut(&view) else { continue };
-                view.is_stale = true;
+                view.invalidate();
                 if !tab.is_postponed {
                     self.backlog.join((Some(room.clone()), Reason::View), id, &mut tab.lanes);
                 }
@@ -311,13 +346,28 @@ impl Hub {
         }
     }
 
-    /// Returns the first `most` pages of the backlog.
+    fn mark_signals_stale(&mut self, room: Option<RoomName>) {
+        self.caches.forget_signals(&room);
+        for (_, id, view) in self.subscriptions.range((room.clone(), 0, 0)..=(room.clone(), PageId::MAX, u32::MAX)) {
+            let Some(tab) = self.tabs.get_mut(id) else { continue };
+            tab.views.entry(*view).and_modify(|view| view.is_stale = true);
+            if !tab.is_postponed {
+                self.backlog.join((room.clone(), Reason::Signal), *id, &mut tab.lanes);
+            }
+        }
+    }
+
+    /// Returns the first `most` pages of the backlog. Those that wait only for signals are last.
     fn plan(&self, most: usize, last_of_page: &dyn Fn(u128) -> Option<u64>) -> Vec<Planned> {
         let last = |id| {
             let tab = self.tabs.get(&id).filter(|tab| tab.link.lock().highest > tab.last)?;
             last_of_page(tab.link.key)
         };
-        self.backlog.iter().take(most).map(|(lane, id)| (lane.clone(), id, last(id))).collect()
+        let mut plans = Vec::from_iter(self.backlog.iter().take(most).map(|(lane, id)| (lane.clone(), id, last(id))));
+        if !self.subscriptions.is_empty() {
+            plans.sort_by_key(|((_, reason), ..)| *reason == Reason::Signal);
+        }
+        plans
     }
 
     /// Builds the updates of the pages whose turn it is. The state is read after their answers arrived, so it includes the
@@ -339,6 +389,7 @@ impl Hub {
         for turn in plans.chunk_by(|one, other| one.0 == other.0) {
             let (turn_begun, mut count) = (now, 0);
             while let Some(planned) = turn.get(count).filter(|_| !is_over) {
+                now = self.check_signal(planned.1, &round, now);
                 now = self.update(planned, &mut round, now);
                 count += 1;
                 let elapsed = now.at - begun.at;
@@ -348,12 +399,35 @@ impl Hub {
                 }
             }
             self.backlog.end_turn(&turn[0].0, count, turn_begun.until(now));
+            for (_, id, _) in &turn[..count] {
+                if self.tabs.get(id).and_then(|tab| tab.signals.as_ref()).is_some_and(|it| !it.waiting.is_empty()) {
+                    self.enqueue(*id);
+                }
+            }
             self.served += count;
             if is_over {
                 break;
             }
         }
         self.caches = round.into_caches(|room| self.backlog.has_room(room));
+    }
+
+    /// Checks one of a page's signals, unless the page must wait. Returns the time afterwards.
+    fn check_signal(&mut self, id: PageId, round: &Round<'_>, begun: Stopwatch) -> Stopwatch {
+        let Some(tab) = self.tabs.get_mut(&id).filter(|tab| !tab.is_postponed) else { return begun };
+        let signals = tab.signals.as_mut().filter(|signals| !signals.waiting.is_empty());
+        let Some((signals, caller)) = signals.zip(tab.principal.user()) else { return begun };
+        if let Some(until) = tab.link.account.charge_views(Duration::ZERO) {
+            tab.is_postponed = true;
+            self.postponed.insert((until, id));
+            return begun;
+        }
+        // A page that does not read loses the reasons beyond a few.
+        let refusal = signals.check_one(&*round.state, caller, &*tab.link.account);
+        tab.answers.extend(refusal.filter(|_| tab.answers.len() < ANSWERS_MAX / 2));
+        let ended = Stopwatch::start();
+        tab.link.account.charge_views(begun.until(ended));
+        ended
     }
 
     /// Builds a page's update, unless it must wait or needs none. Returns the time afterwards.

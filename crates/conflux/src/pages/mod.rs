@@ -1,4 +1,4 @@
-//! Serves browser tabs (*pages*), independent of the transport: their calls in order, and the updates of their views.
+//! Serves browser tabs (*pages*), independent of the transport: their calls in order, their signals, and the updates of their views.
 //!
 //! `conflux-http` connects a [`Page`] to a WebSocket, and the simulation drives it directly.
 //! `docs/reference/users-socket.md` describes the updates.
@@ -7,6 +7,7 @@ mod account;
 mod answer;
 mod backlog;
 mod hub;
+mod sent_signals;
 mod tab;
 mod update;
 
@@ -35,6 +36,7 @@ use crate::pages::update::ViewKey;
 
 pub use crate::api::json::Principal;
 pub use account::Account;
+pub use sent_signals::Signal;
 pub use update::Watch;
 
 /// The time that a new page waits for its node to catch up with the leader.
@@ -177,7 +179,8 @@ impl Page {
             return false;
         }
         let used = self.argument_bytes;
-        let key = Some(ViewKey::new(room, name, arguments)).filter(|key| used + key.bytes() <= VIEW_ARGUMENT_BYTES_MAX);
+        let key = Some(ViewKey::new(room, name, arguments, watch))
+            .filter(|key| used + key.bytes() <= VIEW_ARGUMENT_BYTES_MAX);
         let bytes = key.as_ref().map_or(0, ViewKey::bytes);
         self.views.insert(view, bytes);
         self.argument_bytes += bytes;
@@ -237,6 +240,18 @@ impl Page {
                 refuse(invalid_call(number, again, &error, audience))
             }
         }
+    }
+
+    /// Sends a signal of a user. If it is refused, an update has the reason among its answers.
+    pub fn signal(&mut self, signal: Signal) {
+        let (bytes, max) =
+            (signal.args.iter().map(|it| it.to_string().len()).sum::<usize>(), sent_signals::ARGUMENT_BYTES_MAX);
+        if bytes <= max {
+            return self.send(Command::Signal { id: self.id, signal });
+        }
+        let message = format!("the arguments of a signal have {bytes} bytes; at most {max} are allowed");
+        let text = signal.over_limit(message, &*self.link.account);
+        self.send(Command::Answer(Answer { id: self.id, room: None, text }));
     }
 
     fn audience(&self, has_room: bool) -> Audience {

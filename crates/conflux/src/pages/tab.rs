@@ -12,6 +12,7 @@ use crate::api::json::{JsonOutcome, Principal};
 use crate::pages::account::Account;
 use crate::pages::answer::{Audience, CONFLICT, answer_of};
 use crate::pages::backlog::Lane;
+use crate::pages::sent_signals::SentSignals;
 use crate::pages::update::OpenView;
 
 /// The part of a page that its connection and the task that computes updates share.
@@ -92,6 +93,8 @@ pub(super) struct Tab {
     pub(super) lanes: Vec<Lane>,
     /// When the views that ran out of time run again, and the pause that ends then.
     pub(super) retry: Option<(Instant, Duration)>,
+    /// Created with the page's first signal.
+    pub(super) signals: Option<Box<SentSignals>>,
 }
 
 impl Tab {
@@ -107,6 +110,7 @@ impl Tab {
             is_postponed: false,
             lanes: Vec::new(),
             retry: None,
+            signals: None,
         }
     }
 }

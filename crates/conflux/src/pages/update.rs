@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conflux_core::runtime::{Liveness, Trace, ViewValue};
+use conflux_core::bugs::{self, Bug};
+use conflux_core::runtime::{Liveness, Reader, Trace, ViewValue};
 use conflux_core::{Failure, Index, RoomName, VIEW_BYTES_MAX, ViewError, reason};
 use serde_json::{Value, json};
 use smol_str::SmolStr;
@@ -13,7 +14,7 @@ use smol_str::SmolStr;
 use crate::api::json::{JsonState, JsonUsers, JsonViews, Principal};
 use crate::base::usage::Stopwatch;
 use crate::pages::account::Account;
-use crate::pages::answer::explained;
+use crate::pages::answer::{explained, refusal};
 
 /// The maximum total size of one page's view results. The node keeps their last values to compute patches.
 const PAGE_BYTES_MAX: usize = 4 * VIEW_BYTES_MAX;
@@ -30,13 +31,14 @@ const LATE: Duration = Duration::from_millis(100);
 /// A value of at most this size is sent whole. Its patch would be about as long, and takes longer to compute.
 const SHORT_VALUE: usize = 256;
 
-/// A view's room, its name and its arguments as JSON text. Parsed arguments would take many times the memory.
+/// A view's room, its name, its arguments as JSON text, and the function that decides its result. Parsed arguments would take many times the memory.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct ViewKey(Arc<(Option<RoomName>, SmolStr, SmolStr)>);
+pub(super) struct ViewKey(Arc<(Option<RoomName>, SmolStr, SmolStr, Reader)>);
 
 impl ViewKey {
-    pub(super) fn new(room: Option<RoomName>, name: String, arguments: Vec<Value>) -> ViewKey {
-        ViewKey(Arc::new((room, name.into(), Value::Array(arguments).to_string().into())))
+    pub(super) fn new(room: Option<RoomName>, name: String, arguments: Vec<Value>, watch: Watch) -> ViewKey {
+        let reader = if watch == Watch::Signals { Reader::Audience } else { Reader::View };
+        ViewKey(Arc::new((room, name.into(), Value::Array(arguments).to_string().into(), reader)))
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -54,6 +56,8 @@ pub enum Watch {
     Absent,
     /// The view runs once, and makes no user present.
     Once,
+    /// The name is that of a signal, and the value has its senders' values while the user is in its audience.
+    Signals,
 }
 
 /// A view's result.
@@ -112,8 +116,11 @@ pub(super) struct OpenView {
     pub(super) watch: Watch,
     /// The last result that was sent.
     sent: Option<Arc<Rendered>>,
-    /// Whether the view's room has changed since the view was last brought up to date.
+    /// Whether the view's room, or its signal, has changed since the view was last brought up to date.
     pub(super) is_stale: bool,
+    /// For a signal: the last result of the audience, and whether the room has changed since.
+    audience: Option<Arc<Rendered>>,
+    is_audience_stale: bool,
     /// Whether the view makes its user present: it has a value, and its room exists.
     pub(super) is_granted: bool,
     /// Whether the view has failed, possibly for lack of time.
@@ -122,7 +129,23 @@ pub(super) struct OpenView {
 
 impl OpenView {
     pub(super) fn new(key: Option<ViewKey>, watch: Watch) -> OpenView {
-        OpenView { key, watch, sent: None, is_stale: true, is_granted: false, is_late: false }
+        let (is_stale, is_audience_stale) = (true, true);
+        OpenView {
+            key,
+            watch,
+            sent: None,
+            is_stale,
+            audience: None,
+            is_audience_stale,
+            is_granted: false,
+            is_late: false,
+        }
+    }
+
+    /// Notes that the state or the user has changed.
+    pub(super) fn invalidate(&mut self) {
+        self.is_stale = true;
+        self.is_audience_stale |= !bugs::is(Bug::AudienceAskedOnce);
     }
 
     pub(super) fn room(&self) -> Option<&RoomName> {
@@ -139,6 +162,8 @@ impl OpenView {
 struct Cache {
     /// The results that are the same for all users, and those for all operators.
     shared: [BTreeMap<ViewKey, Arc<Rendered>>; 2],
+    /// The values of each signal.
+    signals: BTreeMap<SmolStr, Arc<Rendered>>,
     /// The change from an old result to a new shared one, keyed by their pointers. The entry holds the old result, so
     /// that its pointer is not reused.
     changes: BTreeMap<(usize, usize), CachedChange>,
@@ -160,6 +185,14 @@ impl Caches {
         }
     }
 
+    /// Drops the values of a room's signals.
+    pub(super) fn forget_signals(&mut self, room: &Option<RoomName>) {
+        if let Some(cache) = self.0.get_mut(room).filter(|cache| !cache.signals.is_empty()) {
+            // The changes are keyed by the addresses of those values.
+            (cache.signals, cache.changes) = Default::default();
+        }
+    }
+
     fn of(&mut self, room: Option<&RoomName>) -> &mut Cache {
         self.0.entry(room.cloned()).or_default()
     }
@@ -167,7 +200,7 @@ impl Caches {
 
 /// Computes the views of many pages on one state, and reuses results that do not depend on the user.
 pub(super) struct Round<'a> {
-    state: Box<dyn JsonViews>,
+    pub(super) state: Box<dyn JsonViews>,
     users: &'a dyn JsonUsers,
     caches: Caches,
     /// The changes of the current page. All pages use one buffer.
@@ -215,7 +248,17 @@ impl<'a> Round<'a> {
             let is_over = bytes > PAGE_BYTES_MAX || (nth > 0 && begun.used() > PAGE_TIME_MAX);
             let before = view.sent.take();
             let key = view.key.as_ref().filter(|_| !is_over);
-            view.sent = key.map(|key| self.result(key, view.watch, before.as_ref(), principal, account));
+            view.sent = key.map(|key| {
+                if view.watch != Watch::Signals {
+                    return self.result(key, view.watch, before.as_ref(), principal, account);
+                }
+                let audience = match (view.audience.take(), std::mem::take(&mut view.is_audience_stale)) {
+                    (Some(audience), false) => audience,
+                    (before, _) => self.result(key, view.watch, before.as_ref(), principal, account),
+                };
+                let audience = view.audience.insert(audience);
+                if audience.value().is_some() { self.signal_values(key) } else { audience.clone() }
+            });
             bytes += view.bytes();
             let now = view.sent.clone().filter(|_| bytes <= PAGE_BYTES_MAX).unwrap_or_else(|| {
                 let message = "the views of one page exceed the limit for their size, arguments or time";
@@ -266,6 +309,15 @@ impl<'a> Round<'a> {
         &self.items
     }
 
+    fn signal_values(&mut self, key: &ViewKey) -> Arc<Rendered> {
+        let (room, name, ..) = &*key.0;
+        let values = || {
+            let content = Content::Value(self.users.signals().values(room, name));
+            Arc::new(Rendered { content, is_shared: true, trace: None })
+        };
+        self.caches.of(room.as_ref()).signals.entry(name.clone()).or_insert_with(values).clone()
+    }
+
     /// Returns a view's result: that of another page, the one from `before` if it is still current, or a new one.
     fn result(
         &mut self,
@@ -275,14 +327,14 @@ impl<'a> Round<'a> {
         principal: &Principal,
         account: &dyn Account,
     ) -> Arc<Rendered> {
-        let ((room, name, _), audience) = (&*key.0, usize::from(principal.is_operator()));
+        let ((room, name, _, reader), audience) = (&*key.0, usize::from(principal.is_operator()));
         if let Some(shared) = self.caches.0.get(room).and_then(|cache| cache.shared[audience].get(key)) {
             return shared.clone();
         }
         let begun = Stopwatch::start();
         let is_current = |before: &&Arc<Rendered>| {
             let inputs = principal.user().zip(before.trace.as_ref());
-            inputs.is_some_and(|(caller, trace)| self.state.is_current(room.as_ref(), name, caller, trace))
+            inputs.is_some_and(|(caller, trace)| self.state.is_current(room.as_ref(), (*reader, name), caller, trace))
         };
         let rendered = before.filter(is_current).cloned().unwrap_or_else(|| {
             let liveness =
@@ -302,13 +354,17 @@ impl<'a> Round<'a> {
     }
 
     fn run(&self, key: &ViewKey, liveness: Liveness<'_>, principal: &Principal, account: &dyn Account) -> Rendered {
-        let (room, name, arguments) = &*key.0;
+        let (room, name, arguments, reader) = &*key.0;
         match (principal, conflux_core::plain_json::from_str::<Vec<Value>>(arguments)) {
             (Principal::User(caller), Ok(arguments)) => {
-                let run = self.state.run_live(room.as_ref(), name, caller, &arguments, liveness);
-                Rendered { content: render(name, run.value, account), is_shared: run.is_shared, trace: run.trace }
+                let run = self.state.run_live(room.as_ref(), (*reader, name), caller, &arguments, liveness);
+                Rendered {
+                    content: render((*reader, name), run.value, account),
+                    is_shared: run.is_shared,
+                    trace: run.trace,
+                }
             }
-            (Principal::Operator, _) if name == "state" => {
+            (Principal::Operator, _) if name == "state" && *reader == Reader::View => {
                 Rendered { content: Content::State(self.state.state(room.as_ref())), is_shared: true, trace: None }
             }
             _ => Rendered { content: failed(None, None), is_shared: false, trace: None },
@@ -316,22 +372,11 @@ impl<'a> Round<'a> {
     }
 }
 
-fn render(name: &str, value: Result<ViewValue, ViewError>, account: &dyn Account) -> Content {
-    match value {
-        Ok(value) => Content::Value(value),
-        Err(ViewError::Rejected(rejection)) => {
-            let mut error = json!({"code": "rejected", "message": rejection.message});
-            if let Some(data) = rejection.data {
-                error["data"] = data;
-            }
-            Content::Error(error.to_string())
-        }
-        Err(error) => {
-            account.log("user_view", &format!("the view {name:?} failed: {error}"));
-            let ViewError::Failed(failure) = error else { return failed(None, None) };
-            failed(reason::of(&failure.message), account.reveals_errors().then_some(&failure))
-        }
+fn render((reader, name): (Reader, &str), value: Result<ViewValue, ViewError>, account: &dyn Account) -> Content {
+    if let Err(ViewError::Failed(failure)) = &value {
+        account.log("user_view", &format!("the {reader} {name:?} failed: {failure}"));
     }
+    value.map_or_else(|error| Content::Error(refusal(error, account.reveals_errors()).to_string()), Content::Value)
 }
 
 fn change<'a>(before: Option<&Rendered>, now: &'a Rendered) -> Change<'a> {
@@ -343,11 +388,15 @@ fn change<'a>(before: Option<&Rendered>, now: &'a Rendered) -> Change<'a> {
         {
             return None;
         }
-        (Some(Content::Value(old)), Content::Value(new)) if new.bytes() > SHORT_VALUE => match new.patch_from(old) {
-            Some(patch) if patch == b"[]" => return None,
-            // Prefer a patch that is slightly longer, because the page applies it faster.
-            patch => patch.filter(|patch| patch.len() <= new.bytes() + 1024),
-        },
+        (Some(Content::Value(old)), Content::Value(new))
+            if matches!(new, ViewValue::Shared(_)) || new.bytes() > SHORT_VALUE =>
+        {
+            match new.patch_from(old) {
+                Some(patch) if patch == b"[]" => return None,
+                // Prefer a patch that is slightly longer, because the page applies it faster.
+                patch => patch.filter(|patch| patch.len() <= new.bytes() + 1024),
+            }
+        }
         (Some(Content::State(old)), Content::State(new)) => new.patch_from(&**old),
         _ => None,
     };

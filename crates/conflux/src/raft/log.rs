@@ -243,6 +243,12 @@ impl Log {
         newest_first().nth(tail.count()).map(|(index, _)| *index)
     }
 
+    /// Returns the index of the last batch up to `built` that `is_it` accepts.
+    pub(super) fn last_batch(&self, built: LogId, is_it: &dyn Fn(&[u8]) -> bool) -> Option<u64> {
+        let is_it = |entry: &Entry| matches!(&entry.payload, Payload::Normal(proposal) if is_it(&proposal.bytes));
+        self.lock().entries.range(..=built.index).rev().find(|(_, entry)| is_it(entry)).map(|(index, _)| *index)
+    }
+
     /// Returns all entries, the last committed entry and the last purged entry.
     pub(super) fn contents(&self) -> (Vec<LogEntry>, Option<EntryId>, Option<EntryId>) {
         let shelf = self.lock();

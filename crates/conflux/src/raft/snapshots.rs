@@ -91,14 +91,26 @@ impl Engine {
         };
         self.snapshot_upto(applied).await?;
         if let Some(built) = self.log.snapshot_id() {
-            let upto = self.purgeable(built).unwrap_or(0);
-            self.raft.trigger().purge_log(upto).await.map_err(|error| self.ended(error.to_string()))?;
-            let mut metrics = self.raft.data_metrics();
-            let purged = metrics.find(|metrics| metrics.purged.filter(|purged| purged.index >= upto));
-            // The engine may delay the purge for a lagging follower.
-            let _ = tokio::time::timeout(ASK_AGAIN, purged).await;
+            self.purge_upto(self.purgeable(built).unwrap_or(0)).await?;
         }
         Ok((self.snapshot_bytes(), self.log.size().0, seen))
+    }
+
+    /// Purges the log up to and including the last batch in the snapshot that `is_old` accepts.
+    pub(crate) async fn purge_through(&self, is_old: &(dyn Fn(&[u8]) -> bool + Sync)) -> Result<(), Stop> {
+        let Some(upto) = self.log.snapshot_id().and_then(|built| self.log.last_batch(built, is_old)) else {
+            return Ok(());
+        };
+        while !self.purge_upto(upto).await? {}
+        Ok(())
+    }
+
+    /// Purges the log. Returns `false` if the engine delays that for a lagging follower.
+    async fn purge_upto(&self, upto: u64) -> Result<bool, Stop> {
+        self.raft.trigger().purge_log(upto).await.map_err(|error| self.ended(error.to_string()))?;
+        let mut metrics = self.raft.data_metrics();
+        let purged = metrics.find(|metrics| metrics.purged.filter(|purged| purged.index >= upto));
+        Ok(matches!(tokio::time::timeout(ASK_AGAIN, purged).await, Ok(Ok(_))))
     }
 
     /// Returns why the engine has stopped, or `error` if it recorded no reason.

@@ -37,6 +37,15 @@ pub(crate) trait AnyReplica: Send + Sync {
 
     fn settled_files(&self) -> SettledFiles;
 
+    /// Returns the wall-clock time of an encoded batch.
+    fn time_of_batch(&self, bytes: &[u8]) -> Option<u64>;
+
+    /// Forgets the calls in memory from before `before_ms`. It takes two calls to forget the actions for subscribers.
+    fn forget_recent(&self, before_ms: u64);
+
+    /// Removes the history on disk from before `before_ms`. Blocks.
+    fn forget_history(&self, before_ms: u64) -> Result<(), String>;
+
     /// Finishes writing the history on disk, if there is one. Blocks.
     fn close_history(&self);
 

@@ -3,6 +3,7 @@
 use std::any::Any;
 use std::collections::VecDeque;
 use std::io::{BufRead, BufReader, Read};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
@@ -389,10 +390,14 @@ impl<C: Container> Local<C> {
                 Applied::Changes(new) => {
                     trace::applied(self.calls.node(), batch, &store);
                     is_upgraded = new.is_upgrade();
+                    let is_purge = batch.addendum().is_some_and(|addendum| addendum.purge().is_some());
+                    if !is_purge {
+                        self.published.content_ms.store(store.stamps().time_ms, Ordering::Relaxed);
+                    }
                     if let Some(recorder) = recorder {
                         recorder.record(&new, *length);
-                        // No action leads to the converted state.
-                        if is_upgraded {
+                        // No action leads to the converted state, and a purge removes only whole segments.
+                        if is_upgraded || is_purge {
                             recorder.start(&store, store.stamps().time_ms);
                         }
                     }
@@ -484,6 +489,8 @@ impl<C: Container> Local<C> {
     fn install(&self, restored: Store<C>, has_code: bool) {
         let index = restored.index();
         self.published.set_reshaped(restored.is_reshaped());
+        self.published.snapshot_purged_before.store(restored.purged_before(), Ordering::Relaxed);
+        self.published.content_ms.store(restored.stamps().time_ms, Ordering::Relaxed);
         {
             let mut store = self.store.write().unwrap_or_else(PoisonError::into_inner);
             let mut history = self.history.lock().unwrap_or_else(PoisonError::into_inner);
@@ -561,6 +568,29 @@ impl<C: Container> AnyReplica for Local<C> {
 
     fn settled_files(&self) -> SettledFiles {
         self.store().settled_files().clone()
+    }
+
+    fn time_of_batch(&self, bytes: &[u8]) -> Option<u64> {
+        Batch::<C>::peek(bytes).ok().map(|header| header.stamps.time_ms)
+    }
+
+    fn forget_recent(&self, before_ms: u64) {
+        let store = self.store();
+        let mut history = self.history.lock().unwrap_or_else(PoisonError::into_inner);
+        history.forget_before(before_ms, store.state());
+        let left = history.take_left();
+        self.recent_calls().forget_before(before_ms);
+        // Dropping a large state is slow.
+        drop((history, store, left));
+    }
+
+    fn forget_history(&self, before_ms: u64) -> Result<(), String> {
+        let Some(recorder) = &self.recorder else { return Ok(()) };
+        // No batch is applied meanwhile.
+        let store = self.store();
+        recorder.restart_if_before(before_ms, &store);
+        drop(store);
+        recorder.files.forget_before(before_ms)
     }
 
     fn close_history(&self) {

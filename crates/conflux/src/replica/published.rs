@@ -1,6 +1,6 @@
 //! The replica's progress, readable without knowing the container type and without waiting for reducers.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -30,6 +30,8 @@ pub(crate) struct StateInfo {
     pub(crate) level: Option<u8>,
     /// The number of rooms, if the container has them.
     pub(crate) rooms: Option<usize>,
+    /// See [`Store::purged_before`].
+    pub(crate) purged_before: u64,
     pub(crate) closed: bool,
 }
 
@@ -39,7 +41,17 @@ impl StateInfo {
         let (index, generation) = (store.index(), store.generation());
         let level = (store.head() != BatchId::ROOT).then(|| store.level());
         let rooms = store.container().rooms().map(|rooms| rooms.count(store.state()));
-        StateInfo { index, generation, elapsed, at: Instant::now(), time_ms, level, rooms, closed: false }
+        StateInfo {
+            index,
+            generation,
+            elapsed,
+            at: Instant::now(),
+            time_ms,
+            level,
+            rooms,
+            purged_before: store.purged_before(),
+            closed: false,
+        }
     }
 }
 
@@ -91,6 +103,12 @@ pub(crate) struct Published {
     pub(crate) sampled: Notify,
     /// Notified whenever batches were applied, whether or not they changed the state: the log has grown.
     pub(crate) applied: Notify,
+    /// Notified when the time of the latest purge has changed.
+    pub(crate) purged: Notify,
+    /// The time of the latest purge in the snapshot that was last loaded.
+    pub(super) snapshot_purged_before: AtomicU64,
+    /// An upper bound of the time of the last batch that was not a purge.
+    pub(super) content_ms: AtomicU64,
     /// The time spent on each copy of a shared state.
     pub(crate) state_copy_time: Histogram,
 }
@@ -108,6 +126,9 @@ impl Published {
             watchdog: Watchdog::default(),
             sampled: Notify::new(),
             applied: Notify::new(),
+            purged: Notify::new(),
+            snapshot_purged_before: AtomicU64::new(0),
+            content_ms: AtomicU64::new(0),
             state_copy_time: Histogram::of_times(),
         }
     }
@@ -127,6 +148,14 @@ impl Published {
 
     pub(super) fn set_reshaped(&self, reshaped: bool) {
         self.reshaped.store(reshaped, Ordering::Relaxed);
+    }
+
+    pub(crate) fn snapshot_purged_before(&self) -> u64 {
+        self.snapshot_purged_before.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn content_ms(&self) -> u64 {
+        self.content_ms.load(Ordering::Relaxed)
     }
 
     pub(crate) fn index(&self) -> Index {
@@ -202,6 +231,9 @@ impl Published {
         self.clock().set(present.elapsed, present.at);
         self.news.modify(|news| {
             let moved = news.index != present.index;
+            if news.purged_before != present.purged_before {
+                self.purged.notify_one();
+            }
             *news = StateInfo { closed: news.closed, ..present };
             moved || another
         });

@@ -47,9 +47,16 @@ impl<C: Container> RecentCalls<C> {
         }
         self.held = (self.held.0 + count(changes), self.held.1 + bytes);
         self.batches.push_back((changes.clone(), bytes));
-        while (self.held.0 > self.limits.0 || self.held.1 > self.limits.1)
-            && let Some((oldest, bytes)) = self.batches.pop_front()
-        {
+        self.forget_before(0);
+    }
+
+    /// Forgets the calls from before `before_ms`, and those beyond the limits.
+    pub(crate) fn forget_before(&mut self, before_ms: u64) {
+        while let Some((oldest, bytes)) = self.batches.pop_front_if(|(oldest, _)| {
+            self.held.0 > self.limits.0
+                || self.held.1 > self.limits.1
+                || oldest.batch().header.stamps.time_ms < before_ms
+        }) {
             self.held = (self.held.0 - count(&oldest), self.held.1 - bytes);
             self.start = place_after(&oldest);
         }

@@ -93,6 +93,13 @@ impl Recorder {
         self.tail().iter_mut().for_each(|tail| tail.is_stale = true);
     }
 
+    /// Ends the newest segment if it has started before `before_ms`, so that it can be removed.
+    pub(crate) fn restart_if_before<C: Container>(&self, before_ms: u64, store: &Store<C>) {
+        if self.tail().take_if(|tail| tail.head.start.time_ms < before_ms).is_some() {
+            self.start(store, store.stamps().time_ms);
+        }
+    }
+
     /// Returns whether the batch that `store` applies next must be passed to [`record`](Self::record), and starts a
     /// segment with the state of `store` if one is needed.
     pub(crate) fn prepare<C: Container>(&self, store: &Store<C>, next: &Header) -> bool {

@@ -100,6 +100,13 @@ pub struct LoggedCall {
     pub caller: Option<String>,
     /// That user's claims, under the same conditions as `args`.
     pub claims: Option<Value>,
+    /// How long the method and its reducer took, in microseconds. Only the node that decided the call with the audit option
+    /// has this, for recent calls.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub duration_us: Option<u64>,
+    /// The lines that a JavaScript container logged meanwhile, under the same conditions.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub console: Vec<String>,
     /// The result.
     #[serde(flatten)]
     pub result: CallResult,

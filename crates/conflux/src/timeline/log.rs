@@ -99,6 +99,8 @@ fn entry<C: Container>(
         args: None,
         caller: None,
         claims: None,
+        duration_us: None,
+        console: Vec::new(),
         result,
     }
 }
@@ -158,7 +160,7 @@ impl Selection<'_> {
     fn offer(&mut self, mut call: LoggedCall) {
         let LogQuery { method, caller, room, hides_arguments, .. } = self.query;
         if *hides_arguments {
-            (call.args, call.claims) = (None, None);
+            (call.args, call.claims, call.console) = (None, None, Vec::new());
         }
         let is_recorded = call.method.is_some() || call.result.outcome == CallOutcome::Upgrade;
         let mut is_unknown = false;
@@ -230,7 +232,14 @@ impl<C: Container> Past<C> {
                 *if query.oldest { &mut low } else { &mut high } = id;
                 let logged = match (&call, changes.batch().upgrade()) {
                     (Some(call), _) if is_candidate(&*container, query, call.verdict) => {
-                        describe(&*container, &changes, call)
+                        let notes =
+                            self.core.node.activity.notes(changes.batch().header.id, position).unwrap_or_default();
+                        let duration_us = notes.took.map(|took| took.as_micros() as u64);
+                        describe(&*container, &changes, call).map(|it| LoggedCall {
+                            duration_us,
+                            console: notes.lines,
+                            ..it
+                        })
                     }
                     (None, Some(upgrade)) if !query.rejected => {
                         let result = CallResult::new(CallOutcome::Upgrade, Some(upgrade.note().to_string()));

@@ -53,7 +53,7 @@ impl<C: Container> Past<C> {
 
     /// Returns a number that changes whenever the state at an index may have.
     pub(super) fn epoch(&self) -> u64 {
-        self.local.resets()
+        self.local.resets() + self.core.purges.completed_before()
     }
 
     /// Returns the segments of the current generation, oldest first.

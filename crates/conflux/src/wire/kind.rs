@@ -26,6 +26,10 @@ pub(crate) const UPGRADE: Kind = Kind(26);
 pub(crate) const DEPLOY: Kind = Kind(27);
 /// Asks the leader to switch the cluster to a newer version of the disk and message formats.
 pub(crate) const LEVEL: Kind = Kind(28);
+/// Asks the leader to commit a purge. Older conflux releases do not answer.
+pub(crate) const PURGE: Kind = Kind(29);
+/// Asks a node how far it has carried out purges. Older conflux releases do not answer.
+pub(crate) const PURGED: Kind = Kind(30);
 pub(crate) const CALLS: Kind = Kind(32);
 pub(crate) const EXPECT: Kind = Kind(33);
 pub(crate) const LEADING: Kind = Kind(34);
@@ -38,6 +42,8 @@ pub(crate) const PRESENCE: Kind = Kind(40);
 pub(crate) const PRESENCE_WANTED: Kind = Kind(41);
 /// Asks a node for the static files that it serves to users. Older conflux releases do not answer.
 pub(crate) const FILES: Kind = Kind(42);
+/// Carries subscriptions to signals, and their values. Older conflux releases ignore it.
+pub(crate) const SIGNALS: Kind = Kind(43);
 pub(crate) const COMPARED: Kind = Kind(48);
 pub(crate) const DIGEST_AT: Kind = Kind(49);
 pub(crate) const STATE_WANTED: Kind = Kind(50);
@@ -66,6 +72,8 @@ pub(crate) fn name(kind: Kind) -> &'static str {
         UPGRADE => "upgrade",
         DEPLOY => "deploy",
         LEVEL => "level",
+        PURGE => "purge",
+        PURGED => "purged",
         CALLS => "calls",
         EXPECT => "expect",
         LEADING => "leading",
@@ -75,6 +83,7 @@ pub(crate) fn name(kind: Kind) -> &'static str {
         PRESENCE => "presence",
         PRESENCE_WANTED => "presence wanted",
         FILES => "files",
+        SIGNALS => "signals",
         COMPARED => "compared",
         DIGEST_AT => "digest at",
         STATE_WANTED => "state wanted",

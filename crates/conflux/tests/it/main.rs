@@ -19,6 +19,7 @@ mod metrics;
 mod notices;
 mod perform;
 mod presence;
+mod purge;
 mod recover;
 mod rooms;
 mod scenarios;

@@ -16,6 +16,7 @@ pub mod room_access;
 pub mod room_kind;
 pub mod runtime;
 pub mod shared;
+pub(crate) mod signals;
 pub(crate) mod users;
 pub mod wake;
 pub mod wrapper;

@@ -17,6 +17,7 @@ pub const ACTION_TOO_LARGE: &str = "characters of JSON; at most";
 pub(crate) const VIEW_TOO_LARGE: &str = "let it return one page of the data";
 pub(crate) const INTERNAL: &str = "this method is internal, so it cannot be performed with a caller";
 pub(crate) const NO_VIEW: &str = "there is no view";
+pub(crate) const NO_SIGNAL: &str = "there is no signal";
 const NO_METHOD: &str = "there is no method \"";
 
 /// The reason for a method that does not exist. An internal one must look the same.
@@ -36,6 +37,7 @@ pub fn of(message: &str) -> Option<&'static str> {
         _ if message.starts_with(NO_METHOD) => UNKNOWN_METHOD,
         _ if message.starts_with(NO_KIND) => UNKNOWN_KIND,
         _ if message.starts_with(NO_VIEW) => "unknown_view",
+        _ if message.starts_with(NO_SIGNAL) => "unknown_signal",
         _ if message.starts_with(TOO_MANY_ROOMS) => "too_many_rooms",
         _ if message.ends_with(ROOM_FULL) => "room_full",
         _ if [STOPPED, ACTION_TOO_LARGE, VIEW_TOO_LARGE].iter().any(|part| message.contains(part)) => LIMIT,

@@ -10,10 +10,11 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::api::live_view::{Liveness, Reads, ViewValue};
-use crate::api::reason::{INTERNAL, NO_VIEW, VIEW_TOO_LARGE};
+use crate::api::reason::{INTERNAL, NO_SIGNAL, NO_VIEW, VIEW_TOO_LARGE};
 use crate::api::reject::Reject;
 use crate::api::room_access::NEEDS_ROOM;
 use crate::api::room_kind::{self, RoomKind};
+use crate::api::signals::{self, Reader};
 use crate::base::caller::Caller;
 use crate::base::failure::Failure;
 use crate::base::panics;
@@ -26,6 +27,7 @@ pub const VIEW_BYTES_MAX: usize = 1 << 20;
 type Predicate<M> = Arc<dyn Fn(&M) -> bool + Send + Sync>;
 type View<S> = Arc<dyn Fn(&S, &Viewer<'_>, &[Value]) -> Result<ViewValue, ViewError> + Send + Sync>;
 type Freshness<S> = Arc<dyn Fn(&S, Option<&RoomName>, &Reads) -> bool + Send + Sync>;
+type HasSignal = Arc<dyn Fn(Option<&RoomName>, &str) -> bool + Send + Sync>;
 type Disguise<S> = Arc<dyn Fn(&S, &Caller, &mut Random) -> Result<S, Failure> + Send + Sync>;
 
 /// The methods that end users may call, and the parts of the state that they may see, for a container with state `S`
@@ -34,7 +36,10 @@ pub struct Users<S, M> {
     is_public: Option<Predicate<M>>,
     /// Returns whether a method is for a kind of room without views.
     lacks_views: Option<Predicate<M>>,
-    views: Vec<(Arc<str>, View<S>)>,
+    /// The views, the functions of signals, and the audience, whose name is empty.
+    readers: Vec<(Reader, Arc<str>, View<S>)>,
+    /// Returns whether the kind of a room has a signal. `None` without kinds.
+    kind_has_signal: Option<HasSignal>,
     /// Returns whether a state still has everything that a run has read.
     is_unchanged: Option<Freshness<S>>,
     disguise: Option<Disguise<S>>,
@@ -49,7 +54,8 @@ impl<S, M> Clone for Users<S, M> {
         Users {
             is_public: self.is_public.clone(),
             lacks_views: self.lacks_views.clone(),
-            views: self.views.clone(),
+            readers: self.readers.clone(),
+            kind_has_signal: self.kind_has_signal.clone(),
             is_unchanged: self.is_unchanged.clone(),
             disguise: self.disguise.clone(),
             is_revealing: self.is_revealing.clone(),
@@ -171,7 +177,8 @@ impl<S: 'static, M: 'static> Users<S, M> {
         Users {
             is_public: None,
             lacks_views: None,
-            views: Vec::new(),
+            readers: Vec::new(),
+            kind_has_signal: None,
             is_unchanged: None,
             disguise: None,
             is_revealing: None,
@@ -197,11 +204,47 @@ impl<S: 'static, M: 'static> Users<S, M> {
         name: &str,
         view: impl Fn(&S, &Viewer<'_>, A) -> Result<V, Reject> + Send + Sync + 'static,
     ) -> Self {
-        self.json_view(name, move |state, viewer, arguments| {
+        self.typed_reader(Reader::View, name, view)
+    }
+
+    /// Adds a signal: a short-lived value, such as a cursor, that users send to each other and that is never stored.
+    /// `check` runs on the sender's node, on the committed state. It returns the value for the
+    /// [`audience`](Self::audience), or `None` to withdraw the sender's previous one.
+    ///
+    /// # Panics
+    /// Panics if there is a signal with this name already.
+    #[must_use]
+    pub fn signal<A: DeserializeOwned, V: Serialize>(
+        self,
+        name: &str,
+        check: impl Fn(&S, &Viewer<'_>, A) -> Result<Option<V>, Reject> + Send + Sync + 'static,
+    ) -> Self {
+        self.typed_reader(Reader::Signal, name, check)
+    }
+
+    /// Sets which users receive a signal, whose name is the last argument. Without it, no user does.
+    ///
+    /// # Panics
+    /// Panics if the audience is set already.
+    #[must_use]
+    pub fn audience(self, includes: impl Fn(&S, &Viewer<'_>, &str) -> bool + Send + Sync + 'static) -> Self {
+        self.typed_reader(Reader::Audience, "", move |state, viewer, (name,): (String,)| {
+            Ok(includes(state, viewer, &name))
+        })
+    }
+
+    fn typed_reader<A: DeserializeOwned, V: Serialize>(
+        self,
+        reader: Reader,
+        name: &str,
+        read: impl Fn(&S, &Viewer<'_>, A) -> Result<V, Reject> + Send + Sync + 'static,
+    ) -> Self {
+        self.reader(reader, name, move |state, viewer, arguments| {
             let parsed = parse_arguments(arguments)
-                .map_err(|error| ViewError::failed(format!("wrong arguments for the view: {error}")))?;
-            let value = view(state, viewer, parsed).map_err(ViewError::Rejected)?;
-            serde_json::to_string(&value).map_err(|error| ViewError::failed(format!("the view is not JSON: {error}")))
+                .map_err(|error| ViewError::failed(format!("wrong arguments for the {reader}: {error}")))?;
+            let value = read(state, viewer, parsed).map_err(ViewError::Rejected)?;
+            let text = serde_json::to_string(&value);
+            text.map(ViewValue::Text).map_err(|error| ViewError::failed(format!("the {reader} is not JSON: {error}")))
         })
     }
 
@@ -213,7 +256,9 @@ impl<S: 'static, M: 'static> Users<S, M> {
         name: &str,
         view: impl Fn(&S, &Viewer<'_>, &[Value]) -> Result<String, ViewError> + Send + Sync + 'static,
     ) -> Self {
-        self.value_view(name, move |state, viewer, arguments| view(state, viewer, arguments).map(ViewValue::Text))
+        self.reader(Reader::View, name, move |state, viewer, arguments| {
+            view(state, viewer, arguments).map(ViewValue::Text)
+        })
     }
 
     /// Lets a node skip runs. `is_unchanged` returns whether a state still has what a view has [recorded](Viewer::record).
@@ -226,17 +271,26 @@ impl<S: 'static, M: 'static> Users<S, M> {
         Users { is_unchanged: Some(Arc::new(is_unchanged)), ..self }
     }
 
-    /// Like [`view`](Self::view), for a runtime whose values may share parts with the state.
+    /// Adds a view, a signal or the audience, for a runtime whose values may share parts with the state.
     #[doc(hidden)]
     #[must_use]
-    pub fn value_view(
+    pub fn reader(
         mut self,
+        reader: Reader,
         name: &str,
-        view: impl Fn(&S, &Viewer<'_>, &[Value]) -> Result<ViewValue, ViewError> + Send + Sync + 'static,
+        read: impl Fn(&S, &Viewer<'_>, &[Value]) -> Result<ViewValue, ViewError> + Send + Sync + 'static,
     ) -> Self {
-        assert!(self.views().all(|known| known != name), "there are two views named {name:?}");
-        self.views.push((name.into(), Arc::new(view)));
+        assert!(self.find(reader, name).is_none(), "there are two {reader}s named {name:?}");
+        self.readers.push((reader, name.into(), Arc::new(read)));
         self
+    }
+
+    fn find(&self, reader: Reader, name: &str) -> Option<&View<S>> {
+        self.readers.iter().find(|(its, known, _)| *its == reader && **known == *name).map(|(.., read)| read)
+    }
+
+    fn names(&self, reader: Reader) -> impl Iterator<Item = &str> {
+        self.readers.iter().filter(move |(its, ..)| *its == reader).map(|(_, name, _)| &**name)
     }
 
     /// Records that a view takes no arguments, so that a dry run can tell its failure from a wrong guess.
@@ -279,7 +333,27 @@ impl<S: 'static, M: 'static> Users<S, M> {
 
     /// Returns the names of the views.
     pub fn views(&self) -> impl Iterator<Item = &str> {
-        self.views.iter().map(|(name, _)| &**name)
+        self.names(Reader::View)
+    }
+
+    /// Returns the names of the signals.
+    pub fn signals(&self) -> impl Iterator<Item = &str> {
+        self.names(Reader::Signal)
+    }
+
+    /// Removes the signals and their audience.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_signals(mut self) -> Self {
+        self.readers.retain(|(reader, ..)| *reader == Reader::View);
+        Users { kind_has_signal: None, ..self }
+    }
+
+    /// Returns whether a room has a signal of this name.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_signal(&self, room: Option<&RoomName>, name: &str) -> bool {
+        self.kind_has_signal.as_ref().map_or_else(|| self.find(Reader::Signal, name).is_some(), |has| has(room, name))
     }
 
     /// Checks that users may call a method.
@@ -288,7 +362,7 @@ impl<S: 'static, M: 'static> Users<S, M> {
     /// Returns the reason that they may not. It is meant for the operator, not for the user.
     pub fn allows(&self, method: &M) -> Result<(), Failure> {
         let message = match &self.is_public {
-            Some(is_public) if !self.views.is_empty() => match panics::caught("users", || is_public(method))? {
+            Some(is_public) if self.views().next().is_some() => match panics::caught("users", || is_public(method))? {
                 true => return Ok(()),
                 false if self.lacks_views.as_ref().is_some_and(|lacks_views| lacks_views(method)) => {
                     "this kind of room has no views, so it admits no users: add a view, or perform without a caller"
@@ -316,7 +390,7 @@ impl<S: 'static, M: 'static> Users<S, M> {
         caller: &Caller,
         arguments: &[Value],
     ) -> ViewRun {
-        self.run_live(room, name, state, caller, arguments, Liveness::Once).into()
+        self.run_live(room, (Reader::View, name), state, caller, arguments, Liveness::Once).into()
     }
 
     /// Returns whether the run that left `trace` would have the same result on `state`, for `caller`.
@@ -327,31 +401,40 @@ impl<S: 'static, M: 'static> Users<S, M> {
             && self.is_unchanged.as_ref().is_some_and(|is_unchanged| is_unchanged(state, room, &trace.reads))
     }
 
-    /// Like [`run_in`](Self::run_in), for a view that may stay open.
+    /// Like [`run_in`](Self::run_in), for any reader, which may stay open. The audience takes the name of a signal and
+    /// no arguments, and rejects a user whom it does not include.
     #[doc(hidden)]
     #[must_use]
     pub fn run_live(
         &self,
         room: Option<&RoomName>,
-        name: &str,
+        (reader, name): (Reader, &str),
         state: &S,
         caller: &Caller,
         arguments: &[Value],
         liveness: Liveness<'_>,
     ) -> LiveRun {
         let viewer = Viewer { caller, room, was_read: Cell::new(false), liveness, reads: Cell::new(None) };
-        let value = match self.views.iter().find(|(known, _)| **known == *name) {
-            Some((_, view)) => panics::caught("the view", || view(state, &viewer, arguments))
+        let run = |name, arguments: &[Value]| match self.find(reader, name) {
+            Some(read) => panics::caught(reader.subject(), || read(state, &viewer, arguments))
                 .unwrap_or_else(|failure| Err(ViewError::Failed(failure))),
-            None if self.views.is_empty() => Err(ViewError::failed("the container has no views")),
-            None => Err(self.unknown_view(name)),
+            None if self.readers.is_empty() => Err(ViewError::failed("the container has no views")),
+            None => Err(self.unknown(reader, name)),
         };
-        let value = value.and_then(|value| match value.bytes() {
-            ..=VIEW_BYTES_MAX => Ok(value),
-            bytes => Err(ViewError::failed(format!(
-                "the view {name:?} has {bytes} bytes; at most {VIEW_BYTES_MAX} are allowed: {VIEW_TOO_LARGE}"
-            ))),
-        });
+        let value = match reader {
+            Reader::View => run(name, arguments).and_then(|value| match value.bytes() {
+                ..=VIEW_BYTES_MAX => Ok(value),
+                bytes => Err(ViewError::failed(format!(
+                    "the view {name:?} has {bytes} bytes; at most {VIEW_BYTES_MAX} are allowed: {VIEW_TOO_LARGE}"
+                ))),
+            }),
+            Reader::Signal => run(name, arguments),
+            Reader::Audience if self.has_signal(room, name) => run("", &[name.into()]).and_then(|value| {
+                signals::is_included(&value.json(), name).map_err(ViewError::failed)?.map_err(ViewError::Rejected)?;
+                Ok(value)
+            }),
+            Reader::Audience => Err(ViewError::failed(format!("{NO_SIGNAL} {name:?} in this room"))),
+        };
         let is_shared = !viewer.was_read.get();
         let reads = viewer.reads.take().filter(|_| !matches!(value, Err(ViewError::Failed(_))));
         LiveRun {
@@ -361,10 +444,15 @@ impl<S: 'static, M: 'static> Users<S, M> {
         }
     }
 
-    fn unknown_view(&self, name: &str) -> ViewError {
-        ViewError::failed(match &*self.views().collect::<Vec<_>>().join(", ") {
-            "" => format!("{NO_VIEW} {name:?}; this kind of room has none"),
-            known => format!("{NO_VIEW} {name:?}; the views are {known}"),
+    fn unknown(&self, reader: Reader, name: &str) -> ViewError {
+        let missing = match reader {
+            Reader::View => NO_VIEW,
+            Reader::Signal => NO_SIGNAL,
+            Reader::Audience => return ViewError::failed("no user receives signals, because there is no `audience`"),
+        };
+        ViewError::failed(match &*self.names(reader).collect::<Vec<_>>().join(", ") {
+            "" => format!("{missing} {name:?}; this kind of room has none"),
+            known => format!("{missing} {name:?}; the {reader}s are {known}"),
         })
     }
 
@@ -373,21 +461,25 @@ impl<S: 'static, M: 'static> Users<S, M> {
     #[must_use]
     pub fn of_kinds(kinds: &[RoomKind], rules: Vec<Self>, room_of: fn(&M) -> Option<&RoomName>) -> Self {
         let (mut users, all) = (Users::none(), Arc::new(ByKind { kinds: kinds.to_vec(), rules }));
-        for name in room_kind::union(kinds.iter().map(|kind| &kind.views)) {
-            let name: Arc<str> = name.into();
-            let mut owners = all.rules.iter().filter(|rules| rules.views().any(|view| *view == *name));
-            users.without_arguments.extend(owners.all(|rules| !rules.may_take_arguments(&name)).then(|| name.clone()));
-            let all = all.clone();
-            users = users.value_view(&name.clone(), move |state, viewer, arguments| {
+        for (reader, name, _) in all.rules.iter().flat_map(|rules| &rules.readers) {
+            if users.find(*reader, name).is_some() {
+                continue;
+            }
+            let mut owners = all.rules.iter().filter(|rules| rules.find(*reader, name).is_some());
+            if *reader == Reader::View && owners.all(|rules| !rules.may_take_arguments(name)) {
+                users.without_arguments.push(name.clone());
+            }
+            let (all, reader, own) = (all.clone(), *reader, name.clone());
+            users = users.reader(reader, name, move |state, viewer, arguments| {
                 let rules = all.of(viewer.room).map_err(ViewError::failed)?;
-                let view =
-                    rules.views.iter().find(|(known, _)| *known == name).ok_or_else(|| rules.unknown_view(&name))?;
-                view.1(state, viewer, arguments)
+                rules.find(reader, &own).ok_or_else(|| rules.unknown(reader, &own))?(state, viewer, arguments)
             });
         }
-        let [public, closed, revealing, unchanged] = [(); 4].map(|()| all.clone());
+        let [public, closed, revealing, unchanged, signals] = [(); 5].map(|()| all.clone());
+        users.kind_has_signal =
+            Some(Arc::new(move |room, name| signals.of(room).is_ok_and(|rules| rules.has_signal(room, name))));
         users.lacks_views =
-            Some(Arc::new(move |method| closed.of(room_of(method)).is_ok_and(|rules| rules.views.is_empty())));
+            Some(Arc::new(move |method| closed.of(room_of(method)).is_ok_and(|rules| rules.views().next().is_none())));
         users.is_public = Some(Arc::new(move |method| match room_of(method) {
             // Such a call fails because it needs a room.
             None => public.rules.iter().any(|rules| rules.allows(method).is_ok()),
@@ -446,7 +538,8 @@ impl<S: 'static, M: 'static> Users<S, M> {
         Users {
             is_public: self.is_public.map(predicate),
             lacks_views: self.lacks_views.map(predicate),
-            views: self.views.into_iter().map(|(name, inner)| (name, view(inner))).collect(),
+            readers: self.readers.into_iter().map(|(reader, name, inner)| (reader, name, view(inner))).collect(),
+            kind_has_signal: self.kind_has_signal,
             is_unchanged: self.is_unchanged.map(is_unchanged),
             disguise: self.disguise.map(disguise),
             is_revealing: self.is_revealing.map(predicate),

@@ -81,11 +81,21 @@ pub enum Bug {
     PresenceGapIgnored,
     /// A new leader does not wait for the reports of the nodes, so an election sends users away.
     PresenceWithoutGrace,
+    /// A node asks the audience of a signal only when a page subscribes, so a removed member keeps receiving.
+    AudienceAskedOnce,
+    /// A node repeats earlier signals after later ones, so a cursor jumps back.
+    SignalsReordered,
+    /// A node does not withdraw the signals of a page that has closed.
+    SignalsOutlivePage,
+    /// A purge removes entries from the log, but does not rewrite the file that holds them.
+    PurgeKeepsLogFile,
+    /// A purge forgets request ids together with their outcomes, so a retry runs again (4).
+    PurgeForgetsIds,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 34] = [
+    pub const ALL: [Bug; 39] = [
         Bug::NoChainCheck,
         Bug::SessionsLostInSnapshot,
         Bug::SessionsExpireByLocalClock,
@@ -120,6 +130,11 @@ impl Bug {
         Bug::RoomEndsWithEffects,
         Bug::PresenceGapIgnored,
         Bug::PresenceWithoutGrace,
+        Bug::AudienceAskedOnce,
+        Bug::SignalsReordered,
+        Bug::SignalsOutlivePage,
+        Bug::PurgeKeepsLogFile,
+        Bug::PurgeForgetsIds,
     ];
 }
 

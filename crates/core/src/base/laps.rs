@@ -1,4 +1,5 @@
-//! Lets a container report how long each of its calls and functions took, so that the leader can share its time fairly.
+//! Lets a container report how long each of its calls and functions took, so that the leader can share its time fairly,
+//! and what its calls have logged.
 //!
 //! The runtime supplies the clock. The times decide only when calls run, never their results.
 
@@ -20,12 +21,19 @@ pub enum Lap {
     Ended,
 }
 
+/// A call keeps at most this many lines, of this many bytes each.
+const LINES_MAX: usize = 20;
+const LINE_BYTES_MAX: usize = 500;
+
 struct Timer {
     clock: Box<dyn Fn() -> Duration>,
     limit: Duration,
     /// The clock's reading at the end of the last lap.
     last: Duration,
     laps: Vec<(Lap, Duration)>,
+    /// The position of the running call, and the logged lines by the position of their call.
+    call: usize,
+    lines: Vec<(usize, String)>,
 }
 
 thread_local! {
@@ -44,7 +52,8 @@ pub fn timed<T>(
             TIMER.set(self.0.take());
         }
     }
-    let timer = Timer { clock: Box::new(clock), limit, last: Duration::ZERO, laps: Vec::new() };
+    let timer =
+        Timer { clock: Box::new(clock), limit, last: Duration::ZERO, laps: Vec::new(), call: 0, lines: Vec::new() };
     let _before = Before(TIMER.replace(Some(timer)));
     let done = work();
     (done, TIMER.take().map(|timer| timer.laps).unwrap_or_default())
@@ -61,6 +70,9 @@ pub fn end(lap: Lap) {
     TIMER.with_borrow_mut(|timer| {
         let Some(timer) = timer else { return };
         let now = (timer.clock)();
+        if let Lap::Call(nth) = lap {
+            timer.call = nth + 1;
+        }
         timer.laps.push((lap, now.saturating_sub(std::mem::replace(&mut timer.last, now))));
     });
 }
@@ -81,4 +93,25 @@ pub fn record(lap: Lap, took: Duration) {
 #[must_use]
 pub fn is_over() -> bool {
     TIMER.with_borrow(|timer| timer.as_ref().is_some_and(|timer| timer.last > timer.limit))
+}
+
+/// Reports a line that the call at position `call` of its batch has logged. `None` is the running call.
+pub fn log(call: Option<usize>, line: &str) {
+    TIMER.with_borrow_mut(|timer| {
+        let Some(timer) = timer else { return };
+        let call = call.unwrap_or(timer.call);
+        let line = match timer.lines.iter().rev().take_while(|(its, _)| *its == call).count() {
+            ..LINES_MAX if line.len() <= LINE_BYTES_MAX => line.into(),
+            ..LINES_MAX => format!("{}…", &line[..line.floor_char_boundary(LINE_BYTES_MAX)]),
+            LINES_MAX => "(further lines are omitted)".into(),
+            _ => return,
+        };
+        timer.lines.push((call, line));
+    });
+}
+
+/// Takes the lines that calls have logged inside [`timed`], each with the position of its call.
+#[must_use]
+pub fn take_lines() -> Vec<(usize, String)> {
+    TIMER.with_borrow_mut(|timer| timer.as_mut().map(|timer| std::mem::take(&mut timer.lines)).unwrap_or_default())
 }

@@ -28,6 +28,21 @@ pub const USERS_NEED_LEVEL: &str = "users need format level 3: raise it with `co
 /// The maximum number of code digests in `SettledFiles`. The oldest are forgotten first.
 const SETTLED_MAX: usize = 256;
 
+/// The upper half of a settled digest that is a purge. Its lower half is the purge's time. Earlier releases carry such a
+/// digest through their logs and snapshots like any other, so a purge needs no new format level.
+const PURGE: u128 = u64::from_be_bytes(*b"\0purged\0") as u128;
+
+/// Returns the entry of [`Addendum::settled`] that makes all nodes forget the batches from before `before_ms`.
+#[doc(hidden)]
+#[must_use]
+pub fn purge_digest(before_ms: u64) -> Digest {
+    Digest(PURGE << 64 | u128::from(before_ms))
+}
+
+fn time_of_purge(digest: &Digest) -> Option<u64> {
+    (digest.0 >> 64 == PURGE).then_some(digest.0 as u64)
+}
+
 /// Extra metadata in the last record of each batch, from format level 3 on. Applying the batch raises the cluster's
 /// format level to `level`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,6 +62,13 @@ impl Addendum {
     pub fn new(key: RandomKey, mut settled: Vec<Digest>) -> Addendum {
         settled.truncate(SETTLED_MAX);
         Addendum { level: FORMAT_LEVEL, key, settled }
+    }
+
+    /// Returns the time before which this batch makes all nodes forget, if it is a purge.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn purge(&self) -> Option<u64> {
+        self.settled.iter().filter_map(time_of_purge).max()
     }
 
     pub(crate) fn encode(&self, bytes: &mut Vec<u8>) {
@@ -92,13 +114,27 @@ impl SettledFiles {
         self.is_pending = true;
     }
 
+    /// Returns the time of the latest purge, or 0.
+    pub(crate) fn purged_before(&self) -> u64 {
+        self.codes.iter().filter_map(time_of_purge).max().unwrap_or(0)
+    }
+
+    /// Replaces the time of the latest purge. 0 removes it.
+    pub(crate) fn set_purged_before(&mut self, before_ms: u64) {
+        let codes = Arc::make_mut(&mut self.codes);
+        codes.retain(|known| time_of_purge(known).is_none());
+        codes.extend((before_ms > 0).then(|| purge_digest(before_ms)));
+        codes.drain(..codes.len().saturating_sub(SETTLED_MAX));
+    }
+
     pub(crate) fn add(&mut self, added: &[Digest]) {
         for code in added {
+            let purged = self.purged_before().max(time_of_purge(code).unwrap_or(0));
             let codes = Arc::make_mut(&mut self.codes);
             codes.retain(|known| known != code);
             codes.push(*code);
-            codes.drain(..codes.len().saturating_sub(SETTLED_MAX));
-            self.is_pending = false;
+            self.set_purged_before(purged);
+            self.is_pending &= time_of_purge(code).is_some();
         }
     }
 

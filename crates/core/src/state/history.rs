@@ -92,8 +92,20 @@ impl<C: Container> History<C> {
         if actions == 0 || (actions < self.actions_max.div_ceil(2) && self.bytes < self.bytes_max / 2) {
             return;
         }
+        self.start_segment(state);
+    }
+
+    /// Starts a segment at the present `state` if there are actions from before `before_ms`. Two such calls drop all
+    /// actions that precede the first, and subscribers can fetch them in between.
+    pub fn forget_before(&mut self, before_ms: u64, state: &Arc<C::State>) {
+        if self.batches.front().is_some_and(|changes| changes.batch().header.stamps.time_ms < before_ms) {
+            self.start_segment(state);
+        }
+    }
+
+    fn start_segment(&mut self, state: &Arc<C::State>) {
         self.bytes = 0;
-        if let Some(base) = self.middle.replace((last, state.clone())) {
+        if let Some(base) = self.middle.replace((self.last(), state.clone())) {
             while self.batches.front().is_some_and(|changes| changes.last() <= base.0) {
                 self.batches.pop_front();
             }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::api::container::Container;
+use crate::base::bugs::{self, Bug};
 use crate::base::codec::{CodecError, Reader, Writer};
 use crate::base::digest::Digest;
 use crate::base::ids::{PageCall, SeriesId};
@@ -247,6 +248,21 @@ impl<C: Container> ChosenIds<C> {
         while let Some((decided, id)) = self.order.values().next().filter(|(decided, _)| *decided < before).cloned() {
             self.forgotten = self.forgotten.max(decided);
             self.remove(&id);
+        }
+    }
+
+    /// Erases the contents of the outcomes that were decided up to this time. Their ids stay, so their calls never run
+    /// again.
+    pub(crate) fn erase_outcomes(&mut self, until: Duration) {
+        if bugs::is(Bug::PurgeForgetsIds) {
+            let forgotten = self.forgotten;
+            self.expire(until);
+            self.forgotten = forgotten;
+        }
+        for (position, (_, id)) in self.order.iter().take_while(|(_, (decided, _))| *decided <= until) {
+            let entry = self.entries.remove(id).expect("each ordered id has an entry");
+            self.entries.insert(id, Entry { outcome: entry.outcome.erased(), ..entry });
+            self.large_bytes -= self.large.remove(position).unwrap_or(0);
         }
     }
 

@@ -292,6 +292,15 @@ impl<C: Container> Sessions<C> {
         due.then_some(Record::Sweep { sessions_before, ids_before })
     }
 
+    /// Erases the contents of the outcomes that were decided up to the elapsed time `until`. Their calls stay decided.
+    pub(crate) fn erase_outcomes(&mut self, until: Duration) {
+        for session in self.open.values_mut().filter(|session| session.last_seen <= until) {
+            let outcomes = (session.floor.0..).map(CallNumber).zip(session.outcomes());
+            session.runs = outcomes.map(|(number, outcome)| Run::one(number, outcome.erased())).collect();
+        }
+        self.chosen.erase_outcomes(until);
+    }
+
     /// Applies an `Open` or `Sweep` record.
     pub(crate) fn change(&mut self, record: &Record<C>, now: Duration) -> Result<(), Corrupt> {
         match record {

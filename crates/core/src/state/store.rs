@@ -1,6 +1,7 @@
 //! The committed state that every node holds, and the application of batches to it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::api::container::Container;
 use crate::base::bugs::{self, Bug};
@@ -290,6 +291,13 @@ impl<C: Container> Store<C> {
         &self.settled
     }
 
+    /// Returns the wall-clock time, in milliseconds since 1970, before which the cluster has purged its past. It is 0
+    /// without a purge.
+    #[must_use]
+    pub fn purged_before(&self) -> u64 {
+        self.settled.purged_before()
+    }
+
     /// Prepares the store of a restored or recovered cluster. It switches to the newest log and snapshot formats, and
     /// the code that its first leader starts with does not trigger an upgrade.
     #[must_use]
@@ -309,6 +317,8 @@ impl<C: Container> Store<C> {
     #[must_use]
     pub fn time_at_most(mut self, time_ms: u64) -> Self {
         self.stamps.time_ms = self.stamps.time_ms.min(time_ms);
+        // A purge in the future would hide later ones.
+        self.settled.set_purged_before(self.purged_before().min(time_ms));
         self
     }
 
@@ -510,6 +520,10 @@ impl<C: Container> Store<C> {
                         (_, Some(addendum)) => {
                             self.raise(addendum.level);
                             self.settled.add(&addendum.settled);
+                            if let Some(before_ms) = addendum.purge() {
+                                let age = Duration::from_millis(header.stamps.time_ms.saturating_sub(before_ms));
+                                self.sessions.erase_outcomes(now.saturating_sub(age));
+                            }
                         }
                         (None, None) => self.roster = roster.clone(),
                     }
@@ -533,7 +547,7 @@ impl<C: Container> Store<C> {
     /// Expires sessions last seen before `before` on this node only. This is a deliberate bug that tests must detect.
     #[cfg(feature = "bugs")]
     #[doc(hidden)]
-    pub fn forget_sessions(&mut self, before: std::time::Duration) {
+    pub fn forget_sessions(&mut self, before: Duration) {
         let sweep = Record::Sweep { sessions_before: before, ids_before: before };
         self.sessions.change(&sweep, before).expect("a sweep contradicts nothing");
     }

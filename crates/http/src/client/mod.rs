@@ -523,6 +523,15 @@ impl Client {
         self.in_turn_until(Need::Node, ask, WORK_TIME, read_good, may_be_asked_again)
     }
 
+    /// Makes all members forget what is not in the present state. See [`conflux::Node::purge`].
+    ///
+    /// # Errors
+    /// Fails if no node responds, or no leader commits the purge.
+    pub fn purge(&self) -> Result<conflux::Purge, ClientError> {
+        let ask = |address: &Address, turn| self.post(address, "/purge", &json!({}), turn);
+        self.in_turn_until(Need::Node, ask, WORK_TIME, read_good, may_be_asked_again)
+    }
+
     /// Downloads the snapshot, log and status of the first node that responds, so that a failure can be replayed.
     /// `conflux::Incident::decode` reads the bytes.
     ///

@@ -40,6 +40,9 @@ enum Run {
     Later,
 }
 
+/// A call that is still `forgotten` after this many fresh cluster times has an outcome that a purge has erased.
+const FRESH_TIMES_MAX: u32 = 3;
+
 /// The timeouts of one attempt.
 struct Try {
     /// The timeout sent to the node.
@@ -207,6 +210,7 @@ impl Client {
         call_state: &mut CallState,
     ) -> (FirstTry, Result<Performed, ClientError>) {
         let mut backoff = Backoff::default();
+        let mut fresh_times = 0;
         'rounds: loop {
             let mut tried = Vec::new();
             let mut refused = None;
@@ -287,6 +291,7 @@ impl Client {
             let Some(error) = refused else { return (begun, Err(ClientError::Unreachable { tried })) };
             let should_retry = match error.code() {
                 _ if waited => !left.is_zero() && !self.is_too_late(left),
+                Some("forgotten") if fresh_times == FRESH_TIMES_MAX => false,
                 // An opening node will soon be ready, and a fresh cluster time is quick to fetch.
                 Some("not_ready" | "forgotten") => backoff.pause(left),
                 _ => false,
@@ -295,6 +300,7 @@ impl Client {
                 return (begun, Err(error));
             }
             if error.code() == Some("forgotten") {
+                fresh_times += 1;
                 self.cached_time.forget();
                 match self.first_try(call_state.deadline()) {
                     Ok(restarted) => begun = restarted,

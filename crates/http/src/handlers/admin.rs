@@ -1,4 +1,4 @@
-//! Handlers for cluster administration: membership, leadership, backups, snapshots and incident files.
+//! Handlers for cluster administration: membership, leadership, backups, snapshots, purges and incident files.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -67,6 +67,15 @@ pub(crate) async fn transfer(State(app): State<Arc<AppState>>, request: Request)
     let Transfer { to } = body::read(request, &app.options.limits, form).await?;
     match app.node.transfer_leadership(to.as_deref()).await {
         Ok(leader) => Ok(response::value(StatusCode::OK, &json!({"leader": &*leader}))),
+        Err(error) => not_changed(&error),
+    }
+}
+
+/// `POST /purge`: makes all members forget the past.
+pub(crate) async fn purge(State(app): State<Arc<AppState>>) -> Result<Response<Body>, Refused> {
+    match app.node.purge().await {
+        Ok(purge) => Ok(response::value(StatusCode::OK, &json!(purge))),
+        Err(MemberError::Pending(time, why)) => not_changed(&MemberError::Deadline(time, why)),
         Err(error) => not_changed(&error),
     }
 }

@@ -53,3 +53,22 @@ fn member(member: MemberStatus, metrics: &Metrics) -> Value {
         "round_trip_ms": round_trip_ms,
     })
 }
+
+/// The maximum number of signals in the answer of [`activity`].
+const SIGNALS_MAX: usize = 200;
+
+/// `GET /inspect/activity`: the current signals of this node's senders, and the recent events of its server functions.
+pub(crate) async fn activity(State(app): State<Arc<AppState>>) -> Response<Body> {
+    let users = app.node.users();
+    let mut signals = users.map(|users| users.signals().own_values(SIGNALS_MAX + 1)).unwrap_or_default();
+    let has_more = signals.len() > SIGNALS_MAX;
+    signals.truncate(SIGNALS_MAX);
+    let signals = signals.into_iter().filter_map(|(room, name, item)| {
+        let mut signal: serde_json::Value = conflux::plain_json::from_str(&item).ok()?;
+        (signal["room"], signal["name"]) = (room.as_deref().into(), name.into());
+        Some(signal)
+    });
+    let events = users.map(|users| users.activity().events()).unwrap_or_default();
+    let answer = json!({"signals": Vec::from_iter(signals), "more_signals": has_more, "events": events});
+    response::value(StatusCode::OK, &answer)
+}

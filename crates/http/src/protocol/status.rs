@@ -73,6 +73,9 @@ pub struct NodeReport {
     /// The rooms, methods and views that take the most time. Empty from earlier releases.
     #[serde(default)]
     pub busiest: BusiestReport,
+    /// The process of the server functions, if the node has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub server: Option<conflux::activity::ServerStatus>,
 }
 
 impl NodeReport {
@@ -88,6 +91,7 @@ impl NodeReport {
             rooms: metrics.rooms,
             effects: metrics.effects.into_iter().map(EffectReport::from).collect(),
             busiest: metrics.busiest.into(),
+            server: node.users().and_then(|users| users.activity().server()),
         }
     }
 }

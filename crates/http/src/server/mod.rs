@@ -80,6 +80,10 @@ impl Ending {
     }
 }
 
+/// Marks a request that has arrived over TLS.
+#[derive(Clone)]
+pub(crate) struct Encrypted;
+
 /// Serves a router over HTTP/1.1 until `shutdown` completes.
 ///
 /// The router is either the result of [`router`](crate::router) or an application's router that mounts it. On shutdown,
@@ -229,11 +233,11 @@ async fn connection(
             stream = Box::pin(tokio::time::timeout(limits.head_time, acceptor.accept(stream))) => stream,
         };
         return match stream.unwrap_or_else(|late| Err(late.into())) {
-            Ok(stream) => requests(Box::new(stream), peer, router, limits, ending).await,
+            Ok(stream) => requests(Box::new(stream), (peer, Some(Encrypted)), router, limits, ending).await,
             Err(error) => tracing::debug!("{peer}: {error}"),
         };
     }
-    requests(Box::new(stream), peer, router, limits, ending).await;
+    requests(Box::new(stream), (peer, None), router, limits, ending).await;
 }
 
 /// A connection with or without TLS. The server is compiled once for both.
@@ -241,12 +245,19 @@ pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
-async fn requests(stream: Box<dyn Stream>, peer: SocketAddr, router: Router, limits: Limits, mut ending: Ending) {
+async fn requests(
+    stream: Box<dyn Stream>,
+    (peer, encrypted): (SocketAddr, Option<Encrypted>),
+    router: Router,
+    limits: Limits,
+    mut ending: Ending,
+) {
     let shutdown = ending.clone();
     let service = service_fn(move |mut request: Request<Incoming>| {
         request.extensions_mut().insert(shutdown.clone());
         // Provide the peer address to the application's handlers, as axum's own server does.
         request.extensions_mut().insert(ConnectInfo(peer));
+        encrypted.clone().map(|encrypted| request.extensions_mut().insert(encrypted));
         router.clone().call(request.map(Body::new))
     });
     let heads = HeadTimer::new(limits.head_time);

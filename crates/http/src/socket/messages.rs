@@ -3,11 +3,13 @@
 
 use std::fmt;
 use std::marker::PhantomData;
+use std::ops::RangeInclusive;
 use std::str::FromStr;
+use std::time::Duration;
 
 use conflux::ids::PageCall;
-use conflux::pages::{Call, Watch};
-use conflux::{ClusterTime, RoomName};
+use conflux::pages::{Call, Signal, Watch};
+use conflux::{ClusterTime, RoomName, SIGNAL_LIFE, SIGNAL_LIFE_MAX};
 use serde::de::{self, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
@@ -15,9 +17,11 @@ use serde_json::Value;
 /// JavaScript's largest exact integer.
 const NUMBER_MAX: u64 = (1 << 53) - 1;
 
-/// The maximum length of the name of a method or view.
+/// The maximum length of the name of a method, view or signal.
 const NAME_BYTES_MAX: usize = 256;
 const LONG_NAME: &str = "a name may have at most 256 bytes";
+
+pub(crate) const GUEST_SECRET_BYTES: RangeInclusive<usize> = 32..=256;
 
 pub(crate) enum FromPage {
     Hello(Greeting),
@@ -29,6 +33,7 @@ pub(crate) enum FromPage {
     },
     /// A call, and the number of updates that the page had got when it sent the call.
     Call(Call, Option<u64>),
+    Signal(Signal),
     Pong,
     /// A WebSocket Ping or Pong frame. The library answers the former.
     Control,
@@ -45,11 +50,14 @@ pub(crate) struct View {
     presence: Option<bool>,
     #[serde(default)]
     once: bool,
+    #[serde(default)]
+    signals: bool,
 }
 
 impl View {
     pub(super) fn watch(&self) -> Watch {
         match (self.once, self.presence) {
+            _ if self.signals => Watch::Signals,
             (true, _) => Watch::Once,
             (false, Some(false)) => Watch::Absent,
             (false, _) => Watch::Present,
@@ -76,6 +84,7 @@ enum Kind {
     Close,
     Views,
     Call,
+    Signal,
     Pong,
 }
 
@@ -106,6 +115,9 @@ struct Fields {
     presence: Option<bool>,
     #[serde(default)]
     once: bool,
+    #[serde(default)]
+    signals: bool,
+    ttl: Option<u64>,
     number: Option<u64>,
     oldest: Option<u64>,
     taken: Option<u64>,
@@ -183,6 +195,8 @@ pub(crate) fn parse(text: &str) -> Result<FromPage, End> {
         args,
         presence,
         once,
+        signals,
+        ttl,
         number,
         oldest,
         taken,
@@ -198,7 +212,15 @@ pub(crate) fn parse(text: &str) -> Result<FromPage, End> {
         Kind::Token => FromPage::Token(required(token, "token")?),
         Kind::View => FromPage::Views {
             close: Vec::new(),
-            open: vec![View { id: required(id, "id")?, room, name: required(name, "name")?, args, presence, once }],
+            open: vec![View {
+                id: required(id, "id")?,
+                room,
+                name: required(name, "name")?,
+                args,
+                presence,
+                once,
+                signals,
+            }],
         },
         Kind::Close => FromPage::Views { close: vec![required(id, "id")?], open: Vec::new() },
         Kind::Views => FromPage::Views { close, open },
@@ -214,17 +236,28 @@ pub(crate) fn parse(text: &str) -> Result<FromPage, End> {
             },
             taken,
         ),
+        Kind::Signal => FromPage::Signal(Signal {
+            room: room.map(|room| room.0),
+            name: required(name, "name")?,
+            args,
+            ttl: ttl.map_or(SIGNAL_LIFE, Duration::from_millis),
+        }),
         Kind::Pong => FromPage::Pong,
     };
     let wrong = match &message {
         FromPage::Hello(Greeting { page, .. }) if !(1..=64).contains(&page.len()) => "`page` must have 1 to 64 bytes",
         FromPage::Hello(Greeting { guest: Some(secret), .. } | Greeting { former_guest: Some(secret), .. })
-            if !(32..=256).contains(&secret.len()) =>
+            if !GUEST_SECRET_BYTES.contains(&secret.len()) =>
         {
             "a guest's secret must have 32 to 256 bytes"
         }
         FromPage::Views { open, .. } if open.iter().any(|view| view.name.len() > NAME_BYTES_MAX) => LONG_NAME,
-        FromPage::Call(Call { method, .. }, _) if method.len() > NAME_BYTES_MAX => LONG_NAME,
+        FromPage::Call(Call { method: name, .. }, _) | FromPage::Signal(Signal { name, .. })
+            if name.len() > NAME_BYTES_MAX =>
+        {
+            LONG_NAME
+        }
+        FromPage::Signal(Signal { ttl, .. }) if ttl.is_zero() || *ttl > SIGNAL_LIFE_MAX => "`ttl` must be 1 to 60000",
         FromPage::Call(Call { number, oldest, .. }, _)
             if !(1..=NUMBER_MAX).contains(oldest) || !(*oldest..oldest + PageCall::WINDOW).contains(number) =>
         {

@@ -252,6 +252,8 @@ async fn begin<V: Visitor>(socket: &mut WebSocket, visitor: &mut V) -> Result<(P
 fn handle<V: Visitor>(message: FromPage, page: &mut Page, visitor: &mut V) -> Result<Step, End> {
     match message {
         FromPage::Call(call, _) => return Ok(visitor.call(page, call).map_or(Step::Nothing, Step::Refusal)),
+        FromPage::Signal(_) if page.caller().is_none() => return Err(End::bad_message("only users can send signals")),
+        FromPage::Signal(signal) => page.signal(signal),
         FromPage::Token(token) => return Ok(Step::Renew(token)),
         FromPage::Hello(_) => return Err(End::bad_message("`hello` may come only once")),
         FromPage::Views { close, open } => {
@@ -285,7 +287,7 @@ fn welcome<V: Visitor>(page: &Page, visitor: &V) -> String {
         "time": time(visitor.node()),
         "expires": expires,
         "limits": {"views": views, "messageBytes": message_bytes, "argumentBytes": VIEW_ARGUMENT_BYTES_MAX},
-        "features": ["views", "taken", "query"],
+        "features": ["views", "taken", "query", "signals"],
         "release": visitor.release().map(release_text),
     });
     visitor.extend_welcome(&mut welcome);

@@ -15,11 +15,15 @@ use crate::server::resources::{Counted, public_connections_allowed};
 use crate::socket::debt::{BURST, Debt};
 use crate::users::options::UserLimits;
 
+/// A user or an address may send this many times as many signals as other messages.
+const SIGNALS_PER_MESSAGE: u32 = 4;
+
 /// The rate limiters of one user or IP address. Each socket holds a reference, so the reference count is the number of
 /// sockets, plus one for the table.
 pub(super) struct Budget {
     per_message: Duration,
     pub(super) messages: Debt,
+    signals: Debt,
     /// Limits the time spent computing views. Used only for IP addresses, not for users.
     pub(super) views: Debt,
 }
@@ -28,6 +32,12 @@ impl Budget {
     /// Charges for `count` messages. Returns the time until which the sender must pause, if any.
     pub(super) fn charge(&self, count: u32) -> Option<Instant> {
         self.messages.add(self.per_message * count)
+    }
+
+    /// Charges for `count` signals. Returns `false` if they exceed their allowance.
+    pub(super) fn admits_signals(&self, count: u32) -> bool {
+        self.signals.add(Duration::ZERO).is_none()
+            && self.signals.add(self.per_message * count / SIGNALS_PER_MESSAGE).is_none()
     }
 }
 
@@ -55,7 +65,14 @@ impl<K: Eq + Hash> Table<K> {
             });
             *sweep_at = budgets.len() * 2 + 64;
         }
-        let new = || Arc::new(Budget { per_message: self.per_message, messages: Debt::new(), views: Debt::new() });
+        let new = || {
+            Arc::new(Budget {
+                per_message: self.per_message,
+                messages: Debt::new(),
+                signals: Debt::new(),
+                views: Debt::new(),
+            })
+        };
         let budget = budgets.entry(key).or_insert_with(new);
         (Arc::strong_count(budget) <= self.sockets_max).then(|| budget.clone())
     }
@@ -95,6 +112,18 @@ impl Quotas {
         let hash = digest(&SHA256, network.to_string().as_bytes());
         let source = u64::from_be_bytes(*hash.as_ref().first_chunk().expect("SHA-256 has 32 bytes")).max(1);
         Ok(Admitted { address, source, _socket: socket.ok_or("this node has too many sockets")? })
+    }
+
+    /// Admits a request to an application's route. While the budget is held, it counts like a socket of its address.
+    pub(super) fn admit_request(&self, address: IpAddr) -> Result<Arc<Budget>, &'static str> {
+        let budget =
+            self.addresses.admit(network_of(address)).ok_or("this address has too many sockets and requests")?;
+        // A refused request costs nothing, so that a flood of them pauses no socket for long.
+        if budget.charge(0).is_some() {
+            return Err("this address has sent too much");
+        }
+        budget.charge(1);
+        Ok(budget)
     }
 
     pub(super) fn admit_user(&self, id: &str) -> Option<Arc<Budget>> {

@@ -14,18 +14,21 @@
 //! # Ok(()) }
 //! ```
 
+mod cors;
 #[cfg(feature = "jwt")]
 mod jwt;
 mod limits;
 mod options;
 mod release;
+mod routes;
 mod socket;
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, LazyLock};
 
-use axum::extract::{ConnectInfo, State, WebSocketUpgrade};
-use axum::http::{HeaderMap, Method, StatusCode, Uri};
+use axum::extract::{ConnectInfo, Request, State, WebSocketUpgrade};
+use axum::http::{HeaderMap, Method, StatusCode};
+use axum::middleware::from_fn_with_state;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Router};
@@ -62,22 +65,22 @@ pub use jwt::fuzz_jwt;
 #[cfg(feature = "jwt")]
 pub use jwt::{Issuer, Jwt, JwtError};
 pub use options::{Authenticate, SignInError, SignedIn, UserLimits, UserOptions};
+pub use routes::Visit;
 
 /// Builds the routes for end users' browsers: the WebSocket `/socket`, the client `/users.js`, the health checks
-/// `/healthz` and `/readyz`, and the files of [`UserOptions::www`].
+/// `/healthz` and `/readyz`, the application's [routes](UserOptions::routes), and the files of [`UserOptions::www`].
 ///
 /// If axum serves them, use `into_make_service_with_connect_info::<SocketAddr>()`. Otherwise all users share the limits
 /// of one address.
-pub fn router(node: Arc<dyn JsonNode>, options: UserOptions) -> Router {
+pub fn router(node: Arc<dyn JsonNode>, mut options: UserOptions) -> Router {
+    let own = options.routes.take();
     let site =
         options.www.clone().map(|(directory, private)| Arc::new(Site::new(directory, private, Some(node.clone()))));
     let (pages, release) = (Pages::new(node.clone()), Release::new(node.clone(), site.clone()));
-    let port = Port { pages, quotas: Quotas::new(&options.limits), node, options, site, release };
-    Router::new()
-        .route("/socket", get(upgrade))
-        .route("/users.js", get(client))
-        .fallback(other)
-        .with_state(Arc::new(port))
+    let port = Arc::new(Port { pages, quotas: Quotas::new(&options.limits), node, options, site, release });
+    let router = Router::new().route("/socket", get(upgrade)).route("/users.js", get(client)).fallback(other);
+    let own = own.map(|own| own.layer(from_fn_with_state(port.clone(), routes::identify)));
+    own.into_iter().fold(router.with_state(port), Router::merge)
 }
 
 async fn client(headers: HeaderMap) -> impl IntoResponse {
@@ -86,8 +89,16 @@ async fn client(headers: HeaderMap) -> impl IntoResponse {
     ([("access-control-allow-origin", "*")], CLIENT.respond(&headers))
 }
 
-/// Serves the health checks and the files. The checks are not routes, so that an application can add its own.
-async fn other(State(port): State<Arc<Port>>, method: Method, uri: Uri, headers: HeaderMap) -> Response {
+/// Serves the health checks, the server functions and the files. The checks are not routes, so that an application can add its own.
+async fn other(State(port): State<Arc<Port>>, request: Request) -> Response {
+    if let Some(functions) =
+        port.options.functions.as_ref().filter(|_| !matches!(request.uri().path(), "/healthz" | "/readyz"))
+        && functions.serves(request.uri().path()).await
+    {
+        return cors::allowing(&port.options.origins, request, |request| routes::fetch(&port, functions, request))
+            .await;
+    }
+    let axum::http::request::Parts { method, uri, headers, .. } = request.into_parts().0;
     // Strangers can ask, so the answer has no reason.
     let health = |is_well, code| match is_well {
         true => response::value(StatusCode::OK, &json!({"status": "ok"})),

@@ -5,10 +5,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use axum::Router;
 use conflux::Caller;
 use futures_core::future::BoxFuture;
 
 use crate::config::proxies::{AddressRange, Proxies};
+use crate::functions::Functions;
 
 /// Verifies the tokens with which end users' browsers sign in.
 ///
@@ -91,9 +93,10 @@ pub struct UserLimits {
     pub message_bytes_max: usize,
     /// The messages per second that one user may send before the node pauses their sockets. A failed call counts as 100
     /// messages, and a call that would create a room as 20 more. Bursts of twice this number pass at once.
-    /// Default: 100.
+    /// Signals have an allowance of their own, which is four times as large. Default: 100.
     pub user_rate: u32,
-    /// Like `user_rate`, for one address. Opening a socket counts as one message. Default: 500.
+    /// Like `user_rate`, for one address. Opening a socket, and a request to the application's routes, count as one
+    /// message. Default: 500.
     pub address_rate: u32,
 }
 
@@ -121,6 +124,8 @@ pub struct UserOptions {
     pub(super) www: Option<(PathBuf, Vec<PathBuf>)>,
     pub(super) reveals_errors: bool,
     pub(super) limits: UserLimits,
+    pub(super) routes: Option<Router>,
+    pub(super) functions: Option<Arc<Functions>>,
 }
 
 impl UserOptions {
@@ -162,6 +167,32 @@ impl UserOptions {
     #[must_use]
     pub fn www(self, directory: impl Into<PathBuf>, private: Vec<PathBuf>) -> Self {
         UserOptions { www: Some((directory.into(), private)), ..self }
+    }
+
+    /// Serves the application's own routes on this port. Their handlers get a [`Visit`](super::Visit) with the verified
+    /// caller, and their requests count against the limits of their address.
+    ///
+    /// ```
+    /// use axum::{Extension, Router, routing::get};
+    /// use conflux_http::users::{UserOptions, Visit};
+    ///
+    /// async fn me(Extension(visit): Extension<Visit>) -> String {
+    ///     visit.caller.map_or("a stranger".into(), |caller| caller.id().into())
+    /// }
+    /// let options = UserOptions::default().guests(true).routes(Router::new().route("/api/me", get(me)));
+    /// ```
+    ///
+    /// [`router`](super::router) panics if they have a fallback, or the path `/socket` or `/users.js`.
+    #[must_use]
+    pub fn routes(self, routes: Router) -> Self {
+        UserOptions { routes: Some(self.routes.unwrap_or_default().merge(routes)), ..self }
+    }
+
+    /// Passes the requests for their paths to server functions in JavaScript.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn functions(self, functions: Arc<Functions>) -> Self {
+        UserOptions { functions: Some(functions), ..self }
     }
 
     /// Sets whether pages get the text and location of each failure. These can hold secrets, so use it only in

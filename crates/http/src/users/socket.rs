@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use conflux::ids::PageCall;
 use conflux::pages::{Account, Call, Hello, Page, Pages, Principal};
-use conflux::{Caller, JsonNode};
+use conflux::{Caller, CallerError, JsonNode};
 use ring::digest::{SHA256, digest};
 use tokio::time::{Instant, timeout};
 
@@ -45,6 +45,43 @@ pub(super) struct Port {
     pub(super) pages: Pages,
     pub(super) site: Option<Arc<Site>>,
     pub(super) release: Arc<Release>,
+}
+
+impl Port {
+    /// Verifies a token from `address`. Returns its user, and for how long it is valid.
+    pub(super) async fn verify(
+        &self,
+        token: String,
+        address: &Budget,
+    ) -> Result<(Caller, Option<Duration>), SignInError> {
+        let Some(authenticate) = &self.options.authenticate else {
+            return Err(SignInError::Refused(
+                "a page presented a token, but this node has no way to verify one (--issuer)".into(),
+            ));
+        };
+        let late = |_| SignInError::Unavailable(format!("verifying a token took longer than {SIGN_IN_TIME:?}"));
+        let result = timeout(SIGN_IN_TIME, authenticate.authenticate(token)).await.map_err(late).flatten();
+        if result.is_err() {
+            // Slows down guessing, also if the application's check throws on a bad token.
+            address.charge(FAILURE_COST / 10);
+        }
+        let SignedIn { caller, expires } = result?;
+        match expires.map(|it| it.duration_since(SystemTime::now()).unwrap_or_default().min(SIGNED_IN_MAX)) {
+            Some(Duration::ZERO) => Err(SignInError::Refused("the token has expired".into())),
+            left => Ok((caller, left)),
+        }
+    }
+}
+
+/// Sets [`GUEST_CLAIM`] to the id of `guest`, or removes it.
+pub(super) fn with_guest_claim(caller: Caller, guest: Option<&Caller>) -> Result<Caller, CallerError> {
+    if guest.is_none() && !caller.claims_json().contains(GUEST_CLAIM) {
+        return Ok(caller);
+    }
+    let mut claims = caller.claims().clone();
+    claims.shift_remove(GUEST_CLAIM);
+    claims.extend(guest.map(|guest| (GUEST_CLAIM.to_owned(), guest.id().into())));
+    caller.with_claims(&claims)
 }
 
 /// The budgets of one socket. Its queued calls hold them, so closing the socket neither spares their cost nor frees its
@@ -109,43 +146,18 @@ impl User {
         End::Error("unauthorized", format!("the user could not be signed in; {why}"))
     }
 
-    /// Sets or removes [`GUEST_CLAIM`].
-    fn with_guest_claim(&self, caller: Caller) -> Result<Caller, End> {
-        if self.former_guest.is_none() && !caller.claims_json().contains(GUEST_CLAIM) {
-            return Ok(caller);
-        }
-        let mut claims = caller.claims().clone();
-        claims.shift_remove(GUEST_CLAIM);
-        claims.extend(self.former_guest.as_ref().map(|guest| (GUEST_CLAIM.to_owned(), guest.id().into())));
-        caller.with_claims(&claims).map_err(|error| self.unauthorized(&error.to_string()))
-    }
-
     /// Verifies a token, and adopts its expiry time.
     async fn authenticate(&mut self, token: String) -> Result<Caller, End> {
-        let Some(authenticate) = &self.port.options.authenticate else {
-            return Err(
-                self.unauthorized("a page presented a token, but this node has no way to verify one (--issuer)")
-            );
-        };
-        let late = |_| SignInError::Unavailable(format!("verifying a token took longer than {SIGN_IN_TIME:?}"));
-        let result = timeout(SIGN_IN_TIME, authenticate.authenticate(token)).await.map_err(late).flatten();
-        if result.is_err() {
-            // Slows down guessing, also if the application's check throws on a bad token.
-            self.budgets.admitted.address.charge(FAILURE_COST / 10);
-        }
-        let SignedIn { caller, expires } = result.map_err(|error| match error {
+        let verified = self.port.verify(token, &self.budgets.admitted.address).await;
+        let (caller, left) = verified.map_err(|error| match error {
             SignInError::Refused(why) => self.unauthorized(&why),
             SignInError::Unavailable(why) => {
                 refusals::record("user_unavailable", &why);
                 End::unavailable(if self.budgets.reveals_errors { &why } else { "the token cannot be verified now" })
             }
         })?;
-        let left = expires.map(|it| it.duration_since(SystemTime::now()).unwrap_or_default().min(SIGNED_IN_MAX));
-        if left == Some(Duration::ZERO) {
-            return Err(self.unauthorized("the token has expired"));
-        }
         self.expires = left.map(|left| Instant::now() + left);
-        self.with_guest_claim(caller)
+        with_guest_claim(caller, self.former_guest.as_ref()).map_err(|error| self.unauthorized(&error.to_string()))
     }
 }
 
@@ -194,6 +206,13 @@ impl Visitor for User {
     }
 
     fn charge(&self, message: Option<&FromPage>, mut cost: u32) -> Option<Instant> {
+        // Beyond their own allowance, signals count like other messages.
+        if matches!(message, Some(FromPage::Signal(_)))
+            && self.budgets.user.get().is_some_and(|user| user.admits_signals(cost))
+            && self.budgets.admitted.address.admits_signals(cost)
+        {
+            return None;
+        }
         if let Some(FromPage::Call(Call { room: Some(room), .. }, _)) = message
             && self.port.node.users().is_some_and(|users| users.is_new_room(room))
         {
@@ -223,7 +242,7 @@ pub(super) fn busy(limit: &str, hint: &str) -> End {
     End::Error("busy", limit.into())
 }
 
-fn guest_of(secret: &str) -> Caller {
+pub(super) fn guest_of(secret: &str) -> Caller {
     let mut id = "guest:".to_owned();
     for byte in digest(&SHA256, secret.as_bytes()).as_ref() {
         let _ = write!(id, "{byte:02x}");

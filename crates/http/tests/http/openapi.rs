@@ -12,6 +12,8 @@ use crate::schema::check;
 use crate::scripted::Scripted;
 use crate::world::{READ, Response, Server, World, tight, with_tokens};
 
+const IGNORE_BODY: [&str; 2] = ["post /format-level", "post /purge"];
+
 /// A code of an answer, or nothing for one without.
 type Seen = (String, String, String, String);
 
@@ -123,8 +125,7 @@ async fn responses_match_the_documented_set_exactly() {
             _ => path.replace("{request_id}", "committed"),
         }
     };
-    let posts =
-        operations.iter().map(String::as_str).filter(|it| it.starts_with("post ") && *it != "post /format-level");
+    let posts = operations.iter().map(String::as_str).filter(|it| it.starts_with("post ") && !IGNORE_BODY.contains(it));
     let posts: Vec<&str> = posts.collect();
     let headers = [("content-type", "application/json")];
 
@@ -257,7 +258,9 @@ async fn responses_match_the_documented_set_exactly() {
     {
         let server = Server::start(Scripted { no_upgrade, ..Scripted::default() }, Options::default()).await;
         walk.ask(&server, "post /editions", "/editions", &headers, "{}").await;
-        walk.ask(&server, "post /format-level", "/format-level", &headers, "{}").await;
+        for path in IGNORE_BODY {
+            walk.ask(&server, path, &actual(path), &headers, "{}").await;
+        }
         server.end().await;
     }
 
@@ -278,7 +281,7 @@ async fn responses_match_the_documented_set_exactly() {
     }
     let authorization = format!("Bearer {READ}");
     let weak = [("authorization", &*authorization)];
-    for path in posts.iter().copied().chain(["/backup", "/incident", "post /format-level"]) {
+    for path in posts.iter().copied().chain(IGNORE_BODY).chain(["/backup", "/incident", "/inspect/activity"]) {
         walk.ask(&guarded, path, &actual(path), &weak, "{}").await;
     }
     let (edited, weak) = (json!({"what_if": [{"index": 1, "action": 1}]}), [weak[0], headers[0]]);

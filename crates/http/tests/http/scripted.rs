@@ -301,6 +301,16 @@ impl JsonNode for Scripted {
         Box::pin(std::future::ready(self.no_upgrade.clone().map_or(Ok(()), Err)))
     }
 
+    fn purge(&self) -> BoxFuture<'static, Result<conflux::Purge, MemberError>> {
+        let purge = serde_json::json!({"before_ms": 1, "members": [{"name": "a", "pending": null, "left": []}]});
+        Box::pin(std::future::ready(match self.no_upgrade.clone() {
+            None => Ok(serde_json::from_value(purge).unwrap()),
+            Some(UpgradeError::Refused(why)) => Err(MemberError::Refused(why)),
+            Some(UpgradeError::Deadline(time, why)) => Err(MemberError::Pending(time, why)),
+            Some(_) => Err(MemberError::Closed),
+        }))
+    }
+
     fn edition(&self) -> Option<Arc<[u8]>> {
         Some([1].into())
     }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use conflux_core::reason::STOPPED;
+use conflux_core::runtime::Reader;
 use conflux_core::{Failure, RoomKind};
 use rquickjs::{Ctx, Exception, Function, Object, Value};
 
@@ -58,7 +59,9 @@ pub(crate) struct Kind {
     pub(crate) public_count: usize,
     /// The names of the script's views: functions that compute the part of the state that one user may see.
     pub(crate) views: Vec<String>,
-    /// The number of arguments that each view declares.
+    /// The views, then the signals, then the audience.
+    pub(crate) readers: Vec<(Reader, String)>,
+    /// The number of arguments that each of `readers` declares.
     pub(crate) view_lengths: Vec<u32>,
     pub(crate) view_places: Vec<Option<String>>,
     /// Whether the script exports `disguise`, which alters the parts of a state that a user must not see, to test for

@@ -281,6 +281,7 @@ fn log(level: u8, text: String, stack: String) {
     if conflux_core::on_copy::is_active() {
         return;
     }
+    conflux_core::laps::log(None, &text);
     let at = source_location::of_stack(&stack).unwrap_or_default();
     match level {
         0 => tracing::error!(target: "conflux_script::console", at, "{text}"),

@@ -1,9 +1,11 @@
 //! Loading a script into a heap.
 
 use std::fmt::Write as _;
+use std::iter::repeat_n;
 use std::sync::Arc;
 
 use conflux_core::RoomKind;
+use conflux_core::runtime::Reader;
 use rquickjs::context::EvalOptions;
 use rquickjs::loader::{ImportAttributes, Loader, Resolver};
 use rquickjs::module::Declared;
@@ -118,6 +120,10 @@ fn adopt_kind<'js>(
     adopted: &Object<'js>,
     nth: Option<usize>,
 ) -> rquickjs::Result<Result<Kind, String>> {
+    let (names, views): (Vec<String>, usize) = (adopted.get("viewNames")?, adopted.get("viewCount")?);
+    let readers = repeat_n(Reader::View, views)
+        .chain(repeat_n(Reader::Signal, adopted.get("signalCount")?))
+        .chain([Reader::Audience]);
     let kind = Kind {
         nth,
         initial: Tree::Null,
@@ -136,7 +142,8 @@ fn adopt_kind<'js>(
         sampler_place: adopted.get("samplerPlace")?,
         has_sampler: adopted.get("sampler")?,
         public_count: adopted.get("publicCount")?,
-        views: adopted.get("viewNames")?,
+        views: names[..views].to_vec(),
+        readers: readers.zip(names).collect(),
         view_lengths: adopted.get("viewLengths")?,
         view_places: adopted.get("viewPlaces")?,
         has_disguise: adopted.get("disguiser")?,

@@ -94,7 +94,7 @@ function adoptContainer(source, file) {
   return {
     names, places, lengths, version, reducerPlace: place(reducer),
     ignoredVersion: !hasVersion && typeof source.version === 'number' && source.version !== 1 ? (source.version > 0 ? source.version >>> 0 : 0) : undefined,
-    publicCount, viewNames, viewPlaces, viewLengths, revealing, disguiser: disguiser !== null,
+    publicCount, viewNames, viewCount, signalCount, viewPlaces, viewLengths, revealing, disguiser: disguiser !== null,
     migrator: migrator !== null, migratorPlace: place(migrator),
     hasHooks, hookPlaces,
     sampler: sampler !== null, samplerPlace: place(sampler), invariant: invariant !== null, invariantPlace: place(invariant),

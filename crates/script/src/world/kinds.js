@@ -3,12 +3,12 @@
 const kinds = [];
 let selected = 0, sorter = null;
 
-const currentKind = () => ({ methods, names, reducer, invariant, sampler, migrator, viewFunctions, viewNames, disguiser, hooks });
+const currentKind = () => ({ methods, names, reducer, invariant, sampler, migrator, viewFunctions, viewSubjects, disguiser, hooks });
 
 function select(nth) {
   if (nth === selected) return;
   selected = nth;
-  ({ methods, names, reducer, invariant, sampler, migrator, viewFunctions, viewNames, disguiser, hooks } = kinds[nth]);
+  ({ methods, names, reducer, invariant, sampler, migrator, viewFunctions, viewSubjects, disguiser, hooks } = kinds[nth]);
 }
 
 // Returns what Rust has to know about each kind, or a problem.
@@ -20,7 +20,7 @@ function adoptKinds(source) {
   const ofKind = (nth, { problem }) => ({ problem: 'the kind "' + listed[nth][0] + '": ' + problem });
   for (let nth = 0; nth < listed.length; nth++) {
     [methods, names, places, lengths, viewFunctions, viewNames, viewPlaces, viewLengths] = [[], [], [], [], [], [], [], []];
-    [hooks, hasHooks, hookPlaces] = [[], [], []];
+    [hooks, hasHooks, hookPlaces, viewSubjects] = [[], [], [], []];
     described[nth] = adoptContainer(listed[nth][1], null);
     if (described[nth].problem !== undefined) return ofKind(nth, described[nth]);
     kinds[selected = nth] = currentKind();

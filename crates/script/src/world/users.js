@@ -1,6 +1,7 @@
 // Users: the views and internal methods that a script exports.
 
-let viewFunctions = [], viewNames = [], viewPlaces = [], viewLengths = [];
+let viewFunctions = [], viewNames = [], viewPlaces = [], viewLengths = [], viewSubjects = [];
+let viewCount = 0, signalCount = 0;
 let disguiser = null, revealing = [];
 
 let hasViews = false, isViewing = false;
@@ -23,13 +24,20 @@ function adoptUsers(parts) {
     places[at] = place(internal[name]);
     lengths[at] = lengthOf(internal[name]);
   }
-  for (const name of keys(views)) {
+  // Signals and the audience run like views, and follow them in the same lists.
+  const add = (name, read, subject) => {
     const at = viewNames.length;
-    viewFunctions[at] = views[name];
+    viewFunctions[at] = read;
     viewNames[at] = name;
-    viewPlaces[at] = place(views[name]);
-    viewLengths[at] = lengthOf(views[name]);
-  }
+    viewPlaces[at] = place(read);
+    viewLengths[at] = lengthOf(read);
+    viewSubjects[at] = subject;
+  };
+  for (const name of keys(views)) add(name, views[name], 'the view ' + name);
+  for (const name of keys(parts.signals)) add(name, parts.signals[name], 'the signal ' + name);
+  if (parts.audience !== undefined) add('', parts.audience, 'the audience');
+  viewCount = keys(views).length;
+  signalCount = keys(parts.signals).length;
   disguiser = parts.disguise ?? null;
   revealing = parts.revealing;
 }
@@ -59,9 +67,9 @@ function runView(nth, state, room, argumentsText, caller, claimsText) {
 
 // The outcomes of a view that returned a value that is not JSON, and of one that threw.
 const viewReturned = (nth, value) => failed(
-  'the view ' + viewNames[nth] + ' returned ' + (value instanceof Promise ? 'a Promise; a view is synchronous' : complaint(value, 'view')),
+  viewSubjects[nth] + ' returned ' + (value instanceof Promise ? 'a Promise; a view is synchronous' : complaint(value, 'view')),
 );
-const viewThrew = (nth, error) => threw('the view ' + viewNames[nth], error);
+const viewThrew = (nth, error) => threw(viewSubjects[nth], error);
 
 // Returns S and the JSON of the disguised state, or a failure. `disguise` gets a copy that it may change.
 function runDisguise(stateText, caller, claimsText) {

@@ -91,8 +91,10 @@ pub(crate) async fn run<F: Factory>(factory: F, options: DevOptions, edits: Opti
     let name = factory.name();
     limits.check(&name, factory.has_rooms())?;
     history.check(data.as_deref())?;
-    let private: Vec<PathBuf> = data.iter().chain(&effects.effect_secret_file).cloned().collect();
-    let effects = effects.load(MissingSecret::Generate)?;
+    let mut private: Vec<PathBuf> = data.iter().chain(&effects.effect_secret_file).cloned().collect();
+    let mut effects = effects.load(MissingSecret::Generate)?;
+    effects.server.iter_mut().for_each(|server| server.watches = edits.is_some());
+    private.extend(effects.server_files());
     let interrupt = Interrupt::listen();
     let mut is_migrated = false;
     if let Some(data) = data.as_deref().filter(|data| data.exists()) {
@@ -107,7 +109,7 @@ pub(crate) async fn run<F: Factory>(factory: F, options: DevOptions, edits: Opti
         }
         data_migration::enough(data, size)?;
     }
-    let http = DevHttp::bind(http, size, &factory, private).await?;
+    let http = DevHttp::bind(http, size, &factory, private, effects.server.clone()).await?;
     let deadline = timing.deadline.unwrap_or(DEADLINE);
     let ground = Ground::new(size, NodeOptions { timing, limits, effects, history: history.for_dev(), seed, data });
     let opening = async {

@@ -61,7 +61,7 @@ async fn check<F: Factory>(factory: F, settings: &Settings, effects: &EffectOpti
     // The ports bound here are released again immediately.
     let (channel, talks) = channel::open(settings, Ports::MayBeTaken).await?;
     let http = http(settings, Ports::MayBeTaken).await?;
-    let users = user_port(&factory, settings, Ports::MayBeTaken).await?;
+    let users = user_port(&factory, settings, effects, Ports::MayBeTaken).await?;
     // Opening a missing directory would create it.
     let data = settings.data.clone().filter(|data| data.exists());
     if let (Some(missing), None) = (&settings.data, &data) {
@@ -103,6 +103,9 @@ async fn check<F: Factory>(factory: F, settings: &Settings, effects: &EffectOpti
     if let Some(webhooks) = effects.description() {
         say!("{webhooks}")?;
     }
+    if let Some(server) = &effects.server {
+        say!("runs the server functions of {}", server.file.display())?;
+    }
     channel.close().await;
     Ok(Exit::Good)
 }
@@ -133,14 +136,19 @@ pub(crate) async fn run<F: Factory>(factory: F, settings: Settings) -> Result<Ex
         Signals::listen(reloads).map_err(|error| Refusal::new(format!("cannot install signal handlers: {error}")))?;
     let (channel, talks) = channel::open(&settings, Ports::Needed).await?;
     let http = http(&settings, Ports::Needed).await?;
-    let users = user_port(&factory, &settings, Ports::Needed).await?;
+    let users = user_port(&factory, &settings, &effects, Ports::Needed).await?;
     // Set this before opening: notices logged during the open also appear in the first status.
     crate::ui::log::suppress_status_events();
     let _log = LogMode::begin();
     // Serve HTTP before opening too, so that health and readiness probes get an answer.
     let www = settings.www.as_deref();
-    let http =
-        http.map(|http| HttpServer::serve(http, www, [settings.private_files(), unpublished(www, &factory)].concat()));
+    let http = http.map(|http| {
+        HttpServer::serve(
+            http,
+            www,
+            [settings.private_files(), effects.server_files(), unpublished(www, &factory)].concat(),
+        )
+    });
     let Some(node) = open(&factory, &settings, &effects, &channel, http.as_ref(), &mut signals).await? else {
         end(&settings.id, close::<F::Container>(&settings.id, None, &channel, http, None), &mut signals).await;
         return Ok(Exit::Good);
@@ -165,6 +173,7 @@ pub(crate) async fn run<F: Factory>(factory: F, settings: Settings) -> Result<Ex
         tell!("{id}: serves http://{}, {}", http.address, http.access);
         tell!("{id}: devtools: http://{}/devtools/", http.address);
     }
+    let _server = effects.server.as_ref().map(|server| server.start(Arc::new(node.clone()), users.is_some()));
     let users = users.map(|UserPort { listener, options, certificate, description }| {
         tell!("{id}: {description}");
         let node: Arc<dyn JsonNode> = Arc::new(node.clone());
@@ -280,7 +289,7 @@ fn describe<C: Container>(container: C, settings: &Settings, effects: &EffectOpt
         builder = builder.disk(disk(data, settings.moved, settings.machine.as_deref()));
     }
     builder = settings.history.give(builder, settings.data.as_deref());
-    effects.give(settings.timing.give(builder.settings(settings.limits.0.clone())))
+    effects.give(settings.timing.give(builder.settings(settings.limits.0.clone())), &settings.id)
 }
 
 async fn http(settings: &Settings, ports: Ports) -> Result<Option<(TcpListener, SocketAddr, Options)>, Refusal> {
@@ -320,12 +329,19 @@ struct UserPort {
     description: String,
 }
 
-async fn user_port(factory: &impl Factory, settings: &Settings, ports: Ports) -> Result<Option<UserPort>, Refusal> {
+async fn user_port(
+    factory: &impl Factory,
+    settings: &Settings,
+    effects: &EffectOptions,
+    ports: Ports,
+) -> Result<Option<UserPort>, Refusal> {
     let Some(users) = &settings.users else { return Ok(None) };
     check_views(factory)?;
     check_www(settings.www.as_deref())?;
-    check_public(settings.www.as_deref(), factory, &settings.private_files())?;
+    check_public(settings.www.as_deref(), factory, &[settings.private_files(), effects.server_files()].concat())?;
     let (options, certificate, wanted) = (users.options()?, users.certificate()?, &users.address);
+    let options =
+        effects.server.iter().map(|server| server.functions_of(&settings.id)).fold(options, UserOptions::functions);
     let refused = |error: io::Error| Refusal::new(format!("--users {wanted:?} cannot be served: {error}"));
     let (listener, address) = ports.listen(wanted).await.map_err(refused)?;
     let description = format!("serves users at {}://{address}, who sign in {users}", users.scheme());

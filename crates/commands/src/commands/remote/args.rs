@@ -216,6 +216,19 @@ followers that lag slightly. A node that joins later receives the snapshot inste
         #[command(flatten)]
         at: At,
     },
+    /// Make all members forget what is not in the present state: logs, older snapshots, outcomes, history and audit
+    #[command(after_help = format!("\
+Example:
+  conflux purge --at 127.0.0.1:8001
+
+Remove the data from the state first. Prints each member, and the files that it has left, such as incidents. A member
+that is down purges when it returns; the exit status is then 1. Backups stay as they are.
+{AT_HELP}
+{STATUS_HELP}"))]
+    Purge {
+        #[command(flatten)]
+        at: At,
+    },
     /// Save a node's snapshot, log, state hashes, versions and status to a file, for replaying a failure
     #[command(after_help = format!("\
 Example:

@@ -14,6 +14,7 @@ use std::io::Write;
 use std::path::Path;
 
 use bytes::Bytes;
+use conflux::MemberPurge;
 use conflux::{Backup, Incident, JsonEvent};
 use conflux_core::{Index, RoomName};
 use conflux_http::SnapshotReport;
@@ -76,6 +77,7 @@ fn ask(name: &str, command: RemoteCommand) -> Result<Exit, End> {
         RemoteCommand::Backup { file, at } => backup(&at.client()?, &file),
         RemoteCommand::Incident { output, at } => incident(&at.client()?, &output),
         RemoteCommand::Snapshot { at } => snapshot(&at.client()?),
+        RemoteCommand::Purge { at } => purge(&at.client()?),
         RemoteCommand::Methods { at } => {
             at.client()?.methods()?.iter().try_for_each(print_line)?;
             Ok(Exit::Good)
@@ -214,6 +216,20 @@ fn keep(
 fn snapshot(client: &Client) -> Result<Exit, End> {
     let SnapshotReport { index, bytes, log_entries, took_ms } = client.snapshot()?;
     print_answer(&json!({"index": index, "bytes": bytes, "log_entries": log_entries, "took_ms": took_ms}))
+}
+
+fn purge(client: &Client) -> Result<Exit, End> {
+    tell!("purging; each member writes a snapshot first");
+    let members = client.purge()?.members;
+    for MemberPurge { name, pending, left, .. } in &members {
+        match pending {
+            None => print_line(&format!("{name}: purged"))?,
+            Some(why) => print_line(&format!("{name}: not purged yet: {why}. It purges by itself as soon as it can"))?,
+        }
+        left.iter()
+            .try_for_each(|path| print_line(&format!("{name}: left {path}; delete it if it holds erased data")))?;
+    }
+    Ok(if members.iter().all(|member| member.pending.is_none()) { Exit::Good } else { Exit::BadLines })
 }
 
 #[cfg(test)]

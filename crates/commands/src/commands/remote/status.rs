@@ -227,7 +227,22 @@ impl Rows {
                  reports that), or the container is not deterministic",
             );
         }
-        text + &self.rooms_and_effects() + &self.busiest() + &notes
+        text + &self.rooms_and_effects() + &self.servers() + &self.busiest() + &notes
+    }
+
+    /// Returns a line for each node with server functions.
+    fn servers(&self) -> String {
+        let line = |report: &NodeReport| {
+            let server = report.server.as_ref()?;
+            let state = if server.running { "running" } else { "down" };
+            Some(format!(
+                "\n{}: {} is {state}, failures: {}",
+                report.status.id,
+                one_line(&server.file),
+                server.failures
+            ))
+        };
+        self.reports().filter_map(line).collect()
     }
 
     /// Returns the table of the busiest rooms, methods and views on new lines, or nothing if the nodes are idle.

@@ -32,6 +32,13 @@ pub struct HistoryLimit {
 }
 
 impl HistoryLimit {
+    /// Returns the age, unless the limit also has a size.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn only_age(self) -> Option<std::time::Duration> {
+        self.age_s.filter(|_| self.bytes.is_none()).map(std::time::Duration::from_secs)
+    }
+
     /// Keeps at least the calls and states of this period, in whole seconds.
     #[must_use]
     pub fn age(age: Duration) -> HistoryLimit {

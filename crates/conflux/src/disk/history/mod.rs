@@ -48,6 +48,8 @@ enum Job {
     Start(Head, Option<Arc<[u8]>>, Save),
     Append(Place, usize, Encode),
     Flush(bool, Sender<()>),
+    /// Removes the segments that have started before a time.
+    Forget(u64, Sender<io::Result<()>>),
     Close,
 }
 
@@ -119,7 +121,7 @@ impl HistoryFiles {
             queued_bytes: AtomicUsize::new(0),
             queued_states: AtomicUsize::new(0),
         });
-        let mut writer = Writer { shared: shared.clone(), clock, newest: None, _locked: locked };
+        let mut writer = Writer { shared: shared.clone(), clock, newest: None, last_number: 0, _locked: locked };
         let batch_bytes = writer.load().map_err(DiskError::io("read", directory))?;
         let (jobs, received) = mpsc::channel();
         #[expect(clippy::disallowed_methods, reason = "it writes real files, which no simulation has")]
@@ -194,6 +196,15 @@ impl HistoryFiles {
         }
     }
 
+    /// Removes the segments that have started before `before_ms`, once everything that was queued is written. Blocks.
+    pub(crate) fn forget_before(&self, before_ms: u64) -> Result<(), String> {
+        let (done, forgotten) = mpsc::channel();
+        let _ = self.jobs.send(Job::Forget(before_ms, done));
+        lock(&self.writer).iter().for_each(|writer| writer.thread().unpark());
+        let forgotten = forgotten.recv().map_err(io::Error::other).flatten();
+        forgotten.map_err(|error| format!("cannot remove the history in {}: {error}", self.shared.directory.display()))
+    }
+
     /// Writes everything that was queued, and releases the directory. Blocks.
     pub(crate) fn close(&self) {
         let _ = self.jobs.send(Job::Close);
@@ -231,6 +242,8 @@ struct Writer {
     clock: WallClock,
     /// The segment that takes batches, including those that are still buffered.
     newest: Option<(Segment, BufWriter<File>)>,
+    /// The highest number of a segment that a purge has removed. Readers cache segments by their numbers.
+    last_number: u64,
     _locked: Exclusive,
 }
 
@@ -303,6 +316,7 @@ impl Writer {
                         self.attempt(|writer| writer.publish(sync));
                         let _ = done.send(());
                     }
+                    Job::Forget(before_ms, done) => drop(done.send(self.forget_before(before_ms))),
                     Job::Close => return self.attempt(|writer| writer.publish(true)),
                 }
             }
@@ -331,7 +345,8 @@ impl Writer {
         self.check_space()?;
         let previous = lock(&self.shared.segments).last().copied().unwrap_or_default();
         head.previous_end = previous.end;
-        let (number, file) = (previous.number + 1, self.shared.file(previous.number + 1));
+        let number = previous.number.max(self.last_number) + 1;
+        let file = self.shared.file(number);
         let temporary = file.with_extension(&TEMPORARY[1..]);
         let write = || {
             // Creating it this way sets the permissions of a node's data.
@@ -370,6 +385,25 @@ impl Writer {
         output.flush()?;
         lock(&self.shared.segments).last_mut().into_iter().for_each(|listed| *listed = *segment);
         if sync { output.get_ref().sync_data() } else { Ok(()) }
+    }
+
+    fn forget_before(&mut self, before_ms: u64) -> io::Result<()> {
+        let is_old = |segment: &Segment| segment.head.start.time_ms < before_ms;
+        if self.newest.take_if(|(segment, _)| is_old(segment)).is_some() {
+            self.shared.is_broken.store(true, Ordering::Relaxed);
+        }
+        lock(&self.shared.segments).retain(|segment| {
+            self.last_number = self.last_number.max(segment.number);
+            !is_old(segment)
+        });
+        // The directory also has the files that could not be removed earlier.
+        let kept = Vec::from_iter(lock(&self.shared.segments).iter().map(|segment| self.shared.file(segment.number)));
+        for name in RealFiles.list(&self.shared.directory)?.iter().filter(|name| name.starts_with(PREFIX)) {
+            Some(self.shared.directory.join(name))
+                .filter(|file| !kept.contains(file))
+                .map_or(Ok(()), |file| RealFiles.remove(&file))?;
+        }
+        RealFiles.sync_directory(&self.shared.directory)
     }
 
     /// Returns how many bytes the file system lacks for the reserve.

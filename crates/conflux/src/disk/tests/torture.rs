@@ -119,7 +119,8 @@ fn step(story: &mut Story, journal: &dyn Journal, random: &mut Random) {
             let size = 1 + random.below(150_000) as usize;
             let _ = story.compact(journal, EntryId { term: 9, index }, size);
         }
-        1..4 => {
+        1 => drop(journal.erase()),
+        2..4 => {
             let _ = journal.write_now(Change::Append(Vec::new()));
         }
         _ => {

@@ -6,8 +6,10 @@
 mod queue;
 mod turns;
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -23,9 +25,11 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::base::notice::Notice;
 use crate::base::process;
+use crate::base::test_clock::Idle;
 use crate::node::effect_call::{EFFECT_ATTEMPT_MAX, EffectCall, EffectError, EffectMetrics, ROOM_EFFECT, Runner};
 use crate::node::effects::queue::{Queue, StartedAttempt};
 use crate::node::handle::Handle;
+use crate::signals::Publisher;
 
 pub(crate) use queue::{Finished, Progress};
 pub(crate) use turns::Ticket;
@@ -40,6 +44,12 @@ pub(crate) struct EffectRunner {
     node: Arc<Handle>,
     queue: Mutex<Queue>,
     changed: Notify,
+    /// Set when a term as the leader has begun or ended, so that the attempts from before are aborted.
+    is_reset: AtomicBool,
+    /// The time limits that server functions declare. Those of the options take precedence.
+    declared_timeouts: Mutex<BTreeMap<String, Duration>>,
+    /// When the queue next has work, or `None` if it has changed since the task last looked at it.
+    next_work: Mutex<Option<Option<Instant>>>,
     /// The status warning about effects that are stuck.
     pub(crate) notice: Notice,
 }
@@ -88,7 +98,16 @@ impl EffectRunner {
         let mut queue = Queue::default();
         queue.running_max = node.options.settings.effects_running_max();
         node.options.effects.iter().for_each(|(kind, runner)| queue.register(kind, runner.clone()));
-        EffectRunner { node, queue: Mutex::new(queue), changed: Notify::new(), notice: Notice::default() }
+        let (is_reset, declared_timeouts, next_work, notice) = Default::default();
+        EffectRunner {
+            node,
+            queue: Mutex::new(queue),
+            changed: Notify::new(),
+            is_reset,
+            declared_timeouts,
+            next_work,
+            notice,
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, Queue> {
@@ -96,16 +115,44 @@ impl EffectRunner {
     }
 
     fn change<R>(&self, change: impl FnOnce(&mut Queue) -> R) -> R {
-        let result = change(&mut self.lock());
+        let mut queue = self.lock();
+        let result = change(&mut queue);
+        self.set_next_work(None);
+        drop(queue);
         self.changed.notify_one();
         result
+    }
+
+    /// The queue must be locked.
+    fn set_next_work(&self, next: Option<Option<Instant>>) {
+        *self.next_work.lock().unwrap_or_else(PoisonError::into_inner) = next;
+    }
+
+    /// Describes the queue for a test's clock, or returns `None` while it has work at the present time.
+    pub(crate) fn idle(&self) -> Option<Idle> {
+        let (queue, now) = (self.lock(), self.node.now());
+        let next = *self.next_work.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(next) = next.filter(|next| next.is_none_or(|at| at > now)) else {
+            self.changed.notify_one();
+            return None;
+        };
+        Some(Idle { running_effects: queue.running_elsewhere(now)?, next: next.map(|at| at - now) })
+    }
+
+    pub(crate) fn declare_timeouts(&self, timeouts: BTreeMap<String, Duration>) {
+        *self.declared_timeouts.lock().unwrap_or_else(PoisonError::into_inner) = timeouts;
+    }
+
+    fn timeout_of(&self, kind: &str) -> Duration {
+        let declared = self.declared_timeouts.lock().unwrap_or_else(PoisonError::into_inner);
+        *self.node.options.effect_timeouts.get(kind).or(declared.get(kind)).unwrap_or(&EFFECT_ATTEMPT_MAX)
     }
 
     pub(crate) fn register(&self, kind: &str, runner: Runner) {
         self.change(|queue| queue.register(kind, runner));
     }
 
-    /// Forgets all effects, at the start or end of a term as the leader of the history `generation`.
+    /// Forgets all effects and aborts their attempts, at the start or end of a term as the leader of the history `generation`.
     pub(crate) fn reset(&self, generation: u64) {
         let is_released = generation == 0 || self.node.options.settings.release_effects() == Some(generation);
         if let Some(named) = self.node.options.settings.release_effects().filter(|_| !is_released) {
@@ -113,6 +160,7 @@ impl EffectRunner {
         }
         self.change(|queue| {
             queue.clear();
+            self.is_reset.store(true, Ordering::Relaxed);
             queue.held = (!is_released).then_some(generation);
         });
     }
@@ -126,13 +174,13 @@ impl EffectRunner {
         {
             self.register(&call.kind, runner.clone());
         }
-        self.change(|queue| queue.add(call, until, Instant::now()))
+        self.change(|queue| queue.add(call, until, self.node.now()))
     }
 
     /// Reports an effect as stuck for the reason `why`, until it is cancelled. It gets no attempts. `known` is its
     /// ticket, if it was reported before.
     pub(crate) fn block(&self, known: Option<Ticket>, call: EffectCall, why: String) -> Ticket {
-        self.change(|queue| queue.block(known, call, why, Instant::now()))
+        self.change(|queue| queue.block(known, call, why, self.node.now()))
     }
 
     pub(crate) fn cancel(&self, ticket: Ticket) {
@@ -148,20 +196,38 @@ impl EffectRunner {
     }
 
     pub(crate) fn metrics(&self) -> Vec<EffectMetrics> {
-        self.lock().metrics(Instant::now())
+        self.lock().metrics(self.node.now())
     }
 
     /// The task that makes the attempts.
     pub(crate) async fn run_effects(self: Arc<Self>) {
-        let (mut attempts, mut notice_at) = (FuturesUnordered::new(), None);
+        let (mut attempts, mut notice_at) = (FuturesUnordered::<Attempt>::new(), None);
         loop {
             let again = {
                 let mut queue = self.lock();
-                let begin = |begun, call: EffectCall, runner: &Runner| {
-                    let limit = self.node.options.effect_timeouts.get(&*call.kind).copied();
-                    attempts.push(Attempt::begin(begun, call, runner, limit.unwrap_or(EFFECT_ATTEMPT_MAX)));
+                let begin = |begun, mut call: EffectCall, runner: &Runner| {
+                    call.publisher = Some(Arc::new(Publisher::new(self.node.signals.clone(), None)));
+                    let limit = self.timeout_of(&call.kind);
+                    attempts.push(Attempt::begin(begun, call, runner, limit));
                 };
-                let again = queue.advance(Instant::now(), begin);
+                let now = self.node.now();
+                let again = queue.advance(now, begin);
+                // A test must not be left with the attempt of an effect that is over.
+                if self.is_reset.swap(false, Ordering::Relaxed) || self.node.options.test_clock.is_some() {
+                    let is_awaited = |attempt: &Attempt| attempt.begun.as_ref().is_none_or(|begun| queue.awaits(begun));
+                    let (kept, aborted): (Vec<_>, Vec<_>) =
+                        std::mem::take(&mut attempts).into_iter().partition(is_awaited);
+                    attempts.extend(kept);
+                    aborted
+                        .iter()
+                        .flat_map(|attempt| &attempt.begun)
+                        .for_each(|begun| queue.release(begun, false, now));
+                    if !aborted.is_empty() {
+                        continue;
+                    }
+                }
+                self.set_next_work(Some(again));
+                let again = again.map(|at| Instant::now() + at.saturating_duration_since(now));
                 if !queue.finished.is_empty() {
                     self.node.wake.notify_one();
                 }
@@ -179,8 +245,9 @@ impl EffectRunner {
                     let others = std::iter::from_fn(|| attempts.next().now_or_never().flatten());
                     let mut queue = self.lock();
                     for (begun, result) in std::iter::once(first).chain(others) {
-                        queue.end(begun, result, Instant::now());
+                        queue.end(begun, result, self.node.now());
                     }
+                    self.set_next_work(None);
                 }
                 () = self.changed.notified() => {}
             }

@@ -200,10 +200,9 @@ impl Queue {
 
     /// Records the end of an attempt.
     pub(super) fn end(&mut self, begun: StartedAttempt, result: Result<Value, EffectError>, now: Instant) {
-        let StartedAttempt { ticket, kind, room, place, at } = begun;
+        self.release(&begun, result.as_ref().is_err_and(|error| !error.is_permanent), now);
+        let StartedAttempt { ticket, kind, room, .. } = begun;
         let kind = self.kinds.get_mut(&kind).expect("a kind with a runner is never removed");
-        kind.running.remove(place);
-        kind.turns.end(&room, place, now - at, result.as_ref().is_err_and(|error| !error.is_permanent));
         let error = match result {
             Ok(value) => {
                 kind.metrics.succeeded += 1;
@@ -254,6 +253,25 @@ impl Queue {
             ((call.room.clone(), call.id.clone()), (call.attempt, problem))
         };
         self.entries.values().filter(|entry| rooms.binary_search(&entry.call.room).is_ok()).map(progress).collect()
+    }
+
+    /// Frees the place of an attempt that has ended or was aborted.
+    pub(super) fn release(&mut self, begun: &StartedAttempt, has_failed: bool, now: Instant) {
+        let kind = self.kinds.get_mut(&begun.kind).expect("a kind with a runner is never removed");
+        kind.running.remove(begun.place);
+        kind.turns.end(&begun.room, begun.place, now - begun.at, has_failed);
+    }
+
+    /// Returns whether the effect of an attempt is still open.
+    pub(super) fn awaits(&self, begun: &StartedAttempt) -> bool {
+        self.entries.contains_key(&begun.ticket)
+    }
+
+    /// Returns the number of attempts that wait for the application, unless the node itself has work on any effect.
+    pub(super) fn running_elsewhere(&self, now: Instant) -> Option<usize> {
+        let (rooms, others): (Vec<_>, Vec<_>) = self.metrics(now).into_iter().partition(|it| it.kind == ROOM_EFFECT);
+        let is_idle = self.finished.is_empty() && rooms.iter().all(|it| it.running == 0);
+        is_idle.then(|| others.iter().map(|it| it.running).sum())
     }
 
     pub(super) fn metrics(&self, now: Instant) -> Vec<EffectMetrics> {

@@ -1,5 +1,5 @@
 //! *Marks*: batches without calls, which other tasks ask the leader to propose. They record the time, a switch to newer
-//! formats, or scripts to which a restart must no longer upgrade the cluster.
+//! formats, a purge, or scripts to which a restart must no longer upgrade the cluster.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -12,6 +12,8 @@ pub(crate) struct Mark {
     /// Whether the batch switches the cluster to this release's disk and message formats. All members must support
     /// them.
     pub(crate) raises_level: bool,
+    /// Whether the batch makes all nodes forget the earlier ones.
+    pub(crate) purges: bool,
     /// The digests of scripts that must no longer trigger an automatic upgrade when nodes restart with them. Ignored
     /// while the cluster's formats are older than version 3.
     pub(crate) settled: Vec<Digest>,

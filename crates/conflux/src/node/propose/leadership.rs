@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use conflux_core::bugs::{self, Bug};
 use conflux_core::fork::UserCalls;
+use conflux_core::level::purge_digest;
 use conflux_core::{
     Addendum, Batch, CallNumber, Container, FORMAT_LEVEL, FirstTries, Fork, Index, Record, Request, Requester,
     SessionId, SessionKey, Stamps, Verdict, audit,
@@ -147,12 +148,14 @@ impl<'a, C: Container> Leadership<'a, C> {
     }
 
     pub(crate) fn stamps(&self) -> conflux_core::Stamps {
-        self.fork.stamps(self.proposer.node.options.wall_clock.now_ms(), self.idle + self.since.elapsed())
+        let options = &self.proposer.node.options;
+        let running = || self.fork.stamps(options.wall_clock.now_ms(), self.idle + self.since.elapsed());
+        options.test_clock.as_ref().map_or_else(running, |clock| clock.stamps())
     }
 
     /// Gives the next batch its `Addendum`: the secret for its calls' random numbers, and the scripts that must no
     /// longer trigger an automatic upgrade. Only a cluster that has or is switching to the newest formats gets one.
-    pub(crate) fn attach(&mut self, Mark { raises_level, mut settled }: Mark) {
+    pub(crate) fn attach(&mut self, Mark { raises_level, mut settled, .. }: Mark) {
         let store = self.fork.store();
         if store.settled_files().is_pending() {
             settled.push(self.proposer.node.program.code);
@@ -162,10 +165,17 @@ impl<'a, C: Container> Leadership<'a, C> {
     }
 
     /// Proposes a batch without calls.
-    pub(crate) async fn mark(&mut self, mark: Mark, done: Option<oneshot::Sender<()>>) -> Result<(), Stop> {
+    pub(crate) async fn mark(&mut self, mut mark: Mark, done: Option<oneshot::Sender<()>>) -> Result<(), Stop> {
         let (counter, seed) = self.proposer.node.next_batch();
+        let mut stamps = self.stamps();
+        if mark.purges {
+            // The time must separate the earlier batches from the later ones, even if the clock has not advanced.
+            let store = self.fork.store();
+            stamps.time_ms = stamps.time_ms.max(store.stamps().time_ms.max(store.purged_before()) + 1);
+            mark.settled.push(purge_digest(stamps.time_ms));
+        }
         self.attach(mark);
-        let batch = self.fork.tick(counter, self.stamps(), seed)?;
+        let batch = self.fork.tick(counter, stamps, seed)?;
         let notify = move |proposed| {
             if let Some(done) = done.filter(|_| proposed == Proposed::Applied) {
                 // The requesting task may have timed out.
@@ -210,13 +220,18 @@ impl<'a, C: Container> Leadership<'a, C> {
         let asked = asked(&requests);
         let (calls, begun) = (requests.len(), Instant::now());
         let container = self.fork.store().container().clone();
-        let is_timed = self.call_timer.begin(&*container, &requests);
-        let (batch, laps) = proposer.deciding.run_of(&container, || {
+        let is_timed = self.call_timer.begin(&*container, &requests, proposer.node.options.audit);
+        let ((batch, lines), laps) = proposer.deciding.run_of(&container, || {
             if proposer.node.options.audit {
                 add_audit(&*container, &mut requests, &self.user_calls);
             }
             let users = (&self.first_tries, &self.user_calls);
-            let decide = || self.fork.batch_of_users(counter, stamps, seed, requests, users, compare);
+            let decide = || {
+                (
+                    self.fork.batch_of_users(counter, stamps, seed, requests, users, compare),
+                    conflux_core::laps::take_lines(),
+                )
+            };
             let limit = if container.rooms().is_some() { BATCH_TIME_MAX } else { Duration::MAX };
             if is_timed { timing::timed(limit, decide) } else { (decide(), Vec::new()) }
         });
@@ -229,6 +244,9 @@ impl<'a, C: Container> Leadership<'a, C> {
         let Some(batch) = batch else { return Ok(()) };
         if is_timed {
             self.call_timer.end((&batch, took), &laps, self.shares, &proposer.usage);
+            if proposer.node.options.audit {
+                timing::keep_notes(&batch, &laps, lines, &proposer.node.activity);
+            }
         }
         self.screen.observe(&*container, &batch, &self.user_calls, took);
         self.touch_rooms(&batch);

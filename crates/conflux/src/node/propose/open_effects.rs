@@ -98,6 +98,7 @@ impl<M> OpenEffects<M> {
             arguments: arguments.into(),
             attempt: 0,
             deadline: None,
+            publisher: None,
         }
     }
 

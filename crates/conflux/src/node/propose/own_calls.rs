@@ -7,8 +7,8 @@ use std::time::Duration;
 use conflux_core::{
     CallNumber, Container, Found, Outcome, Payload, Request, Requester, SessionId, SessionKey, Stamps, UserCall,
 };
-use tokio::time::Instant;
 
+use crate::base::test_clock::Idle;
 use crate::node::handle::OWN_SESSION;
 use crate::node::propose::leadership::Leadership;
 use crate::node::propose::plan::{Job, Now};
@@ -22,7 +22,7 @@ impl<C: Container> Leadership<'_, C> {
     /// Builds a batch from `requests` and submits it. The due timers of their rooms run first, so that, for example, an
     /// expired lock is not renewed. One batch of the leader's other calls also goes first.
     pub(crate) async fn propose(&mut self, requests: Vec<Request<C>>) -> Result<(), Stop> {
-        let (stamps, begun, rooms) = (self.stamps(), Instant::now(), self.rooms_of(&requests));
+        let (stamps, begun, rooms) = (self.stamps(), self.proposer.node.now(), self.rooms_of(&requests));
         for round in 0.. {
             if self.fork.is_damaged() {
                 // The origins resend the calls at the next fork.
@@ -33,7 +33,7 @@ impl<C: Container> Leadership<'_, C> {
             while self.planner.ask_now(&rooms) {
                 self.look_ahead();
             }
-            let now = Now { instant: Instant::now(), stamps };
+            let now = Now { instant: self.proposer.node.now(), stamps };
             let urgent = self.planner.with_due_timer(&rooms, now);
             if now.instant - begun > HOLD_MAX && round > 0 {
                 self.planner.exhaust_timers(&urgent, now);
@@ -67,7 +67,7 @@ impl<C: Container> Leadership<'_, C> {
 
     /// Updates the plans of the rooms that have changed, and the status warning. Runs the container's code.
     pub(crate) fn look_ahead(&mut self) {
-        let (proposer, now) = (self.proposer, Now { instant: Instant::now(), stamps: self.stamps() });
+        let (proposer, now) = (self.proposer, Now { instant: self.proposer.node.now(), stamps: self.stamps() });
         if self.planner.collect_changes(now) {
             let (store, is_long) = (self.fork.store(), self.planner.may_list_backlog(now));
             let ask = || self.planner.ask(store, self.handed_in, &proposer.usage, now);
@@ -86,8 +86,25 @@ impl<C: Container> Leadership<'_, C> {
 
     /// Returns how long until the leader has a call of its own to make, or other background work.
     pub(crate) fn until_due(&self) -> Option<Duration> {
-        let now = Now { instant: Instant::now(), stamps: self.stamps() };
+        let now = Now { instant: self.proposer.node.now(), stamps: self.stamps() };
         self.planner.until_due(now).into_iter().chain(self.screen.sizes.until_due(now.instant)).min()
+    }
+
+    /// Answers a test that waits for the leader to be idle, if it is. Returns whether one still waits.
+    pub(crate) fn report_idle(&mut self) -> bool {
+        let node = &self.proposer.node;
+        let Some(clock) = node.options.test_clock.as_ref().filter(|clock| clock.is_awaited()) else { return false };
+        let effects = self.proposer.effects.idle();
+        // Outcomes that were finished before that question must be planned before the next one.
+        self.look_ahead();
+        let Some(Idle { running_effects, next }) = effects else { return true };
+        let next = next.into_iter().chain(self.until_due()).min();
+        let is_busy = next == Some(Duration::ZERO) || !self.in_flight.is_empty() || self.fork.is_due(clock.moved());
+        if is_busy || self.proposer.effects.idle().is_none_or(|now| now.running_effects != running_effects) {
+            return true;
+        }
+        clock.report(Idle { running_effects, next });
+        false
     }
 
     /// Returns the open session that numbers the leader's own calls.

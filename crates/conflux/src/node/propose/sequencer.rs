@@ -224,6 +224,7 @@ impl<C: Container> Leadership<'_, C> {
                     continue;
                 }
             }
+            let tick = if idle && self.report_idle() { OWN_CALLS_PAUSE } else { tick };
             let until_due = self.until_due().map_or(tick, |until| until.clamp(OWN_CALLS_PAUSE, tick));
             let pause = held.map_or(if self.parked { heartbeat } else { until_due }, |held| held.min(until_due));
             tokio::select! {
@@ -268,7 +269,7 @@ impl<C: Container> Leadership<'_, C> {
     /// Does a bounded part of the work that no call waits for.
     fn work_in_background(&mut self) {
         self.planner.ask_some();
-        if self.screen.sizes.until_due(Instant::now()) == Some(Duration::ZERO) {
+        if self.screen.sizes.until_due(self.proposer.node.now()) == Some(Duration::ZERO) {
             self.screen.sizes.advance(self.fork.store());
         }
         self.look_ahead();

@@ -7,6 +7,7 @@ use conflux_core::laps::{self, Lap};
 use conflux_core::{Batch, CallNumber, Container, Payload, Record, Request, RoomName, SessionKey, Verdict, panics};
 use tokio::time::Instant;
 
+use crate::base::activity::{Activity, CallNotes};
 use crate::base::usage::Usage;
 use crate::node::propose::shares::Shares;
 
@@ -42,6 +43,31 @@ pub(super) fn by_room(laps: &[(Lap, Duration)]) -> Vec<HookTimes> {
         [Lap::Wake, Lap::Effects, Lap::Present, Lap::Ended].map(of)
     };
     laps.chunk_by(|_, (next, _)| *next != Lap::Wake).map(sum).collect()
+}
+
+/// Keeps the duration of each call of a batch, and the `lines` that it logged, for the devtools.
+pub(super) fn keep_notes<C: Container>(
+    batch: &Batch<C>,
+    laps: &[(Lap, Duration)],
+    lines: Vec<(usize, String)>,
+    activity: &Activity,
+) {
+    let mut notes = BTreeMap::<usize, CallNotes>::new();
+    lines.into_iter().for_each(|(nth, line)| notes.entry(nth).or_default().lines.push(line));
+    for (lap, took) in laps {
+        if let Lap::Call(nth) = lap {
+            notes.entry(*nth).or_default().took = Some(*took);
+        }
+    }
+    let ran = batch.records.iter().enumerate().filter(|(_, record)| has_run(record));
+    for (nth, (position, _)) in ran.enumerate() {
+        notes.remove(&nth).into_iter().for_each(|notes| activity.add_notes(batch.header.id, position, notes));
+    }
+}
+
+/// Returns whether a record is of a call that was passed to the container.
+fn has_run<C: Container>(record: &Record<C>) -> bool {
+    matches!(record, Record::Call { verdict, .. } if !matches!(verdict, Verdict::Repeated | Verdict::Conflict))
 }
 
 /// Recent times of the hooks, as moving averages.
@@ -80,11 +106,11 @@ impl CallTimer {
         CallTimer { methods: methods.into_iter().collect(), large_batches: 0, calls: Vec::new(), weight: 1 }
     }
 
-    /// Notes the calls of the next batch, and returns whether it is to be measured.
-    pub(super) fn begin<C: Container>(&mut self, container: &C, requests: &[Request<C>]) -> bool {
+    /// Notes the calls of the next batch, and returns whether it is to be measured. With `is_audited`, each is.
+    pub(super) fn begin<C: Container>(&mut self, container: &C, requests: &[Request<C>], is_audited: bool) -> bool {
         let rooms = container.rooms();
         self.calls.clear();
-        self.weight = if rooms.is_none() && requests.len() > SAMPLING as usize { SAMPLING } else { 1 };
+        self.weight = if rooms.is_none() && !is_audited && requests.len() > SAMPLING as usize { SAMPLING } else { 1 };
         self.large_batches = self.large_batches.wrapping_add(u32::from(self.weight > 1));
         if self.large_batches.is_multiple_of(self.weight) {
             self.calls.extend(requests.iter().filter_map(|request| {
@@ -105,8 +131,7 @@ impl CallTimer {
         usage: &Usage,
     ) {
         let mut named = self.calls.iter();
-        let ran = batch.records.iter().filter_map(|record| match record {
-            Record::Call { verdict: Verdict::Repeated | Verdict::Conflict, .. } => None,
+        let ran = batch.records.iter().filter(|record| has_run(record)).filter_map(|record| match record {
             Record::Call { session, number, .. } => named.find(|call| (call.0, call.1) == (*session, *number)),
             _ => None,
         });

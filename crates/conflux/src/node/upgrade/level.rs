@@ -93,8 +93,11 @@ impl Upgrades {
         let others = offers.iter().filter_map(|(_, offer)| offer.as_ref()).map(|it| (it.is_fresh, it.source.code));
         let superseded = others.chain([(self.is_fresh(), self.node.program.code)]).filter(|(is_fresh, _)| !is_fresh);
         let has_upgraded = self.node.published.running().editions.len() > 1;
-        let mark =
-            Mark { raises_level: true, settled: superseded.filter(|_| has_upgraded).map(|(_, code)| code).collect() };
+        let mark = Mark {
+            raises_level: true,
+            purges: false,
+            settled: superseded.filter(|_| has_upgraded).map(|(_, code)| code).collect(),
+        };
         if self.mailbox.commit_mark(term, mark, self.node.options.timing.election_timeout_max * 2).await {
             LeaderReply::Done
         } else {

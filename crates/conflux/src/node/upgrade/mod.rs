@@ -258,6 +258,7 @@ impl Upgrades {
             let (answer, answered) = oneshot::channel();
             let others = offers.iter().filter_map(|(_, offer)| Some(offer.as_ref()?.source.code));
             let mark = Mark {
+                purges: false,
                 raises_level,
                 settled: others.chain([self.node.program.code]).filter(|_| cause == Cause::Command).collect(),
             };

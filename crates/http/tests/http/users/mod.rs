@@ -4,6 +4,8 @@
 mod jwt;
 mod operators;
 mod rooms;
+mod routes;
+mod signals;
 pub(crate) mod support;
 mod www;
 

@@ -99,6 +99,11 @@ impl Container for Notes {
                 Ok(state.values().flatten().count().to_string().repeat(bytes))
             })
             .view("broken", |_, _, ()| -> Result<(), Reject> { panic!("planned: {SECRET}") })
+            .signal("wave", |_, _, (hand,): (Option<String>,)| match hand.as_deref() {
+                Some("foot") => Err("not a hand".into()),
+                _ => Ok(hand),
+            })
+            .audience(|state, viewer, _| state.contains_key(viewer.caller().id()))
     }
 }
 

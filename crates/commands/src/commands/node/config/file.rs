@@ -62,8 +62,11 @@ macro_rules! declare_file {
             effect: Option<Repeated>,
             effect_secret_file: Option<PathBuf>,
             effect_timeout: Option<Repeated>,
+            server: Option<PathBuf>,
+            server_memory: Option<u32>,
             audit: Option<bool>,
             history: Option<Limit>,
+            forget_after: Option<Age>,
             pub(super) tls_cert: Option<PathBuf>,
             pub(super) tls_key: Option<PathBuf>,
             pub(super) tls_ca: Option<PathBuf>,
@@ -134,6 +137,19 @@ impl TryFrom<String> for Span {
     }
 }
 
+/// The value of `forget-after`, in the same syntax as on the command line.
+#[derive(Clone, Copy, Debug, Deserialize)]
+#[serde(try_from = "String")]
+struct Age(std::time::Duration);
+
+impl TryFrom<String> for Age {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Age, String> {
+        crate::args::history::age(&text).map(Age)
+    }
+}
+
 /// The limit of the history, in the same syntax as on the command line.
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(try_from = "String")]
@@ -162,6 +178,7 @@ impl File {
             ("users-key", &mut file.users_key),
             ("issuer-key", &mut file.issuer_key),
             ("effect-secret-file", &mut file.effect_secret_file),
+            ("server", &mut file.server),
             ("cluster-key-file", &mut file.cluster_key_file),
             ("room-token-file", &mut file.room_token_file),
             ("tls-cert", &mut file.tls_cert),
@@ -243,11 +260,17 @@ impl File {
             effect: list(&self.effect),
             effect_secret_file: self.effect_secret_file.clone(),
             effect_timeout: list(&self.effect_timeout),
+            server: self.server.clone(),
+            server_memory: self.server_memory,
         }
     }
 
     pub(super) fn history(&self) -> HistoryOptions {
-        HistoryOptions { audit: self.audit, history: self.history.map(|limit| limit.0) }
+        HistoryOptions {
+            audit: self.audit,
+            history: self.history.map(|limit| limit.0),
+            forget_after: self.forget_after.map(|age| age.0),
+        }
     }
 
     /// Returns the timing options, with those of `flags` in place of the file's.

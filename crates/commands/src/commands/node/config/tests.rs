@@ -201,7 +201,7 @@ fn history_flags_override_the_keys() {
     let file = format!("{alone}audit = true\nhistory = '7d'\n");
     let history = |list: &[&str], file: &str| merged(list, file).expect("it is complete").history;
     assert_eq!(history(&[], &file), history(&["--audit", "--history", "7d"], alone));
-    let overridden = HistoryOptions { audit: Some(false), history: "2GB".parse().ok() };
+    let overridden = HistoryOptions { audit: Some(false), history: "2GB".parse().ok(), forget_after: None };
     assert_eq!(history(&["--audit=false", "--history", "2GB"], &file), overridden);
     let error = merged(&[], &format!("{alone}history = 'long'")).expect_err("it is not a limit");
     assert!(error.starts_with("line 5: ") && error.contains("long"), "{error}");

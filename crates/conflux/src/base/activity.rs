@@ -1,0 +1,149 @@
+//! Recent events that only the devtools show. They stay in memory, and never enter the log, a backup or an incident.
+
+use std::collections::VecDeque;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use conflux_core::BatchId;
+use serde::{Deserialize, Serialize};
+
+use crate::base::clock::WallClock;
+use crate::base::notice::Notice;
+
+/// The number of events that are kept of each kind, so that many requests hide no error.
+const EVENTS_MAX: usize = 200;
+const TEXT_BYTES_MAX: usize = 2000;
+
+/// The number of calls whose notes are kept, where each logged line counts as one more.
+const NOTES_MAX: usize = 10_000;
+
+/// A kind of [`ServerEvent`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum EventKind {
+    /// A request that `fetch` has answered.
+    Request,
+    /// An attempt of an effect.
+    Effect,
+    /// A line that the process has printed.
+    Output,
+    /// A start, an end or an uncaught error of the process.
+    Process,
+}
+
+/// Something that the application's server functions have done.
+#[derive(Clone, Debug, Serialize)]
+pub struct ServerEvent {
+    number: u64,
+    time_ms: u64,
+    kind: EventKind,
+    text: String,
+    duration_us: Option<u64>,
+    failed: bool,
+}
+
+/// The condition of the process that runs the server functions.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ServerStatus {
+    /// The file that it runs.
+    pub file: String,
+    /// Whether it has loaded the file, and answers.
+    pub running: bool,
+    /// How often it has ended without being asked to.
+    pub failures: u64,
+}
+
+/// How long a call took on the leader, and the lines that it logged.
+#[derive(Clone, Default)]
+pub(crate) struct CallNotes {
+    pub(crate) took: Option<Duration>,
+    pub(crate) lines: Vec<String>,
+}
+
+#[derive(Default)]
+struct Recent {
+    last_number: u64,
+    events: [VecDeque<ServerEvent>; 4],
+    server: Option<ServerStatus>,
+    /// By batch and position in it, with their weight against [`NOTES_MAX`].
+    notes: VecDeque<((u64, u64, usize), CallNotes)>,
+    notes_weight: usize,
+}
+
+/// The recent events of one node.
+pub struct Activity {
+    clock: WallClock,
+    recent: Mutex<Recent>,
+    /// The status warning while the server functions are down.
+    pub(crate) notice: Notice,
+}
+
+impl Activity {
+    pub(crate) fn new(clock: WallClock) -> Activity {
+        Activity { clock, recent: Mutex::default(), notice: Notice::default() }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Recent> {
+        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Adds an event.
+    pub fn record(&self, kind: EventKind, mut text: String, took: Option<Duration>, failed: bool) {
+        text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
+        let (time_ms, duration_us) = (self.clock.now_ms(), took.map(|took| took.as_micros() as u64));
+        let Recent { last_number, events, .. } = &mut *self.lock();
+        *last_number += 1;
+        let events = &mut events[kind as usize];
+        events.drain(..(events.len() + 1).saturating_sub(EVENTS_MAX));
+        events.push_back(ServerEvent { number: *last_number, time_ms, kind, text, duration_us, failed });
+    }
+
+    /// Returns the events that are kept, oldest first.
+    #[must_use]
+    pub fn events(&self) -> Vec<ServerEvent> {
+        let mut events = Vec::from_iter(self.lock().events.iter().flatten().cloned());
+        events.sort_by_key(|event| event.number);
+        events
+    }
+
+    /// Returns the condition of the server functions' process, if the node has one.
+    #[must_use]
+    pub fn server(&self) -> Option<ServerStatus> {
+        self.lock().server.clone()
+    }
+
+    /// Records that the process for `file` runs, or why it does not. `problem` must not quote its output.
+    pub fn set_server(&self, file: &str, running: bool, problem: Option<String>) {
+        let mut recent = self.lock();
+        let failures = recent.server.as_ref().map_or(0, |it| it.failures) + u64::from(problem.is_some());
+        recent.server = Some(ServerStatus { file: file.into(), running, failures });
+        drop(recent);
+        if running || problem.is_some() {
+            self.notice.set(problem);
+        }
+    }
+
+    /// Keeps the notes of the call at `position` in a batch that this node has decided.
+    pub(crate) fn add_notes(&self, batch: BatchId, position: usize, added: CallNotes) {
+        let Recent { notes, notes_weight, .. } = &mut *self.lock();
+        *notes_weight += 1 + added.lines.len();
+        notes.push_back(((batch.term, batch.counter, position), added));
+        while let Some((_, oldest)) = notes.pop_front_if(|_| *notes_weight > NOTES_MAX) {
+            *notes_weight -= 1 + oldest.lines.len();
+        }
+    }
+
+    pub(crate) fn notes(&self, batch: BatchId, position: usize) -> Option<CallNotes> {
+        let notes = &self.lock().notes;
+        let at = notes.binary_search_by_key(&(batch.term, batch.counter, position), |(key, _)| *key).ok()?;
+        Some(notes[at].1.clone())
+    }
+
+    /// Forgets the events from before a purge, and all notes.
+    pub(crate) fn forget_before(&self, before_ms: u64) {
+        let mut recent = self.lock();
+        recent.events.iter_mut().for_each(|events| events.retain(|event| event.time_ms > before_ms));
+        (recent.notes, recent.notes_weight) = Default::default();
+    }
+}

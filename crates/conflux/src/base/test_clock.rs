@@ -1,0 +1,63 @@
+//! A clock that a test of an application moves by hand.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use conflux_core::Stamps;
+use tokio::sync::oneshot;
+
+/// The cluster's clocks of a single node. They stand still unless they are moved. Timeouts and the pauses between retries
+/// count both the moves and the real time.
+#[derive(Debug)]
+pub struct TestClock {
+    start_ms: u64,
+    moved_ms: AtomicU64,
+    waiting: Mutex<Vec<oneshot::Sender<Idle>>>,
+}
+
+/// The condition of a leader that has nothing to do at the present time.
+#[derive(Clone, Copy, Debug)]
+pub struct Idle {
+    /// The number of attempts of effects that wait for their function.
+    pub running_effects: usize,
+    /// The time until the leader may have work again.
+    pub next: Option<Duration>,
+}
+
+impl TestClock {
+    /// Creates a clock at `start_ms` milliseconds since 1970.
+    #[must_use]
+    pub fn new(start_ms: u64) -> TestClock {
+        TestClock { start_ms, moved_ms: AtomicU64::new(0), waiting: Mutex::default() }
+    }
+
+    pub(crate) fn moved(&self) -> Duration {
+        Duration::from_millis(self.moved_ms.load(Ordering::Relaxed))
+    }
+
+    pub(crate) fn stamps(&self) -> Stamps {
+        let elapsed = self.moved();
+        Stamps { time_ms: self.start_ms + elapsed.as_millis() as u64, elapsed }
+    }
+
+    fn waiting(&self) -> MutexGuard<'_, Vec<oneshot::Sender<Idle>>> {
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Moves the clock. The result arrives once the leader is idle again.
+    pub(crate) fn advance(&self, by_ms: u64) -> oneshot::Receiver<Idle> {
+        self.moved_ms.fetch_add(by_ms, Ordering::Relaxed);
+        let (sender, receiver) = oneshot::channel();
+        self.waiting().push(sender);
+        receiver
+    }
+
+    pub(crate) fn is_awaited(&self) -> bool {
+        !self.waiting().is_empty()
+    }
+
+    pub(crate) fn report(&self, idle: Idle) {
+        self.waiting().drain(..).for_each(|waiting| _ = waiting.send(idle));
+    }
+}

@@ -1,0 +1,232 @@
+//! Makes all members forget the past.
+//!
+//! The leader commits a batch that names a time. Applying it erases the remembered outcomes, and the time stays in the
+//! store. Each node that sees a time which it has not handled then removes everything earlier from its files. That work
+//! is idempotent, so a node repeats it after a restart, and a node that was away does it when it has caught up.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use conflux_core::level::purge_digest;
+use conflux_core::{FORMAT_LEVEL, NodeName};
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, join_all};
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::base::process;
+use crate::node::handle::Handle;
+use crate::node::leader_requests::{LeaderReply, LeaderRequests, LeaderService, MemberError};
+use crate::node::mailbox::Mailbox;
+use crate::node::mailbox::marks::Mark;
+use crate::node::read::Reader;
+use crate::raft::{View, off_task};
+use crate::wire::{Arrival, Kind, kind};
+
+/// The lowest [`forget_after`](crate::NodeBuilder::forget_after).
+pub const FORGET_AFTER_MIN: Duration = Duration::from_secs(10);
+
+/// A node that could not purge tries again after this long.
+const RETRY_PAUSE: Duration = Duration::from_secs(5);
+
+/// A purge asks each member this often, and waits this long for one that answers but has not finished.
+const ASK_PAUSE: Duration = Duration::from_millis(100);
+const WAIT_MAX: Duration = Duration::from_secs(60);
+
+/// The result of [`Node::purge`](crate::Node::purge).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Purge {
+    /// The members forget everything before this time, in milliseconds since 1970.
+    pub before_ms: u64,
+    /// The members, by name.
+    pub members: Vec<MemberPurge>,
+}
+
+/// How far one member has carried out a purge.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct MemberPurge {
+    /// The member's name.
+    pub name: String,
+    /// Why the member has not purged yet, or `None` if it has. It purges by itself as soon as it can.
+    pub pending: Option<String>,
+    /// The paths in its data directory that a purge does not touch, such as incidents.
+    pub left: Vec<String>,
+}
+
+/// A node's answer to [`kind::PURGED`], as JSON.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct Progress {
+    /// The time of the latest purge that the node has completed.
+    before_ms: u64,
+    left: Vec<String>,
+    /// Why the last attempt failed.
+    problem: Option<String>,
+}
+
+pub(crate) struct Purges {
+    node: Arc<Handle>,
+    reader: Arc<Reader>,
+    mailbox: Arc<Mailbox>,
+    requests: Arc<LeaderRequests>,
+    progress: Mutex<Progress>,
+}
+
+impl Purges {
+    pub(super) fn new(
+        node: Arc<Handle>,
+        reader: Arc<Reader>,
+        mailbox: Arc<Mailbox>,
+        requests: Arc<LeaderRequests>,
+    ) -> Self {
+        Purges { node, reader, mailbox, requests, progress: Mutex::default() }
+    }
+
+    fn progress(&self) -> Progress {
+        self.progress.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Returns the time of the latest purge that this node has completed.
+    pub(crate) fn completed_before(&self) -> u64 {
+        self.progress().before_ms
+    }
+
+    /// Returns the status warning about a purge that this node cannot carry out.
+    pub(super) fn notice(&self) -> Option<String> {
+        self.progress().problem.map(|why| format!("this node has not purged yet, and keeps trying: {why}"))
+    }
+
+    /// Commits a purge, and waits for the members that answer.
+    pub(crate) async fn purge(&self) -> Result<Purge, MemberError> {
+        let (patience, answer_time) = (self.node.options.deadline, self.node.options.timing.election_timeout_max * 4);
+        self.requests.ask(self, kind::PURGE, Bytes::new(), Instant::now() + patience, patience, answer_time).await?;
+        self.reader.read_barrier(patience).await.map_err(|error| MemberError::Pending(patience, error.to_string()))?;
+        let before_ms = self.node.published.news_now().purged_before;
+        let View { voters, learners, .. } = self.node.engine.view();
+        let names = BTreeSet::from_iter(voters.into_iter().chain(learners).map(|member| member.name));
+        Ok(Purge { before_ms, members: join_all(names.iter().map(|name| self.await_member(name, before_ms))).await })
+    }
+
+    async fn await_member(&self, name: &NodeName, before_ms: u64) -> MemberPurge {
+        let (begun, patience) = (Instant::now(), self.node.options.timing.election_timeout_max);
+        let mut heard = begun;
+        let (pending, left) = loop {
+            let answer = timeout(patience, self.node.request(name, kind::PURGED, Bytes::new())).await;
+            let progress = answer.ok().and_then(|answer| conflux_core::plain_json::from_slice(&answer.ok()?).ok());
+            match progress {
+                Some(Progress { before_ms: done, left, .. }) if done >= before_ms => break (None, left),
+                Some(Progress { problem: Some(why), .. }) if begun.elapsed() > RETRY_PAUSE * 2 => {
+                    break (Some(why), Vec::new());
+                }
+                Some(_) if begun.elapsed() > WAIT_MAX => {
+                    break (Some("it is still catching up or writing".into()), Vec::new());
+                }
+                Some(_) => heard = Instant::now(),
+                None if heard.elapsed() > patience * 3 => {
+                    break (Some("it is down, unreachable, or runs an earlier release of conflux".into()), Vec::new());
+                }
+                None => {}
+            }
+            sleep(ASK_PAUSE).await;
+        };
+        MemberPurge { name: name.to_string(), pending, left }
+    }
+
+    pub(super) fn answer_progress(&self, arrival: Arrival) {
+        if let Some(reply) = arrival.reply {
+            reply.send(serde_json::to_vec(&self.progress()).expect("JSON can be written to memory").into());
+        }
+    }
+
+    /// The task that carries out purges on this node and, while it leads, commits those of `forget_after`.
+    pub(super) async fn follow_purges(self: Arc<Self>) {
+        let age = self.node.options.forget_after;
+        loop {
+            let before_ms = self.node.published.news_now().purged_before;
+            if before_ms > self.progress().before_ms {
+                let forgotten = self.forget(before_ms).await;
+                let progress = match forgotten {
+                    Ok(left) => Progress { before_ms, left, problem: None },
+                    Err(why) => Progress { problem: Some(why), ..self.progress() },
+                };
+                let has_failed = progress.problem.is_some();
+                *self.progress.lock().unwrap_or_else(PoisonError::into_inner) = progress;
+                if has_failed {
+                    sleep(RETRY_PAUSE).await;
+                }
+                continue;
+            }
+            let pause = age.map(|age| (age / 32).min(WAIT_MAX));
+            tokio::select! {
+                biased;
+                () = self.node.published.purged.notified() => {}
+                () = sleep(pause.unwrap_or_default()), if pause.is_some() => self.purge_by_age(age.unwrap_or_default()).await,
+            }
+        }
+    }
+
+    /// Commits a purge of everything older than three quarters of `age`, about eight times in each `age`.
+    async fn purge_by_age(&self, age: Duration) {
+        let (news, age_ms) = (self.node.published.news_now(), age.as_millis() as u64);
+        let before_ms = self.node.options.wall_clock.now_ms().saturating_sub(age_ms / 4 * 3);
+        let is_due =
+            before_ms >= news.purged_before + age_ms / 8 && self.node.published.content_ms() >= news.purged_before;
+        if let Some(term) = self.node.engine.leading().filter(|_| is_due && news.level == Some(FORMAT_LEVEL)) {
+            let mark = Mark { settled: vec![purge_digest(before_ms)], ..Mark::default() };
+            self.mailbox.commit_mark(term, mark, self.node.options.deadline).await;
+        }
+    }
+
+    /// Removes everything from before `before_ms` from this node. Returns the paths that were left.
+    async fn forget(&self, before_ms: u64) -> Result<Vec<String>, String> {
+        let Handle { replica, engine, published, keeper, options, activity, .. } = &*self.node;
+        replica.forget_recent(before_ms);
+        // Subscribers and followers that are slightly behind would otherwise need a whole state.
+        sleep(options.timing.election_timeout_min).await;
+        replica.forget_recent(before_ms);
+        activity.forget_before(before_ms);
+        if published.snapshot_purged_before() < before_ms {
+            engine.snapshot_now().await.map_err(|stop| stop.to_string())?;
+        }
+        let is_old = |batch: &[u8]| replica.time_of_batch(batch).is_some_and(|time_ms| time_ms <= before_ms);
+        engine.purge_through(&is_old).await.map_err(|stop| stop.to_string())?;
+        let journal = keeper.journal().clone();
+        let erased = off_task(keeper.journal(), move || journal.erase()).await;
+        let mut left = erased.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
+        if let Some((directory, _)) = &options.kept_history {
+            let replica = replica.clone();
+            process::off_task(move || replica.forget_history(before_ms)).await.map_err(|error| error.to_string())??;
+            left.retain(|path| std::path::absolute(path).ok() != std::path::absolute(directory).ok());
+        }
+        Ok(left.iter().map(|path| path.display().to_string()).collect())
+    }
+}
+
+impl LeaderService for Purges {
+    fn answer<'a>(&'a self, _: Kind, _: &'a [u8]) -> BoxFuture<'a, LeaderReply> {
+        async move {
+            let not_done = || LeaderReply::NotLeading("the leader could not commit the purge".into());
+            let Some(term) = self.node.engine.leading() else { return not_done() };
+            let patience = self.node.options.timing.election_timeout_max * 2;
+            // The first batch decides the format level.
+            if self.node.published.news_now().level.is_none()
+                && !self.mailbox.commit_mark(term, Mark::default(), patience).await
+            {
+                return not_done();
+            }
+            if self.node.published.news_now().level != Some(FORMAT_LEVEL) {
+                return LeaderReply::Refused(
+                    "a purge needs format level 3: raise it with `conflux upgrade --format-level`".into(),
+                );
+            }
+            match self.mailbox.commit_mark(term, Mark { purges: true, ..Mark::default() }, patience).await {
+                true => LeaderReply::Done,
+                false => not_done(),
+            }
+        }
+        .boxed()
+    }
+}

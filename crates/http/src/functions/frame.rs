@@ -1,0 +1,102 @@
+//! The frames between a node and its server functions.
+//!
+//! ```text
+//! length u32  kind u8  id u32  payload of `length` bytes         numbers are little-endian
+//! ```
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+
+const HEAD_BYTES: usize = 9;
+
+/// The maximum size of a payload from JavaScript.
+const PAYLOAD_BYTES_MAX: usize = 8 << 20;
+
+/// The kind of a frame. `server-link.js` has the same numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// From JavaScript: the JSON of its exports.
+    Ready,
+    /// JavaScript returns it.
+    Ping,
+    /// The JSON of the head of a request, or from JavaScript, of its response.
+    Head,
+    /// A part of a body, and its end.
+    Data,
+    End,
+    /// Abandons a request, a response or an attempt.
+    Cancel,
+    /// Permits as many more bytes of a body as its `u32` says.
+    Credit,
+    /// The JSON of an attempt, or from JavaScript, of its result.
+    Effect,
+    /// From JavaScript: the JSON of an operation, under an id of its own. The node returns the answer.
+    Operation,
+}
+
+const KINDS: [Kind; 9] = [
+    Kind::Ready,
+    Kind::Ping,
+    Kind::Head,
+    Kind::Data,
+    Kind::End,
+    Kind::Cancel,
+    Kind::Credit,
+    Kind::Effect,
+    Kind::Operation,
+];
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Frame {
+    pub(super) kind: Kind,
+    pub(super) id: u32,
+    pub(super) payload: Bytes,
+}
+
+impl Frame {
+    pub(super) fn write(&self, bytes: &mut BytesMut) {
+        bytes.put_u32_le(self.payload.len() as u32);
+        bytes.put_u8(self.kind as u8);
+        bytes.put_u32_le(self.id);
+        bytes.put_slice(&self.payload);
+    }
+
+    /// Takes the first frame from `bytes`, or returns `None` if it is incomplete.
+    pub(super) fn take(bytes: &mut BytesMut) -> Result<Option<Frame>, String> {
+        let Some(mut head) = bytes.get(..HEAD_BYTES) else { return Ok(None) };
+        let (length, kind, id) = (head.get_u32_le() as usize, head.get_u8(), head.get_u32_le());
+        let kind =
+            *KINDS.get(usize::from(kind)).ok_or_else(|| format!("it sent a frame of the unknown kind {kind}"))?;
+        if length > PAYLOAD_BYTES_MAX {
+            return Err(format!("it sent a frame of {length} bytes; at most {PAYLOAD_BYTES_MAX} are allowed"));
+        }
+        if bytes.len() < HEAD_BYTES + length {
+            return Ok(None);
+        }
+        bytes.advance(HEAD_BYTES);
+        Ok(Some(Frame { kind, id, payload: bytes.split_to(length).freeze() }))
+    }
+}
+
+/// Fuzzing hook: parses frames, and checks that they are written back to the same bytes.
+pub fn fuzz_frames(bytes: &[u8]) {
+    let (mut input, mut output) = (BytesMut::from(bytes), BytesMut::new());
+    while let Ok(Some(frame)) = Frame::take(&mut input) {
+        frame.write(&mut output);
+    }
+    assert_eq!(output, bytes[..bytes.len() - input.len()]);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_frame_is_taken_only_when_complete_and_valid() {
+        let (frame, mut bytes) = (Frame { kind: Kind::Operation, id: 7, payload: "abc".into() }, BytesMut::new());
+        frame.write(&mut bytes);
+        assert!((0..bytes.len()).all(|end| Frame::take(&mut bytes[..end].into()) == Ok(None)));
+        assert_eq!(Frame::take(&mut bytes), Ok(Some(frame)));
+        assert!(Frame::take(&mut [0, 0, 0, 0, 9, 0, 0, 0, 0][..].into()).unwrap_err().contains("unknown kind"));
+        assert!(Frame::take(&mut [0, 0, 0, 1, 3, 0, 0, 0, 0][..].into()).unwrap_err().contains("at most"));
+    }
+}

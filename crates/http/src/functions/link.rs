@@ -1,0 +1,185 @@
+//! One connection to the server functions. It passes each frame to the request or attempt that waits for it.
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use conflux::JsonNode;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::sync::Semaphore;
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use super::Exports;
+use super::frame::{Frame, Kind};
+use super::operations::{Operations, failure};
+use super::private_socket::Connection;
+
+/// Each side may send this many bytes of a body before the other has granted more.
+pub(super) const WINDOW_BYTES: usize = 256 << 10;
+
+/// The maximum number of operations at a time.
+const OPERATIONS_MAX: usize = 4096;
+
+const PING_PAUSE: Duration = Duration::from_secs(1);
+
+/// The connection fails after this many pings without an answer, or this many before the functions are loaded. Counting
+/// them spares a process that was paused together with its node.
+const SILENT_PINGS_MAX: u32 = 10;
+const LOADING_PINGS_MAX: u32 = 60;
+
+type Waiting = (UnboundedSender<Frame>, Option<Arc<Semaphore>>);
+
+pub(super) struct Link {
+    pub(super) node: Arc<dyn JsonNode>,
+    output: UnboundedSender<Frame>,
+    last_id: AtomicU32,
+    /// The receiver of each id's frames, and the credit of its request's body. `None` once the connection has failed.
+    waiting: Mutex<Option<HashMap<u32, Waiting>>>,
+}
+
+/// The frames of one request or attempt. Dropping it before the last one cancels the work in JavaScript.
+pub(super) struct Channel {
+    pub(super) link: Arc<Link>,
+    pub(super) id: u32,
+    pub(super) frames: UnboundedReceiver<Frame>,
+    pub(super) is_complete: bool,
+}
+
+impl Drop for Channel {
+    fn drop(&mut self) {
+        self.link.waiting().as_mut().map(|waiting| waiting.remove(&self.id));
+        if !self.is_complete {
+            self.link.send(Kind::Cancel, self.id, Bytes::new());
+        }
+    }
+}
+
+impl Link {
+    fn waiting(&self) -> MutexGuard<'_, Option<HashMap<u32, Waiting>>> {
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn send(&self, kind: Kind, id: u32, payload: impl Into<Bytes>) {
+        // A failed connection also ends the channels.
+        let _ = self.output.send(Frame { kind, id, payload: payload.into() });
+    }
+
+    /// Returns the number of open channels.
+    pub(super) fn load(&self) -> usize {
+        self.waiting().as_ref().map_or(0, HashMap::len)
+    }
+
+    /// Opens a channel with its first frame. The grants for its body are added to `credit`.
+    pub(super) fn open(self: Arc<Self>, kind: Kind, payload: String, credit: Option<Arc<Semaphore>>) -> Channel {
+        let (id, (sender, frames)) = (self.last_id.fetch_add(1, Ordering::Relaxed), unbounded_channel());
+        self.waiting().as_mut().map(|waiting| waiting.insert(id, (sender, credit)));
+        self.send(kind, id, payload);
+        Channel { link: self, id, frames, is_complete: false }
+    }
+
+    /// Returns the JSON of an attempt's result, or `None` if the connection fails.
+    pub(super) async fn run_effect(self: Arc<Self>, description: String) -> Option<String> {
+        let mut channel = self.open(Kind::Effect, description, None);
+        let frame = channel.frames.recv().await?;
+        channel.is_complete = true;
+        String::from_utf8(frame.payload.into()).ok()
+    }
+
+    fn deliver(&self, frame: Frame) {
+        match (self.waiting().as_ref().and_then(|waiting| waiting.get(&frame.id)), frame.payload.first_chunk()) {
+            (Some((_, Some(credit))), Some(bytes)) if frame.kind == Kind::Credit => {
+                credit.add_permits((u32::from_le_bytes(*bytes) as usize).min(WINDOW_BYTES));
+            }
+            (Some((frames, _)), _) => drop(frames.send(frame)),
+            (None, _) => {}
+        }
+    }
+}
+
+/// Exchanges frames until the connection fails, and returns the reason.
+pub(super) async fn serve(
+    connection: Connection,
+    (node, operations): (Arc<dyn JsonNode>, Arc<Operations>),
+    is_supervised: bool,
+    adopt: impl Fn(Arc<Link>, Exports),
+) -> String {
+    struct End(Arc<Link>);
+    impl Drop for End {
+        fn drop(&mut self) {
+            self.0.waiting().take();
+        }
+    }
+    let ((input, writer), (output, frames)) = (tokio::io::split(connection.0), unbounded_channel());
+    let link = Arc::new(Link { node, output, last_id: AtomicU32::new(1), waiting: Mutex::new(Some(HashMap::new())) });
+    let (_end, pings_left) = (End(link.clone()), AtomicU32::new(LOADING_PINGS_MAX));
+    let watch = async {
+        while pings_left.fetch_sub(1, Ordering::Relaxed) > 0 {
+            sleep(PING_PAUSE).await;
+            link.send(Kind::Ping, 0, Bytes::new());
+        }
+    };
+    tokio::select! {
+        biased;
+        Err(why) = read(input, &link, operations, &pings_left, adopt) => why,
+        () = write(writer, frames) => "it closed its connection".into(),
+        () = watch, if is_supervised => "it stopped answering; a function may be in an endless loop".into(),
+    }
+}
+
+/// Returns only with an error.
+async fn read(
+    mut input: impl AsyncRead + Unpin,
+    link: &Arc<Link>,
+    operations: Arc<Operations>,
+    pings_left: &AtomicU32,
+    adopt: impl Fn(Arc<Link>, Exports),
+) -> Result<(), String> {
+    let (mut bytes, mut running, mut is_ready) = (BytesMut::new(), JoinSet::new(), false);
+    loop {
+        bytes.reserve(64 << 10);
+        if !input.read_buf(&mut bytes).await.is_ok_and(|count| count > 0) {
+            return Err("it closed its connection".into());
+        }
+        while running.try_join_next().is_some() {}
+        while let Some(frame) = Frame::take(&mut bytes)? {
+            match frame.kind {
+                Kind::Ready => {
+                    let exports = conflux::plain_json::from_slice(&frame.payload);
+                    adopt(link.clone(), exports.map_err(|error| format!("its exports cannot be read: {error}"))?);
+                    is_ready = true;
+                }
+                Kind::Ping => {}
+                Kind::Operation if running.len() >= OPERATIONS_MAX => {
+                    let message =
+                        format!("{OPERATIONS_MAX} operations are in progress: await some before starting more");
+                    link.send(Kind::Operation, frame.id, failure("never_proposed", &message));
+                }
+                Kind::Operation => {
+                    let (answer, link) = (operations.run(&link.node, &frame.payload), link.clone());
+                    running.spawn(async move { link.send(Kind::Operation, frame.id, answer.await) });
+                }
+                _ => link.deliver(frame),
+            }
+        }
+        if is_ready {
+            pings_left.store(SILENT_PINGS_MAX, Ordering::Relaxed);
+        }
+    }
+}
+
+/// Writes frames until the connection fails. Those that are waiting share one write.
+async fn write(mut output: impl AsyncWrite + Unpin, mut frames: UnboundedReceiver<Frame>) {
+    let (mut waiting, mut bytes) = (Vec::new(), BytesMut::new());
+    while frames.recv_many(&mut waiting, 256).await > 0 {
+        waiting.drain(..).for_each(|frame| frame.write(&mut bytes));
+        if output.write_all(&bytes).await.is_err() {
+            return;
+        }
+        bytes = if bytes.len() > WINDOW_BYTES { BytesMut::new() } else { bytes };
+        bytes.clear();
+    }
+}

@@ -1,0 +1,175 @@
+//! Server functions: the `fetch` and `effects` that an application runs in Node, beside its node.
+//!
+//! JavaScript connects to a [`PrivateSocket`], over which requests, effects and [operations](Operations) travel as
+//! frames. `packages/conflux/lib/server.js` is the other side.
+
+mod exchange;
+mod frame;
+mod link;
+mod operations;
+mod private_socket;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::Request;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use conflux::activity::EventKind;
+use conflux::{EffectCall, EffectError, JsonNode};
+use serde::Deserialize;
+use serde_json::Value;
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout};
+
+use self::link::Link;
+use crate::protocol::response::Refused;
+
+pub(crate) use exchange::Origin;
+pub use frame::fuzz_frames;
+pub use operations::{Operations, result_of_attempt};
+pub use private_socket::{Connection, PrivateSocket};
+
+/// A request waits this long for functions that are starting.
+const START_WAIT: Duration = Duration::from_secs(5);
+
+/// The parts of an application's server functions, as JavaScript describes them.
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Exports {
+    /// The kinds of effects.
+    pub effects: Vec<String>,
+    /// Their time limits, in milliseconds.
+    effect_timeouts: BTreeMap<String, u64>,
+    /// The maximum size of a request's body, by the prefixes of the paths that `fetch` serves.
+    pub routes: BTreeMap<String, u64>,
+    /// Whether the file could not be loaded, and the process only waits for an edit.
+    pub is_broken: bool,
+}
+
+#[derive(Clone, Default)]
+struct Current {
+    link: Option<Arc<Link>>,
+    /// Those of the latest connection. `None` until the first start has ended.
+    exports: Option<Arc<Exports>>,
+}
+
+/// The server functions of one node, across the restarts of their process.
+#[derive(Default)]
+pub struct Functions {
+    current: watch::Sender<Current>,
+    /// The operations that the functions may ask for.
+    pub operations: Arc<Operations>,
+}
+
+impl Functions {
+    /// Serves a connection until it fails, and returns the reason. `on_ready` is called once the functions are loaded.
+    /// With `is_supervised`, the connection also fails if JavaScript stops answering.
+    pub async fn serve(
+        &self,
+        node: Arc<dyn JsonNode>,
+        connection: Connection,
+        is_supervised: bool,
+        on_ready: impl Fn(&Exports),
+    ) -> String {
+        struct Unlink<'a>(&'a Functions);
+        impl Drop for Unlink<'_> {
+            fn drop(&mut self) {
+                self.0.set_down();
+            }
+        }
+        let _unlink = Unlink(self);
+        let adopt = |link: Arc<Link>, exports: Exports| {
+            if let Some(users) = node.users().filter(|_| is_supervised) {
+                let timeouts =
+                    exports.effect_timeouts.iter().map(|(kind, ms)| (kind.clone(), Duration::from_millis(*ms)));
+                users.declare_effect_timeouts(timeouts.collect());
+            }
+            on_ready(&exports);
+            self.current.send_replace(Current { link: Some(link), exports: Some(Arc::new(exports)) });
+        };
+        link::serve(connection, (node.clone(), self.operations.clone()), is_supervised, adopt).await
+    }
+
+    /// Records that the functions do not run. Requests for other paths than `/api/` then no longer wait for their first
+    /// start.
+    pub fn set_down(&self) {
+        self.current.send_modify(|current| {
+            current.link = None;
+            let routes = [("/api/".into(), u64::MAX)].into();
+            current.exports.get_or_insert_with(|| Arc::new(Exports { routes, ..Exports::default() }));
+        });
+    }
+
+    async fn wait_for(&self, is_enough: impl Fn(&Current) -> bool) -> Current {
+        let current = self.current.borrow().clone();
+        if is_enough(&current) {
+            return current;
+        }
+        self.current.subscribe().wait_for(is_enough).await.map(|it| it.clone()).unwrap_or_default()
+    }
+
+    /// Makes one attempt of an effect. While the functions are down, it waits for them.
+    ///
+    /// # Errors
+    /// Fails if the function does not exist or throws, or if its process ends.
+    pub async fn run_effect(&self, call: EffectCall) -> Result<Value, EffectError> {
+        let Current { link: Some(link), exports: Some(exports) } = self.wait_for(|it| it.link.is_some()).await else {
+            return Err(EffectError::retry("the server functions have ended"));
+        };
+        if exports.is_broken {
+            return Err(EffectError::retry("the server functions cannot be loaded"));
+        }
+        if exports.effects.iter().all(|kind| kind != call.kind()) {
+            return Err(EffectError::retry("the server functions have none for this kind: add it to their `effects`"));
+        }
+        let attempt = self.operations.begin(call, Some(link.node.clone()));
+        let answer = link.run_effect(attempt.description()).await;
+        attempt.end(
+            answer
+                .map_or_else(|| Err(EffectError::retry("the server's process has ended")), |it| result_of_attempt(&it)),
+        )
+    }
+
+    /// Returns whether `fetch` serves a path.
+    pub(crate) async fn serves(&self, path: &str) -> bool {
+        match timeout(START_WAIT, self.wait_for(|it| it.exports.is_some())).await {
+            Ok(Current { exports: Some(exports), .. }) => exports.body_bytes_max(path).is_some(),
+            _ => path.starts_with("/api/"),
+        }
+    }
+
+    /// Passes a request to `fetch`.
+    pub(crate) async fn fetch(&self, node: &dyn JsonNode, request: Request, origin: Origin<'_>) -> Response {
+        // The query may hold a secret.
+        let (begun, line) = (Instant::now(), format!("{} {}", request.method(), request.uri().path()));
+        let response = match timeout(START_WAIT, self.wait_for(|it| it.link.is_some())).await {
+            Ok(Current { link: Some(link), exports: Some(exports) }) => {
+                match exports.body_bytes_max(request.uri().path()) {
+                    Some(bytes_max) => exchange::run(link, request, origin, bytes_max).await,
+                    None => Err(Refused::new(StatusCode::NOT_FOUND, "no_such_path", "no such path")),
+                }
+            }
+            _ => Err(Refused::new(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "server_down",
+                "the server functions are not running",
+            )),
+        };
+        let response = response.into_response();
+        if let Some(users) = node.users() {
+            let status = response.status();
+            let text = line + " " + status.as_str();
+            users.activity().record(EventKind::Request, text, Some(begun.elapsed()), status.is_server_error());
+        }
+        response
+    }
+}
+
+impl Exports {
+    /// Returns the limit of the longest prefix of `path`, or `None` if `fetch` does not serve it.
+    fn body_bytes_max(&self, path: &str) -> Option<u64> {
+        self.routes.iter().rfind(|(prefix, _)| path.starts_with(*prefix)).map(|(_, bytes)| *bytes)
+    }
+}

@@ -1,0 +1,276 @@
+//! The operations that server functions ask of their node: calls, queries, states and signals.
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
+
+use conflux::activity::EventKind;
+use conflux::room_access::{HAS_NO_ROOMS, NEEDS_ROOM};
+use conflux::runtime::{Liveness, Reader};
+use conflux::{
+    CallError, Caller, EffectCall, EffectError, JsonNode, JsonOutcome, JsonPerform, Publisher, RoomName, SIGNAL_LIFE,
+    ViewError,
+};
+use futures_core::future::BoxFuture;
+use futures_util::FutureExt;
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+use tokio::time::Instant;
+
+/// An operation, as `server-context.js` writes it.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct Operation {
+    verb: Verb,
+    room: Option<String>,
+    #[serde(default)]
+    name: String,
+    #[serde(default)]
+    args: Vec<Value>,
+    /// `None` is the operator.
+    user: Option<User>,
+    request_id: Option<String>,
+    /// The timeout of a call, or the life of a signal, in milliseconds.
+    ms: Option<u64>,
+    /// The attempt that sends a signal.
+    attempt: Option<u64>,
+}
+
+#[derive(Clone, Copy, Deserialize)]
+#[serde(rename_all = "camelCase")]
+enum Verb {
+    Perform,
+    Query,
+    /// Like `Query`, for the function of a signal and for its audience. Only tests ask for these.
+    Signal,
+    Audience,
+    State,
+    Publish,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct User {
+    caller: String,
+    claims: Map<String, Value>,
+}
+
+/// The result of one attempt, as `effects.js` writes it.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+enum Attempted {
+    Result(Value),
+    Permanent(String),
+    /// The error, and the requested pause in milliseconds.
+    Retry(String, Option<u64>),
+}
+
+/// Parses the JSON with which JavaScript ends an attempt.
+///
+/// # Errors
+/// Returns the error that the function has thrown.
+pub fn result_of_attempt(json: &str) -> Result<Value, EffectError> {
+    match conflux::plain_json::from_str(json) {
+        Ok(Attempted::Result(value)) => Ok(value),
+        Ok(Attempted::Permanent(why)) => Err(EffectError::permanent(why)),
+        Ok(Attempted::Retry(why, None)) => Err(EffectError::retry(why)),
+        Ok(Attempted::Retry(why, Some(pause))) => Err(EffectError::retry_after(why, Duration::from_millis(pause))),
+        Err(error) => Err(EffectError::permanent(format!("the result of the function cannot be read: {error}"))),
+    }
+}
+
+/// Runs the operations of one node's functions.
+#[derive(Default)]
+pub struct Operations {
+    attempts: Mutex<HashMap<u64, EffectCall>>,
+    publisher: OnceLock<Publisher>,
+}
+
+/// An attempt whose function may publish signals. Dropping it records the attempt for the devtools.
+pub struct Attempt<'a> {
+    operations: &'a Operations,
+    node: Option<Arc<dyn JsonNode>>,
+    /// Identifies the attempt in this process.
+    pub number: u64,
+    call: EffectCall,
+    begun: Instant,
+    error: Option<String>,
+}
+
+impl Attempt<'_> {
+    /// Returns the JSON array of the attempt's number, kind, arguments and context.
+    #[must_use]
+    pub fn description(&self) -> String {
+        let Attempt { number, call, .. } = self;
+        let context = json!({"id": call.id(), "key": call.key(), "room": call.room().map(|room| &**room), "attempt": call.attempt()});
+        format!("[{number},{},{},{context}]", json!(call.kind()), call.arguments_json())
+    }
+
+    /// Ends the attempt with its result.
+    ///
+    /// # Errors
+    /// Returns the error of `result`.
+    pub fn end(mut self, result: Result<Value, EffectError>) -> Result<Value, EffectError> {
+        self.error = result.as_ref().err().map(ToString::to_string);
+        result
+    }
+}
+
+impl Drop for Attempt<'_> {
+    fn drop(&mut self) {
+        self.operations.attempts().remove(&self.number);
+        let (call, error) = (&self.call, self.error.as_ref().map(|error| format!(": {error}")).unwrap_or_default());
+        let room = call.room().map(|room| format!(" in {room}")).unwrap_or_default();
+        let text = format!("{}{room}, attempt {}{error}", call.kind(), call.attempt());
+        if let Some(users) = self.node.as_ref().and_then(|node| node.users()) {
+            users.activity().record(EventKind::Effect, text, Some(self.begun.elapsed()), self.error.is_some());
+        }
+    }
+}
+
+/// Returns the JSON of an operation's error.
+pub(super) fn failure(code: &str, message: &str) -> String {
+    json!({"code": code, "message": message}).to_string()
+}
+
+fn invalid(error: impl ToString) -> String {
+    failure("invalid", &error.to_string())
+}
+
+fn value(json: &str) -> String {
+    format!(r#"{{"value":{json}}}"#)
+}
+
+impl Operations {
+    fn attempts(&self) -> MutexGuard<'_, HashMap<u64, EffectCall>> {
+        self.attempts.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Registers an attempt. `node` gets its record for the devtools.
+    pub fn begin(&self, call: EffectCall, node: Option<Arc<dyn JsonNode>>) -> Attempt<'_> {
+        static ATTEMPTS: AtomicU64 = AtomicU64::new(0);
+        let number = ATTEMPTS.fetch_add(1, Ordering::Relaxed);
+        self.attempts().insert(number, call.clone());
+        let error = Some("it ran out of time, or the node stopped leading".into());
+        Attempt { operations: self, node, number, call, begun: Instant::now(), error }
+    }
+
+    /// Starts an operation. The answer is the JSON of `{value}`, or of `{code, message}` and further fields.
+    pub fn run(&self, node: &Arc<dyn JsonNode>, operation: &[u8]) -> BoxFuture<'static, String> {
+        self.start(node, operation).unwrap_or_else(|answer| std::future::ready(answer).boxed())
+    }
+
+    /// Returns the answer as the error if it is known at once.
+    fn start(&self, node: &Arc<dyn JsonNode>, operation: &[u8]) -> Result<BoxFuture<'static, String>, String> {
+        let Operation { verb, room, name, args, user, request_id, ms, attempt } =
+            conflux::plain_json::from_slice(operation).map_err(invalid)?;
+        let users = node.users().ok_or_else(|| invalid("this node has no server functions"))?;
+        let (room, time) =
+            (room.as_deref().map(RoomName::new).transpose().map_err(invalid)?, ms.map(Duration::from_millis));
+        let caller =
+            user.map(|user| Caller::new(&user.caller)?.with_claims(&user.claims)).transpose().map_err(invalid)?;
+        let scoped = match &room {
+            Some(room) => node.in_room(room).ok_or_else(|| invalid(HAS_NO_ROOMS))?,
+            None if users.has_rooms() => return Err(invalid(NEEDS_ROOM)),
+            None => node.clone(),
+        };
+        match verb {
+            Verb::Perform => {
+                let node = match &caller {
+                    Some(caller) => scoped.as_caller(caller).ok_or_else(|| invalid("this node has no users"))?,
+                    None => scoped,
+                };
+                let mut options = JsonPerform::default();
+                (options.timeout, options.request_id) = (time, request_id);
+                let outcome = node.unordered().unwrap_or(node).perform(&name, args, options).map_err(|error| {
+                    failure(
+                        if matches!(error, CallError::UnknownMethod { .. }) { "unknown_method" } else { "invalid" },
+                        &error.to_string(),
+                    )
+                });
+                Ok(outcome?.map(answer_of).boxed())
+            }
+            Verb::Query | Verb::Signal | Verb::Audience => {
+                let reader = match verb {
+                    Verb::Signal => Reader::Signal,
+                    Verb::Audience => Reader::Audience,
+                    _ => Reader::View,
+                };
+                let caller = caller.ok_or_else(|| invalid("a query needs a user"))?;
+                Ok(read(node.clone(), move |node| query(node, room.as_ref(), (reader, &name), &caller, &args)))
+            }
+            Verb::State => Ok(read(scoped, |node| {
+                let mut json = Vec::new();
+                node.writable_state(false).1.write(&mut json);
+                value(&String::from_utf8_lossy(&json))
+            })),
+            Verb::Publish => {
+                let signal = args.first().unwrap_or(&Value::Null);
+                let published = match attempt.map(|attempt| self.attempts().get(&attempt).cloned()) {
+                    Some(Some(call)) => call.publish(&name, signal),
+                    // The attempt has ended, and its signals with it.
+                    Some(None) => Ok(()),
+                    None => {
+                        let publisher = self.publisher.get_or_init(|| Publisher::new(users.signals().clone(), None));
+                        publisher.publish(room.as_ref(), &name, signal, time.unwrap_or(SIGNAL_LIFE))
+                    }
+                };
+                Err(published.map_or_else(invalid, |()| value("null")))
+            }
+        }
+    }
+}
+
+/// Reads a state that includes every call that has ended at any node.
+fn read(
+    node: Arc<dyn JsonNode>,
+    read: impl FnOnce(&dyn JsonNode) -> String + Send + 'static,
+) -> BoxFuture<'static, String> {
+    let answer = async move {
+        node.linearizable_index().await.map_err(|error| error.to_string())?;
+        tokio::task::spawn_blocking(move || read(&*node)).await.map_err(|error| error.to_string())
+    };
+    answer.map(|answer| answer.unwrap_or_else(|why| failure("unavailable", &why))).boxed()
+}
+
+fn query(
+    node: &dyn JsonNode,
+    room: Option<&RoomName>,
+    reader: (Reader, &str),
+    caller: &Caller,
+    arguments: &[Value],
+) -> String {
+    let state = node.users().expect("the operation has checked this").views(None, &mut |_, _| {});
+    match state.run_live(room, reader, caller, arguments, Liveness::Once).value {
+        Ok(result) => value(&result.json()),
+        Err(ViewError::Rejected(rejection)) => rejected(&rejection.message, rejection.data.as_ref()),
+        Err(error) => failure("failed", &error.to_string()),
+    }
+}
+
+fn rejected(message: &str, data: Option<&Value>) -> String {
+    data.map_or_else(
+        || failure("rejected", message),
+        |data| json!({"code": "rejected", "message": message, "data": data}).to_string(),
+    )
+}
+
+fn answer_of(outcome: JsonOutcome) -> String {
+    match outcome {
+        JsonOutcome::Committed { .. } => value("null"),
+        JsonOutcome::Rejected { message, rejection, .. } => rejected(&message, rejection.get("data")),
+        JsonOutcome::Failed(error) => failure("failed", &error.to_string()),
+        JsonOutcome::NeverProposed(why) => failure("never_proposed", &format!("the call was not performed: {why}")),
+        JsonOutcome::Conflict { .. } => failure("conflict", "the request id was already used for a different call"),
+        JsonOutcome::Forgotten => {
+            failure("forgotten", "this request id was used before, and its outcome is no longer known")
+        }
+        JsonOutcome::Unknown { .. }
+        | JsonOutcome::NotVisible { .. }
+        | JsonOutcome::Undecided { .. }
+        | JsonOutcome::Closed { .. } => {
+            failure("unknown", "the call has no answer, and may still take effect: repeat it with the same requestId")
+        }
+    }
+}

@@ -1,0 +1,52 @@
+//! An application's own routes on the users' port.
+
+use std::net::SocketAddr;
+
+use axum::routing::get;
+use axum::{Extension, Router};
+use conflux_http::users::{UserOptions, Visit};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+use super::limited;
+use super::support::Cluster;
+
+async fn open(options: UserOptions) -> Cluster {
+    async fn me(Extension(Visit { caller, address, .. }): Extension<Visit>) -> String {
+        format!("{} at {address}", caller.as_ref().map_or("a stranger", |caller| caller.id()))
+    }
+    Cluster::open(1, options.routes(Router::new().route("/api/me", get(me)))).await
+}
+
+async fn ask(port: SocketAddr, header: &str) -> String {
+    let (mut stream, mut response) = (TcpStream::connect(port).await.unwrap(), String::new());
+    let request = format!("GET /api/me HTTP/1.1\r\nhost: x\r\n{header}\r\nconnection: close\r\n\r\n");
+    stream.write_all(request.as_bytes()).await.unwrap();
+    stream.read_to_string(&mut response).await.unwrap();
+    response
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_verified_token_sets_the_caller_of_a_route() {
+    let cluster = open(UserOptions::default()).await;
+    for (header, caller) in [
+        ("authorization: Bearer anna user 3600000", "anna"),
+        ("authorization: Bearer forged", "a stranger"),
+        ("authorization: Guest 0123456789abcdef0123456789abcdef", "a stranger"),
+        ("x-forwarded-for: 192.0.2.1", "a stranger"),
+    ] {
+        let response = ask(cluster.ports[0], header).await;
+        assert!(response.ends_with(&format!("{caller} at 127.0.0.1")), "{header}: {response}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_route_has_the_rate_limit_of_its_address() {
+    let cluster = open(limited(|limits| limits.address_rate = 1)).await;
+    for _ in 0..1000 {
+        if ask(cluster.ports[0], "accept: */*").await.starts_with("HTTP/1.1 429") {
+            return;
+        }
+    }
+    panic!("no request was refused");
+}
