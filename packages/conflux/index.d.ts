@@ -1,3 +1,4 @@
+import type { EffectContext as ServerEffectContext, Server } from './types/server.js'
 import type * as timeline from './types/timeline.js'
 
 type Functions = Record<string, (...args: any[]) => unknown>
@@ -208,6 +209,10 @@ declare namespace conflux {
     audit?: boolean
     /** Keeps the history on disk up to an age, a size or both: `'7d'`, `'12h'`, `'500MB'`, `'7d,2GB'`. It needs `disk`. */
     history?: string
+    /** Purges continuously, so that no member keeps anything for more than this many milliseconds after it has left the state. At least 10,000. */
+    forgetAfter?: number
+    /** The exports of a file with server functions. `listenForUsers` serves its `fetch`. */
+    server?: Server
     /** The version of the container. It must be higher than that of `previous`. Default: 1. */
     version?: number
     /** Identifies the code when nodes compare their containers. Default: the source text of `methods`, `internal` and `reduce`. */
@@ -251,17 +256,7 @@ declare namespace conflux {
    */
   type EffectFunction = (args: any, context: EffectContext) => unknown
 
-  interface EffectContext {
-    /** The effect's id in the state. */
-    readonly id: string
-    /** The idempotency key, which is the same for all attempts under all leaders. Pass it to the receiver. */
-    readonly key: string
-    readonly room: string | null
-    /** The number of this attempt, from 1. It starts again under a new leader. */
-    readonly attempt: number
-    /** Aborts at the timeout of the kind (`effectTimeouts`), or when the node closes. */
-    readonly signal: AbortSignal
-  }
+  interface EffectContext extends ServerEffectContext {}
 
   /** A call that the leader performs by itself once `elapsed` reaches `at`. */
   interface Wake {
@@ -283,6 +278,10 @@ declare namespace conflux {
     effects?: (state: State) => Readonly<Record<string, Effect>> | null | undefined
     /** Returns the users whom the state records as present. The leader reports changes to `internal.presence(context, arrived, left)`. */
     present?: (state: State) => readonly string[]
+    /** Short-lived values between users, such as cursors. Each function checks one on the committed state, and returns its value. They need `views`. */
+    signals?: Record<string, (context: ViewContext<State>, ...args: any[]) => unknown>
+    /** Returns whether a user receives a signal. Without it, no user does. */
+    audience?: (context: ViewContext<State>, signal: string) => boolean | null | undefined
     /** Returns whether a room has ended. The leader removes it once it has no open effects. It needs `rooms`. */
     ended?: (state: State) => boolean | null | undefined
     /** Returns `false`, a reason or an `Error` for an invalid state. The development check and upgrades call it. */
@@ -505,6 +504,10 @@ declare namespace conflux {
     status(): Promise<Status>
     /** Writes everything that is committed to a new file, for `conflux.restore`. */
     backup(file: string): Promise<{ index: number }>
+    /** Makes all members forget what is not in the present state. A member whose `pending` is not `null` purges when it can. */
+    purge(): Promise<{ before: number, members: { name: string, pending: string | null, left: string[] }[] }>
+    /** Sends a signal with the caller `null`, for `ttl` milliseconds (10,000 by default, at most 60,000). `null` withdraws it. */
+    publish(name: string, value: unknown, options?: { room?: string, ttl?: number }): Promise<void>
     /** Raises the format level now, and resolves with it. Earlier releases cannot run the cluster after that. */
     raiseFormatLevel(): Promise<number>
     members(): Promise<Member[]>

@@ -399,6 +399,8 @@ class Client {
     const backoff = new Backoff()
     const fate = new Fate(call.request_id)
     let isTimeRead = true
+    // If fresh times do not help, a purge has erased the outcome.
+    let freshTimes = 3
     for (;;) {
       // A node judges by it whether the call may have been forgotten: the clocks here may stop in sleep, and be set back.
       const firstTry = earlierTry ?? (isTimeRead ? await this.#firstTry(left) : undefined)
@@ -421,7 +423,7 @@ class Client {
         if (fate.mayHaveArrived || firstTry === undefined || earlierTry !== undefined) throw error
         // No try was performed. An older node has no such field, and of the others only the time is too old.
         if (error.code === 'bad_body') isTimeRead = false
-        else if (error.code !== 'forgotten' || !(await backoff.pause(left()))) throw error
+        else if (error.code !== 'forgotten' || freshTimes-- === 0 || !(await backoff.pause(left()))) throw error
         this.#told = null
       }
     }

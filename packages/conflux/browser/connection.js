@@ -132,6 +132,11 @@ export class Connection {
     this.after('link', jittered(Math.max(pauseMin, pause)), () => this.connect())
   }
 
+  /** The address of the current socket, or of the next one. */
+  get url() {
+    return this.#urls[this.#turn]
+  }
+
   /** Ends the current socket and all timers. The calls stay. */
   disconnect() {
     const socket = this.link?.socket

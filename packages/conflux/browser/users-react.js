@@ -8,6 +8,7 @@
  */
 import { createContext, createElement, useCallback, useContext, useEffect, useInsertionEffect, useMemo, useRef, useState, useSyncExternalStore } from 'react'
 import { ConfluxError } from './users.js'
+import { NO_SIGNALS } from './users/view.js'
 import { copied } from './values.js'
 
 /** @typedef {ReturnType<typeof import('./users.js').connect>} Client */
@@ -108,6 +109,44 @@ export function usePerform(name, options = {}) {
     }
     return client.perform(name, args, { ...rest, room, predict: predict?.(...args) })
   }, [client, name, room])
+}
+
+/**
+ * Returns the values that all senders have for a signal. There are none while the page is offline or not in the audience.
+ *
+ * @param {string} name
+ * @param {{ room?: string }} [options]
+ */
+export function useSignals(name, options = {}) {
+  const [client, json] = [useClient(), JSON.stringify(options)]
+  const { subscribe, get } = useMemo(() => {
+    /** @type {ReturnType<Client['signals']> | undefined} */
+    let signals
+    const open = (/** @type {() => void} */ listener) => {
+      if (client.status() === 'closed') return () => {}
+      const opened = signals = client.signals(name, JSON.parse(json))
+      opened.subscribe(() => {
+        // A rejection only means that the user is not in the audience.
+        if (['failed', 'invalid'].includes(opened.error()?.code ?? '')) console.error(opened.error())
+        listener()
+      })
+      return opened.close
+    }
+    return { subscribe: open, get: () => signals?.get() ?? NO_SIGNALS }
+  }, [client, name, json])
+  return useSyncExternalStore(subscribe, get, () => NO_SIGNALS)
+}
+
+/**
+ * Returns a function that sends a signal with its arguments.
+ *
+ * @param {string} name
+ * @param {{ room?: string, ttl?: number }} [options]
+ * @returns {(...args: any[]) => void}
+ */
+export function useSignal(name, options = {}) {
+  const [client, json] = [useClient(), JSON.stringify(options)]
+  return useCallback((...args) => client.signal(name, args, JSON.parse(json)), [client, name, json])
 }
 
 /** Returns the user's id, or `null` until a node has signed the user in. */

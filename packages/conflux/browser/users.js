@@ -8,14 +8,16 @@
  *     await client.perform('book', [12], { predict: { mine: (seats) => [...seats, 12] } })
  *     await client.room('table/7').perform('play', ['QH'])
  *     const found = await client.room('chat/acme').query('search', ['invoice'])
+ *     client.room('chat/acme').signal('cursor', [x, y])
  *
- * One WebSocket carries all views and calls. `docs/reference/users-socket.md` describes its messages.
+ * One WebSocket carries all views, calls and signals. `docs/reference/users-socket.md` describes its messages.
  */
-import { checkOptions, checkedArguments, checkedPredict, checkedRoom, checkedTimeout, modeOf, roomOf, socketUrl } from './users/checks.js'
+import { checkOptions, checkedArguments, checkedPredict, checkedRoom, checkedTimeout, checkedTtl, modeOf, roomOf, socketUrl } from './users/checks.js'
 import { ConfluxError, invalid, kindOf } from './users/errors.js'
 import { Identity } from './users/identity.js'
 import { Listeners, until } from './users/listeners.js'
 import { Session } from './users/session.js'
+import { NO_SIGNALS } from './users/view.js'
 
 export { ConfluxError }
 
@@ -34,6 +36,9 @@ export { ConfluxError }
 
 /** The default timeout. It is longer than the 15 s for which a node may be silent, so that a call survives a dead socket. */
 const CALL_MS = 30_000
+
+/** The default time for which a signal lasts. */
+const SIGNAL_MS = 10_000
 
 const NO_OPTIONS = Object.freeze({})
 
@@ -150,6 +155,47 @@ class Client {
     }
   }
 
+  /**
+   * Sends a signal. Only the latest of each room and name counts. `onError` gets a refusal.
+   *
+   * @param {string} name
+   * @param {any[]} [args]
+   * @param {{ room?: string, ttl?: number }} [options]
+   */
+  signal = (name, args = [], options = {}) => {
+    checkOptions('signal', options, ['room', 'ttl'])
+    const signal = { room: roomOf(options), name, args: checkedArguments('signal', name, args), ttl: checkedTtl(options.ttl ?? SIGNAL_MS) }
+    if (this.#session.stopped !== null) return
+    this.#start()
+    this.#session.signals.send(signal)
+  }
+
+  /**
+   * Subscribes to the values that all senders have for a signal, until its `close` is called.
+   *
+   * @param {string} name
+   * @param {{ room?: string }} [options]
+   */
+  signals = (name, options = {}) => {
+    checkOptions('signals', options, ['room'])
+    const view = this.#open(roomOf(options), name, checkedArguments('signals', name, []), { signals: true })
+    return { ...view, get: () => view.get() ?? NO_SIGNALS }
+  }
+
+  /**
+   * Requests a path of the server functions as this client's user, from the node that it is connected to.
+   *
+   * @param {string} path
+   * @param {RequestInit} [init]
+   */
+  fetch = async (path, init) => {
+    // The token must not reach another host.
+    if (typeof path !== 'string' || !path.startsWith('/')) throw invalid(`fetch takes a path such as /api/files, got ${JSON.stringify(path)}`)
+    const [{ url, header }, headers] = [await this.#session.authorization(), new Headers(init?.headers)]
+    headers.set('authorization', header)
+    return globalThis.fetch(url.replace(/^ws/, 'http').replace(/\/socket(\?.*)?$/, '') + path, { ...init, headers })
+  }
+
   /** @param {string | undefined} room @param {string} name @param {any[]} args @param {import('./users/view.js').Mode} mode */
   #open(room, name, args, mode) {
     const session = this.#session
@@ -200,7 +246,7 @@ class Client {
    */
   peek = (name, args = [], options = {}) => this.#session.views.find(options.room, name, args, options.presence === false ? { presence: false } : {})?.snapshot
 
-  /** Returns `view`, `query` and `perform` for one room. This sends nothing. @param {string} room */
+  /** Returns the views, calls and signals of one room. This sends nothing. @param {string} room */
   room = (room) => {
     checkedRoom(room)
     return {
@@ -214,6 +260,11 @@ class Client {
         return this.query(name, args, { ...options, room })
       },
       perform: (/** @type {string} */ method, /** @type {any[]} */ args = [], options = NO_OPTIONS) => this.#perform(method, args, options, room),
+      signal: (/** @type {string} */ name, /** @type {any[]} */ args = [], options = NO_OPTIONS) => {
+        checkOptions("a room's signal", options, ['ttl'])
+        this.signal(name, args, { ...options, room })
+      },
+      signals: (/** @type {string} */ name) => this.signals(name, { room }),
     }
   }
 

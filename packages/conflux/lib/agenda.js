@@ -5,7 +5,8 @@ const { performance } = require('node:perf_hooks')
 const { inspect, types } = require('node:util')
 const { HOOKS, InvalidResult, fieldsOfEffect } = require('../cjs/exports')
 const { Unfit, copied } = require('../cjs/values')
-const { failed, thrownText } = require('./container')
+const { failed } = require('./container')
+const { thrownText } = require('./error')
 
 /** @typedef {InstanceType<typeof import('./container').Container>} Container */
 

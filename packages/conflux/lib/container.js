@@ -7,11 +7,9 @@ const { ChangeIsLost, reduced, returnedState } = require('../cjs/draft')
 const { partsOf } = require('../cjs/exports')
 const { Unfit, copied, isObject, settled } = require('../cjs/values')
 const { noteChange } = require('./changes')
+const { LENGTH_MAX, isError, textOf, thrownText } = require('./error')
 const { warnOnce } = require('./options')
 const { DECIDE, REDUCE, randomOf } = require('./random')
-
-/** How long the JSON of an action or a rejection may be, in characters, as in scripts. */
-const LENGTH_MAX = 1 << 20
 
 const MESSAGE_MAX = 4096
 
@@ -60,33 +58,8 @@ function reject(message, data) {
   throw new Rejected(message === undefined ? 'rejected' : text, data)
 }
 
-/** @param {unknown} value @returns {value is Error} */
-const isError = (value) => types.isNativeError(value) || value instanceof Error
-
 /** A mistake in the program, and no refusal. @param {unknown} error */
 const isBug = (error) => !isError(error) || /^(?:Type|Reference|Range|Syntax|URI|Eval)Error$/.test(textOf(error, 'name'))
-
-/** A property of something that was thrown, which can be anything. @param {any} thrown @param {string} name */
-function textOf(thrown, name) {
-  try {
-    const text = thrown?.[name]
-    return typeof text === 'string' ? text : text === undefined ? '' : String(text)
-  } catch {
-    return ''
-  }
-}
-
-/** @param {unknown} error */
-function thrownText(error) {
-  if (isError(error)) return `${textOf(error, 'name') || 'Error'}: ${textOf(error, 'message')}`
-  let description = typeof error
-  try {
-    description = /** @type {any} */ (String(error))
-  } catch {
-    // An object that cannot be a text.
-  }
-  return `threw ${description}, which is not an Error; throw an Error instead`
-}
 
 /** The file and line that threw, but for those of Immer and of drafts. @param {unknown} error */
 function placeOf(error) {
@@ -150,6 +123,8 @@ function broken(name, error) {
  * @property {any} [rooms]
  */
 
+const named = (/** @type {string} */ what, /** @type {object} */ table) => Object.entries(table).map(([name, read]) => /** @type {const} */ ([`${what} ${name}`.trimEnd(), read]))
+
 class Container {
   /** A text that stands for the functions, and must be the same on all nodes. Indentation and line ends do not count. */
   code
@@ -157,8 +132,8 @@ class Container {
   legacyCode
   version
   initial
-  /** The names of the methods that users may not call. */
-  internalNames
+  /** The names of the views, the signals and the methods that users may not call, as `Rules` in Rust reads them. */
+  rules
   /** Why the container admits no users; `undefined` if it does. */
   obstacleToUsers
   hasRooms
@@ -169,7 +144,7 @@ class Container {
   #withContext
   /** @type {Map<string, Function>} */
   #methods
-  /** @type {Map<string, Function>} */
+  /** The views, signals and audience, under keys such as `view NAME`. @type {Map<string, Function>} */
   #views
   /** @type {Reducer} */
   #reduce
@@ -179,11 +154,12 @@ class Container {
     const { methods, reduce, initialState, code, version = 1, invariant, migrate } = definition
     this.hasRooms = definition.rooms === true
     const whyNoContext = initialState === undefined ? 'without "initialState", methods get no context' : undefined
-    const { views, internal, obstacle, hooks } = partsOf(definition, { whyNoContext, hasRooms: this.hasRooms, isMethodName: () => true, warn: warnOnce })
+    const { views, signals, audience, internal, obstacle, hooks } = partsOf(definition, { whyNoContext, hasRooms: this.hasRooms, isMethodName: () => true, warn: warnOnce })
     this.hasAgenda = Object.values(hooks).some((hook) => hook !== undefined)
     this.#methods = new Map([...Object.entries(methods), ...Object.entries(internal)])
-    this.#views = new Map(Object.entries(views))
-    this.internalNames = Object.keys(internal)
+    this.#views = new Map([...named('view', views), ...named('signal', signals), ...named('audience', audience ? { '': audience } : {})])
+    this.viewNames = Object.keys(views)
+    this.rules = { views: this.viewNames, signals: Object.keys(signals), audience: audience !== undefined, internal: Object.keys(internal) }
     this.obstacleToUsers = obstacle
     this.#reduce = reduce
     this.#withContext = initialState !== undefined
@@ -205,10 +181,6 @@ class Container {
 
   get names() {
     return [...this.#methods.keys()]
-  }
-
-  get viewNames() {
-    return [...this.#views.keys()]
   }
 
   /** @param {string} name */
@@ -307,7 +279,7 @@ class Container {
   }
 
   /**
-   * Runs a view. Returns 1 or 0 for whether it read the user, then V and the value's JSON, or a rejection or a failure.
+   * Runs a function of `#views`. Returns 1 or 0 for whether it read the user, then V and the value's JSON, or a rejection or a failure.
    *
    * @param {any} state @param {string | null} room @param {string} name @param {any[]} args @param {User} user
    */
@@ -328,7 +300,7 @@ class Container {
       }
       line = `V${JSON.stringify(copied(value, 'view', 0, true))}`
     } catch (error) {
-      line = (error instanceof Unfit ? failed(`the view ${name} returned ${error.message}`) : this.#refused(`the view ${name}`, error)).line
+      line = (error instanceof Unfit ? failed(`the ${name} returned ${error.message}`) : this.#refused(`the ${name}`, error)).line
     }
     return `${wasRead ? 1 : 0}${line}`
   }
@@ -416,4 +388,4 @@ class Container {
   }
 }
 
-module.exports = { Broken, Container, LENGTH_MAX, failed, isError, isRecord, textOf, thrownText }
+module.exports = { Broken, Container, failed, isRecord }

@@ -8,7 +8,7 @@ const { hasKinds } = require('../cjs/exports')
 const { changeHashOf } = require('./changes')
 const { Broken, Container, isRecord } = require('./container')
 const { Kinds } = require('./kinds')
-const { wrong } = require('./options')
+const { wrong } = require('./error')
 const { kindOf, roomMismatch } = require('./rooms')
 
 /** The limits of the editions with fewer keys: their number, and the total length of their initial states. */
@@ -201,7 +201,7 @@ class Editions {
       return {
         version: container.version, functions: functions.indexOf(text), initial: JSON.stringify(initial), isLegacy,
         hasWake: all.some(({ hasWake }) => hasWake), hasAgenda: all.some(({ hasAgenda }) => hasAgenda),
-        rules: all.map(({ viewNames: views, internalNames: internal }) => ({ views, internal })),
+        rules: all.map(({ rules }) => rules),
         kinds: named.map(([name, { version, names: methods, viewNames: views }]) => ({ name, version, methods, views })),
       }
     })

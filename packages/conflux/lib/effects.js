@@ -1,10 +1,33 @@
 'use strict'
-// Runs the application's effect functions for `effects.rs`.
+// Checks and runs the application's effect functions, in a node's process or in that of its server functions.
 
 const { Unfit, copied } = require('../cjs/values')
-const { LENGTH_MAX, isError, textOf, thrownText } = require('./container')
+const { LENGTH_MAX, isError, shown, textOf, thrownText, wrong } = require('./error')
 
 /** @typedef {(args: any, context: object) => unknown} EffectFunction */
+
+const TIMEOUT_MS_MAX = 86_400_000
+
+/** @param {any} value */
+const isTable = (value) => typeof value === 'object' && value !== null && !(Symbol.iterator in value)
+
+/** Checks effect functions and their timeouts. @param {string} name that of the functions' option @param {any} effects @param {any} timeouts */
+function checkEffects(name, effects, timeouts) {
+  if (!isTable(effects)) wrong(name, `must be an object with a function for each kind of effect, not ${shown(name, effects)}`)
+  for (const [kind, run] of Object.entries(effects)) {
+    if (typeof run !== 'function') wrong(`${name}.${kind}`, `must be a function, not ${shown(kind, run)}`)
+    if (kind === 'room' || kind === '') wrong(name, `has the kind "${kind}": each kind needs a name, and "room" is built in`)
+  }
+  if (!isTable(timeouts)) {
+    wrong('effectTimeouts', `must be an object with milliseconds for kinds of effects, as in { mail: 120000 }, not ${shown('effectTimeouts', timeouts)}`)
+  }
+  for (const [kind, time] of Object.entries(timeouts)) {
+    if (!Object.hasOwn(effects, kind)) wrong('effectTimeouts', `has the kind "${kind}", which has no function: name a kind of "${name}"`)
+    if (!(typeof time === 'number' && time >= 1 && time <= TIMEOUT_MS_MAX)) {
+      wrong(`effectTimeouts.${kind}`, `must be a number of milliseconds from 1 to ${TIMEOUT_MS_MAX}, not ${shown(kind, time)}`)
+    }
+  }
+}
 
 /** The functions that have returned an unusable result. @type {WeakSet<EffectFunction>} */
 const warned = new WeakSet()
@@ -40,16 +63,17 @@ class Attempts {
   /**
    * Calls an effect function, and resolves with the JSON of an `Attempted`. It never rejects.
    *
-   * @param {number} number @param {EffectFunction} run @param {any} args @param {object} context
+   * @param {number} number @param {EffectFunction} run @param {any} args @param {{ room: string | null }} context
+   * @param {InstanceType<typeof import('./server-context').Operator>} operator
    */
-  run(number, run, args, context) {
+  run(number, run, args, context, operator) {
     const controller = new AbortController()
     const { signal } = controller
     this.#running.set(number, controller)
     // Leave the job first: it may run in the middle of the application's call of `getProvisionalState`.
     const attempt = Promise.resolve().then(() => {
       if (!this.#running.has(number)) throw new Error('the attempt was aborted before it started')
-      return run(args, { ...context, signal })
+      return run(args, { ...context, signal, publish: operator.publisherOf(number, context.room), asOperator: operator.handle })
     })
     return attempt.then((result) => succeeded(run, result), threw).finally(() => this.#running.delete(number))
   }
@@ -62,4 +86,4 @@ class Attempts {
   }
 }
 
-module.exports = { Attempts }
+module.exports = { Attempts, checkEffects, isTable }

@@ -1,5 +1,10 @@
 'use strict'
 
+const { types } = require('node:util')
+
+/** How long the JSON of an action or a rejection may be, in characters, as in scripts. */
+const LENGTH_MAX = 1 << 20
+
 /**
  * Why something was not done: an `Error` whose `code` is the word for programs. `rejected`, `failed`, `unknown_method`,
  * `never_proposed`, `unknown`, `not_visible`, `conflict`, `closed`, `undecided`, `forgotten`, `not_possible`, `not_held`, `history_failed` or `invalid`.
@@ -10,4 +15,48 @@
  */
 const failure = (code, message, more = {}) => Object.assign(new Error(message), { code }, more)
 
-module.exports = { failure }
+/** @param {string} name @param {string} what @returns {never} */
+function wrong(name, what) {
+  throw Object.assign(new TypeError(`conflux: "${name}" ${what}`), { code: 'invalid' })
+}
+
+/** @param {string} name @param {any} value */
+const shown = (name, value) => (typeof value === 'function' ? 'a function' : JSON.stringify(value) ?? String(value))
+
+/**
+ * Refuses options that a function does not have: they would be ignored.
+ *
+ * @param {string} what the function @param {object} given @param {string[]} known
+ */
+function checkNames(what, given, known) {
+  for (const name of Object.keys(given)) {
+    if (!known.includes(name)) wrong(name, `is not an option of ${what}; the options are ${known.join(', ')}`)
+  }
+}
+
+/** @param {unknown} value @returns {value is Error} */
+const isError = (value) => types.isNativeError(value) || value instanceof Error
+
+/** A property of something that was thrown, which can be anything. @param {any} thrown @param {string} name */
+function textOf(thrown, name) {
+  try {
+    const text = thrown?.[name]
+    return typeof text === 'string' ? text : text === undefined ? '' : String(text)
+  } catch {
+    return ''
+  }
+}
+
+/** @param {unknown} error */
+function thrownText(error) {
+  if (isError(error)) return `${textOf(error, 'name') || 'Error'}: ${textOf(error, 'message')}`
+  let description = typeof error
+  try {
+    description = /** @type {any} */ (String(error))
+  } catch {
+    // An object that cannot be a text.
+  }
+  return `threw ${description}, which is not an Error; throw an Error instead`
+}
+
+module.exports = { LENGTH_MAX, checkNames, failure, isError, shown, textOf, thrownText, wrong }

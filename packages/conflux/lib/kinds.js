@@ -3,7 +3,8 @@
 
 const { inspect } = require('node:util')
 const { InvalidResult, kindsOf, readSorted } = require('../cjs/exports')
-const { Broken, Container, thrownText } = require('./container')
+const { Broken, Container } = require('./container')
+const { thrownText } = require('./error')
 const { RoomMap } = require('./room-map')
 const { inRoom, isRoomName, kindOf } = require('./rooms')
 

@@ -8,11 +8,13 @@ const { setImmediate, setTimeout } = require('node:timers')
 const { types } = require('node:util')
 const { Unfit, copied } = require('../cjs/values')
 const { Editions } = require('./editions')
-const { failure } = require('./error')
-const { checkNames, checkUsed, checked, describeOptions, named, withoutFlags } = require('./options')
+const { checkNames, failure } = require('./error')
+const { checkUsed, checked, describeOptions, named, withoutFlags } = require('./options')
 const { realm } = require('./realm')
 const { Replica } = require('./replica')
 const { checkedRoom } = require('./rooms')
+const { connectToNode } = require('./server')
+const { Operator } = require('./server-context')
 const { checkOptions, logQuery, momentsOf, valueOf } = require('./timeline')
 const { checkedUser, describePort, userOfCall, verdict } = require('./users')
 
@@ -62,9 +64,20 @@ class ConfluxNode {
   /** @type {Record<string, import('./effects').EffectFunction>} */
   #runEffects
 
-  /** @param {any} given */
-  constructor(given) {
+  /** @type {import('./server').Server | undefined} */
+  #server
+  /** Resolves once `fetch` is connected. @type {Promise<void> | undefined} */
+  #fetching
+  #test
+
+  /** Runs the operations of server functions. */
+  operator = new Operator((operation) => this.#ask({ operation }))
+
+  /** @param {any} given @param {{ time: number, seed: number, effectFunction: (kind: string) => import('./effects').EffectFunction }} [test] for `conflux/testing` */
+  constructor(given, test) {
     const options = checked(given)
+    this.#server = options.server
+    this.#test = test
     this.id = options.id
     this.#timeout = options.timeout ?? TIMEOUT_MS
     this.#checks = options.check ?? process.env.NODE_ENV !== 'production'
@@ -75,10 +88,10 @@ class ConfluxNode {
     checkUsed(options, editions)
     const file = this.#divergenceFile = typeof options.disk === 'string' ? path.resolve(options.disk, 'diverged') : undefined
     this.#replica = new Replica(editions, {
-      id: this.id, checks: this.#checks, onFailure: (why) => this.#broke(why), onDivergence: (why, index) => this.#diverged(why, index),
+      id: this.id, checks: this.#checks, audits: options.audit === true, onFailure: (why) => this.#broke(why), onDivergence: (why, index) => this.#diverged(why, index),
       divergedAt: file !== undefined && fs.existsSync(file) ? Number(fs.readFileSync(file, 'utf8')) || 0 : 0,
     })
-    this.#number = realm.open(this, this.#replica, describeOptions(options, editions.describe()))
+    this.#number = realm.open(this, this.#replica, { ...describeOptions(options, editions.describe()), test: test && { time: test.time, seed: test.seed } })
   }
 
   /** Resolves once the node has opened: its disk is read, and its channel has taken it. */
@@ -370,6 +383,23 @@ class ConfluxNode {
     return this.#ask({ backup: text('backup', 'the path of a file', file) })
   }
 
+  /** Makes all members forget what is not in the present state. */
+  async purge() {
+    const { before_ms: before, members } = await this.#ask('purge')
+    return { before, members }
+  }
+
+  /** Sends a signal to the audience of a room. @param {string} name @param {unknown} value @param {{ room?: string, ttl?: number }} [options] */
+  async publish(name, value, { room, ...options } = {}) {
+    const handle = /** @type {any} */ (this.operator.handle)
+    return (room === undefined ? handle : handle.room(room)).publish(name, value, options)
+  }
+
+  /** Moves the clock of a test. Resolves with the number of running effects, and the time until more is due. @param {number} ms @returns {Promise<[number, number | null]>} */
+  advanceClock(ms) {
+    return this.#ask({ advanceClock: ms })
+  }
+
   /** Raises the format level now, and resolves with it. Earlier releases cannot run the cluster after that. */
   raiseFormatLevel() {
     return this.#ask('raiseFormatLevel')
@@ -437,7 +467,10 @@ class ConfluxNode {
     }
     if (typeof www === 'string') this.#servedDirectories.push(path.resolve(www))
     const nth = authenticate === undefined ? undefined : this.#authenticators.push(authenticate) - 1
-    return this.#ask({ listenForUsers: { host, port, www, private: this.#privateFiles, options: { ...rules, authenticate: nth } } }, readAddress)
+    const server = this.#server
+    const hasFetch = server?.fetch !== undefined
+    if (hasFetch) await (this.#fetching ??= this.#ask('serveFetch').then((invitation) => connectToNode(invitation, () => {})({ ...server, effects: {}, effectTimeouts: {} })))
+    return this.#ask({ listenForUsers: { host, port, www, hasFetch, private: this.#privateFiles, options: { ...rules, authenticate: nth } } }, readAddress)
   }
 
   /** The directories that were passed as `www`. @type {string[]} */
@@ -453,7 +486,7 @@ class ConfluxNode {
 
   /** Returns the function that runs the effects of one kind. @param {string} kind */
   effectFunction(kind) {
-    return this.#runEffects[kind].bind(this.#runEffects)
+    return this.#test?.effectFunction(kind) ?? this.#runEffects[kind].bind(this.#runEffects)
   }
 
   /**

@@ -3,14 +3,15 @@
 
 const { URL } = require('node:url')
 const { PARTS, hasKinds, kindsOf } = require('../cjs/exports')
+const { checkEffects } = require('./effects')
+const { shown, wrong } = require('./error')
 const { load } = require('./native')
+const { checkedServer } = require('./server')
 
 const OF_ROOMS_AND_USERS = ['rooms', 'sortRoom', ...PARTS.filter((name) => name !== 'wake')]
 
 /** The options that Rust declares for all hosts. @type {{ name: string, key: string, flag: string, min: number, needs: string }[]} */
 const SETTINGS = JSON.parse(load().settings()).map((/** @type {any} */ setting) => Object.assign(setting, { name: camelCase(setting.key) }))
-
-const EFFECT_TIMEOUT_MS_MAX = 86_400_000
 
 /** @param {string} feature */
 const settingsOf = (feature) => SETTINGS.filter(({ needs }) => needs === feature).map(({ name }) => name)
@@ -19,28 +20,20 @@ const OF_EFFECTS = ['runEffects', 'effectTimeouts', ...settingsOf('effects')]
 const OF_ROOMS = settingsOf('rooms')
 
 /** A program for an earlier release may export names similar to these, such as `_internal` or `ROOMS_MAX`. */
-const RECENT = new Set([...OF_ROOMS_AND_USERS, ...OF_EFFECTS, ...OF_ROOMS, 'audit', 'history'])
+const RECENT = new Set([...OF_ROOMS_AND_USERS, ...OF_EFFECTS, ...OF_ROOMS, 'audit', 'history', 'forgetAfter', 'server'])
 
 /** `sample`, `disguise` and `revealing` are for `conflux sim`, which runs the same module. */
 const OF_CONTAINER = ['methods', 'reduce', 'initialState', 'wake', 'invariant', 'migrate', 'version', 'code', 'previous', 'sample', ...OF_ROOMS_AND_USERS]
 
 const OF_NODE = [
   'id', 'clusterSize', 'founders', 'channel', 'disk', 'moved', 'machine', 'electionTimeout', 'heartbeatInterval', 'timeout', 'check',
-  'requestIdTime', 'requestIdsMax', 'audit', 'history', ...OF_EFFECTS, ...OF_ROOMS,
+  'requestIdTime', 'requestIdsMax', 'audit', 'history', 'forgetAfter', 'server', ...OF_EFFECTS, ...OF_ROOMS,
 ]
 
 /** @param {string} name */
 function camelCase(name) {
   return name.replace(/_(.)/g, (_, letter) => letter.toUpperCase())
 }
-
-/** @param {string} name @param {string} what @returns {never} */
-function wrong(name, what) {
-  throw Object.assign(new TypeError(`conflux: "${name}" ${what}`), { code: 'invalid' })
-}
-
-/** @param {string} name @param {any} value */
-const shown = (name, value) => (typeof value === 'function' ? 'a function' : JSON.stringify(value) ?? String(value))
 
 /** Whether two names differ in one letter. @param {string} one @param {string} other */
 function isNear(one, other) {
@@ -54,17 +47,6 @@ function isNear(one, other) {
 /** Returns a name in lower case, without separators. @param {string} name */
 const normalized = (name) => name.replace(/[_-]/g, '').toLowerCase()
 
-/**
- * Refuses options that a function does not have: they would be ignored.
- *
- * @param {string} what the function @param {object} given @param {string[]} known
- */
-function checkNames(what, given, known) {
-  for (const name of Object.keys(given)) {
-    if (!known.includes(name)) wrong(name, `is not an option of ${what}; the options are ${known.join(', ')}`)
-  }
-}
-
 /** @param {any} options */
 function checkNumbers(options) {
   for (const { name, min } of [{ name: 'requestIdsMax', min: 1 }, ...SETTINGS]) {
@@ -72,9 +54,9 @@ function checkNumbers(options) {
       wrong(name, `is ${shown(name, options[name])}; it must be a whole number ${min === 0 ? 'of at least' : 'above'} 0`)
     }
   }
-  const { timeout, heartbeatInterval, electionTimeout, requestIdTime } = options
+  const { timeout, heartbeatInterval, electionTimeout, requestIdTime, forgetAfter } = options
   const { min, max } = electionTimeout ?? {}
-  for (const [name, time] of Object.entries({ timeout, heartbeatInterval, requestIdTime, 'electionTimeout.min': min, 'electionTimeout.max': max })) {
+  for (const [name, time] of Object.entries({ timeout, heartbeatInterval, requestIdTime, forgetAfter, 'electionTimeout.min': min, 'electionTimeout.max': max })) {
     const isMissing = time === undefined && (electionTimeout === undefined || !name.startsWith('electionTimeout'))
     if (!isMissing && !(typeof time === 'number' && time > 0)) {
       wrong(name, `must be a number of milliseconds above 0, not ${shown(name, time)}`)
@@ -158,30 +140,6 @@ function checkFunctions(options, prefix) {
   if (options.rooms !== undefined && typeof options.rooms !== 'boolean') warnOnce(`"${prefix}rooms" is not true or false, and is ignored`)
 }
 
-/** @param {any} options */
-function checkRunEffects({ runEffects = {} }) {
-  if (typeof runEffects !== 'object' || runEffects === null || Symbol.iterator in runEffects) {
-    wrong('runEffects', `must be an object with a function for each kind of effect, not ${shown('runEffects', runEffects)}`)
-  }
-  for (const [kind, run] of Object.entries(runEffects)) {
-    if (typeof run !== 'function') wrong(`runEffects.${kind}`, `must be a function, not ${shown(kind, run)}`)
-    if (kind === 'room' || kind === '') wrong('runEffects', `has the kind "${kind}": each kind needs a name, and "room" is built in`)
-  }
-}
-
-/** @param {any} options */
-function checkEffectTimeouts({ runEffects = {}, effectTimeouts = {} }) {
-  if (typeof effectTimeouts !== 'object' || effectTimeouts === null || Symbol.iterator in effectTimeouts) {
-    wrong('effectTimeouts', `must be an object with milliseconds for kinds of effects, as in { mail: 120000 }, not ${shown('effectTimeouts', effectTimeouts)}`)
-  }
-  for (const [kind, time] of Object.entries(effectTimeouts)) {
-    if (!Object.hasOwn(runEffects, kind)) wrong('effectTimeouts', `has the kind "${kind}", which has no function: name a kind of "runEffects"`)
-    if (!(typeof time === 'number' && time >= 1 && time <= EFFECT_TIMEOUT_MS_MAX)) {
-      wrong(`effectTimeouts.${kind}`, `must be a number of milliseconds from 1 to ${EFFECT_TIMEOUT_MS_MAX}, not ${shown(kind, time)}`)
-    }
-  }
-}
-
 /** Whether the option `history` is meant as a limit, which Rust then parses. @param {unknown} history */
 const isLimit = (history) => typeof history === 'string' && /^\d/.test(history)
 
@@ -221,10 +179,26 @@ function checked(options) {
   for (const name of ['moved', 'machine']) if (options[name] && disk === undefined) wrong(name, 'needs a data directory: pass "disk", too')
   checkContainer(options, OF_NODE)
   checkNumbers(options)
-  checkRunEffects(options)
-  checkEffectTimeouts(options)
   checkHistory(options)
-  return options
+  return withServer(options)
+}
+
+/** Returns the options with the effects of `server` among those of `runEffects`. @param {any} options */
+function withServer(options) {
+  const { runEffects = {}, effectTimeouts = {}, server: given } = options
+  // A program for an earlier release may use this name for something else.
+  if (given === undefined || ['effects', 'fetch', 'default'].every((name) => given?.[name] === undefined)) {
+    if (given !== undefined) warnOnce('"server" is ignored: it has neither "effects" nor "fetch"')
+    checkEffects('runEffects', runEffects, effectTimeouts)
+    return given === undefined ? options : { ...options, server: undefined }
+  }
+  const server = checkedServer(given)
+  checkEffects('runEffects', runEffects, {})
+  const twice = Object.keys(server.effects).find((kind) => Object.hasOwn(runEffects, kind))
+  if (twice !== undefined) wrong('runEffects', `has the kind "${twice}", and so has "server": remove one`)
+  const merged = { ...options, server, runEffects: { ...runEffects, ...server.effects }, effectTimeouts: { ...server.effectTimeouts, ...effectTimeouts } }
+  checkEffects('runEffects', merged.runEffects, merged.effectTimeouts)
+  return Object.keys(merged.runEffects).length > 0 ? merged : { ...options, server }
 }
 
 /** @type {Record<string, (channel: any) => object>} */
@@ -279,11 +253,11 @@ function describeChannel(channel) {
  */
 function describeOptions(options, program) {
   const { id, clusterSize, founders, channel, disk, moved, machine, electionTimeout, heartbeatInterval, timeout, requestIdTime, requestIdsMax } = options
-  const { runEffects = {}, effectTimeouts = {}, audit, history } = options
+  const { runEffects = {}, effectTimeouts = {}, audit, history, forgetAfter } = options
   return {
     id, clusterSize, founders, disk, moved: Boolean(moved), machine, electionTimeout, heartbeatInterval, timeout, requestIdTime, requestIdsMax, program,
     effectKinds: Object.keys(runEffects), effectTimeouts: Object.entries(effectTimeouts), settings: Object.fromEntries(SETTINGS.map(({ name, key }) => [key, options[name]])),
-    channel: describeChannel(channel), audit: audit === true || undefined, history: isLimit(history) ? history : undefined,
+    channel: describeChannel(channel), audit: audit === true || undefined, history: isLimit(history) ? history : undefined, forgetAfter,
   }
 }
 
@@ -305,6 +279,6 @@ const named = (text) => withoutFlags(text).replace('default_deadline', 'timeout'
   .replace(/start (it|both) with the (?:same source|version that the cluster runs)/, `start $1 with the same functions and initial state. ${WAY_FORWARD}`)
   .replace('open it with `moved`', 'pass moved: true')
   .replace('see `Recovery::changed`', 'pass changed: true')
-  .replace(/\b(?:cluster_size|election_timeout|heartbeat_interval)\b/g, camelCase)
+  .replace(/\b(?:cluster_size|election_timeout|heartbeat_interval|forget_after)\b/g, camelCase)
 
-module.exports = { OF_NODE, WAY_FORWARD, checkContainer, checkId, checkNames, checkUsed, checked, describeOptions, named, warnOnce, withoutFlags, wrong }
+module.exports = { OF_CONTAINER, OF_NODE, WAY_FORWARD, checkContainer, checkId, checkUsed, checked, describeOptions, named, warnOnce, withoutFlags }

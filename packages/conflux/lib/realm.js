@@ -247,7 +247,7 @@ class Realm {
         if (moment.isBroken) return
         const judged = this.#replica(node).judge(edition, moment, base, { time, elapsed, seed }, calls, requesters, isCopy)
         this.#moments.set(to, judged.moment)
-        answer = `whole ${judged.micros.join(' ')}\n${judged.lines.join('\n')}`
+        answer = `whole ${judged.micros.join(' ')}\t${JSON.stringify(judged.logged)}\n${judged.lines.join('\n')}`
       } finally {
         this.native.answer(ticket, answer)
       }
@@ -322,11 +322,12 @@ class Realm {
     /**
      * A closed node does not answer: its attempts were dropped.
      *
-     * @param {number} node @param {number} ticket @param {number} attempt @param {string} kind @param {any} args @param {object} context
+     * @param {number} number @param {number} ticket @param {[number, string, any, any]} description
      */
-    effect: (node, ticket, attempt, kind, args, context) => {
-      const run = this.#nodes.get(node)?.effectFunction(kind)
-      if (run !== undefined) this.#attempts.run(attempt, run, args, context).then((answer) => this.native.answer(ticket, answer))
+    effect: (number, ticket, [attempt, kind, args, context]) => {
+      const node = this.#nodes.get(number)
+      if (node === undefined) return
+      this.#attempts.run(attempt, node.effectFunction(kind), args, context, node.operator).then((answer) => this.native.answer(ticket, answer))
     },
 
     /** @param {number} attempt */

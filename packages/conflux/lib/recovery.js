@@ -3,8 +3,8 @@
 
 const { hasKinds } = require('../cjs/exports')
 const { Editions } = require('./editions')
-const { failure } = require('./error')
-const { OF_NODE, checkContainer, checkId, wrong } = require('./options')
+const { failure, wrong } = require('./error')
+const { OF_NODE, checkContainer, checkId } = require('./options')
 const { realm } = require('./realm')
 const { Replica } = require('./replica')
 

@@ -6,6 +6,7 @@ const { Unfit, copies } = require('../cjs/values')
 const { agendaOf, unlessOpen } = require('./agenda')
 const { changeHashOf, changeHashText, patchBetween } = require('./changes')
 const { Check } = require('./check')
+const { withConsole } = require('./console')
 const { Broken, failed } = require('./container')
 const { Kinds } = require('./kinds')
 const { WAY_FORWARD, warnOnce } = require('./options')
@@ -49,6 +50,7 @@ const { fromPlain, mapStates, roomMismatch, plain, stateIn, withState } = requir
  * @typedef {object} ReplicaOptions
  * @property {string} id
  * @property {boolean} checks whether the development check runs
+ * @property {boolean} [audits] whether the lines that calls log are kept
  * @property {boolean} [isChanged] whether actions are meant to make other changes than they made
  * @property {(why: string) => void} onFailure the log cannot be continued
  * @property {(why: string, index: number) => void} [onDivergence] a new action made another change here than on the leader
@@ -214,9 +216,22 @@ class Replica {
    * @param {boolean} [isCopy] whether it is a dry run, of which the development check must report nothing
    */
   judge(which, moment, base, batch, calls, requesters, isCopy = false) {
+    /** @type {number[]} */
+    const micros = []
+    const judge = () => this.#judge(which, moment, base, batch, calls, requesters, isCopy, micros)
+    const [judged, logged] = this.#options.audits && !isCopy ? withConsole(judge, () => micros.length) : [judge(), []]
+    return { moment: judged.moment, lines: judged.lines, micros, logged }
+  }
+
+  /**
+   * @param {number} which @param {Moment} moment @param {number} base @param {import('./container').Batch} batch @param {any[]} calls
+   * @param {(User | string | null)[]} requesters @param {boolean} isCopy @param {number[]} micros gets the time of each call
+   */
+  #judge(which, moment, base, batch, calls, requesters, isCopy, micros) {
     const edition = this.editions.all[which]
     const check = isCopy ? null : this.#check
-    const [lines, micros] = [/** @type {string[]} */ ([]), /** @type {number[]} */ ([])]
+    /** @type {string[]} */
+    const lines = []
     let [length, last] = [0, performance.now()]
     const until = last + BATCH_MS
     this.judged = () => plain(moment.state, (state, room) => edition.in(room).completed(state))
@@ -257,7 +272,7 @@ class Replica {
       if (length > BATCH_LENGTH_MAX || last > until) break
     }
     this.judged = undefined
-    return { moment, lines, micros }
+    return { moment, lines }
   }
 
   /**

@@ -3,8 +3,8 @@
 
 const { inspect } = require('node:util')
 const { isRecord } = require('./container')
-const { failure } = require('./error')
-const { checkNames, withoutFlags, wrong } = require('./options')
+const { checkNames, failure, wrong } = require('./error')
+const { withoutFlags } = require('./options')
 const { checkedRoom } = require('./rooms')
 
 /** @typedef {{ fits: (value: any) => boolean, expected: string }} Kind */

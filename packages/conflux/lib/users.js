@@ -3,8 +3,8 @@
 
 const { inspect } = require('node:util')
 const { Unfit, copied } = require('../cjs/values')
-const { isRecord, thrownText } = require('./container')
-const { checkNames, wrong } = require('./options')
+const { isRecord } = require('./container')
+const { checkNames, thrownText, wrong } = require('./error')
 
 /** @typedef {import('./container').User} User */
 

@@ -84,5 +84,5 @@ export class Programs {
 
 export const manualPage = (name) => fs.readFileSync(new URL(`../../../docs/${name}`, import.meta.url), 'utf8')
 
-/** Returns a page's first block in that language. */
-export const blockOf = (page, language) => page.split(`\`\`\`${language}\n`)[1].split('```')[0]
+/** Returns a page's first block in that language, or a later one. */
+export const blockOf = (page, language, nth = 0) => page.split(`\`\`\`${language}\n`)[nth + 1].split('```')[0]

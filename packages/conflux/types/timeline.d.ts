@@ -54,6 +54,10 @@ export interface CallResult<Action = any> {
   reason: string | null
   /** For a container in JavaScript: `{ message, data }`. */
   rejection: any
+  /** How long the method and its reducer took. Only the node that decided the call with `audit` has this, for recent calls. */
+  durationUs?: number
+  /** The lines that the container logged meanwhile, under the same conditions. */
+  console?: string[]
 }
 
 export interface LoggedCall<Action = any> extends CallResult<Action> {

@@ -1,7 +1,7 @@
 import type { ReactElement, ReactNode } from 'react'
 import type {
-  Application, Client, ContainerOf, Having, MethodArguments, MethodName, Predict, QueryOptions, ViewName, ViewOptions, ViewParameters,
-  ViewSnapshot, ViewValue,
+  Application, Client, ContainerOf, Having, HavingSignal, MethodArguments, MethodName, Predict, QueryOptions, Signal, SignalArguments, SignalName,
+  SignalOptions, SignalValue, ViewName, ViewOptions, ViewParameters, ViewSnapshot, ViewValue,
 } from './users.js'
 
 /**
@@ -41,6 +41,16 @@ export function usePerform<Name extends MethodName<ContainerOf<App>>, In extends
     predict?: (...args: MethodArguments<ContainerOf<App>, Name>) => Predict<ContainerOf<App>>, timeout?: number,
   },
 ): (...args: MethodArguments<ContainerOf<App, In>, Name>) => Promise<void>
+
+/** Returns the values that all senders have for a signal. There are none while the page is offline or not in the audience. */
+export function useSignals<Name extends SignalName<ContainerOf<App>>, In extends string = string>(
+  name: Name, options?: HavingSignal<App, In, Name>
+): readonly Signal<SignalValue<ContainerOf<App, In>, Name>>[]
+
+/** Returns a function that sends a signal with its arguments. */
+export function useSignal<Name extends SignalName<ContainerOf<App>>, In extends string = string>(
+  name: Name, options?: SignalOptions & HavingSignal<App, In, Name>
+): (...args: SignalArguments<ContainerOf<App, In>, Name>) => void
 
 /** Returns the user's id, or `null` until a node has signed the user in. */
 export function useCaller(): string | null

@@ -48,6 +48,30 @@ export type ViewName<App extends Container> = Names<App['views']>
 export type ViewArguments<App extends Container, Name extends string> = IfTyped<App, Arguments<Member<App['views'], Name>>, any[]>
 export type ViewValue<App extends Container, Name extends string> = IfTyped<App, Returned<Member<App['views'], Name>>, any>
 
+type Signals<App> = App extends { signals: infer Table } ? Table : {}
+export type SignalName<App extends Container> = IfTyped<App, Names<Signals<App>>, string>
+export type SignalArguments<App extends Container, Name extends string> = IfTyped<App, Arguments<Member<Signals<App>, Name>>, any[]>
+export type SignalValue<App extends Container, Name extends string> = IfTyped<App, NonNullable<Returned<Member<Signals<App>, Name>>>, any>
+
+/** The latest value of one sender. */
+export interface Signal<Value = any> {
+  /** Identifies the sender: one page, or one publisher of the application. */
+  readonly id: string
+  /** The user who sent it, or `null` for the application. */
+  readonly caller: string | null
+  readonly value: Value
+}
+
+/** A subscription to a signal. It has no values unless its status is `ready`. */
+export interface SignalView<Value = any> extends Omit<View<readonly Signal<Value>[]>, 'get'> {
+  get: () => readonly Signal<Value>[]
+}
+
+export interface SignalOptions {
+  /** For how many milliseconds the value lasts, up to 60,000. Default: 10,000. */
+  ttl?: number
+}
+
 /** The parameter for an array of arguments. It is optional if the array may be empty. */
 export type ArgumentsParameter<Args extends unknown[], More extends unknown[] = []> =
   [] extends Args ? [args?: Readonly<Args>, ...More] : [args: Readonly<Args>, ...More]
@@ -76,6 +100,7 @@ export type FailureReason =
   /** No public method has this name and takes these arguments. */
   | 'unknown_method'
   | 'unknown_view'
+  | 'unknown_signal'
   /** The room's name does not start with a kind of room. */
   | 'unknown_kind'
   /** The container has rooms, and none was named. */
@@ -189,12 +214,19 @@ export interface Room<App extends Container = any> {
   perform: <Name extends MethodName<App>>(
     name: Name, ...more: ArgumentsParameter<MethodArguments<App, Name>, [options?: Omit<PerformOptions<App>, 'room'>]>
   ) => Promise<void>
+  signal: <Name extends SignalName<App>>(name: Name, ...more: ArgumentsParameter<SignalArguments<App, Name>, [options?: SignalOptions]>) => void
+  signals: <Name extends SignalName<App>>(name: Name) => SignalView<SignalValue<App, Name>>
 }
 
 /** The option `room`, restricted to the kinds that have a method or view. An intersection would infer `table/${id}` as `string`. */
 export interface Having<App, In extends string, Table extends 'methods' | 'views', Name extends string> {
   /** For a container with rooms: the room's name, of 1 to 128 bytes without control characters. */
   room?: IfTyped<App, Name extends Names<ContainerOf<App, In>[Table]> ? RoomName<App, In> : `a room whose kind has ${Name}`, In> | undefined
+}
+
+/** The option `room`, restricted to the kinds that have a signal. */
+export interface HavingSignal<App, In extends string, Name extends string> {
+  room?: IfTyped<App, Name extends SignalName<ContainerOf<App, In>> ? RoomName<App, In> : `a room whose kind has ${Name}`, In> | undefined
 }
 
 /** The arguments and the options of the view `Name` in the room `In`. */
@@ -220,7 +252,7 @@ export interface Client<App extends Application = any> {
   query: <Name extends ViewName<ContainerOf<App>>, In extends string = string>(
     name: Name, ...more: ViewParameters<App, In, Name, QueryOptions>
   ) => Promise<ViewValue<ContainerOf<App, In>, Name>>
-  /** Returns `view`, `query` and `perform` for one room. This sends nothing. A name such as `table/${id}` gives them the types of its kind. */
+  /** Returns the views, calls and signals of one room. This sends nothing. A name such as `table/${id}` gives them the types of its kind. */
   room: <In extends string>(name: RoomName<App, In>) => Room<ContainerOf<App, In>>
   /** Returns the state of a view if it is open, without opening it. */
   peek: <Name extends ViewName<ContainerOf<App>>, In extends string = string>(
@@ -231,6 +263,16 @@ export interface Client<App extends Application = any> {
     name: Name,
     ...more: ArgumentsParameter<MethodArguments<ContainerOf<App>, Name>, [options?: Omit<PerformOptions<ContainerOf<App>>, 'room'> & Having<App, In, 'methods', Name>]>
   ) => Promise<void>
+  /** Sends a signal. Only the latest of each room and name counts. `onError` gets a refusal. */
+  signal: <Name extends SignalName<ContainerOf<App>>, In extends string = string>(
+    name: Name, ...more: ArgumentsParameter<SignalArguments<ContainerOf<App>, Name>, [options?: SignalOptions & HavingSignal<App, In, Name>]>
+  ) => void
+  /** Subscribes to the values that all senders have for a signal, including this page. It counts as an open view. */
+  signals: <Name extends SignalName<ContainerOf<App>>, In extends string = string>(
+    name: Name, options?: HavingSignal<App, In, Name>
+  ) => SignalView<SignalValue<ContainerOf<App, In>, Name>>
+  /** Requests a path of the server functions as this client's user, from the node that it is connected to. */
+  fetch: (path: string, init?: RequestInit) => Promise<Response>
   /** Asks `token` again, after a sign-in or sign-out. Settles like `ready`. Later calls are the new user's, and earlier ones never are. */
   reconnect: () => Promise<void>
   /** Closes the socket at once. Unanswered calls end as `unknown` if they were sent, and otherwise as `closed`. */

@@ -61,10 +61,16 @@ export function checkedTimeout(timeout) {
   throw invalid(`a timeout must be a number of milliseconds from 1 to ${2 ** 31 - 1}, got ${String(timeout)}`)
 }
 
+/** @param {number} ttl */
+export function checkedTtl(ttl) {
+  if (typeof ttl === 'number' && ttl >= 1 && ttl <= 60_000) return Math.ceil(ttl)
+  throw invalid(`the option ttl must be a number of milliseconds from 1 to 60000, got ${String(ttl)}`)
+}
+
 /**
  * Returns a copy of the arguments. Throws for those that JSON would change.
  *
- * @param {'view' | 'query' | 'perform'} action @param {string} name @param {any[]} args @returns {any[]}
+ * @param {'view' | 'query' | 'perform' | 'signal' | 'signals'} action @param {string} name @param {any[]} args @returns {any[]}
  */
 export function checkedArguments(action, name, args) {
   if (typeof name !== 'string') throw invalid(`${action} takes a name and an array of arguments, got ${kindOf(name)} as the name`)

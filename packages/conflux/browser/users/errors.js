@@ -24,6 +24,7 @@ export const overLimit = (message) => new ConfluxError(message, 'invalid', { rea
 const REASONS = {
   unknown_method: 'does not exist for users, or takes other arguments; the page may be outdated',
   unknown_view: 'does not exist; the page may be outdated',
+  unknown_signal: 'does not exist in this room; the page may be outdated',
   unknown_kind: "was given a room of no known kind; a room's name starts with its kind, as in KIND/ID",
   room_required: 'needs a room; pass the option room',
   no_rooms: 'was given a room, but the application has none',

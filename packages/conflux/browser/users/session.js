@@ -5,6 +5,7 @@ import { ConfluxError } from './errors.js'
 import { compare, mayOwn } from './identity.js'
 import { Listeners } from './listeners.js'
 import { Release } from './release.js'
+import { Signals } from './signals.js'
 import { nextStatus } from './status.js'
 import { Views } from './views.js'
 
@@ -35,6 +36,7 @@ export class Session {
   release
   listeners = new Listeners()
   views
+  signals
   /** @type {Connection<import('./calls.js').Call>} */
   #connection
   #calls
@@ -71,6 +73,7 @@ export class Session {
       admits: (call) => this.#calls.admits(call),
     }, false)
     this.#calls = new Calls(this.#connection, show, report)
+    this.signals = new Signals(this.#connection, report)
     this.views = new Views(this.#connection, (updates) => this.#apply(updates), show)
   }
 
@@ -113,6 +116,12 @@ export class Session {
     if (request.predict !== null) this.#show()
   }
 
+  /** Returns the URL of the current socket, and the header `Authorization` that proves the user. */
+  async authorization() {
+    const { token, guest } = this.#identity.credentials(await this.#identity.ask())
+    return { url: this.#connection.url, header: token === undefined ? `Guest ${guest}` : `Bearer ${token}` }
+  }
+
   /** Resolves once all calls that are unanswered now have ended. */
   afterCalls() {
     return Promise.all(this.#calls.all().map((call) => new Promise((resolve) => void (call.followers ??= []).push(() => resolve(undefined)))))
@@ -121,7 +130,7 @@ export class Session {
   /** Returns whether the view's snapshot has changed. @param {View} view */
   refresh(view) {
     const { status } = this
-    return view.show(this.#calls.predictedValueOf(view), status === 'offline' || status === 'closed', this.#isBehind, status === 'refused' ? this.stopped : null)
+    return view.show(view.mode.signals ? view.committed : this.#calls.predictedValueOf(view), status === 'offline' || status === 'closed', this.#isBehind, status === 'refused' ? this.stopped : null)
   }
 
   /** Changes the status. Every event ends the use of the previous socket. @param {import('./status.js').StatusEvent} event */
@@ -131,6 +140,7 @@ export class Session {
     this.#connection.isBackground = this.status === 'refused'
     this.#isBehind = false
     this.views.detach()
+    this.signals.detach()
   }
 
   /** Asks for the token. The result is called only if the attempt to connect is still the current one. */
@@ -183,6 +193,7 @@ export class Session {
     if (!isRenewal) {
       this.#enter('welcome')
       this.views.attach(features)
+      this.signals.attach(features)
     }
     return true
   }
@@ -282,6 +293,7 @@ export class Session {
 
   /** Stops showing a user who may have left. Their calls stay. */
   #hide() {
+    if (this.caller !== null) this.signals.clear()
     this.caller = null
     this.views.clear()
   }
@@ -306,6 +318,7 @@ export class Session {
         received?.push(view)
       }
       this.#calls.receive(update)
+      this.signals.receive(update)
     }
     this.#connection.sendCalls()
     this.#show(received)

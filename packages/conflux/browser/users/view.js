@@ -8,10 +8,13 @@ import { Listeners } from './listeners.js'
 
 /** @typedef {Readonly<{ value: any, status: 'loading' | 'ready' | 'offline' | 'refused', error: ConfluxError | null }>} Snapshot */
 
-/** @typedef {{ presence?: false, once?: true }} Mode the fields of the message that opens a view. By default, it stays live and makes its user present */
+/** @typedef {{ presence?: false, once?: true, signals?: true }} Mode the fields of the message that opens a view. By default, it stays live and makes its user present */
 
 /** @param {string | undefined} room @param {string} name @param {any[]} args @param {Mode} mode */
-export const keyOf = (room, name, args, { presence }) => JSON.stringify([room, name, args, presence])
+export const keyOf = (room, name, args, { presence, signals }) => JSON.stringify([room, name, args, signals ?? presence])
+
+/** The value of a signal without senders. @type {readonly any[]} */
+export const NO_SIGNALS = Object.freeze([])
 
 /** An open view. All handles with the same name and arguments share it. */
 export class View {
@@ -35,6 +38,8 @@ export class View {
   /** @type {Snapshot | null} */
   #snapshot = null
   #wasPredicted = false
+  /** For a signal: the node's value from which `value` was listed. @type {any} */
+  #listed = undefined
 
   /** @param {number} id @param {string | undefined} room @param {string} name @param {any[]} args @param {Mode} mode */
   constructor(id, room, name, args, mode) {
@@ -57,8 +62,16 @@ export class View {
   receive({ value, patch, error }) {
     if (error) this.committed = undefined
     else this.committed = patch ? patched(this.committed, patch) : adopted(this.committed, value)
-    this.error = error ? refusalOf(`the view ${this.name}`, error.code, error) : null
+    this.error = error ? refusalOf(`the ${this.mode.signals ? 'signal' : 'view'} ${this.name}`, error.code, error) : null
     this.isLive = true
+  }
+
+  /** Returns the senders' items. Old values would be cursors that never leave, so there are none without a socket. @param {any} items by id */
+  #list(items) {
+    if (items === this.#listed && this.value !== undefined) return this.value
+    this.#listed = items
+    const list = Object.values(items ?? {})
+    return list.length === 0 ? NO_SIGNALS : Object.freeze(list)
   }
 
   /**
@@ -75,6 +88,7 @@ export class View {
     if (!isPredicted) this.committed = value
     this.#wasPredicted = isPredicted
     const status = error ? 'refused' : this.isLive && !isBehind ? 'ready' : isOffline || value !== undefined ? 'offline' : 'loading'
+    if (this.mode.signals) value = this.#list(status === 'ready' ? value : undefined)
     if (value === this.value && status === this.status && error === this.shownError) return false
     this.value = value
     this.status = status

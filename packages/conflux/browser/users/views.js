@@ -37,6 +37,7 @@ export class Views {
   #takesLists = false
   /** Whether its node knows queries and views without presence. */
   #takesModes = false
+  #takesSignals = false
   #isFlushDue = false
   /** The size of the messages that the node has not answered, and the last view in them. More would delay calls on a slow link. */
   #unanswered = { bytes: 0, id: 0 }
@@ -113,6 +114,7 @@ export class Views {
   attach(features) {
     this.#takesLists = features.includes('views')
     this.#takesModes = features.includes('query')
+    this.#takesSignals = features.includes('signals')
     this.#unanswered.bytes = 0
     this.#isLive = true
     this.#credit = CREDIT_MAX
@@ -256,6 +258,9 @@ export class Views {
   #excessOf({ name, key, bytes, mode }) {
     if ((mode.once || mode.presence === false) && this.#isLive && !this.#takesModes) {
       return () => invalid(`the view ${name} cannot be opened: the node runs a release of conflux without queries and the option presence`)
+    }
+    if (mode.signals && this.#isLive && !this.#takesSignals) {
+      return () => invalid(`the signal ${name} cannot be received: the node runs a release of conflux without signals`)
     }
     const { views, argumentBytes, messageBytes } = this.#connection.limits
     const total = this.#sentBytes + bytes

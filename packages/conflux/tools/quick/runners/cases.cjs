@@ -9,7 +9,7 @@ const container = {
   },
 }
 
-exports.defineCases = ({ conflux, connect, test, expect, afterEach, timers }) => {
+exports.defineCases = ({ conflux, connect, start, test, expect, afterEach, timers }) => {
   const opened = []
 
   function openNodes(ids) {
@@ -37,6 +37,16 @@ exports.defineCases = ({ conflux, connect, test, expect, afterEach, timers }) =>
       expect(await nodes[1].linearizableState()).toStrictEqual({ items: [item] })
       expect(await change).toMatchObject({ index: 1, action: { item } })
       await Promise.all(nodes.map((node) => node.close()))
+    })
+
+    test(`conflux/testing moves its own clock with ${kind} timers`, async () => {
+      useTimers()
+      const app = await start({ ...container, wake: ({ items }) => (items.length === 0 ? { time: 5000, method: 'add', args: [{ id: 1 }] } : null) }, { time: 0 })
+      opened.push(app)
+      await app.advance(4999)
+      expect(await app.state()).toEqual({ items: [] })
+      await app.advance(1)
+      await expect(app.perform('add', [{ id: 1 }])).rejects.toMatchObject({ code: 'rejected', data: { id: 1 } })
     })
 
     const testWithFetch = typeof fetch === 'function' ? test : test.skip

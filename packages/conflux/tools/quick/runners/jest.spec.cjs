@@ -1,5 +1,6 @@
 const conflux = require('conflux')
 const { connect } = require('conflux/client')
+const { start } = require('conflux/testing')
 const { defineCases } = require('./cases.cjs')
 
-defineCases({ conflux, connect, test, expect, afterEach, timers: jest })
+defineCases({ conflux, connect, start, test, expect, afterEach, timers: jest })

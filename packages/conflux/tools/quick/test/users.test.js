@@ -6,7 +6,7 @@ import path from 'node:path'
 import { test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { connect } from 'conflux/users'
-import { UsersProvider, useCaller, useOutdated, usePerform, useQuery, useView } from 'conflux/users/react'
+import { UsersProvider, useCaller, useOutdated, usePerform, useQuery, useSignal, useSignals, useView } from 'conflux/users/react'
 import { act, createElement, StrictMode } from 'react'
 import { createRoot, hydrateRoot } from 'react-dom/client'
 import { renderToString } from 'react-dom/server'
@@ -20,6 +20,8 @@ const seats = {
     mine: ({ state, caller }) => Object.keys(state).filter((seat) => state[seat] === caller),
     row: ({ reject }, row) => (row > 9 ? reject('no such row') : `row ${row}`),
   },
+  signals: { point: (_, seat) => seat },
+  audience: () => true,
   reduce: (state, booking) => ({ ...state, ...booking }),
 }
 
@@ -124,6 +126,21 @@ test('a query runs again only for a refresh, other arguments or another user', q
   await shows('loading []')
   await render({ name: 'row', args: [10] })
   await shows('refused [rejected]')
+}))
+
+function Pointer({ seat }) {
+  const point = useSignal('point', { ttl: 60_000 })
+  return createElement('button', { onClick: () => point(seat) }, `[${useSignals('point').map(({ caller, value }) => `${caller} ${value}`)}]`)
+}
+
+test('the hooks send, show and withdraw a signal', quietly(async (t) => {
+  const { client, element, shows } = await signIn(t)
+  const root = createRoot(element)
+  for (const [seat, text] of [[12, '[anna 12]'], [null, '[]']]) {
+    await act(async () => root.render(page(client, Pointer, { seat })))
+    act(() => element.querySelector('button').click())
+    await shows(text)
+  }
 }))
 
 test('a server renders without a socket, and hydration succeeds when the view arrives first', quietly(async (t) => {

@@ -1,4 +1,4 @@
-import { usePerform, useQuery, useView } from 'conflux/users/react'
+import { usePerform, useQuery, useSignal, useSignals, useView } from 'conflux/users/react'
 import { exact } from './exact.mjs'
 import type { app } from './kinds.mjs'
 
@@ -17,3 +17,9 @@ useView('mine', [], { room: 'notes/1' })
 await usePerform('book', { room: `seats/${id}` })(12)
 // @ts-expect-error: a note has a title
 await usePerform('book', { room: `notes/${id}` })(12)
+exact<{ x: number }>()(useSignals('cursor', { room: `notes/${id}` })[0].value)
+useSignal('cursor', { room: 'notes/1', ttl: 1000 })(1)
+// @ts-expect-error: a position is a number
+useSignal('cursor', { room: 'notes/1' })('left')
+// @ts-expect-error: the signal belongs to another kind
+useSignals('cursor', { room: 'seats/1' })

@@ -1,4 +1,6 @@
 import conflux from 'conflux'
+import type { Context } from 'conflux/server'
+import { start } from 'conflux/testing'
 import { connect } from 'conflux/users'
 import { exact } from './exact.mjs'
 import * as seats from './seats.mjs'
@@ -7,6 +9,8 @@ const notes = {
   initialState: [] as string[],
   methods: { book: (_: conflux.Context<string[]>, title: string) => ({ title }) },
   views: { search: ({ state }: conflux.ViewContext<string[]>, text: string) => state.filter((title) => title.includes(text)) },
+  internal: { clear: (_: conflux.Context<string[]>, reason: string) => ({ title: reason }) },
+  signals: { cursor: (_: conflux.ViewContext<string[]>, x: number) => (x < 0 ? null : { x }) },
   reduce: (state: string[], { title }: { title: string }) => [...state, title],
 }
 export const app = { rooms: { seats, notes } }
@@ -26,6 +30,19 @@ await client.perform('leave', [], { room: 'notes/1' })
 client.room('seats/1').view('search', ['a'])
 // @ts-expect-error: the kind is misspelt
 client.room('note/1')
+
+exact<{ x: number }>()(client.room('notes/1').signals('cursor').get()[0].value)
+// @ts-expect-error: a position is a number
+client.room('notes/1').signal('cursor', ['left'])
+// @ts-expect-error: the signal belongs to another kind
+client.signal('cursor', [1], { room: 'seats/1' })
+
+declare const context: Context<typeof app>
+await context.asOperator.room('notes/1').perform('clear', ['spam'], { requestId: id })
+if (context.caller !== null) exact<string[]>()(await context.asUser.room('notes/1').query('search', ['a']))
+// @ts-expect-error: a user cannot call an internal method
+await context.asUser?.room('notes/1').perform('clear', ['spam'])
+exact<string[]>()(await (await start(app)).room('notes/1').state())
 
 const node = conflux({ id: 'a', clusterSize: 1, channel: { name: 'memory' }, ...app })
 exact<string[]>()(node.room(`notes/${id}`).getState())

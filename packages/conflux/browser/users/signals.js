@@ -1,0 +1,79 @@
+// The signals that a page sends. Only the latest of each room and name counts, so they wait here and replace each other.
+import { sizeError } from './checks.js'
+import { invalid, refusalOf } from './errors.js'
+
+/** A page sends one signal in this many milliseconds. */
+const PAUSE_MS = 25
+
+/** @typedef {{ room: string | undefined, name: string, args: any[], ttl: number }} Signal */
+
+export class Signals {
+  #connection
+  #report
+  /** The unsent signals, with the times at which they end. @type {Map<string, [Signal, number]>} */
+  #waiting = new Map()
+  /** Whether the node of the current socket has signals, or `null` without a socket. @type {boolean | null} */
+  #isSupported = null
+  #isPaused = false
+  /** The text of the last error, which a moving cursor would otherwise repeat. */
+  #reported = ''
+
+  /** @param {import('../connection.js').Connection<any>} connection @param {(error: unknown) => void} report */
+  constructor(connection, report) {
+    this.#connection = connection
+    this.#report = report
+  }
+
+  /** @param {Signal} signal */
+  send(signal) {
+    const error = sizeError(signal.name, JSON.stringify(signal), this.#connection.limits.messageBytes)
+    if (error !== null) throw error
+    this.#waiting.set(JSON.stringify([signal.room, signal.name]), [signal, Date.now() + signal.ttl])
+    this.#sendNext()
+  }
+
+  /** Starts to use a new socket. @param {string[]} features those of its node */
+  attach(features) {
+    this.#isSupported = features.includes('signals')
+    this.#isPaused = false
+    // The socket takes messages once `welcome` is handled.
+    queueMicrotask(() => this.#sendNext())
+  }
+
+  detach() {
+    this.#isSupported = null
+  }
+
+  /** Drops the signals of a user who may have left. */
+  clear() {
+    this.#waiting.clear()
+  }
+
+  /** Reports the refusals among the answers of an update. @param {import('./views.js').Update} update */
+  receive({ answers = [] }) {
+    for (const { signal, error } of answers) if (signal !== undefined) this.#fail(refusalOf(`the signal ${signal}`, error.code, error))
+  }
+
+  /** @param {Error} error */
+  #fail(error) {
+    if (error.message !== this.#reported) this.#report(error)
+    this.#reported = error.message
+  }
+
+  #sendNext() {
+    for (const [key, [signal, end]] of this.#waiting) {
+      if (this.#isPaused || this.#isSupported === null) return
+      this.#waiting.delete(key)
+      const ttl = Math.min(end - Date.now(), signal.ttl)
+      if (!this.#isSupported) this.#fail(invalid(`the signal ${signal.name} was not sent: the node runs a release of conflux without signals`))
+      else if (ttl > 0) {
+        this.#connection.send({ type: 'signal', ...signal, ttl })
+        this.#isPaused = true
+        this.#connection.after('signals', PAUSE_MS, () => {
+          this.#isPaused = false
+          this.#sendNext()
+        })
+      }
+    }
+  }
+}

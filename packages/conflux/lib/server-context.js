@@ -1,0 +1,121 @@
+'use strict'
+// The handles through which server functions and tests reach their node. `operations.rs` runs their operations.
+
+const { Unfit, copied } = require('../cjs/values')
+const { checkNames, failure, wrong } = require('./error')
+
+/** @typedef {(operation: string) => Promise<any>} Ask sends the JSON of an operation, and resolves with the parsed answer */
+/** @typedef {{ caller: string, claims: object }} User */
+
+/** The maximum length of an operation's JSON. A frame has room for three bytes for each character. */
+const LENGTH_MAX = 2 << 20
+
+/** @param {string} name @param {unknown} args */
+function checkedArguments(name, args) {
+  if (typeof name !== 'string') throw failure('invalid', `the name must be a string, not ${typeof name}`)
+  if (!Array.isArray(args)) throw failure('invalid', `the arguments of ${name} must be an array`)
+  try {
+    return copied(args, 'args')
+  } catch (error) {
+    throw error instanceof Unfit ? failure('invalid', `${name} cannot be called with ${error.message}`) : error
+  }
+}
+
+/** @param {string} name @param {unknown} ms */
+const checkedTime = (name, ms) => (ms === undefined ? ms : typeof ms === 'number' && ms > 0 && ms < 2 ** 32 ? Math.ceil(ms) : wrong(name, 'must be a number of milliseconds above 0'))
+
+/** @param {unknown} name */
+const checkedRoom = (name) => (typeof name === 'string' ? name : wrong('room', `takes the name of a room, not ${typeof name}`))
+
+class Operator {
+  #ask
+
+  /** @param {Ask} ask */
+  constructor(ask) {
+    this.#ask = ask
+    /** The object `asOperator`. */
+    this.handle = this.#operatorIn(undefined)
+  }
+
+  /** Resolves with the value of an operation. @param {{ verb: string, name?: string, [field: string]: unknown }} operation */
+  async run(operation) {
+    const json = JSON.stringify(operation)
+    if (json.length > LENGTH_MAX) throw failure('invalid', `the arguments of ${operation.name} have ${json.length} characters of JSON; at most ${LENGTH_MAX} are allowed`)
+    const { value, code, message, ...more } = await this.#ask(json)
+    if (code === undefined) return value
+    throw failure(code, message, more)
+  }
+
+  /** Returns the function `perform` of a handle. @param {User | undefined} user @param {string | undefined} room */
+  #performer(user, room) {
+    return async (/** @type {string} */ name, /** @type {unknown} */ args = [], /** @type {{ requestId?: string, timeout?: number }} */ options = {}) => {
+      checkNames('perform', options, ['requestId', 'timeout'])
+      const { requestId, timeout } = options
+      if ('requestId' in options && typeof requestId !== 'string') wrong('requestId', `must be a string, not ${typeof requestId}`)
+      await this.run({ verb: 'perform', user, room, name, args: checkedArguments(name, args), requestId, ms: checkedTime('timeout', timeout) })
+    }
+  }
+
+  /** Returns the object `asUser`. @param {User} user @param {string} [room] @returns {object} */
+  userIn(user, room) {
+    return {
+      room: (/** @type {string} */ name) => this.userIn(user, checkedRoom(name)),
+      perform: this.#performer(user, room),
+      query: async (/** @type {string} */ name, /** @type {unknown} */ args = []) => this.run({ verb: 'query', user, room, name, args: checkedArguments(name, args) }),
+    }
+  }
+
+  /** @param {string | undefined} room @returns {object} */
+  #operatorIn(room) {
+    return Object.freeze({
+      room: (/** @type {string} */ name) => this.#operatorIn(checkedRoom(name)),
+      as: (/** @type {string} */ caller, claims = {}) => this.userIn(userOf(caller, claims), room),
+      perform: this.#performer(undefined, room),
+      state: () => this.run({ verb: 'state', room }),
+      publish: async (/** @type {string} */ name, /** @type {unknown} */ value, /** @type {{ ttl?: number }} */ options = {}) => {
+        checkNames('publish', options, ['ttl'])
+        await this.run({ verb: 'publish', room, name, args: checkedArguments(name, [value ?? null]), ms: checkedTime('ttl', options.ttl) })
+      },
+    })
+  }
+
+  /**
+   * Returns the function `publish` of an attempt. While one value is on its way, later ones of the same name replace each other.
+   *
+   * @param {number} attempt @param {string | null} room
+   */
+  publisherOf(attempt, room) {
+    /** @type {Map<string, unknown[]>} */
+    const waiting = new Map()
+    let [isSending, hasWarned] = [false, false]
+    const send = async () => {
+      for (const [name, args] of waiting) {
+        waiting.delete(name)
+        await this.run({ verb: 'publish', attempt, room, name, args }).catch((error) => {
+          if (!hasWarned && error.code === 'invalid') console.error(`conflux: publish has failed: ${error.message}`)
+          hasWarned = true
+        })
+      }
+      isSending = false
+    }
+    return (/** @type {string} */ name, /** @type {unknown} */ value) => {
+      waiting.set(name, checkedArguments(name, [value ?? null]))
+      if (isSending) return
+      isSending = true
+      void send()
+    }
+  }
+
+  /** Returns the second argument of `fetch`. @param {User | null} user @param {string} address */
+  contextOf(user, address) {
+    return { caller: user?.caller ?? null, claims: user?.claims ?? null, address, asUser: user && this.userIn(user), asOperator: this.handle }
+  }
+}
+
+/** @param {unknown} caller @param {unknown} claims @returns {User} */
+function userOf(caller, claims) {
+  if (typeof caller !== 'string') return wrong('as', `takes the id of a user, which is a string, not ${caller === null ? 'null' : typeof caller}`)
+  return { caller, claims: checkedArguments('as', [claims])[0] }
+}
+
+module.exports = { Operator, checkedArguments, userOf }

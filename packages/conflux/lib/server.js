@@ -1,0 +1,116 @@
+'use strict'
+// Serves an application's `fetch` and `effects` to a node, in the node's own process or in a child of it.
+
+const { Attempts, checkEffects, isTable } = require('./effects')
+const { checkNames, failure, shown, wrong } = require('./error')
+const { Operator } = require('./server-context')
+const { FRAME, Link } = require('./server-link')
+
+/** The default limit of a request's body. */
+const BODY_BYTES = 1 << 20
+
+/**
+ * @typedef {object} Server checked server functions
+ * @property {Record<string, import('./effects').EffectFunction>} effects
+ * @property {Record<string, number>} effectTimeouts
+ * @property {((request: Request, context: object) => unknown) | undefined} fetch
+ * @property {Record<string, number>} routes the limit of a body, by the prefixes of the paths that `fetch` serves
+ * @property {boolean} [isBroken]
+ */
+
+const closed = () => failure('closed', 'the node is closed')
+
+/** @param {any} routes @returns {Server['routes']} */
+function checkedRoutes(routes) {
+  if (!isTable(routes)) wrong('routes', `must be an object such as { '/files/': { bodyBytes: 50_000_000 } }, not ${shown('routes', routes)}`)
+  return Object.fromEntries(Object.entries({ '/api/': {}, ...routes }).map(([prefix, route]) => {
+    if (!/^\/[\x21-\x7e]*$/.test(prefix) || /[*?#]|\/:/.test(prefix)) wrong('routes', `has ${shown('routes', prefix)}, which is not the start of a path, such as '/files/'`)
+    if (!isTable(route)) wrong(`routes['${prefix}']`, `must be an object, such as {}, not ${shown('route', route)}`)
+    checkNames(`routes['${prefix}']`, route, ['bodyBytes'])
+    const { bodyBytes = BODY_BYTES } = /** @type {any} */ (route)
+    return [prefix, Number.isSafeInteger(bodyBytes) && bodyBytes >= 0 ? bodyBytes : wrong('bodyBytes', `must be a whole number, not ${shown('bodyBytes', bodyBytes)}`)]
+  }))
+}
+
+/** Checks the exports of a module with server functions. A default export may hold them, as that of a Hono application does. @param {any} module @returns {Server} */
+function checkedServer(module) {
+  const ownerOf = (/** @type {string} */ name) => (module[name] === undefined ? module.default ?? {} : module)
+  const [effects = {}, effectTimeouts = {}, fetch] = ['effects', 'effectTimeouts', 'fetch'].map((name) => ownerOf(name)[name])
+  // Hono has `routes` of its own.
+  const routes = module.routes ?? (isTable(module.default?.routes) ? module.default.routes : undefined)
+  checkEffects('effects', effects, effectTimeouts)
+  if (fetch !== undefined && typeof fetch !== 'function') wrong('fetch', `must be a function from a Request to a Response, not ${shown('fetch', fetch)}`)
+  if (fetch === undefined && routes !== undefined) wrong('routes', 'needs a function "fetch" that serves them')
+  if (fetch === undefined && Object.keys(effects).length === 0) wrong('server', 'has no functions: export "fetch", "effects" or both')
+  return {
+    effects: Object.fromEntries(Object.entries(effects).map(([kind, run]) => [kind, /** @type {Function} */ (run).bind(effects)])),
+    effectTimeouts, fetch: fetch?.bind(ownerOf('fetch')), routes: fetch === undefined ? {} : checkedRoutes(routes ?? {}),
+  }
+}
+
+/**
+ * Connects to a node. Returns the function that passes the server functions, once they are loaded.
+ *
+ * @param {string} invitation @param {() => void} onClose @returns {(server: Server) => void}
+ */
+function connectToNode(invitation, onClose) {
+  // This loads Node's classes of `fetch`, which takes time.
+  const { Exchange } = require('./server-exchange')
+  /** @type {Map<number, InstanceType<typeof Exchange>>} */
+  const exchanges = new Map()
+  /** The numbers of the running attempts, by the ids of their frames. @type {Map<number, number>} */
+  const numbers = new Map()
+  /** @type {Map<number, { resolve: (answer: any) => void, reject: (error: Error) => void }>} */
+  const operations = new Map()
+  const attempts = new Attempts()
+  let [lastOperation, isClosed] = [0, false]
+  /** @type {Server} */
+  let server
+
+  const operator = new Operator((json) => new Promise((resolve, reject) => {
+    if (isClosed) throw closed()
+    lastOperation = (lastOperation + 1) % 2 ** 32
+    operations.set(lastOperation, { resolve, reject })
+    link.send(FRAME.operation, lastOperation, json)
+  }))
+
+  /** @param {number} id @param {any[]} description */
+  async function serve(id, [head, user]) {
+    const exchange = new Exchange(link, id)
+    exchanges.set(id, exchange)
+    await exchange.run(head, (request) => server.fetch?.(request, operator.contextOf(user, head[4])))
+    exchanges.delete(id)
+  }
+
+  /** @param {number} id @param {any[]} description */
+  async function attempt(id, [number, kind, args, context]) {
+    numbers.set(id, number)
+    link.send(FRAME.effect, id, await attempts.run(number, server.effects[kind], args, context, operator))
+    numbers.delete(id)
+  }
+
+  const link = new Link(invitation, (kind, id, payload) => {
+    if (kind === FRAME.head) void serve(id, JSON.parse(payload.toString()))
+    else if (kind === FRAME.effect) void attempt(id, JSON.parse(payload.toString()))
+    else if (kind === FRAME.ping) link.send(FRAME.ping, id)
+    else if (kind === FRAME.operation) {
+      operations.get(id)?.resolve(JSON.parse(payload.toString()))
+      operations.delete(id)
+    } else if (kind !== FRAME.cancel) exchanges.get(id)?.receive(kind, payload)
+    else if (numbers.has(id)) attempts.abort(/** @type {number} */ (numbers.get(id)))
+    else exchanges.get(id)?.cancel()
+  }, () => {
+    isClosed = true
+    for (const exchange of exchanges.values()) exchange.cancel()
+    for (const { reject } of operations.values()) reject(closed())
+    onClose()
+  })
+
+  return (loaded) => {
+    server = loaded
+    const effectTimeouts = Object.fromEntries(Object.entries(server.effectTimeouts).map(([kind, ms]) => [kind, Math.ceil(ms)]))
+    link.send(FRAME.ready, 0, JSON.stringify({ effects: Object.keys(server.effects), effectTimeouts, routes: server.routes, isBroken: server.isBroken }))
+  }
+}
+
+module.exports = { checkedServer, connectToNode }

@@ -1,0 +1,170 @@
+'use strict'
+// `conflux/testing`: one real node in this process, without ports or files, whose clock and effects a test controls.
+
+const { setTimeout } = require('node:timers')
+const { checkNames, failure, wrong } = require('./error')
+const { ConfluxNode } = require('./node')
+const { OF_CONTAINER } = require('./options')
+const { checkedServer } = require('./server')
+const { checkedArguments, userOf } = require('./server-context')
+
+/** @typedef {import('./server-context').User} User */
+
+/** The default start of the clock: 2030-01-01 at 00:00 UTC. */
+const START = Date.UTC(2030, 0, 1)
+
+/** A node waits for some of these times before it founds its cluster. */
+const TIMING = { heartbeatInterval: 10, electionTimeout: { min: 40, max: 80 } }
+
+let started = 0
+
+/** Runs an application, and resolves with the handle of its operator. @param {any} app @param {any} [options] see `Options` in testing.d.ts */
+async function start(app, options = {}) {
+  const test = new Test(app, options)
+  await test.ready()
+  return test.handle
+}
+
+class Test {
+  #node
+  #server
+  #now
+  /** The attempts that wait for the test. @type {Set<{ kind: string }>} */
+  #held = new Set()
+  /** The attempts that server functions are running. @type {Set<Promise<unknown>>} */
+  #running = new Set()
+  /** The test's last call. @type {Promise<unknown>} */
+  #lastCall = Promise.resolve()
+
+  /** @param {any} app @param {any} options */
+  constructor(app, options) {
+    checkNames('start', options, ['time', 'seed', 'server'])
+    const { time = START, seed = 1, server } = options
+    this.#now = new Date(time).getTime()
+    if (!(this.#now >= 0)) wrong('time', `must be a date from 1970 on, not ${String(time)}`)
+    if (!(Number.isSafeInteger(seed) && seed >= 0)) wrong('seed', `must be a whole number, not ${String(seed)}`)
+    this.#server = server === undefined ? undefined : checkedServer(server)
+    const source = app?.methods === undefined && app?.rooms === undefined ? app?.default ?? {} : app
+    // A module may export helpers, too.
+    const container = Object.fromEntries(OF_CONTAINER.filter((name) => name in source).map((name) => [name, source[name]]))
+    const channel = { name: 'memory', channelName: `conflux/testing ${process.pid} ${started++} ${Math.random()}` }
+    const effectFunction = (/** @type {string} */ kind) => (/** @type {any} */ args, /** @type {any} */ context) => this.#attempt(kind, args, context)
+    this.#node = new ConfluxNode({ ...container, id: 'test', clusterSize: 1, channel, check: true, ...TIMING }, { time: this.#now, seed, effectFunction })
+    this.handle = {
+      ...this.#operatorIn(undefined),
+      now: () => this.#now,
+      advance: (/** @type {number} */ ms) => this.#advance(ms),
+      effects: (/** @type {string | undefined} */ kind) => [...this.#held].filter((held) => kind === undefined || held.kind === kind),
+      rooms: () => this.#node.rooms(),
+      close: () => this.#node.close(),
+      [Symbol.asyncDispose ?? Symbol.for('Symbol.asyncDispose')]: () => this.#node.close(),
+    }
+  }
+
+  async ready() {
+    await this.#node.ready()
+    await this.#settle(0)
+  }
+
+  /** @param {string} kind @param {any} args @param {any} context */
+  #attempt(kind, args, context) {
+    const run = this.#server && Object.hasOwn(this.#server.effects, kind) ? this.#server.effects[kind] : undefined
+    if (run !== undefined) {
+      const running = Promise.resolve().then(() => run(args, context)).finally(() => this.#running.delete(running))
+      this.#running.add(running)
+      return running
+    }
+    return new Promise((resolve, reject) => {
+      const end = async (/** @type {() => void} */ finish) => {
+        if (!this.#held.delete(held)) throw failure('invalid', `this attempt of ${kind} has ended already: take the current one from effects()`)
+        finish()
+        await this.#settle(0)
+      }
+      const { id, key, room, attempt, signal } = context
+      const held = {
+        kind, args, id, key, room, attempt,
+        answer: (/** @type {unknown} */ result) => end(() => resolve(result)),
+        fail: (/** @type {string} */ message) => end(() => reject(Object.assign(new Error(message), { permanent: true }))),
+        retry: (message = 'the test failed this attempt') => end(() => reject(new Error(message))),
+      }
+      this.#held.add(held)
+      signal.addEventListener('abort', () => {
+        this.#held.delete(held)
+        reject(signal.reason)
+      })
+    })
+  }
+
+  /** Moves the clock, and waits until only the test can cause more. Resolves with the time until more is due. @param {number} ms */
+  async #settle(ms) {
+    this.#now += ms
+    for (let step = ms; ; step = 0) {
+      const [attempts, next] = await this.#node.advanceClock(step)
+      if (this.#running.size > 0) await Promise.allSettled(this.#running)
+      else if (attempts === this.#held.size) return next ?? Infinity
+      // An attempt is on its way between Rust and JavaScript.
+      else await new Promise((resolve) => { setTimeout(resolve, 1) })
+    }
+  }
+
+  /** Stops at each timer on the way, so that it sees its own time. @param {number} ms */
+  async #advance(ms) {
+    if (!(Number.isSafeInteger(ms) && ms >= 0)) wrong('advance', `takes a whole number of milliseconds, not ${String(ms)}`)
+    const end = this.#now + ms
+    for (let next = await this.#settle(0); this.#now < end;) next = await this.#settle(Math.min(end - this.#now, Math.ceil(next)))
+  }
+
+  /** Returns a function that also waits for the consequences of `act`. @param {(...args: any[]) => unknown} act */
+  #settled(act) {
+    return async (/** @type {any[]} */ ...args) => {
+      const result = await act(...args)
+      await this.#settle(0)
+      return result
+    }
+  }
+
+  /** Runs calls in the order in which the test makes them, so that a test repeats exactly. @param {(...args: any[]) => Promise<void>} perform */
+  #performer(perform) {
+    return this.#settled((...args) => (this.#lastCall = this.#lastCall.catch(() => {}).then(() => perform(...args))))
+  }
+
+  /** Returns the function `fetch` of a handle. @param {User | null} user */
+  #fetcher(user) {
+    return this.#settled((/** @type {string} */ path, /** @type {RequestInit | undefined} */ init) => {
+      const [server, request] = [this.#server, new Request(new URL(path, 'http://localhost'), init)]
+      if (server?.fetch === undefined) throw failure('invalid', 'there is no function "fetch": pass the server functions, as in start(app, { server })')
+      const isServed = Object.keys(server.routes).some((prefix) => new URL(request.url).pathname.startsWith(prefix))
+      return isServed ? server.fetch(request, this.#node.operator.contextOf(user, '127.0.0.1')) : new Response('no such path', { status: 404 })
+    })
+  }
+
+  /** @param {string | undefined} room @returns {object} */
+  #operatorIn(room) {
+    /** @type {any} */
+    const root = this.#node.operator.handle
+    const { perform, state } = room === undefined ? root : root.room(room)
+    return {
+      room: (/** @type {string} */ name) => this.#operatorIn(name),
+      as: (/** @type {string} */ caller, claims = {}) => this.#userIn(userOf(caller, claims), room),
+      perform: this.#performer(perform),
+      state,
+      fetch: this.#fetcher(null),
+    }
+  }
+
+  /** @param {User} user @param {string | undefined} room @returns {object} */
+  #userIn(user, room) {
+    const { operator } = this.#node
+    const { perform, query } = /** @type {any} */ (operator.userIn(user, room))
+    return {
+      room: (/** @type {string} */ name) => this.#userIn(user, name),
+      perform: this.#performer(perform),
+      query,
+      signal: async (/** @type {string} */ name, /** @type {unknown} */ args = []) => operator.run({ verb: 'signal', user, room, name, args: checkedArguments(name, args) }),
+      receives: (/** @type {string} */ name) => operator.run({ verb: 'audience', user, room, name }).catch((error) => error.code !== 'rejected' && Promise.reject(error)),
+      fetch: this.#fetcher(user),
+    }
+  }
+}
+
+module.exports = { start }

@@ -1,0 +1,92 @@
+// The types of server functions. This module has no code: use `import type`.
+import type {
+  Application, ArgumentsParameter, Container, ContainerOf, MethodArguments, MethodName, RoomName, SignalName, SignalValue, ViewArguments, ViewName,
+  ViewValue,
+} from './users.js'
+
+type IfTyped<App, Typed, Untyped> = 0 extends 1 & App ? Untyped : Typed
+type KindName<Name extends string> = Name extends `${infer Kind}/${string}` ? Kind : Name
+
+/** The whole container of the room `Name`, also if it admits no users. */
+export type KindOf<App, Name extends string = string> = IfTyped<App, App extends { rooms: infer Kinds extends object }
+  ? Kinds[KindName<Name> extends keyof Kinds ? KindName<Name> : keyof Kinds] : App, any>
+
+/** A container in which the internal methods count as methods. */
+export type Operated<Kind> = IfTyped<Kind, Kind extends { methods: infer Public extends Container['methods'] }
+  ? { views: {}, methods: Kind extends { internal: infer Internal extends Container['methods'] } ? Public & Internal : Public } : never, any>
+
+export type StateOf<Kind> = IfTyped<Kind, Kind extends { initialState: infer State } ? State : any, any>
+
+export interface PerformOptions {
+  /** A call with an id that was used in the last five minutes does not run again, and gets the first outcome. */
+  requestId?: string
+  /** In milliseconds. Default: that of the node. */
+  timeout?: number
+}
+
+/** Rejects with an error whose `code` is `rejected`, `failed`, `unknown_method`, `invalid`, `never_proposed`, `unknown`, `conflict` or `forgotten`. */
+export type Perform<Kind extends Container> =
+  <Name extends MethodName<Kind>>(name: Name, ...more: ArgumentsParameter<MethodArguments<Kind, Name>, [options?: PerformOptions]>) => Promise<void>
+
+/** Acts with the rights of one user. */
+export interface AsUser<App = any, In extends string = string> {
+  room: <Name extends string>(name: RoomName<App, Name>) => AsUser<App, Name>
+  perform: Perform<ContainerOf<App, In>>
+  /** Runs a view on a state that includes every call that has ended, at any node. */
+  query: <Name extends ViewName<ContainerOf<App, In>>>(
+    name: Name, ...more: ArgumentsParameter<ViewArguments<ContainerOf<App, In>, Name>>
+  ) => Promise<ViewValue<ContainerOf<App, In>, Name>>
+}
+
+/** Acts without a caller, and so may perform internal methods. */
+export interface AsOperator<App = any, In extends string = string> {
+  room: <Name extends string>(name: RoomName<App, Name>) => AsOperator<App, Name>
+  /** Acts as any user. */
+  as: (caller: string, claims?: Record<string, unknown>) => AsUser<App, In>
+  perform: Perform<Operated<KindOf<App, In>>>
+  /** Resolves with the whole state of the room. It includes every call that has ended, at any node. */
+  state: () => Promise<StateOf<KindOf<App, In>>>
+  /** Sends a signal with the caller `null`, for `ttl` milliseconds (10,000 by default, at most 60,000). `null` withdraws it. */
+  publish: <Name extends SignalName<ContainerOf<App, In>>>(
+    name: Name, value: SignalValue<ContainerOf<App, In>, Name> | null, options?: { ttl?: number }
+  ) => Promise<void>
+}
+
+/** The second argument of `fetch`. The caller comes from a token that the node has verified. */
+export type Context<App extends Application = any> = {
+  /** The client's IP address, as the trusted proxies report it. */
+  address: string
+  asOperator: AsOperator<App>
+} & ({ caller: string, claims: Record<string, any>, asUser: AsUser<App> } | { caller: null, claims: null, asUser: null })
+
+/** The second argument of an effect's function. */
+export interface EffectContext<App extends Application = any> {
+  /** The effect's id in the state. */
+  id: string
+  /** The idempotency key, which is the same for all attempts under all leaders. */
+  key: string
+  room: string | null
+  /** Counts from 1, and starts again under a new leader. */
+  attempt: number
+  /** Aborts when the attempt's time is over, or the node stops leading. */
+  signal: AbortSignal
+  /** Sends a signal in the effect's room. It lasts until a second after the attempt, or for a minute. */
+  publish: <Name extends SignalName<ContainerOf<App>>>(name: Name, value: SignalValue<ContainerOf<App>, Name> | null) => void
+  asOperator: AsOperator<App>
+}
+
+export type Effects<App extends Application = any> = Record<string, (args: any, context: EffectContext<App>) => unknown>
+export type Fetch<App extends Application = any> = (request: Request, context: Context<App>) => Response | Promise<Response>
+
+/** The starts of further paths that `fetch` serves, beside `/api/`, and the limit of a request's body. The default limit is 1 MiB. */
+export type Routes = Record<`/${string}`, { bodyBytes?: number }>
+
+/** The exports of a file with server functions. */
+export interface Server<App extends Application = any> {
+  fetch?: Fetch<App>
+  routes?: Routes
+  effects?: Effects<App>
+  /** The time limit of an attempt, in milliseconds, by kind. Default: 30,000. */
+  effectTimeouts?: Record<string, number>
+  default?: object
+}
