@@ -15,6 +15,7 @@ use crate::actors::callers;
 use crate::actors::nemesis;
 use crate::actors::operator;
 use crate::actors::pages;
+use crate::actors::purger;
 use crate::actors::receivers;
 use crate::actors::subscribers;
 use crate::base::display;
@@ -243,6 +244,7 @@ async fn live<C: Container>(world: &Arc<World<C>>, looked: Looked) -> Result<(),
     let callers = tokio::spawn(callers::call_all(world.clone()));
     tokio::spawn(nemesis::break_all(world.clone()));
     tokio::spawn(operator::raise_level(world.clone()));
+    let purger = tokio::spawn(purger::purge_all(world.clone()));
     let operator = tokio::spawn(operator::operate(world.clone()));
     tokio::select! {
         biased;
@@ -252,7 +254,7 @@ async fn live<C: Container>(world: &Arc<World<C>>, looked: Looked) -> Result<(),
     tokio::select! {
         biased;
         () = world.alarm.notified() => Ok(()),
-        recovered = recover(world, callers, operator) => recovered,
+        recovered = recover(world, callers, operator, purger) => recovered,
     }
 }
 
@@ -261,6 +263,7 @@ async fn recover<C: Container>(
     world: &Arc<World<C>>,
     callers: JoinHandle<()>,
     operator: JoinHandle<()>,
+    purger: JoinHandle<Option<conflux::BatchId>>,
 ) -> Result<(), Wrong> {
     world.log_line(Lane::World, format_args!("the faults end"));
     world.known().going = false;
@@ -325,6 +328,9 @@ async fn recover<C: Container>(
     }
     settle(world).await?;
     receivers::check_all(world)?;
+    if let Ok(Some(erased)) = purger.await {
+        purger::check_all(world, erased).await?;
+    }
     if chance(&mut world.random(7001), 30) {
         hand_over_quietly(world).await?;
     }

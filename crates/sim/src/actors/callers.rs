@@ -15,6 +15,7 @@ use crate::base::names::name;
 use crate::base::random::{chance, pick};
 use crate::check::{Given, forgotten, late, linearizable, provisional, read_late, shown, undecided, waited_out};
 use crate::cluster::World;
+use crate::cluster::history::History;
 use crate::plan::schedule::{Ask, Deed, HUGE, RETRY_MAX, Timed};
 use crate::record::observations::Claim;
 use crate::subject::observed::Observed;
@@ -197,7 +198,9 @@ impl<C: Container> Call<C> {
             after: Duration::from_micros(self.world.trace.now() - one.began),
             patience: self.patience,
             chosen: self.chosen.is_some(),
-            may_be_forgotten: is_before(store.sessions().chosen_forgotten()) || (restored && is_before(by_snapshots)),
+            may_be_forgotten: is_before(store.sessions().chosen_forgotten())
+                || (restored && is_before(by_snapshots))
+                || is_erased(&known.history, self.method.tag),
             may_be_doubted: is_before(by_snapshots),
             session_is_over,
             // A node tells its callers that it is stopping before its status shows it.
@@ -290,6 +293,11 @@ async fn answer_within<C: Container, T>(
     timeout(Duration::from_millis(20), &mut answer).await.ok()
 }
 
+/// Returns whether a purge may have erased the outcome of the call with this tag.
+fn is_erased<C: Container>(history: &History<C>, tag: u64) -> bool {
+    history.store().purged_before() > 0 && history.call_outcomes.contains_key(&tag)
+}
+
 /// Asks a random node for the outcome of attempt `number` by its request id, and checks the answer.
 async fn ask<C: Container>(world: Arc<World<C>>, number: usize, id: RequestId, mut random: Random) {
     sleep(Duration::from_millis(random.below(3000))).await;
@@ -321,10 +329,11 @@ async fn ask<C: Container>(world: Arc<World<C>>, number: usize, id: RequestId, m
                 }
                 RequestId::Chosen(_) => false,
             };
+            let is_erased = is_erased(&world.known().history, tag);
             if !is_chosen {
                 world.known().history.reported_forgotten(tag);
             }
-            return world.check(forgotten(tag, may_be));
+            return world.check(forgotten(tag, may_be || is_erased));
         }
         Some(Err(_)) => return,
         None if process.is_dead() => return,

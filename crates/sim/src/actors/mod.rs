@@ -4,5 +4,6 @@ pub(crate) mod callers;
 pub(crate) mod nemesis;
 pub(crate) mod operator;
 pub(crate) mod pages;
+pub(crate) mod purger;
 pub(crate) mod receivers;
 pub(crate) mod subscribers;

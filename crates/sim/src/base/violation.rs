@@ -43,6 +43,14 @@ pub enum Promise {
     Receiver,
     Presence,
     Rooms,
+    /// Only the audience receives a signal.
+    SignalAudience,
+    /// A sender's values arrive in order.
+    SignalOrder,
+    /// The latest value arrives, and ends with its page.
+    SignalEnd,
+    /// A purge leaves no earlier batch on any disk.
+    Erasure,
 }
 
 impl fmt::Display for Promise {
@@ -84,6 +92,10 @@ impl fmt::Display for Promise {
             Promise::Receiver => "the check of an effect's receiver",
             Promise::Presence => "the rules of presence",
             Promise::Rooms => "the rules of rooms",
+            Promise::SignalAudience => "the rule that only its audience receives a signal",
+            Promise::SignalOrder => "the rule that signals are never reordered",
+            Promise::SignalEnd => "the rule that the latest signal arrives, and ends with its page",
+            Promise::Erasure => "the rule that a purge leaves nothing of the past",
         })
     }
 }

@@ -26,7 +26,7 @@ pub(crate) struct Given {
     /// Whether the caller chose the request id.
     pub(crate) chosen: bool,
     /// Whether the caller sent the time of its first attempt, and the node cannot rule out that the request id has
-    /// expired since.
+    /// expired since. It also holds if a purge may have erased the outcome.
     pub(crate) may_be_forgotten: bool,
     /// Like `may_be_forgotten`, but it is the leader that cannot rule out the expiry. A leader that started from a
     /// snapshot knows less about expired request ids.

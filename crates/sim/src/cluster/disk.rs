@@ -81,6 +81,10 @@ impl<C: Container> Journal for WatchedJournal<C> {
         self.inner.incidents()
     }
 
+    fn erase(&self) -> Result<Vec<std::path::PathBuf>, DiskError> {
+        self.inner.erase()
+    }
+
     fn metrics(&self) -> Option<conflux::metrics::DiskMetrics> {
         self.inner.metrics()
     }

@@ -199,7 +199,7 @@ impl<C: Container> Check<'_, C> {
                 let answer = probe.answer(&self.rules, history, &history.state, user);
                 match (probe, &answer) {
                     (_, Answer::Failed(failure)) => self.tolerate(failure, || probe.line(self.container, user))?,
-                    (Probe::View { .. }, _) => views += 1,
+                    (Probe::View { .. } | Probe::Signal { .. }, _) => views += 1,
                     (Probe::Call { .. }, _) => outcomes += 1,
                 }
                 if let Probe::View { name, .. } = probe {

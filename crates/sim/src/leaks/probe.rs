@@ -1,7 +1,8 @@
-//! Probes: the views and calls with which a user could try to tell two states apart.
+//! Probes: the views, signals and calls with which a user could try to tell two states apart.
 
 use std::fmt;
 
+use conflux::runtime::{Liveness, Reader};
 use conflux::{Caller, Container, Decision, Failure, Payload, Random, RoomName, ViewError, room_kind};
 use serde_json::{Value, json};
 
@@ -25,8 +26,22 @@ const ANSWER_CHARS: usize = 200;
 
 #[derive(Clone)]
 pub(super) enum Probe<M> {
-    View { room: Option<RoomName>, name: String, arguments: Vec<Value> },
-    Call { method: M, seed: u64 },
+    View {
+        room: Option<RoomName>,
+        name: String,
+        arguments: Vec<Value>,
+    },
+    /// A signal from `sender`, or from the user for `None`.
+    Signal {
+        room: Option<RoomName>,
+        name: String,
+        arguments: Vec<Value>,
+        sender: Option<Caller>,
+    },
+    Call {
+        method: M,
+        seed: u64,
+    },
 }
 
 /// The answer that a user gets from a view or call that is run to look for leaks.
@@ -84,6 +99,19 @@ pub(super) fn draw<C: Container>(
             arguments,
         }));
     }
+    for (room, name) in rooms.iter().flat_map(|room| rules.signals().map(move |name| (room, name))) {
+        if rules.has_signal(room.as_ref(), name) {
+            let tried = [Vec::new(), vec![pick(random, &values)], vec![pick(random, &values), pick(random, &values)]];
+            for (arguments, sender) in tried.iter().flat_map(|it| [(it, None), (it, Some(pick(random, users)))]) {
+                probes.push(Probe::Signal {
+                    room: room.clone(),
+                    name: name.to_owned(),
+                    arguments: arguments.clone(),
+                    sender,
+                });
+            }
+        }
+    }
     let checked: Vec<_> =
         calls.iter().filter(|method| rules.allows(method).is_ok() && !rules.reveals(method)).collect();
     for _ in 0..CALLS.min(checked.len()) {
@@ -102,13 +130,28 @@ impl<M: Payload + Clone> Probe<M> {
         state: &C::State,
         user: &Caller,
     ) -> Answer {
+        let read = |room: &Option<RoomName>, reader, user, arguments| match rules
+            .run_live(room.as_ref(), reader, state, user, arguments, Liveness::Once)
+            .value
+        {
+            Ok(value) => Answer::Value(value.into_json()),
+            Err(ViewError::Rejected(rejection)) => Answer::rejected(&rejection),
+            Err(ViewError::Failed(failure)) => Answer::Failed(failure),
+            Err(other) => Answer::Failed(Failure { message: other.to_string(), at: None }),
+        };
         match self {
-            Probe::View { room, name, arguments } => {
-                match rules.run_in(room.as_ref(), name, state, user, arguments).value {
-                    Ok(json) => Answer::Value(json),
-                    Err(ViewError::Rejected(rejection)) => Answer::rejected(&rejection),
-                    Err(ViewError::Failed(failure)) => Answer::Failed(failure),
-                    Err(other) => Answer::Failed(Failure { message: other.to_string(), at: None }),
+            Probe::View { room, name, arguments } => read(room, (Reader::View, name), user, arguments),
+            Probe::Signal { room, name, arguments, sender: None } => {
+                read(room, (Reader::Signal, name), user, arguments)
+            }
+            Probe::Signal { room, name, arguments, sender: Some(sender) } => {
+                match read(room, (Reader::Audience, name), user, &[]) {
+                    // The user gets nothing of a signal that is refused.
+                    Answer::Value(_) => match read(room, (Reader::Signal, name), sender, arguments) {
+                        value @ Answer::Value(_) => value,
+                        _ => Answer::Value("null".into()),
+                    },
+                    refused => refused,
                 }
             }
             Probe::Call { method, seed } => match history.decide(&mut state.clone(), Some(user), method.clone(), *seed)
@@ -122,7 +165,7 @@ impl<M: Payload + Clone> Probe<M> {
 
     pub(super) fn room<C: Container<Method = M>>(&self, container: &C) -> Option<RoomName> {
         match self {
-            Probe::View { room, .. } => room.clone(),
+            Probe::View { room, .. } | Probe::Signal { room, .. } => room.clone(),
             Probe::Call { method, .. } => room_of(container, method),
         }
     }
@@ -133,6 +176,11 @@ impl<M: Payload + Clone> Probe<M> {
             Probe::View { name, arguments, .. } => {
                 let start = format!(":view {} {name}", user.id());
                 arguments.iter().fold(start, |line, argument| format!("{line} {argument}"))
+            }
+            // The prompt has no command for signals, so this is a comment.
+            Probe::Signal { name, arguments, sender, .. } => {
+                let (from, to) = (sender.as_ref().unwrap_or(user).id(), user.id());
+                format!("# the signal {name} {} from {from}, as {to} sees it", Value::from(arguments.clone()))
             }
             Probe::Call { method, .. } => call_line(container, Some(user), method),
         }

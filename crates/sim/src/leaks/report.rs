@@ -27,6 +27,7 @@ impl<C: Container> Leak<'_, C> {
         let (id, [real, disguised]) = (self.user.id(), self.answers);
         let (subject, fix) = match self.probe {
             Probe::View { name, .. } => (format!("the view {name:?}"), "Change the view"),
+            Probe::Signal { name, .. } => (format!("the signal {name:?}"), "Change the signal or the audience"),
             Probe::Call { .. } => ("the outcome of a call".to_owned(), "Change the method, or list it as `revealing`"),
         };
         let mut text = format!("{subject} depends on something that {id} must not know");

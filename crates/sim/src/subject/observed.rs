@@ -23,6 +23,14 @@ pub(crate) const PREPARED_CALL: &str = "$call";
 /// would make its user present.
 pub(crate) const POSITION_VIEW: &str = "$position";
 
+/// The name of the hidden signal, whose value is its two arguments.
+pub(crate) const COUNTER_SIGNAL: &str = "counter";
+
+/// Returns whether a user receives that signal at an index. Users keep entering and leaving its audience.
+pub(crate) fn is_in_audience(index: u64, user: &conflux::Caller) -> bool {
+    !(index + user.id().bytes().map(u64::from).sum::<u64>()).is_multiple_of(4)
+}
+
 /// The user's container as simulated nodes run it, with ids added to its calls and fingerprints to its states.
 pub(crate) struct Observed<C: Container> {
     pub(crate) inner: Arc<C>,
@@ -331,6 +339,15 @@ impl<C: Container> Container for Observed<C> {
         if users.views().next().is_none() {
             return users;
         }
+        // The pages send a signal whose values they can check. The check for leaks runs the container's own.
+        let has_signals = users.signals().next().is_some();
+        let users = match has_signals {
+            true => users
+                .without_signals()
+                .signal(COUNTER_SIGNAL, |_, _, value: (u64, u64)| Ok(Some(value)))
+                .audience(|outer, viewer, _| is_in_audience(outer.trail.length, viewer.caller())),
+            false => users,
+        };
         users.json_view(POSITION_VIEW, |outer, viewer, _| {
             let Trail { length, hash } = outer.trail;
             let data = json!({"length": length, "hash": hash, "claims": viewer.caller().claims()});

@@ -8,5 +8,6 @@ mod leaks;
 pub(crate) mod ledger;
 mod metronome;
 mod seeds;
+mod signals;
 mod tables;
 mod users;

@@ -4,6 +4,7 @@
 //! A steady page stays on its node and keeps its views. A roaming page moves between nodes with calls in flight, sleeps
 //! and closes views, and it leaves once the faults have ended.
 
+mod signals;
 mod views;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,6 +19,7 @@ use conflux::{Caller, ClusterTime, Container, Node, Random, RoomName};
 use serde_json::Value;
 use tokio::time::{Instant, sleep, sleep_until};
 
+use self::signals::{SUBSCRIPTION, Senders, Signals};
 use self::views::Views;
 use crate::actors::callers;
 use crate::base::names::name;
@@ -52,13 +54,14 @@ pub(crate) fn open_all<C: Container>(world: &Arc<World<C>>) {
         return;
     }
     let (steady, users) = (world.schedule.settings.nodes.min(STEADY_PAGES_MAX), world.subject.users.all());
-    let ports = Ports::default();
+    let (ports, senders) = (Ports::default(), Senders::default());
     for nth in 0..(steady + ROAMING_PAGES).max(users.len()) {
         let number = nth as u64;
         world.known().unsettled_pages.insert(number);
         let tab = Tab {
             world: world.clone(),
             ports: ports.clone(),
+            senders: senders.clone(),
             number,
             home: (nth < steady).then_some(nth),
             user: users[nth % users.len()].clone(),
@@ -76,6 +79,7 @@ pub(crate) fn open_all<C: Container>(world: &Arc<World<C>>) {
 struct Tab<C: Container> {
     world: Arc<World<C>>,
     ports: Ports,
+    senders: Senders,
     number: u64,
     /// The node of a steady page.
     home: Option<usize>,
@@ -86,8 +90,8 @@ struct Tab<C: Container> {
     calls: BTreeMap<u64, OpenCall>,
     next_call: u64,
     direct_calls: u64,
-    /// The history's index when the page noticed the end of the faults.
-    healed: Option<u64>,
+    /// The history's index and the time when the page noticed the end of the faults.
+    healed: Option<(u64, Instant)>,
 }
 
 struct OpenCall {
@@ -103,6 +107,8 @@ struct Connection<C: Container> {
     node: Node<Observed<C>>,
     process: Process,
     page: Page,
+    /// `None` if the container has no signals.
+    signals: Option<Signals>,
     _pages: Arc<Pages>,
 }
 
@@ -154,7 +160,11 @@ impl<C: Container> Tab<C> {
         // Opening starts the task that computes updates, which must pause and die with its node.
         let port = pages.clone();
         let page = process.spawn(async move { port.open(hello).await }).await.ok()?.ok()?;
-        let mut connection = Connection { at, node, process, page, _pages: pages };
+        let mut connection = Connection { at, node, process, page, signals: None, _pages: pages };
+        if self.world.known().history.store().container().users().signals().next().is_some() {
+            let room = self.draw(0).map(|(_, room)| room);
+            connection.signals = room.map(|room| Signals::open(&self.senders, &mut connection.page, room));
+        }
         self.log_line(&connection, format_args!("connects as {}", self.user.id()));
         self.views.reopen(&mut connection.page);
         self.calls.values_mut().for_each(|call| call.due = Some(Instant::now()));
@@ -172,9 +182,18 @@ impl<C: Container> Tab<C> {
     /// Sends calls and reads updates for a while, then does one thing that a user does.
     async fn step(&mut self, connection: &mut Connection<C>) -> ControlFlow<End> {
         let until = Instant::now() + Duration::from_millis(1 + self.random.below(800));
+        let mut signal_at = Instant::now();
         while Instant::now() < until {
             self.send_due(connection);
-            let again = self.calls.values().filter_map(|call| call.due).fold(until, Ord::min);
+            let mut again = self.calls.values().filter_map(|call| call.due).fold(until, Ord::min);
+            if let Some(signals) = connection.signals.as_ref().filter(|_| self.world.is_going()) {
+                if signal_at <= Instant::now() {
+                    signals.send(&mut connection.page);
+                    self.world.count("page: signal");
+                    signal_at = Instant::now() + Duration::from_millis(1 + self.random.below(200));
+                }
+                again = again.min(signal_at);
+            }
             let update = tokio::select! {
                 biased;
                 update = connection.page.next() => update,
@@ -190,7 +209,7 @@ impl<C: Container> Tab<C> {
             }
         }
         self.check_cut_off(connection);
-        if self.world.is_going() { self.act(connection).await } else { self.settle() }
+        if self.world.is_going() { self.act(connection).await } else { self.settle(connection) }
     }
 
     fn check_cut_off(&self, connection: &Connection<C>) {
@@ -205,11 +224,13 @@ impl<C: Container> Tab<C> {
         }
     }
 
-    /// Reports the page as settled once it has all answers and current views.
-    fn settle(&mut self) -> ControlFlow<End> {
+    /// Reports the page as settled once it has all answers, and current views and signals.
+    fn settle(&mut self, connection: &Connection<C>) -> ControlFlow<End> {
+        let (healed, since) = *self.healed.get_or_insert((self.world.known().history.index(), Instant::now()));
+        let signals = connection.signals.as_ref().map_or(Ok(true), |signals| signals.are_current(since));
+        let has_signals = signals.map_err(|wrong| self.world.note(wrong)).unwrap_or(true);
         let mut known = self.world.known();
-        let healed = *self.healed.get_or_insert(known.history.index());
-        if self.calls.is_empty() && self.views.are_current(&self.user, healed, &known.history) {
+        if has_signals && self.calls.is_empty() && self.views.are_current(&self.user, healed, &known.history) {
             if self.home.is_none() {
                 return ControlFlow::Break(End::Leave);
             }
@@ -337,7 +358,7 @@ impl<C: Container> Tab<C> {
         }
     }
 
-    fn read(&mut self, connection: &Connection<C>, text: &str) -> ControlFlow<End> {
+    fn read(&mut self, connection: &mut Connection<C>, text: &str) -> ControlFlow<End> {
         let Ok(update) = conflux::plain_json::from_str::<Value>(text) else {
             // JavaScript reads more than serde_json does, such as half of a surrogate pair.
             self.world.count("page: update not readable in Rust");
@@ -346,7 +367,7 @@ impl<C: Container> Tab<C> {
         if let Some(answers) = update.get("answers") {
             self.log_line(connection, format_args!("gets {answers}"));
         }
-        let checked = self.apply(&update);
+        let checked = self.apply(&update, connection.signals.as_mut());
         let (page, at) = (self.number, name(connection.at));
         self.world
             .check(checked.map_err(|wrong| Wrong::new(wrong.promise, format!("page {page} at {at}: {}", wrong.what))));
@@ -354,11 +375,14 @@ impl<C: Container> Tab<C> {
         ControlFlow::Continue(())
     }
 
-    fn apply(&mut self, update: &Value) -> Checked {
+    fn apply(&mut self, update: &Value, signals: Option<&mut Signals>) -> Checked {
         let [items, answers] = ["views", "answers"].map(|name| update[name].as_array().map_or(&[][..], Vec::as_slice));
         let is_informative = |part: &Value| part.get("index").or(part.get("action")).is_some();
         let has_information = is_informative(update) || items.iter().chain(answers).any(is_informative);
         hold!(Views, !has_information, "an update has an index or an action: {update}")?;
+        let (items, of_signals) =
+            items.split_at(items.partition_point(|item| item["id"].as_u64() < Some(SUBSCRIPTION.into())));
+        signals.map_or(Ok(()), |signals| signals.update(of_signals, &self.user))?;
         let mut known = self.world.known();
         known.tally.count("page: update");
         let history = &mut known.history;
