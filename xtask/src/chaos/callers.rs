@@ -128,6 +128,9 @@ impl Caller {
             self.attempt(call, None);
             // Without a caller-chosen id, only a call that certainly had no effect may be sent again.
             let last = call.answers.last().map(|answer| &answer.claim);
+            if last == Some(&Claim::Forgotten) {
+                return;
+            }
             if call.id.is_none() && !matches!(last, Some(Claim::Unreachable | Claim::NeverProposed | Claim::Busy)) {
                 return;
             }
@@ -203,7 +206,7 @@ impl Caller {
         let mut call = self.calls[nth].clone();
         let before = call.answers.len();
         let deadline = Instant::now() + GIVE_UP;
-        while !call.answers[before..].iter().any(|answer| answer.claim.is_verdict()) {
+        while !call.answers[before..].iter().any(|it| it.claim.is_verdict() || it.claim == Claim::Forgotten) {
             if Instant::now() > deadline || self.world.is_interrupted() {
                 break;
             }

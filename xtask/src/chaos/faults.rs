@@ -187,6 +187,7 @@ impl Faults<'_> {
             Fault::Wipe { who, rough } => self.wipe(who, rough)?,
             Fault::Members { who, rough } => self.members(who, rough)?,
             Fault::Transfer => self.transfer()?,
+            Fault::Purge { overlaps } => self.purge(overlaps)?,
             Fault::Upgrade => self.upgrade()?,
             Fault::Restore => self.restore()?,
             Fault::Server { .. } => {
@@ -223,7 +224,12 @@ impl Faults<'_> {
                 self.hit(kind, slowed > 0);
             }
             Fault::Server { .. } => self.cluster.start_server()?,
-            Fault::Wipe { .. } | Fault::Members { .. } | Fault::Transfer | Fault::Upgrade | Fault::Restore => {}
+            Fault::Wipe { .. }
+            | Fault::Members { .. }
+            | Fault::Transfer
+            | Fault::Purge { .. }
+            | Fault::Upgrade
+            | Fault::Restore => {}
         }
         Ok(())
     }
@@ -324,6 +330,20 @@ impl Faults<'_> {
         self.tally.count(Kind::Transfer, "handed over", 1);
         self.tally.count(Kind::Transfer, "refused or too late", refused);
         self.hit(Kind::Transfer, true);
+        Ok(())
+    }
+
+    fn purge(&mut self, overlaps: bool) -> Result<(), Halt> {
+        let world = self.cluster.world.clone();
+        let is_done = if overlaps {
+            // The fault may prevent the purge, or its answer.
+            let post = |at: usize| world.slots[at].client.post("/purge", &json!({}), Duration::from_millis(500));
+            world.members().into_iter().any(|at| post(at).is_ok_and(|reply| reply.status == 200))
+        } else {
+            self.ask_members("/purge", &json!({}), "`purge`").map(|_| true)?
+        };
+        self.tally.count(Kind::Purge, if overlaps { "requested during another fault" } else { "completed" }, 1);
+        self.hit(Kind::Purge, is_done);
         Ok(())
     }
 

@@ -13,6 +13,7 @@ pub(crate) enum Kind {
     Wipe,
     Members,
     Transfer,
+    Purge,
     Upgrade,
     Restore,
     Server,
@@ -42,6 +43,7 @@ impl Kind {
             Kind::Wipe => "wipe",
             Kind::Members => "members",
             Kind::Transfer => "transfer",
+            Kind::Purge => "purge",
             Kind::Upgrade => "upgrade",
             Kind::Restore => "restore",
             Kind::Server => "server",
@@ -49,7 +51,7 @@ impl Kind {
     }
 }
 
-const KINDS: [Kind; 11] = [
+const KINDS: [Kind; 12] = [
     Kind::Kill,
     Kind::End,
     Kind::Pause,
@@ -58,6 +60,7 @@ const KINDS: [Kind; 11] = [
     Kind::Wipe,
     Kind::Members,
     Kind::Transfer,
+    Kind::Purge,
     Kind::Upgrade,
     Kind::Restore,
     Kind::Server,

@@ -42,7 +42,7 @@ Usage: cargo xtask chaos [--apps NAME,...] [--size N] [--minutes N] [--seed N] [
                   one-way    the leader is not killed: it can send but not receive until the fault is over.
                              With --channel tcp only
   --faults KIND,...
-                  inject only these faults [for the ledger, all that apply; for the others, kill, pause, upgrade, restore]:
+                  inject only these faults [for the ledger, all that apply; for the others, kill, pause, purge, upgrade, restore]:
                   kill       SIGKILL, for one, several or all nodes at once
                   end        SIGTERM
                   pause      SIGSTOP, and SIGCONT a while later
@@ -51,6 +51,7 @@ Usage: cargo xtask chaos [--apps NAME,...] [--size N] [--minutes N] [--seed N] [
                   wipe       a node is killed, and starts again without its data
                   members    a node is added, and one is removed. For the ledger only
                   transfer   leadership is handed over
+                  purge      all members forget the past, also during other faults. Not with a release
                   upgrade    the cluster upgrades to another script. Not with --older or --oldest
                   restore    a backup is taken, all nodes lose their data, the backup is restored, and its effects are
                              released. Not for the ledger, and not with a release
@@ -99,7 +100,7 @@ const SIZE_MAX: usize = 50_000;
 const RELEASED_SIZE_MAX: usize = 12;
 
 /// The default faults of all applications but the ledger.
-const APPLICATION_FAULTS: [Kind; 4] = [Kind::Kill, Kind::Pause, Kind::Upgrade, Kind::Restore];
+const APPLICATION_FAULTS: [Kind; 5] = [Kind::Kill, Kind::Pause, Kind::Purge, Kind::Upgrade, Kind::Restore];
 
 impl Options {
     /// Returns the default options for the ledger, with the given length and seed.
@@ -202,6 +203,8 @@ impl Options {
             Kind::Upgrade => self.has_level_3(),
             // The ledger's checks need one history. A restored cluster has the current build's format level.
             Kind::Restore => !is_ledger && self.release.is_none(),
+            // A release ignores a purge, and its remembered outcomes would differ.
+            Kind::Purge => self.release.is_none(),
             _ => true,
         };
         Kind::of(self.medium).into_iter().filter(is_wanted).filter(applies).collect()
@@ -252,7 +255,7 @@ mod tests {
             runs.into_iter().map(|run| (run.application.word(), run.faults)).collect()
         };
         let all = runs(&[]);
-        assert_eq!((all.len(), all[0].1.len()), (6, 9));
+        assert_eq!((all.len(), all[0].1.len()), (6, 10));
         assert!(all[1..].iter().all(|(_, faults)| *faults == APPLICATION_FAULTS), "{all:?}");
         let some = runs(&["--apps", "ledger,cards", "--faults", "members,restore"]);
         assert_eq!(some, [("ledger", vec![Kind::Members]), ("cards", vec![Kind::Restore])]);

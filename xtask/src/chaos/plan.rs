@@ -46,6 +46,8 @@ pub(super) enum Fault {
     Members { who: Who, rough: bool },
     /// Leadership is handed over.
     Transfer,
+    /// All members forget the past. With `overlaps`, that is tried once, during another fault.
+    Purge { overlaps: bool },
     /// The cluster upgrades to another reducer.
     Upgrade,
     /// A backup is taken. Then all nodes lose their data, the backup is restored, and its effects are released.
@@ -65,6 +67,7 @@ impl Fault {
             Fault::Wipe { .. } => Kind::Wipe,
             Fault::Members { .. } => Kind::Members,
             Fault::Transfer => Kind::Transfer,
+            Fault::Purge { .. } => Kind::Purge,
             Fault::Upgrade => Kind::Upgrade,
             Fault::Restore => Kind::Restore,
             Fault::Server { .. } => Kind::Server,
@@ -80,7 +83,12 @@ impl Fault {
             | Fault::Partition { hold_ms, .. }
             | Fault::Slow { hold_ms, .. }
             | Fault::Server { hold_ms } => Some(*hold_ms),
-            Fault::Wipe { .. } | Fault::Members { .. } | Fault::Transfer | Fault::Upgrade | Fault::Restore => None,
+            Fault::Wipe { .. }
+            | Fault::Members { .. }
+            | Fault::Transfer
+            | Fault::Purge { .. }
+            | Fault::Upgrade
+            | Fault::Restore => None,
         }
     }
 }
@@ -158,6 +166,7 @@ impl Plan {
             Kind::Wipe => Fault::Wipe { who: self.one(), rough: self.random.chance(50) },
             Kind::Members => Fault::Members { who: self.one(), rough: self.random.chance(50) },
             Kind::Transfer => Fault::Transfer,
+            Kind::Purge => Fault::Purge { overlaps: false },
             Kind::Upgrade => Fault::Upgrade,
             Kind::Restore => Fault::Restore,
             Kind::Server => Fault::Server { hold_ms: self.random.below(2_000) },
@@ -179,7 +188,8 @@ impl Iterator for Plan {
         let lasts = matches!(fault, Fault::Pause { .. } | Fault::Partition { .. } | Fault::Slow { .. });
         let mixes = lasts && self.faults.contains(&Kind::Kill) && self.random.chance(40);
         let meanwhile = mixes.then(|| Fault::Kill { who: self.one(), hold_ms: self.random.below(800) });
-        Some(Step { calm_ms, fault, meanwhile })
+        let purges = fault.hold_ms().is_some() && self.faults.contains(&Kind::Purge) && self.random.chance(30);
+        Some(Step { calm_ms, fault, meanwhile: meanwhile.or(purges.then_some(Fault::Purge { overlaps: true })) })
     }
 }
 
@@ -210,7 +220,7 @@ impl fmt::Display for Fault {
             Fault::Wipe { who, rough } | Fault::Members { who, rough } => {
                 write!(f, ": {who}{}", if *rough { ", and the leader is killed meanwhile" } else { "" })?;
             }
-            Fault::Transfer | Fault::Upgrade | Fault::Restore | Fault::Server { .. } => {}
+            Fault::Transfer | Fault::Purge { .. } | Fault::Upgrade | Fault::Restore | Fault::Server { .. } => {}
         }
         self.hold_ms().map_or(Ok(()), |hold_ms| write!(f, ", for {hold_ms} ms"))
     }

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use super::cluster::Cluster;
 use super::faults::{Faults, Halt, Tally};
 use super::javascript::Script;
+use super::kind::Kind;
 use super::options::Options;
 use super::plan::Plan;
 use super::record::{Record, seconds};
@@ -106,6 +107,7 @@ fn settings(cluster: &Cluster, options: &Options) -> Value {
     json!({
         "application": options.application.word(),
         "size": options.size,
+        "purges": options.faults.contains(&Kind::Purge),
         "operators": operators,
         "users": users.collect::<Vec<_>>(),
         "receiver": cluster.receiver_port,

@@ -42,8 +42,8 @@ fn claim(line: &Value) -> Claim {
         return Claim::Done { index: entry.seen + 1, entry: Some(entry) };
     }
     match line["code"].as_str() {
-        Some("unknown" | "not_visible") => Claim::Unknown,
-        Some("never_proposed" | "unreachable" | "busy" | "closed" | "not_ready" | "forgotten") => Claim::NeverProposed,
+        Some("unknown" | "not_visible" | "forgotten") => Claim::Unknown,
+        Some("never_proposed" | "unreachable" | "busy" | "closed" | "not_ready") => Claim::NeverProposed,
         _ => Claim::Odd(line.to_string()),
     }
 }

@@ -99,6 +99,7 @@ function counted(outcome, isDurable) {
 export async function operate(method, args, room) {
   const isDurable = durability()
   const { status, body } = await ask('/perform', { method, args, room, request_id: randomUUID() })
+  if (settings.purges && body.error?.code === 'forgotten') return counted('maybe', isDurable)
   if (status !== 200 && body.error?.code !== 'rejected') fail(`${method} ${shown(args)} got the status ${status}: ${shown(body)}`)
   return counted(status === 200 ? 'kept' : 'refused', isDurable)
 }
