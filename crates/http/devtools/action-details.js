@@ -1,11 +1,11 @@
 // The details of one call: its difference, its action, and the states around it.
 
 import { poll } from './api.js'
-import { app, editAction, may, subscribe, travel } from './app.js'
+import { app, editAction, may, reachableNodes, subscribe, travel } from './app.js'
 import { button, code, facts, failure, field, fill, form, h, icon, iconButton, link, muted, notice, render } from './dom.js'
 import { advances, callerOf, outcomeBadge } from './log-entry.js'
 import { createTree } from './tree.js'
-import { claimsText, clip, dateTime, differences, json, jsonBlock, parseAction, pretty } from './values.js'
+import { claimsText, clip, dateTime, differences, duration, json, jsonBlock, parseAction, pretty } from './values.js'
 
 /** @typedef {import('./app.js').Call} Call */
 
@@ -23,6 +23,19 @@ async function findCall(api, index) {
     before = page.next
   }
 }
+
+/** Only the node that decided a call has its duration and output. @param {import('./api.js').Api} api @param {Call} call @returns {Promise<Call | undefined>} */
+async function findNotes(api, call) {
+  if (call.duration_us !== undefined) return call
+  const query = { index: call.index, method: call.method, limit: 100 }
+  const pages = await Promise.allSettled(reachableNodes().filter((node) => node !== app.node).map((node) => api.get('/inspect/log', { node, query })))
+  return pages.flatMap((page) => (page.status === 'fulfilled' ? page.value.calls : [])).find((one) => one.id === call.id && one.duration_us !== undefined)
+}
+
+/** @param {Call | undefined} noted */
+const runOf = (noted) => part('Run', noted?.duration_us === undefined
+  ? muted('Only the node that was the leader has the duration and the console’s output, and only for recent calls.')
+  : [muted(`It took ${duration(noted.duration_us / 1000)} on the leader.`), noted.console && h('pre', { class: 'block console' }, noted.console.join('\n'))])
 
 /** @param {Call} call */
 function argumentsOf(call) {
@@ -82,14 +95,16 @@ export function mountDetails(root, close) {
   /** @type {ReturnType<typeof editor> | null} */
   let controls = null
   let compared = ''
+  /** The call whose run is shown. @type {Call | null} */
+  let noted = null
 
   const title = h('h2', { class: 'row grow' })
-  const [errors, top, diff, rest] = [h('div'), h('div', { class: 'stack' }), h('div'), h('div', { class: 'stack' })]
+  const [errors, top, run, diff, rest] = [h('div'), h('div', { class: 'stack' }), h('div'), h('div'), h('div', { class: 'stack' })]
   const trees = ['State before', 'State after'].map((label) => createTree(label, () => refresh()))
   const states = h('div', { class: 'stack' }, part('State before', trees[0].element), part('State after', trees[1].element))
   root.append(
     h('div', { class: 'row pane-title' }, title, iconButton('close', 'Close the details', close)),
-    h('div', { class: 'pane-body stack', tabindex: 0, role: 'group', 'aria-label': 'Details' }, top, errors, diff, rest, states))
+    h('div', { class: 'pane-body stack', tabindex: 0, role: 'group', 'aria-label': 'Details' }, top, errors, run, diff, rest, states))
   root.addEventListener('keydown', (event) => event.key === 'Escape' && !(event.target instanceof HTMLTextAreaElement) && close())
 
   /** @param {Call} call */
@@ -122,6 +137,12 @@ export function mountDetails(root, close) {
       return
     }
     const call = shown
+    if (call && call.method !== null && noted !== call) {
+      const found = await findNotes(api, call)
+      if (shown !== call) return
+      fill(run, runOf(found))
+      noted = call
+    }
     if (!call || !advances(call)) return
     const [from, to] = [call.index - 1, call.index].map((index) => ({ index, room: call.room ?? app.room, what_if: [] }))
     const stamp = JSON.stringify([app.node, app.epoch, to])
@@ -145,9 +166,10 @@ export function mountDetails(root, close) {
     if (next === shown) return
     shown = next
     compared = ''
+    noted = null
     root.hidden = next === null
     states.hidden = true
-    for (const element of [top, diff, rest]) fill(element)
+    for (const element of [top, run, diff, rest]) fill(element)
     if (typeof next === 'number') fill(title, `Action ${next}`)
     else if (next) describe(next)
     refresh()

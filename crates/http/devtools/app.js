@@ -4,7 +4,7 @@
 // `root`. A panel reads `app`, changes it with `update`, and loads its data with `poll` of api.js.
 
 /** @typedef {'read' | 'perform' | 'admin'} Role */
-/** @typedef {'actions' | 'state' | 'see-as' | 'rooms' | 'nodes' | 'editions'} Tab */
+/** @typedef {'actions' | 'state' | 'see-as' | 'rooms' | 'activity' | 'nodes' | 'editions'} Tab */
 /** @typedef {{index: number, action: unknown}} Edit An `action` of `null` leaves the action out. */
 /** @typedef {{index: number | null, room: string | null, what_if: Edit[]}} Moment */
 /** @typedef {{name: string, share: number, runs?: {count: number, skipped: number, mean_ms: number}}} Busy A `share` of 1 is one processor. */
@@ -23,7 +23,8 @@
  *   counters: {actions: number, commits: number, commit_us: number, syncs: number | null, sync_us: number | null}}} Vitals
  * @typedef {{id: string, index: number, time_ms: number, node: string, room: string | null, source: string | null,
  *   method: string | null, args: unknown[] | null, caller: string | null, claims: unknown,
- *   outcome: 'action' | 'nothing' | 'rejected' | 'failed' | 'upgrade', action: unknown, reason: string | null, rejection: unknown}} Call
+ *   outcome: 'action' | 'nothing' | 'rejected' | 'failed' | 'upgrade', action: unknown, reason: string | null, rejection: unknown,
+ *   duration_us?: number, console?: string[]}} Call
  */
 
 /**
@@ -83,6 +84,9 @@ export function moment(changes) {
 
 /** Whether the page shows the committed state, without edits. */
 export const isLive = () => app.index === null && app.edits.length === 0
+
+/** Returns the nodes that the page can ask: those of `conflux dev` that are up, or else its own. */
+export const reachableNodes = () => app.cluster?.nodes.filter(({ up }) => up).map(({ name }) => name) ?? [null]
 
 /** Whether the container has rooms. */
 export const hasRooms = () => typeof app.vitals?.status.rooms === 'number'

@@ -179,6 +179,13 @@ export const muted = (...text) => h('p', { class: 'muted' }, ...text)
 export const facts = (pairs) =>
   h('dl', { class: 'facts' }, pairs.map(([name, value]) => value !== null && value !== false && h('div', null, h('dt', null, name), h('dd', null, value))))
 
+/** Each cell knows its column, so that a narrow screen can stack them. @param {string} label @param {string[]} columns @param {Child[][]} rows */
+export const table = (label, columns, rows) =>
+  h('div', { class: 'scroll', role: 'group', 'aria-label': label, tabindex: 0, 'data-key': `table ${label}` },
+    h('table', null,
+      h('thead', null, h('tr', null, columns.map((name) => h('th', { scope: 'col' }, name)))),
+      h('tbody', null, rows.map((cells) => h('tr', null, cells.map((cell, at) => h('td', { 'data-column': columns[at] }, h('div', null, cell))))))))
+
 /** Reports a result to screen readers, and shows it briefly. @param {string} text */
 export function announce(text) {
   const toast = h('div', { class: 'toast' }, text)

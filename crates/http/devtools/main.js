@@ -1,6 +1,7 @@
 // The frame of the page: header, tabs, drawer and notices.
 
 import * as actions from './actions.js'
+import * as activity from './activity.js'
 import { app, may, subscribe, update } from './app.js'
 import { connect, mountSignIn, signOut } from './connection.js'
 import { badge, button, h, iconButton, notice, prose, render } from './dom.js'
@@ -21,6 +22,7 @@ const TABS = [
   ['state', 'State', state.mount],
   ['see-as', 'See as', seeAs.mount],
   ['rooms', 'Rooms', rooms.mount],
+  ['activity', 'Activity', activity.mount],
   ['nodes', 'Nodes', nodes.mount],
   ['editions', 'Editions', editions.mount],
 ]

@@ -3,7 +3,7 @@
 import { poll } from './api.js'
 import { MOMENT, app, isLive, moment, subscribe, update } from './app.js'
 import { leader, watchCluster } from './cluster.js'
-import { badge, button, card, code, empty, h, icon, input, link, muted, notice, patch } from './dom.js'
+import { badge, button, card, code, empty, h, icon, input, link, muted, notice, patch, table } from './dom.js'
 import { callCode, clip, count, duration, json, plural, shortIds } from './values.js'
 
 /**
@@ -26,13 +26,6 @@ function due(exact) {
 
 /** @param {string[]} names @param {number} all */
 const users = (names, all) => h('div', { class: 'row users' }, names.map((name) => badge(clip(shortIds(name), 60), 'ok')), all > names.length && `and ${count(all - names.length)} more`)
-
-/** Each cell knows its column, so that a narrow screen can stack them. @param {string} label @param {string[]} columns @param {import('./dom.js').Child[][]} rows */
-const table = (label, columns, rows) =>
-  h('div', { class: 'scroll', role: 'group', 'aria-label': label, tabindex: 0, 'data-key': `table ${label}` },
-    h('table', null,
-      h('thead', null, h('tr', null, columns.map((name) => h('th', { scope: 'col' }, name)))),
-      h('tbody', null, rows.map((cells) => h('tr', null, cells.map((cell, at) => h('td', { 'data-column': columns[at] }, h('div', null, cell))))))))
 
 /** @param {Agenda} agenda */
 function row({ room, timer, effects, effect_count: open, present, present_count: here, ended, failure }) {

@@ -2,7 +2,11 @@
 
 import assert from 'node:assert/strict'
 import { after, before, test } from 'node:test'
-import { assertAccessible, click, launch, openPage, shows, startDev, textOf, type, until } from './devtools.mjs'
+import { connect } from 'conflux/users'
+import { WebSocket } from 'ws'
+import { APP, SERVER } from './chat.mjs'
+import { assertAccessible, click, launch, openPage, shows, startDev, startProgram, textOf, type, until } from './devtools.mjs'
+import { freePort } from './port.js'
 
 const WORDS = `
 export const initialState = []
@@ -232,5 +236,35 @@ test('the nodes show the busiest room and method, and the room is a link', async
   await shows(page, ROOMS, 'Room <img src=x>')
   done.abort()
   await calls
+  assertNoExceptions(errors)
+})
+
+test('the page shows a call’s console, signals, and the server’s requests, effects and errors', async (t) => {
+  const [port] = [await freePort(), await freePort(), await freePort()]
+  const program = startProgram(t, { 'app.js': APP, 'server.js': SERVER }, ['dev', 'app.js', '--server', 'server.js', '--devtools', '127.0.0.1:0', '--users', `127.0.0.1:${port}`])
+  const [, url] = await program.prints(/devtools: (http:\S+\/devtools\/)/)
+  const client = connect(`http://127.0.0.1:${port + 1}`, { WebSocket })
+  t.after(() => client.close())
+  const room = client.room('r')
+  await room.perform('join')
+  await room.perform('ask', ['refuse', null])
+  await assert.rejects(client.room('other').perform('note', ['hello']), /not a member/)
+  room.signal('cursor', [MARKUP], { ttl: 60_000 })
+  await until('the server', async () => (await client.fetch('/api/me')).ok)
+  await client.fetch('/api/throw')
+
+  const { page, errors } = await openPage(t, browser, url)
+  for (const node of ['a', 'b']) {
+    await page.select('#controls select', node)
+    await click(page, 'note', '.call')
+    await shows(page, '#panel-actions', /It took [^]*noting .*guest:/)
+  }
+  await click(page, 'Activity', TAB)
+  for (const text of [MARKUP, 'GET /api/me', 'no credit', 'the secret plan']) await shows(page, '#panel-activity', text)
+  await assertAccessible(page)
+  if (process.env.SCREENSHOTS) await page.screenshot({ path: `${process.env.SCREENSHOTS}/activity.png` })
+  await click(page, 'Errors')
+  assert.doesNotMatch(await textOf(page, '#panel-activity'), /GET \/api\/me 200/)
+  assert.equal(await page.$('main img'), null)
   assertNoExceptions(errors)
 })
