@@ -79,6 +79,17 @@ pub(crate) fn soak(root: &Path, first_seed: u32) -> Result<(), Failure> {
     })
 }
 
+/// Runs the team chat with its files in SeaweedFS, which is an S3 server.
+pub(crate) fn soak_files(root: &Path) -> Result<(), Failure> {
+    let programs = crate::release::toolchain::conda(root, "seaweedfs", "seaweedfs")?.join("bin");
+    let path = format!("{}:{}", std::env::var("PATH").unwrap_or_default(), programs.display());
+    place_built(root, "debug")?;
+    with_package(root, |elsewhere, file| {
+        let project = install_project(&root.join("examples/workspace"), elsewhere, file)?;
+        run(&project, "npm run --silent test:s3", &[("PATH", &path)])
+    })
+}
+
 /// Calls `check` with a temporary directory and the package's file in it.
 fn with_package(root: &Path, check: impl FnOnce(&Path, &Path) -> Result<(), Failure>) -> Result<(), Failure> {
     let elsewhere = std::env::temp_dir().join(format!("conflux-npm-{}", std::process::id()));
@@ -123,12 +134,16 @@ fn installed(root: &Path, elsewhere: &Path, file: &Path) -> Result<(), Failure> 
     Ok(())
 }
 
-/// Copies a project to `elsewhere`, installs the package `file` in it, and runs its tests.
-fn test_project(from: &Path, elsewhere: &Path, file: &Path) -> Result<(), Failure> {
+/// Copies a project to `elsewhere`, installs the package `file` in it, and returns the copy.
+fn install_project(from: &Path, elsewhere: &Path, file: &Path) -> Result<PathBuf, Failure> {
     let to = elsewhere.join(from.file_name().unwrap_or_default());
     run(elsewhere, &format!("cp -r {} {}", from.display(), to.display()), &[])?;
     run(&to, &format!("npm install --no-audit --no-fund --silent {}", file.display()), &[])?;
-    run(&to, "npm test --silent", &[])
+    Ok(to)
+}
+
+fn test_project(from: &Path, elsewhere: &Path, file: &Path) -> Result<(), Failure> {
+    run(&install_project(from, elsewhere, file)?, "npm test --silent", &[])
 }
 
 fn run_example(elsewhere: &Path, example: &str) -> Result<(), Failure> {

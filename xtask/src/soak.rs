@@ -18,7 +18,7 @@ pub(crate) struct Options {
 /// A name for `--only`, and the work.
 type Part = (&'static str, fn(&Path, &Options) -> Result<(), Failure>);
 
-const PARTS: [Part; 12] = [
+const PARTS: [Part; 13] = [
     ("bench", |root, _| builds::bench(root, true).and_then(|()| builds::tests_without_features(root))),
     ("simulation", simulation),
     ("seeds", |root, options| new_seeds(root, options, "seeds")),
@@ -27,6 +27,7 @@ const PARTS: [Part; 12] = [
     ("deploys", deploys),
     ("scripts", scripts),
     ("npm", package),
+    ("files", |root, _| run(root, checks::BUILD, &[]).and_then(|()| npm::soak_files(root))),
     ("platforms", |root, _| release::soak(root)),
     ("applications", |root, _| chaos(root, &["--apps effects,jobs,users,rooms,cards"])),
     ("networks", |root, _| chaos(root, &NETWORKS)),
@@ -47,6 +48,7 @@ Runs everything that is too slow for CI, as before a release. All parts run, eve
   deploys        reboots, deploys and restores in many orders
   scripts        many seeds for the trees and drafts of scripts, and reserved keys with more features of serde_json
   npm            the slow tests of the npm package
+  files          the images of examples/workspace in a real S3 server
   platforms      builds a release, and runs it with old glibc and musl, under qemu and under Wine
   applications   chaos with the real applications, whose collections grow into the thousands
   networks       chaos with each network condition and channel

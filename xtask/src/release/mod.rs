@@ -4,7 +4,7 @@ mod compile;
 mod emulators;
 mod packages;
 mod platforms;
-mod toolchain;
+pub(crate) mod toolchain;
 mod training;
 
 use std::path::Path;

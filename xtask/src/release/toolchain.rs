@@ -39,7 +39,7 @@ pub(super) fn cached(
 }
 
 /// Installs packages from conda-forge.
-pub(super) fn conda(root: &Path, name: &str, packages: &str) -> Result<PathBuf, Failure> {
+pub(crate) fn conda(root: &Path, name: &str, packages: &str) -> Result<PathBuf, Failure> {
     cached(root, name, packages, |place| {
         if !on_path("micromamba") {
             return Err(format!("micromamba is missing; install it, so that it can fetch {name} from conda-forge"));

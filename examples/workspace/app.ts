@@ -1,0 +1,7 @@
+// The replicated part of the application. It is pure: everything that needs a secret or the network is in server.ts.
+
+import * as account from './kinds/account.ts'
+import * as auth from './kinds/auth.ts'
+import * as workspace from './kinds/workspace.ts'
+
+export const rooms = { account, auth, workspace }

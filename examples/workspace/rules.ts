@@ -1,0 +1,23 @@
+// Names and limits that the kinds, the server and the page share.
+
+export const DAY = 86_400_000
+export const PAGE_SIZE = 50
+export const TEXT_MAX = 4000
+export const IMAGE_BYTES_MAX = 50_000_000
+export const IMAGE_TYPES = ['image/png', 'image/jpeg', 'image/gif', 'image/webp']
+export const WORKSPACES_MAX = 100
+export const QUESTIONS_A_DAY = { free: 10, pro: 500 }
+
+/** The channel that a workspace can show on its public page. */
+export const PUBLIC_CHANNEL = '#announcements'
+
+/** The caller as which server.ts reads private views. The id of every user contains a colon, so no user can have this one. */
+export const SERVER = 'server'
+
+/** `app` is the name that `--issuer` gives to better-auth. */
+export const callerOf = (userId: string) => `app:${userId}`
+export const accountRoom = (caller: string) => `account/${caller}` as const
+export const workspaceRoom = (slug: string) => `workspace/${slug}` as const
+
+export const isSlug = (text: unknown): text is string => typeof text === 'string' && /^[a-z0-9][a-z0-9-]{1,29}$/.test(text)
+export const slugOf = (name: string) => name.toLowerCase().replace(/[^a-z0-9]+/g, '-').slice(0, 30).replace(/^-|-$/g, '')

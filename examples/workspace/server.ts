@@ -1,0 +1,128 @@
+// The impure part of the application. Each node runs it in Node, with `--server server.ts`.
+
+import type { Context, Effects, Routes } from 'conflux/server'
+import { Hono } from 'hono'
+import { HTTPException } from 'hono/http-exception'
+import OpenAI from 'openai'
+import { Stripe } from 'stripe'
+import type * as app from './app.ts'
+import { IMAGE_BYTES_MAX, IMAGE_TYPES, SERVER, TEXT_MAX, callerOf, workspaceRoom } from './rules.ts'
+import { authOf } from './server/auth.ts'
+import { env } from './server/env.ts'
+import { openStore } from './server/files.ts'
+import { publicPage } from './server/public-page.ts'
+
+const site = env('SITE')
+const store = openStore()
+// conflux retries effects, so the SDK does not. It also reads OPENAI_BASE_URL.
+const openai = new OpenAI({ apiKey: env('OPENAI_API_KEY'), maxRetries: 0 })
+const stripeApi = new URL(env('STRIPE_URL', 'https://api.stripe.com'))
+const stripe = new Stripe(env('STRIPE_KEY'), { host: stripeApi.hostname, port: stripeApi.port || 443, protocol: stripeApi.protocol === 'http:' ? 'http' : 'https' })
+const stripeSecret = env('STRIPE_WEBHOOK_SECRET')
+const mail = { url: env('RESEND_URL', 'https://api.resend.com'), key: env('RESEND_KEY'), from: env('MAIL_FROM') }
+
+export const effectTimeouts = { reply: 120_000 }
+
+export const effects: Effects<typeof app> = {
+  async reply({ id, question }: { id: number, question: string }, { signal, publish }) {
+    const stream = await openai.chat.completions.create({
+      model: env('OPENAI_MODEL', 'gpt-4.1-mini'), stream: true,
+      messages: [{ role: 'system', content: 'You are a member of a team chat. Answer briefly, in plain text.' }, { role: 'user', content: question }],
+    }, { signal })
+    let text = ''
+    for await (const { choices } of stream) {
+      text += choices[0]?.delta.content ?? ''
+      publish('reply', { id, text: text.toWellFormed() })
+      if (text.length >= TEXT_MAX) break
+    }
+    return text.toWellFormed()
+  },
+
+  async digest({ to, workspace, slug, channels }: { to: string, workspace: string, slug: string, channels: { channel: string, unread: number }[] }, { key, signal }) {
+    const text = [...channels.map(({ channel, unread }) => `${channel}: ${unread} unread`), '', `${site}/#/${slug}`].join('\n')
+    const response = await fetch(`${mail.url}/emails`, {
+      method: 'POST', signal, body: JSON.stringify({ from: mail.from, to, subject: `New messages in ${workspace}`, text }),
+      headers: { authorization: `Bearer ${mail.key}`, 'content-type': 'application/json', 'idempotency-key': key },
+    })
+    await response.body?.cancel()
+    if (!response.ok) throw new Error(`the mail service answered with ${response.status}`)
+  },
+
+  removeFile: ({ id }: { id: string }) => store.remove(id),
+}
+
+export const routes: Routes = { '/api/files/': { bodyBytes: IMAGE_BYTES_MAX }, '/w/': {} }
+
+const api = new Hono<{ Bindings: Context<typeof app> }>()
+export default api
+
+function refuse(status: 400 | 401 | 403 | 404 | 411 | 415, message: string): never {
+  throw new HTTPException(status, { message })
+}
+
+api.onError((error) => {
+  if (error instanceof HTTPException) return error.getResponse()
+  if ('code' in error && error.code === 'rejected') return new Response(error.message, { status: 403 })
+  throw error
+})
+
+api.all('/api/auth/*', ({ req, env: { asOperator, address } }) => {
+  // better-auth limits the attempts of each address.
+  const headers = new Headers(req.raw.headers)
+  headers.set('x-forwarded-for', address)
+  return authOf(asOperator).handler(new Request(req.raw, { headers }))
+})
+
+api.post('/api/files/:slug', async (c) => {
+  const { caller, asUser, asOperator } = c.env
+  const [id, room] = [crypto.randomUUID(), workspaceRoom(c.req.param('slug'))]
+  const [type = '', bytes] = [c.req.header('content-type'), Number(c.req.header('content-length'))]
+  if (caller === null) refuse(401, 'Sign in first.')
+  if (!IMAGE_TYPES.includes(type)) refuse(415, 'Choose a PNG, JPEG, GIF or WebP image.')
+  if (!(bytes > 0)) refuse(411, 'The image is empty.')
+  await asOperator.room(room).perform('upload', [id, { user: caller, type, bytes }])
+  await store.write(id, c.req.raw.body!, bytes)
+  // The account may have been deleted during the upload.
+  await asUser.room(room).query('file', [id]).catch((error) => store.remove(id).then(() => Promise.reject(error)))
+  return c.json({ id })
+})
+
+api.get('/api/files/:slug/:id', async (c) => {
+  const { slug, id } = c.req.param()
+  // An <img> sends the session's cookie, but no token.
+  const session = await authOf(c.env.asOperator).api.getSession({ headers: c.req.raw.headers })
+  const caller = c.env.caller ?? callerOf(session?.user.id ?? refuse(401, 'Sign in first.'))
+  const { type, bytes } = await c.env.asOperator.as(caller).room(workspaceRoom(slug)).query('file', [id])
+  return c.body(await store.read(id) ?? refuse(404, 'The upload has not finished.'), 200, {
+    'content-type': type, 'content-length': String(bytes), 'cache-control': 'private, max-age=300',
+    'x-content-type-options': 'nosniff', 'content-security-policy': 'sandbox',
+  })
+})
+
+api.post('/api/checkout/:slug', async (c) => {
+  const slug = c.req.param('slug')
+  const { name, role } = await (c.env.asUser ?? refuse(401, 'Sign in first.')).room(workspaceRoom(slug)).query('summary')
+  if (role !== 'owner') refuse(403, 'Only an owner may pay.')
+  const { url } = await stripe.checkout.sessions.create({
+    mode: 'payment', client_reference_id: slug, success_url: `${site}/#/${slug}/~settings`, cancel_url: `${site}/#/${slug}/~settings`,
+    line_items: [{ quantity: 1, price_data: { currency: 'usd', unit_amount: 1200, product_data: { name: `30 days of Pro for ${name}` } } }],
+  })
+  return c.json({ url })
+})
+
+/** Stripe repeats an event until it gets a 2xx, so the answer waits for the commit. */
+api.post('/api/stripe', async (c) => {
+  const event = await stripe.webhooks.constructEventAsync(await c.req.text(), c.req.header('stripe-signature') ?? '', stripeSecret)
+    .catch(() => refuse(400, 'The signature is wrong.'))
+  if (event.type === 'checkout.session.completed' || event.type === 'checkout.session.async_payment_succeeded') {
+    const { id, client_reference_id: slug, payment_status: status } = event.data.object
+    if (slug && status === 'paid') await c.env.asOperator.room(workspaceRoom(slug)).perform('paid', [id])
+  }
+  return c.body(null, 204)
+})
+
+api.get('/w/:slug{[a-z0-9-]{2,30}}', async (c) => {
+  const workspace = await c.env.asOperator.as(SERVER).room(workspaceRoom(c.req.param('slug'))).query('publicPage')
+    .catch((error) => (error.code === 'rejected' ? refuse(404, error.message) : Promise.reject(error)))
+  return c.html(publicPage(workspace))
+})

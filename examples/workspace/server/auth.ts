@@ -1,0 +1,70 @@
+// Sign-in by better-auth, whose tables are in the room `auth`.
+
+import { APIError, betterAuth } from 'better-auth'
+import { type CleanedWhere, createAdapterFactory } from 'better-auth/adapters'
+import { jwt } from 'better-auth/plugins/jwt'
+import type { AsOperator } from 'conflux/server'
+import type * as app from '../app.ts'
+import type { Condition, Row } from '../kinds/auth.ts'
+import { SERVER } from '../rules.ts'
+import { env } from './env.ts'
+
+type Operator = AsOperator<typeof app>
+
+const [baseURL, secret] = [env('SITE'), env('BETTER_AUTH_SECRET')]
+
+/** Calls take plain JSON, so this turns dates into text. */
+const plain = <Json>(value: unknown): Json => JSON.parse(JSON.stringify(value))
+
+const explain = (error: Error & { code?: string }) => Promise.reject(error.code === 'rejected' ? new APIError('BAD_REQUEST', { message: error.message }) : error)
+
+function roomAdapter(operator: Operator) {
+  const room = operator.room('auth')
+  const find = (model: string, where: CleanedWhere[] = []) => room.as(SERVER).query('rows', [model, plain<Condition[]>(where)])
+
+  /** Changes or removes up to `limit` rows, each only if it still matches. Returns those. */
+  async function change(model: string, where: CleanedWhere[], patch: unknown, limit = Infinity): Promise<any[]> {
+    const changed = await Promise.all((await find(model, where)).slice(0, limit).map((row) => {
+      const conditions = [{ field: 'id', operator: 'eq', value: row.id }, ...plain<Condition[]>(where)]
+      return room.perform('change', [model, conditions, plain(patch)])
+        .then(() => [{ ...row, ...plain<object>(patch) }], (error) => (error.data === 'missing' ? [] : explain(error)))
+    }))
+    return changed.flat()
+  }
+
+  return createAdapterFactory({
+    config: { adapterId: 'conflux', supportsDates: false, supportsNumericIds: false },
+    adapter: () => ({
+      create: ({ model, data }) => room.perform('insert', [model, plain<Row>(data)]).then(() => data, explain),
+      findOne: async ({ model, where }) => (await find(model, where))[0] as any ?? null,
+      async findMany({ model, where, sortBy, offset = 0, limit }) {
+        const rows = await find(model, where)
+        const order = (a: any, b: any) => (Number(a > b) - Number(a < b)) * (sortBy?.direction === 'desc' ? -1 : 1)
+        return (sortBy ? rows.toSorted((a, b) => order(a[sortBy.field], b[sortBy.field])) : rows).slice(offset, offset + limit) as any[]
+      },
+      count: async ({ model, where }) => (await find(model, where)).length,
+      update: async ({ model, where, update }) => (where.length > 0 && (await change(model, where, update, 1))[0]) || null,
+      updateMany: async ({ model, where, update }) => (await change(model, where, update)).length,
+      delete: async ({ model, where }) => void (where.length > 0 && await change(model, where, null, 1)),
+      deleteMany: async ({ model, where }) => (await change(model, where, null)).length,
+      consumeOne: async ({ model, where }) => (await change(model, where, null, 1))[0] ?? null,
+    }),
+  })
+}
+
+const create = (operator: Operator) => betterAuth({
+  baseURL, secret, database: roomAdapter(operator),
+  emailAndPassword: { enabled: true },
+  user: { deleteUser: { enabled: true } },
+  // Workspaces keep a copy of each member's name.
+  disabledPaths: ['/update-user'],
+  plugins: [jwt({ disableSettingJwtHeader: true, jwt: { issuer: 'workspace', audience: 'workspace', definePayload: ({ user: { name, email } }) => ({ name, email }) } })],
+})
+
+const instances = new WeakMap<Operator, ReturnType<typeof create>>()
+
+/** `asOperator` is the same object in all requests to a node. */
+export function authOf(operator: Operator) {
+  if (!instances.has(operator)) instances.set(operator, create(operator))
+  return instances.get(operator)!
+}

@@ -1,0 +1,156 @@
+// Tests the kinds and server.ts in one real node, whose clock and effects the tests control.
+
+import { start } from 'conflux/testing'
+import assert from 'node:assert/strict'
+import { mkdtempSync, readdirSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import path from 'node:path'
+import { after, test } from 'node:test'
+import * as app from '../app.ts'
+import { startStandIns } from '../dev/stand-ins.ts'
+import { DAY, SERVER, accountRoom, callerOf } from '../rules.ts'
+
+const HOUR = 3_600_000
+const mails = []
+const standIns = await startStandIns({ webhook: () => '', onMail: (mail) => mails.push(mail), beforeWord: async () => {} })
+const files = mkdtempSync(path.join(tmpdir(), 'files-'))
+after(() => {
+  standIns.close()
+  rmSync(files, { recursive: true })
+})
+Object.assign(process.env, ...standIns.settings, { SITE: 'http://localhost', BETTER_AUTH_SECRET: 'only for tests: 8f1c2b7e6d0a49358c41', FILES_DIRECTORY: files })
+const server = await import('../server.ts')
+
+/** Starts the workspace `acme`, which Anna owns and Ben is a member of. */
+async function acme(t, options) {
+  const cluster = await start(app, options)
+  t.after(cluster.close)
+  const room = cluster.room('workspace/acme')
+  const [anna, ben, eve] = ['anna', 'ben', 'eve'].map((name) => room.as(callerOf(name), { name, email: `${name}@example.com` }))
+  const invite = (role) => anna.perform('invite', [role]).then(async () => (await anna.query('settings')).invitations.at(-1).code)
+  await anna.perform('create', ['Acme'])
+  await ben.perform('join', [await invite('member')])
+  return { cluster, room, anna, ben, eve, invite, close: (name) => cluster.room(accountRoom(callerOf(name))).perform('close') }
+}
+
+const upload = (user, type = 'image/png') => user.fetch('/api/files/acme', { method: 'POST', body: 'pixels', headers: { 'content-type': type, 'content-length': '6' } })
+
+test('a stranger sees nothing and can do nothing', async (t) => {
+  const { cluster, anna, eve } = await acme(t, { server })
+  await anna.perform('setPublic', [true])
+  for (const view of Object.keys(app.rooms.workspace.views)) await assert.rejects(eve.query(view), { code: 'rejected' }, view)
+  for (const method of Object.keys(app.rooms.workspace.methods)) await assert.rejects(eve.perform(method, ['#general', 'text']), { code: 'rejected' }, method)
+  await assert.rejects(eve.signal('typing', ['#general']), { code: 'rejected' })
+  await assert.rejects(anna.signal('reply'), { code: 'rejected' })
+  await assert.rejects(eve.room('auth').query('rows', ['user', []]), { code: 'rejected' })
+  await assert.rejects(eve.room(accountRoom(callerOf('anna'))).query('workspaces'), { code: 'rejected' })
+  assert.deepEqual([await anna.receives('typing'), await eve.receives('typing')], [true, false])
+  assert.deepEqual([(await upload(eve)).status, (await upload(cluster)).status, (await upload(anna, 'image/svg+xml')).status], [403, 401, 415])
+})
+
+test('roles limit members, and an invitation works once, for a week', async (t) => {
+  const { cluster, anna, ben, eve, invite } = await acme(t)
+  await assert.rejects(ben.perform('invite', ['member']), /Only an admin/)
+  await assert.rejects(ben.perform('post', ['#announcements', 'hello']), /Only an admin/)
+  const old = await invite('member')
+  await cluster.advance(7 * DAY)
+  await assert.rejects(eve.perform('join', [old]), /expired/)
+  const code = await invite('admin')
+  await eve.perform('join', [code])
+  await assert.rejects(eve.perform('remove', [callerOf('anna')]), /may not/)
+  await eve.perform('remove', [callerOf('ben')])
+  await assert.rejects(ben.perform('join', [code]), /has been used/)
+  assert.deepEqual((await ben.room(accountRoom(callerOf('ben'))).query('workspaces')).slugs, [])
+  await anna.perform('remove', [callerOf('anna')])
+  assert.equal((await eve.query('summary')).role, 'owner')
+})
+
+test('the digest reaches members with unread messages at 08:00, once', async (t) => {
+  const { cluster, anna } = await acme(t, { server, time: '2030-01-01T09:00Z' })
+  await anna.perform('post', ['#general', 'hello'])
+  await cluster.advance(23 * HOUR - 1)
+  assert.deepEqual(mails, [])
+  await cluster.advance(1)
+  await cluster.advance(3 * DAY)
+  assert.deepEqual(mails.map(({ to, text }) => [to, text]), [['ben@example.com', '#general: 1 unread\n\nhttp://localhost/#/acme']])
+})
+
+test('the bot has a daily limit, which a payment raises for 30 days', async (t) => {
+  const { cluster, room, ben } = await acme(t)
+  const ask = () => ben.perform('post', ['#general', '@bot why?'])
+  for (let n = 0; n < 10; n++) await ask()
+  await assert.rejects(ask(), /10 questions a day/)
+  const [first, second] = cluster.effects('reply').toSorted((a, b) => a.args.id - b.args.id)
+  await first.answer('Because.')
+  await second.fail('no credit')
+  assert.deepEqual((await ben.query('page', ['#general', 0])).slice(1, 6).map(({ kind, text }) => `${kind} ${text.slice(0, 11)}`), [
+    'bot Because.', 'user @bot why?', 'bot I could not', 'user @bot why?', 'pending ',
+  ])
+  for (const _ of ['delivered', 'repeated']) await room.perform('paid', ['cs_1'])
+  await ask()
+  assert.equal((await ben.query('settings')).proUntil, cluster.now() + 30 * DAY)
+})
+
+test('a long history can be paged, searched and erased', async (t) => {
+  const { cluster, room, anna, ben, close } = await acme(t)
+  await anna.perform('post', ['#general', 'the needle'])
+  await Promise.all(Array.from({ length: 450 }, (_, n) => ben.perform('post', ['#general', `secret ${n}`])))
+  assert.deepEqual((await anna.query('summary')).channels[0], { channel: '#general', count: 451, unread: 450 })
+  assert.deepEqual((await anna.query('page', ['#general', 9])).map(({ text }) => text), ['secret 449'])
+  const { found, next } = await anna.query('search', ['SECRET'])
+  assert.deepEqual([found.length, (await anna.query('search', ['secret', next])).found[0].text], [20, 'secret 429'])
+
+  // A workspace that the user has left is erased, too.
+  await ben.perform('remove', [callerOf('ben')])
+  await close('ben')
+  await cluster.advance(1000)
+  assert.doesNotMatch(JSON.stringify(await room.state()), /secret|ben/)
+  assert.equal((await anna.query('search', ['needle'])).found.length, 1)
+  await close('anna')
+  await cluster.advance(DAY + 5000)
+  assert.deepEqual(cluster.rooms(), [])
+})
+
+test('the token of a deleted account cannot stay in a workspace', async (t) => {
+  const { anna, eve, invite, close } = await acme(t)
+  await close('eve')
+  await eve.perform('join', [await invite('member')])
+  assert.deepEqual((await anna.query('members')).map(({ name }) => name), ['anna', 'ben'])
+})
+
+test('an image is removed if it is not sent, or with its account', async (t) => {
+  const { cluster, anna, ben, eve, close } = await acme(t, { server })
+  const [sent] = await Promise.all([ben, ben].map(async (user) => (await (await upload(user)).json()).id))
+  await assert.rejects(anna.perform('post', ['#general', '', sent]), /Upload the image again/)
+  await ben.perform('post', ['#general', '', sent])
+  assert.equal(readdirSync(files).length, 2)
+  await cluster.advance(DAY)
+  assert.deepEqual(readdirSync(files), [sent])
+  assert.equal(await (await anna.fetch(`/api/files/acme/${sent}`)).text(), 'pixels')
+  assert.equal((await eve.fetch(`/api/files/acme/${sent}`)).status, 403)
+  await close('ben')
+  await cluster.advance(1000)
+  assert.deepEqual(readdirSync(files), [])
+})
+
+test('better-auth keeps unique names and sessions in a room, and deletes all of an account', async (t) => {
+  // better-auth reads the real clock.
+  const cluster = await start(app, { server, time: Date.now() })
+  t.after(cluster.close)
+  const post = (route, body, cookie = '') => cluster.fetch(`/api/auth/${route}`, {
+    method: 'POST', body: JSON.stringify({ password: 'correct horse', ...body }), headers: { 'content-type': 'application/json', origin: 'http://localhost', cookie },
+  })
+  const rows = (model) => cluster.room('auth').as(SERVER).query('rows', [model, []])
+  const rivals = await Promise.all(['anna', 'Anna', 'bot'].map((name, n) => post('sign-up/email', { name, email: `${n}@example.com` })))
+  assert.deepEqual(rivals.map(({ status }) => status).toSorted(), [200, 400, 400])
+  const [{ email }] = await rows('user')
+  assert.equal((await rows('session')).length, 1)
+  await cluster.advance(9 * DAY)
+  assert.deepEqual(await rows('session'), [])
+
+  assert.equal((await post('sign-in/email', { email, password: 'wrong horse' })).status, 401)
+  const cookie = (await post('sign-in/email', { email })).headers.getSetCookie()[0].split(';')[0]
+  assert.equal((await post('delete-user', {}, cookie)).status, 200)
+  await cluster.advance(9 * DAY)
+  assert.deepEqual(await cluster.room('auth').state(), app.rooms.auth.initialState)
+})
