@@ -29,7 +29,12 @@ export async function startCluster({ subject, conflux, server }, script, flags =
   const addresses = (await freePorts(3 * ids.length)).map((port) => `127.0.0.1:${port}`)
   const peers = ids.map((id, nth) => `${id}=${addresses[3 * nth]}`).join()
   const container = subject !== 'script' ? [] : [fileURLToPath(new URL(`containers/${script}`, import.meta.url))]
-  const variables = { BENCH_CONTAINER: 'table', ...flags.includes('--effect') && { CONFLUX_EFFECT_SECRET: `whsec_${randomBytes(32).toString('base64')}` } }
+  const variables = {
+    BENCH_CONTAINER: 'table',
+    ...flags.includes('--effect') && { CONFLUX_EFFECT_SECRET: `whsec_${randomBytes(32).toString('base64')}` },
+    // `npx conflux` sets these.
+    ...flags.includes('--server') && { CONFLUX_NODE: process.execPath, CONFLUX_BUNDLER: fileURLToPath(new URL('../../packages/conflux/bin/bundle.js', import.meta.url)) },
+  }
   /** @type {{ id: string, pid: number, http: string, users: string }[]} */
   const nodes = []
   for (const [nth, id] of ids.entries()) {

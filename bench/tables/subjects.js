@@ -13,18 +13,24 @@ import { fail, freePorts, start, until } from './processes.js'
 
 /** @typedef {(room: number, seat: number, see: (counter: number, top: number) => void) => Promise<Player>} Join seats join in order */
 
-/** Starts a server in Node, and returns its URL. @param {string} file */
-async function startNode(file) {
+/** Starts a server in Node, and returns its URL and process id. @param {string} file */
+export async function startNode(file) {
   const [port] = await freePorts(1)
   const pid = await start(process.execPath, [fileURLToPath(new URL(`servers/${file}`, import.meta.url)), `${port}`])
   await until(file, () => fetch(`http://127.0.0.1:${port}/matchmake/`, { method: 'OPTIONS' }).then(() => true, () => false))
   console.log(`  process id: ${pid}; generator ${process.pid}`)
-  return `ws://127.0.0.1:${port}`
+  return { url: `ws://127.0.0.1:${port}`, pid }
+}
+
+/** Starts Colyseus, and returns a client of it and its process id. */
+export async function startColyseus() {
+  const [{ Client }, { url, pid }] = await Promise.all([import('colyseus.js'), startNode('colyseus.js')])
+  return { client: new Client(url), pid }
 }
 
 /** @returns {Promise<Join>} */
 async function ws() {
-  const url = await startNode('ws.js')
+  const { url } = await startNode('ws.js')
   return async (room, seat, see) => {
     const socket = new WebSocket(`${url}/?room=${room}&seat=${seat}`)
     socket.on('close', () => fail('a player lost the connection'))
@@ -41,8 +47,7 @@ async function ws() {
 
 /** @returns {Promise<Join>} */
 async function colyseus() {
-  const { Client } = await import('colyseus.js')
-  const client = new Client(await startNode('colyseus.js'))
+  const { client } = await startColyseus()
   /** @type {string[]} */
   const ids = []
   return async (room, seat, see) => {

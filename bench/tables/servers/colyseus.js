@@ -1,4 +1,4 @@
-/** The tables on Colyseus, in memory. Usage: node colyseus.js PORT */
+/** The tables and the cursors on Colyseus, in memory. Usage: node colyseus.js PORT */
 import { Room, Server } from '@colyseus/core'
 import { StateView, schema } from '@colyseus/schema'
 import { WebSocketTransport } from '@colyseus/ws-transport'
@@ -34,6 +34,13 @@ class Table extends Room {
   }
 }
 
+class Cursors extends Room {
+  onCreate() {
+    this.onMessage('cursor', ({ sessionId }, [x, y]) => this.broadcast('cursor', { id: sessionId, x, y }))
+  }
+}
+
 const server = new Server({ greet: false, transport: new WebSocketTransport() })
 server.define('table', Table)
+server.define('cursors', Cursors)
 await server.listen(Number(process.argv[2]), '127.0.0.1')
