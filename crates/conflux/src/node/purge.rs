@@ -28,6 +28,8 @@ use crate::wire::{Arrival, Kind, kind};
 /// The lowest [`forget_after`](crate::NodeBuilder::forget_after).
 pub const FORGET_AFTER_MIN: Duration = Duration::from_secs(10);
 
+const NEEDS_LEVEL: &str = "a purge needs format level 3: raise it with `conflux upgrade --format-level`";
+
 /// A node that could not purge tries again after this long.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
@@ -96,7 +98,19 @@ impl Purges {
 
     /// Returns the status warning about a purge that this node cannot carry out.
     pub(super) fn notice(&self) -> Option<String> {
-        self.progress().problem.map(|why| format!("this node has not purged yet, and keeps trying: {why}"))
+        let problem =
+            self.progress().problem.map(|why| format!("this node has not purged yet, and keeps trying: {why}"));
+        problem.or_else(|| {
+            let age = self.node.options.forget_after.filter(|_| self.node.engine.leading().is_some())?;
+            let news = self.node.published.news_now();
+            let ahead = Duration::from_millis(news.time_ms.saturating_sub(self.node.options.wall_clock.now_ms()));
+            if news.level? < FORMAT_LEVEL {
+                return Some(format!("--forget-after has no effect, because {NEEDS_LEVEL}"));
+            }
+            (ahead > age / 4).then(|| {
+                "--forget-after is late, because the cluster's time is ahead of this clock: run `conflux purge`".into()
+            })
+        })
     }
 
     /// Commits a purge, and waits for the members that answer.
@@ -156,6 +170,8 @@ impl Purges {
                 *self.progress.lock().unwrap_or_else(PoisonError::into_inner) = progress;
                 if has_failed {
                     sleep(RETRY_PAUSE).await;
+                    // The other members must continue to forget.
+                    self.purge_by_age().await;
                 }
                 continue;
             }
@@ -163,15 +179,18 @@ impl Purges {
             tokio::select! {
                 biased;
                 () = self.node.published.purged.notified() => {}
-                () = sleep(pause.unwrap_or_default()), if pause.is_some() => self.purge_by_age(age.unwrap_or_default()).await,
+                () = sleep(pause.unwrap_or_default()), if pause.is_some() => self.purge_by_age().await,
             }
         }
     }
 
-    /// Commits a purge of everything older than three quarters of `age`, about eight times in each `age`.
-    async fn purge_by_age(&self, age: Duration) {
+    /// Commits a purge of everything older than three quarters of `forget_after`, about eight times in that period.
+    async fn purge_by_age(&self) {
+        let Some(age) = self.node.options.forget_after else { return };
         let (news, age_ms) = (self.node.published.news_now(), age.as_millis() as u64);
         let before_ms = self.node.options.wall_clock.now_ms().saturating_sub(age_ms / 4 * 3);
+        // Activity does not come from batches, so it makes no purge due.
+        self.node.activity.forget_before(before_ms);
         let is_due =
             before_ms >= news.purged_before + age_ms / 8 && self.node.published.content_ms() >= news.purged_before;
         if let Some(term) = self.node.engine.leading().filter(|_| is_due && news.level == Some(FORMAT_LEVEL)) {
@@ -218,9 +237,7 @@ impl LeaderService for Purges {
                 return not_done();
             }
             if self.node.published.news_now().level != Some(FORMAT_LEVEL) {
-                return LeaderReply::Refused(
-                    "a purge needs format level 3: raise it with `conflux upgrade --format-level`".into(),
-                );
+                return LeaderReply::Refused(NEEDS_LEVEL.into());
             }
             match self.mailbox.commit_mark(term, Mark { purges: true, ..Mark::default() }, patience).await {
                 true => LeaderReply::Done,

@@ -391,14 +391,17 @@ impl<C: Container> Local<C> {
                     trace::applied(self.calls.node(), batch, &store);
                     is_upgraded = new.is_upgrade();
                     let is_purge = batch.addendum().is_some_and(|addendum| addendum.purge().is_some());
-                    if !is_purge {
+                    // Outcomes age by `elapsed`, which pauses while the cluster is down, so they may need further purges.
+                    if !is_purge || store.sessions().has_contents() {
                         self.published.content_ms.store(store.stamps().time_ms, Ordering::Relaxed);
                     }
                     if let Some(recorder) = recorder {
                         recorder.record(&new, *length);
                         // No action leads to the converted state, and a purge removes only whole segments.
-                        if is_upgraded || is_purge {
+                        if is_upgraded {
                             recorder.start(&store, store.stamps().time_ms);
+                        } else if is_purge {
+                            recorder.restart();
                         }
                     }
                     self.recent_calls().push(&new, held);
@@ -588,9 +591,10 @@ impl<C: Container> AnyReplica for Local<C> {
         let Some(recorder) = &self.recorder else { return Ok(()) };
         // No batch is applied meanwhile.
         let store = self.store();
-        recorder.restart_if_before(before_ms, &store);
+        let lineage = recorder.lineage(store.generation());
+        recorder.end_if_before(lineage, before_ms);
         drop(store);
-        recorder.files.forget_before(before_ms)
+        recorder.files.forget_before(lineage, before_ms)
     }
 
     fn close_history(&self) {

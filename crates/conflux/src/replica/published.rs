@@ -107,7 +107,7 @@ pub(crate) struct Published {
     pub(crate) purged: Notify,
     /// The time of the latest purge in the snapshot that was last loaded.
     pub(super) snapshot_purged_before: AtomicU64,
-    /// An upper bound of the time of the last batch that was not a purge.
+    /// An upper bound of the time of the last batch after which there was something to purge.
     pub(super) content_ms: AtomicU64,
     /// The time spent on each copy of a shared state.
     pub(crate) state_copy_time: Histogram,

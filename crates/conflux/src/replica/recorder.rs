@@ -93,11 +93,9 @@ impl Recorder {
         self.tail().iter_mut().for_each(|tail| tail.is_stale = true);
     }
 
-    /// Ends the newest segment if it has started before `before_ms`, so that it can be removed.
-    pub(crate) fn restart_if_before<C: Container>(&self, before_ms: u64, store: &Store<C>) {
-        if self.tail().take_if(|tail| tail.head.start.time_ms < before_ms).is_some() {
-            self.start(store, store.stamps().time_ms);
-        }
+    /// Ends the newest segment if it must be forgotten. The next batch then starts one.
+    pub(crate) fn end_if_before(&self, lineage: Lineage, before_ms: u64) {
+        self.tail().take_if(|tail| tail.head.is_before(lineage, before_ms));
     }
 
     /// Returns whether the batch that `store` applies next must be passed to [`record`](Self::record), and starts a

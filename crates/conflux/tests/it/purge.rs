@@ -1,5 +1,7 @@
 //! Purges of a cluster that is idle afterwards. The simulation purges busy ones.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use conflux::{MemoryChannel, MemoryDisk, Node};
@@ -20,14 +22,46 @@ async fn a_follower_catches_up_with_a_leader_whose_log_is_empty() {
     nodes[away].linearizable_state().await.unwrap();
     nodes[away].close().await;
     nodes[leader].perform(append("two")).await.unwrap();
+    tokio::time::sleep(Duration::from_secs(1)).await;
 
     let purge = nodes[leader].purge().await.unwrap();
     let pending = purge.members.iter().filter(|member| member.pending.is_some()).map(|member| &*member.name);
     assert_eq!(Vec::from_iter(pending), [names[away]]);
     nodes[away] = builder(names[away]).open().await.unwrap();
-    // The snapshot that was sent while the node was down must time out first.
-    tokio::time::sleep(Duration::from_secs(15)).await;
+    tokio::time::sleep(Duration::from_secs(3)).await;
     assert_eq!(nodes[away].status().index, nodes[leader].status().index);
     assert!(nodes[away].purge().await.unwrap().members.iter().all(|member| member.pending.is_none()));
     close(&nodes).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_purge_by_age_keeps_the_history_of_a_call_after_an_idle_time() {
+    let (directory, now_ms) = (tempfile::tempdir().unwrap(), Arc::new(AtomicU64::new(1_000_000_000)));
+    let clock = now_ms.clone();
+    let node =
+        Node::builder(Words, "a").cluster_size(1).channel(MemoryChannel::new()).forget_after(Duration::from_secs(10));
+    let node = node.keep_history(directory.path(), "1d".parse().unwrap());
+    let node = node.wall_clock(move || clock.load(Ordering::Relaxed)).open().await.unwrap();
+    let segments = || {
+        Vec::from_iter(
+            directory.path().read_dir().unwrap().map(|file| file.unwrap().file_name()).filter(|name| name != "lock"),
+        )
+    };
+    let until = async |holds: &dyn Fn() -> bool| {
+        while !holds() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    node.perform(append("old")).await.unwrap();
+    until(&|| !segments().is_empty()).await;
+    node.purge().await.unwrap();
+    assert_eq!(segments().len(), 0);
+
+    now_ms.fetch_add(60_000, Ordering::Relaxed);
+    node.perform(append("new")).await.unwrap();
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    let has_word =
+        |name| std::fs::read(directory.path().join(name)).is_ok_and(|bytes| bytes.windows(3).any(|it| it == b"new"));
+    until(&|| segments().into_iter().any(has_word)).await;
+    node.close().await;
 }

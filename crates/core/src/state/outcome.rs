@@ -77,12 +77,14 @@ impl<C: Container> Outcome<C> {
         matches!(self, Outcome::Failed { index: Index(0), failure } if *failure == *FORGOTTEN)
     }
 
+    /// Returns whether the outcome has any of the container's data.
+    pub(crate) fn has_contents(&self) -> bool {
+        !(matches!(self, Outcome::Nothing { .. } | Outcome::Void | Outcome::Conflict) || self.is_forgotten())
+    }
+
     /// Returns the outcome without any of the container's data.
     pub(crate) fn erased(self) -> Self {
-        match self {
-            Outcome::Committed { .. } | Outcome::Rejected { .. } | Outcome::Failed { .. } => Outcome::forgotten(),
-            Outcome::Nothing { .. } | Outcome::Void | Outcome::Conflict => self,
-        }
+        if self.has_contents() { Outcome::forgotten() } else { self }
     }
 
     /// Converts a call's logged result to the outcome for its caller. `index` is the state's index after the call.

@@ -266,6 +266,12 @@ impl<C: Container> ChosenIds<C> {
         }
     }
 
+    /// Returns whether a purge would erase any outcome.
+    pub(crate) fn has_contents(&self) -> bool {
+        let entries = self.order.values().rev().filter_map(|(_, id)| self.entries.get(id));
+        entries.into_iter().any(|entry| entry.outcome.has_contents())
+    }
+
     /// Makes each stored id match every call. Used after an upgrade, because new code may encode the same call
     /// differently.
     pub(crate) fn trust_ids(&mut self) {

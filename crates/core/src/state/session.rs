@@ -301,6 +301,14 @@ impl<C: Container> Sessions<C> {
         self.chosen.erase_outcomes(until);
     }
 
+    /// Returns whether a purge would erase any outcome.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_contents(&self) -> bool {
+        self.open.values().flat_map(Session::outcomes).any(|outcome| outcome.has_contents())
+            || self.chosen.has_contents()
+    }
+
     /// Applies an `Open` or `Sweep` record.
     pub(crate) fn change(&mut self, record: &Record<C>, now: Duration) -> Result<(), Corrupt> {
         match record {

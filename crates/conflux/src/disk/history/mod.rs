@@ -18,7 +18,7 @@ use std::time::Duration;
 use conflux_core::PayloadError;
 
 use self::limit::HistoryLimit;
-use self::segment::{Head, Place, SegmentReader, StoredBatch, write_frame, write_start};
+use self::segment::{Head, Lineage, Place, SegmentReader, StoredBatch, write_frame, write_start};
 use super::DiskError;
 use super::directory::TEMPORARY;
 use super::files::{Exclusive, Files, Open, RealFiles};
@@ -49,7 +49,7 @@ enum Job {
     Append(Place, usize, Encode),
     Flush(bool, Sender<()>),
     /// Removes the segments that have started before a time.
-    Forget(u64, Sender<io::Result<()>>),
+    Forget(Lineage, u64, Sender<io::Result<()>>),
     Close,
 }
 
@@ -197,9 +197,9 @@ impl HistoryFiles {
     }
 
     /// Removes the segments that have started before `before_ms`, once everything that was queued is written. Blocks.
-    pub(crate) fn forget_before(&self, before_ms: u64) -> Result<(), String> {
+    pub(crate) fn forget_before(&self, lineage: Lineage, before_ms: u64) -> Result<(), String> {
         let (done, forgotten) = mpsc::channel();
-        let _ = self.jobs.send(Job::Forget(before_ms, done));
+        let _ = self.jobs.send(Job::Forget(lineage, before_ms, done));
         lock(&self.writer).iter().for_each(|writer| writer.thread().unpark());
         let forgotten = forgotten.recv().map_err(io::Error::other).flatten();
         forgotten.map_err(|error| format!("cannot remove the history in {}: {error}", self.shared.directory.display()))
@@ -316,7 +316,7 @@ impl Writer {
                         self.attempt(|writer| writer.publish(sync));
                         let _ = done.send(());
                     }
-                    Job::Forget(before_ms, done) => drop(done.send(self.forget_before(before_ms))),
+                    Job::Forget(lineage, before_ms, done) => drop(done.send(self.forget_before(lineage, before_ms))),
                     Job::Close => return self.attempt(|writer| writer.publish(true)),
                 }
             }
@@ -387,8 +387,8 @@ impl Writer {
         if sync { output.get_ref().sync_data() } else { Ok(()) }
     }
 
-    fn forget_before(&mut self, before_ms: u64) -> io::Result<()> {
-        let is_old = |segment: &Segment| segment.head.start.time_ms < before_ms;
+    fn forget_before(&mut self, lineage: Lineage, before_ms: u64) -> io::Result<()> {
+        let is_old = |segment: &Segment| segment.head.is_before(lineage, before_ms);
         if self.newest.take_if(|(segment, _)| is_old(segment)).is_some() {
             self.shared.is_broken.store(true, Ordering::Relaxed);
         }

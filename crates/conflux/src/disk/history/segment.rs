@@ -99,6 +99,13 @@ pub(crate) struct Head {
     pub(crate) previous_end: Place,
 }
 
+impl Head {
+    /// Returns whether a purge removes the segment. The times of another lineage cannot be compared with the purge's.
+    pub(crate) fn is_before(&self, lineage: Lineage, before_ms: u64) -> bool {
+        self.lineage != lineage || self.first_time_ms < before_ms
+    }
+}
+
 pub(super) fn write_frame(output: &mut impl Write, content: &[u8]) -> io::Result<u64> {
     let length = u32::try_from(content.len()).map_err(io::Error::other)?;
     output.write_all(&length.to_le_bytes())?;

@@ -510,7 +510,9 @@ impl<C: Container> Leadership<'_, C> {
         let places: Vec<Option<Index>> = {
             let store = self.local.store();
             let Some(session) = store.sessions().get(key) else { return };
-            session.decided_from(calls.first).take(calls.calls.len()).map(|outcome| outcome.index()).collect()
+            let outcomes = session.decided_from(calls.first).take(calls.calls.len());
+            // An erased outcome has lost its index.
+            outcomes.map_while(|outcome| (!outcome.is_forgotten()).then(|| outcome.index())).collect()
         };
         if !places.is_empty() {
             let decided = DecidedCalls { session: calls.session.clone(), first: calls.first, places };
