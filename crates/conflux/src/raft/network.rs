@@ -355,6 +355,10 @@ impl RaftNetworkV2<Types> for Link {
     ) -> Result<SnapshotResponse, StreamingError<Types>> {
         let mut cancel = std::pin::pin!(cancel);
         let Snapshot { meta, snapshot: SnapshotData { bytes: content, .. } } = snapshot;
+        // A piece for a member that is down would delay the next one by its long timeout.
+        if self.peers.pace.is_silent(&self.target) {
+            self.beat(vote.clone()).await?;
+        }
         let total = content.length();
         let mut offset = 0;
         loop {

@@ -94,6 +94,12 @@ impl Pace {
         }
     }
 
+    /// Returns whether a member has not responded for an election timeout.
+    pub(super) fn is_silent(&self, member: &Member) -> bool {
+        let last = self.members().get(member).and_then(|answers| answers.last);
+        last.is_none_or(|last| last.elapsed() > self.timing.election_timeout_max)
+    }
+
     fn change(&self, name: &Name, change: impl Fn(&mut Answers)) {
         let mut members = self.members();
         members.iter_mut().filter(|(member, _)| member.name == *name).for_each(|(_, answers)| change(answers));
