@@ -29,6 +29,9 @@ use crate::pages::update::{self, Caches, OpenView, Round, ViewKey, Watch};
 
 pub(super) const NO_LEADER: &str = "this node has no leader";
 
+/// Signals are checked at most this often, because a round for each would cost more than its check.
+const SIGNAL_PAUSE: Duration = Duration::from_millis(20);
+
 /// A node that cannot confirm its state with a leader for this long ends its pages. It might otherwise keep serving a
 /// user whom the cluster has banned.
 const WITHOUT_LEADER_MAX: Duration = Duration::from_secs(5);
@@ -110,6 +113,9 @@ pub(super) struct Hub {
     by_room: Lookup<RoomName, BTreeSet<(PageId, u32)>>,
     /// The subscriptions to signals in each room.
     subscriptions: BTreeSet<(Option<RoomName>, PageId, u32)>,
+    /// The pages with new signals, and when they next join the backlog.
+    signalling: Vec<PageId>,
+    signals_at: Instant,
     backlog: Backlog,
     caches: Caches,
     /// The number of pages that the last round served.
@@ -133,6 +139,8 @@ impl Hub {
             tabs: BTreeMap::new(),
             by_room: Lookup::new(),
             subscriptions: BTreeSet::new(),
+            signalling: Vec::new(),
+            signals_at: Instant::now(),
             backlog: Backlog::default(),
             caches: Caches::default(),
             served: 0,
@@ -163,7 +171,8 @@ impl Hub {
         let Some(users) = node.users() else { return };
         let (mut changes, has_rooms, signals) = (users.changes(), users.has_rooms(), users.signals().listen());
         loop {
-            let again = self.postponed.first().into_iter().chain(self.retries.first()).map(|(at, _)| *at).min();
+            let again = self.postponed.first().into_iter().chain(self.retries.first()).map(|(at, _)| *at);
+            let again = again.chain(self.signalling.first().map(|_| self.signals_at)).min();
             let mut has_changed = false;
             tokio::select! {
                 biased;
@@ -200,6 +209,10 @@ impl Hub {
             self.handle_command(Command::Answer(answer));
         }
         let due = ..=(Instant::now(), PageId::MAX);
+        if !self.signalling.is_empty() && self.signals_at <= due.end.0 {
+            self.signals_at = due.end.0 + SIGNAL_PAUSE;
+            std::mem::take(&mut self.signalling).into_iter().for_each(|id| self.enqueue(id));
+        }
         let mut resumed = Vec::from_iter(self.postponed.extract_if(due, |_| true).map(|(_, id)| id));
         // The pages of an address in debt take turns.
         resumed.sort_by_key(|id| self.tabs.get(id).map(|tab| tab.served_at));
@@ -259,11 +272,10 @@ impl Hub {
                 let Some(caller) = tab.principal.user() else { return };
                 let signals =
                     tab.signals.get_or_insert_with(|| Box::new(SentSignals::new(users.signals().clone(), caller)));
-                let room = signal.room.clone();
+                let (room, is_first) = (signal.room.clone(), signals.waiting.is_empty());
                 match signals.push(signal, &*tab.link.account) {
                     Some(text) => self.handle_command(Command::Answer(Answer { id, room, text })),
-                    None if tab.is_postponed => {}
-                    None => self.backlog.join((room, Reason::Signal), id, &mut tab.lanes),
+                    None => self.signalling.extend(is_first.then_some(id)),
                 }
             }
             Command::Answer(Answer { id, room, text }) => {

@@ -8,8 +8,7 @@ use conflux_core::codec::{CodecError, Reader, Writer};
 use smol_str::SmolStr;
 
 use crate::message::Message;
-use crate::signals::publisher::{ITEM_BYTES_MAX, SIGNAL_LIFE_MAX};
-use crate::signals::values::Room;
+use crate::signals::values::{ITEM_BYTES_MAX, Room, SIGNAL_LIFE_MAX};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SignalMessage {

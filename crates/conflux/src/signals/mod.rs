@@ -14,4 +14,5 @@ mod values;
 pub use board::Board;
 pub(crate) use message::SignalMessage;
 pub use message::fuzz_signals;
-pub use publisher::{Publisher, SIGNAL_LIFE, SIGNAL_LIFE_MAX, SignalError};
+pub use publisher::{Publisher, SIGNAL_LIFE, SignalError};
+pub use values::SIGNAL_LIFE_MAX;

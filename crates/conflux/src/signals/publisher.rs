@@ -13,20 +13,13 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use crate::signals::board::Board;
-use crate::signals::values::{Key, SenderId};
+use crate::signals::values::{Key, PUBLISHED_BYTES_MAX, SIGNAL_LIFE_MAX, SenderId};
 
 /// How long a signal's value lasts by default, unless its sender replaces it.
 pub const SIGNAL_LIFE: Duration = Duration::from_secs(10);
 
-/// The longest time for which a signal's value can last.
-pub const SIGNAL_LIFE_MAX: Duration = Duration::from_secs(60);
-
-/// The maximum size of a value's JSON, from a user and from the application.
+/// The maximum size of the JSON of a user's value.
 const USER_BYTES_MAX: usize = 4 << 10;
-const PUBLISHED_BYTES_MAX: usize = 32 << 10;
-
-/// The maximum size of a value together with its sender and caller.
-pub(super) const ITEM_BYTES_MAX: usize = PUBLISHED_BYTES_MAX + 4096;
 
 /// The maximum number of values that one page has at a time.
 const PAGE_VALUES_MAX: usize = 64;

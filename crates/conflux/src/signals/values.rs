@@ -3,10 +3,20 @@
 use std::any::Any;
 use std::fmt::{self, Write as _};
 use std::sync::Arc;
+use std::time::Duration;
 
 use conflux_core::RoomName;
 use conflux_core::runtime::SharedJson;
 use smol_str::SmolStr;
+
+/// The longest time for which a signal's value can last.
+pub const SIGNAL_LIFE_MAX: Duration = Duration::from_secs(60);
+
+/// The maximum size of the JSON of a value from the application.
+pub(super) const PUBLISHED_BYTES_MAX: usize = 32 << 10;
+
+/// The maximum size of a value together with its sender and caller.
+pub(super) const ITEM_BYTES_MAX: usize = PUBLISHED_BYTES_MAX + 4096;
 
 /// `None` is the only state of a container without rooms.
 pub(super) type Room = Option<RoomName>;

@@ -62,6 +62,7 @@ const FOUND: [(Bug, FaultKind, u64, Promise); 5] = [
 ];
 
 #[test]
+#[expect(clippy::disallowed_methods, reason = "a bug is planted on a thread of its own")]
 fn each_planted_bug_of_signals_and_purges_is_found() {
     for (bug, fault, from, promise) in FOUND {
         let finds = |seed: &u64| {
