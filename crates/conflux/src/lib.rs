@@ -151,6 +151,8 @@ pub use channel::TcpChannel;
 #[cfg(feature = "websocket")]
 pub use channel::WebsocketChannel;
 pub use channel::{Channel, MemoryChannel};
+#[doc(hidden)]
+pub use conflux_core::reason;
 pub use disk::{Disk, FileDisk, MemoryDisk};
 pub use incident::Incident;
 pub use json::{JsonChange, JsonEvent, JsonNews, JsonNode, JsonOutcome, JsonPerform, JsonPrediction, JsonProposal};

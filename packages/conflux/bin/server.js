@@ -18,8 +18,23 @@ const EDITED = 75
 
 const POLL_MS = 250
 
-/** The real file keeps its own URL, so that imports and `import.meta.url` resolve as they would without a bundle. */
+/** The real file keeps its own URL, so that packages resolve as they would without a bundle. */
 const urlOf = (/** @type {string} */ entry) => `${pathToFileURL(entry).href}?bundle`
+
+/** Keeps each file's own `import.meta`, `__dirname` and `__filename`. @type {esbuild.Plugin} */
+const OWN_PLACES = {
+  name: 'own places',
+  setup: (build) => build.onLoad({ filter: /\.[cm]?[jt]sx?$/ }, ({ path: file }) => {
+    const source = fs.readFileSync(file, 'utf8')
+    if (!/import\.meta|__dirname|__filename/.test(source)) return undefined
+    const places = { url: pathToFileURL(file).href, filename: file, dirname: path.dirname(file) }
+    const define = Object.fromEntries(Object.entries(places).flatMap(([name, place]) => [`import.meta.${name}`, `__${name}`].map((it) => [it, JSON.stringify(place)])))
+    const loader = /** @type {esbuild.Loader} */ (path.extname(file).replace(/^\.[cm]?/, ''))
+    // The bundle reports a syntax error with its location.
+    return esbuild.transform(source, { define, loader, jsx: 'preserve', sourcefile: file, sourcemap: 'inline' })
+      .then(({ code }) => ({ contents: code, loader }), () => undefined)
+  }),
+}
 
 /** Joins the application's own files. Packages stay where they are, because they may have native parts or read their own files. @param {string} entry */
 async function bundle(entry) {
@@ -29,6 +44,7 @@ async function bundle(entry) {
     const { outputFiles, metafile } = await esbuild.build({
       entryPoints: [entry], absWorkingDir: directory, outfile: `${entry}.js`, format: 'esm', platform: 'node', target: `node${process.versions.node}`,
       bundle: true, packages: 'external', write: false, metafile: true, sourcemap: 'inline', sourcesContent: false, logLevel: 'silent',
+      plugins: [OWN_PLACES],
       banner: { js: "import { createRequire as __createRequire } from 'node:module'; const require = __createRequire(import.meta.url);" },
     })
     return { source: outputFiles[0].text, files: filesOf(Object.keys(metafile.inputs)) }
@@ -82,8 +98,8 @@ function exitOnEdit(files, since) {
 async function run(entry, megabytes, watches) {
   const invitation = process.env.CONFLUX_SERVER ?? ''
   delete process.env.CONFLUX_SERVER
-  // A terminal sends these to the node, too, which ends this process after the requests in progress.
-  for (const signal of ['SIGINT', 'SIGHUP']) process.on(signal, () => {})
+  // A terminal or systemd sends these to the node, too, which ends this process after the requests in progress.
+  for (const signal of ['SIGINT', 'SIGHUP', 'SIGTERM']) process.on(signal, () => {})
   guard(megabytes)
   const [begun, serve] = [Date.now(), connectToNode(invitation, () => process.exit(0))]
   const { source, problem, files } = await bundle(entry)
@@ -94,7 +110,7 @@ async function run(entry, megabytes, watches) {
     serve(checkedServer(await load(urlOf(entry), source)))
   } catch (error) {
     const described = problem ?? (/** @type {any} */ (error)?.code === 'invalid' ? /** @type {Error} */ (error).message : error)
-    console.error('%s', described)
+    console.error('cannot be loaded: %s', described)
     if (!watches) process.exit(1)
     const fetch = () => new Response(`${path.basename(entry)} cannot be loaded: ${described}`, { status: 500 })
     serve({ effects: {}, effectTimeouts: {}, fetch, routes: { '/api/': Number.MAX_SAFE_INTEGER }, isBroken: true })

@@ -39,7 +39,7 @@ function succeeded(run, result) {
     if (text.length > LENGTH_MAX) throw new Unfit(`${text.length} characters of JSON; at most ${LENGTH_MAX} are allowed`)
     return text
   } catch (error) {
-    if (!warned.has(run)) process.emitWarning(`conflux: the result of the effect function ${run.name || '(anonymous)'} is recorded as null: ${messageOf(error)}`)
+    if (!warned.has(run)) process.emitWarning(`conflux: the result of the effect function ${run.name.replace(/^bound /, '') || '(anonymous)'} is recorded as null: ${messageOf(error)}`)
     warned.add(run)
     return JSON.stringify({ result: null })
   }

@@ -43,7 +43,8 @@ class Operator {
     if (json.length > LENGTH_MAX) throw failure('invalid', `the arguments of ${operation.name} have ${json.length} characters of JSON; at most ${LENGTH_MAX} are allowed`)
     const { value, code, message, ...more } = await this.#ask(json)
     if (code === undefined) return value
-    throw failure(code, message, more)
+    // The stack of a call that is not awaited has no line of the application.
+    throw failure(code, message, { ...more, operation: `${operation.verb} ${operation.name ?? ''}`.trim() })
   }
 
   /** Returns the function `perform` of a handle. @param {User | undefined} user @param {string | undefined} room */

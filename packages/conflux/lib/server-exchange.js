@@ -9,11 +9,11 @@ const WINDOW_BYTES = 256 << 10
 /** A larger part of a body is split. */
 const PART_BYTES = WINDOW_BYTES / 4
 
-/** A request whose `signal` is created on first use. Passing one to the constructor takes longer than most functions. */
+/** A GET whose `signal` is created on first use, and so is not that of its copies. Passing one to the constructor takes longer than most functions. */
 class LazyRequest extends Request {
   #abortion
 
-  /** @param {string} url @param {RequestInit & { duplex: 'half' }} init @param {() => AbortSignal} abortion */
+  /** @param {string} url @param {RequestInit} init @param {() => AbortSignal} abortion */
   constructor(url, init, abortion) {
     super(url, init)
     this.#abortion = abortion
@@ -22,6 +22,15 @@ class LazyRequest extends Request {
   get signal() {
     return #abortion in this ? this.#abortion() : super.signal
   }
+}
+
+/** @param {any} response @returns {Response} */
+function checkedResponse(response) {
+  if (typeof response?.headers?.get !== 'function' || !(response.status >= 200)) {
+    throw new TypeError(`fetch must return a Response, such as Response.json(value), not ${response === undefined ? response : `a value of the type ${typeof response}`}`)
+  }
+  if (response.bodyUsed || response.body?.locked) throw new TypeError('fetch returned a Response whose body was read already')
+  return response
 }
 
 class Exchange {
@@ -51,15 +60,14 @@ class Exchange {
   async run([method, url, headers, hasBody], fetch) {
     let request
     try {
-      request = new LazyRequest(url, { method, headers, body: hasBody ? this.#uploadStream() : null, duplex: 'half' }, () => this.#signal())
+      request = method === 'GET' ? new LazyRequest(url, { headers }, () => this.#signal())
+        : new Request(url, /** @type {RequestInit} */ ({ method, headers, body: hasBody ? this.#uploadStream() : null, duplex: 'half', signal: this.#signal() }))
     } catch {
       return this.#respond(new Response('Bad Request', { status: 400 }))
     }
     let response
     try {
-      response = /** @type {Response} */ (await fetch(request))
-      if (typeof response?.headers?.get !== 'function' || !(response.status >= 200)) throw new TypeError(`fetch must return a Response, not ${String(response)}`)
-      if (response.bodyUsed || response.body?.locked) throw new TypeError('fetch returned a Response whose body was read already')
+      response = checkedResponse(await fetch(request))
     } catch (error) {
       this.#report(request, error)
       response = new Response('Internal Server Error', { status: 500 })
@@ -118,7 +126,8 @@ class Exchange {
         this.#link.send(FRAME.data, this.#id, piece)
       }
     }
-    return this.#link.send(FRAME.end, this.#id)
+    // A body that is cut off must not look complete.
+    return this.#link.send(this.#isCancelled ? FRAME.cancel : FRAME.end, this.#id)
   }
 
   /** Handles a later frame of the request. @param {number} kind @param {Buffer} payload */
@@ -146,4 +155,4 @@ class Exchange {
   }
 }
 
-module.exports = { Exchange }
+module.exports = { Exchange, checkedResponse }

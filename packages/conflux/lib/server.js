@@ -6,6 +6,8 @@ const { checkNames, failure, shown, wrong } = require('./error')
 const { Operator } = require('./server-context')
 const { FRAME, Link } = require('./server-link')
 
+const EXPORTS = ['fetch', 'routes', 'effects', 'effectTimeouts']
+
 /** The default limit of a request's body. */
 const BODY_BYTES = 1 << 20
 
@@ -38,10 +40,14 @@ function checkedServer(module) {
   const [effects = {}, effectTimeouts = {}, fetch] = ['effects', 'effectTimeouts', 'fetch'].map((name) => ownerOf(name)[name])
   // Hono has `routes` of its own.
   const routes = module.routes ?? (isTable(module.default?.routes) ? module.default.routes : undefined)
+  for (const name of Object.keys(module)) {
+    const meant = EXPORTS.find((known) => known !== name && [name, `${name}s`].some((it) => it.toLowerCase() === known.toLowerCase()))
+    if (meant !== undefined && module[meant] === undefined) console.error(`conflux: the server's export "${name}" has no effect. Did you mean "${meant}"?`)
+  }
   checkEffects('effects', effects, effectTimeouts)
   if (fetch !== undefined && typeof fetch !== 'function') wrong('fetch', `must be a function from a Request to a Response, not ${shown('fetch', fetch)}`)
   if (fetch === undefined && routes !== undefined) wrong('routes', 'needs a function "fetch" that serves them')
-  if (fetch === undefined && Object.keys(effects).length === 0) wrong('server', 'has no functions: export "fetch", "effects" or both')
+  if (fetch === undefined && Object.keys(effects).length === 0) throw failure('invalid', 'the server has no functions: export "fetch", "effects" or both')
   return {
     effects: Object.fromEntries(Object.entries(effects).map(([kind, run]) => [kind, /** @type {Function} */ (run).bind(effects)])),
     effectTimeouts, fetch: fetch?.bind(ownerOf('fetch')), routes: fetch === undefined ? {} : checkedRoutes(routes ?? {}),

@@ -72,6 +72,7 @@ class Test {
     if (run !== undefined) {
       const running = Promise.resolve().then(() => run(args, context)).finally(() => this.#running.delete(running))
       this.#running.add(running)
+      if (context.attempt === 1) running.catch((error) => console.error(`conflux: the first attempt of the effect ${kind} failed:`, error))
       return running
     }
     return new Promise((resolve, reject) => {
@@ -130,11 +131,12 @@ class Test {
 
   /** Returns the function `fetch` of a handle. @param {User | null} user */
   #fetcher(user) {
-    return this.#settled((/** @type {string} */ path, /** @type {RequestInit | undefined} */ init) => {
+    return this.#settled(async (/** @type {string} */ path, /** @type {RequestInit | undefined} */ init) => {
       const [server, request] = [this.#server, new Request(new URL(path, 'http://localhost'), init)]
       if (server?.fetch === undefined) throw failure('invalid', 'there is no function "fetch": pass the server functions, as in start(app, { server })')
       const isServed = Object.keys(server.routes).some((prefix) => new URL(request.url).pathname.startsWith(prefix))
-      return isServed ? server.fetch(request, this.#node.operator.contextOf(user, '127.0.0.1')) : new Response('no such path', { status: 404 })
+      if (!isServed) return new Response('no such path', { status: 404 })
+      return require('./server-exchange').checkedResponse(await server.fetch(request, this.#node.operator.contextOf(user, '127.0.0.1')))
     })
   }
 

@@ -77,6 +77,7 @@ export async function fetch(request, { caller, claims, asUser, asOperator }) {
       request.signal.onabort = () => aborted.push('request')
       return new Response(new ReadableStream({ pull: (it) => it.enqueue((sent += 65_536, new Uint8Array(65_536))), cancel: () => { aborted.push(sent) } }))
     }
+    case '/api/drip': return new Response(new ReadableStream({ start: (it) => it.enqueue(Buffer.from('drop')) }))
     case '/api/aborted': return Response.json(aborted.splice(0))
     case '/api/broken': return new Response(new ReadableStream({ start: (it) => it.enqueue(new Uint8Array(1)), pull: (it) => it.error(new Error('midway')) }))
     case '/api/throw': throw new Error('the secret plan')

@@ -3,8 +3,10 @@ import assert from 'node:assert/strict'
 import { createHash, randomBytes } from 'node:crypto'
 import fs from 'node:fs'
 import http from 'node:http'
+import net from 'node:net'
 import path from 'node:path'
 import { describe, test } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import conflux from 'conflux'
 import { APP, SERVER, load } from './chat.mjs'
@@ -61,6 +63,18 @@ for (const [host, start] of Object.entries(HOSTS)) test(`server functions and si
     assert.deepEqual(allowed(await preflight('https://other.example')), [null, null, null, null])
     assert.equal(allowed(await fetch(`${users}/api/me`, { headers: { origin: PAGE } }))[0], PAGE)
     assert.equal(allowed(await fetch(`${users}/api/me`, { headers: { origin: 'https://other.example' } }))[0], null)
+  })
+
+  await t.test('a response is cut off when its upload breaks', async () => {
+    const socket = net.connect(new URL(users).port, '127.0.0.1')
+    socket.write('POST /api/drip HTTP/1.1\r\nhost: x\r\ntransfer-encoding: chunked\r\n\r\n1\r\na\r\n')
+    let response = ''
+    socket.on('data', (part) => { response += part }).on('error', () => {})
+    await programs.until(() => response.includes('drop'))
+    socket.write('no length\r\n')
+    await programs.until(() => socket.closed || response.endsWith('0\r\n\r\n'))
+    socket.destroy()
+    assert.doesNotMatch(response, /\r\n0\r\n\r\n$/)
   })
 
   await t.test('only a verified token sets the caller', async () => {
@@ -211,6 +225,26 @@ describe('the process of --server', { concurrency: true }, () => {
     ])
   })
 
+  test('an imported file keeps its place, and SIGTERM leaves the process to its node', async (t) => {
+    const place = 'export const place: string = `${process.pid} ${import.meta.url}`'
+    const programs = new Programs(t, { ...FILES, 'sub/place.ts': place, 'server.js': "import { place } from './sub/place.ts'\nexport const fetch = () => new Response(place)" })
+    const { users } = await programs.node(['--server', 'server.js', '--guests'], BY_NODE)
+    const ask = async () => (await fetch(`${users}/api/`)).text()
+    const first = await programs.until(async () => /^\d+ file:.*\/sub\/place.ts$/.exec(await ask())?.[0])
+    process.kill(Number.parseInt(first), 'SIGTERM')
+    assert.equal(await ask(), first)
+  })
+
+  test('a node is not ready until its server has loaded', async (t) => {
+    const programs = new Programs(t, { ...FILES, 'server.js': "import 'missing'" })
+    const child = await programs.node(['--server', 'server.js', '--guests'], BY_NODE)
+    await programs.connect(child.users).room('r').perform('join')
+    await programs.until(() => /cannot be loaded.*missing/.test(child.log))
+    assert.equal((await fetch(`${child.users}/readyz`)).status, 503)
+    programs.write({ 'server.js': `${SERVER}\nexport const route = {}`.replace('const routes', 'const unused') })
+    await programs.until(async () => (await fetch(`${child.users}/readyz`)).ok && /"route" has no effect. Did you mean "routes"/.test(child.log))
+  })
+
   test('dev --watch loads each edit, and shows an error until the next one', async (t) => {
     const programs = new Programs(t, { ...FILES, ...answering("'one'"), 'server.ts': "import { text } from './text.ts'\nexport default { fetch: () => new Response(text) }" })
     const { users } = await programs.serving(['dev', 'app.js', '--nodes', '1', '--watch', '--server', 'server.ts', '--devtools', 'off', '--users', '127.0.0.1:0'], BY_NODE)
@@ -283,6 +317,20 @@ describe('three processes', { concurrency: true }, () => {
     assert.notDeepEqual(holding(programs.directory, 'erase-me'), [])
     await programs.until(() => { try { return holding(programs.directory, 'erase-me').length === 0 } catch { return false } })
     assert.equal(await anna.query('note'), 'keep-me')
+  })
+
+  test('--forget-after erases the outcomes from before a stop', async (t) => {
+    const programs = new Programs(t, FILES)
+    const operator = `127.0.0.1:${await freePort()}`
+    const flags = ['--data', 'a', '--http', operator, '--forget-after', '10s', '--guests']
+    const node = await programs.node(flags)
+    programs.run('perform', '--at', operator, '--room', 'r', '--request-id', 'once', '--as', 'anna', 'join')
+    programs.run('perform', '--at', operator, '--room', 'r', '--request-id', 'twice', '--as', 'anna', 'note', '"erase-me"')
+    programs.run('perform', '--at', operator, '--room', 'r', '--as', 'anna', 'leave')
+    await node.stop('SIGKILL')
+    await sleep(8000)
+    await programs.node(flags)
+    await programs.until(() => { try { return holding(programs.directory, 'erase-me').length === 0 } catch { return false } })
   })
 })
 

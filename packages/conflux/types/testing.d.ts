@@ -6,7 +6,7 @@ export interface Options {
   time?: Date | string | number
   /** The seed of `random()` and `uuid()`. Default: 1. */
   seed?: number
-  /** Server functions. Their effects run at once, and the others wait in `effects()`. */
+  /** Server functions. Their effects run at once, without `effectTimeouts`, and the others wait in `effects()`. */
   server?: Server
 }
 

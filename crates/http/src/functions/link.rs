@@ -13,7 +13,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::Exports;
+use super::exports::Exports;
 use super::frame::{Frame, Kind};
 use super::operations::{Operations, failure};
 use super::private_socket::Connection;

@@ -4,12 +4,12 @@
 //! frames. `packages/conflux/lib/server.js` is the other side.
 
 mod exchange;
+mod exports;
 mod frame;
 mod link;
 mod operations;
 mod private_socket;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,7 +18,6 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use conflux::activity::EventKind;
 use conflux::{EffectCall, EffectError, JsonNode};
-use serde::Deserialize;
 use serde_json::Value;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
@@ -27,6 +26,7 @@ use self::link::Link;
 use crate::protocol::response::Refused;
 
 pub(crate) use exchange::Origin;
+pub use exports::Exports;
 pub use frame::fuzz_frames;
 pub use operations::{Operations, result_of_attempt};
 pub use private_socket::{Connection, PrivateSocket};
@@ -34,25 +34,12 @@ pub use private_socket::{Connection, PrivateSocket};
 /// A request waits this long for functions that are starting.
 const START_WAIT: Duration = Duration::from_secs(5);
 
-/// The parts of an application's server functions, as JavaScript describes them.
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "camelCase", default)]
-pub struct Exports {
-    /// The kinds of effects.
-    pub effects: Vec<String>,
-    /// Their time limits, in milliseconds.
-    effect_timeouts: BTreeMap<String, u64>,
-    /// The maximum size of a request's body, by the prefixes of the paths that `fetch` serves.
-    pub routes: BTreeMap<String, u64>,
-    /// Whether the file could not be loaded, and the process only waits for an edit.
-    pub is_broken: bool,
-}
-
 #[derive(Clone, Default)]
 struct Current {
     link: Option<Arc<Link>>,
     /// Those of the latest connection. `None` until the first start has ended.
     exports: Option<Arc<Exports>>,
+    has_loaded: bool,
 }
 
 /// The server functions of one node, across the restarts of their process.
@@ -87,7 +74,7 @@ impl Functions {
                 users.declare_effect_timeouts(timeouts.collect());
             }
             on_ready(&exports);
-            self.current.send_replace(Current { link: Some(link), exports: Some(Arc::new(exports)) });
+            self.current.send_replace(Current { link: Some(link), exports: Some(Arc::new(exports)), has_loaded: true });
         };
         link::serve(connection, (node.clone(), self.operations.clone()), is_supervised, adopt).await
     }
@@ -115,7 +102,8 @@ impl Functions {
     /// # Errors
     /// Fails if the function does not exist or throws, or if its process ends.
     pub async fn run_effect(&self, call: EffectCall) -> Result<Value, EffectError> {
-        let Current { link: Some(link), exports: Some(exports) } = self.wait_for(|it| it.link.is_some()).await else {
+        let Current { link: Some(link), exports: Some(exports), .. } = self.wait_for(|it| it.link.is_some()).await
+        else {
             return Err(EffectError::retry("the server functions have ended"));
         };
         if exports.is_broken {
@@ -132,6 +120,11 @@ impl Functions {
         )
     }
 
+    /// Returns whether the functions have loaded since the node started.
+    pub(crate) fn has_loaded(&self) -> bool {
+        self.current.borrow().has_loaded
+    }
+
     /// Returns whether `fetch` serves a path.
     pub(crate) async fn serves(&self, path: &str) -> bool {
         match timeout(START_WAIT, self.wait_for(|it| it.exports.is_some())).await {
@@ -145,7 +138,7 @@ impl Functions {
         // The query may hold a secret.
         let (begun, line) = (Instant::now(), format!("{} {}", request.method(), request.uri().path()));
         let response = match timeout(START_WAIT, self.wait_for(|it| it.link.is_some())).await {
-            Ok(Current { link: Some(link), exports: Some(exports) }) => {
+            Ok(Current { link: Some(link), exports: Some(exports), .. }) => {
                 match exports.body_bytes_max(request.uri().path()) {
                     Some(bytes_max) => exchange::run(link, request, origin, bytes_max).await,
                     None => Err(Refused::new(StatusCode::NOT_FOUND, "no_such_path", "no such path")),
@@ -164,12 +157,5 @@ impl Functions {
             users.activity().record(EventKind::Request, text, Some(begun.elapsed()), status.is_server_error());
         }
         response
-    }
-}
-
-impl Exports {
-    /// Returns the limit of the longest prefix of `path`, or `None` if `fetch` does not serve it.
-    fn body_bytes_max(&self, path: &str) -> Option<u64> {
-        self.routes.iter().rfind(|(prefix, _)| path.starts_with(*prefix)).map(|(_, bytes)| *bytes)
     }
 }

@@ -245,8 +245,15 @@ fn query(
     match state.run_live(room, reader, caller, arguments, Liveness::Once).value {
         Ok(result) => value(&result.json()),
         Err(ViewError::Rejected(rejection)) => rejected(&rejection.message, rejection.data.as_ref()),
+        Err(ViewError::Failed(error)) => failed(&error),
         Err(error) => failure("failed", &error.to_string()),
     }
+}
+
+fn failed(error: &conflux::Failure) -> String {
+    let mut answer = json!({"code": "failed", "message": error.to_string()});
+    conflux::reason::of(&error.message).into_iter().for_each(|reason| answer["reason"] = reason.into());
+    answer.to_string()
 }
 
 fn rejected(message: &str, data: Option<&Value>) -> String {
@@ -260,7 +267,7 @@ fn answer_of(outcome: JsonOutcome) -> String {
     match outcome {
         JsonOutcome::Committed { .. } => value("null"),
         JsonOutcome::Rejected { message, rejection, .. } => rejected(&message, rejection.get("data")),
-        JsonOutcome::Failed(error) => failure("failed", &error.to_string()),
+        JsonOutcome::Failed(error) => failed(&error),
         JsonOutcome::NeverProposed(why) => failure("never_proposed", &format!("the call was not performed: {why}")),
         JsonOutcome::Conflict { .. } => failure("conflict", "the request id was already used for a different call"),
         JsonOutcome::Forgotten => {

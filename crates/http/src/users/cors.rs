@@ -34,8 +34,10 @@ pub(super) async fn allowing<F: Future<Output = Result<Response, Response>>>(
     };
     let headers = response.headers_mut();
     if !headers.contains_key(header::ACCESS_CONTROL_ALLOW_ORIGIN) {
+        // Browsers ignore `*` in a request with cookies.
+        let names = Vec::from_iter(headers.keys().map(header::HeaderName::as_str)).join(", ");
+        headers.entry(header::ACCESS_CONTROL_EXPOSE_HEADERS).or_insert(names.parse().expect("names are valid values"));
         headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
-        headers.entry(header::ACCESS_CONTROL_EXPOSE_HEADERS).or_insert(HeaderValue::from_static("*"));
         headers.append(header::VARY, HeaderValue::from_static("origin"));
         // With `*`, any site could act with a user's cookies.
         if origins.iter().all(|known| known != "*") {

@@ -109,7 +109,9 @@ async fn other(State(port): State<Arc<Port>>, request: Request) -> Response {
         ("/healthz", _) => Some(health(port.node.status().role != Role::Stopped, "stopped")),
         ("/readyz", _) => {
             let admits_users = || port.node.users().is_some_and(|users| users.obstacle().is_none());
-            Some(health(port.node.serves(READY_WITHIN).await.is_ok() && admits_users(), "not_ready"))
+            // A rolling deploy must stop at a server that cannot load.
+            let has_loaded = port.options.functions.as_ref().is_none_or(|functions| functions.has_loaded());
+            Some(health(has_loaded && port.node.serves(READY_WITHIN).await.is_ok() && admits_users(), "not_ready"))
         }
         (_, Some(site)) => site.respond(&uri, &headers, true).await,
         (_, None) => None,

@@ -5,6 +5,9 @@ import { invalid, refusalOf } from './errors.js'
 /** A page sends one signal in this many milliseconds. */
 const PAUSE_MS = 25
 
+/** The same refusal is reported once in this many milliseconds. */
+const REPEAT_MS = 3000
+
 /** @typedef {{ room: string | undefined, name: string, args: any[], ttl: number }} Signal */
 
 export class Signals {
@@ -15,8 +18,8 @@ export class Signals {
   /** Whether the node of the current socket has signals, or `null` without a socket. @type {boolean | null} */
   #isSupported = null
   #isPaused = false
-  /** The text of the last error, which a moving cursor would otherwise repeat. */
-  #reported = ''
+  /** The last error, which a moving cursor would otherwise repeat. */
+  #reported = { text: '', until: 0 }
 
   /** @param {import('../connection.js').Connection<any>} connection @param {(error: unknown) => void} report */
   constructor(connection, report) {
@@ -51,13 +54,15 @@ export class Signals {
 
   /** Reports the refusals among the answers of an update. @param {import('./views.js').Update} update */
   receive({ answers = [] }) {
-    for (const { signal, error } of answers) if (signal !== undefined) this.#fail(refusalOf(`the signal ${signal}`, error.code, error))
+    for (const { signal, error } of answers) if (signal !== undefined) this.#fail(signal, refusalOf(`the signal ${signal}`, error.code, error))
   }
 
-  /** @param {Error} error */
-  #fail(error) {
-    if (error.message !== this.#reported) this.#report(error)
-    this.#reported = error.message
+  /** @param {string} name @param {Error} error */
+  #fail(name, error) {
+    const text = `${name} ${error.message}`
+    if (text === this.#reported.text && Date.now() < this.#reported.until) return
+    this.#reported = { text, until: Date.now() + REPEAT_MS }
+    this.#report(error)
   }
 
   #sendNext() {
@@ -65,7 +70,7 @@ export class Signals {
       if (this.#isPaused || this.#isSupported === null) return
       this.#waiting.delete(key)
       const ttl = Math.min(end - Date.now(), signal.ttl)
-      if (!this.#isSupported) this.#fail(invalid(`the signal ${signal.name} was not sent: the node runs a release of conflux without signals`))
+      if (!this.#isSupported) this.#fail(signal.name, invalid(`the signal ${signal.name} was not sent: the node runs a release of conflux without signals`))
       else if (ttl > 0) {
         this.#connection.send({ type: 'signal', ...signal, ttl })
         this.#isPaused = true

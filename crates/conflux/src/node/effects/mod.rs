@@ -62,12 +62,21 @@ struct Attempt {
 }
 
 impl Attempt {
-    fn begin(begun: StartedAttempt, mut call: EffectCall, runner: &Runner, limit: Duration) -> Attempt {
+    fn begin(begun: StartedAttempt, mut call: EffectCall, runner: &Runner, effects: Arc<EffectRunner>) -> Attempt {
         let runner = runner.clone();
         let task = process::spawn(async move {
-            let deadline = *call.deadline.insert(Instant::now() + limit);
-            let late = |_| EffectError::retry(format!("no answer within {limit:?}"));
-            timeout_at(deadline, runner(call)).await.map_err(late).flatten()
+            let (start, kind) = (Instant::now(), call.kind.clone());
+            let mut limit = effects.timeout_of(&kind);
+            call.deadline = Some(start + limit);
+            let mut attempt = runner(call);
+            loop {
+                match timeout_at(start + limit, &mut attempt).await {
+                    Ok(result) => return result,
+                    // Server functions declare their limits once they have loaded.
+                    Err(_) if effects.timeout_of(&kind) > limit => limit = effects.timeout_of(&kind),
+                    Err(_) => return Err(EffectError::retry(format!("no answer within {limit:?}"))),
+                }
+            }
         });
         Attempt { begun: Some(begun), task }
     }
@@ -207,8 +216,7 @@ impl EffectRunner {
                 let mut queue = self.lock();
                 let begin = |begun, mut call: EffectCall, runner: &Runner| {
                     call.publisher = Some(Arc::new(Publisher::new(self.node.signals.clone(), None)));
-                    let limit = self.timeout_of(&call.kind);
-                    attempts.push(Attempt::begin(begun, call, runner, limit));
+                    attempts.push(Attempt::begin(begun, call, runner, self.clone()));
                 };
                 let now = self.node.now();
                 let again = queue.advance(now, begin);
