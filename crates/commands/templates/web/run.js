@@ -1,6 +1,6 @@
 // `dev` starts Vite and three nodes. `start` builds the page and starts the node of conflux.toml. Further arguments go to conflux.
 import { spawn } from 'node:child_process'
-import { readFileSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { build, createServer, loadEnv } from 'vite'
 
@@ -11,7 +11,7 @@ const env = loadEnv(command === 'dev' ? 'development' : 'production', '.', '')
 async function dev() {
   const port = Number(env.NODES_PORT ?? 4701)
   process.env.VITE_NODES = [port, port + 1, port + 2].map((each) => `http://127.0.0.1:${each}`).join(',')
-  const vite = await createServer({ clearScreen: false })
+  const vite = await createServer({ clearScreen: false, server: { proxy: { '/api/': `http://127.0.0.1:${port}` } } })
   await vite.listen()
   const page = new URL(vite.resolvedUrls?.local[0] ?? '')
   console.log(`the page: ${page}`)
@@ -30,9 +30,10 @@ if (Boolean(env.VITE_ISSUER) !== Boolean(env.VITE_CLIENT_ID)) {
   process.exit(2)
 }
 const signIn = env.VITE_ISSUER ? ['--issuer', `login=${env.VITE_ISSUER} aud=${env.VITE_CLIENT_ID}`] : []
+const server = existsSync('src/server.ts') ? ['--server', 'src/server.ts'] : []
 const conflux = fileURLToPath(new URL('bin/conflux.js', import.meta.resolve('conflux/package.json')))
 const args = command === 'dev' ? await dev() : await start()
-const nodes = spawn(process.execPath, [conflux, ...args, ...signIn, ...more], { stdio: 'inherit' })
+const nodes = spawn(process.execPath, [conflux, ...args, ...signIn, ...server, ...more], { stdio: 'inherit', env: { ...env, ...process.env } })
 
 // A terminal sends Ctrl+C to the nodes, too.
 process.on('SIGINT', () => process.stdin.isTTY || nodes.kill('SIGINT'))

@@ -46,6 +46,8 @@ async function deploy() {
 
 before(async () => {
   create('my-app')
+  const example = /^ {4}(export const fetch = .*)$/m.exec(fs.readFileSync(path.join(project, 'README.md'), 'utf8'))[1]
+  fs.writeFileSync(path.join(project, 'src/server.ts'), example)
   const url = await startDev()
   browser = await launch()
   anna = await open(url)
@@ -55,6 +57,11 @@ before(async () => {
 after(async () => {
   killDev()
   await browser?.close()
+})
+
+test('the server of the README answers at the address of the page', async () => {
+  const url = new URL('/api/hello', anna.url())
+  await until('the server', async () => /^You asked for .*\/api\/hello$/.test(await (await fetch(url)).text()))
 })
 
 test('two players join a room, and see only their own cards', async () => {
