@@ -11,6 +11,7 @@ import { clip, clock, duration, json, plural, shortIds } from './values.js'
  */
 
 const EVENTS_SHOWN = 200
+const LINES_MS = 20
 
 /** @type {Record<string, (event: ServerEvent) => boolean>} */
 const FILTERS = {
@@ -27,6 +28,18 @@ function signalCard(signals, hasMore) {
   const rows = signals.map(({ room, name, caller, value, node }) =>
     [...hasRooms() ? [room] : [], code(name), caller === null ? badge('the application') : clip(shortIds(caller), 60), json(value), node])
   return card('Signals', rows.length > 0 ? table('Signals', columns, rows) : muted('No signal has a value now.'), hasMore && muted('A node lists only its first 200 signals.'))
+}
+
+/** Joins the lines that one node has printed together, such as those of a stack trace. @param {ServerEvent[]} events oldest first */
+function joinLines(events) {
+  /** @type {ServerEvent[]} */
+  const joined = []
+  for (const event of events) {
+    const last = joined.findLast(({ kind }) => kind === 'output')
+    if (event.kind === 'output' && last?.failed === event.failed && event.time_ms - last.time_ms <= LINES_MS) last.text += `\n${event.text}`
+    else joined.push(event)
+  }
+  return joined
 }
 
 /** @param {ServerEvent} event */
@@ -47,7 +60,7 @@ export function mount(root) {
     if (!server && events.length === 0) return card('Server functions', muted('There are none. ', code('--server server.ts'), ' adds routes and effects.'))
     return card(['Server functions', server && [
       code(server.file), badge(`${server.running ? 'runs' : 'is down'} at node ${id}`, server.running ? 'ok' : 'bad'),
-      server.failures > 0 && badge(plural(server.failures, 'failure'), 'warn'),
+      server.failures > 0 && badge(plural(server.failures, 'restart'), 'warn'),
     ]],
     h('div', { class: 'row', role: 'group', 'aria-label': 'Events to show' }, Object.keys(FILTERS).map((name) => button(name, () => {
       filter = name
@@ -72,6 +85,7 @@ export function mount(root) {
   poll(root, async ({ get }) => {
     if (!may('admin')) return
     const answers = await Promise.all(reachableNodes().map(async (node) => Object.assign(await get('/inspect/activity', { node }), { node: node ?? app.vitals?.node })))
+    for (const answer of answers) answer.events = joinLines(answer.events)
     const all = (/** @type {string} */ list) => answers.flatMap((answer) => answer[list].map((/** @type {object} */ item) => ({ ...item, node: answer.node })))
     const events = all('events').toSorted((a, b) => b.time_ms - a.time_ms || b.number - a.number)
     known = { signals: all('signals'), hasMore: answers.some((answer) => answer.more_signals), events }
