@@ -1,6 +1,6 @@
 // The impure part of the application. Each node runs it in Node, with `--server server.ts`.
 
-import type { Context, Effects, Routes } from 'conflux/server'
+import type { Context, EffectContext, Effects, Routes } from 'conflux/server'
 import { Hono } from 'hono'
 import { HTTPException } from 'hono/http-exception'
 import OpenAI from 'openai'
@@ -48,10 +48,13 @@ export const effects: Effects<typeof app> = {
     if (!response.ok) throw new Error(`the mail service answered with ${response.status}`)
   },
 
+  /** Unlike the effect `room`, this also reaches a room that is full, and is retried until it succeeds. */
+  operate: ({ room, method, args }: { room: string, method: string, args: unknown[] }, { asOperator }: EffectContext) => asOperator.room(room).perform(method, args),
+
   removeFile: ({ id }: { id: string }) => store.remove(id),
 }
 
-export const routes: Routes = { '/api/files/': { bodyBytes: IMAGE_BYTES_MAX }, '/w/': {} }
+export const routes: Routes = { '/api/auth/': { bodyBytes: 8192 }, '/api/files/': { bodyBytes: IMAGE_BYTES_MAX }, '/w/': {} }
 
 const api = new Hono<{ Bindings: Context<typeof app> }>()
 export default api

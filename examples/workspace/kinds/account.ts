@@ -48,7 +48,7 @@ export function reduce(state: State, action: Action, { time, uuid }: Pick<Contex
   if (action.type === 'LISTED') state.workspaces = [...state.workspaces.filter(({ slug }) => slug !== action.listing.slug), action.listing]
   if (action.type === 'CLOSED') {
     for (const { slug } of state.workspaces.splice(0)) {
-      state.outbox[uuid()] = { run: 'room', args: { room: workspaceRoom(slug), method: 'erase', args: [action.user] }, method: 'sent' }
+      state.outbox[uuid()] = { run: 'operate', args: { room: workspaceRoom(slug), method: 'erase', args: [action.user] }, method: 'sent' }
     }
     state.closedUntil = time + DAY
   }

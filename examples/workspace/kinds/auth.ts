@@ -8,17 +8,24 @@ type Value = string | number | boolean | null
 export type Row = { id: string } & Record<string, Value>
 export type Condition = { field: string, operator: string, value: Value | Value[], connector?: 'AND' | 'OR' }
 
+/**
+ * better-auth removes an `expiring` row only when its browser returns. It writes a user and their password separately, so a crash
+ * can leave an `unfinished` user, who could neither sign in nor sign up again.
+ */
+const CHECK_TIMES = { expiring: 8 * DAY, unfinished: 60_000 }
+type Check = keyof typeof CHECK_TIMES
+
 export type State = {
   /** By `MODEL ID`. */
   rows: Record<string, Row>
   /** The ids of the rows, by `MODEL FIELD VALUE`. */
   index: Record<string, string[]>
-  /** The rows that have an `expiresAt`, in the order in which they are checked again. */
-  expiring: { model: string, id: string, time: number }[]
+  /** The rows that are checked later, each list in the order of its times. */
+  checks: Record<Check, { model: string, id: string, time: number }[]>
   outbox: Record<string, Effect>
 }
 type Write = { model: string, id: string, row: Row | null }
-type Action = { type: 'WRITTEN', writes: Write[] } | { type: 'CHECKED', writes: Write[] } | { type: 'SENT', id: string }
+type Action = { type: 'WRITTEN', writes: Write[] } | { type: 'CHECKED', check: Check, writes: Write[] } | { type: 'SENT', id: string }
 
 /** The indexed fields of each model, and the error for a duplicate in those that are unique. The keys of a model without any are listed together. */
 const INDEXES: Record<string, Record<string, string | null>> = {
@@ -28,7 +35,9 @@ const INDEXES: Record<string, Record<string, string | null>> = {
   verification: { identifier: null },
 }
 
-export const initialState: State = { rows: {}, index: {}, expiring: [], outbox: {} }
+const ROW_MAX = 8192
+
+export const initialState: State = { rows: {}, index: {}, checks: { expiring: [], unfinished: [] }, outbox: {} }
 
 const entryOf = (model: string, field: string, value: unknown) => `${model} ${field} ${String(value).toLowerCase()}`
 const entriesOf = (model: string, row: Row) => (model in INDEXES ? Object.keys(INDEXES[model]).map((field) => entryOf(model, field, row[field])) : [model])
@@ -54,12 +63,19 @@ function select({ rows, index }: State, model: string, where: Condition[]): Row[
 
 /** Methods run one at a time, so of two users who take a name together, exactly one gets it. */
 function write({ state, reject }: Context<State>, model: string, row: Row): Action {
+  if (JSON.stringify(row).length > ROW_MAX) return reject('That is too much text.')
   // Other alphabets have letters that look the same.
   if (model === 'user' && !/^(?!bot$)[a-z0-9_]{2,20}$/i.test(String(row.name))) return reject('A name has 2 to 20 letters, digits or underscores, and is not “bot”.')
   for (const [field, error] of Object.entries(INDEXES[model] ?? {})) {
     if (error && state.index[entryOf(model, field, row[field])]?.some((id) => id !== row.id)) return reject(error)
   }
   return { type: 'WRITTEN', writes: [{ model, id: row.id, row }] }
+}
+
+/** Removes a row, and those that belong to a user. */
+function removal(state: State, model: string, id: string): Write[] {
+  const owned = (model === 'user' ? ['session', 'account'] : []).flatMap((its) => select(state, its, [{ field: 'userId', operator: 'eq', value: id }]).flatMap((row) => removal(state, its, row.id)))
+  return [{ model, id, row: null }, ...owned]
 }
 
 export const methods = {}
@@ -70,12 +86,12 @@ export const internal = {
   change(context: Context<State>, model: string, where: Condition[], patch: Record<string, Value> | null): Action {
     const [row] = select(context.state, model, where)
     if (!row) return context.reject('There is no such row.', 'missing')
-    return patch ? write(context, model, { ...row, ...patch, id: row.id }) : { type: 'WRITTEN', writes: [{ model, id: row.id, row: null }] }
+    return patch ? write(context, model, { ...row, ...patch, id: row.id }) : { type: 'WRITTEN', writes: removal(context.state, model, row.id) }
   },
-  /** better-auth removes an expired session only when its browser returns. */
-  expire({ state, time }: Context<State>, model: string, id: string): Action {
+  check({ state, time }: Context<State>, check: Check, model: string, id: string): Action {
     const row = state.rows[`${model} ${id}`]
-    return { type: 'CHECKED', writes: row && Date.parse(String(row.expiresAt)) <= time ? [{ model, id, row: null }] : [] }
+    const isOver = row && (check === 'expiring' ? Date.parse(String(row.expiresAt)) <= time : !state.index[entryOf('account', 'userId', id)])
+    return { type: 'CHECKED', check, writes: isOver ? removal(state, model, id) : [] }
   },
   sent: (_: Context<State>, id: string): Action => ({ type: 'SENT', id }),
 }
@@ -85,11 +101,17 @@ export const views = {
 }
 
 export const effects = (state: State) => state.outbox
-export const wake = ({ expiring: [first] }: State) => (first ? { time: first.time, method: 'expire', args: [first.model, first.id] } : null)
+
+export function wake({ checks: { expiring, unfinished } }: State) {
+  const check = (unfinished[0]?.time ?? Infinity) < (expiring[0]?.time ?? Infinity) ? 'unfinished' : 'expiring'
+  const first = { expiring, unfinished }[check].at(0)
+  return first ? { time: first.time, method: 'check', args: [check, first.model, first.id] } : null
+}
 
 export function reduce(state: State, action: Action, { time, uuid }: Pick<Context<State>, 'time' | 'uuid'>) {
   if (action.type === 'SENT') return void delete state.outbox[action.id]
-  const { rows, index, expiring } = state
+  const { rows, index, checks } = state
+  const schedule = (check: Check, model: string, id: string) => checks[check].push({ model, id, time: time + CHECK_TIMES[check] })
   for (const { model, id, row } of action.writes) {
     const old = rows[`${model} ${id}`]
     for (const entry of old ? entriesOf(model, old) : []) {
@@ -99,12 +121,13 @@ export function reduce(state: State, action: Action, { time, uuid }: Pick<Contex
     for (const entry of row ? entriesOf(model, row) : []) index[entry] = [...index[entry] ?? [], id]
     if (row) rows[`${model} ${id}`] = row
     else delete rows[`${model} ${id}`]
-    if (!old && row?.expiresAt) expiring.push({ model, id, time: time + 8 * DAY })
+    if (!old && row?.expiresAt) schedule('expiring', model, id)
+    if (!old && model === 'user') schedule('unfinished', model, id)
     // One action removes the user and starts the erasure, so a crash cannot come between them.
-    if (model === 'user' && !row) state.outbox[uuid()] = { run: 'room', args: { room: accountRoom(callerOf(id)), method: 'close', args: [] }, method: 'sent' }
+    if (model === 'user' && !row) state.outbox[uuid()] = { run: 'operate', args: { room: accountRoom(callerOf(id)), method: 'close', args: [] }, method: 'sent' }
   }
   if (action.type === 'CHECKED') {
-    const { model, id } = expiring.shift()!
-    if (rows[`${model} ${id}`]) expiring.push({ model, id, time: time + 8 * DAY })
+    const { model, id } = checks[action.check].shift()!
+    if (action.check === 'expiring' && rows[`${model} ${id}`]) schedule('expiring', model, id)
   }
 }

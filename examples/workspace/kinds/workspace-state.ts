@@ -4,6 +4,7 @@ import type { Context, Effect } from 'conflux'
 import { DAY, PUBLIC_CHANNEL, accountRoom } from '../rules.ts'
 
 export type Role = 'owner' | 'admin' | 'member'
+export const RANKS: Record<Role, number> = { member: 0, admin: 1, owner: 2 }
 export type Member = {
   name: string, email: string, role: Role, joinedAt: number
   /** By channel: how many of its messages the member has read. */
@@ -98,8 +99,15 @@ function removeFile(state: State, id: string, { uuid }: World) {
   state.outbox[uuid()] = { run: 'removeFile', args: { id }, method: 'sent' }
 }
 
+/** An admin or owner has seen the open invitations, so they end when one loses that rank. */
+function setRole(state: State, user: string, role: Role) {
+  if (RANKS[role] < RANKS[state.members[user].role]) state.invitations = []
+  state.members[user].role = role
+}
+
 /** The longest-standing admin, or else member, succeeds the last owner. A workspace without members is erased. */
 function removeMember(state: State, user: string) {
+  setRole(state, user, 'member')
   delete state.members[user]
   const others = Object.values(state.members).toSorted((a, b) => a.joinedAt - b.joinedAt)
   if (others.length === 0) Object.assign(state, { erasing: Object.keys(state.posts), invitations: [], isPublic: false, digestAt: null })
@@ -169,8 +177,7 @@ export function reduce(state: State, action: Action, world: World): void {
       state.invitations = state.invitations.filter(({ code }) => code !== action.code)
       return
     case 'ROLE_SET':
-      state.members[action.user].role = action.role
-      return
+      return setRole(state, action.user, action.role)
     case 'PUBLISHED':
       state.isPublic = action.isPublic
       return

@@ -2,14 +2,13 @@
 
 import type { Context, EffectOutcome, ViewContext } from 'conflux'
 import { DAY, PAGE_SIZE, PUBLIC_CHANNEL, QUESTIONS_A_DAY, SERVER, TEXT_MAX, isSlug, workspaceRoom } from '../rules.ts'
-import { type Action, type File, type Member, type Message, type Role, type State, unreadOf } from './workspace-state.ts'
+import { type Action, type File, type Member, type Message, RANKS, type Role, type State, unreadOf } from './workspace-state.ts'
 
 export { initialState, reduce } from './workspace-state.ts'
 
 type Call = Context<State>
 type Viewer = ViewContext<State>
 
-const RANKS: Record<Role, number> = { member: 0, admin: 1, owner: 2 }
 const MEMBERS_MAX = 200
 const CHANNELS_MAX = 50
 const FILE_BYTES_MAX = { free: 500_000_000, pro: 50_000_000_000 }

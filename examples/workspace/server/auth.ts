@@ -55,7 +55,8 @@ function roomAdapter(operator: Operator) {
 const create = (operator: Operator) => betterAuth({
   baseURL, secret, database: roomAdapter(operator),
   emailAndPassword: { enabled: true },
-  user: { deleteUser: { enabled: true } },
+  // better-auth would remove the password first, and a crash would then leave an account that its user cannot delete.
+  user: { deleteUser: { enabled: true, beforeDelete: ({ id }) => operator.room('auth').perform('change', ['user', [{ field: 'id', operator: 'eq', value: id }], null]) } },
   // Workspaces keep a copy of each member's name.
   disabledPaths: ['/update-user'],
   plugins: [jwt({ disableSettingJwtHeader: true, jwt: { issuer: 'workspace', audience: 'workspace', definePayload: ({ user: { name, email } }) => ({ name, email }) } })],

@@ -2,7 +2,7 @@
 
 import { useClient, useOutdated, useView } from 'conflux/users/react'
 import { useState, useSyncExternalStore } from 'react'
-import { accountRoom, isSlug, slugOf, workspaceRoom } from '../rules.ts'
+import { WORKSPACES_MAX, accountRoom, isSlug, slugOf, workspaceRoom } from '../rules.ts'
 import { Account } from './Account.tsx'
 import { Channel } from './Channel.tsx'
 import { Avatar, Badge, Form } from './parts.tsx'
@@ -42,7 +42,8 @@ export function Shell({ caller, name }: { caller: string, name: string }) {
           <span role="status" className="error">{(status === 'offline' || status === 'refused') && 'Reconnecting…'}</span>
           {isOutdated && <button onClick={reload}>Load the new version</button>}
         </header>
-        {screen === '~new' ? <Create /> : screen === '~account' ? <Account name={name} /> : slug && screen && <Screen key={slug} slug={slug} screen={screen} detail={detail} caller={caller} name={name} />}
+        {account?.isFull && (screen === '~new' || screen === '~join') ? <p className="sheet muted">An account can join {WORKSPACES_MAX} workspaces in all, and yours has.</p>
+          : screen === '~new' ? <Create /> : screen === '~account' ? <Account name={name} /> : slug && screen && <Screen key={slug} slug={slug} screen={screen} detail={detail} caller={caller} name={name} />}
       </main>
     </div>
   )

@@ -61,6 +61,9 @@ test('roles limit members, and an invitation works once, for a week', async (t) 
   await eve.perform('remove', [callerOf('ben')])
   await assert.rejects(ben.perform('join', [code]), /has been used/)
   assert.deepEqual((await ben.room(accountRoom(callerOf('ben'))).query('workspaces')).slugs, [])
+  const known = await invite('member')
+  await anna.perform('setRole', [callerOf('eve'), 'member'])
+  await assert.rejects(ben.perform('join', [known]), /expired/)
   await anna.perform('remove', [callerOf('anna')])
   assert.equal((await eve.query('summary')).role, 'owner')
 })
@@ -92,7 +95,7 @@ test('the bot has a daily limit, which a payment raises for 30 days', async (t) 
 })
 
 test('a long history can be paged, searched and erased', async (t) => {
-  const { cluster, room, anna, ben, close } = await acme(t)
+  const { cluster, room, anna, ben, close } = await acme(t, { server })
   await anna.perform('post', ['#general', 'the needle'])
   await Promise.all(Array.from({ length: 450 }, (_, n) => ben.perform('post', ['#general', `secret ${n}`])))
   assert.deepEqual((await anna.query('summary')).channels[0], { channel: '#general', count: 451, unread: 450 })
@@ -112,7 +115,7 @@ test('a long history can be paged, searched and erased', async (t) => {
 })
 
 test('the token of a deleted account cannot stay in a workspace', async (t) => {
-  const { anna, eve, invite, close } = await acme(t)
+  const { anna, eve, invite, close } = await acme(t, { server })
   await close('eve')
   await eve.perform('join', [await invite('member')])
   assert.deepEqual((await anna.query('members')).map(({ name }) => name), ['anna', 'ben'])
@@ -145,6 +148,11 @@ test('better-auth keeps unique names and sessions in a room, and deletes all of 
   assert.deepEqual(rivals.map(({ status }) => status).toSorted(), [200, 400, 400])
   const [{ email }] = await rows('user')
   assert.equal((await rows('session')).length, 1)
+  assert.equal((await post('sign-up/email', { name: 'big', email: 'big@example.com', image: 'x'.repeat(10_000) })).status, 400)
+  // A sign-up that crashed before it stored the password frees its name.
+  await cluster.room('auth').perform('insert', ['user', { id: 'half', name: 'half', email: 'half@example.com' }])
+  await cluster.advance(60_000)
+  assert.equal((await rows('user')).length, 1)
   await cluster.advance(9 * DAY)
   assert.deepEqual(await rows('session'), [])
 
