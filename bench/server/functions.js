@@ -8,9 +8,10 @@ import { median, spread } from '../tables/report.js'
 import { startNode } from '../tables/subjects.js'
 
 const CONNECTIONS = 64
+const HELLO = /\r\n\r\n\{"hello":"anna"\}$|"anna"\}\r\n0\r\n\r\n$/
 const SERVER = ['--server', fileURLToPath(new URL('../tables/servers/functions.js', import.meta.url))]
 
-/** Returns a function that requests a path, and resolves once the response contains `end`. Node's own client would use more CPU than the servers. @param {string} address */
+/** Returns a function that requests a path, and resolves once the response matches `end`. Node's own client would use more CPU than the servers. @param {string} address */
 async function open(address) {
   const [host, port] = address.split(':')
   const socket = connect({ host, port: Number(port), noDelay: true }).setEncoding('latin1')
@@ -20,12 +21,12 @@ async function open(address) {
   socket.on('data', (text) => onData?.(String(text)))
   return {
     close: () => socket.destroy(),
-    get: (/** @type {string} */ path, /** @type {string} */ end) => new Promise((resolve) => {
+    get: (/** @type {string} */ path, /** @type {RegExp} */ end) => new Promise((resolve) => {
       let response = ''
       onData = (text) => {
         response += text
         if (!response.startsWith('HTTP/1.1 200')) fail(`${path}: ${response}`)
-        if (response.includes(end)) resolve(undefined)
+        if (end.test(response)) resolve(undefined)
       }
       socket.write(`GET ${path} HTTP/1.1\r\nhost: ${address}\r\naccept: */*\r\n\r\n`)
     }),
@@ -38,13 +39,13 @@ async function measure(address, scale) {
   const [begun, ms] = [performance.now(), 3000 * scale]
   let count = 0
   await Promise.all(clients.map(async ({ get }) => {
-    for (; performance.now() - begun < ms; count++) await get('/api/hello?name=anna', '{"hello":"anna"}')
+    for (; performance.now() - begun < ms; count++) await get('/api/hello?name=anna', HELLO)
   }))
   const rate = count / (performance.now() - begun) * 1000
   const delays = []
   for (const { get, close } of clients) {
     const asked = performance.now()
-    await get('/api/stream', 'first')
+    await get('/api/stream', /first/)
     delays.push(performance.now() - asked)
     close()
   }
@@ -53,7 +54,7 @@ async function measure(address, scale) {
 
 /** @param {import('../tables/options.js').Run} run */
 export async function routes({ conflux, rounds, scale }) {
-  const { nodes: [{ users }] } = await startCluster({ subject: 'script', conflux, server: '' }, 'functions.js', SERVER, ['r0'])
+  const { nodes: [{ users }] } = await startCluster({ subject: 'script', conflux, server: '' }, 'functions.js', [...SERVER, '--cluster-size', '1'], ['r0'])
   const addresses = [users, new URL((await startNode('fetch.js')).url).host]
   await until('the server functions', async () => (await fetch(`http://${users}/api/hello`)).ok)
   /** @type {{ rate: number, ms: number }[][]} */

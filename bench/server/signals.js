@@ -8,8 +8,8 @@ import { startColyseus } from '../tables/subjects.js'
 const USERS = 10
 const SECONDS = 4
 
-/** The messages that each user sends in a second. */
-const RATES = [1, 5]
+/** The messages that each user sends in a second, and the share of the rooms that are active. More would saturate the generator. */
+const LOADS = [{ rate: 1, share: 1 }, { rate: 2, share: 1 }, { rate: 20, share: 0.1 }]
 
 /** @typedef {(room: number, see: (sender: string, x: number, y: number) => void) => Promise<(x: number, y: number) => void>} Join */
 
@@ -49,7 +49,7 @@ async function withBroadcast() {
 async function prepare({ pids, join }, rooms) {
   /** @type {number[]} */
   let latencies = []
-  /** @type {{ send: (x: number, y: number) => void, seen: Map<string, number> }[]} */
+  /** @type {{ room: number, sent: number, send: (x: number, y: number) => void, seen: Map<string, number> }[]} */
   const users = []
   for (let nth = 0; nth < USERS; nth++) {
     users.push(...await Promise.all(Array.from({ length: rooms }, async (_, room) => {
@@ -60,22 +60,24 @@ async function prepare({ pids, join }, rooms) {
         if (x !== seen.get(sender)) latencies.push(performance.now() - y)
         seen.set(sender, x)
       })
-      return { send, seen }
+      return { room, sent: 0, send, seen }
     })))
   }
-  // Users who send at the same instant are in different rooms, and each room's users have uneven phases.
-  const order = users.map((user, nth) => ({ user, phase: Math.sin(nth + 1) * 1e4 % 1 })).toSorted((a, b) => a.phase - b.phase)
+  // Users send in a shuffled order.
+  const order = users.map((user, nth) => ({ user, phase: Math.sin(nth + 1) * 1e4 % 1 })).toSorted((a, b) => a.phase - b.phase).map(({ user }) => user)
   const cpu = () => pids.reduce((sum, pid) => sum + cpuOf(pid), 0)
-  let sent = 0
 
-  return async (/** @type {number} */ rate) => {
-    const [begun, cpuBefore, first, count] = [performance.now(), cpu(), sent, users.length * rate * SECONDS]
+  return async (/** @type {typeof LOADS[0]} */ { rate, share }) => {
+    const active = order.filter(({ room }) => room < rooms * share)
+    const [begun, cpuBefore, count] = [performance.now(), cpu(), active.length * rate * SECONDS]
     latencies = []
-    for (; sent < first + count; await sleep(1)) {
-      const due = first + Math.min(count, (performance.now() - begun) / 1000 * rate * users.length)
-      for (; sent < due; sent++) order[sent % order.length].user.send(1 + Math.floor(sent / order.length), Math.round(performance.now()))
+    for (let nth = 0; nth < count; await sleep(1)) {
+      for (const due = Math.min(count, (performance.now() - begun) / 1000 * rate * active.length); nth < due; nth++) {
+        const user = active[nth % active.length]
+        user.send(user.sent += 1, Math.round(performance.now()))
+      }
     }
-    await until('all last cursors', () => users.every(({ seen }) => [...seen.values()].filter((x) => x === sent / users.length).length === USERS))
+    await until('all last cursors', () => active.every(({ seen, sent }) => [...seen.values()].filter((x) => x === sent).length === USERS))
     return { cpu: (cpu() - cpuBefore) / count, ms: Float64Array.from(latencies).toSorted()[latencies.length >> 1], delivered: 100 * latencies.length / count / USERS }
   }
 }
@@ -85,15 +87,15 @@ export async function signals({ conflux, rounds, scale }) {
   const rooms = Math.ceil(100 * scale)
   const subjects = [await withSignals(conflux), await withBroadcast()]
   const turns = [await prepare(subjects[0], rooms), await prepare(subjects[1], rooms)]
-  for (const turn of turns) await turn(RATES[1])
+  for (const turn of turns) await turn(LOADS[1])
   const rows = []
-  for (const rate of RATES) {
+  for (const load of LOADS) {
     /** @type {Record<'cpu' | 'ms' | 'delivered', number>[][]} */
     const pairs = []
-    for (let round = 0; round < rounds; round++) pairs.push([await turns[0](rate), await turns[1](rate)])
+    for (let round = 0; round < rounds; round++) pairs.push([await turns[0](load), await turns[1](load)])
     const both = (/** @type {'cpu' | 'ms' | 'delivered'} */ figure, /** @type {string} */ unit) => [0, 1].map((side) => spread(pairs.map((pair) => pair[side][figure]), unit))
     rows.push(
-      [`${rooms} rooms, ${rate} a second from each user: server CPU a signal`, ...both('cpu', 'us'), spread(pairs.map(([own, peer]) => own.cpu / peer.cpu)), 'at most 1'],
+      [`${load.rate} a second from each user in ${Math.ceil(rooms * load.share)} of ${rooms} rooms: server CPU a signal`, ...both('cpu', 'us'), spread(pairs.map(([own, peer]) => own.cpu / peer.cpu)), 'at most 1'],
       ['median latency', ...both('ms', 'ms'), '', ''],
       ['values that arrive', ...both('delivered', '%'), '', ''])
   }
