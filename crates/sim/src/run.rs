@@ -155,7 +155,7 @@ pub(crate) fn run_and_inspect<C: Container, R>(
         });
         let whole = schedule.settings.length + Duration::from_secs(600);
         // Treat a run that does not end as a hang.
-        match timeout(whole, live(&world, looked)).await {
+        match timeout(whole, live(&world, looked, subject.has_purges)).await {
             Ok(Ok(())) => {}
             Ok(Err(wrong)) => world.note(wrong),
             Err(_) => world.note(Wrong::new(Promise::Liveness, "the run does not end")),
@@ -202,7 +202,7 @@ pub(crate) fn run_and_inspect<C: Container, R>(
     Ok((run, seen))
 }
 
-async fn live<C: Container>(world: &Arc<World<C>>, looked: Looked) -> Result<(), Wrong> {
+async fn live<C: Container>(world: &Arc<World<C>>, looked: Looked, has_purges: bool) -> Result<(), Wrong> {
     let settings = &world.schedule.settings;
     let mut random = world.random(7000);
     world.log_line(Lane::World, format_args!("seed {}: {settings}", world.schedule.seed));
@@ -244,7 +244,7 @@ async fn live<C: Container>(world: &Arc<World<C>>, looked: Looked) -> Result<(),
     let callers = tokio::spawn(callers::call_all(world.clone()));
     tokio::spawn(nemesis::break_all(world.clone()));
     tokio::spawn(operator::raise_level(world.clone()));
-    let purger = tokio::spawn(purger::purge_all(world.clone()));
+    let purger = tokio::spawn(purger::purge_all(world.clone(), has_purges));
     let operator = tokio::spawn(operator::operate(world.clone()));
     tokio::select! {
         biased;

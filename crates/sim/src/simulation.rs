@@ -244,6 +244,13 @@ impl<C: Container> Simulation<C> {
         self
     }
 
+    /// Leaves out the purges, so that a seed that was chosen without them keeps its run.
+    #[cfg(test)]
+    pub(crate) fn without_purges(mut self) -> Self {
+        self.subject.has_purges = false;
+        self
+    }
+
     /// Sets how many seeds run in parallel. The default is one per core.
     pub fn threads(mut self, threads: usize) -> Self {
         self.threads = threads.max(1);

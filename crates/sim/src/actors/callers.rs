@@ -293,9 +293,9 @@ async fn answer_within<C: Container, T>(
     timeout(Duration::from_millis(20), &mut answer).await.ok()
 }
 
-/// Returns whether a purge may have erased the outcome of the call with this tag.
+/// Returns whether a purge may have erased the outcome of the call with this tag, or of the other call with its id.
 fn is_erased<C: Container>(history: &History<C>, tag: u64) -> bool {
-    history.store().purged_before() > 0 && history.call_outcomes.contains_key(&tag)
+    history.store().purged_before() > 0 && [tag, tag ^ 1].iter().any(|tag| history.call_outcomes.contains_key(tag))
 }
 
 /// Asks a random node for the outcome of attempt `number` by its request id, and checks the answer.

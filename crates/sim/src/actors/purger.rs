@@ -26,9 +26,9 @@ pub(crate) fn purges(seed: u64) -> bool {
 }
 
 /// Purges until the faults end. Returns a batch that precedes the last successful purge.
-pub(crate) async fn purge_all<C: Container>(world: Arc<World<C>>) -> Option<BatchId> {
+pub(crate) async fn purge_all<C: Container>(world: Arc<World<C>>, has_purges: bool) -> Option<BatchId> {
     let (mut random, mut erased) = (world.random(DRAWN_AS), None);
-    while purges(world.schedule.seed) && world.is_going() {
+    while has_purges && purges(world.schedule.seed) && world.is_going() {
         sleep(Duration::from_millis(random.below(6_000))).await;
         let open = world.open_nodes();
         let Some(at) = (!open.is_empty() && world.is_going()).then(|| pick(&mut random, &open)) else { continue };

@@ -38,6 +38,8 @@ pub(crate) struct Subject<C: Container> {
     pub(crate) fatal: Option<Fatal>,
     /// Whether an operator occasionally upgrades the cluster, in two out of three runs.
     pub(crate) has_upgrades: bool,
+    /// Whether an operator purges the cluster, in one of five runs.
+    pub(crate) has_purges: bool,
     /// Set to stop the simulation early.
     pub(crate) stopped: Arc<AtomicBool>,
 }
@@ -51,6 +53,7 @@ impl<C: Container> Clone for Subject<C> {
             receivers: self.receivers.clone(),
             fatal: self.fatal.clone(),
             has_upgrades: self.has_upgrades,
+            has_purges: self.has_purges,
             stopped: self.stopped.clone(),
         }
     }
@@ -66,6 +69,7 @@ impl<C: Container> Subject<C> {
             receivers: BTreeMap::new(),
             fatal: None,
             has_upgrades: false,
+            has_purges: true,
             stopped: Arc::default(),
         }
     }

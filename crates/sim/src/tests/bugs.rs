@@ -14,7 +14,7 @@ use super::ledger::{Ledger, Method};
 use crate::{Kept, Looked, Promise, Simulation, Wrong};
 
 fn ledger() -> Simulation<Ledger> {
-    crate::check(Ledger::default()).calls(Method::draw).length(Duration::from_secs(60))
+    crate::check(Ledger::default()).calls(Method::draw).length(Duration::from_secs(60)).without_purges()
 }
 
 /// Runs a seed with a planted bug and returns the violation, or an error if the bug breaks the engine itself.

@@ -45,7 +45,8 @@ fn regression_seeds_pass_second_half() {
 
 fn assert_pass(seeds: &[u64]) {
     for &seed in seeds {
-        let run = ledger(0..0).run_one(seed, &Kept::default(), Looked::default()).expect("it can be run");
+        let run =
+            ledger(0..0).without_purges().run_one(seed, &Kept::default(), Looked::default()).expect("it can be run");
         assert_eq!(run.wrong, None, "seed {seed}; its end:\n{}", run.tail.join("\n"));
         assert!(run.tally.get("perform") >= PERFORMS_MIN, "seed {seed}:\n{}", run.tally);
     }
