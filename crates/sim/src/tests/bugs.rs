@@ -49,7 +49,7 @@ const FOUND: [(Bug, u64, Promise); 23] = [
     (Bug::OlderSnapshotOverNewer, 0, Promise::OrderOfIndexes),
     (Bug::StaleRead, 3, Promise::Reads),
     (Bug::ProvisionalWithoutTail, 2, Promise::Provisional),
-    (Bug::UnknownSentAnew, 0, Promise::ExactlyOnce),
+    (Bug::UnknownSentAnew, 2, Promise::ExactlyOnce),
     (Bug::GapAtSnapshot, 0, Promise::Subscriptions),
     (Bug::NoUpToDateCheck, 0, Promise::LeaderCompleteness),
     (Bug::StaleAcknowledgement, 0, Promise::HostileBytes),
