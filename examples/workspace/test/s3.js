@@ -29,6 +29,8 @@ async function startBucket(t) {
   t.after(() => weed.kill().then(() => rmSync(directory, { recursive: true })))
   const [url, s3] = [`http://127.0.0.1:${ports['s3.port']}/files`, new AwsClient({ ...KEYS, service: 's3', retries: 0 })]
   await weed.until('the bucket', () => s3.fetch(url, { method: 'PUT' }).then((response) => response.ok, () => false))
+  // SeaweedFS creates a bucket's volumes at its first object, and can fail a large one meanwhile.
+  await weed.until('the volumes', () => s3.fetch(`${url}/first`, { method: 'PUT', body: 'x' }).then((response) => response.ok))
   return url
 }
 
