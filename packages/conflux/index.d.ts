@@ -188,6 +188,8 @@ declare namespace conflux {
     clusterSize?: number
     /** The ids of the founding nodes, as an alternative to `clusterSize`. */
     founders?: string[]
+    /** Joins a cluster without a vote, and never founds one. It needs neither `clusterSize` nor `founders`. */
+    learner?: boolean
     channel: Channel
     /** The node's data directory. Without it, the node keeps its data in memory. */
     disk?: string

@@ -32,6 +32,8 @@ pub(crate) struct Description {
     program: ProgramOptions,
     cluster_size: Option<usize>,
     founders: Option<Vec<String>>,
+    #[serde(default)]
+    learner: bool,
     channel: ChannelOptions,
     disk: Option<String>,
     moved: bool,
@@ -214,7 +216,7 @@ pub(crate) async fn open(
     let parsed: Description = serde_json::from_str(description).map_err(|error| error.to_string())?;
     let container = JsContainer::new(Program::new((queue, node), parsed.program, failed.clone())?);
     let (own, server) = ((container.version(), container.code()), container.program().server.clone());
-    let mut builder = Node::builder(container, parsed.id).audit(parsed.audit);
+    let mut builder = Node::builder(container, parsed.id).audit(parsed.audit).learner(parsed.learner);
     if let Some(size) = parsed.cluster_size {
         builder = builder.cluster_size(size);
     }

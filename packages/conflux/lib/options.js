@@ -20,13 +20,13 @@ const OF_EFFECTS = ['runEffects', 'effectTimeouts', ...settingsOf('effects')]
 const OF_ROOMS = settingsOf('rooms')
 
 /** A program for an earlier release may export names similar to these, such as `_internal` or `ROOMS_MAX`. */
-const RECENT = new Set([...OF_ROOMS_AND_USERS, ...OF_EFFECTS, ...OF_ROOMS, 'audit', 'history', 'forgetAfter', 'server'])
+const RECENT = new Set([...OF_ROOMS_AND_USERS, ...OF_EFFECTS, ...OF_ROOMS, 'audit', 'history', 'forgetAfter', 'server', 'learner'])
 
 /** `sample`, `disguise` and `revealing` are for `conflux sim`, which runs the same module. */
 const OF_CONTAINER = ['methods', 'reduce', 'initialState', 'wake', 'invariant', 'migrate', 'version', 'code', 'previous', 'sample', ...OF_ROOMS_AND_USERS]
 
 const OF_NODE = [
-  'id', 'clusterSize', 'founders', 'channel', 'disk', 'moved', 'machine', 'electionTimeout', 'heartbeatInterval', 'timeout', 'check',
+  'id', 'clusterSize', 'founders', 'learner', 'channel', 'disk', 'moved', 'machine', 'electionTimeout', 'heartbeatInterval', 'timeout', 'check',
   'requestIdTime', 'requestIdsMax', 'audit', 'history', 'forgetAfter', 'server', ...OF_EFFECTS, ...OF_ROOMS,
 ]
 
@@ -168,10 +168,11 @@ function checked(options) {
   if (typeof options !== 'object' || options === null) {
     throw new TypeError('conflux: an object of options is required: conflux({ id, clusterSize, channel, methods, reduce })')
   }
-  const { clusterSize, founders, channel, disk } = options
+  const { clusterSize, founders, learner, channel, disk } = options
   checkUnknown(options, [...OF_CONTAINER, ...OF_NODE], '')
   checkId(options)
-  if (clusterSize === undefined && founders === undefined) wrong('clusterSize', 'is required: the number of nodes in the cluster')
+  if (learner !== undefined && typeof learner !== 'boolean') wrong('learner', `must be true or false, not ${shown('learner', learner)}`)
+  if (clusterSize === undefined && founders === undefined && !learner) wrong('clusterSize', 'is required: the number of nodes in the cluster')
   if (clusterSize !== undefined && !Number.isSafeInteger(clusterSize)) {
     wrong('clusterSize', `must be a whole number, not ${shown('clusterSize', clusterSize)}`)
   }
@@ -253,11 +254,11 @@ function describeChannel(channel) {
  */
 function describeOptions(options, program) {
   const { id, clusterSize, founders, channel, disk, moved, machine, electionTimeout, heartbeatInterval, timeout, requestIdTime, requestIdsMax } = options
-  const { runEffects = {}, effectTimeouts = {}, audit, history, forgetAfter } = options
+  const { runEffects = {}, effectTimeouts = {}, audit, history, forgetAfter, learner } = options
   return {
     id, clusterSize, founders, disk, moved: Boolean(moved), machine, electionTimeout, heartbeatInterval, timeout, requestIdTime, requestIdsMax, program,
     effectKinds: Object.keys(runEffects), effectTimeouts: Object.entries(effectTimeouts), settings: Object.fromEntries(SETTINGS.map(({ name, key }) => [key, options[name]])),
-    channel: describeChannel(channel), audit: audit === true || undefined, history: isLimit(history) ? history : undefined, forgetAfter,
+    channel: describeChannel(channel), audit: audit === true || undefined, history: isLimit(history) ? history : undefined, forgetAfter, learner,
   }
 }
 

@@ -58,13 +58,14 @@ impl From<Stop> for OpenError {
     }
 }
 
-/// Configures a node. Only [`channel`](Self::channel) and one of [`cluster_size`](Self::cluster_size) and
-/// [`founders`](Self::founders) are required.
+/// Configures a node. Only [`channel`](Self::channel) and one of [`cluster_size`](Self::cluster_size),
+/// [`founders`](Self::founders) and [`learner`](Self::learner) are required.
 pub struct NodeBuilder<C: Container> {
     container: C,
     id: String,
     size: Option<usize>,
     founders: Option<Vec<String>>,
+    is_learner: bool,
     channel: Option<Arc<dyn Channel>>,
     disk: Option<Arc<dyn Disk>>,
     seed: Option<u64>,
@@ -95,7 +96,17 @@ impl<C: Container> Node<C> {
             settings: Settings::default(),
         };
         let id = id.into();
-        NodeBuilder { container, id, size: None, founders: None, channel: None, disk: None, seed: None, options }
+        NodeBuilder {
+            container,
+            id,
+            size: None,
+            founders: None,
+            is_learner: false,
+            channel: None,
+            disk: None,
+            seed: None,
+            options,
+        }
     }
 }
 
@@ -124,6 +135,16 @@ impl<C: Container> NodeBuilder<C> {
     /// Names the nodes that found the cluster.
     pub fn founders<S: Into<String>>(mut self, ids: impl IntoIterator<Item = S>) -> Self {
         self.founders = Some(ids.into_iter().map(Into::into).collect());
+        self
+    }
+
+    /// Sets whether this node only joins a cluster that others found. It then holds the state and serves calls and views,
+    /// but has no vote unless [`Node::add_member`] gives it one.
+    ///
+    /// A learner may have the same [`cluster_size`](Self::cluster_size) or [`founders`](Self::founders) as the voters, and
+    /// does not count towards them.
+    pub fn learner(mut self, is_learner: bool) -> Self {
+        self.is_learner = is_learner;
         self
     }
 
@@ -430,6 +451,10 @@ impl<C: Container> NodeBuilder<C> {
             return Err(BadOption::missing("channel", "a node must have one, MemoryChannel::new() for instance"));
         }
         match (&self.founders, self.size) {
+            (Some(founders), _) if self.is_learner && founders.contains(&self.id) => {
+                Err(BadOption::new("founders", founders, "it must not name a learner"))
+            }
+            _ if self.is_learner => Ok(Founders::Others),
             (Some(founders), None) => {
                 let named: BTreeSet<NodeName> = founders.iter().map(|id| NodeName::from(id.as_str())).collect();
                 let allowed = if founders.iter().any(|id| !(1..=NODE_NAME_BYTES_MAX).contains(&id.len())) {

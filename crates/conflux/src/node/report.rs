@@ -22,7 +22,9 @@ impl Core {
             self.effects.notice.get(),
             self.node.activity.notice.get(),
             self.purges.notice(),
+            cold_store::notice(&self.node),
             self.upgrades.notice.get(),
+            self.discovery.unwanted_vote(),
         ];
         notices.into_iter().flatten().reduce(|before, notice| before + NOTICES + &notice)
     }

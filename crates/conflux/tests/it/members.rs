@@ -5,8 +5,9 @@
 use std::time::Duration;
 
 use conflux::channel::Faults;
-use conflux::{Index, MemberError, Node, Role, Status};
+use conflux::{Index, MemberError, MemoryChannel, Node, Role, Status};
 
+use crate::common::{Words, append, close, open_each, wait_for_notice};
 use crate::scenarios::board::{Board, say};
 use crate::scenarios::cluster::{Cluster, pass_ms, until};
 
@@ -249,4 +250,26 @@ async fn a_lagging_node_accepts_a_membership_change() {
         assert_eq!(voters(ahead), "a b c", "{asked}");
     }
     assert!(late.members().iter().all(|member| &*member.name != "d"), "{:?}", late.members());
+}
+
+#[tokio::test(start_paused = true)]
+async fn learners_that_start_first_found_nothing_and_serve_without_a_vote() {
+    let channel = MemoryChannel::new();
+    let builder = |name: &str| Node::builder(Words, name).cluster_size(3).channel(channel.clone()).learner(name < "d");
+    let learners = open_each(&["a", "b", "c"], builder).await;
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    wait_for_notice(&learners[0], "waiting for a cluster to join").await;
+    let voters = open_each(&["d", "e", "f"], builder).await;
+    for learner in &learners {
+        learner.perform(append("word")).await.unwrap();
+        assert_eq!(
+            (learner.status().role, learner.status().voters.len(), learner.status().notice),
+            (Role::Learner, 3, None)
+        );
+    }
+    voters[0].add_member("a").await.unwrap();
+    wait_for_notice(&learners[0], "`conflux member demote a`").await;
+    let named = Node::builder(Words, "g").founders(["g"]).learner(true).channel(channel.clone()).open().await;
+    assert!(named.is_err_and(|error| error.to_string().contains("must not name a learner")));
+    close(learners.iter().chain(&voters)).await;
 }

@@ -284,6 +284,7 @@ fn describe<C: Container>(container: C, settings: &Settings, effects: &EffectOpt
     builder = match &settings.founders {
         Founders::Size(size) => builder.cluster_size(*size),
         Founders::Named(names) => builder.founders(names.iter().cloned()),
+        Founders::Others => builder.learner(true),
     };
     if let Some(data) = &settings.data {
         builder = builder.disk(disk(data, settings.moved, settings.machine.as_deref()));

@@ -36,10 +36,26 @@ impl Discovery {
         hello.encode()
     }
 
+    /// Returns a status warning if this node was started as a learner, and its name has been given a seat.
+    pub(crate) fn unwanted_vote(&self) -> Option<String> {
+        let me = self.node.me();
+        (self.meeting.founders == Founders::Others && self.node.engine.view().voters.contains(me)).then(|| {
+            format!(
+                "this node was started as a learner, but has a vote: `conflux member demote {}` removes it",
+                me.name
+            )
+        })
+    }
+
     /// Takes one step towards founding or joining a cluster. Then waits for `pause`, or until a message shows that the
     /// cluster was founded.
     pub(crate) async fn seek_cluster(&self, pause: Duration) {
-        self.node.broadcast(kind::HELLO, self.hello());
+        // Founders would count a learner that announces itself. It hears the leader's hellos.
+        if self.meeting.founders == Founders::Others && self.meeting.lock().formed.is_none() {
+            self.meeting.note(Some("waiting for a cluster to join as a learner".into()));
+        } else {
+            self.node.broadcast(kind::HELLO, self.hello());
+        }
         self.check_other_edition().await;
         self.try_found().await;
         self.try_join().await;
@@ -459,6 +475,8 @@ impl Discovery {
         let count = self.meeting.founders.count();
         let refusal = if self.meeting.lock().formed.is_some() {
             Some("it knows of an existing cluster".to_owned())
+        } else if self.meeting.founders == Founders::Others {
+            Some("it is a learner".to_owned())
         } else if propose.founders.first().is_none_or(|first| first.name != arrival.from) {
             Some("only the founder with the lowest name may propose".to_owned())
         } else if let Err(refusal) = self.same_source(&arrival.from, propose.source) {

@@ -20,6 +20,8 @@ pub(crate) enum Founders {
     Size(usize),
     /// The founders are exactly the named nodes.
     Named(BTreeSet<NodeName>),
+    /// This node is not a founder, and waits until the others have formed a cluster.
+    Others,
 }
 
 impl Founders {
@@ -27,6 +29,7 @@ impl Founders {
         match self {
             Founders::Size(size) => *size,
             Founders::Named(names) => names.len(),
+            Founders::Others => 0,
         }
     }
 
@@ -35,6 +38,7 @@ impl Founders {
         let chosen: BTreeSet<Member> = match self {
             Founders::Size(size) => known.iter().take(*size).cloned().collect(),
             Founders::Named(names) => known.iter().filter(|member| names.contains(&member.name)).cloned().collect(),
+            Founders::Others => return None,
         };
         (chosen.len() == self.count()).then_some(chosen)
     }

@@ -43,6 +43,9 @@ pub(crate) struct NodeArguments {
     /// How many nodes form the initial cluster [default: this node plus the nodes in --peers]
     #[arg(long, value_name = "N")]
     pub(crate) cluster_size: Option<usize>,
+    /// Join without a vote, to serve more users. The node never founds a cluster, and --peers names only the voters
+    #[arg(long)]
+    pub(crate) learner: bool,
     /// The address at which to serve HTTP, for commands, browsers and the devtools [default: no HTTP]
     #[arg(long, value_name = "HOST:PORT")]
     pub(crate) http: Option<String>,

@@ -40,6 +40,8 @@ macro_rules! declare_file {
             pub(super) cluster_key_file: Option<PathBuf>,
             pub(super) room_token_file: Option<PathBuf>,
             pub(super) cluster_size: Option<usize>,
+            #[serde(default)]
+            pub(super) learner: bool,
             pub(super) http: Option<String>,
             pub(super) token_file: Option<PathBuf>,
             #[serde(default)]

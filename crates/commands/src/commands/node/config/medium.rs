@@ -131,6 +131,17 @@ fn tcp(id: &str, arguments: &NodeArguments, file: &File) -> Result<(Medium, Vec<
         }
     }
     let own = peers.remove(id);
+    if arguments.learner || file.learner {
+        if own.is_some() {
+            let why = "the voters would wait for it to found the cluster";
+            return Err(Refusal::new(format!(
+                "the learner {id:?} must not be in --peers, because {why}: give its address with --listen"
+            )));
+        }
+        if peers.is_empty() {
+            return Err(missing("peers", "a learner needs the address of a voter, as in --peers a=10.0.0.1:7001"));
+        }
+    }
     let listen = match arguments.listen.as_ref().or(file.listen.as_ref()) {
         Some(address) => socket("--listen", address, "tcp", true)?,
         // Fall back to this node's own entry, so that all nodes can share one list of peers.

@@ -55,6 +55,8 @@ pub(crate) struct Settings {
 pub(crate) enum Founders {
     Size(usize),
     Named(Vec<String>),
+    /// This node is a learner.
+    Others,
 }
 
 impl Settings {
@@ -105,6 +107,7 @@ fn merge(
     let size = arguments.cluster_size.or(file.cluster_size);
     let (medium, named) = medium_of(&id, &arguments, &file)?;
     let founders = match (size, named) {
+        _ if arguments.learner || file.learner => Founders::Others,
         (Some(size), _) => Founders::Size(size),
         (None, Some(named)) if named.len() > 1 => Founders::Named(named),
         (None, Some(_)) => {
@@ -180,6 +183,7 @@ impl fmt::Display for Founders {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Founders::Size(size) => write!(f, "the first {size} nodes to connect"),
+            Founders::Others => f.write_str("other nodes: this one joins as a learner"),
             Founders::Named(names) => {
                 let mut names = names.clone();
                 names.sort();
