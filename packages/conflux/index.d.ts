@@ -233,6 +233,8 @@ declare namespace conflux {
     releaseEffects?: number
     /** The number of rooms at which users can create no more. Default: 100,000. */
     roomsMax?: number
+    /** The number of rooms above which the least recently called ones sleep on disk. By default, none does. */
+    roomsAwake?: number
     /** The size of a room's JSON above which users' calls in that room fail, in bytes. Default: 67,108,864 (64 MiB). */
     roomBytesMax?: number
   }
@@ -381,6 +383,12 @@ declare namespace conflux {
     | { room?: undefined, action?: undefined, roomState?: undefined, removed?: undefined, reset: true }
   )
 
+  /** With `roomsAwake`, a room has left `state` to sleep, or has returned to it. Its own state is unchanged. */
+  type SleepChange<State> = { index: number, readonly state: Record<string, State>, room: string, action?: undefined, removed?: undefined, reset?: undefined } & (
+    | { asleep: true, loaded?: undefined, roomState?: undefined }
+    | { asleep?: undefined, loaded: true, roomState: State }
+  )
+
   /** The counters of one kind of effect. Only the leader has open effects. */
   interface EffectStatus {
     kind: string
@@ -437,6 +445,8 @@ declare namespace conflux {
     presenceFailing: boolean
     /** The number of rooms, or `null` if the container has no rooms. */
     rooms: number | null
+    /** The number of those that sleep. */
+    roomsAsleep: number
     effects: EffectStatus[]
     /** Up to five rooms and methods, and 64 views, that took the most time on this node in the last five to ten seconds, the busiest first. Only the leader runs methods. */
     busiest: { rooms: Busy[], methods: Busy[], views: Busy[] }
@@ -543,7 +553,7 @@ declare namespace conflux {
     extends Omit<Node<Record<string, State>, Methods, Views>, 'perform' | 'view' | 'subscribe' | 'changes' | 'stateAt' | 'diff' | 'dryRun'> {
     /** Returns a handle for one room. A name has 1 to 128 bytes, without control characters. */
     room(name: string): Room<State, Methods, Views>
-    /** Returns the names of the rooms in the committed state, sorted. */
+    /** Returns the names of the rooms in the committed state, sorted. With sleeping rooms, it reads all of them from the disk. */
     rooms(): string[]
     /** Performs a method in a room. Resolves with its action, or `null`, once that is committed and applied on this node. */
     perform<Name extends keyof Methods & string>(
@@ -563,10 +573,10 @@ declare namespace conflux {
     dryRun<Name extends keyof Methods & string>(
       name: Name, args: Parameters<Methods[Name]>, options: Partial<User> & { room: string },
     ): Promise<DryRun<ActionOf<Methods[Name]>>>
-    /** Calls back with every action that is committed from now on, in any room. Returns a function that unsubscribes. */
-    subscribe(callback: (change: RoomChange<State, ActionOf<Methods[keyof Methods]>>) => void): () => void
+    /** Calls back with every action that is committed from now on, in any room. Returns a function that unsubscribes. With `roomsAwake`, pass `SleepChange` as `More`. */
+    subscribe<More extends SleepChange<State> = never>(callback: (change: RoomChange<State, ActionOf<Methods[keyof Methods]>> | More) => void): () => void
     /** Yields every action that is committed after the index `from`, or from now on, in any room. */
-    changes(options?: { from?: number }): AsyncGenerator<RoomChange<State, ActionOf<Methods[keyof Methods]>>, void, void>
+    changes<More extends SleepChange<State> = never>(options?: { from?: number }): AsyncGenerator<RoomChange<State, ActionOf<Methods[keyof Methods]>> | More, void, void>
   }
 
   /** A node whose rooms are of several kinds. `room` returns a handle with the types of its kind. */

@@ -140,7 +140,7 @@ pub use api::perform::Started;
 pub use api::perform::{Perform, PerformHandle};
 pub use api::snapshot::{Snapshot, StateWatch};
 pub use api::upgrade::{NewEdition, UpgradeTrial};
-pub use archive::backup::{Backup, BackupError};
+pub use archive::backup::{Backup, BackupError, BackupFile, BackupReader};
 pub use archive::recover::{Changed, Preview, RecoverError, Recovered, Recovery, other_code, recover, restore};
 pub use calls::cluster_time::{ClusterTime, ClusterTimeError};
 pub use calls::outcome::{Done, PerformError, Performed, Prediction};
@@ -163,7 +163,7 @@ pub use node::leader_requests::MemberError;
 pub use node::membership::reconfigure::MemberStatus;
 pub use node::purge::{FORGET_AFTER_MIN, MemberPurge, Purge};
 pub use node::read::ReadError;
-pub use node::upgrade::UpgradeError;
+pub use node::upgrade::{UPGRADE_IN_PROGRESS, UpgradeError};
 pub use raft::seed_thread;
 pub use replica::subscription::{Change, Event, Guard, Subscription};
 #[doc(hidden)]

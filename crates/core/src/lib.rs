@@ -99,6 +99,19 @@ pub mod held {
     pub type Held<A> = crate::log::shared_action::SharedAction<A>;
 }
 
+/// The parts of sleeping rooms that nodes and runtimes share.
+#[doc(hidden)]
+pub mod sleep {
+    pub use crate::base::digest::Digester;
+    pub use crate::base::transition::{Alarms, Clock, Due, Row, Transition};
+    pub use crate::state::all_rooms::{
+        AllRooms, COUNTED_MAX, Saved, Sweep, converted, converts, save_room, state_of, unreadable,
+    };
+    pub use crate::state::rows::{ColdRows, ROW_BYTES_MAX, RowChange, Stream, Totals, entries};
+    pub use crate::state::sleeping::{Sleeping, after};
+    pub use crate::state::snapshot_rows::RowsHead;
+}
+
 pub use after::After;
 pub use api::agenda::Presence;
 #[doc(hidden)]
@@ -136,10 +149,12 @@ pub use log::shared_action::SharedAction;
 pub use reflect::call::CallError;
 pub use reflect::shape::Shape;
 pub use rooms::{Encoded, InRoom, KindSet, KindState, Kinds, KindsError, RoomStates, Rooms};
+pub use state::all_rooms::RoomPage;
 #[doc(hidden)]
 pub use state::changes::DecidedCall;
 pub use state::history::{History, Owed};
 pub use state::outcome::Outcome;
+pub use state::rows::RoomError;
 pub use state::session::{Corrupt, Found, Session, Sessions};
 pub use state::snapshot::{Origins, RestoreError};
 pub use state::store::{Applied, Changes, Code, Committed, Halt, Store};

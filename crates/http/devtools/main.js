@@ -119,13 +119,14 @@ function mountWorkspace() {
   byId('controls').append(...own, mountDrawer())
 }
 
-subscribe(['offline', 'vitals', 'reach'], () => {
+subscribe(['offline', 'vitals', 'reach', 'room', 'tab'], () => {
   const status = app.offline ? undefined : app.vitals?.status
   const problems = [
     status?.stopped && `This node has stopped: ${status.stopped}`,
     status?.mending && 'This node’s state diverged from that of the majority, and is being replaced. Do not rely on it.',
     status?.quorum === false && `Node ${status.id} does not reach a majority, so its state may be out of date.`,
     app.reach?.notice,
+    app.tab === 'state' && app.room === null && status?.rooms_asleep > 0 && 'Rooms that sleep are missing from this state. Choose a room to see it.',
   ].filter(Boolean)
   render(byId('notices'), [app.offline, problems], () => [
     app.offline && notice('bad', h('strong', null, 'Offline. '), app.offline, ' The page shows old data, and keeps trying.'),

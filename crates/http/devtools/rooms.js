@@ -9,7 +9,7 @@ import { callCode, clip, count, duration, json, plural, shortIds } from './value
 /**
  * @typedef {{id: string, kind: string, args: unknown, attempts: number | null, problem: string | null}} Effect
  * @typedef {{room: string | null, timer: {method: string, args: unknown[], due_in_ms: number} | null, effects: Effect[],
- *   effect_count: number, present: string[] | null, present_count: number, ended: boolean, failure: string | null}} Agenda
+ *   effect_count: number, present: string[] | null, present_count: number, ended: boolean, asleep?: boolean, failure: string | null}} Agenda
  * @typedef {{index: number, room_count: number | null, agendas: Agenda[], more: boolean, kinds?: import('./app.js').RoomKind[]}} Agendas
  * @typedef {{kind: string, open: number, running: number, stuck: number, succeeded: number, given_up: number, problem: string | null}} Kind
  */
@@ -28,10 +28,10 @@ function due(exact) {
 const users = (names, all) => h('div', { class: 'row users' }, names.map((name) => badge(clip(shortIds(name), 60), 'ok')), all > names.length && `and ${count(all - names.length)} more`)
 
 /** @param {Agenda} agenda */
-function row({ room, timer, effects, effect_count: open, present, present_count: here, ended, failure }) {
+function row({ room, timer, effects, effect_count: open, present, present_count: here, ended, asleep, failure }) {
   const stuck = effects.filter((effect) => effect.problem !== null)
   return [
-    [link(room, () => update({ room }), `room ${room}`), ' ', ended && badge('ended'), failure !== null && h('p', { class: 'bad toned' }, clip(failure, 160))],
+    [link(room, () => update({ room }), `room ${room}`), ' ', ended && badge('ended'), asleep && badge('asleep'), failure !== null && h('p', { class: 'bad toned' }, clip(failure, 160))],
     present?.length ? users(present.slice(0, 3), here) : none(),
     timer ? [callCode(timer, 40), ' ', due(timer.due_in_ms)] : none(),
     open === 0 ? none() : [
@@ -43,8 +43,9 @@ function row({ room, timer, effects, effect_count: open, present, present_count:
 }
 
 /** @param {Agenda} agenda */
-const details = ({ timer, effects, effect_count: open, present, present_count: here, ended, failure }) => [
+const details = ({ timer, effects, effect_count: open, present, present_count: here, ended, asleep, failure }) => [
   failure !== null && notice('bad', h('strong', null, 'The container’s code fails. '), failure),
+  asleep && notice('plain', 'This room sleeps on disk. A call, a timer or an arriving user loads it.'),
   ended && notice('plain', 'This room has ended. The leader removes it once it has no open effects.'),
   h('div', { class: 'grid' },
     card('Next timer', timer ? h('p', null, callCode(timer), ' ', due(timer.due_in_ms)) : muted('No timer is set. A container sets one by exporting ', code('wake'), '.')),

@@ -46,7 +46,7 @@ pub(crate) async fn perform(node: Node<JsContainer>, mut written: UnboundedRecei
                     answers.push(',');
                     answers.push_str(&answer);
                 }
-                notifier.answer(&node.state(), &answers);
+                notifier.answer(&node.all_rooms(), &answers);
             }
         }
     }

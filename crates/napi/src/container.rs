@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use conflux::laps::Lap;
 use conflux::runtime::{Derived, Judgement, Reader, Runtime, RuntimeRef, Submission, ViewValue};
+use conflux::sleep::{Saved, Transition};
 use conflux::{
     Agenda, Agendas, BatchContext, Bookmark, Call, CallError, Caller, Container, Context, Decided, Decision, Digest,
     Failure, Index, Origin, Payload, PayloadError, Random, RandomKey, Reduction, Reject, Requester, RoomAccess,
@@ -48,6 +49,11 @@ impl JsContainer {
 
     pub(crate) fn program(&self) -> &Program {
         &self.program
+    }
+
+    /// Returns the position of this code version in `Program::editions`.
+    pub(crate) fn position(&self) -> usize {
+        self.edition
     }
 
     fn about(&self) -> &Edition {
@@ -174,9 +180,14 @@ fn calls_json(calls: &[Submission<Method>]) -> String {
     json
 }
 
-/// Returns the JSON of an action without its room, or `null` for the removal of a room.
+/// Returns the JSON of an action without its room, or `null` for a removal, a sleep or a load.
 pub(crate) fn action_json(action: &Action) -> &str {
-    if action.is_removal() { "null" } else { action.json() }
+    if action.json().is_empty() { "null" } else { action.json() }
+}
+
+/// Returns the number that stands in place of a change hash for an action without one, as `replica.js` reads it.
+pub(crate) fn kind_number(action: &Action) -> i32 {
+    action.transition().map_or(-1, |transition| if transition.loaded().is_some() { -3 } else { -2 })
 }
 
 /// Formats a batch's timestamps, followed by its source of randomness: a seed in decimal, or a key as 64 hex digits.
@@ -193,15 +204,19 @@ fn clocks(batch: &BatchContext) -> String {
 }
 
 /// Appends six JSON array items for each action: its index, its position in the batch, the calling node, the hash of
-/// its state change on the leader (or -1), its room, and the action itself.
+/// its state change on the leader (or its [`kind_number`]), its room, and the action itself. For a load, that is
+/// the text of the room's state.
 fn write_actions(jobs: &mut String, actions: &[Reduction<'_, Action>]) {
     for (place, Reduction { action, index, nth, session, .. }) in actions.iter().enumerate() {
         let json = action_json(action).trim_end();
         let bits = &action_json(action).as_bytes()[json.len()..];
         let change_hash = match bits.len() {
             CHANGE_HASH_BITS => bits.iter().fold(0, |change_hash, bit| change_hash << 1 | i32::from(*bit == b'\t')),
-            _ => -1,
+            _ => kind_number(action),
         };
+        let loaded =
+            action.transition().and_then(Transition::loaded).map(|bytes| quoted(&String::from_utf8_lossy(bytes)));
+        let json = loaded.as_deref().unwrap_or(json);
         let comma = if place == 0 { "" } else { "," };
         let (origin, room) = (quoted(&session.node), room_json(action.room()));
         let _ = write!(jobs, "{comma}{index},{nth},{origin},{change_hash},{room},{json}");
@@ -216,7 +231,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 /// would otherwise delay the node's own calls until its end.
 const REPLAYED_MAX: usize = 64;
 
-/// Only `write_room` waits for the JavaScript thread.
+/// Only writing and reading rooms waits for the JavaScript thread.
 impl RoomAccess<JsState, Method, Action> for JsContainer {
     fn kinds(&self) -> &[RoomKind] {
         &self.about().kinds
@@ -267,6 +282,27 @@ impl RoomAccess<JsState, Method, Action> for JsContainer {
         conflux::addressing::check_room(self, Some(room)).map_err(PayloadError::new)?;
         text.extend_from_slice(state.text(true, Some(room))?.as_bytes());
         Ok(())
+    }
+
+    fn save_room(&self, state: &JsState, room: &RoomName) -> Result<Vec<u8>, PayloadError> {
+        conflux::addressing::check_room(self, Some(room)).map_err(PayloadError::new)?;
+        Ok(state.text(false, Some(room))?.into_bytes())
+    }
+
+    fn state_of(&self, _: &JsState, rooms: &Saved) -> Result<JsState, PayloadError> {
+        let entries = rooms.iter().map(|(room, bytes)| format!("{}:{}", quoted(room), String::from_utf8_lossy(bytes)));
+        let mut bytes = Vec::new();
+        conflux::room_access::mark_saved(&mut bytes, true)?;
+        bytes.extend(format!("{{{}}}", Vec::from_iter(entries).join(",")).into_bytes());
+        self.restore(&mut &*bytes)
+    }
+
+    fn transition(&self, room: &RoomName, transition: Transition) -> Action {
+        Action::of_transition(room, transition)
+    }
+
+    fn transition_of<'a>(&self, action: &'a Action) -> Option<&'a Transition> {
+        action.transition()
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use conflux::channel::websocket::{Relay, RelayOptions};
-use conflux::{Failure, Node};
+use conflux::{Failure, Index, Node};
 use futures_util::future::join_all;
 use napi::bindgen_prelude::{Env, Function, ObjectFinalize};
 use napi_derive::napi;
@@ -216,10 +216,11 @@ impl Realm {
             let (calls, written) = unbounded_channel();
             let notifier = Arc::new(Notifier::new(queue.clone(), node));
             // Send the state before `opened`, so that subscribers see only new changes and not those loaded from disk.
-            notifier.notify(&opened.state());
+            notifier.notify(&opened.all_rooms());
             let performing = calls::perform(opened.clone(), written, notifier.clone());
             let performing = RUNTIME.spawn(perform_calls(queue.clone(), node, performing));
             let notifying = RUNTIME.spawn(notify_stop(queue.clone(), node, opened.clone())).abort_handle();
+            let node_handle = opened.clone();
             let asked = Arc::new(OpenNode::new(opened, notifier.clone()));
             let opened = Opened { asked, calls, performing, notifying };
             {
@@ -235,8 +236,8 @@ impl Realm {
                     return;
                 }
             }
-            while let Some(state) = states.next().await {
-                notifier.notify(&state);
+            while states.next().await.is_some() {
+                notifier.notify(&node_handle.all_rooms());
             }
         });
     }
@@ -261,6 +262,23 @@ impl Realm {
             let number = state.as_ref().map_or(0, |state| state.number());
             queue.post(|jobs| jobs.push_str(&format!("[\"provisional\",{ticket},{number}]")));
         });
+    }
+
+    /// Reports that JavaScript has reached a state with sleeping rooms.
+    #[napi(catch_unwind)]
+    pub fn reach(&self, node: u32, index: f64) {
+        self.asked(node).inspect(|opened| opened.notifier.reach(Index(index as u64)));
+    }
+
+    /// See [`Notifier::read_sleeping`].
+    ///
+    /// # Errors
+    /// Fails if the node is closed, or its disk cannot be read.
+    #[napi(catch_unwind)]
+    pub fn read_sleeping(&self, node: u32, index: f64, room: Option<String>) -> napi::Result<String> {
+        let opened = self.asked(node).ok_or_else(|| napi::Error::from_reason("the node is not open"))?;
+        let read = opened.notifier.read_sleeping(Index(index as u64), room.as_deref());
+        read.map_err(|error| napi::Error::from_reason(error.to_string()))
     }
 
     /// Closes a node. The job `closed` reports completion.

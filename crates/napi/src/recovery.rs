@@ -1,11 +1,10 @@
 //! Backups, and new clusters from a backup or from one node's data.
 
 use std::fs;
-use std::io::Write;
 use std::path::Path;
 use std::sync::Arc;
 
-use conflux::{Backup, Recovered, Recovery};
+use conflux::{BackupFile, BackupReader, Recovered, Recovery};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -38,10 +37,10 @@ pub(crate) fn run(place: (&Arc<Queue>, u32), request: &str) -> Result<String, St
         serde_json::from_str(request).map_err(|error| error.to_string())?;
     let recovery = Recovery::new(JsContainer::new(Program::new(place, program, Arc::default())?), &id).changed(changed);
     if let Some(file) = backup {
-        let bytes = fs::read(&file).map_err(|error| format!("cannot read {file}: {error}"))?;
-        let backup = Backup::decode(&bytes).map_err(|error| format!("{file}: {error}"))?;
+        let backup = BackupFile::open(file.as_ref()).map_err(|error| format!("cannot read {file}: {error}"))?;
+        let backup = backup.map_err(|error| format!("{file}: {error}"))?;
         let restored =
-            recovery.restore(&file_disk(&disk, false, machine), &backup).map_err(|error| error.to_string())?;
+            recovery.restore_file(&file_disk(&disk, false, machine), &backup).map_err(|error| error.to_string())?;
         return Ok(report(&restored, &[]));
     }
     // Opening a directory would create it.
@@ -70,9 +69,10 @@ fn report(recovered: &Recovered, ignored: &[(String, u64)]) -> String {
 }
 
 /// Writes a backup to a new file that only its owner can read. Leaves no file after an error.
-pub(crate) fn write_backup(backup: &Backup, file: &str) -> Result<(), String> {
+pub(crate) fn write_backup(mut backup: BackupReader, file: &str) -> Result<(), String> {
     let written = conflux::platform::create_private_file(file.as_ref()).and_then(|mut output| {
-        let written = output.write_all(&backup.encode()).and_then(|()| output.sync_all());
+        let written = std::io::copy(&mut std::io::BufReader::with_capacity(1 << 20, &mut backup), &mut output)
+            .and_then(|_| output.sync_all());
         written.inspect_err(|_| drop(fs::remove_file(file)))
     });
     written.map_err(|error| format!("cannot write the backup to {file}: {error}"))

@@ -17,7 +17,7 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, spawn_blocking};
 
-use crate::container::{JsContainer, action_json};
+use crate::container::{JsContainer, action_json, kind_number};
 use crate::notifier::Notifier;
 use crate::recovery::write_backup;
 use crate::state::{JsState, room_json};
@@ -160,8 +160,8 @@ impl OpenNode {
         };
         match question {
             Question::Linearize => {
-                let state = node.linearizable_state().await.map_err(|error| error.to_string())?;
-                self.notifier.notify(&state);
+                node.linearizable_index().await.map_err(|error| error.to_string())?;
+                self.notifier.notify(&node.all_rooms());
                 Ok("null".into())
             }
             Question::Outcome(id) => self.outcome(&RequestId::parse(&id)).await,
@@ -171,8 +171,8 @@ impl OpenNode {
                 let mut status = serde_json::to_value(status).map_err(|error| error.to_string())?;
                 (status["formatLevel"], status["wakeFailing"]) = (format_level.into(), wake_failing.into());
                 (status["presenceFailing"], status["busiest"]) = (presence_failing.into(), serde_json::json!(busiest));
-                let Metrics { rooms, effects, .. } = node.metrics();
-                status["rooms"] = rooms.into();
+                let Metrics { rooms, rooms_asleep, effects, .. } = node.metrics();
+                (status["rooms"], status["roomsAsleep"]) = (rooms.into(), rooms_asleep.into());
                 status["effects"] = effects.iter().map(effect_status).collect();
                 json(&status)
             }
@@ -183,9 +183,9 @@ impl OpenNode {
                 .map_err(|error| error.to_string()),
             Question::Members => json(&node.members().into_iter().map(MemberReport::from).collect::<Vec<_>>()),
             Question::Backup(file) => {
-                let backup = node.backup().await.map_err(|error| error.to_string())?;
+                let backup = node.backup_reader().await.map_err(|error| error.to_string())?;
                 let index = backup.index;
-                spawn_blocking(move || write_backup(&backup, &file)).await.map_err(|error| error.to_string())??;
+                spawn_blocking(move || write_backup(backup, &file)).await.map_err(|error| error.to_string())??;
                 Ok(format!("{{\"index\":{index}}}"))
             }
             Question::FailedEntry(why) => json(&node.record_failed_entry(&why).await),
@@ -253,7 +253,7 @@ impl OpenNode {
     }
 
     /// Waits for the next changes of subscription `number`, and returns a flat JSON array with `index, room, action,
-    /// state` for each. The action is `null` if the room was removed or, without a room, if the state was replaced as a
+    /// state` and the [`kind_number`] for each. The action is `null` if the room was removed or, without a room, if the state was replaced as a
     /// whole. The array is empty once the subscription ends.
     async fn changes(&self, number: u32, from: Option<Index>) -> (String, Vec<JsState>) {
         let stream = {
@@ -269,13 +269,17 @@ impl OpenNode {
         let (mut reply, mut states) = (String::new(), Vec::new());
         while let Some(event) = next {
             let comma = if states.is_empty() { "" } else { "," };
-            let (index, room, action, state) = match &event {
-                Event::Change(change) => {
-                    (change.index, change.action.room(), action_json(&change.action), &change.state)
-                }
-                Event::Reset { state, index } => (*index, None, "null", state),
+            let (index, room, action, state, kind) = match &event {
+                Event::Change(change) => (
+                    change.index,
+                    change.action.room(),
+                    action_json(&change.action),
+                    &change.state,
+                    kind_number(&change.action),
+                ),
+                Event::Reset { state, index } => (*index, None, "null", state, -1),
             };
-            let _ = write!(reply, "{comma}{index},{},{action},{}", room_json(room), state.number());
+            let _ = write!(reply, "{comma}{index},{},{action},{},{kind}", room_json(room), state.number());
             states.push((**state).clone());
             if states.len() == CHANGES_MAX {
                 break;

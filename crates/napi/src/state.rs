@@ -82,10 +82,10 @@ impl JsState {
         self.rooms.as_ref()
     }
 
-    /// Records the room that an action on the way to this state creates or removes.
+    /// Records the room that an action on the way to this state creates, removes, puts to sleep or loads.
     pub(crate) fn note(&mut self, action: &Action) {
         let Some((rooms, room)) = self.rooms.as_mut().zip(action.room()) else { return };
-        if action.is_removal() {
+        if action.is_removal() || action.transition().is_some_and(|it| it.loaded().is_none()) {
             rooms.remove(room);
         } else if !rooms.contains(room) {
             // Inserting copies shared nodes even if the name is there.

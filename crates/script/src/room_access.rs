@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use conflux_core::json_patch::Diff;
+use conflux_core::sleep::{Saved, Transition};
 use conflux_core::{
     Agenda, Agendas, Bookmark, CallError, Payload, PayloadError, RoomAccess, RoomKind, RoomName, laps, panics,
     room_kind,
@@ -11,8 +12,10 @@ use serde_json::Value;
 
 use crate::base::call::{Action, Method};
 use crate::runtime::exports::went_over_a_limit;
+use crate::runtime::rooms::read_room;
 use crate::runtime::shared_heap::Engine;
 use crate::state::ScriptState;
+use crate::tree::Builder;
 
 impl RoomAccess<ScriptState, Method, Action> for Engine {
     fn kinds(&self) -> &[RoomKind] {
@@ -64,6 +67,27 @@ impl RoomAccess<ScriptState, Method, Action> for Engine {
         self.script.check_room(Some(room)).map_err(PayloadError::new)?;
         self.script.state_of(state.tree(), Some(room)).append_json(text);
         Ok(())
+    }
+
+    fn save_room(&self, state: &ScriptState, room: &RoomName) -> Result<Vec<u8>, PayloadError> {
+        let mut text = Vec::new();
+        self.write_room(state, room, &mut text).map(|()| text)
+    }
+
+    fn state_of(&self, _: &ScriptState, rooms: &Saved) -> Result<ScriptState, PayloadError> {
+        let mut state = Builder::with_capacity(rooms.len());
+        for (room, bytes) in rooms {
+            state.add(room.as_bytes(), read_room(bytes).map_err(PayloadError::new)?);
+        }
+        Ok(ScriptState::new(state.build()))
+    }
+
+    fn transition(&self, room: &RoomName, transition: Transition) -> Action {
+        Action::of_transition(room, transition)
+    }
+
+    fn transition_of<'a>(&self, action: &'a Action) -> Option<&'a Transition> {
+        action.transition()
     }
 }
 

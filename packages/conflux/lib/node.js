@@ -12,6 +12,7 @@ const { checkNames, failure } = require('./error')
 const { checkUsed, checked, describeOptions, named, withoutFlags } = require('./options')
 const { realm } = require('./realm')
 const { Replica } = require('./replica')
+const { byCodePoints } = require('./room-map')
 const { checkedRoom } = require('./rooms')
 const { connectToNode } = require('./server')
 const { Operator } = require('./server-context')
@@ -100,7 +101,7 @@ class ConfluxNode {
     return this.#opening.promise
   }
 
-  /** The committed state on this node. */
+  /** The committed state on this node. It lacks the rooms that sleep. */
   getState() {
     return this.#replica.shown(this.#replica.committed)
   }
@@ -116,7 +117,27 @@ class ConfluxNode {
   /** Returns the names of the rooms in the committed state, sorted. @returns {string[]} */
   rooms() {
     if (!this.#replica.editions.hasRooms) throw failure('invalid', 'the container has no rooms: pass rooms: true to conflux()')
-    return this.#replica.committed.state.names()
+    const awake = this.#replica.committed.state.names()
+    return this.#hasSleepers ? awake.concat(this.#readSleeping(null)).toSorted(byCodePoints) : awake
+  }
+
+  /** Whether rooms sleep in the committed state. */
+  #hasSleepers = false
+
+  /** Reads from the disk, as `notifier.rs` describes it. @param {string | null} room */
+  #readSleeping(room) {
+    try {
+      return JSON.parse(realm.native.readSleeping(this.#number, this.#replica.index, room))
+    } catch (error) {
+      throw failure(this.#phase === 'open' ? 'not_possible' : 'closed', `sleeping rooms cannot be read: ${/** @type {Error} */ (error).message}`)
+    }
+  }
+
+  /** @param {string | null} room */
+  #stateOfRoom(room) {
+    const { committed } = this.#replica
+    const row = room !== null && this.#hasSleepers && committed.state.get(room) === undefined ? this.#readSleeping(room) : null
+    return room === null || row === null ? this.#replica.shownIn(committed, room) : this.#replica.shownAsleep(room, row[0], row[1])
   }
 
   /** Returns a handle for one room, which need not exist. @param {string} given its name */
@@ -128,7 +149,7 @@ class ConfluxNode {
       perform: (name, args, options, callback) => this.#perform(room, name, args, options, callback),
       /** @type {ConfluxNode['view']} */
       view: (name, args, options) => this.#view(room, name, args, options),
-      getState: () => this.#replica.shownIn(this.#replica.committed, room),
+      getState: () => this.#stateOfRoom(room),
     })
   }
 
@@ -256,7 +277,7 @@ class ConfluxNode {
       while (this.#phase === 'open') {
         const changes = await this.#ask({ changes: { stream, from } }, (/** @type {any[]} */ items) => {
           const read = []
-          for (let i = 0; i < items.length; i += 4) read.push(realm.event(items[i], items[i + 1], items[i + 2], items[i + 3]))
+          for (let i = 0; i < items.length; i += 5) read.push(realm.event(items.slice(i, i + 5)))
           return read
         })
         if (changes.length === 0) return
@@ -373,7 +394,7 @@ class ConfluxNode {
     return {
       id: this.id, role: 'waiting', term: 0, leader: null, quorum: false, index: 0, agreed: null, parted: 0, mending: false, generation: 0, cluster: null,
       incarnation: null, voters: [], learners: [], notice: `the node cannot open yet: ${this.#waitsFor}`, stopped: null,
-      formatLevel: null, wakeFailing: false, presenceFailing: false, rooms: this.#replica.editions.hasRooms ? 0 : null, effects: [],
+      formatLevel: null, wakeFailing: false, presenceFailing: false, rooms: this.#replica.editions.hasRooms ? 0 : null, roomsAsleep: 0, effects: [],
       busiest: { rooms: [], methods: [], views: [] },
     }
   }
@@ -503,9 +524,10 @@ class ConfluxNode {
     return called(this.#closing.promise, callback)
   }
 
-  /** A state is committed. @param {Moment} moment @param {number} index @param {(notify: () => void) => void} later */
-  committed(moment, index, later) {
+  /** A state is committed. @param {Moment} moment @param {number} index @param {boolean} hasSleepers @param {(notify: () => void) => void} later */
+  committed(moment, index, hasSleepers, later) {
     if (this.#failure !== null) return
+    this.#hasSleepers = hasSleepers
     const events = this.#replica.commit(moment, index)
     if (this.#phase === 'opening' || this.#subscribers.size === 0) return
     later(() => {

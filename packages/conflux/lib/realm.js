@@ -9,7 +9,7 @@ const { Broken, failed } = require('./container')
 const { Attempts } = require('./effects')
 const { failure } = require('./error')
 const { named } = require('./options')
-const { plain } = require('./rooms')
+const { plain, stateIn } = require('./rooms')
 
 /** @typedef {InstanceType<typeof import('./node').ConfluxNode>} ConfluxNode */
 /** @typedef {InstanceType<typeof import('./replica').Replica>} Replica */
@@ -160,12 +160,12 @@ class Realm {
     })
   }
 
-  /** Returns an event of `changes`, as `requests.rs` describes it. @param {number} index @param {Room} room @param {any} action @param {number} number */
-  event(index, room, action, number) {
+  /** Returns an event of `changes`, as `requests.rs` describes it. @param {any[]} parts */
+  event([index, room, action, number, kind]) {
     const moment = this.#moment(number)
     // Release the actions before it.
     if (room !== null || action !== null) moment.step = null
-    return moment.replica.event(moment, index, room, action)
+    return moment.replica.event(moment, index, room, action, kind)
   }
 
   /** @param {number} number */
@@ -286,8 +286,8 @@ class Realm {
      * @param {number} node @param {number} edition @param {number} ticket @param {number} from @param {number} to @param {number} time
      * @param {number} elapsed @param {string} seed @param {any[]} action as `write_actions` writes it
      */
-    try: (node, edition, ticket, from, to, time, elapsed, seed, [index, nth, origin, , room, action]) => this.#attempt(ticket, to, () =>
-      this.#replica(node).tried(edition, this.#moment(from), { time, elapsed, seed }, [index, nth, origin, -1, room, action])),
+    try: (node, edition, ticket, from, to, time, elapsed, seed, [index, nth, origin, kind, room, action]) => this.#attempt(ticket, to, () =>
+      this.#replica(node).tried(edition, this.#moment(from), { time, elapsed, seed }, [index, nth, origin, Math.min(kind, -1), room, action])),
 
     /**
      * @param {number} node @param {number} edition @param {number} ticket @param {number} from @param {number} to
@@ -338,7 +338,7 @@ class Realm {
 
     /** @param {number} ticket @param {number} number @param {boolean} isShown @param {Room} room `null` for the whole state */
     write: (ticket, number, isShown, room) => this.#write(ticket, [number], (moment) => {
-      if (room !== null) return JSON.stringify(moment.replica.shownIn(moment, room))
+      if (room !== null) return JSON.stringify(isShown ? moment.replica.shownIn(moment, room) : stateIn(moment.state, room, moment.edition.in(room).initial))
       return JSON.stringify(isShown ? moment.replica.shown(moment) : plain(moment.state))
     }, (why) => `!${why}`),
 
@@ -350,10 +350,12 @@ class Realm {
       for (const number of numbers) this.#moments.delete(number)
     },
 
-    /** @param {number} node @param {number} number @param {number} index */
-    state: (node, number, index) => {
+    /** @param {number} node @param {number} number @param {number} index @param {boolean} hasSleepers */
+    state: (node, number, index, hasSleepers) => {
       const moment = this.#moment(number)
-      if (!moment.isBroken) this.#nodes.get(node)?.committed(moment, index, (notify) => this.#news.push(notify))
+      if (moment.isBroken) return
+      this.#nodes.get(node)?.committed(moment, index, hasSleepers, (notify) => this.#news.push(notify))
+      if (hasSleepers) this.native.reach(node, index)
     },
 
     /** @param {number} ticket @param {number} number */

@@ -2,7 +2,7 @@
 // The states of one node: runs methods and reducers for Rust, and verifies that each action makes the change that it made on the leader.
 
 const { performance } = require('node:perf_hooks')
-const { Unfit, copies } = require('../cjs/values')
+const { Unfit, copies, settled } = require('../cjs/values')
 const { agendaOf, unlessOpen } = require('./agenda')
 const { changeHashOf, changeHashText, patchBetween } = require('./changes')
 const { Check } = require('./check')
@@ -37,12 +37,12 @@ const { fromPlain, mapStates, roomMismatch, plain, stateIn, withState } = requir
  * @typedef {object} Step an action of which subscribers may still have to be notified
  * @property {any} state the whole state after it; `undefined` if it is reduced again for them
  * @property {Room} room
- * @property {any} action `null` removes the room
+ * @property {any} action `null` removes the room. For a load, it is the text of the room's state
  * @property {string} origin
  * @property {number} index
  * @property {Batch} batch
  * @property {number} nth
- * @property {number} changeHash its recorded change hash, or -1
+ * @property {number} changeHash its recorded change hash, -1, `SLEEP` or `LOAD`
  * @property {Step | null} previous
  */
 
@@ -56,6 +56,10 @@ const { fromPlain, mapStates, roomMismatch, plain, stateIn, withState } = requir
  * @property {(why: string, index: number) => void} [onDivergence] a new action made another change here than on the leader
  * @property {number} [divergedAt] the last index for which an earlier run reported that
  */
+
+/** These stand in place of the change hash of an action that puts a room to sleep, or loads it. */
+const SLEEP = -2
+const LOAD = -3
 
 /** A batch takes about so many milliseconds; the calls behind it come with the next. */
 const BATCH_MS = 5
@@ -75,10 +79,20 @@ const typeOf = (action) => (typeof action?.type === 'string' ? ` of type ${JSON.
 /** @param {any} action @param {Room} room */
 const describeAction = (action, room) => (room === null ? typeOf(action) : `${typeOf(action)} in room ${JSON.stringify(room)}`)
 
+/** Parses the state of a room that has slept. @param {string} text */
+function loaded(text) {
+  try {
+    return settled(JSON.parse(text), undefined, 'state')
+  } catch (error) {
+    throw error instanceof Unfit || error instanceof SyntaxError ? new Broken(`the state cannot be read: ${error.message}`) : error
+  }
+}
+
 /** Returns the whole state after a committed action. Throws `Broken` if there is none. @param {Edition} edition @param {any} whole @param {Step} step */
 function applied(edition, whole, { room, action, origin, index, batch, nth, changeHash }) {
   if (edition.container.hasRooms !== (room !== null)) throw new Broken('only one of the action and the container has rooms')
   if (room !== null && action === null) return withState(whole, room, undefined)
+  if (changeHash === LOAD) return withState(whole, room, loaded(action))
   const own = edition.in(room)
   return withState(whole, room, own.next(stateIn(whole, room, own.initial), action, origin, index, batch, nth, changeHash))
 }
@@ -179,6 +193,11 @@ class Replica {
   shownIn({ edition, state: whole }, room) {
     const [state, current] = [stateIn(whole, room), roomMismatch(this.editions.own, room) === undefined ? this.editions.all[0] : edition]
     return state === undefined ? current.in(room).initial : this.#shown(edition, state, room)
+  }
+
+  /** Like `shownIn`, for a room that sleeps. @param {string} room @param {string} text @param {number | null} earlier the edition that wrote it, if it is not the running one */
+  shownAsleep(room, text, earlier) {
+    return this.#shown(earlier === null ? this.committed.edition : this.editions.all[earlier], loaded(text), room)
   }
 
   /** @param {Pick<Moment, 'edition' | 'state'>} moment @param {string[]} [rooms] the default is all */
@@ -457,10 +476,10 @@ class Replica {
   * #events(state, last, lastIndex, steps) {
     if (steps === null) yield this.event(last, lastIndex, null, null)
     for (let step = steps?.pop(); step !== undefined; step = steps?.pop()) {
-      const { room, action, index } = step
+      const { room, action, index, changeHash } = step
       if (index === lastIndex) state = last.state
       else state = step.state === undefined ? applied(last.edition, state, step) : step.state
-      yield this.event(index === lastIndex ? last : { ...last, state, shown: undefined, step: null }, index, room, action)
+      yield this.event(index === lastIndex ? last : { ...last, state, shown: undefined, step: null }, index, room, action, changeHash)
     }
   }
 
@@ -469,11 +488,14 @@ class Replica {
    *
    * @param {Moment} moment @param {number} index @param {Room} room
    * @param {any} action `null` if the room was removed or, without a room, if the state was replaced
+   * @param {number} [kind] `SLEEP`, `LOAD`, or any other number
    */
-  event(moment, index, room, action) {
+  event(moment, index, room, action, kind) {
     if (!this.editions.hasRooms) return action === null ? { index, state: this.shown(moment), reset: true } : { index, action, state: this.shown(moment) }
     const shown = () => this.shown(moment)
     if (room === null) return { index, get state() { return shown() }, reset: true }
+    if (kind === SLEEP) return { index, room, get state() { return shown() }, asleep: true }
+    if (kind === LOAD) return { index, room, get state() { return shown() }, loaded: true, roomState: this.shownIn(moment, room) }
     if (action === null) return { index, room, get state() { return shown() }, removed: true }
     return { index, room, action, get state() { return shown() }, roomState: this.shownIn(moment, room) }
   }

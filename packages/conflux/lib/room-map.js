@@ -110,4 +110,4 @@ class RoomMap {
   }
 }
 
-module.exports = { RoomMap }
+module.exports = { RoomMap, byCodePoints }

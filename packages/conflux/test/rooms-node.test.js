@@ -340,3 +340,50 @@ test('the devtools list an invalid effect as stuck', async () => {
   assert.deepEqual([id, kind, count], ['short', 'mail', 1])
   assert.match(problem, /uuid/i)
 })
+
+test('sleeping rooms are read, loaded, migrated and restored', async () => {
+  const names = Array.from({ length: 20 }, (_, nth) => `r${String(nth).padStart(2, '0')}`)
+  const options = { ...tables, ...place('sleep'), roomsAwake: 2 }
+  const sums = (node) => node.rooms().map((name) => node.room(name).getState().n)
+  const first = opened(options)
+  await first.ready()
+  const events = []
+  first.subscribe((event) => events.push(event))
+  for (const [nth, name] of names.entries()) await first.room(name).perform('add', [nth])
+  await until(() => Object.keys(first.getState()).length === 2)
+  assert.deepEqual([first.rooms(), sums(first), (await first.status()).roomsAsleep], [names, [...names.keys()], 18])
+  assert.deepEqual(await first.room('r03').view('table', [], { caller: 'anna' }), ['r03', 3])
+  await first.room('r03').perform('add', [100])
+  assert.deepEqual(events.filter(({ room }) => room === 'r03').map(({ asleep, loaded, roomState }) => [asleep, loaded, roomState?.n]), [
+    [undefined, undefined, 3], [true, undefined, undefined], [undefined, true, 3], [undefined, undefined, 103],
+  ])
+  await first.close()
+
+  const next = { version: 2, previous: tables, migrate: (state) => ({ ...state, n: state.n * 10 }) }
+  const expected = names.map((_, nth) => (nth === 3 ? 1030 : 10 * nth))
+  const second = opened({ ...options, ...next })
+  await second.ready()
+  await until(() => second.room('r03').getState().n === 1030)
+  assert.deepEqual(sums(second), expected)
+  const backup = path.join(root, 'sleep.backup')
+  await second.backup(backup)
+  await second.close()
+
+  const { id, disk } = place('sleep restored')
+  const { timeout: _, ...container } = tables
+  await conflux.restore({ ...container, ...next, id, disk, backup })
+  const third = opened({ ...tables, ...next, ...place('sleep restored') })
+  await third.ready()
+  await until(() => Object.keys(third.getState()).length === names.length)
+  assert.deepEqual(sums(third), expected)
+})
+
+test('followers and a learner keep up with rooms that sleep', async () => {
+  const channel = { name: 'memory', channelName: 'sleep with a learner' }
+  const nodes = ['a', 'b', 'c', 'd'].map((id) => opened({ ...tables, id, channel, roomsAwake: 1, ...id === 'a' ? { learner: true } : { clusterSize: 3 } }))
+  await Promise.all(nodes.map((node) => node.ready()))
+  for (let round = 0; round < 5; round++) await Promise.all(nodes.flatMap((node) => ['x', 'y', 'z'].map((room) => node.perform('add', [1], { room }))))
+  for (const node of nodes) await until(() => ['x', 'y', 'z'].every((room) => node.room(room).getState().n === 20) && Object.keys(node.getState()).length === 1)
+  assert.equal((await nodes[0].status()).role, 'learner')
+  assert.throws(() => single({ learner: 'yes' }), /"learner" must be true or false/)
+})

@@ -274,3 +274,54 @@ fn status_shows_a_refusal_and_a_stalled_success_has_a_null_result() {
         state => Err(state),
     });
 }
+
+#[test]
+fn commands_reach_the_rooms_that_sleep() {
+    let place = TestDir::new("rooms-sleep");
+    let (app, data, backup) = (place.write("tables.js", TABLES), place.path("data"), place.path("backup"));
+    let node = Node::start(&app, &["--data", &data, "--rooms-awake", "1"]);
+    for (nth, room) in ["a", "b", "c"].into_iter().enumerate() {
+        node.ask(&["perform", "add", &(nth + 1).to_string(), "--room", room]).ended_with(0);
+    }
+    wait_for_status(&node, "of which 2 sleep");
+    node.ask(&["snapshot"]).ended_with(0);
+    let sums = |node: &Node| {
+        let all: Value = serde_json::from_str(&node.ask(&["state"]).ended_with(0).stdout).expect("it is one object");
+        Vec::from_iter(all["state"].as_object().expect("it has the rooms").values().map(|room| room["n"].clone()))
+    };
+    assert_eq!(sums(&node), [1, 2, 3]);
+    node.ask(&["rooms"]).ended_with(0).prints(&["a\nb\nc\n"]);
+
+    assert!(request(&node.at, "GET /follow", "", "").1.contains("rooms_sleep"));
+
+    let unversioned =
+        place.write("same.js", format!("{TABLES}export const migrate = (state) => ({{ ...state, n: 0 }})"));
+    assert!(node.ask(&["upgrade", &unversioned]).stderr.contains("only with a new `version`"));
+    let migrating = |name: &str, body: &str| {
+        place.write(name, format!("{TABLES}export const version = 2\nexport const migrate = (state) => {{ {body} }}"))
+    };
+    let broken = migrating("broken.js", "if (state.n === 1) throw new Error('not this one'); return state");
+    let refused = node.ask(&["upgrade", &broken]);
+    assert!(refused.stderr.contains("not this one") && refused.stderr.contains("\"a\""), "{}", refused.stderr);
+    node.ask(&["upgrade", &migrating("next.js", "return { ...state, n: state.n * 10 }")]).ended_with(0);
+    assert_eq!(sums(&node), [10, 20, 30]);
+    node.ask(&["backup", &backup]).ended_with(0);
+    drop(node);
+
+    let restored = place.path("restored");
+    conflux(&["restore", &backup, "--id", "a", "--data", &restored], "").ended_with(0);
+    for data in [data, restored] {
+        let node = Node::start(&app, &["--data", &data, "--rooms-awake", "1"]);
+        node.ask(&["perform", "add", "1", "--room", "a"]).ended_with(0);
+        assert_eq!(sums(&node), [11, 20, 30]);
+    }
+}
+
+#[test]
+fn a_learner_needs_the_voters_addresses_and_not_its_own() {
+    let app = TestDir::new("rooms-learner").write("tables.js", TABLES);
+    let check = |more: &[&str]| conflux(&[&["node", &app, "--id", "d", "--learner", "--check"], more].concat(), "");
+    check(&["--listen", "127.0.0.1:0"]).refused_with(&["--peers", "address of a voter"]);
+    check(&["--peers", "a=127.0.0.1:1,d=127.0.0.1:0"]).refused_with(&["must not be in --peers", "--listen"]);
+    check(&["--peers", "a=127.0.0.1:1", "--listen", "127.0.0.1:0"]).ended_with(0).prints(&["joins as a learner"]);
+}

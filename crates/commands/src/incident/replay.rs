@@ -10,6 +10,7 @@ use bytes::Bytes;
 use conflux::disk::EntryId;
 use conflux::incident::{Incident, IncidentError, ReplayError};
 use conflux::json::JsonChange;
+use conflux::sleep::AllRooms;
 use conflux_core::container::holds;
 use conflux_core::room_access::HAS_NO_ROOMS;
 use conflux_core::{
@@ -487,6 +488,9 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
                 None => tell!("there is no state to show"),
             }
         }
+        if let (true, None, count @ 1..) = (self.options.state, &self.options.room, self.store.sleeping().count()) {
+            tell!("{count} rooms sleep, and are missing from this state");
+        }
         let agrees = self.print_comparison();
         if self.compared.as_ref().is_none_or(|(index, _)| *index != end.index) {
             self.print_position(&end, digest);
@@ -525,8 +529,13 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
         let Some((rooms, room)) = self.store.container().rooms().zip(self.options.room.as_ref()) else {
             return state.to_json().map_err(|error| error.to_string());
         };
-        let mut text = Vec::new();
-        rooms.write_room(state, room, &mut text).map_err(|error| error.to_string())?;
+        let (mut text, mut asleep) = (Vec::new(), None);
+        if !rooms.contains(state, room) && self.store.sleeping().count() > 0 {
+            let all = AllRooms { state: Arc::new(state.clone()), ..self.store.all_rooms() };
+            let unknown = |_| format!("room {room:?} is not awake, and an incident lacks most of the rooms that sleep");
+            asleep = Some(all.state_with(Some(room)).map_err(unknown)?);
+        }
+        rooms.write_room(asleep.as_deref().unwrap_or(state), room, &mut text).map_err(|error| error.to_string())?;
         conflux::plain_json::from_slice(&text).map_err(|error| error.to_string())
     }
 

@@ -88,6 +88,7 @@ impl<C: Container> Node<C> {
             wall_clock: WallClock::system(),
             test_clock: None,
             forget_after: None,
+            timer_near: Duration::from_secs(60),
             is_seeded: false,
             starts_at_highest_level: None,
             effects: Vec::new(),
@@ -231,6 +232,13 @@ impl<C: Container> NodeBuilder<C> {
     /// The leader's setting applies. While the maximum is reached, a call with a new id fails with `NeverProposed`.
     pub fn retention(mut self, retention: Retention) -> Self {
         self.options.retention = retention;
+        self
+    }
+
+    /// Lets rooms sleep unless their timer is due within this time, which must exceed one second. For tests.
+    #[doc(hidden)]
+    pub fn timer_near(mut self, time: Duration) -> Self {
+        self.options.timer_near = time;
         self
     }
 
@@ -379,7 +387,7 @@ impl<C: Container> NodeBuilder<C> {
         let identity = contents.identity.as_deref().map(Identity::decode).transpose();
         let container = Arc::new(self.container);
         let has_snapshot = contents.snapshot.is_some();
-        let held = DiskImage::read(container.clone(), contents, Code::Same);
+        let held = DiskImage::read(container.clone(), (contents, &*journal), Code::Same);
         journal.close();
         let identity = identity.map_err(|error| Stop::Contents("the identity".into(), error.to_string()))?;
         if let Some(identity) = identity.filter(|_| !has_snapshot) {

@@ -8,13 +8,15 @@ use bytes::Bytes;
 use conflux_core::ids::PageCall;
 use conflux_core::json_patch::patch_between;
 use conflux_core::runtime::{LiveRun, Liveness, Trace};
-use conflux_core::{CallError, Caller, Digest, Edition, Failure, Index, NodeName, RoomKind, RoomName, ViewRun};
+use conflux_core::{
+    CallError, Caller, Digest, Edition, Failure, Index, NodeName, RoomError, RoomKind, RoomName, RoomPage, ViewRun,
+};
 use futures_core::future::BoxFuture;
 use futures_core::stream::BoxStream;
 use serde_json::Value;
 
 use crate::api::upgrade::{NewEdition, UpgradeTrial};
-use crate::archive::backup::Backup;
+use crate::archive::backup::{Backup, BackupReader};
 use crate::archive::incident::{Incident, RecordError};
 use crate::base::activity::Activity;
 use crate::calls::cluster_time::ClusterTime;
@@ -250,6 +252,11 @@ pub trait JsonViews: Send {
     /// Returns whether a room exists. The single state of a container without rooms always does.
     fn contains(&self, room: Option<&RoomName>) -> bool;
 
+    /// Returns whether a view has just failed because its room sleeps and could not be read. The failure may be temporary.
+    fn is_unreadable(&self, _room: Option<&RoomName>) -> bool {
+        false
+    }
+
     /// Returns the whole state, or that of one room, for an operator.
     fn state(&self, room: Option<&RoomName>) -> Arc<dyn JsonState>;
 }
@@ -342,9 +349,26 @@ pub trait JsonNode: Send + Sync {
     }
 
     /// Returns the names of all rooms in the committed state, sorted, with its index. Returns `None` if the container has
-    /// no rooms.
+    /// no rooms, or those that sleep cannot be read. Prefer [`list_rooms`](Self::list_rooms) if there may be many.
     fn rooms(&self) -> Option<(Index, Vec<RoomName>)> {
         None
+    }
+
+    /// See [`Node::list_rooms`](crate::Node::list_rooms).
+    ///
+    /// # Errors
+    /// Fails if sleeping rooms cannot be read.
+    fn list_rooms(&self, prefix: &str, after: &str, limit: usize) -> Result<Option<RoomPage>, RoomError> {
+        Ok(self.rooms().map(|(index, names)| RoomPage::of(index, names, (prefix, after, limit))))
+    }
+
+    /// Checks that the states of this handle are complete. The state of all rooms lacks those that sleep, and a sleeping room
+    /// that cannot be read appears as `{"unprintable": why}`.
+    ///
+    /// # Errors
+    /// Fails in those two cases.
+    fn check_state(&self) -> Result<(), String> {
+        Ok(())
     }
 
     /// Returns the kinds of room. Empty unless the container has rooms of several kinds.
@@ -531,6 +555,12 @@ pub trait JsonNode: Send + Sync {
 
     /// Takes a backup of everything that is committed. See [`Node::backup`](crate::Node::backup).
     fn backup(&self) -> BoxFuture<'static, Result<Backup, TakeError>>;
+
+    /// Like [`backup`](Self::backup), but see [`Node::backup_reader`](crate::Node::backup_reader).
+    fn backup_reader(&self) -> BoxFuture<'static, Result<BackupReader, TakeError>> {
+        let backup = self.backup();
+        Box::pin(async move { backup.await.map(BackupReader::from) })
+    }
 
     /// Takes a snapshot now: see [`Node::compact`](crate::Node::compact).
     fn compact(&self) -> BoxFuture<'static, Result<Compacted, CompactError>>;

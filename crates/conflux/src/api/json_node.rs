@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conflux_core::json_patch::patch_between_texts;
+use conflux_core::sleep::AllRooms;
 use conflux_core::{
     CallError, Caller, Committed, Container, Digest, Edition, FORMAT_LEVEL, Index, NodeName, Payload, RequestId,
-    RoomName, UserCall,
+    RoomError, RoomName, RoomPage, UserCall,
 };
 use futures_core::future::BoxFuture;
 use futures_core::stream::BoxStream;
@@ -20,9 +21,8 @@ use crate::api::json::{
 };
 use crate::api::node::{Node, PastOutcome};
 use crate::api::perform::Perform;
-use crate::api::snapshot::Snapshot;
 use crate::api::upgrade::{NewEdition, UpgradeTrial};
-use crate::archive::backup::Backup;
+use crate::archive::backup::{Backup, BackupReader};
 use crate::archive::incident::{Incident, RecordError};
 use crate::base::json::{json, write_json};
 use crate::calls::call_queue::Sender;
@@ -36,9 +36,10 @@ use crate::node::membership::reconfigure::MemberStatus;
 use crate::node::purge::Purge;
 use crate::node::read::ReadError;
 use crate::node::upgrade::UpgradeError;
-use crate::replica::rooms::{method_in, room_text};
+use crate::replica::rooms::{method_in, room_text, rooms_sleep};
 use crate::replica::subscription::Next;
 use crate::timeline::Timeline;
+use crate::timeline::sleepers::room_at;
 
 /// An action or rejection that JSON cannot represent becomes `{"unprintable": why}`.
 impl<A: Payload, R: Payload + Debug + Display> From<Result<Done<A>, PerformError<R>>> for JsonOutcome {
@@ -134,16 +135,29 @@ pub(super) fn comparable<C: Container>(
     Arc::new(StateText(String::from_utf8(text).expect("JSON is UTF-8")))
 }
 
+fn placeholder(why: impl ToString) -> Value {
+    serde_json::json!({ "unprintable": why.to_string() })
+}
+
+/// Returns the stand-in for a room that cannot be read.
+pub(super) fn unprintable(error: RoomError) -> Arc<dyn JsonState> {
+    Arc::new(StateText(placeholder(error).to_string()))
+}
+
 impl<C: Container> Node<C> {
     /// Converts a state to JSON: all of it, or the room to which this handle is restricted.
-    fn shown(&self, state: &Snapshot<C::State>) -> (Index, Value) {
+    fn shown(&self, state: &C::State) -> Value {
         let text = self.room.as_ref().and_then(|room| room_text(&*self.container(), state, Some(room)));
-        let unprintable = |error: serde_json::Error| serde_json::json!({ "unprintable": error.to_string() });
-        let value = text.map_or_else(
-            || json(&**state),
-            |text| conflux_core::plain_json::from_str(&text).unwrap_or_else(unprintable),
-        );
-        (state.index(), value)
+        text.map_or_else(|| json(state), |text| conflux_core::plain_json::from_str(&text).unwrap_or_else(placeholder))
+    }
+
+    fn shown_of(&self, all: &AllRooms<C>) -> (Index, Value) {
+        (all.index, all.state_with(self.room.as_ref()).map_or_else(placeholder, |state| self.shown(&state)))
+    }
+
+    fn comparable_of(&self, all: &AllRooms<C>) -> (Index, Arc<dyn JsonState>) {
+        let room = self.room.as_ref();
+        (all.index, all.state_with(room).map_or_else(unprintable, |state| comparable(&*all.container, state, room)))
     }
 
     /// Returns a filter for the actions of the room to which this handle is restricted.
@@ -151,7 +165,10 @@ impl<C: Container> Node<C> {
         let scope = self.room.clone().map(|room| (self.container(), room));
         move |committed| {
             let Some((container, room)) = &scope else { return true };
-            container.rooms().is_some_and(|rooms| rooms.room_of_action(&committed.action) == Some(room))
+            let action = &committed.action;
+            container
+                .rooms()
+                .is_some_and(|it| it.room_of_action(action) == Some(room) && it.transition_of(action).is_none())
         }
     }
 }
@@ -194,10 +211,22 @@ impl<C: Container> JsonNode for Node<C> {
     }
 
     fn rooms(&self) -> Option<(Index, Vec<RoomName>)> {
-        let present = self.local().present();
-        let mut names = present.container.rooms()?.names(&present.state);
-        names.sort_unstable();
-        Some((present.index, names))
+        let page =
+            Node::list_rooms(self, "", "", usize::MAX).inspect_err(|error| tracing::error!("{error}")).ok()??;
+        Some((page.index, page.rooms))
+    }
+
+    fn list_rooms(&self, prefix: &str, after: &str, limit: usize) -> Result<Option<RoomPage>, RoomError> {
+        Node::list_rooms(self, prefix, after, limit)
+    }
+
+    fn check_state(&self) -> Result<(), String> {
+        let all = self.all_rooms();
+        match (&self.room, all.sleeping.count()) {
+            (_, 0) => Ok(()),
+            (None, count) => Err(rooms_sleep(count)),
+            (room, _) => all.state_with(room.as_ref()).map(drop).map_err(|error| error.to_string()),
+        }
     }
 
     fn kinds(&self) -> Vec<conflux_core::RoomKind> {
@@ -219,7 +248,7 @@ impl<C: Container> JsonNode for Node<C> {
 
     fn unordered(&self) -> Option<Arc<dyn JsonNode>> {
         // A leader of a lower level may not understand the call's sender.
-        self.room.as_ref().filter(|_| self.core().node.published.news_now().level == Some(FORMAT_LEVEL))?;
+        self.room.as_ref().filter(|_| self.core().node.published.news_now().level >= Some(FORMAT_LEVEL))?;
         let mut node = self.clone();
         node.is_unordered = true;
         Some(Arc::new(node))
@@ -280,21 +309,16 @@ impl<C: Container> JsonNode for Node<C> {
     }
 
     fn state(&self) -> (Index, Value) {
-        self.shown(&Node::state(self))
+        self.shown_of(&self.all_rooms())
     }
 
     fn comparable_state(&self) -> (Index, Arc<dyn JsonState>) {
-        let state = Node::state(self);
-        (state.index(), comparable(&*self.container(), state.into_inner(), self.room.as_ref()))
+        self.comparable_of(&self.all_rooms())
     }
 
     fn writable_state(&self, is_provisional: bool) -> (Index, Arc<dyn JsonState>) {
-        let state = if is_provisional { Node::provisional_state(self) } else { Node::state(self) };
-        let (index, state) = (state.index(), state.into_inner());
-        match &self.room {
-            Some(room) => (index, comparable(&*self.container(), state, Some(room))),
-            None => (index, Arc::new(SharedState(state))),
-        }
+        let all = if is_provisional { self.provisional_rooms() } else { self.all_rooms() };
+        if self.room.is_some() { self.comparable_of(&all) } else { (all.index, Arc::new(SharedState(all.state))) }
     }
 
     fn raise_format_level(&self) -> BoxFuture<'static, Result<(), UpgradeError>> {
@@ -308,15 +332,15 @@ impl<C: Container> JsonNode for Node<C> {
     }
 
     fn provisional_state(&self) -> (Index, Value) {
-        self.shown(&Node::provisional_state(self))
+        self.shown_of(&self.provisional_rooms())
     }
 
     fn linearizable_state(&self) -> BoxFuture<'static, Result<(Index, Value), String>> {
         let node = self.clone();
         async move {
-            let state = Node::linearizable_state(&node).await.map_err(|error| error.to_string())?;
+            Node::linearizable_index(&node).await.map_err(|error| error.to_string())?;
             // The state may be large, so convert it off the threads that handle messages.
-            let shown = crate::base::process::off_task(move || node.shown(&state)).await;
+            let shown = crate::base::process::off_task(move || node.shown_of(&node.all_rooms())).await;
             shown.map_err(|error| error.to_string())
         }
         .boxed()
@@ -328,7 +352,11 @@ impl<C: Container> JsonNode for Node<C> {
     }
 
     fn state_at(&self, index: Index) -> Option<Value> {
-        Node::state_at(self, index).map(|state| self.shown(&state).1)
+        let state = Node::state_at(self, index)?;
+        match self.room.as_ref().filter(|_| self.local().store().sleeping().may_have_slept(index)) {
+            Some(room) => Some(self.shown(&*room_at((self.core().clone(), self.local().clone()), index, room).ok()?)),
+            None => Some(self.shown(&state)),
+        }
     }
 
     fn digest_at(&self, index: Index) -> Option<Digest> {
@@ -401,6 +429,11 @@ impl<C: Container> JsonNode for Node<C> {
     fn backup(&self) -> BoxFuture<'static, Result<Backup, TakeError>> {
         let node = self.clone();
         async move { Node::backup(&node).await }.boxed()
+    }
+
+    fn backup_reader(&self) -> BoxFuture<'static, Result<BackupReader, TakeError>> {
+        let node = self.clone();
+        async move { Node::backup_reader(&node).await }.boxed()
     }
 
     fn compact(&self) -> BoxFuture<'static, Result<Compacted, CompactError>> {

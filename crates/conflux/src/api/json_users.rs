@@ -1,5 +1,6 @@
 //! The implementation of `JsonUsers` for `Node`.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,9 +9,10 @@ use bytes::Bytes;
 use conflux_core::addressing::kinds;
 use conflux_core::level::USERS_NEED_LEVEL;
 use conflux_core::runtime::{LiveRun, Liveness, Reader, Trace};
+use conflux_core::sleep::AllRooms;
 use conflux_core::{
-    CallError, Caller, Container, Digest, FORMAT_LEVEL, Failure, NodeName, Owed, Requester, RoomName, UserCall, Users,
-    ViewError,
+    CallError, Caller, Container, Digest, FORMAT_LEVEL, Failure, NodeName, Owed, Requester, RoomError, RoomName,
+    UserCall, Users, ViewError,
 };
 use futures_core::future::BoxFuture;
 use futures_core::stream::BoxStream;
@@ -20,7 +22,7 @@ use smol_str::SmolStr;
 use tokio::time::Instant;
 
 use crate::api::json::{JsonOutcome, JsonState, JsonUsers, JsonViews, OnChanges, PageOrder, Principal, StateVersion};
-use crate::api::json_node::{comparable, to_json_outcome};
+use crate::api::json_node::{comparable, to_json_outcome, unprintable};
 use crate::api::node::Node;
 use crate::base::activity::Activity;
 use crate::base::usage::{Stopwatch, Usage};
@@ -30,18 +32,36 @@ use crate::replica::rooms::{check_room, invalid_method, method_in};
 use crate::signals::Board;
 use crate::wire::kind;
 
+/// The number of sleeping rooms that one round of views keeps decoded.
+const DECODED_MAX: usize = 256;
+
+type Decoded<S> = Result<Arc<S>, RoomError>;
+
 struct Views<C: Container> {
-    container: Arc<C>,
+    all: AllRooms<C>,
     users: Users<C::State, C::Method>,
-    state: Arc<C::State>,
+    /// The last rooms that were read and are not awake.
+    decoded: RefCell<BTreeMap<RoomName, Decoded<C::State>>>,
     version: StateVersion,
     usage: Arc<Usage>,
 }
 
 impl<C: Container> Views<C> {
+    /// Returns a state that has `room` if the room exists.
+    fn state_with(&self, room: Option<&RoomName>) -> Decoded<C::State> {
+        let Some(room) = room.filter(|room| self.all.sleeping.count() > 0 && !self.all.is_awake(room)) else {
+            return Ok(self.all.state.clone());
+        };
+        let mut decoded = self.decoded.borrow_mut();
+        if decoded.len() >= DECODED_MAX && !decoded.contains_key(room) {
+            decoded.clear();
+        }
+        decoded.entry(room.clone()).or_insert_with(|| self.all.state_with(Some(room))).clone()
+    }
+
     /// Returns the name under which a view's runs are counted. Several kinds may have a view of the same name.
     fn label(&self, room: Option<&RoomName>, name: &str) -> SmolStr {
-        match room.filter(|_| !kinds(&*self.container).is_empty()) {
+        match room.filter(|_| !kinds(&*self.all.container).is_empty()) {
             Some(room) => SmolStr::from_iter([room.kind(), ".", name]),
             None => name.into(),
         }
@@ -61,11 +81,14 @@ impl<C: Container> JsonViews for Views<C> {
         arguments: &[Value],
         liveness: Liveness<'_>,
     ) -> LiveRun {
-        if let Err(why) = check_room(&*self.container, room) {
-            return LiveRun { value: Err(ViewError::failed(why)), is_shared: false, trace: None };
-        }
+        let checked = check_room(&*self.all.container, room).map_err(ViewError::failed);
+        let state =
+            match checked.and_then(|()| self.state_with(room).map_err(|error| ViewError::failed(error.to_string()))) {
+                Ok(state) => state,
+                Err(error) => return LiveRun { value: Err(error), is_shared: false, trace: None },
+            };
         let begun = Stopwatch::start();
-        let run = self.users.run_live(room, (reader, name), &self.state, caller, arguments, liveness);
+        let run = self.users.run_live(room, (reader, name), &state, caller, arguments, liveness);
         // A page can send any name.
         if reader == Reader::View && self.users.views().any(|view| view == name) {
             let now = Stopwatch::start();
@@ -85,7 +108,7 @@ impl<C: Container> JsonViews for Views<C> {
         caller: &Caller,
         trace: &Trace,
     ) -> bool {
-        let is_current = self.users.is_current(room, &self.state, caller, trace);
+        let is_current = self.state_with(room).is_ok_and(|state| self.users.is_current(room, &state, caller, trace));
         if is_current && reader == Reader::View {
             self.usage.record(Instant::now(), |period| period.views.add_skip(&self.label(room, name)));
         }
@@ -93,11 +116,19 @@ impl<C: Container> JsonViews for Views<C> {
     }
 
     fn contains(&self, room: Option<&RoomName>) -> bool {
-        self.container.rooms().zip(room).is_none_or(|(rooms, room)| rooms.contains(&self.state, room))
+        let rooms = self.all.container.rooms().zip(room);
+        rooms.is_none_or(|(rooms, name)| self.state_with(room).is_ok_and(|state| rooms.contains(&state, name)))
+    }
+
+    fn is_unreadable(&self, room: Option<&RoomName>) -> bool {
+        room.is_some_and(|room| self.decoded.borrow().get(room).is_some_and(Result::is_err))
     }
 
     fn state(&self, room: Option<&RoomName>) -> Arc<dyn JsonState> {
-        comparable(&*self.container, self.state.clone(), room)
+        if let (None, count @ 1..) = (room, self.all.sleeping.count()) {
+            return unprintable(RoomError(crate::replica::rooms::rooms_sleep(count)));
+        }
+        self.state_with(room).map_or_else(unprintable, |state| comparable(&*self.all.container, state, room))
     }
 }
 
@@ -150,19 +181,23 @@ impl<C: Container> JsonUsers for Node<C> {
 
     fn views(&self, since: Option<StateVersion>, on_changes: OnChanges<'_>) -> Box<dyn JsonViews> {
         let store = self.local().store();
-        let (container, state) = (store.container().clone(), store.state().clone());
+        let all = store.all_rooms();
         let version = (store.index(), self.local().resets());
-        let changed = match (since, container.rooms()) {
+        let changed = match (since, all.container.rooms()) {
             (Some(since), _) if since == version => Some(Vec::new()),
             (Some((index, resets)), Some(rooms)) => match self.local().since(index, Some(resets), usize::MAX).0 {
-                Owed::Changes(actions) => actions.iter().map(|it| rooms.room_of_action(&it.action).cloned()).collect(),
+                Owed::Changes(actions) => {
+                    let changes = actions.iter().filter(|it| rooms.transition_of(&it.action).is_none());
+                    changes.map(|it| rooms.room_of_action(&it.action).cloned()).collect()
+                }
                 Owed::Nothing | Owed::Reset => None,
             },
             _ => None,
         };
         on_changes(changed.as_deref(), &|page| store.sessions().last_of_page(page));
         drop(store);
-        Box::new(Views { users: container.users(), container, state, version, usage: self.core().usage.clone() })
+        let (users, usage) = (all.container.users(), self.core().usage.clone());
+        Box::new(Views { all, users, decoded: RefCell::default(), version, usage })
     }
 
     fn has_rooms(&self) -> bool {
@@ -175,8 +210,8 @@ impl<C: Container> JsonUsers for Node<C> {
     }
 
     fn is_new_room(&self, room: &RoomName) -> bool {
-        let store = self.local().store();
-        store.container().rooms().is_some_and(|rooms| !rooms.contains(store.state(), room))
+        let all = self.all_rooms();
+        all.container.rooms().is_some() && all.contains(room) == Ok(false)
     }
 
     fn count_view(&self, room: Option<&RoomName>, user: &str, is_granted: bool) {

@@ -5,8 +5,10 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use conflux_core::sleep::AllRooms;
 use conflux_core::{
-    Caller, Committed, Container, Digest, Found, Index, NodeName, Payload, RequestId, RoomName, RosterChange, ViewError,
+    Caller, Committed, Container, Digest, Found, Index, NodeName, Payload, RequestId, RoomError, RoomName, RoomPage,
+    RosterChange, ViewError,
 };
 use futures_util::future::BoxFuture;
 use serde_json::Value;
@@ -14,7 +16,7 @@ use serde_json::Value;
 use crate::api::perform::Perform;
 use crate::api::snapshot::{Snapshot, StateWatch};
 use crate::api::thread_handle::ThreadHandles;
-use crate::archive::backup::Backup;
+use crate::archive::backup::{Backup, BackupReader};
 use crate::archive::incident::{Incident, RecordError};
 use crate::base::test_clock::Idle;
 use crate::calls::cluster_time::ClusterTime;
@@ -168,9 +170,10 @@ impl<C: Container> Node<C> {
         caller: &Caller,
         arguments: &[Value],
     ) -> Result<Value, ViewError> {
-        let present = self.local().present();
-        check_room(&*present.container, room).map_err(ViewError::failed)?;
-        let json = present.container.users().run_in(room, name, &present.state, caller, arguments).value?;
+        let all = self.all_rooms();
+        check_room(&*all.container, room).map_err(ViewError::failed)?;
+        let state = all.state_with(room).map_err(|error| ViewError::failed(error.to_string()))?;
+        let json = all.container.users().run_in(room, name, &state, caller, arguments).value?;
         conflux_core::plain_json::from_str(&json)
             .map_err(|error| ViewError::failed(format!("the view cannot be read: {error}")))
     }
@@ -202,20 +205,53 @@ impl<C: Container> Node<C> {
         })
     }
 
-    /// Returns the committed state on this node. Later calls never return an older state.
+    /// Returns the committed state on this node. Later calls never return an older state. It lacks the rooms that sleep: see
+    /// [`state_with`](Self::state_with).
     #[must_use]
     pub fn state(&self) -> Snapshot<C::State> {
         let store = self.handle.instance.local.store();
         Snapshot::new(store.state().clone(), store.index())
     }
 
+    /// Returns a committed state that has `room` if the room exists. For a sleeping room, it reads the disk and returns a
+    /// state with only that room.
+    ///
+    /// # Errors
+    /// Fails if the room sleeps and cannot be read.
+    pub fn state_with(&self, room: &RoomName) -> Result<Snapshot<C::State>, RoomError> {
+        let all = self.all_rooms();
+        Ok(Snapshot::new(all.state_with(Some(room))?, all.index))
+    }
+
+    /// Returns the first `limit` names of rooms that start with `prefix` and follow `after`, including those that sleep.
+    /// Returns `None` if the container has no rooms. It may read the disk.
+    ///
+    /// # Errors
+    /// Fails if sleeping rooms cannot be read.
+    pub fn list_rooms(&self, prefix: &str, after: &str, limit: usize) -> Result<Option<RoomPage>, RoomError> {
+        self.all_rooms().list(prefix, after, limit)
+    }
+
+    /// Returns the committed state together with the rooms that sleep.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn all_rooms(&self) -> AllRooms<C> {
+        self.local().store().all_rooms()
+    }
+
+    /// Like [`all_rooms`](Self::all_rooms), for the provisional state.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn provisional_rooms(&self) -> AllRooms<C> {
+        self.local().ahead(&self.core().node.engine.uncommitted()).all_rooms()
+    }
+
     /// Returns the committed state with all uncommitted actions in this node's log applied, including those of earlier
     /// leaders. These actions may never be committed.
     #[must_use]
     pub fn provisional_state(&self) -> Snapshot<C::State> {
-        let uncommitted = self.core().node.engine.uncommitted();
-        let store = self.handle.instance.local.ahead(&uncommitted);
-        Snapshot::new(store.state().clone(), store.index())
+        let AllRooms { state, index, .. } = self.provisional_rooms();
+        Snapshot::new(state, index)
     }
 
     /// Returns the committed state, at least as new as any state or outcome that any node reported before this call.
@@ -243,6 +279,17 @@ impl<C: Container> Node<C> {
     /// # Errors
     /// Fails if no leader answers before the default deadline, or the state cannot be serialized.
     pub async fn backup(&self) -> Result<Backup, TakeError> {
+        let reader = self.backup_reader().await?;
+        let backup = crate::base::process::off_task(move || reader.into_backup()).await;
+        backup.map_err(|error| TakeError::Save(error.to_string()))?.map_err(|error| TakeError::Save(error.to_string()))
+    }
+
+    /// Like [`backup`](Self::backup), but returns a reader of the encoded backup. Sleeping rooms are read from the disk as it
+    /// proceeds, so they need not fit into memory.
+    ///
+    /// # Errors
+    /// As [`backup`](Self::backup).
+    pub async fn backup_reader(&self) -> Result<BackupReader, TakeError> {
         self.core().back_up().await
     }
 

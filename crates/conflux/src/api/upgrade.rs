@@ -122,6 +122,10 @@ pub struct UpgradeTrial {
     /// The types and counts of recent actions that could not be tried at all, because time ran out or `migrate` fails
     /// on the state before them.
     pub untried: Vec<(String, u64)>,
+    /// The number of sleeping rooms. This report covers only the others.
+    pub rooms_asleep: u64,
+    /// Whether the upgrade migrates the sleeping rooms. It then tries them all before it begins.
+    pub migrates_sleeping: bool,
     /// Why the new code's invariant does not hold on the state, if so.
     pub broken: Option<String>,
     /// Why the new code's `wake`, which schedules timer calls, fails on the state, if so.
@@ -322,6 +326,10 @@ impl<C: Container> Node<C> {
             calls_tried,
             ignored: ignored.kinds,
             untried: ignored.untried,
+            rooms_asleep: store.sleeping().count(),
+            migrates_sleeping: store.sleeping().count() > 0
+                && !store.goes_back_to(&new)
+                && conflux_core::sleep::converts(&**store.container(), &new),
             broken: holds(&new, &converted).err(),
             wake_failure: check_agendas(&new, &converted, store.stamps().elapsed)
                 .err()

@@ -1,14 +1,22 @@
 //! Backups: portable copies of a cluster's committed data.
 
+use std::fs::File;
+use std::io::{self, Read, Seek, SeekFrom};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use conflux_core::codec::{CodecError, Reader, Writer};
+use conflux_core::sleep::{Digester, RowsHead, Stream};
 use conflux_core::snapshot::carries_code;
 use conflux_core::{Container, Digest, Index, Origins, RestoreError, Store};
 
 use crate::archive::{BACKUP, INCIDENT};
 
 const VERSION: u8 = 1;
+const DIGEST_BYTES: usize = 16;
+
+/// The size limit of a backup that is read into memory.
+const HELD_BYTES_MAX: u64 = 64 << 30;
 
 /// A copy of a cluster's state, its index and the records that detect duplicate calls. The encoded form is protected by
 /// a digest.
@@ -63,17 +71,29 @@ pub enum BackupError {
     Restore(#[from] RestoreError),
 }
 
+/// Encodes everything before the store, which has `length` bytes.
+fn header((cluster, generation, index): (u64, u64, Index), length: u64) -> Vec<u8> {
+    let mut bytes = BACKUP.to_vec();
+    bytes.put_u8(VERSION);
+    [cluster, generation, index.0].into_iter().for_each(|number| bytes.put_u64(number));
+    bytes.put_varint(length);
+    bytes
+}
+
+/// Decodes the fields that follow a backup's format. Returns a backup without its store, and the store's length.
+fn read_header(reader: &mut Reader<'_>) -> Result<(Backup, u64), CodecError> {
+    let (cluster, generation) = (reader.u64("a cluster's id")?, reader.u64("a generation")?);
+    let backup = Backup { cluster, generation, index: Index(reader.u64("an index")?), store: Vec::new() };
+    Ok((backup, reader.varint("the store of a backup")?))
+}
+
 impl Backup {
     /// Encodes the backup for storage.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let mut bytes = Vec::with_capacity(self.store.len() + 64);
-        bytes.extend_from_slice(BACKUP);
-        bytes.put_u8(VERSION);
-        bytes.put_u64(self.cluster);
-        bytes.put_u64(self.generation);
-        bytes.put_u64(self.index.0);
-        bytes.put_bytes(&self.store);
+        let mut bytes = header((self.cluster, self.generation, self.index), self.store.len() as u64);
+        bytes.reserve(self.store.len() + DIGEST_BYTES);
+        bytes.put(&self.store);
         let digest = Digest::of_bytes(&bytes);
         bytes.put_digest(digest);
         bytes
@@ -104,11 +124,9 @@ impl Backup {
         if got != is {
             return Err(BackupError::Damaged { came: got, is });
         }
-        let cluster = reader.u64("a cluster's id").map_err(foreign)?;
-        let generation = reader.u64("a generation").map_err(foreign)?;
-        let index = Index(reader.u64("an index").map_err(foreign)?);
-        let store = reader.bytes("the store of a backup").map_err(foreign)?.to_vec();
-        Ok(Backup { cluster, generation, index, store })
+        let (backup, length) = read_header(&mut reader).map_err(foreign)?;
+        let store = reader.take("the store of a backup", length.try_into().unwrap_or(usize::MAX)).map_err(foreign)?;
+        Ok(Backup { store: store.to_vec(), ..backup })
     }
 
     /// Decodes the backed-up state and its metadata into a `Store` for `container`.
@@ -126,6 +144,138 @@ impl Backup {
     pub fn origins(&self) -> Result<Origins, BackupError> {
         // No container is needed, because the header is the same for all of them.
         Ok(Origins::of_snapshot(&self.store)?)
+    }
+}
+
+/// Reads the bytes that [`Backup::encode`] would return, without holding them in memory. Reading blocks.
+pub struct BackupReader {
+    /// See [`Backup::cluster`].
+    pub cluster: u64,
+    /// See [`Backup::generation`].
+    pub generation: u64,
+    /// See [`Backup::index`].
+    pub index: Index,
+    /// The number of bytes.
+    pub length: u64,
+    store_length: u64,
+    body: io::Take<Box<dyn Read + Send>>,
+    digester: Digester,
+    digest: Option<io::Cursor<[u8; DIGEST_BYTES]>>,
+}
+
+impl std::fmt::Debug for BackupReader {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("BackupReader").field("index", &self.index).field("length", &self.length).finish_non_exhaustive()
+    }
+}
+
+impl BackupReader {
+    pub(crate) fn new((cluster, generation, index): (u64, u64, Index), store: Stream) -> BackupReader {
+        let store_length = store.length;
+        let body = Stream::of(header((cluster, generation, index), store_length)).then(store);
+        let (length, body) = (body.length + DIGEST_BYTES as u64, body.reader.take(body.length));
+        BackupReader {
+            cluster,
+            generation,
+            index,
+            length,
+            store_length,
+            body,
+            digester: Digester::default(),
+            digest: None,
+        }
+    }
+
+    /// Reads the whole backup into memory. Nothing may have been read yet.
+    pub(crate) fn into_backup(mut self) -> io::Result<Backup> {
+        let header = self.body.limit() - self.store_length;
+        io::copy(&mut (&mut self.body).take(header), &mut io::sink())?;
+        let mut store = vec![0; self.store_length.try_into().map_err(io::Error::other)?];
+        self.body.read_exact(&mut store)?;
+        Ok(Backup { cluster: self.cluster, generation: self.generation, index: self.index, store })
+    }
+}
+
+impl From<Backup> for BackupReader {
+    fn from(Backup { cluster, generation, index, store }: Backup) -> BackupReader {
+        BackupReader::new((cluster, generation, index), Stream::of(store))
+    }
+}
+
+impl Read for BackupReader {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        if self.body.limit() == 0 {
+            return self
+                .digest
+                .get_or_insert_with(|| io::Cursor::new(self.digester.digest().0.to_le_bytes()))
+                .read(into);
+        }
+        let count = self.body.read(into)?;
+        self.digester.update(&into[..count]);
+        if count == 0 && !into.is_empty() { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(count) }
+    }
+}
+
+/// A backup in a file, whose sleeping rooms need not fit into memory. See [`Recovery::restore_file`](crate::Recovery::restore_file).
+#[derive(Clone, Debug)]
+pub struct BackupFile {
+    /// The backup without its sleeping rooms.
+    pub(crate) backup: Backup,
+    /// The file, and the offset and length of those rooms.
+    rows: Option<(PathBuf, u64, u64)>,
+}
+
+impl BackupFile {
+    /// Reads a file once, and verifies it.
+    ///
+    /// # Errors
+    /// Fails if the file cannot be read. The inner error is that of [`Backup::decode`].
+    pub fn open(path: &Path) -> io::Result<Result<BackupFile, BackupError>> {
+        let (mut file, mut start) = (File::open(path)?, Vec::new());
+        (&mut file).take(1024).read_to_end(&mut start)?;
+        let mut reader =
+            Reader::new(start.strip_prefix(BACKUP).and_then(|rest| rest.strip_prefix(&[VERSION])).unwrap_or_default());
+        let header = read_header(&mut reader).ok().filter(|_| path.is_file());
+        let offset = start.len() - reader.left();
+        let head = header
+            .and_then(|(backup, length)| Some((backup, length, RowsHead::decode(&start[offset..], length).ok()??)));
+        let Some((backup, length, head)) = head else {
+            // The first bytes are enough to refuse another kind of file.
+            file.take(if start.starts_with(BACKUP) { HELD_BYTES_MAX } else { 0 }).read_to_end(&mut start)?;
+            return Ok(Backup::decode(&start).map(|backup| BackupFile { backup, rows: None }));
+        };
+        let body = file.metadata()?.len().saturating_sub(DIGEST_BYTES as u64);
+        let (mut digester, mut piece, mut is) = (Digester::default(), vec![0; 1 << 20], [0; DIGEST_BYTES]);
+        file.rewind()?;
+        let mut input = (&mut file).take(body);
+        while let count @ 1.. = input.read(&mut piece)? {
+            digester.update(&piece[..count]);
+        }
+        file.read_exact(&mut is)?;
+        let (got, is, offset) = (digester.digest(), Digest(u128::from_le_bytes(is)), offset as u64);
+        if got != is || offset.checked_add(length) != Some(body) {
+            return Ok(Err(BackupError::Damaged { came: got, is }));
+        }
+        file.seek(SeekFrom::Start(offset + head.end()))?;
+        let (rest, mut store) = (length - head.end(), Vec::new());
+        head.without_rows(Stream { length: rest, reader: Box::new(file.take(rest)) }).reader.read_to_end(&mut store)?;
+        let rows = Some((path.to_owned(), offset + RowsHead::BYTES, head.length));
+        Ok(Ok(BackupFile { backup: Backup { store, ..backup }, rows }))
+    }
+
+    /// Returns the backup. It lacks the sleeping rooms, so use it only for its description.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn description(&self) -> &Backup {
+        &self.backup
+    }
+
+    /// Returns the sleeping rooms that [`description`](Self::description) lacks.
+    pub(crate) fn rows(&self) -> io::Result<Option<Stream>> {
+        let Some((path, offset, length)) = &self.rows else { return Ok(None) };
+        let mut file = File::open(path)?;
+        file.seek(SeekFrom::Start(*offset))?;
+        Ok(Some(Stream { length: *length, reader: Box::new(file.take(*length)) }))
     }
 }
 

@@ -7,12 +7,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use conflux_core::sleep::{RowsHead, Stream};
 use conflux_core::store::GENERATION_MAX;
 use conflux_core::{
     Code, Container, Digest, Halt, Incarnation, Index, NodeName, Random, RestoreError, RosterChange, Store,
 };
 
-use crate::archive::backup::{Backup, BackupError};
+use crate::archive::backup::{Backup, BackupError, BackupFile};
 use crate::base::clock::WallClock;
 use crate::disk::{Disk, Journal};
 use crate::identity::Identity;
@@ -54,6 +55,7 @@ pub struct Recovered {
 pub struct Preview<C: Container> {
     recovered: Recovered,
     state: Arc<C::State>,
+    rooms_asleep: u64,
     ignored: Ignored,
 }
 
@@ -68,6 +70,12 @@ impl<C: Container> Preview<C> {
     #[must_use]
     pub fn state(&self) -> &Arc<C::State> {
         &self.state
+    }
+
+    /// Returns the number of rooms that [`state`](Self::state) lacks because they sleep. The recovery keeps them.
+    #[must_use]
+    pub fn rooms_asleep(&self) -> u64 {
+        self.rooms_asleep
     }
 
     /// Returns the kinds of logged actions that earlier code produced and that never have an effect under the current
@@ -247,7 +255,12 @@ impl<C: Container> Recovery<C> {
     /// As [`recover`](Self::recover).
     pub fn preview(&self, disk: &dyn Disk) -> Result<Preview<C>, RecoverError> {
         let (Planned { held, recovered, .. }, _) = self.planned_from(disk)?;
-        Ok(Preview { recovered, state: held.store.state().clone(), ignored: held.ignored })
+        Ok(Preview {
+            recovered,
+            state: held.store.state().clone(),
+            rooms_asleep: held.store.sleeping().count(),
+            ignored: held.ignored,
+        })
     }
 
     /// Creates a single-node cluster from everything on the node's disk. See [`recover`].
@@ -257,7 +270,7 @@ impl<C: Container> Recovery<C> {
     /// data, unless that is [allowed](Self::changed) and the current code can read and reduce it.
     pub fn recover(&self, disk: &dyn Disk) -> Result<Recovered, RecoverError> {
         let (planned, journal) = self.planned_from(disk)?;
-        planned.begin(&journal.0)
+        planned.begin(&journal.0, None)
     }
 
     /// Like `recover`, but writes the new cluster to the empty disk `fresh`. The data on `disk` is unchanged, so you
@@ -266,8 +279,9 @@ impl<C: Container> Recovery<C> {
     /// # Errors
     /// As for [`recover`](Self::recover). Also fails if `fresh` is not empty or cannot be used.
     pub fn recover_onto(&self, disk: &dyn Disk, fresh: &dyn Disk) -> Result<Recovered, RecoverError> {
-        let (planned, _) = self.planned_from(disk)?;
-        self.begin_on(fresh, planned)
+        let (planned, _open) = self.planned_from(disk)?;
+        let (_, rows) = planned.held.store.sleeping().export(Index(0)).map_err(unreadable)?;
+        self.begin_on(fresh, planned, Some(rows))
     }
 
     /// Creates a single-node cluster from a backup, on an empty disk.
@@ -276,13 +290,25 @@ impl<C: Container> Recovery<C> {
     /// Fails if the disk is not empty or cannot be used. Also fails if other code produced the backup, unless that is
     /// [allowed](Self::changed) and the current code can read it.
     pub fn restore(&self, disk: &dyn Disk, backup: &Backup) -> Result<Recovered, RecoverError> {
+        self.restore_with(disk, backup, None)
+    }
+
+    /// Like [`restore`](Self::restore), for a backup of any size.
+    ///
+    /// # Errors
+    /// As [`restore`](Self::restore).
+    pub fn restore_file(&self, disk: &dyn Disk, file: &BackupFile) -> Result<Recovered, RecoverError> {
+        self.restore_with(disk, &file.backup, file.rows().map_err(unreadable)?)
+    }
+
+    fn restore_with(&self, disk: &dyn Disk, backup: &Backup, rows: Option<Stream>) -> Result<Recovered, RecoverError> {
         let restored = DiskImage::restored(self.container.clone(), &backup.store, self.code);
         let held = restored.map_err(|unfit| match RecoverError::from(unfit) {
             RecoverError::Stop(Stop::Restore(error)) => RecoverError::Backup(error.into()),
             other => other,
         })?;
         // A backup belongs to no node, so `removed` is false.
-        self.begin_on(disk, self.planned(held, backup.cluster, false)?)
+        self.begin_on(disk, self.planned(held, backup.cluster, false)?, rows)
     }
 
     /// Plans a recovery from the node's own disk, and returns its journal still open.
@@ -294,7 +320,9 @@ impl<C: Container> Recovery<C> {
         if contents.entries.is_empty() && contents.snapshot.is_none() {
             return Err(RecoverError::Empty);
         }
-        let held = DiskImage::read(self.container.clone(), contents, self.code)?;
+        let held = DiskImage::read(self.container.clone(), (contents, &*journal.0), self.code)?;
+        // No other node could repair a lost cold store afterwards.
+        held.store.sleeping().rows_from("", (1, 1)).map_err(unreadable)?;
         let roster = held.store.roster();
         // A moved node has a different incarnation from the one that was removed.
         let moved = || roster.has_removed(&self.id) && !held.voters.contains(&self.id);
@@ -302,13 +330,13 @@ impl<C: Container> Recovery<C> {
         Ok((self.planned(held, identity.cluster, removed)?, journal))
     }
 
-    fn begin_on(&self, disk: &dyn Disk, planned: Planned<C>) -> Result<Recovered, RecoverError> {
+    fn begin_on(&self, disk: &dyn Disk, planned: Planned<C>, rows: Option<Stream>) -> Result<Recovered, RecoverError> {
         let (contents, journal) = disk.open(&self.id).map_err(Stop::from)?;
         let journal = Closing(journal);
         // An interrupted attempt leaves only an identity, so such a disk counts as empty.
         let is_empty = contents.entries.is_empty() && contents.snapshot.is_none() && contents.purged.is_none();
         match contents.identity.filter(|_| !is_empty) {
-            None => planned.begin(&journal.0),
+            None => planned.begin(&journal.0, rows),
             Some(identity) => Err(RecoverError::NotEmpty(identity_of(&identity)?.cluster)),
         }
     }
@@ -357,6 +385,10 @@ impl<C: Container> Recovery<C> {
     }
 }
 
+fn unreadable(why: impl ToString) -> Stop {
+    Stop::Contents("the sleeping rooms".into(), why.to_string())
+}
+
 fn identity_of(bytes: &[u8]) -> Result<Identity, RecoverError> {
     let identity = Identity::decode(bytes);
     Ok(identity.map_err(|error| Stop::Contents("the identity".into(), error.to_string()))?)
@@ -382,8 +414,15 @@ struct Planned<C: Container> {
 }
 
 impl<C: Container> Planned<C> {
-    fn begin(self, journal: &Arc<dyn Journal>) -> Result<Recovered, RecoverError> {
-        begin(journal, &self.held, &self.saved, &self.me, self.recovered.cluster)?;
+    /// `rows` are all sleeping rooms, if the disk's cold store lacks them.
+    fn begin(mut self, journal: &Arc<dyn Journal>, rows: Option<Stream>) -> Result<Recovered, RecoverError> {
+        let saved = match RowsHead::decode(&self.saved, self.saved.len() as u64).map_err(unreadable)?.zip(rows) {
+            Some((head, rows)) => {
+                head.with_rows((Index(0), rows), Stream::of(self.saved.split_off(head.end() as usize)))
+            }
+            None => Stream::of(self.saved),
+        };
+        begin(journal, &self.held, saved, &self.me, self.recovered.cluster)?;
         Ok(self.recovered)
     }
 }

@@ -11,6 +11,9 @@ macro_rules! node_settings {
         $then! {
             /// The number of rooms at which users can create no more. The leader's setting applies.
             rooms_max: usize = 100_000, flag "rooms-max" "N", min 0, needs Rooms;
+            /// The number of rooms above which the least recently called ones sleep on disk. It raises the cluster's format level to 4.
+            /// The leader's setting applies.
+            rooms_awake: usize, flag "rooms-awake" "N", min 1, needs Rooms;
             /// The size of a room's JSON, in bytes, above which users' calls in that room fail. The leader measures rooms in
             /// the background, so a room can grow somewhat larger.
             room_bytes_max: usize = 67_108_864, flag "room-bytes-max" "N", min 1, needs Rooms;
@@ -74,7 +77,7 @@ macro_rules! declare {
         /// Returns the value of this setting, if it was given.
         #[must_use]
         pub fn $name(&self) -> Option<$type> {
-            self.given(stringify!($name))
+            self.given(stringify!($name)).map(|value| value.try_into().unwrap_or(<$type>::MAX))
         }
     };
     (@read $name:ident: $type:ty = $default:literal) => {

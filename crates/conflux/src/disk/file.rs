@@ -5,6 +5,7 @@
 //! lock                     locked by the process that has it open; holds its id
 //! log-0000000000000001     the log, in files of about 8 MiB
 //! snapshot-TERM-INDEX      the newest snapshot
+//! rooms                    the rooms that sleep
 //! incident-TIME            what the node held when it stopped by itself; for people
 //! history/                 past states and calls, if the node keeps them; Raft never reads them
 //! *.tmp                    what is being written: removed at opening
@@ -18,6 +19,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use super::cold::{self, ColdStore};
 use super::directory::{Directory, TEMPORARY};
 use super::files::{Exclusive, Files, RealFiles};
 use super::incidents;
@@ -236,6 +238,7 @@ impl Disk for FileDisk {
             }
         };
         let journal = FileJournal {
+            cold: ColdStore::new(directory.clone(), place.disk),
             writer,
             thread: Mutex::new(thread),
             exclusive: Mutex::new(Some(exclusive)),
@@ -287,7 +290,7 @@ fn is_temporary(name: &str) -> bool {
 }
 
 fn is_data(name: &str) -> bool {
-    name == place::NAME
+    [place::NAME, cold::NAME].contains(&name)
         || number_of(name).is_some()
         || snapshot::last_of(name).is_some()
         || incidents::taken_of(name).is_some()
@@ -295,6 +298,7 @@ fn is_data(name: &str) -> bool {
 
 struct FileJournal {
     writer: Arc<Writer>,
+    cold: Arc<ColdStore>,
     thread: Mutex<Option<JoinHandle<()>>>,
     exclusive: Mutex<Option<Exclusive>>,
     /// If the directory was moved here, its new location. This is written to the directory only after the node has
@@ -355,7 +359,7 @@ impl Journal for FileJournal {
         }
         let directory = &self.writer.directory;
         let is_own = |name: &str| {
-            [LOCK, super::place::NAME, "diverged", "lost+found"].contains(&name)
+            [LOCK, place::NAME, cold::NAME, "diverged", "lost+found"].contains(&name)
                 || name.ends_with(super::directory::TEMPORARY)
                 || name.starts_with(super::snapshot::PREFIX)
                 || super::segments::number_of(name).is_some()
@@ -364,6 +368,10 @@ impl Journal for FileJournal {
             Vec::from_iter(directory.list()?.iter().filter(|name| !is_own(name)).map(|name| directory.file(name)));
         left.sort_unstable();
         Ok(left)
+    }
+
+    fn cold(&self) -> Option<Arc<ColdStore>> {
+        Some(self.cold.clone())
     }
 
     fn metrics(&self) -> Option<DiskMetrics> {
@@ -380,6 +388,7 @@ impl Journal for FileJournal {
             Some(thread) => drop(thread.join()),
             None => self.writer.drain(),
         }
+        self.cold.close();
         // Wait for a running `keep`, so that the next node to open the directory finds a complete snapshot.
         let _keeping = self.writer.keeping.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(exclusive) = self.exclusive.lock().unwrap_or_else(PoisonError::into_inner).take() else {

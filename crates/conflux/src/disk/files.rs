@@ -2,9 +2,9 @@
 
 use std::any::Any;
 use std::fs::{File, OpenOptions, TryLockError};
-use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::io::{self, Write};
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use crate::base::platform;
 
@@ -36,6 +36,12 @@ pub trait Files: Send + Sync + 'static {
 
     /// Opens a file.
     fn open(&self, file: &Path, how: Open) -> io::Result<Arc<dyn FileHandle>>;
+
+    /// Opens an existing file for reading and writing. Only the file of sleeping rooms needs this.
+    fn reopen(&self, file: &Path) -> io::Result<Arc<dyn FileHandle>> {
+        let _ = file;
+        Err(io::ErrorKind::Unsupported.into())
+    }
 
     /// Atomically renames a file within its directory, replacing any file at `to`.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
@@ -123,7 +129,11 @@ impl Files for RealFiles {
             #[cfg(unix)]
             std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
         }
-        Ok(Arc::new(RealFile(Mutex::new(options.open(file)?))))
+        Ok(Arc::new(RealFile(options.open(file)?)))
+    }
+
+    fn reopen(&self, file: &Path) -> io::Result<Arc<dyn FileHandle>> {
+        Ok(Arc::new(RealFile(OpenOptions::new().read(true).write(true).open(file)?)))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -181,40 +191,43 @@ pub(super) fn is_full(kind: io::ErrorKind) -> bool {
     matches!(kind, io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::FileTooLarge)
 }
 
-struct RealFile(Mutex<File>);
+struct RealFile(File);
 
-impl RealFile {
-    fn at(&self, offset: u64) -> io::Result<std::sync::MutexGuard<'_, File>> {
-        let mut file = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        file.seek(SeekFrom::Start(offset))?;
-        Ok(file)
+/// Repeats `step` on the part of `length` bytes that is left, until it makes no progress. Returns the bytes done.
+fn repeat(length: usize, mut step: impl FnMut(usize) -> io::Result<usize>) -> io::Result<usize> {
+    let mut done = 0;
+    while done < length {
+        match step(done) {
+            Ok(0) => break,
+            Ok(count) => done += count,
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
     }
+    Ok(done)
 }
 
 impl FileHandle for RealFile {
     fn length(&self) -> io::Result<u64> {
-        Ok(self.0.lock().unwrap_or_else(PoisonError::into_inner).metadata()?.len())
+        Ok(self.0.metadata()?.len())
     }
 
     fn read_at(&self, offset: u64, into: &mut [u8]) -> io::Result<usize> {
-        let mut file = self.at(offset)?;
-        let left = file.metadata()?.len().saturating_sub(offset);
-        let count = usize::try_from(left).unwrap_or(usize::MAX).min(into.len());
-        file.read_exact(&mut into[..count])?;
-        Ok(count)
+        repeat(into.len(), |done| platform::read_at(&self.0, &mut into[done..], offset + done as u64))
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        self.at(offset)?.write_all(bytes)
+        let done = repeat(bytes.len(), |done| platform::write_at(&self.0, &bytes[done..], offset + done as u64))?;
+        if done == bytes.len() { Ok(()) } else { Err(io::ErrorKind::WriteZero.into()) }
     }
 
     fn sync(&self) -> io::Result<()> {
         // Uses `fdatasync`, which also writes the length. On macOS it uses `F_FULLFSYNC`, as weaker calls do not reach
         // the disk.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).sync_data()
+        self.0.sync_data()
     }
 
     fn cut(&self, length: u64) -> io::Result<()> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).set_len(length)
+        self.0.set_len(length)
     }
 }

@@ -5,6 +5,7 @@
 //! it is durable. [`MemoryDisk`] stores them for the life of the process, and [`FileDisk`] stores them in a directory.
 //! [`contract`] provides conformance checks that every disk must pass.
 
+mod cold;
 pub mod contract;
 mod directory;
 mod file;
@@ -31,6 +32,8 @@ use bytes::Bytes;
 
 use crate::base::histogram::Distribution;
 
+#[doc(hidden)]
+pub use self::cold::ColdStore;
 pub use self::file::FileDisk;
 pub use self::files::{Exclusive, FileHandle, Files, Open, RealFiles};
 #[doc(hidden)]
@@ -250,6 +253,13 @@ pub trait Journal: Send + Sync {
     /// Fails if remains may be left.
     fn erase(&self) -> Result<Vec<PathBuf>, DiskError> {
         Ok(Vec::new())
+    }
+
+    /// Returns the file for rooms that sleep. Without one they stay in memory, and in every snapshot. A wrapper must
+    /// forward it.
+    #[doc(hidden)]
+    fn cold(&self) -> Option<Arc<ColdStore>> {
+        None
     }
 
     /// Returns the disk's metrics, if it collects any.

@@ -433,6 +433,14 @@ fn put(into: &mut Vec<u8>, offset: usize, bytes: &[u8]) {
     into[offset..end].copy_from_slice(bytes);
 }
 
+impl SimulatedFiles {
+    fn handle(&self, world: &mut World, file: &Path, writes: bool) -> io::Result<Arc<dyn FileHandle>> {
+        let inode = *world.names.get(file).ok_or(io::ErrorKind::NotFound)?;
+        *world.handles.entry(inode).or_default() += 1;
+        Ok(Arc::new(Handle { world: self.world.clone(), inode, epoch: world.epoch, writes }))
+    }
+}
+
 impl Files for SimulatedFiles {
     fn for_process(&self) -> Arc<dyn Files> {
         let epoch = Some(self.lock_world().epoch);
@@ -473,10 +481,11 @@ impl Files for SimulatedFiles {
             let inode = world.create(file);
             world.rename(None, Some((file, inode)))?;
         }
-        let inode = *world.names.get(file).ok_or(io::ErrorKind::NotFound)?;
-        let epoch = world.epoch;
-        *world.handles.entry(inode).or_default() += 1;
-        Ok(Arc::new(Handle { world: self.world.clone(), inode, epoch, writes: how == Open::Create }))
+        self.handle(&mut world, file, how == Open::Create)
+    }
+
+    fn reopen(&self, file: &Path) -> io::Result<Arc<dyn FileHandle>> {
+        self.handle(&mut *self.act()?, file, true)
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {

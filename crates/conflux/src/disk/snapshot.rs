@@ -31,7 +31,7 @@ const CHUNK_BYTES: usize = 64 * 1024;
 /// sync of the log waits for all pending writes to other files.
 const CHUNKS_SYNCED: u64 = 16;
 /// Free space reserved for the log, because a node cannot run without writing its log.
-const LEFT_BYTES: u64 = 256 * 1024;
+pub(super) const LEFT_BYTES: u64 = 256 * 1024;
 pub(super) const PREFIX: &str = "snapshot-";
 /// Limit on the metadata size. A membership of hundreds of nodes is far smaller.
 const META_BYTES_MAX: usize = 16 * 1024 * 1024;

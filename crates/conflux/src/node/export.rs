@@ -9,7 +9,7 @@ use conflux_core::{Container, Halt, Index, NodeName, Store};
 use serde_json::json;
 use tokio::time::Instant;
 
-use crate::Backup;
+use crate::BackupReader;
 use crate::Incident;
 use crate::disk::{Contents, DiskError, Journal};
 use crate::incident::{IncidentSnapshot, RecordError};
@@ -56,15 +56,17 @@ pub enum CompactError {
 
 impl Core {
     /// Takes a backup that includes everything committed before this call.
-    pub(crate) async fn back_up(&self) -> Result<Backup, TakeError> {
+    pub(crate) async fn back_up(&self) -> Result<BackupReader, TakeError> {
         self.reader.read_barrier(self.node.options.deadline).await?;
         let store = self.node.replica.freeze();
         let (cluster, generation, index) = (self.node.cluster(), store.generation(), store.index());
         // The state may be large, so serialize it off the threads that handle messages.
         let saved = crate::base::process::off_task(move || store.save());
         let saved = saved.await.map_err(|error| TakeError::Save(error.to_string()))?;
-        let store = saved.map_err(|error| TakeError::Save(Halt::Digest { index, error }.to_string()))?;
-        Ok(Backup { cluster, generation, index, store })
+        let damage = || self.node.keeper.journal().cold()?.damage.get();
+        let store = saved
+            .map_err(|error| TakeError::Save(damage().unwrap_or_else(|| Halt::Digest { index, error }.to_string())))?;
+        Ok(BackupReader::new((cluster, generation, index), store))
     }
 
     /// Takes a snapshot of everything applied so far, and trims the log.

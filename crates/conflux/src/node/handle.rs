@@ -48,6 +48,8 @@ pub(crate) struct Options {
     pub(crate) audit: bool,
     /// The age at which this node, as the leader, has the cluster forget its past.
     pub(crate) forget_after: Option<Duration>,
+    /// A room stays awake for a timer within this time.
+    pub(crate) timer_near: Duration,
     pub(crate) retention: Retention,
     pub(crate) compaction: Compaction,
     pub(crate) digest_every: u64,
@@ -161,6 +163,15 @@ impl Handle {
     pub(crate) fn is_responsive(&self, member: &Member) -> bool {
         let silent = self.engine.progress(member).and_then(|progress: Progress| progress.silent);
         *member == *self.me() || silent.is_some_and(|silent| silent < self.options.timing.silence())
+    }
+
+    pub(crate) fn has_other_voters(&self) -> bool {
+        self.engine.view().voters.iter().any(|voter| voter != self.me())
+    }
+
+    /// Returns whether this node's cold store is damaged, and no other voter has a copy.
+    pub(crate) fn has_lost_rooms(&self) -> bool {
+        self.keeper.journal().cold().is_some_and(|cold| cold.damage.get().is_some()) && !self.has_other_voters()
     }
 
     /// Stops serving because of a fatal error.

@@ -193,7 +193,7 @@ impl Purges {
         self.node.activity.forget_before(before_ms);
         let is_due =
             before_ms >= news.purged_before + age_ms / 8 && self.node.published.content_ms() >= news.purged_before;
-        if let Some(term) = self.node.engine.leading().filter(|_| is_due && news.level == Some(FORMAT_LEVEL)) {
+        if let Some(term) = self.node.engine.leading().filter(|_| is_due && news.level >= Some(FORMAT_LEVEL)) {
             let mark = Mark { settled: vec![purge_digest(before_ms)], ..Mark::default() };
             self.mailbox.commit_mark(term, mark, self.node.options.deadline).await;
         }
@@ -210,6 +210,7 @@ impl Purges {
         if published.snapshot_purged_before() < before_ms {
             engine.snapshot_now().await.map_err(|stop| stop.to_string())?;
         }
+        engine.erase_rows(before_ms).await?;
         let is_old = |batch: &[u8]| replica.time_of_batch(batch).is_some_and(|time_ms| time_ms <= before_ms);
         engine.purge_through(&is_old).await.map_err(|stop| stop.to_string())?;
         let journal = keeper.journal().clone();
@@ -236,7 +237,7 @@ impl LeaderService for Purges {
             {
                 return not_done();
             }
-            if self.node.published.news_now().level != Some(FORMAT_LEVEL) {
+            if self.node.published.news_now().level < Some(FORMAT_LEVEL) {
                 return LeaderReply::Refused(NEEDS_LEVEL.into());
             }
             match self.mailbox.commit_mark(term, Mark { purges: true, ..Mark::default() }, patience).await {

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 
 use crate::StatusWatch;
 use crate::member::Member;
+use crate::node::cold_store;
 use crate::node::core::Core;
 use crate::node::divergence::tally::Known;
 use crate::node::health::metrics::Metrics;
@@ -95,6 +96,7 @@ impl Core {
             is_presence_failing: self.proposer.is_presence_failing.load(Ordering::Relaxed),
             busiest: self.usage.busiest(tokio::time::Instant::now()),
             rooms: self.node.published.news_now().rooms,
+            rooms_asleep: self.node.published.news_now().rooms_asleep,
             effects: self.effects.metrics(),
             followers: self.node.engine.follower_metrics(),
             log: self.node.engine.log_metrics(),

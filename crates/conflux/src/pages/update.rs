@@ -123,7 +123,7 @@ pub(super) struct OpenView {
     is_audience_stale: bool,
     /// Whether the view makes its user present: it has a value, and its room exists.
     pub(super) is_granted: bool,
-    /// Whether the view has failed, possibly for lack of time.
+    /// Whether the view has failed, possibly for lack of time or because its room could not be read.
     pub(super) is_late: bool,
 }
 
@@ -267,7 +267,7 @@ impl<'a> Round<'a> {
                 view.sent.insert(Rendered::own(failed(Some(reason::LIMIT), revealed.as_ref()))).clone()
             });
             view.is_stale = false;
-            view.is_late = now.is_failed() && begun.used() > LATE;
+            view.is_late = now.is_failed() && (begun.used() > LATE || self.state.is_unreadable(view.room()));
             let is_granted = view.watch == Watch::Present && now.value().is_some() && self.has_room(view.room());
             if let Some(caller) = principal.user().filter(|_| is_granted != view.is_granted) {
                 view.is_granted = is_granted;

@@ -3,11 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use conflux_core::sleep::Stream;
 use conflux_core::{Applied, Batch, BatchError, Code, Container, Halt, Index, NodeName, Origins, RestoreError, Store};
 use openraft::{EmptyNode, LogIdOptionExt};
 
 use super::log::{entry_id, from_disk, head_of, log_id, meta_of};
 use super::rpc::Message;
+use super::snapshot_rows::{self, SnapshotRows};
 use super::types::{
     CommittedLeaderId, EngineVote, LeaderId, LogId, Membership, Payload, SnapshotMeta, StoredMembership,
 };
@@ -113,13 +115,25 @@ impl<C: Container> DiskImage<C> {
     }
 
     /// Loads a disk's snapshot and applies every later log entry.
-    pub(crate) fn read(container: Arc<C>, contents: Contents, code: Code) -> Result<DiskImage<C>, Unfit> {
+    pub(crate) fn read(
+        container: Arc<C>,
+        (contents, journal): (Contents, &dyn Journal),
+        code: Code,
+    ) -> Result<DiskImage<C>, Unfit> {
         let mut membership = StoredMembership::default();
         let mut image = match &contents.snapshot {
             Some(kept) => {
                 let meta = meta_of(&kept.head)?;
                 membership = meta.last_membership;
-                DiskImage { last: meta.last_log_id, ..DiskImage::restored(container, &kept.bytes.read_all()?, code)? }
+                let (rows, mut bytes) = (SnapshotRows::of(journal, &kept.bytes)?, Vec::new());
+                let mut content =
+                    rows.as_ref().map_or_else(|| snapshot_rows::stream(&kept.bytes, 0), SnapshotRows::without_rows);
+                content.reader.read_to_end(&mut bytes).map_err(|error| snapshot_rows::read_error(&error))?;
+                let mut image = DiskImage::restored(container, &bytes, code)?;
+                if let Some(rows) = rows {
+                    image.store.set_sleeping(rows.sleeping()?);
+                }
+                DiskImage { last: meta.last_log_id, ..image }
             }
             None => {
                 let store = Store::new(beginning(container, &contents));
@@ -183,7 +197,7 @@ impl<C: Container> DiskImage<C> {
     pub(crate) fn other_code(container: &C, contents: Contents) -> Result<Option<Halt>, Stop> {
         let mut snapshot = contents.purged.map(log_id);
         if let Some(kept) = &contents.snapshot {
-            let origins = Origins::of_snapshot(&kept.bytes.read_all()?)?;
+            let origins = Origins::of_snapshot(&kept.bytes.read(0, 1024)?)?;
             if let Err(halt) = Halt::maker(container, origins.version, origins.code) {
                 return Ok(Some(halt));
             }
@@ -226,7 +240,7 @@ impl<C: Container> DiskImage<C> {
 pub(crate) fn begin<C: Container>(
     journal: &Arc<dyn Journal>,
     held: &DiskImage<C>,
-    saved: &[u8],
+    saved: Stream,
     me: &Member,
     cluster: u64,
 ) -> Result<(), Stop> {
@@ -238,9 +252,7 @@ pub(crate) fn begin<C: Container>(
     let membership =
         Membership::new(vec![BTreeSet::from([me.clone()])], nodes).map_err(|error| Stop::Engine(error.to_string()))?;
     let meta = SnapshotMeta { last_log_id: Some(last), last_membership: StoredMembership::new(Some(last), membership) };
-    let mut draft = journal.draft(head_of(&meta))?;
-    draft.write(saved)?;
-    draft.finish()?.keep()?;
+    snapshot_rows::write(&**journal, head_of(&meta), saved)?.keep()?;
     journal.write_now(Change::Purge(entry_id(last)))?;
     let vote =
         EngineVote { leader_id: LeaderId { term: last.leader_id.term, voted_for: me.clone() }, committed: false };

@@ -13,7 +13,7 @@ use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 
 use super::engine::{Engine, NotLeading};
 use super::log;
-use super::machine::{off_task, restored};
+use super::machine::{Restored, off_task};
 use super::rpc::Refusal;
 use super::types::{LogId, Snapshot, SnapshotData, SnapshotMeta};
 use crate::base::watch;
@@ -94,13 +94,18 @@ impl Engine {
         let diverged = self.diverged.clone();
         let put = off_task(&self.log.journal, move || {
             let finished = draft.finish()?;
-            let install = restored(replica.clone(), &*finished.bytes())?;
-            let mut there = position.lock().unwrap_or_else(PoisonError::into_inner);
-            // A published state must never be rolled back.
-            if there.applied > meta.last_log_id {
-                return Err(Refusal(format!("this state is older than the one here, at {:?}", there.applied)));
-            }
+            let restored = Restored::decode(replica.clone(), &*log.journal, &finished.bytes())?;
+            let applied = || position.lock().unwrap_or_else(PoisonError::into_inner);
+            // A published state must never be rolled back. While the state is diverged, its position does not move.
+            let check = |applied: Option<LogId>| match applied > meta.last_log_id {
+                true => Err(Refusal(format!("this state is older than the one here, at {applied:?}"))),
+                false => Ok(()),
+            };
+            check(applied().applied)?;
             finished.keep()?;
+            let install = restored.flush(&*log.journal)?;
+            let mut there = applied();
+            check(there.applied)?;
             install();
             there.stand_at(&meta);
             // Unlock between runs, so that other tasks can read the position and the engine can skip more entries.

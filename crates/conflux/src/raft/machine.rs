@@ -7,11 +7,13 @@ use std::task::Poll;
 
 use bytes::Bytes;
 use conflux_core::bugs::{self, Bug};
+use conflux_core::sleep::{ColdRows, Sleeping};
 use futures_util::{Stream, StreamExt};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use tokio::time::Instant;
 
 use super::log::{Log, head_of, meta_of};
+use super::snapshot_rows::{self, KEPT_ROWS_MAX, SnapshotRows};
 use super::types::{
     Entry, LogId, Payload, Proposal, Snapshot, SnapshotData, SnapshotMeta, StoredMembership, Types, Verdict,
 };
@@ -22,8 +24,9 @@ use crate::stop::Stop;
 /// A closure that serializes a captured state. Capturing needs the state's lock, but calling the closure does not.
 pub(crate) type Saved = Box<dyn FnOnce(&mut dyn Write) -> Result<(), Stop> + Send + Sync>;
 
-/// A closure that replaces the replica's state with one decoded from a snapshot.
-pub(crate) type Install = Box<dyn FnOnce() + Send>;
+/// A closure that replaces the replica's state with one decoded from a snapshot. It gets the sleeping rooms, if they were
+/// left out of that.
+pub(crate) type Install = Box<dyn FnOnce(Option<Sleeping>) + Send>;
 
 /// The application side of the Raft state machine: it holds the user's state and applies batches of actions to it.
 pub(crate) trait Replica: Send + Sync + 'static {
@@ -43,13 +46,13 @@ pub(crate) trait Replica: Send + Sync + 'static {
     /// Decodes a snapshot of `length` bytes. Returns a cheap closure that makes it the current state.
     fn restore(self: Arc<Self>, input: &mut dyn Read, length: u64) -> Result<Install, Stop>;
 
+    /// Reads the sleeping rooms from the cold store's latest flush from now on. `None` if there is no cold store.
+    fn rebase(&self, _flushed: Option<Arc<dyn ColdRows>>) {}
+
     /// Records the error that stops this replica, for reporting to the user. openraft stops on the same error, but
     /// reports it in its own terms.
     fn report_stop(&self, stop: &Stop);
 }
-
-/// The number of snapshot bytes read at a time.
-const PIECE_BYTES: usize = 1 << 20;
 
 /// The maximum number of batches applied before the new state is made visible to readers.
 const RUN_MAX: usize = 64;
@@ -80,7 +83,7 @@ impl Machine {
         let mut position = Position::default();
         if let Some(KeptSnapshot { head, bytes }) = log.journal.snapshot() {
             let meta = meta_of(&head)?;
-            restored(replica.clone(), &*bytes)?();
+            Restored::decode(replica.clone(), &*log.journal, &bytes)?.flush(&*log.journal)?();
             position.stand_at(&meta);
         }
         Ok(Machine { replica, log, position: Arc::new(Mutex::new(position)), diverged })
@@ -193,36 +196,51 @@ impl Write for Drafted {
     }
 }
 
-/// Adapts a snapshot to `Read`. Retains the first disk error, like `Drafted`.
-struct Opened<'a> {
-    bytes: &'a dyn SnapshotBytes,
-    offset: u64,
-    piece: Bytes,
-    failed: Option<DiskError>,
+/// Retains the first error of a reader, like `Drafted`.
+struct Watched {
+    input: Box<dyn Read + Send>,
+    failed: Option<Stop>,
 }
 
-impl Read for Opened<'_> {
+impl Read for Watched {
     fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
-        if self.piece.is_empty() {
-            self.piece = self.bytes.read(self.offset, PIECE_BYTES).map_err(|error| {
-                self.failed.get_or_insert_with(|| error.clone());
-                io::Error::other(error)
-            })?;
-            self.offset += self.piece.len() as u64;
-        }
-        let taken = self.piece.split_to(into.len().min(self.piece.len()));
-        into[..taken.len()].copy_from_slice(&taken);
-        Ok(taken.len())
+        self.input.read(into).inspect_err(|error| {
+            self.failed.get_or_insert_with(|| snapshot_rows::read_error(error));
+        })
     }
 }
 
-/// Decodes a snapshot, and returns a closure that installs it. Reads in pieces, so that only the decoded state is held
-/// in memory.
-pub(super) fn restored(replica: Arc<dyn Replica>, bytes: &dyn SnapshotBytes) -> Result<Install, Stop> {
-    let mut opened = Opened { bytes, offset: 0, piece: Bytes::new(), failed: None };
-    let restored = replica.restore(&mut opened, bytes.length());
-    // Report a read failure as a disk error, not as invalid content.
-    opened.failed.map_or(restored, |error| Err(error.into()))
+/// A decoded snapshot.
+pub(super) struct Restored {
+    install: Install,
+    rows: Option<SnapshotRows>,
+}
+
+impl Restored {
+    /// Reads in pieces, so that only the decoded state is held in memory.
+    pub(super) fn decode(
+        replica: Arc<dyn Replica>,
+        journal: &dyn Journal,
+        bytes: &Arc<dyn SnapshotBytes>,
+    ) -> Result<Restored, Stop> {
+        let rows = SnapshotRows::of(journal, bytes)?;
+        let content = rows.as_ref().map_or_else(|| snapshot_rows::stream(bytes, 0), SnapshotRows::without_rows);
+        let mut watched = Watched { input: content.reader, failed: None };
+        let restored = replica.restore(&mut watched, content.length);
+        // Report a read failure as a disk error, not as invalid content.
+        Ok(Restored { install: watched.failed.map_or(restored, Err)?, rows })
+    }
+
+    /// Flushes the sleeping rooms of the snapshot, which must be durable. Returns a closure that installs it.
+    pub(super) fn flush(self, journal: &dyn Journal) -> Result<impl FnOnce() + Send + use<>, Stop> {
+        let Restored { install, rows } = self;
+        let is_flushed = rows.as_ref().is_some_and(|rows| rows.flush(true));
+        let sleeping = rows.map(|rows| rows.sleeping()).transpose()?;
+        if is_flushed && let Err(stop) = snapshot_rows::drop_flushed_rows(journal, KEPT_ROWS_MAX) {
+            tracing::warn!("the sleeping rooms are stored twice until the next snapshot: {stop}");
+        }
+        Ok(move || install(sleeping))
+    }
 }
 
 /// Writes a captured state as a snapshot, in pieces.
@@ -233,11 +251,16 @@ fn write_saved(journal: &dyn Journal, head: SnapshotHead, saved: Saved) -> Resul
     Ok(drafted.draft.finish()?)
 }
 
-/// Writes a snapshot that did not arrive over the network, as in openraft's test suite.
-fn copy(journal: &dyn Journal, head: SnapshotHead, bytes: &dyn SnapshotBytes) -> Result<Arc<dyn Finished>, DiskError> {
-    let mut draft = journal.draft(head)?;
-    draft.write(&bytes.read_all()?)?;
-    draft.finish()
+/// Makes a snapshot of this node's state durable, and then flushes its sleeping rooms.
+fn keep_and_flush(journal: &dyn Journal, finished: &dyn Finished, replica: &dyn Replica) -> Result<(), Stop> {
+    let rows = SnapshotRows::of(journal, &finished.bytes())?;
+    if bugs::is(Bug::FlushBeforeSnapshot) {
+        rows.as_ref().map(|rows| rows.flush(false));
+    }
+    if finished.keep()? && rows.is_none_or(|rows| rows.flush(false)) {
+        replica.rebase(journal.cold().and_then(|cold| cold.view()));
+    }
+    Ok(())
 }
 
 impl RaftStateMachine<Types> for Machine {
@@ -300,6 +323,7 @@ impl RaftStateMachine<Types> for Machine {
         let position = self.position.lock().unwrap_or_else(PoisonError::into_inner);
         Builder {
             saved: Some(self.replica.save()),
+            replica: self.replica.clone(),
             position: position.clone(),
             log: self.log.clone(),
             #[cfg(feature = "bugs")]
@@ -313,12 +337,15 @@ impl RaftStateMachine<Types> for Machine {
         let begun = Instant::now();
         // Decode the snapshot, make it durable, and only then publish it. The first two steps may be slow.
         let installed = off_task_if(self.log.journal.takes_states_off_tasks(), move || {
-            let install = restored(replica.clone(), &*bytes)
-                .inspect_err(|stop| replica.report_stop(stop))
-                .map_err(io::Error::other)?;
-            let finished = finished.map_or_else(|| copy(&*journal, head, &*bytes), Ok);
-            finished.and_then(|finished| finished.keep()).map_err(io::Error::other)?;
-            Ok::<_, io::Error>(install)
+            let stopped = |stop: Stop| {
+                replica.report_stop(&stop);
+                io::Error::other(stop)
+            };
+            let restored = Restored::decode(replica.clone(), &*journal, &bytes).map_err(stopped)?;
+            // In openraft's test suite, a snapshot does not arrive over the network.
+            let copy = || snapshot_rows::write(&*journal, head, snapshot_rows::stream(&bytes, 0));
+            finished.map_or_else(copy, Ok).and_then(|finished| Ok(finished.keep()?)).map_err(io::Error::other)?;
+            restored.flush(&*journal).map_err(stopped)
         });
         let install = installed.await??;
         let mut position = self.position.lock().unwrap_or_else(PoisonError::into_inner);
@@ -341,6 +368,7 @@ impl RaftStateMachine<Types> for Machine {
 
 pub(super) struct Builder {
     saved: Option<Saved>,
+    replica: Arc<dyn Replica>,
     position: Position,
     log: Log,
     #[cfg(feature = "bugs")]
@@ -376,11 +404,11 @@ impl RaftSnapshotBuilder<Types> for Builder {
         if bugs::is(Bug::SnapshotWithoutMembership) {
             meta.last_membership = StoredMembership::default();
         }
-        let (journal, head) = (self.log.journal.clone(), head_of(&meta));
+        let (journal, head, replica) = (self.log.journal.clone(), head_of(&meta), self.replica.clone());
         let begun = Instant::now();
         let bytes = off_task_if(self.log.journal.takes_states_off_tasks(), move || {
             let finished = write_saved(&*journal, head, saved)?;
-            finished.keep()?;
+            keep_and_flush(&*journal, &*finished, &*replica)?;
             Ok::<_, Stop>(finished.bytes())
         });
         let bytes = match bytes.await? {

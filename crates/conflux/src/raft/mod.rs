@@ -23,6 +23,7 @@ mod rpc;
 mod runtime;
 mod seen;
 mod serve;
+mod snapshot_rows;
 mod snapshots;
 #[cfg(test)]
 mod tests;
@@ -42,6 +43,7 @@ pub(crate) use self::network::ClusterId;
 pub(crate) use self::runtime::NodeRuntime;
 pub use self::runtime::seed_thread;
 pub(crate) use self::serve::decode_read_index;
+pub(crate) use self::snapshot_rows::UNFLUSHED_BYTES_MAX;
 pub(crate) use self::types::{Proposal, Verdict};
 pub use self::view::Role;
 pub(crate) use self::view::{View, Watcher};

@@ -2,11 +2,13 @@
 
 use std::convert::Infallible;
 use std::future::{Future, ready};
+use std::io::Read;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use conflux_core::Index;
 use conflux_core::bugs::{self, Bug};
 use futures_core::Stream;
 use futures_util::future::BoxFuture;
@@ -25,11 +27,12 @@ use super::pace::Pace;
 use super::rpc::{Addressed, Message, Piece};
 use super::runtime::lengthened;
 use super::seen::Seen;
+use super::snapshot_rows::{self, SnapshotRows};
 use super::types::{
     AppendRequest, AppendResponse, EngineVote, LeaderId, Snapshot, SnapshotData, SnapshotResponse, TransferRequest,
     Types, VoteRequest, VoteResponse, bytes_of,
 };
-use crate::disk::Journal;
+use crate::disk::{Journal, SnapshotBytes};
 use crate::member::Member;
 use crate::wire::{Head, Kind, Wire, kind};
 
@@ -229,6 +232,19 @@ impl Link {
         }
     }
 
+    /// Returns what to send of a snapshot. Of the sleeping rooms, that is what the member's cold store lacks.
+    async fn content(&self, bytes: Arc<dyn SnapshotBytes>) -> Result<conflux_core::sleep::Stream, RpcError> {
+        let (journal, whole) = (self.peers.journal.clone(), snapshot_rows::stream(&bytes, 0));
+        let rows = off_task(&self.peers.journal, move || SnapshotRows::of(&*journal, &bytes)).await;
+        let Some(rows) = rows.map_err(unreachable)?.map_err(unreachable)? else { return Ok(whole) };
+        let since: Index = self.ask(kind::COLD_INDEX, (), self.peers.pace.timing.patience()).await?;
+        let name = self.target.name.clone();
+        off_task(&self.peers.journal, move || rows.for_receiver(&name, since))
+            .await
+            .map_err(unreachable)?
+            .map_err(unreachable)
+    }
+
     async fn ask_for_vote(
         &self,
         kind: Kind,
@@ -359,14 +375,15 @@ impl RaftNetworkV2<Types> for Link {
         if self.peers.pace.is_silent(&self.target) {
             self.beat(vote.clone()).await?;
         }
-        let total = content.length();
+        let conflux_core::sleep::Stream { length: total, mut reader } = self.content(content).await?;
         let mut offset = 0;
         loop {
-            let read = {
-                let content = content.clone();
-                off_task(&self.peers.journal, move || content.read(offset, PIECE_BYTES)).await
-            };
-            let bytes = read.map_err(unreachable)?.map_err(unreachable)?;
+            let read = off_task(&self.peers.journal, move || {
+                let mut bytes = vec![0; (total - offset).min(PIECE_BYTES as u64) as usize];
+                reader.read_exact(&mut bytes).map(|()| (reader, Bytes::from(bytes)))
+            });
+            let bytes;
+            (reader, bytes) = read.await.map_err(unreachable)?.map_err(unreachable)?;
             let (begin, length) = (offset, bytes.len());
             let end = begin + length as u64;
             let piece = Piece { vote: vote.clone(), meta: meta.clone(), offset, total, bytes };

@@ -16,7 +16,7 @@ use crate::base::{process, watch};
 use crate::disk::{DiskError, Draft};
 use crate::member::Member;
 
-const SNAPSHOT_BYTES_MAX: u64 = 64 << 30;
+const SNAPSHOT_BYTES_MAX: u64 = 16 << 40;
 
 /// The largest piece accepted. Senders use smaller ones.
 const PIECE_BYTES_MAX: usize = 4 << 20;

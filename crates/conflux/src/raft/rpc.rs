@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use conflux_core::Incarnation;
 use conflux_core::codec::{CodecError, Reader, Writer};
+use conflux_core::{Incarnation, Index};
 use openraft::EmptyNode;
 
 use super::types::{
@@ -271,6 +271,16 @@ impl Message for () {
 
     fn read(_: &mut Reader<'_>, _: &Bytes) -> Result<Self, CodecError> {
         Ok(())
+    }
+}
+
+impl Message for Index {
+    fn write(&self, bytes: &mut Vec<u8>) {
+        bytes.put_u64(self.0);
+    }
+
+    fn read(reader: &mut Reader<'_>, _: &Bytes) -> Result<Self, CodecError> {
+        reader.u64("an index").map(Index)
     }
 }
 

@@ -25,7 +25,16 @@ const NEWS_BYTES_MAX: usize = 1024;
 impl Engine {
     /// Returns whether the engine handles messages of this kind.
     pub(crate) fn answers(kind: Kind) -> bool {
-        matches!(kind, kind::APPEND | kind::VOTE | kind::PRE_VOTE | kind::SNAPSHOT | kind::TRANSFER | kind::READ_INDEX)
+        matches!(
+            kind,
+            kind::APPEND
+                | kind::VOTE
+                | kind::PRE_VOTE
+                | kind::SNAPSHOT
+                | kind::TRANSFER
+                | kind::READ_INDEX
+                | kind::COLD_INDEX
+        )
     }
 
     /// Returns the handler for the engine's messages. Each of its futures must be polled as soon as it is created, so
@@ -135,6 +144,17 @@ impl Engine {
                 ().encode()
             }
             kind::SNAPSHOT => self.receive(from, self.addressed(body)?).await?.encode(),
+            kind::COLD_INDEX => {
+                self.addressed::<()>(body)?;
+                // A diverged node's rooms may be wrong, too.
+                self.log
+                    .journal
+                    .cold()
+                    .filter(|_| !self.is_diverged())
+                    .map(|cold| cold.index())
+                    .unwrap_or_default()
+                    .encode()
+            }
             kind::READ_INDEX => {
                 let index = self.read_index().await.map_err(|NotLeading(why)| Refusal(why))?;
                 let mut bytes = Vec::with_capacity(8);

@@ -8,6 +8,8 @@ use futures_util::future::BoxFuture;
 use super::compaction::Compaction;
 use super::engine::Engine;
 use super::log::entry_id;
+use super::machine::off_task;
+use super::snapshot_rows::{SnapshotRows, drop_flushed_rows};
 use super::types::LogId;
 use crate::base::watch;
 use crate::disk::EntryId;
@@ -103,6 +105,22 @@ impl Engine {
         };
         while !self.purge_upto(upto).await? {}
         Ok(())
+    }
+
+    /// Removes the remains of earlier sleeping rooms from the snapshot and the cold store.
+    pub(crate) async fn erase_rows(&self, before_ms: u64) -> Result<(), String> {
+        let (journal, replica) = (self.log.journal.clone(), self.replica.clone());
+        let erased = off_task(&self.log.journal, move || {
+            let Some(cold) = journal.cold() else { return Ok(()) };
+            let rows = journal.snapshot().map(|kept| SnapshotRows::of(&*journal, &kept.bytes)).transpose();
+            let Some(rows) = rows.map_err(|stop| stop.to_string())?.flatten() else { return Ok(()) };
+            if !rows.flush(false) {
+                return Err(cold.failure.get().or(cold.damage.get()).unwrap_or_default());
+            }
+            drop_flushed_rows(&*journal, 0).map_err(|stop| stop.to_string())?;
+            cold.erase(before_ms).map(|()| replica.rebase(cold.view()))
+        });
+        erased.await.map_err(|error| error.to_string())?
     }
 
     /// Purges the log. Returns `false` if the engine delays that for a lagging follower.

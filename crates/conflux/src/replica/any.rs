@@ -1,8 +1,10 @@
 //! The replica without its container type, so that the rest of the node is compiled only once.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use conflux_core::level::SettledFiles;
+use conflux_core::sleep::{Sleeping, Stream};
 use conflux_core::{Container, Digest, Halt, Index, PayloadError, Store, Upgrade};
 
 use crate::base::offload::Offload;
@@ -34,6 +36,9 @@ pub(crate) trait AnyReplica: Send + Sync {
     ///
     /// Returns the features that the upgrade would introduce, and that nodes of format level 2 lack.
     fn load(&self, upgrade: &Upgrade) -> Result<Vec<&'static str>, String>;
+
+    /// Returns the rooms that sleep now.
+    fn sleeping(&self) -> Arc<Sleeping>;
 
     fn settled_files(&self) -> SettledFiles;
 
@@ -67,7 +72,8 @@ pub(crate) trait Frozen: Send {
     fn generation(&self) -> u64;
     fn index(&self) -> Index;
     fn digest(&self) -> Result<Digest, Halt>;
-    fn save(&self) -> Result<Vec<u8>, PayloadError>;
+    /// Serializes the store with all sleeping rooms.
+    fn save(&self) -> Result<Stream, PayloadError>;
     /// Serializes the store as it was before the first action. Returns `None` unless the cluster replicates its code
     /// and was never upgraded.
     fn save_beginning(&self) -> Option<Result<Vec<u8>, PayloadError>>;
@@ -86,8 +92,8 @@ impl<C: Container> Frozen for Store<C> {
         Store::digest(self)
     }
 
-    fn save(&self) -> Result<Vec<u8>, PayloadError> {
-        Store::save(self)
+    fn save(&self) -> Result<Stream, PayloadError> {
+        self.save_whole()
     }
 
     fn save_beginning(&self) -> Option<Result<Vec<u8>, PayloadError>> {

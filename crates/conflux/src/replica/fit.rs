@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use conflux_core::addressing::{kinds, sorts_rooms};
 use conflux_core::difference::{Difference, missing_paths, paths_in_texts};
-use conflux_core::{Container, Payload, RoomName, Store, all_agendas};
+use conflux_core::sleep::{self, Row, Transition};
+use conflux_core::{Committed, Container, Failure, Payload, RoomName, SharedAction, Store, all_agendas};
 use conflux_core::{hints, room_kind};
 use serde_json::Value;
 
@@ -36,6 +37,24 @@ pub(crate) fn changes<C: Container>(store: &Store<C>, new: &C, converted: &C::St
     let counts = Vec::from_iter(rooms.kinds().iter().map(|kind| format!("{} of {}", count(&kind.name), kind.name)));
     let (left, right) = (format!("{} without a kind", room_count(store)), counts.join(", "));
     vec![Difference { path: " (rooms)".into(), left: Some(left.into()), right: Some(right.into()) }]
+}
+
+/// Applies a committed action with the `new` container. A room that it loads is converted first.
+pub(crate) fn try_action<C: Container>(
+    store: &Store<C>,
+    new: &C,
+    action: &Committed<C>,
+    state: &mut C::State,
+) -> Result<(), Failure> {
+    let rooms = new.rooms().filter(|_| !store.goes_back_to(new));
+    let load = rooms
+        .and_then(|it| Some((it, it.room_of_action(&action.action)?, it.transition_of(&action.action)?.loaded()?)));
+    let Some((rooms, room, bytes)) = load else { return action.try_reduce(new, state) };
+    let converted = sleep::converted((&**store.container(), new), state, &[(room.clone(), bytes.clone())], true)?;
+    let row = Row { bytes: sleep::save_room(new, &converted, room)?, alarms: sleep::Alarms::default() };
+    let mut action = action.clone();
+    action.action = SharedAction::new(rooms.transition(room, Transition::Load { row, converted: None }));
+    action.try_reduce(new, state)
 }
 
 fn room_count<C: Container>(store: &Store<C>) -> usize {

@@ -3,7 +3,7 @@
 use std::any::Any;
 use std::collections::VecDeque;
 use std::io::{BufRead, BufReader, Read};
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard};
 use std::time::Duration;
 
@@ -12,6 +12,7 @@ use conflux_core::bugs::{self, Bug};
 use conflux_core::hints;
 use conflux_core::level::SettledFiles;
 use conflux_core::payload::digest_foreign;
+use conflux_core::sleep::{ColdRows, Sleeping};
 use conflux_core::snapshot::carries_code;
 use conflux_core::{Applied, Batch, BatchId, Code, Committed, Container, Halt, History, Index, Owed, Store};
 use conflux_core::{Digest, Payload, PayloadError, Upgrade, panics};
@@ -28,6 +29,7 @@ use crate::replica::fit;
 use crate::replica::published::{Published, StateInfo};
 use crate::replica::recent_calls::RecentCalls;
 use crate::replica::recorder::{Recorder, place_of};
+use crate::replica::rooms::is_transition;
 use crate::stop::Stop;
 
 /// A past state, the container that reduces the actions after it, and the action that produced it.
@@ -70,6 +72,8 @@ pub(crate) struct Precomputed<C: Container> {
 pub(crate) struct Sample<C: Container> {
     pub(crate) place: Checkpoint,
     pub(crate) state: Arc<C::State>,
+    /// The sum of the sleeping rooms' digests.
+    asleep: u128,
     /// How often the replica's state had been replaced as a whole. A further replacement invalidates the sample.
     pub(crate) resets: u64,
 }
@@ -89,6 +93,8 @@ pub(crate) struct Local<C: Container> {
     precomputed: Mutex<VecDeque<Precomputed<C>>>,
     /// The latest state sampled for comparison with other replicas.
     sample: Mutex<Option<Sample<C>>>,
+    /// Counts the flushes of sleeping rooms, so that copies of the store can follow them.
+    pub(crate) flushes: AtomicU64,
     #[cfg(feature = "bugs")]
     opened: Instant,
 }
@@ -111,6 +117,7 @@ impl<C: Container> Local<C> {
             calls,
             published,
             sample: Mutex::default(),
+            flushes: AtomicU64::new(0),
             applying: Offload::default(),
             precomputed: Mutex::default(),
             #[cfg(feature = "bugs")]
@@ -220,7 +227,13 @@ impl<C: Container> Local<C> {
         let (is_converted, mut by_new) = (by_new.is_some(), by_new.unwrap_or_else(|| by_running.clone()));
         let (mut detector, begun, mut converting) = (IgnoredActions::default(), Instant::now(), Duration::ZERO);
         for action in actions {
-            if is_converted && begun.elapsed() <= REHEARSAL_MAX {
+            let is_tried = is_converted && begun.elapsed() <= REHEARSAL_MAX;
+            if is_transition(running, &action.action) {
+                // A failure shows in the trial of the sleeping rooms.
+                let _ = is_tried.then(|| {
+                    (action.reduce(running, &mut by_running), fit::try_action(store, new, action, &mut by_new))
+                });
+            } else if is_tried {
                 let is_lost = detector.compare_action(action, (running, &mut by_running), (new, &mut by_new));
                 // Later actions may depend on the lost change. They get a state that has it, so that they are not
                 // reported.
@@ -302,8 +315,22 @@ impl<C: Container> Replica for Local<C> {
         let mut input = BufReader::with_capacity(1, input);
         let layout = input.fill_buf().map_err(|error| Stop::Contents("the snapshot".into(), error.to_string()))?;
         let has_code = carries_code(layout);
-        let restored = Store::restore_from(container, &mut input, length, Code::Same)?;
-        Ok(Box::new(move || self.install(restored, has_code)))
+        let mut restored = Store::restore_from(container, &mut input, length, Code::Same)?;
+        Ok(Box::new(move |sleeping: Option<Sleeping>| {
+            sleeping.into_iter().for_each(|sleeping| restored.set_sleeping(sleeping));
+            self.install(restored, has_code);
+        }))
+    }
+
+    fn rebase(&self, flushed: Option<Arc<dyn ColdRows>>) {
+        // The old changes are freed after the lock.
+        let _before = {
+            let mut store = self.store.write().unwrap_or_else(PoisonError::into_inner);
+            let before = store.sleeping().clone();
+            store.rebase(flushed);
+            before
+        };
+        self.flushes.fetch_add(1, Ordering::Release);
     }
 }
 
@@ -360,7 +387,8 @@ impl<C: Container> Local<C> {
             let mine = self.calls.key(&store);
             if batch.header.compare && batch.header.prev == store.head() {
                 let place = Checkpoint { batch: batch.header.id, index: store.index() };
-                let sample = Sample { place, state: store.state().clone(), resets: self.resets() };
+                let asleep = store.sleeping().totals().sum;
+                let sample = Sample { place, state: store.state().clone(), asleep, resets: self.resets() };
                 *self.sample.lock().unwrap_or_else(PoisonError::into_inner) = Some(sample);
                 self.published.sampled.notify_one();
             }
@@ -375,6 +403,7 @@ impl<C: Container> Local<C> {
                 store.unshare();
                 self.log_slow_copy(copying.elapsed());
             }
+            let converts = store.sweep().is_some_and(|sweep| sweep.earlier.is_some());
             let applied = match precomputed {
                 Some(state) => store.apply_made(batch, state, mine, &mut resolved),
                 None => store.apply_for(batch, mine, &mut resolved),
@@ -390,6 +419,9 @@ impl<C: Container> Local<C> {
                 Applied::Changes(new) => {
                     trace::applied(self.calls.node(), batch, &store);
                     is_upgraded = new.is_upgrade();
+                    if converts && store.sweep().is_none() {
+                        self.published.has_swept.store(true, Ordering::Relaxed);
+                    }
                     let is_purge = batch.addendum().is_some_and(|addendum| addendum.purge().is_some());
                     // Outcomes age by `elapsed`, which pauses while the cluster is down, so they may need further purges.
                     if !is_purge || store.sessions().has_contents() {
@@ -523,10 +555,15 @@ impl<C: Container> AnyReplica for Local<C> {
 
     fn digest_sample(&self, comparing: &Offload) -> Option<SampleDigest> {
         let sample = self.sample.lock().unwrap_or_else(PoisonError::into_inner).take();
-        let Sample { place, state, resets } = sample.filter(|sample| sample.resets == self.resets())?;
+        let Sample { place, state, asleep, resets } = sample.filter(|sample| sample.resets == self.resets())?;
         let begun = Instant::now();
         let digest = comparing.run(hints::may_take_long(&*self.container()), || digest_foreign(&*state));
-        Some(SampleDigest { place, resets, digest, took: begun.elapsed() })
+        Some(SampleDigest {
+            place,
+            resets,
+            digest: digest.map(|digest| Digest(digest.0 ^ asleep)),
+            took: begun.elapsed(),
+        })
     }
 
     fn digest_at(&self, index: Index, comparing: &Offload) -> Option<Result<Digest, PayloadError>> {
@@ -567,6 +604,10 @@ impl<C: Container> AnyReplica for Local<C> {
     fn load(&self, upgrade: &Upgrade) -> Result<Vec<&'static str>, String> {
         let running = self.container();
         Ok(fit::added_features(&*running, &*upgrade.container(&*running)?))
+    }
+
+    fn sleeping(&self) -> Arc<Sleeping> {
+        self.store().sleeping().clone()
     }
 
     fn settled_files(&self) -> SettledFiles {

@@ -28,8 +28,9 @@ pub(crate) struct StateInfo {
     pub(crate) time_ms: u64,
     /// The version of the cluster's disk and message formats; `None` before the first batch.
     pub(crate) level: Option<u8>,
-    /// The number of rooms, if the container has them.
+    /// The number of rooms, if the container has them, and how many of them sleep.
     pub(crate) rooms: Option<usize>,
+    pub(crate) rooms_asleep: u64,
     /// See [`Store::purged_before`].
     pub(crate) purged_before: u64,
     pub(crate) closed: bool,
@@ -40,7 +41,6 @@ impl StateInfo {
         let Stamps { time_ms, elapsed } = store.stamps();
         let (index, generation) = (store.index(), store.generation());
         let level = (store.head() != BatchId::ROOT).then(|| store.level());
-        let rooms = store.container().rooms().map(|rooms| rooms.count(store.state()));
         StateInfo {
             index,
             generation,
@@ -48,7 +48,8 @@ impl StateInfo {
             at: Instant::now(),
             time_ms,
             level,
-            rooms,
+            rooms: store.room_count(),
+            rooms_asleep: store.sleeping().count(),
             purged_before: store.purged_before(),
             closed: false,
         }
@@ -89,6 +90,8 @@ pub(crate) struct Published {
     /// The index at which the newest code in a local snapshot took effect: 0 for the cluster's first code, and `None`
     /// if no snapshot contains code.
     saved: Mutex<Option<Index>>,
+    /// Whether the last sleeping room of an earlier version was converted since the last snapshot, which still needs that code.
+    pub(crate) has_swept: AtomicBool,
     news: watch::Sender<StateInfo>,
     clock: Mutex<ElapsedClock>,
     /// The names that are meant to vote, and the removed members.
@@ -118,6 +121,7 @@ impl Published {
         Published {
             running: Mutex::new(Arc::new(Running::of(store))),
             saved: Mutex::default(),
+            has_swept: AtomicBool::new(false),
             news: watch::channel(StateInfo::of(store)).0,
             clock: Mutex::default(),
             roster: watch::channel(Roster::default()).0,

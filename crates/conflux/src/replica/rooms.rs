@@ -28,6 +28,16 @@ pub(crate) fn invalid_method<C: Container>(
     }
 }
 
+/// Returns whether an action only puts a room to sleep or loads it.
+pub(crate) fn is_transition<C: Container>(container: &C, action: &C::Action) -> bool {
+    container.rooms().is_some_and(|rooms| rooms.transition_of(action).is_some())
+}
+
+/// Returns the error for reading the state of all rooms at once.
+pub(crate) fn rooms_sleep(count: u64) -> String {
+    format!("{count} rooms sleep, and the state of all rooms would lack them: list the rooms, and read them one by one")
+}
+
 /// Returns the JSON text of one room's state, or of the whole state if no room is named.
 pub(crate) fn state_text<C: Container>(
     container: &C,

@@ -1,6 +1,8 @@
 //! Lists the timers, open effects and present users of a state.
 
-use conflux_core::{Agenda, Container, Effect, InvalidEffect, Payload, RoomName, Stamps, Wake, agendas};
+use conflux_core::{
+    Agenda, Container, Effect, InvalidEffect, Payload, RoomError, RoomName, RoomPage, Stamps, Wake, agendas,
+};
 use serde_json::Value;
 
 use crate::node::effects::{Progress, UNKNOWN_KIND};
@@ -16,30 +18,45 @@ impl<C: Container> Past<C> {
     pub(super) fn agendas(&mut self, query: &AgendaQuery) -> Result<Agendas, TimelineError> {
         let limit = check_limit(query.limit, 1000)?;
         let Resolved { point: Point { index, container, state, stamps }, room, .. } = self.resolve(&query.at)?;
-        let (mut rooms, mut room_count) = (vec![None], None);
-        if let Some(access) = container.rooms() {
-            let mut names = match room {
-                Some(room) => Vec::from_iter(access.contains(&state, &room).then_some(room)),
-                None => access.names(&state),
-            };
-            names.retain(|name| name.starts_with(&query.prefix));
-            room_count = Some(names.len());
-            rooms = names.into_iter().filter(|name| **name > *query.after).map(Some).collect();
-            rooms.sort_unstable();
-        }
-        let more = room_count.is_some() && rooms.len() > limit;
-        rooms.truncate(limit);
         let is_live =
             query.at.what_if.is_empty() && (query.at.index.is_none() || index == self.local.published.index());
+        let now = self.local.store().all_rooms();
+        let unreadable = |error: RoomError| TimelineError::Failed(error.to_string());
+        let is_listed = is_live && room.is_none() && now.sleeping.count() > 0;
+        let (index, container, state) =
+            if is_listed { (now.index, now.container.clone(), now.state.clone()) } else { (index, container, state) };
+        let page = match container.rooms() {
+            Some(_) if is_listed => now.list(&query.prefix, &query.after, limit).map_err(unreadable)?,
+            Some(access) => {
+                let names = room.map_or_else(
+                    || access.names(&state),
+                    |room| Vec::from_iter(access.contains(&state, &room).then_some(room)),
+                );
+                Some(RoomPage::of(index, names, (&query.prefix, &query.after, limit)))
+            }
+            None => None,
+        };
+        let (room_count, more) = (page.as_ref().map(|page| page.count), page.as_ref().is_some_and(|page| page.more));
+        let mut rooms = page.map_or(vec![None], |page| page.rooms.into_iter().map(Some).collect());
+        rooms.truncate(limit);
         let progress = if is_live { self.core.effects.progress(&rooms) } else { Progress::new() };
+        let is_asleep = |room: &Option<RoomName>| is_live && room.as_ref().is_some_and(|room| !now.is_awake(room));
         let mut listed = Vec::with_capacity(rooms.len());
-        while let rest @ [_, ..] = &rooms[listed.len()..] {
+        while let rest @ [first, ..] = &rooms[listed.len()..] {
+            let (rest, state) = match is_listed && is_asleep(first) {
+                true => (&rest[..1], now.state_with(first.as_ref()).map_err(unreadable)?),
+                false => {
+                    (&rest[..rest.iter().skip(1).position(is_asleep).map_or(rest.len(), |at| at + 1)], state.clone())
+                }
+            };
             // The container may stop after a slow room.
             let some = agendas(&*container, &state, (rest, true), stamps.elapsed);
             if some.is_empty() {
                 return Err(TimelineError::Failed("the container has stopped".into()));
             }
-            listed.extend(rest.iter().zip(some).map(|(room, agenda)| describe(room, agenda, stamps, &progress)));
+            let describe =
+                |(room, agenda)| RoomAgenda { asleep: is_asleep(room), ..describe(room, agenda, stamps, &progress) };
+            listed.extend(rest.iter().zip(some).map(describe));
         }
         let (methods, views) = (container.methods(), container.users().views().map(Into::into).collect());
         let kinds = conflux_core::addressing::kinds(&*container).to_vec();
@@ -95,6 +112,7 @@ fn describe<M: Payload + 'static>(
         present_count: present.as_ref().map_or(0, Vec::len),
         present: present.map(|users| users.into_iter().take(LISTED_MAX).collect()),
         ended: room.is_some() && agenda.is_ended == Ok(true),
+        asleep: false,
         failure,
     }
 }

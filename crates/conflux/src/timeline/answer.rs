@@ -331,6 +331,9 @@ pub struct RoomAgenda {
     pub present_count: usize,
     /// Whether the room has ended.
     pub ended: bool,
+    /// Whether the room sleeps. Always `false` in a past state.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub asleep: bool,
     /// The failure of `wake`, `effects`, `present` or `ended`, if one of them fails.
     pub failure: Option<String>,
 }

@@ -22,6 +22,8 @@ use crate::timeline::states::Resolved;
 /// The number of states whose JSON is cached: those before and after an action.
 const CACHED_MAX: usize = 2;
 
+const NEEDS_ROOM: &str = "some rooms sleep, so this state is incomplete: name a room";
+
 /// The JSON of a state.
 struct Written {
     /// The state, with its index filled in.
@@ -30,6 +32,8 @@ struct Written {
     epoch: u64,
     document: Document,
     failed: Vec<FailedAction>,
+    /// Whether this is the state of all rooms, and may lack some that slept.
+    is_partial: bool,
 }
 
 /// A [`Past`] without its container type.
@@ -64,6 +68,7 @@ impl<C: Container> AnyPast for Past<C> {
             epoch,
             document,
             failed,
+            is_partial: room.is_none() && self.local.store().sleeping().may_have_slept(point.index),
         })
     }
 
@@ -140,9 +145,12 @@ impl Timeline {
         self.past.log(query)
     }
 
-    /// Returns a whole state.
+    /// Returns a whole state. If rooms may have slept at its index, it must name a room.
     pub fn state(&mut self, at: &Moment) -> Result<PastState, TimelineError> {
-        let Written { index, document, .. } = self.written(at)?;
+        let Written { index, document, is_partial, .. } = self.written(at)?;
+        if *is_partial {
+            return Err(invalid(NEEDS_ROOM));
+        }
         Ok(PastState { index: *index, json: document.text.clone(), history: self.reach() })
     }
 
@@ -178,10 +186,16 @@ impl Timeline {
 
     /// Lists the paths at which two states differ.
     pub fn diff(&mut self, query: &DiffQuery) -> Result<StateDiff, TimelineError> {
-        let PastState { index: from, json: before, .. } = self.state(&query.from)?;
+        let (from, before, is_partial) =
+            self.written(&query.from).map(|it| (it.index, it.document.text.clone(), it.is_partial))?;
         // If both name the committed state, they mean the same one.
         let index = query.to.index.or(query.from.index.is_none().then_some(from));
-        let Written { index: to, document, failed, .. } = self.written(&Moment { index, ..query.to.clone() })?;
+        let Written { index: to, document, failed, is_partial: is_cut, .. } =
+            self.written(&Moment { index, ..query.to.clone() })?;
+        // Over several actions, a room that went to sleep would appear as removed.
+        if (is_partial || *is_cut) && from.0.abs_diff(to.0) > 1 {
+            return Err(invalid(NEEDS_ROOM));
+        }
         let differences = differences(&before, &document.text);
         let (to, more, failed) = (*to, differences.len() >= LISTED_MAX, failed.clone());
         Ok(StateDiff { from, to, differences, more, failed, history: self.reach() })

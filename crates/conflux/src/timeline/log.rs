@@ -72,8 +72,9 @@ impl CallResult {
         if container.rooms().is_some() {
             if let Some(inner) = action.get_mut("action") {
                 action = inner.take();
-            } else if action.get("removed").is_some() {
-                action = json!({"removed": true});
+            } else if let Some(key) = ["removed", "asleep", "loaded"].into_iter().find(|key| action.get(key).is_some())
+            {
+                action = json!({key: true});
             }
         }
         CallResult { action: Some(action), ..CallResult::new(CallOutcome::Action, None) }
@@ -275,10 +276,9 @@ impl<C: Container> Past<C> {
 fn is_candidate<C: Container>(container: &C, query: &LogQuery, verdict: &Verdict<C>) -> bool {
     match verdict {
         Verdict::Action(_) | Verdict::Nothing if query.rejected => false,
-        Verdict::Action(action) => container
-            .rooms()
-            .zip(query.room.as_deref())
-            .is_none_or(|(rooms, wanted)| rooms.room_of_action(action).is_some_and(|room| **room == *wanted)),
+        Verdict::Action(action) => container.rooms().zip(query.room.as_deref()).is_none_or(|(rooms, wanted)| {
+            rooms.room_of_action(action).is_some_and(|room| **room == *wanted) && rooms.transition_of(action).is_none()
+        }),
         _ => true,
     }
 }

@@ -8,6 +8,7 @@ mod outline;
 mod past;
 mod query;
 pub(crate) mod rehearsal;
+pub(crate) mod sleepers;
 mod states;
 
 pub use self::answer::{

@@ -10,6 +10,7 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use crate::node::core::Core;
+use crate::replica::fit;
 use crate::replica::local::Local;
 use crate::replica::recorder::place_of;
 use crate::timeline::answer::{CallOutcome, LoggedCall, TimelineError};
@@ -109,7 +110,7 @@ impl Trial {
                             .extend(describe(running, changes, &call).map(|call| LoggedCall { result, ..call }));
                     }
                 }
-                if let Some(Err(failure)) = action.map(|action| action.try_reduce(new, &mut state)) {
+                if let Some(Err(failure)) = action.map(|action| fit::try_action(store, new, &action, &mut state)) {
                     return Err(format!("the reducer fails on the action at index {}: {failure}", call.index));
                 }
             }

@@ -11,7 +11,7 @@ use conflux_core::{
 use serde_json::Value;
 use tokio::time::Instant;
 
-use crate::replica::rooms::{self, method_in, room_too_large, state_text, too_many_rooms};
+use crate::replica::rooms::{self, is_transition, method_in, room_too_large, state_text, too_many_rooms};
 use crate::timeline::answer::{
     CallOutcome, CallResult, DryRun, FailedAction, TimelineError, Viewed, Watched, WatchedChange,
 };
@@ -73,10 +73,11 @@ impl<C: Container> Past<C> {
         if let Some([edit, _]) = edits.windows(2).find(|pair| pair[0].index == pair[1].index) {
             return Err(invalid(format!("the action at {} is edited twice", edit.index)));
         }
-        let (point, failed) = match (at.index, edits.is_empty()) {
-            (None, true) => (self.present(), Vec::new()),
-            (_, true) => (self.point(index)?, Vec::new()),
-            _ => self.edited(&edits, index)?,
+        let (point, failed) = if edits.is_empty() {
+            let point = if at.index.is_none() { self.present() } else { self.point(index)? };
+            (self.with_room(point, room.as_ref())?, Vec::new())
+        } else {
+            self.edited(&edits, index, room.as_ref())?
         };
         Ok(Resolved { point, room, failed })
     }
@@ -86,13 +87,19 @@ impl<C: Container> Past<C> {
         text_of(&*point.container, &point.state, room).inspect_err(|_| self.forget())
     }
 
-    /// Replays the actions from the first edit up to `to`.
-    fn edited(&mut self, edits: &[&Edit], to: Index) -> Result<(Point<C>, Vec<FailedAction>), TimelineError> {
+    /// Replays the actions from the first edit up to `to`. No room goes to sleep, because its load would undo the edits.
+    fn edited(
+        &mut self,
+        edits: &[&Edit],
+        to: Index,
+        room: Option<&RoomName>,
+    ) -> Result<(Point<C>, Vec<FailedAction>), TimelineError> {
         let start = edits[0].index.0.checked_sub(1).ok_or_else(|| invalid("there is no action at index 0"))?;
         if to > self.local.published.index() {
             return Err(self.not_held(to));
         }
         let (mut point, mut failed, begun) = (self.point(Index(start))?, Vec::new(), Instant::now());
+        let mut is_touched = false;
         while point.index < to {
             let actions = self.actions(point.index, to)?;
             if actions.is_empty() {
@@ -103,7 +110,19 @@ impl<C: Container> Past<C> {
             }
             for mut action in actions {
                 (point.index, point.stamps) = (action.index, action.stamps());
+                is_touched |= !is_elsewhere(&*point.container, &action, room.map(|room| &**room));
+                let transition = point.container.rooms().and_then(|rooms| {
+                    let is_awake = rooms.contains(&point.state, rooms.room_of_action(&action.action)?);
+                    Some(rooms.transition_of(&action.action)?.loaded().is_some() && !is_awake)
+                });
                 match edits.binary_search_by_key(&action.index, |edit| edit.index).map(|nth| &edits[nth].action) {
+                    Ok(_) if transition.is_some() => {
+                        return Err(invalid(format!(
+                            "the action at {} only puts a room to sleep or loads it",
+                            action.index
+                        )));
+                    }
+                    Err(_) if transition == Some(false) => continue,
                     Ok(None) => continue,
                     Ok(Some(json)) => {
                         let edited = panics::caught("reading it", || action.action.with_json(json.clone()));
@@ -139,7 +158,7 @@ impl<C: Container> Past<C> {
                 }
             }
         }
-        Ok((point, failed))
+        Ok((self.with_room(point, room.filter(|_| !is_touched))?, failed))
     }
 
     pub(super) fn watch(&mut self, query: &WatchQuery) -> Result<Watched, TimelineError> {
@@ -161,7 +180,10 @@ impl<C: Container> Past<C> {
             Ok(document.find(&query.path).map(|range| document.text[range].to_owned()))
         };
         let mut point = self.point(query.from)?;
-        let (mut value, mut changes, begun) = (value_of(&point)?, Vec::new(), Instant::now());
+        let scope_room = scope.and_then(|name| RoomName::new(name).ok());
+        let first = self.with_room(point.clone(), scope_room.as_ref())?;
+        let (mut value, mut changes, begun) = (value_of(&first)?, Vec::new(), Instant::now());
+        drop(first);
         let mut actions = Vec::new().into_iter();
         while point.index < to
             && changes.len() < WATCH_CHANGES_MAX
@@ -170,21 +192,26 @@ impl<C: Container> Past<C> {
             if actions.as_slice().is_empty() {
                 actions = self.actions(point.index, to)?.into_iter();
             }
-            match actions.next() {
+            let after = match actions.next() {
                 Some(action) => {
                     advance(&mut point, std::slice::from_ref(&action))?;
-                    if is_elsewhere(&*point.container, &action, scope) {
+                    if is_elsewhere(&*point.container, &action, scope)
+                        || (scope.is_some() && is_transition(&*point.container, &action.action))
+                    {
                         continue;
                     }
+                    value_of(&point)?
                 }
                 None => match self.point(point.index.next()) {
-                    Ok(upgraded) => point = upgraded,
+                    Ok(upgraded) => {
+                        point = upgraded;
+                        value_of(&self.with_room(point.clone(), scope_room.as_ref())?)?
+                    }
                     // The next question starts at the gap, and gets the error.
                     Err(_) if point.index > query.from => break,
                     Err(error) => return Err(error),
                 },
-            }
-            let after = value_of(&point)?;
+            };
             if after != value {
                 let [before, now] = shown(value.as_deref(), after.as_deref());
                 changes.push(WatchedChange { index: point.index, before, after: now });
@@ -229,7 +256,10 @@ impl<C: Container> Past<C> {
             Some((rooms, room)) if rooms.contains(&state, room) => {
                 (text(&state)?.len() > bytes_max).then(|| room_too_large(room, bytes_max))
             }
-            Some((rooms, _)) => (rooms.count(&state) >= rooms_max).then(|| too_many_rooms(rooms_max)),
+            Some((rooms, _)) => {
+                let asleep = usize::try_from(node.published.news_now().rooms_asleep).unwrap_or(usize::MAX);
+                (rooms.count(&state).saturating_add(asleep) >= rooms_max).then(|| too_many_rooms(rooms_max))
+            }
             None => None,
         };
         let (result, after) = match refusal {

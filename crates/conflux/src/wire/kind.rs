@@ -10,6 +10,8 @@ pub(crate) const TRANSFER: Kind = Kind(5);
 pub(crate) const READ_INDEX: Kind = Kind(6);
 /// Tells the sender that part of a large message has arrived. The message itself is answered only once it is complete.
 pub(crate) const RECEIVING: Kind = Kind(7);
+/// Asks for the index of a cold store, before a snapshot with sleeping rooms is sent.
+pub(crate) const COLD_INDEX: Kind = Kind(8);
 pub(crate) const HELLO: Kind = Kind(16);
 pub(crate) const PROPOSE: Kind = Kind(17);
 pub(crate) const IS_ON: Kind = Kind(18);
@@ -59,6 +61,7 @@ pub(crate) fn name(kind: Kind) -> &'static str {
         TRANSFER => "transfer",
         READ_INDEX => "read index",
         RECEIVING => "receiving",
+        COLD_INDEX => "cold index",
         HELLO => "hello",
         PROPOSE => "propose",
         IS_ON => "is on",

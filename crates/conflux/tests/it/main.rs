@@ -24,6 +24,7 @@ mod recover;
 mod rooms;
 mod scenarios;
 mod script_deploys;
+mod sleep;
 mod slow_users;
 mod snapshots;
 #[cfg(feature = "tcp")]

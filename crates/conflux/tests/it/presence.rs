@@ -12,7 +12,7 @@ use crate::common::pages::open_page;
 use crate::common::table::{Table, Tables, perform, room, say, three, until};
 use crate::common::{close, leading, open_each, serving};
 
-async fn visit(node: &Tables, user: &str, name: &str) -> Page {
+pub(crate) async fn visit(node: &Tables, user: &str, name: &str) -> Page {
     let mut page = open_page(&Pages::new(Arc::new(node.clone())), Some(user), 1, 1).await;
     assert!(page.open_view(1, Some(room(name)), "words".into(), Vec::new()));
     page.next().await.unwrap();

@@ -1,6 +1,7 @@
 //! The interface through which a node works with the rooms of a container.
 
 use std::io::Write;
+use std::sync::Arc;
 
 use serde_json::Value;
 
@@ -8,6 +9,7 @@ use crate::api::agenda::Agendas;
 use crate::api::room_kind::RoomKind;
 use crate::base::payload_error::PayloadError;
 use crate::base::room::{ROOM_MARK, RoomName};
+use crate::base::transition::Transition;
 use crate::reflect::call::CallError;
 
 /// The error message for a call or view without a room, in a container with rooms.
@@ -48,7 +50,8 @@ pub fn without_mark(saved: &[u8], has_rooms: bool) -> Result<&[u8], PayloadError
 /// [`Container::rooms`](crate::Container::rooms). Its methods are internal, and may change in any release.
 ///
 /// Only an action creates a room, from the initial state. The JSON of the state is an object of all rooms by name. The
-/// JSON of an action is `{"room", "action"}`, or `{"room", "removed": true}`.
+/// JSON of an action is `{"room", "action"}`, or has `"removed"`, `"asleep"` or `"loaded"` in place of `"action"`. The state holds
+/// only the rooms that are awake.
 pub trait RoomAccess<S, M, A>: Agendas<S, M> + Send + Sync {
     /// Returns the kinds of room. Empty if all rooms have the same container.
     #[doc(hidden)]
@@ -104,4 +107,26 @@ pub trait RoomAccess<S, M, A>: Agendas<S, M> + Send + Sync {
     /// Fails if JSON cannot represent the state, or the room has no kind.
     #[doc(hidden)]
     fn write_room(&self, state: &S, room: &RoomName, text: &mut Vec<u8>) -> Result<(), PayloadError>;
+
+    /// Serializes a room's state for sleeping. A room that does not exist has the initial state.
+    ///
+    /// # Errors
+    /// Fails if [`state_of`](Self::state_of) could not read the result.
+    #[doc(hidden)]
+    fn save_room(&self, state: &S, room: &RoomName) -> Result<Vec<u8>, PayloadError>;
+
+    /// Builds a state that has only the given rooms. A wrapper takes its own part of the state from `like`.
+    ///
+    /// # Errors
+    /// Fails if bytes are not a room's state.
+    #[doc(hidden)]
+    fn state_of(&self, like: &S, rooms: &[(RoomName, Arc<[u8]>)]) -> Result<S, PayloadError>;
+
+    /// Returns the action that puts a room to sleep or loads it.
+    #[doc(hidden)]
+    fn transition(&self, room: &RoomName, transition: Transition) -> A;
+
+    /// Returns the argument of [`transition`](Self::transition), if that function made the action.
+    #[doc(hidden)]
+    fn transition_of<'a>(&self, action: &'a A) -> Option<&'a Transition>;
 }

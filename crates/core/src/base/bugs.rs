@@ -91,11 +91,25 @@ pub enum Bug {
     PurgeKeepsLogFile,
     /// A purge forgets request ids together with their outcomes, so a retry runs again (4).
     PurgeForgetsIds,
+    /// The leader puts a room with an open effect to sleep, so the effect never ends.
+    SleepWithOpenEffect,
+    /// The leader takes a room that is on disk for one that does not exist, and a call creates it again.
+    ColdMeansMissing,
+    /// The cold store does not index timers, so a new leader does not find them.
+    TimersNotIndexed,
+    /// A view of a sleeping room reads the cold store without the changes since its last flush.
+    ViewSkipsColdChanges,
+    /// The cold store is flushed before the snapshot is durable, so a crash leaves it ahead of the state.
+    FlushBeforeSnapshot,
+    /// A transfer of the cold store's changes omits the deletions.
+    TransferWithoutDeletions,
+    /// The leader loads a room of an earlier version without converting it.
+    UnconvertedLoad,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 39] = [
+    pub const ALL: [Bug; 46] = [
         Bug::NoChainCheck,
         Bug::SessionsLostInSnapshot,
         Bug::SessionsExpireByLocalClock,
@@ -135,6 +149,13 @@ impl Bug {
         Bug::SignalsOutlivePage,
         Bug::PurgeKeepsLogFile,
         Bug::PurgeForgetsIds,
+        Bug::SleepWithOpenEffect,
+        Bug::ColdMeansMissing,
+        Bug::TimersNotIndexed,
+        Bug::ViewSkipsColdChanges,
+        Bug::FlushBeforeSnapshot,
+        Bug::TransferWithoutDeletions,
+        Bug::UnconvertedLoad,
     ];
 }
 

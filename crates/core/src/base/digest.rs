@@ -24,6 +24,24 @@ impl Digest {
     }
 }
 
+/// Computes [`Digest::of_bytes`] for bytes that arrive in pieces.
+#[doc(hidden)]
+#[derive(Default)]
+pub struct Digester(Box<Xxh3>);
+
+impl Digester {
+    /// Appends bytes.
+    pub fn update(&mut self, bytes: &[u8]) {
+        self.0.update(bytes);
+    }
+
+    /// Returns the digest of the bytes so far.
+    #[must_use]
+    pub fn digest(&self) -> Digest {
+        Digest(self.0.digest128())
+    }
+}
+
 impl fmt::Display for Digest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:032x}", self.0)

@@ -20,3 +20,4 @@ pub(crate) mod random;
 pub(crate) mod reserved_keys;
 pub(crate) mod room;
 pub mod text;
+pub(crate) mod transition;

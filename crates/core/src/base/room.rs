@@ -7,6 +7,7 @@ use std::str::FromStr;
 
 use smol_str::SmolStr;
 
+use crate::base::codec::{CodecError, Reader};
 use crate::base::payload_error::PayloadError;
 use crate::base::random::Random;
 
@@ -54,6 +55,21 @@ impl RoomName {
     #[doc(hidden)]
     pub fn sample(random: &mut Random) -> RoomName {
         RoomName(format!("r{}", 1 + random.below(3)).into())
+    }
+
+    /// Returns the name that precedes all others.
+    pub(crate) fn first() -> RoomName {
+        RoomName(SmolStr::new_static(" "))
+    }
+
+    /// Reads a name that follows its length.
+    ///
+    /// # Errors
+    /// Fails if the name is truncated or invalid.
+    #[doc(hidden)]
+    pub fn read(reader: &mut Reader<'_>) -> Result<RoomName, CodecError> {
+        let name = reader.text("a room's name", NAME_BYTES_MAX)?;
+        RoomName::new(name).map_err(|error| CodecError::invalid("a room's name", error))
     }
 
     /// Appends the prefix that assigns the following payload to this room.

@@ -69,6 +69,18 @@ impl Nesting {
         self.calls_max
     }
 
+    /// Accounts for the depth of rooms that were loaded.
+    pub(crate) fn add_rooms<'a, C: Container>(
+        &mut self,
+        container: &C,
+        state: &C::State,
+        loaded: impl Iterator<Item = &'a RoomName>,
+    ) {
+        let Some(rooms) = container.rooms().filter(|_| self.is_endless) else { return };
+        let levels = |room| panics::caught("writing it", || rooms.levels_in(state, room, usize::MAX)).ok().flatten();
+        self.levels = loaded.filter_map(levels).fold(self.levels, usize::max);
+    }
+
     /// Returns whether a batch has nested the state too deeply, in which case it must not be committed.
     pub(crate) fn is_too_deep<C: Container>(
         &mut self,

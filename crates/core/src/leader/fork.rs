@@ -134,7 +134,7 @@ pub struct Fork<C: Container> {
     elapsed_at_fork: Duration,
     retention: Retention,
     damaged: bool,
-    nesting: Nesting,
+    pub(crate) nesting: Nesting,
     /// The extra metadata, such as the random key, to append to the next batch. `None` if there is none to append.
     addendum: Option<Addendum>,
     /// See [`next_wake`](Self::next_wake).
@@ -464,7 +464,7 @@ impl<C: Container> Fork<C> {
                             chosen_here.insert(chosen.id.clone(), chosen.call);
                         }
                         if (is_end_user || refusal.is_some())
-                            && let Err(failure) = self.admit_user(&users, &method, refusal)
+                            && let Err(failure) = self.admit_user(is_end_user.then(|| &*users), &method, refusal)
                         {
                             let verdict = Verdict::Failed(Arc::new(failure));
                             admitted.records.push(Record::Call { session, number, floor, chosen, audit, verdict });
@@ -487,10 +487,11 @@ impl<C: Container> Fork<C> {
     }
 
     /// Checks that an end user may call a method. The leader checks this itself, because the node that received the
-    /// call may still run an earlier version of the container.
+    /// call may still run an earlier version of the container. `users` is `None` for an operator's call.
+    #[allow(clippy::type_complexity, reason = "it is the cached result of `Container::users`")]
     fn admit_user(
         &self,
-        users: &Result<Users<C::State, C::Method>, Failure>,
+        users: Option<&Result<Users<C::State, C::Method>, Failure>>,
         method: &C::Method,
         refusal: Option<&Refusal>,
     ) -> Result<(), Failure> {
@@ -498,7 +499,7 @@ impl<C: Container> Fork<C> {
             return Err(Failure { message: USERS_NEED_LEVEL.into(), at: None });
         }
         // This comes before the refusal, whose reason would tell an internal method from one that does not exist.
-        if !bugs::is(Bug::LeaderAdmitsInternal) {
+        if let Some(users) = users.filter(|_| !bugs::is(Bug::LeaderAdmitsInternal)) {
             users.as_ref().map_err(Failure::clone)?.allows(method).map_err(|refused| {
                 // A method that does not exist is not public either.
                 let container = &*self.store.container;

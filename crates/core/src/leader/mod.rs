@@ -3,4 +3,5 @@
 pub(crate) mod depth_guard;
 pub mod fork;
 pub(crate) mod next_wake;
+pub(crate) mod transitions;
 pub(crate) mod upgrade;

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use crate::api::addressing::{check_kinds, kind_versions, kinds, methods_beyond};
+use crate::api::addressing::{check_kinds, kind_versions, kinds, methods_beyond, sorts_rooms};
 use crate::api::container::{Container, holds};
 use crate::api::hints;
 use crate::base::codec::{CodecError, Reader, Writer};
@@ -17,6 +17,7 @@ use crate::leader::fork::Fork;
 use crate::log::batch::{Batch, Record};
 use crate::log::edition::{self, Edition, Editions, Upgrade};
 use crate::log::roster::Roster;
+use crate::state::all_rooms::{Sweep, converts};
 use crate::state::store::{Changes, Halt, Store};
 
 impl<C: Container> Store<C> {
@@ -111,6 +112,11 @@ impl<C: Container> Store<C> {
         if next.rooms().is_some() != self.container.rooms().is_some() {
             return Err(Failure { message: crate::api::room_access::ROOMS_CHANGED.into(), at: None });
         }
+        if self.sleeping.count() > 0 && sorts_rooms(&*self.container, next) {
+            let message = "sleeping rooms cannot be sorted into kinds: start the nodes without `--rooms-awake`, and \
+                upgrade once all rooms are awake";
+            return Err(Failure { message: message.into(), at: None });
+        }
         let Some(since) = self.returns_to(next) else {
             if let Some((subject, is, comes)) = self.lowered_version(next)
                 && is_trial
@@ -125,6 +131,13 @@ impl<C: Container> Store<C> {
             }
             let mut state = C::State::clone(&self.state);
             next.take_over(&self.container, &mut state, is_trial)?;
+            let is_unchanged =
+                || hints::extends(next, &self.state, &state) && hints::extends(next, &state, &self.state);
+            if is_trial && self.sleeping.count() > 0 && !converts(&*self.container, next) && !is_unchanged() {
+                let message =
+                    "`migrate` changes rooms, but runs for those that sleep only with a new `version`: raise it";
+                return Err(Failure { message: message.into(), at: None });
+            }
             return Ok(Arc::new(state));
         };
         let Some(Edition { index, .. }) = since.iter().find(|edition| is_trial && edition.has_converted) else {
@@ -138,6 +151,25 @@ impl<C: Container> Store<C> {
             self.container.version().saturating_add(1)
         );
         Err(Failure { message, at: None })
+    }
+
+    /// Returns the sweep that an upgrade to `next` leaves, or `Err` with the index of the upgrade whose sweep must end first.
+    #[doc(hidden)]
+    #[allow(clippy::missing_errors_doc, reason = "the summary says when")]
+    pub fn sweep_after(&self, next: &C) -> Result<Option<Sweep<C>>, Index> {
+        if self.sleeping.count() == 0 {
+            return Ok(None);
+        }
+        let since = self.index.next();
+        let earlier = match self.sweep.as_ref().and_then(|sweep| sweep.earlier.clone()) {
+            // A rollback finds the older rows as it left them, and takes the newer ones as it takes awake rooms.
+            Some((_, before)) if self.goes_back_to(next) && !converts(&*before, next) => None,
+            Some((index, _)) if converts(&*self.container, next) => return Err(index),
+            Some(earlier) => Some(earlier),
+            None if self.goes_back_to(next) || !converts(&*self.container, next) => None,
+            None => Some((since, self.container.clone())),
+        };
+        Ok(Some(Sweep { since, earlier }))
     }
 
     /// Applies an upgrade batch: switches to the new code and migrates the state. `migrated` is the migrated state, if
@@ -160,13 +192,19 @@ impl<C: Container> Store<C> {
             Some(migrated) => migrated,
             None => self.taken_up_by(&container, is_trial).map_err(failed)?,
         };
+        self.sweep = self.sweep_after(&container).map_err(|index| {
+            failed(Failure { message: format!("rooms still sleep unconverted since the upgrade at {index}"), at: None })
+        })?;
         self.advance(batch, |_, _, _| {})?;
         if self.editions.ran.is_empty() {
             self.editions.add(self.first_edition(), None);
         }
         // This holds even if `migrate` changed nothing: a list that it converts may have been empty.
+        let converts_sleepers =
+            self.sweep.as_ref().and_then(|it| it.earlier.as_ref()).is_some_and(|(at, _)| *at == self.index);
         let has_new_shape = hints::migrates(&*container)
             && match kinds(&*container) {
+                _ if converts_sleepers => true,
                 [] => container.version() != self.container.version(),
                 _ => kind_versions(&*self.container, &container).any(|(kind, before)| kind.version != before),
             };

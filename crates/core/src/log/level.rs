@@ -4,6 +4,7 @@
 //! |-|-|
 //! | 2 | all formats of the releases that had no numbered level |
 //! | 3 | [`RandomKey`], [`NumberedCall`](crate::base::ids::NumberedCall), [`SettledFiles`], a cap on stored outcomes, users |
+//! | 4 | rooms that sleep |
 //!
 //! A cluster's level never decreases, and a release of conflux cannot read data above its own level. A leader therefore
 //! raises the level only if all members support the new one.
@@ -14,8 +15,11 @@ use crate::base::codec::{CodecError, Reader, Writer};
 use crate::base::digest::Digest;
 use crate::base::random::RandomKey;
 
-/// The highest version of the log and snapshot formats that this release of conflux supports.
+/// The version of the log and snapshot formats that every cluster of this release of conflux reaches.
 pub const FORMAT_LEVEL: u8 = 3;
+
+/// The highest format level that this release supports. A cluster reaches it only when its rooms are to sleep.
+pub const SLEEP_LEVEL: u8 = 4;
 
 /// The format level of a cluster whose level has never been raised.
 pub const FORMAT_LEVEL_MIN: u8 = 2;
@@ -54,6 +58,9 @@ pub struct Addendum {
     pub key: RandomKey,
     /// Digests of code that must no longer trigger an upgrade when nodes restart with it: see [`SettledFiles`].
     pub settled: Vec<Digest>,
+    /// Whether all rooms that slept through the last upgrade now fit its code. Needs [`SLEEP_LEVEL`].
+    #[doc(hidden)]
+    pub ends_sweep: bool,
 }
 
 impl Addendum {
@@ -61,7 +68,7 @@ impl Addendum {
     #[must_use]
     pub fn new(key: RandomKey, mut settled: Vec<Digest>) -> Addendum {
         settled.truncate(SETTLED_MAX);
-        Addendum { level: FORMAT_LEVEL, key, settled }
+        Addendum { level: FORMAT_LEVEL, key, settled, ends_sweep: false }
     }
 
     /// Returns the time before which this batch makes all nodes forget, if it is a purge.
@@ -75,12 +82,16 @@ impl Addendum {
         bytes.put_u8(self.level);
         bytes.put_bytes(&self.key.0);
         put_digests(bytes, &self.settled);
+        if self.level >= SLEEP_LEVEL {
+            bytes.put_u8(self.ends_sweep.into());
+        }
     }
 
     pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Addendum, CodecError> {
         let (level, key) = (read_level(reader)?, reader.bytes("the key of a batch")?);
         let key = RandomKey(key.try_into().map_err(|_| CodecError::invalid("the length of a key", key.len()))?);
-        Ok(Addendum { level, key, settled: read_digests(reader)? })
+        let settled = read_digests(reader)?;
+        Ok(Addendum { level, key, settled, ends_sweep: level >= SLEEP_LEVEL && reader.flag("the end of a sweep")? })
     }
 }
 
@@ -151,10 +162,10 @@ impl SettledFiles {
 
 pub(crate) fn read_level(reader: &mut Reader<'_>) -> Result<u8, CodecError> {
     match reader.u8("the format level")? {
-        FORMAT_LEVEL => Ok(FORMAT_LEVEL),
+        level @ (FORMAT_LEVEL | SLEEP_LEVEL) => Ok(level),
         level => {
             let supported =
-                format!("{level}, but this release supports {FORMAT_LEVEL}: install a newer release of conflux");
+                format!("{level}, but this release supports {SLEEP_LEVEL}: install a newer release of conflux");
             Err(CodecError::invalid("the format level", supported))
         }
     }

@@ -1,6 +1,7 @@
 //! Calls and actions that belong to a room.
 
 use std::fmt;
+use std::sync::Arc;
 
 use serde_json::{Value, json};
 
@@ -8,6 +9,7 @@ use crate::api::room_access::REMOVAL;
 use crate::base::digest::Digest;
 use crate::base::payload_error::PayloadError;
 use crate::base::room::RoomName;
+use crate::base::transition::Transition;
 use crate::reflect::call::CallError;
 use crate::reflect::shape::Shape;
 use crate::value::payload::Payload;
@@ -17,20 +19,21 @@ use crate::value::payload::Payload;
 pub struct InRoom<T> {
     /// `None` only for a method that was built from its name, and is not assigned to a room yet.
     pub(super) room: Option<RoomName>,
-    /// `None` for the removal of the room.
+    /// `None` for the removal of the room, and for a transition.
     pub(super) value: Option<T>,
+    pub(super) transition: Option<Arc<Transition>>,
 }
 
 impl<T> InRoom<T> {
     /// Assigns a method to a room.
     pub fn new(room: &RoomName, method: T) -> InRoom<T> {
-        InRoom { room: Some(room.clone()), value: Some(method) }
+        InRoom { room: Some(room.clone()), value: Some(method), transition: None }
     }
 
     /// Returns the call that removes a room, even if it has not ended or has open effects.
     #[must_use]
     pub fn removal(room: &RoomName) -> InRoom<T> {
-        InRoom { room: Some(room.clone()), value: None }
+        InRoom { room: Some(room.clone()), value: None, transition: None }
     }
 
     /// Returns the room. Every action has one.
@@ -38,9 +41,23 @@ impl<T> InRoom<T> {
         self.room.as_ref()
     }
 
-    /// Returns the method or action, or `None` if this removes the room.
+    /// Returns the method or action, or `None` if this removes the room, puts it to sleep or loads it.
     pub fn value(&self) -> Option<&T> {
         self.value.as_ref()
+    }
+
+    /// Returns whether this action only puts the room to sleep or loads it, which leaves the room's own state unchanged.
+    pub fn is_transition(&self) -> bool {
+        self.transition.is_some()
+    }
+
+    /// Appends everything but the value.
+    fn encode_head(&self, bytes: &mut Vec<u8>) {
+        match (&self.room, &self.transition) {
+            (Some(room), Some(transition)) => transition.encode(room, bytes),
+            (Some(room), None) => room.encode_prefix(bytes),
+            (None, _) => {}
+        }
     }
 
     /// Combines the room with the digest of the value.
@@ -49,7 +66,7 @@ impl<T> InRoom<T> {
         digest: impl FnOnce(&T) -> Result<Digest, PayloadError>,
     ) -> Result<Digest, PayloadError> {
         let mut bytes = Vec::with_capacity(64);
-        self.room.iter().for_each(|room| room.encode_prefix(&mut bytes));
+        self.encode_head(&mut bytes);
         bytes.extend(self.value.as_ref().map(digest).transpose()?.into_iter().flat_map(|it| it.0.to_le_bytes()));
         Ok(Digest::of_bytes(&bytes))
     }
@@ -59,7 +76,7 @@ impl<T: fmt::Debug> fmt::Debug for InRoom<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.value {
             Some(value) => value.fmt(f)?,
-            None => f.write_str("removal")?,
+            None => f.write_str(self.transition.as_ref().map_or("removal", |it| it.name()))?,
         }
         self.room.iter().try_for_each(|room| write!(f, " in {room:?}"))
     }
@@ -67,21 +84,25 @@ impl<T: fmt::Debug> fmt::Debug for InRoom<T> {
 
 impl<T: Payload> Payload for InRoom<T> {
     fn encode(&self, bytes: &mut Vec<u8>) -> Result<(), PayloadError> {
-        self.room.iter().for_each(|room| room.encode_prefix(bytes));
+        self.encode_head(bytes);
         self.value.iter().try_for_each(|value| value.encode(bytes))
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, PayloadError> {
+        if let Some((room, transition)) = Transition::decode(bytes)? {
+            return Ok(InRoom { transition: Some(transition), ..InRoom::removal(&room) });
+        }
         let (room, rest) = RoomName::decode_prefix(bytes)?;
         let value = if room.is_some() && rest.is_empty() { None } else { Some(T::decode(rest)?) };
-        Ok(InRoom { room, value })
+        Ok(InRoom { room, value, transition: None })
     }
 
     fn to_json(&self) -> Result<Value, PayloadError> {
         let room = self.room.as_deref();
-        Ok(match &self.value {
-            Some(value) => json!({"room": room, "action": value.to_json()?}),
-            None => json!({"room": room, "removed": true}),
+        Ok(match (&self.value, &self.transition) {
+            (Some(value), _) => json!({"room": room, "action": value.to_json()?}),
+            (None, Some(transition)) => transition.to_json(self.room()),
+            (None, None) => json!({"room": room, "removed": true}),
         })
     }
 
@@ -104,7 +125,7 @@ impl<T: Payload> Payload for InRoom<T> {
     fn with_json(&self, json: Value) -> Result<Self, PayloadError> {
         let value =
             self.value.as_ref().ok_or_else(|| PayloadError::new("the removal of a room can only be left out"))?;
-        Ok(InRoom { room: self.room.clone(), value: Some(value.with_json(json)?) })
+        Ok(InRoom { room: self.room.clone(), value: Some(value.with_json(json)?), transition: None })
     }
 
     fn call_name(&self) -> Option<String> {
@@ -116,6 +137,6 @@ impl<T: Payload> Payload for InRoom<T> {
     }
 
     fn from_call(name: &str, arguments: Vec<Value>) -> Result<Self, CallError> {
-        Ok(InRoom { room: None, value: Some(T::from_call(name, arguments)?) })
+        Ok(InRoom { room: None, value: Some(T::from_call(name, arguments)?), transition: None })
     }
 }

@@ -32,6 +32,7 @@ use crate::base::laps;
 use crate::base::panics;
 use crate::base::payload_error::PayloadError;
 use crate::base::room::RoomName;
+use crate::base::transition::Transition;
 use crate::reflect::call::CallError;
 use crate::reflect::shape::Shape;
 use crate::value::payload::Payload;
@@ -95,6 +96,13 @@ impl<C: Container> Rooms<C> {
 
     fn by_name(&self) -> Option<&dyn ByName<C>> {
         self.by_name.map(|by_name| by_name(&self.inner))
+    }
+
+    fn restore_room(&self, room: &RoomName, mut bytes: &[u8]) -> Result<C::State, PayloadError> {
+        match self.by_name() {
+            Some(set) => set.restore_of(self.initial.position(room).map_err(PayloadError::new)?, bytes),
+            None => self.inner.restore(&mut bytes),
+        }
     }
 
     /// Converts the rooms of `before` to this container's kinds.
@@ -185,6 +193,37 @@ impl<C: Container> RoomAccess<RoomStates<C::State>, InRoom<C::Method>, InRoom<C:
     ) -> Result<(), PayloadError> {
         state.get(room).unwrap_or(self.initial.of(room).map_err(PayloadError::new)?).write_json(text)
     }
+
+    fn save_room(&self, state: &RoomStates<C::State>, room: &RoomName) -> Result<Vec<u8>, PayloadError> {
+        let (own, mut bytes) =
+            (state.get(room).unwrap_or(self.initial.of(room).map_err(PayloadError::new)?), Vec::new());
+        let digest = self.inner.save(own, &mut bytes)?;
+        // The bytes replace the state on every node, and serde does not promise to read what it has written.
+        match self.restore_room(room, &bytes)?.digest()? == digest {
+            true => Ok(bytes),
+            false => Err(PayloadError::new("the state is not read back as it was written")),
+        }
+    }
+
+    fn state_of(
+        &self,
+        _: &RoomStates<C::State>,
+        rooms: &[(RoomName, Arc<[u8]>)],
+    ) -> Result<RoomStates<C::State>, PayloadError> {
+        let mut states = self.initial();
+        for (room, bytes) in rooms {
+            states.insert(room, self.restore_room(room, bytes)?);
+        }
+        Ok(states)
+    }
+
+    fn transition(&self, room: &RoomName, transition: Transition) -> InRoom<C::Action> {
+        InRoom { transition: Some(Arc::new(transition)), ..InRoom::removal(room) }
+    }
+
+    fn transition_of<'a>(&self, action: &'a InRoom<C::Action>) -> Option<&'a Transition> {
+        action.transition.as_deref()
+    }
 }
 
 impl<C: Container> Agendas<RoomStates<C::State>, InRoom<C::Method>> for Rooms<C> {
@@ -227,14 +266,17 @@ impl<C: Container> Runtime<Self> for Rooms<C> {
     fn judge(
         &self,
         state: &RoomStates<C::State>,
-        InRoom { room, value }: InRoom<C::Method>,
+        InRoom { room, value, transition }: InRoom<C::Method>,
         context: &Context<'_>,
     ) -> Judgement<Self> {
         let room = room.ok_or_else(needs_room)?;
         let (own, initial) = (state.get(&room), self.initial.of(&room).map_err(erased::failure)?);
-        let Some(method) = value else { return Ok(Ok(own.map(|_| InRoom::removal(&room)))) };
+        let Some(method) = value else {
+            return Ok(Ok(own.filter(|_| transition.is_none()).map(|_| InRoom::removal(&room))));
+        };
         let decided = self.inner.runtime().judge(own.unwrap_or(initial), method, &context.with_room(&room))?;
-        Ok(decided.map(|action| action.map(|action| InRoom { room: Some(room), value: Some(action) })))
+        Ok(decided
+            .map(|action| action.map(|action| InRoom { room: Some(room), value: Some(action), transition: None })))
     }
 
     fn fingerprint(&self, method: &InRoom<C::Method>) -> Result<Digest, PayloadError> {
@@ -283,7 +325,10 @@ impl<C: Container> Container for Rooms<C> {
         let initial = self.initial.of(room).unwrap_or_else(|why| panic!("{why}"));
         match action.value() {
             Some(action) => self.inner.reduce(state.get_mut(room, initial), action, context),
-            None => state.remove(room),
+            None => match action.transition.as_ref().and_then(|transition| transition.loaded()) {
+                Some(bytes) => state.insert(room, self.restore_room(room, bytes).unwrap_or_else(|why| panic!("{why}"))),
+                None => state.remove(room),
+            },
         }
     }
 
@@ -398,7 +443,7 @@ impl<C: Container> Container for Rooms<C> {
     }
 
     fn method(&self, name: &str, arguments: Vec<Value>) -> Result<Self::Method, CallError> {
-        Ok(InRoom { room: None, value: Some(self.inner.method(name, arguments)?) })
+        Ok(InRoom { room: None, value: Some(self.inner.method(name, arguments)?), transition: None })
     }
 
     fn save(&self, state: &Self::State, output: &mut dyn Write) -> Result<Digest, PayloadError> {
@@ -406,11 +451,7 @@ impl<C: Container> Container for Rooms<C> {
     }
 
     fn restore(&self, input: &mut dyn Read) -> Result<Self::State, PayloadError> {
-        let restore = |room: &RoomName, mut bytes: &[u8]| match self.by_name() {
-            Some(set) => set.restore_of(self.initial.position(room).map_err(PayloadError::new)?, bytes),
-            None => self.inner.restore(&mut bytes),
-        };
-        Ok(RoomStates::read_by(input, restore)?.with_initial(&self.initial))
+        Ok(RoomStates::read_by(input, |room, bytes| self.restore_room(room, bytes))?.with_initial(&self.initial))
     }
 
     fn code(&self) -> Digest {

@@ -19,7 +19,7 @@ use crate::reflect::call::CallError;
 use crate::reflect::shape::Shape;
 use crate::value::payload::Payload;
 
-/// The states of all rooms, by name. Cloning takes constant time, and clones share their unchanged rooms.
+/// The states of all rooms that are awake, by name. Cloning takes constant time, and clones share their unchanged rooms.
 pub struct RoomStates<S> {
     rooms: OrdMap<RoomName, Arc<Room<S>>>,
     /// `None` in a value that was decoded without its container.
@@ -73,7 +73,7 @@ impl<S> RoomStates<S> {
         RoomStates { rooms: OrdMap::new(), initial }
     }
 
-    /// Returns the state of a room, or `None` if the room does not exist.
+    /// Returns the state of a room, or `None` if the room does not exist or sleeps.
     #[must_use]
     pub fn get(&self, room: &str) -> Option<&S> {
         self.rooms.get(room).map(|room| &room.state)
@@ -102,6 +102,10 @@ impl<S> RoomStates<S> {
 
     pub(super) fn remove(&mut self, room: &RoomName) {
         self.rooms.remove(room);
+    }
+
+    pub(super) fn insert(&mut self, room: &RoomName, state: S) {
+        self.rooms.insert(room.clone(), Room::new(state));
     }
 
     /// Converts each room's state. A failure names its room.
@@ -160,8 +164,7 @@ impl<S> RoomStates<S> {
         let mut reader = Reader::new(without_mark(&bytes, true)?);
         let mut states = RoomStates::new(None);
         while reader.left() > 0 {
-            let name = reader.text("a room's name", u8::MAX.into()).map_err(PayloadError::new)?;
-            let name = RoomName::new(name).map_err(PayloadError::new)?;
+            let name = RoomName::read(&mut reader).map_err(PayloadError::new)?;
             let state = read(&name, reader.bytes("a room").map_err(PayloadError::new)?);
             let state = state.map_err(|error| PayloadError::new(format!("room {name:?}: {error}")))?;
             states.rooms.insert(name, Room::new(state));

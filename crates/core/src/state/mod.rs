@@ -1,9 +1,13 @@
 //! The committed state, with its sessions, history and snapshots.
 
+pub(crate) mod all_rooms;
 pub(crate) mod changes;
 pub mod history;
 pub mod outcome;
 pub(crate) mod request_ids;
+pub(crate) mod rows;
 pub mod session;
+pub(crate) mod sleeping;
 pub mod snapshot;
+pub(crate) mod snapshot_rows;
 pub mod store;

@@ -2,9 +2,12 @@
 //!
 //! ```text
 //! layout u8  version u32  code u128  generation u64  index u64     the header
-//! length u64  head  time u64  elapsed u64  sessions  roster        metadata of `length` bytes, which includes:
-//!   code  editions                                                 in layouts 5 and 7: current code, past upgrades
-//!   level u8  forgotten u64  settled files                         in layouts 6 and 7: the data of format level 3
+//! length u64                                                       of the metadata
+//! since u64  totals  length u64  rows                              in layouts 8 and 9: the sleeping rooms' changes
+//! head  time u64  elapsed u64  sessions  roster                    the metadata, which also includes:
+//!   code  editions                                                 in layouts 5, 7 and 9: current code, past upgrades
+//!   level u8  forgotten u64  settled files                         from layout 6 on: the data of format level 3
+//!   last transition u64  sweep                                     in layouts 8 and 9
 //! state                                                            as the container writes it
 //! digest u128                                                      the digest of the state
 //! ```
@@ -26,10 +29,14 @@ use crate::base::panics;
 use crate::base::payload_error::PayloadError;
 use crate::log::batch::BatchError;
 use crate::log::edition::Editions;
-use crate::log::level::{FORMAT_LEVEL_MIN, SettledFiles, read_level};
+use crate::log::level::{FORMAT_LEVEL_MIN, SLEEP_LEVEL, SettledFiles, read_level};
 use crate::log::roster::Roster;
+use crate::state::all_rooms::{Sweep, converts};
+use crate::state::rows::Stream;
 use crate::state::session::Sessions;
-use crate::state::store::{Code, GENERATION_MAX, Halt, Store};
+use crate::state::sleeping::Sleeping;
+use crate::state::snapshot_rows::{BEGIN_BYTES, RowsHead, WITH_CODE_AND_ROWS, WITH_ROWS};
+use crate::state::store::{Code, GENERATION_MAX, Halt, ROOMS_SLEEP, Store};
 use crate::value::message_pack::Outline;
 use crate::value::payload::Payload;
 
@@ -42,9 +49,6 @@ const WITH_CODE: u8 = 5;
 /// Layouts 4 and 5, respectively, plus the cluster's format level and the data that level 3 adds.
 const WITH_LEVEL: u8 = 6;
 const WITH_CODE_AND_LEVEL: u8 = 7;
-
-/// The size of a snapshot's fixed header, including the length field of the metadata that follows it.
-const BEGIN_BYTES: usize = 1 + 4 + DIGEST_BYTES + 8 + 8 + 8;
 
 const DIGEST_BYTES: usize = 16;
 
@@ -78,7 +82,7 @@ pub enum RestoreError {
 
 impl<C: Container> Store<C> {
     /// Encodes the whole store as a snapshot. This includes the id of the last applied batch, without which a restored
-    /// node would skip all later batches.
+    /// node would skip all later batches. Of the sleeping rooms, it has those that are not in a node's cold store.
     ///
     /// # Errors
     /// Fails if a value cannot be serialized.
@@ -93,6 +97,25 @@ impl<C: Container> Store<C> {
     /// # Errors
     /// Fails if a value cannot be serialized or writing to `output` fails.
     pub fn save_to(&self, output: &mut dyn Write) -> Result<(), PayloadError> {
+        self.write_snapshot(output, true)
+    }
+
+    /// Like `save`, with all sleeping rooms. Only those are read as the stream is.
+    ///
+    /// # Errors
+    /// Fails if a value cannot be serialized, or the cold store is not available.
+    #[doc(hidden)]
+    pub fn save_whole(&self) -> Result<Stream, PayloadError> {
+        let mut bytes = Vec::new();
+        self.write_snapshot(&mut bytes, false)?;
+        let Some(head) = RowsHead::decode(&bytes, bytes.len() as u64).map_err(PayloadError::new)? else {
+            return Ok(Stream::of(bytes));
+        };
+        bytes.drain(..head.end() as usize);
+        Ok(head.with_rows(self.sleeping.export(Index(0)).map_err(PayloadError::new)?, Stream::of(bytes)))
+    }
+
+    fn write_snapshot(&self, output: &mut dyn Write, has_rows: bool) -> Result<(), PayloadError> {
         let mut table = Vec::new();
         table.put_batch_id(self.head);
         table.put_u64(self.stamps.time_ms);
@@ -112,8 +135,13 @@ impl<C: Container> Store<C> {
             crate::log::batch::put_elapsed(&mut table, self.sessions.chosen.forgotten);
             self.settled.encode(&mut table);
         }
+        if self.level >= SLEEP_LEVEL {
+            self.write_sweep(&mut table);
+        }
         let mut begin = Vec::with_capacity(BEGIN_BYTES);
         begin.put_u8(match (has_editions, has_level) {
+            (false, _) if self.level >= SLEEP_LEVEL => WITH_ROWS,
+            (true, _) if self.level >= SLEEP_LEVEL => WITH_CODE_AND_ROWS,
             (false, false) => LAYOUT,
             (true, false) => WITH_CODE,
             (false, true) => WITH_LEVEL,
@@ -124,10 +152,52 @@ impl<C: Container> Store<C> {
         begin.put_u64(self.generation);
         begin.put_u64(self.index.0);
         begin.put_u64(table.len() as u64);
-        output.write_all(&begin).and_then(|()| output.write_all(&table)).map_err(PayloadError::new)?;
+        let mut start = Stream::of(begin.clone());
+        if self.level >= SLEEP_LEVEL {
+            let (since, rows) = match has_rows {
+                true => self.sleeping.export(self.sleeping.since()).map_err(PayloadError::new)?,
+                false => (self.index, Stream::of(Vec::new())),
+            };
+            start = Stream::of(RowsHead::encode(&begin, since, self.sleeping.totals(), rows.length)).then(rows);
+        }
+        io::copy(&mut start.reader, output).and_then(|_| output.write_all(&table)).map_err(PayloadError::new)?;
         drop(table);
         let digest = self.container.save(&self.state, output)?;
         output.write_all(&digest.0.to_le_bytes()).map_err(PayloadError::new)
+    }
+
+    fn write_sweep(&self, table: &mut Vec<u8>) {
+        table.put_u64(self.sleeping.changed_at.0);
+        table.put_u8(self.sweep.is_some().into());
+        let Some(Sweep { since, earlier }) = &self.sweep else { return };
+        table.put_u64(since.0);
+        table.put_u8(earlier.is_some().into());
+        if let Some((since, before)) = earlier {
+            table.put_u64(since.0);
+            table.put_u32(before.version());
+            table.put_digest(before.code());
+            table.put_bytes(&before.edition().unwrap_or_default());
+        }
+    }
+
+    /// Reads the sweep, and loads the earlier code that it needs.
+    fn read_sweep(container: &C, reader: &mut Reader<'_>) -> Result<Option<Sweep<C>>, RestoreError> {
+        if !reader.flag("whether a sweep is unfinished")? {
+            return Ok(None);
+        }
+        let since = Index(reader.u64("the index of a sweep")?);
+        if !reader.flag("whether a sweep converts")? {
+            return Ok(Some(Sweep { since, earlier: None }));
+        }
+        let (index, version) = (Index(reader.u64("the index of an upgrade")?), reader.u32("an earlier version")?);
+        let (code, edition) = (reader.digest("the earlier code")?, reader.bytes("an earlier edition")?);
+        let before = container.runtime().for_history(version, code).map_or_else(|| container.of_edition(edition), Ok);
+        let before = before.map_err(|why| {
+            let why =
+                format!("rooms of version {version} still sleep, so keep that version until they are converted: {why}");
+            BatchError::Payload { what: "an edition", error: PayloadError::new(why) }
+        })?;
+        Ok(Some(Sweep { since, earlier: Some((index, Arc::new(before))) }))
     }
 
     /// Restores a store from the output of [`save`](Self::save).
@@ -168,7 +238,13 @@ impl<C: Container> Store<C> {
             Err(halt) => Err(halt),
         };
         let table_length = reader.u64("the length of a table")?;
-        let behind = length - BEGIN_BYTES as u64;
+        let (mut behind, mut sleeping) = (length - BEGIN_BYTES as u64, Sleeping::default());
+        if layout >= WITH_ROWS {
+            let start = [begin.clone(), read(input, (RowsHead::BYTES - BEGIN_BYTES as u64).min(behind))?].concat();
+            let head = RowsHead::decode(&start, length)?.expect("the layout has rows");
+            let read = Sleeping::read(head.since, head.totals, input, head.length);
+            (behind, sleeping) = (length - head.end(), read.map_err(|error| RestoreError::Input(error.to_string()))?);
+        }
         let state_length = behind.checked_sub(table_length).and_then(|left| left.checked_sub(DIGEST_BYTES as u64));
         let state_length = state_length.ok_or_else(|| CodecError::invalid("the length of a table", table_length))?;
 
@@ -194,8 +270,9 @@ impl<C: Container> Store<C> {
             sessions.chosen.forgotten = crate::log::batch::elapsed(&mut reader)?;
             settled = SettledFiles::decode(&mut reader)?;
         }
-        reader.end()?;
-        drop(table);
+        if (layout >= WITH_ROWS) != (level >= SLEEP_LEVEL) {
+            return Err(CodecError::invalid("the format level", level).into());
+        }
         let maker = match maker {
             Ok(maker) => maker,
             Err(_) if code == Code::Changed => container.clone(),
@@ -212,6 +289,13 @@ impl<C: Container> Store<C> {
         if code == Code::Same {
             check(&maker)?;
         }
+        let mut sweep = None;
+        if layout >= WITH_ROWS {
+            sleeping.changed_at = Index(reader.u64("the index of the last transition")?);
+            sweep = Store::read_sweep(&*maker, &mut reader)?;
+        }
+        reader.end()?;
+        drop(table);
 
         let mut state =
             Digested { input: Read::take(&mut *input, state_length), outline: Outline::default(), failed: false };
@@ -225,6 +309,7 @@ impl<C: Container> Store<C> {
         let stored_digest = Reader::new(&read(input, DIGEST_BYTES as u64)?).digest("the digest of a snapshot")?;
         let container = if code == Code::Same { maker.clone() } else { container };
         let known_by = if code == Code::Same { got } else { container.code() };
+        let mut needs_conversion = false;
         if check(&container).is_err() {
             // Each kind has its own version, which only the code that wrote the snapshot knows.
             let has_kinds = !kinds(&*container).is_empty();
@@ -234,6 +319,14 @@ impl<C: Container> Store<C> {
                     .map(|_| maker.clone())
                     .or_else(|| C::of_edition(&container, &carried).ok().map(Arc::new))
             };
+            needs_conversion = container.rooms().is_some()
+                && (version != container.version() || writer().is_some_and(|before| converts(&*before, &*container)));
+            if sleeping.count() > 0 {
+                if needs_conversion {
+                    return Err(unreadable(PayloadError::new(ROOMS_SLEEP)).into());
+                }
+                sweep = Some(Sweep { since: index.next(), earlier: sweep.and_then(|sweep| sweep.earlier) });
+            }
             let migrated = match has_kinds.then(writer).flatten() {
                 Some(before) => check_kind_versions(&*before, &*container)
                     .and_then(|()| C::take_over(&container, &before, &mut restored, true)),
@@ -253,9 +346,12 @@ impl<C: Container> Store<C> {
             generation,
             code: known_by,
             reshaped: false,
+            needs_conversion,
             editions: if code == Code::Same { editions } else { Editions::default() },
             level,
             settled,
+            sleeping: Arc::new(sleeping),
+            sweep,
         };
         store.raise(level);
         let is = store.digest()?;
@@ -292,7 +388,7 @@ impl Origins {
 /// Returns whether a snapshot's layout includes the container's code.
 #[must_use]
 pub fn carries_code(bytes: &[u8]) -> bool {
-    matches!(bytes.first(), Some(&(WITH_CODE | WITH_CODE_AND_LEVEL)))
+    matches!(bytes.first(), Some(&(WITH_CODE | WITH_CODE_AND_LEVEL | WITH_CODE_AND_ROWS)))
 }
 
 /// A reader that computes the digest of a state's bytes as they are read.
@@ -328,7 +424,7 @@ fn read(input: &mut dyn Read, length: u64) -> Result<Vec<u8>, RestoreError> {
 /// Decodes a snapshot's header into its encoding version, its metadata and its `Store::generation`.
 fn origins(reader: &mut Reader<'_>) -> Result<(u8, Origins, u64), CodecError> {
     let layout = match reader.u8("the layout of a snapshot")? {
-        layout @ 3..=WITH_CODE_AND_LEVEL => layout,
+        layout @ 3..=WITH_CODE_AND_ROWS => layout,
         other => return Err(CodecError::invalid("the layout of a snapshot", other)),
     };
     let (version, code) = (reader.u32("the container's version")?, reader.digest("the container's code")?);

@@ -10,13 +10,16 @@ use crate::base::digest::Digest;
 use crate::base::failure::Failure;
 use crate::base::ids::{BatchId, CallNumber, Index, SessionId, SessionKey};
 use crate::base::payload_error::PayloadError;
-use crate::log::batch::{Batch, Record};
+use crate::log::batch::{Batch, Record, Verdict};
 use crate::log::edition::Editions;
-use crate::log::level::{FORMAT_LEVEL, FORMAT_LEVEL_MIN, SettledFiles};
+use crate::log::level::{FORMAT_LEVEL, FORMAT_LEVEL_MIN, SLEEP_LEVEL, SettledFiles};
 use crate::log::roster::Roster;
+use crate::state::all_rooms::{AllRooms, Sweep};
 pub use crate::state::changes::{Changes, Committed};
 use crate::state::outcome::{Outcome, Run};
+use crate::state::rows::ColdRows;
 use crate::state::session::{Corrupt, Sessions};
+use crate::state::sleeping::Sleeping;
 use crate::value::payload::Payload;
 
 /// The maximum of `Store::generation`: the largest integer that is exact in every language, including JavaScript.
@@ -25,6 +28,10 @@ pub const GENERATION_MAX: u64 = (1 << 53) - 1;
 /// The leader already has the state after each of its batches, but runs the reducer again for one batch in this many,
 /// to expose nondeterministic reducers: see [`Store::apply_made`].
 const REDUCED_AGAIN: u64 = 16;
+
+/// The error for data with sleeping rooms that other code is to continue with.
+pub(crate) const ROOMS_SLEEP: &str =
+    "rooms sleep, and only an upgrade converts them: continue with the code that wrote the data, and then upgrade";
 
 /// Specifies which code may have produced the batches and snapshots that a store accepts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -56,10 +63,15 @@ pub struct Store<C: Container> {
     pub(crate) code: Digest,
     /// See [`Store::is_reshaped`].
     pub(crate) reshaped: bool,
+    /// Whether this store was restored with changed code, which cannot use the rooms in the log's sleeps and loads.
+    pub(crate) needs_conversion: bool,
     /// See [`Store::editions`].
     pub(crate) editions: Editions,
     pub(crate) level: u8,
     pub(crate) settled: SettledFiles,
+    /// The rooms that are not in `state`.
+    pub(crate) sleeping: Arc<Sleeping>,
+    pub(crate) sweep: Option<Sweep<C>>,
 }
 
 impl<C: Container> Clone for Store<C> {
@@ -71,6 +83,8 @@ impl<C: Container> Clone for Store<C> {
             roster: self.roster.clone(),
             editions: self.editions.clone(),
             settled: self.settled.clone(),
+            sleeping: self.sleeping.clone(),
+            sweep: self.sweep.clone(),
             ..*self
         }
     }
@@ -208,9 +222,12 @@ impl<C: Container> Store<C> {
             roster: Roster::default(),
             generation: 0,
             reshaped: false,
+            needs_conversion: false,
             editions: Editions::default(),
             level: FORMAT_LEVEL_MIN,
             settled: SettledFiles::default(),
+            sleeping: Arc::default(),
+            sweep: None,
         }
     }
 
@@ -224,6 +241,50 @@ impl<C: Container> Store<C> {
     #[must_use]
     pub fn state(&self) -> &Arc<C::State> {
         &self.state
+    }
+
+    /// Returns the rooms that sleep.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn sleeping(&self) -> &Arc<Sleeping> {
+        &self.sleeping
+    }
+
+    /// Returns the work that the last upgrade has left for the sleeping rooms.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn sweep(&self) -> Option<&Sweep<C>> {
+        self.sweep.as_ref()
+    }
+
+    /// Returns the state together with the rooms that sleep.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn all_rooms(&self) -> AllRooms<C> {
+        let (container, state, sleeping) = (self.container.clone(), self.state.clone(), self.sleeping.clone());
+        AllRooms { index: self.index, container, state, sleeping, sweep: self.sweep.clone() }
+    }
+
+    /// Returns the number of rooms, including those that sleep, or `None` if the container has no rooms.
+    #[must_use]
+    pub fn room_count(&self) -> Option<usize> {
+        let asleep = usize::try_from(self.sleeping.count()).unwrap_or(usize::MAX);
+        Some(self.container.rooms()?.count(&self.state).saturating_add(asleep))
+    }
+
+    /// Reads the sleeping rooms from `flushed` from now on, unless it is ahead of this store. See [`Sleeping::rebase`].
+    #[doc(hidden)]
+    pub fn rebase(&mut self, flushed: Option<Arc<dyn ColdRows>>) {
+        if self.level >= SLEEP_LEVEL && flushed.as_ref().is_none_or(|rows| rows.index() <= self.index) {
+            Arc::make_mut(&mut self.sleeping).rebase(flushed);
+        }
+    }
+
+    /// Gives a store that was restored without its rows the sleeping rooms of the same index.
+    #[doc(hidden)]
+    pub fn set_sleeping(&mut self, mut sleeping: Sleeping) {
+        sleeping.changed_at = self.sleeping.changed_at;
+        self.sleeping = Arc::new(sleeping);
     }
 
     /// Returns the index of the state.
@@ -444,6 +505,13 @@ impl<C: Container> Store<C> {
             }
             return self.apply_upgrade(batch, upgrade, precomputed, false).map(Applied::Changes);
         }
+        let is_other = self.needs_conversion || header.version != self.container.version();
+        if code == Code::Changed && is_other && self.has_transition(batch) {
+            return Err(Halt::Reducer {
+                index: self.index,
+                failure: Failure { message: ROOMS_SLEEP.into(), at: None },
+            });
+        }
         let changes = self.changes(batch, decided)?;
         if precomputed.is_none() || header.id.counter.is_multiple_of(REDUCED_AGAIN) {
             let reductions = changes.reductions();
@@ -510,6 +578,9 @@ impl<C: Container> Store<C> {
         if now < self.stamps.elapsed {
             return Err(Corrupt::Clock { came: now, is: self.stamps.elapsed });
         }
+        if self.level >= SLEEP_LEVEL {
+            self.follow_transitions(batch);
+        }
         let mut at = 0;
         while let Some(record) = records.get(at) {
             let (Record::Call { session, .. } | Record::Void { session, .. }) = record else {
@@ -520,6 +591,7 @@ impl<C: Container> Store<C> {
                         (_, Some(addendum)) => {
                             self.raise(addendum.level);
                             self.settled.add(&addendum.settled);
+                            self.sweep.take_if(|_| addendum.ends_sweep);
                             if let Some(before_ms) = addendum.purge() {
                                 let age = Duration::from_millis(header.stamps.time_ms.saturating_sub(before_ms));
                                 self.sessions.erase_outcomes(now.saturating_sub(age));
@@ -544,6 +616,22 @@ impl<C: Container> Store<C> {
         Ok(())
     }
 
+    fn has_transition(&self, batch: &Batch<C>) -> bool {
+        let rooms = self.container.rooms();
+        rooms.is_some_and(|rooms| actions_of(batch).any(|action| rooms.transition_of(action).is_some()))
+    }
+
+    /// Records the rooms that a batch puts to sleep or loads.
+    #[inline(never)]
+    fn follow_transitions(&mut self, batch: &Batch<C>) {
+        let Some(rooms) = self.container.rooms() else { return };
+        for (index, action) in (self.index.0 + 1..).zip(actions_of(batch)) {
+            if let Some((transition, room)) = rooms.transition_of(action).zip(rooms.room_of_action(action)) {
+                Arc::make_mut(&mut self.sleeping).apply(room, transition, Index(index));
+            }
+        }
+    }
+
     /// Expires sessions last seen before `before` on this node only. This is a deliberate bug that tests must detect.
     #[cfg(feature = "bugs")]
     #[doc(hidden)]
@@ -557,4 +645,11 @@ impl<C: Container> Store<C> {
     pub fn put_back(&mut self, index: Index, state: Arc<C::State>) {
         (self.index, self.state) = (index, state);
     }
+}
+
+fn actions_of<C: Container>(batch: &Batch<C>) -> impl Iterator<Item = &C::Action> {
+    batch.records.iter().filter_map(|record| match record {
+        Record::Call { verdict: Verdict::Action(action), .. } => Some(&**action),
+        _ => None,
+    })
 }

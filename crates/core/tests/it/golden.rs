@@ -225,3 +225,25 @@ fn unhex(text: &str) -> Vec<u8> {
     let text: String = text.split_whitespace().collect();
     (0..text.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).expect("it is hex")).collect()
 }
+
+#[test]
+fn sleeping_rooms_keep_their_layout() {
+    use conflux_core::sleep::{Alarms, Clock, Due, Row, Sleeping, Transition};
+
+    let alarms = Alarms { timer: Some(Due { clock: Clock::Wall, at_ms: 5 }), tracks_presence: true };
+    let (room, row) = (RoomName::new("r").unwrap(), Row { bytes: [0xaa].into(), alarms });
+    let load = Transition::Load { row: row.clone(), converted: Some((Index(7), [0xbb].into())) };
+    let (sleep, mut sleeping) = (Transition::Sleep(row), Sleeping::default());
+    for (transition, golden) in [
+        (&sleep, "c1000172 00 01020500000000000000aa"),
+        (&load, "c1000172 02 070000000000000001bb 01020500000000000000aa"),
+    ] {
+        let mut bytes = Vec::new();
+        transition.encode(&room, &mut bytes);
+        assert_eq!(bytes, unhex(golden));
+    }
+    sleeping.apply(&room, &sleep, Index(3));
+    let mut entries = Vec::new();
+    std::io::copy(&mut sleeping.export(Index(0)).unwrap().1.reader, &mut entries).unwrap();
+    assert_eq!(entries, unhex("15000000 0172 0300000000000000 01020500000000000000aa"));
+}

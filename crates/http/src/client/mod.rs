@@ -30,6 +30,8 @@ mod tests;
 
 use std::cell::Cell;
 use std::collections::VecDeque;
+use std::fs::File;
+use std::io::{self, Read, Seek, Write};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -61,6 +63,8 @@ const MARGIN: Duration = Duration::from_secs(5);
 const READ_TIME: Duration = Duration::from_secs(60);
 /// The timeout for requests that serialize the whole state.
 const WORK_TIME: Duration = Duration::from_secs(600);
+/// The timeout for a backup that is written to a file.
+const DOWNLOAD_TIME: Duration = Duration::from_secs(6 * 3600);
 /// The minimum share of the timeout for one of several addresses, if that much time remains.
 const SHARE_MIN: Duration = Duration::from_secs(1);
 
@@ -151,6 +155,12 @@ pub struct TrialDetails {
     pub warnings: Vec<String>,
     /// The number of audited calls that were run with the new code; `None` from a node of an earlier release.
     pub calls_tried: Option<u64>,
+    /// The number of sleeping rooms, which the dry run does not cover.
+    #[serde(default)]
+    pub rooms_asleep: u64,
+    /// Whether the upgrade migrates them, after a trial of its own.
+    #[serde(default)]
+    pub migrates_sleeping: bool,
 }
 
 /// The application's state at one position in the history of actions.
@@ -514,6 +524,31 @@ impl Client {
         self.file("/backup")
     }
 
+    /// Like [`backup`](Self::backup), for a backup of any size. Replaces the content of `file`.
+    ///
+    /// # Errors
+    /// As [`backup`](Self::backup). The inner error is that of writing the file.
+    pub fn backup_into(&self, mut file: &File) -> Result<io::Result<()>, ClientError> {
+        let (output, unwritten) = (file, Cell::new(None));
+        let ask = |address: &Address, turn| {
+            let response = self.ask(address, "/backup", Turn { whole: DOWNLOAD_TIME, ..turn })?;
+            if response.status() != StatusCode::OK {
+                return Ok(response);
+            }
+            let (mut body, mut piece, mut output) = (response.into_body().into_reader(), vec![0; 1 << 20], output);
+            let mut written = output.set_len(0).and_then(|()| output.rewind());
+            while written.is_ok()
+                && let count @ 1.. = body.read(&mut piece)?
+            {
+                written = output.write_all(&piece[..count]);
+            }
+            unwritten.set(written.err());
+            Ok(Response::new(Body::builder().data([])))
+        };
+        self.in_turn_until(Need::Leader, ask, WORK_TIME, read_file, may_be_asked_again)?;
+        Ok(unwritten.take().map_or_else(|| file.flush(), Err))
+    }
+
     /// Makes the first node that responds take a snapshot and compact its log.
     ///
     /// # Errors
@@ -542,10 +577,7 @@ impl Client {
     }
 
     fn file(&self, path: &str) -> Result<Bytes, ClientError> {
-        self.in_turn(path, WORK_TIME, |address, answer| match answer.status {
-            StatusCode::OK => Ok(answer.body.clone()),
-            status => Err(refusal(address, status, &answer.body)),
-        })
+        self.in_turn(path, WORK_TIME, read_file)
     }
 
     fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, ClientError> {
@@ -714,6 +746,13 @@ fn read_good<T: DeserializeOwned>(address: &Address, answer: &Answer) -> Result<
         return parse(address, &answer.body);
     }
     Err(refusal(address, answer.status, &answer.body))
+}
+
+fn read_file(address: &Address, answer: &Answer) -> Result<Bytes, ClientError> {
+    match answer.status {
+        StatusCode::OK => Ok(answer.body.clone()),
+        status => Err(refusal(address, status, &answer.body)),
+    }
 }
 
 fn parse<T: DeserializeOwned>(address: &Address, body: &[u8]) -> Result<T, ClientError> {

@@ -201,6 +201,9 @@ impl Operations {
                 Ok(read(node.clone(), move |node| query(node, room.as_ref(), (reader, &name), &caller, &args)))
             }
             Verb::State => Ok(read(scoped, |node| {
+                if let Err(why) = node.check_state() {
+                    return failure("unavailable", &why);
+                }
                 let mut json = Vec::new();
                 node.writable_state(false).1.write(&mut json);
                 value(&String::from_utf8_lossy(&json))

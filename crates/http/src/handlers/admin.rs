@@ -1,6 +1,7 @@
 //! Handlers for cluster administration: membership, leadership, backups, snapshots, purges and incident files.
 
 use std::convert::Infallible;
+use std::io::Read;
 use std::sync::Arc;
 
 use axum::body::Body;
@@ -94,13 +95,22 @@ fn not_changed(error: &MemberError) -> Result<Response<Body>, Refused> {
 
 /// `GET /backup`.
 pub(crate) async fn backup(State(app): State<Arc<AppState>>) -> Result<Response<Body>, Refused> {
-    let backup = app.node.backup().await.map_err(|error| match error {
+    let backup = app.node.backup_reader().await.map_err(|error| match error {
         TakeError::Read(error) => Refused::new(StatusCode::SERVICE_UNAVAILABLE, "not_readable", error.to_string()),
         TakeError::Save(_) => Refused::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", error.to_string()),
     })?;
     let name = format!("{:x}-{}-{}.backup", backup.cluster, backup.generation, backup.index);
-    let bytes = blocking(move || backup.encode()).await?;
-    Ok(file(&name, Body::from(bytes)))
+    let length = backup.length;
+    let pieces = futures_util::stream::try_unfold(backup, |mut backup| async move {
+        let read = tokio::task::spawn_blocking(move || {
+            let mut piece = Vec::new();
+            (&mut backup).take(1 << 20).read_to_end(&mut piece).map(|count| (count > 0).then_some((piece, backup)))
+        });
+        read.await?.inspect_err(|error| tracing::error!("a backup could not be completed: {error}"))
+    });
+    let mut response = file(&name, Body::from_stream(pieces));
+    response.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from(length));
+    Ok(response)
 }
 
 /// Builds a file download. `name` must contain only digits, letters, `-` and `.`.

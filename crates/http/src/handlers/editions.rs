@@ -81,10 +81,13 @@ pub(crate) async fn upgrade(State(app): State<Arc<AppState>>, request: Request) 
     new = new.note(&by, &note).without(without.iter().map(|name| NodeName::from(&**name)));
     let report = if dry_run {
         let tried = app.node.try_upgrade(new).await.map_err(refused)?;
-        let (warnings, calls_tried) = (json!(tried.warnings), tried.calls_tried);
+        let (warnings, calls_tried, rooms_asleep) = (json!(tried.warnings), tried.calls_tried, tried.rooms_asleep);
+        let migrates_sleeping = tried.migrates_sleeping;
         serde_json::to_value(TrialReport::from(tried)).map(|mut report| {
             report["warnings"] = warnings;
             report["calls_tried"] = json!(calls_tried);
+            report["rooms_asleep"] = json!(rooms_asleep);
+            report["migrates_sleeping"] = json!(migrates_sleeping);
             report
         })
     } else {

@@ -101,6 +101,7 @@ fn render_node(out: &mut Exposition, metrics: &Metrics) {
     out.gauge("conflux_node_learners", "How many members follow without a vote.", metrics.learners);
     if let Some(rooms) = metrics.rooms {
         out.gauge("conflux_rooms", "Rooms in the node's committed state.", rooms);
+        out.gauge("conflux_rooms_asleep", "Those of the rooms that sleep on disk.", metrics.rooms_asleep);
     }
 
     let LogMetrics { last, committed, applied, snapshot, purged, entries, bytes } = metrics.log;

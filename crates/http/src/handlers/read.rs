@@ -40,8 +40,26 @@ pub(crate) async fn state(State(app): State<Arc<AppState>>, uri: Uri) -> Result<
         // After this, the node's state is at least as new as the linearizable index.
         app.node.linearizable_index().await?;
     }
+    check_state(&scope).await?;
     let shown = app.states.newest(&scope).await?;
     Ok(response::written(StatusCode::OK, shown.bytes()))
+}
+
+/// Refuses a state that would lack sleeping rooms.
+async fn check_state(Scope { node, is_room }: &Scope) -> Result<(), Refused> {
+    if !is_room {
+        return node.check_state().map_err(rooms_sleep);
+    }
+    let node = node.clone();
+    blocking(move || node.check_state()).await?.map_err(not_readable)
+}
+
+pub(super) fn rooms_sleep(why: String) -> Refused {
+    Refused::new(StatusCode::CONFLICT, "rooms_sleep", why)
+}
+
+fn not_readable(why: impl ToString) -> Refused {
+    Refused::new(StatusCode::SERVICE_UNAVAILABLE, "not_readable", why.to_string())
 }
 
 /// `GET /provisional`: returns the committed state with the node's uncommitted actions applied.
@@ -49,7 +67,9 @@ pub(crate) async fn provisional(State(app): State<Arc<AppState>>, uri: Uri) -> R
     // Earlier releases ignored the query here, so other parameters are accepted unless there is a room.
     let has_room = uri.query().is_some_and(|query| query.split('&').any(|pair| pair.starts_with("room=")));
     let [room] = if has_room { parameters(&uri, ["room"])? } else { [None] };
-    let node = Scope::new(&app.node, room.as_deref())?.node;
+    let scope = Scope::new(&app.node, room.as_deref())?;
+    check_state(&scope).await?;
+    let node = scope.node;
     let bytes = app.states.unshared(heavy(&app, move || node.writable_state(true))).await?;
     Ok(response::written(StatusCode::OK, bytes))
 }
@@ -63,14 +83,11 @@ pub(crate) async fn rooms(State(app): State<Arc<AppState>>, uri: Uri) -> Result<
     let [prefix, after, limit] = parameters(&uri, ["prefix", "after", "limit"])?;
     let limit = number("limit", limit)?.unwrap_or(ROOMS_DEFAULT);
     let (node, prefix, after) = (app.node.clone(), prefix.unwrap_or_default(), after.unwrap_or_default());
-    let list = move || {
-        let (index, mut names) = node.rooms()?;
-        names.retain(|name| name.starts_with(prefix.as_str()));
-        let rest = &names[names.partition_point(|name| **name <= *after)..];
-        let rooms: Vec<String> = rest.iter().take(limit.min(ROOMS_MAX)).map(ToString::to_string).collect();
-        Some(RoomList { index: index.0, count: names.len(), more: rooms.len() < rest.len(), rooms })
-    };
-    let list = heavy(&app, list).await?.ok_or_else(|| Refused::bad("bad_room", "the container has no rooms"))?;
+    let page =
+        heavy(&app, move || node.list_rooms(&prefix, &after, limit.min(ROOMS_MAX))).await?.map_err(not_readable)?;
+    let page = page.ok_or_else(|| Refused::bad("bad_room", "the container has no rooms"))?;
+    let rooms = page.rooms.iter().map(ToString::to_string).collect();
+    let list = RoomList { index: page.index.0, count: page.count, more: page.more, rooms };
     Ok(response::value(StatusCode::OK, &json!(list)))
 }
 

@@ -67,6 +67,9 @@ pub struct NodeReport {
     /// The number of rooms, or `None` if the container has no rooms.
     #[serde(default)]
     pub rooms: Option<usize>,
+    /// The number of those that sleep.
+    #[serde(default)]
+    pub rooms_asleep: u64,
     /// The effects, by kind.
     #[serde(default)]
     pub effects: Vec<EffectReport>,
@@ -89,6 +92,7 @@ impl NodeReport {
             wake_failing: metrics.is_wake_failing,
             presence_failing: metrics.is_presence_failing,
             rooms: metrics.rooms,
+            rooms_asleep: metrics.rooms_asleep,
             effects: metrics.effects.into_iter().map(EffectReport::from).collect(),
             busiest: metrics.busiest.into(),
             server: node.users().and_then(|users| users.activity().server()),
@@ -188,7 +192,8 @@ impl From<EffectMetrics> for EffectReport {
 pub struct RoomList {
     /// The index of the state that was listed.
     pub index: u64,
-    /// The number of rooms with the requested prefix, including those in other parts.
+    /// The number of rooms with the requested prefix, including those in other parts. With a prefix, at most 10,000 sleeping
+    /// rooms are counted.
     pub count: usize,
     /// The names in this part.
     pub rooms: Vec<String>,

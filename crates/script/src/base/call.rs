@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use conflux_core::room_access::REMOVAL;
+use conflux_core::sleep::Transition;
 use conflux_core::{CallError, Digest, Payload, PayloadError, Requester, RoomName};
 use serde_json::Value;
 
@@ -173,15 +174,30 @@ impl Payload for Method {
 /// An action of a script: any JSON but `null`.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Action {
-    /// Empty for the removal of a room.
+    /// Empty for the removal of a room, and for a transition.
     json: Arc<str>,
     room: Option<RoomName>,
+    transition: Option<Arc<Transition>>,
 }
 
 impl Action {
     /// Wraps JSON that was serialized from a script's value, without validating it.
     pub(crate) fn of_trusted(json: &str, room: Option<&RoomName>) -> Action {
-        Action { json: json.into(), room: room.cloned() }
+        Action { json: json.into(), room: room.cloned(), transition: None }
+    }
+
+    /// Returns the action that puts a room to sleep or loads it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_transition(room: &RoomName, transition: impl Into<Arc<Transition>>) -> Action {
+        Action { transition: Some(transition.into()), ..Action::removal(room) }
+    }
+
+    /// Returns the argument of [`of_transition`](Self::of_transition), if that function made the action.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn transition(&self) -> Option<&Transition> {
+        self.transition.as_deref()
     }
 
     /// Returns the action that removes a room.
@@ -209,10 +225,11 @@ impl Action {
     #[doc(hidden)]
     #[must_use]
     pub fn is_removal(&self) -> bool {
-        self.json.is_empty()
+        self.json.is_empty() && self.transition.is_none()
     }
 
-    /// The JSON text that the reducer gets, without the room; keys keep their order. Empty for the removal of a room.
+    /// The JSON text that the reducer gets, without the room; keys keep their order. Empty if the action removes a room,
+    /// puts it to sleep or loads it.
     #[must_use]
     pub fn json(&self) -> &str {
         &self.json
@@ -221,7 +238,7 @@ impl Action {
 
 impl fmt::Debug for Action {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if self.is_removal() { "removal" } else { self.json() })?;
+        f.write_str(if self.is_removal() { "removal" } else { self.transition().map_or(self.json(), |it| it.name()) })?;
         self.room.iter().try_for_each(|room| write!(f, " in {room:?}"))
     }
 }
@@ -229,22 +246,30 @@ impl fmt::Debug for Action {
 /// Encoded as its JSON text, after the room's prefix if there is one.
 impl Payload for Action {
     fn encode(&self, bytes: &mut Vec<u8>) -> Result<(), PayloadError> {
-        if let Some(room) = &self.room {
-            room.encode_prefix(bytes);
+        match (&self.room, &self.transition) {
+            (Some(room), Some(transition)) => transition.encode(room, bytes),
+            (Some(room), None) => room.encode_prefix(bytes),
+            (None, _) => {}
         }
         bytes.extend_from_slice(self.json.as_bytes());
         Ok(())
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, PayloadError> {
+        if let Some((room, transition)) = Transition::decode(bytes)? {
+            return Ok(Action::of_transition(&room, transition));
+        }
         let (room, bytes) = RoomName::decode_prefix(bytes)?;
         let json = if room.is_some() && bytes.is_empty() { "" } else { json::text(bytes)? };
-        Ok(Action { json: json.into(), room })
+        Ok(Action { json: json.into(), room, transition: None })
     }
 
     fn to_json(&self) -> Result<Value, PayloadError> {
         if self.is_removal() {
             return Ok(serde_json::json!({ "room": self.room.as_deref(), "removed": true }));
+        }
+        if let Some(transition) = self.transition() {
+            return Ok(transition.to_json(self.room()));
         }
         let action: Value = conflux_core::plain_json::from_str(&self.json).map_err(PayloadError::new)?;
         Ok(match self.room.as_deref() {

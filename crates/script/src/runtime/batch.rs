@@ -19,7 +19,7 @@ use crate::draft::Refused;
 use crate::draft::types::Drafts;
 use crate::runtime::exports::{Hook, Kind, Script, failure, function, placed, thrown, world};
 use crate::runtime::host::Randomness;
-use crate::runtime::rooms::{key, named};
+use crate::runtime::rooms::{key, named, read_room};
 use crate::tree::{Builder, Tree};
 use crate::world::watchdog::Turn;
 
@@ -299,7 +299,11 @@ impl<'js, 'a> Running<'js, 'a> {
         let Some(room) = action.room() else { return self.run_reducer(action, nth, place, node) };
         self.select(self.script.kind(Some(room)))?;
         let room = key(room);
-        if action.is_removal() {
+        if let Some(bytes) = action.transition().and_then(|transition| transition.loaded()) {
+            let put = |own| self.state.put(room, own);
+            return Ok(read_room(bytes).map(put).map_err(|message| Failure { message, at: None }));
+        }
+        if action.json().is_empty() {
             self.state.remove(room);
             return Ok(Ok(()));
         }

@@ -4,7 +4,7 @@ use conflux_core::room_access::{HAS_NO_ROOMS, NEEDS_ROOM};
 use conflux_core::{Failure, RoomName, room_kind};
 
 use crate::runtime::exports::{Kind, Script};
-use crate::tree::{Builder, Name, Tree};
+use crate::tree::{self, Builder, Name, Tree};
 
 impl Script {
     /// Checks that a call, action or view has a room if and only if the script has rooms, and that the room has a kind
@@ -74,6 +74,11 @@ impl Script {
         }
         Ok(converted.build())
     }
+}
+
+/// Parses the state of a room that has slept.
+pub(crate) fn read_room(bytes: &[u8]) -> Result<Tree, String> {
+    tree::read(std::str::from_utf8(bytes).map_err(|error| error.to_string())?).map_err(|error| error.to_string())
 }
 
 /// Returns a room's key in the object of all rooms.

@@ -62,13 +62,14 @@ impl Vocabulary {
 
     /// Returns the names of the rooms, in quotes unless they are plain words.
     fn room_names(&self) -> Vec<String> {
-        let listed = self.rooms.as_ref().and_then(Weak::upgrade).and_then(|node| node.rooms());
+        let listed =
+            self.rooms.as_ref().and_then(Weak::upgrade).and_then(|node| node.list_rooms("", "", 10_000).ok()?);
         let written = |name: &str| match name.chars().all(|c| c.is_alphanumeric() || "-_.:/".contains(c)) {
             true => name.to_owned(),
             false => serde_json::Value::from(name).to_string(),
         };
         let kinds = self.kinds.iter().map(|kind| format!("{}/", kind.name));
-        kinds.chain(listed.into_iter().flat_map(|(_, names)| names).map(|name| written(&name))).collect()
+        kinds.chain(listed.into_iter().flat_map(|page| page.rooms).map(|name| written(&name))).collect()
     }
 
     /// Returns the offset of the last word in `before`, and its completions.

@@ -247,10 +247,14 @@ impl Session {
     async fn report(&mut self, at: Option<&str>, command: Command) -> Result<Report, Refusal> {
         Ok(match command {
             Command::State => {
+                self.node(at)?.check_state().map_err(Refusal::new)?;
                 let (index, state) = self.node(at)?.state();
                 Report::State { index, state }
             }
-            Command::Provisional => Report::Provisional { state: self.node(at)?.provisional_state().1 },
+            Command::Provisional => {
+                self.node(at)?.check_state().map_err(Refusal::new)?;
+                Report::Provisional { state: self.node(at)?.provisional_state().1 }
+            }
             Command::Room { .. } if !self.cluster.has_rooms() => return Err(no_rooms()),
             Command::Room { room } => {
                 let kinds = self.cluster.kinds();

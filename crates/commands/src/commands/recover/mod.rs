@@ -2,13 +2,13 @@
 
 pub(crate) mod extract_script;
 
-use std::io::{IsTerminal, Write};
+use std::io::{IsTerminal, Read, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::Args;
 use conflux::level::FORMAT_LEVEL;
-use conflux::{Backup, Halt, Recovered, Recovery};
+use conflux::{BackupFile, Halt, Recovered, Recovery};
 use conflux_core::Payload;
 
 use crate::args::disk::disk;
@@ -69,8 +69,6 @@ pub(crate) struct RecoverArguments {
     pub(crate) ignore_actions: bool,
 }
 
-const BACKUP_BYTES_MAX: u64 = 64 << 30;
-
 /// Starts a one-node cluster from the contents of a data directory.
 pub(crate) fn recover<F: Factory>(factory: &F, arguments: &RecoverArguments) -> Result<Exit, Refusal> {
     let RecoverArguments { place: NodeDirectory { id, data, machine }, moved, changed, dry_run, yes, ignore_actions } =
@@ -89,6 +87,9 @@ pub(crate) fn recover<F: Factory>(factory: &F, arguments: &RecoverArguments) -> 
     describe(id, preview.recovered())?;
     if preview.recovered().changed.is_some() {
         say!("  its state would be {}", shown(&**preview.state()))?;
+    }
+    if let count @ 1.. = preview.rooms_asleep() {
+        say!("  it also keeps {count} rooms that sleep")?;
     }
     if let Some(lost) = lost(preview.ignored()) {
         say!("  {lost}")?;
@@ -162,13 +163,12 @@ fn ask(id: &str) -> Result<bool, Refusal> {
 pub(crate) fn restore<F: Factory>(factory: &F, options: &RestoreOptions) -> Result<Exit, Refusal> {
     let RestoreOptions { file, place: NodeDirectory { id, data, machine }, changed } = options;
     let of_file = |error| Refusal::of_file(file, &error);
-    let length = std::fs::metadata(file).map_err(of_file)?.len();
-    if length > BACKUP_BYTES_MAX {
-        let message = format!("{} has {length} bytes, but the limit is {BACKUP_BYTES_MAX}", file.display());
-        return Err(Refusal::new(message));
-    }
-    let bytes = std::fs::read(file).map_err(of_file)?;
-    let backup = Backup::decode(&bytes).map_err(|error| Refusal::of_bytes(file, &bytes, &error))?;
+    let opened = BackupFile::open(file).map_err(of_file)?.map_err(|error| {
+        let mut start = Vec::new();
+        let _ = std::fs::File::open(file).and_then(|file| file.take(64).read_to_end(&mut start));
+        Refusal::of_bytes(file, &start, &error)
+    })?;
+    let backup = opened.description();
     factory.check_code(file, backup.carries_code())?;
     let container = factory.make()?;
     // Otherwise the backup's own script would run instead of the given one.
@@ -192,7 +192,7 @@ pub(crate) fn restore<F: Factory>(factory: &F, options: &RestoreOptions) -> Resu
     };
     let script = script.map(|edition| CarriedScript::of_edition(&edition)).transpose()?;
     let recovery = Recovery::new(container, id).changed(*changed);
-    let restored = recovery.restore(&disk(data, false, machine.as_deref()), &backup).map_err(Refusal::in_flags)?;
+    let restored = recovery.restore_file(&disk(data, false, machine.as_deref()), &opened).map_err(Refusal::in_flags)?;
     say!(
         "{id:?} holds the state of cluster {:x} at index {}, as cluster {:x}, generation {}",
         restored.was,
@@ -213,7 +213,9 @@ pub(crate) fn restore<F: Factory>(factory: &F, options: &RestoreOptions) -> Resu
 
 fn next(id: &str, recovered: &Recovered) -> Result<(), Refusal> {
     say!("  start {id:?} again as before, or with `--cluster-size 1`; it serves alone")?;
-    say!("  the cluster has format level {FORMAT_LEVEL}: all its nodes need a release that supports that level")?;
+    say!(
+        "  the cluster has format level {FORMAT_LEVEL} or higher: all its nodes need a release that supports that level"
+    )?;
     say!(
         "  effects wait, so that a copy sends nothing. If this cluster replaces the original, start all its nodes \
          with --release-effects {}",

@@ -6,16 +6,17 @@ mod history;
 mod log;
 mod member;
 mod perform;
+mod progress;
 mod status;
 mod target;
 pub(crate) mod upgrade;
 
-use std::io::Write;
+use std::fs::File;
+use std::io::{self, Write};
 use std::path::Path;
 
-use bytes::Bytes;
 use conflux::MemberPurge;
-use conflux::{Backup, Incident, JsonEvent};
+use conflux::{BackupFile, Incident, JsonEvent};
 use conflux_core::{Index, RoomName};
 use conflux_http::SnapshotReport;
 use conflux_http::client::{Client, ClientError, State};
@@ -28,6 +29,7 @@ use crate::ui::output::tell;
 
 use self::args::LeaderCommand;
 use self::exit_status::print_outcome;
+use self::progress::with_progress;
 
 pub(crate) use self::args::RemoteCommand;
 pub(crate) use self::exit_status::{End, finish, print_answer, print_line};
@@ -95,7 +97,8 @@ fn index_hint(addresses: &[String]) -> Option<(String, bool)> {
 /// Shows the committed state.
 fn current_state(name: &str, at: &At, room: Option<&RoomName>, linearizable: bool) -> Result<Exit, End> {
     let Some((hint, is_early)) = index_hint(&at.addresses) else {
-        return show_state(&at.client_in(room)?.state(linearizable)?);
+        let client = at.client_in(room)?;
+        return show_or_page(&client, client.state(linearizable));
     };
     let client = at.client_in(room).map_err(|refusal| Refusal::new(format!("{refusal}. {hint}")))?;
     if is_early {
@@ -107,12 +110,36 @@ fn current_state(name: &str, at: &At, room: Option<&RoomName>, linearizable: boo
             tell!("{name}: {hint}");
             Ok(exit)
         }
-        state => show_state(&state?),
+        state => show_or_page(&client, state),
     }
 }
 
 fn show_state(State { index, state }: &State) -> Result<Exit, End> {
     print_answer(&state_text(*index, state))
+}
+
+/// Prints a state. While rooms sleep, it reads and prints them one by one, in the same format.
+fn show_or_page(client: &Client, state: Result<State, ClientError>) -> Result<Exit, End> {
+    if state.as_ref().err().and_then(ClientError::code) != Some("rooms_sleep") {
+        return show_state(&state?);
+    }
+    let mut list = client.rooms("", None, ROOMS_PER_REQUEST)?;
+    tell!(
+        "rooms sleep, so the {} rooms are read one by one, and may be newer than the index. For a consistent copy, use `conflux backup`",
+        list.count
+    );
+    print_line(&format!(r#"{{"index":{},"state":{{"#, list.index))?;
+    let mut comma = "";
+    loop {
+        for name in &list.rooms {
+            let State { state, .. } = client.in_room(&RoomName::new(name).map_err(Refusal::new)?).state(false)?;
+            print_line(&format!("{}{}:{state}", std::mem::replace(&mut comma, ","), Value::from(name.as_str())))?;
+        }
+        match list.rooms.pop().filter(|_| list.more) {
+            Some(last) => list = client.rooms("", Some(&last), ROOMS_PER_REQUEST)?,
+            None => return print_answer(&"}}"),
+        }
+    }
 }
 
 fn rooms(client: &Client, prefix: &str, is_kind: bool) -> Result<Exit, End> {
@@ -155,29 +182,32 @@ fn watch(client: &Client, from: Option<Index>) -> Result<Exit, End> {
 
 /// Downloads a backup of the committed state, validates it and saves it at `path`.
 fn backup(client: &Client, path: &Path) -> Result<Exit, End> {
-    keep(client, path, Client::backup, |bytes| {
-        let backup = Backup::decode(bytes).map_err(|error| error.to_string())?;
-        Ok(format!("everything up to {}", backup.index))
+    keep(client, path, Client::backup_into, |part| {
+        Ok(BackupFile::open(part)?
+            .map(|it| format!("everything up to {}", it.description().index))
+            .map_err(|it| it.to_string()))
     })
 }
 
 /// Downloads a node's incident file (its snapshot, log and status), validates it and saves it at `path`.
 fn incident(client: &Client, path: &Path) -> Result<Exit, End> {
-    keep(client, path, Client::incident, |bytes| {
-        let incident = Incident::decode(bytes).map_err(|error| error.to_string())?;
-        let snapshot = if incident.snapshot.is_some() { "a snapshot" } else { "no snapshot" };
-        let log = incident.entries.len();
-        Ok(format!("{} at index {}, {snapshot}, {log} log entries", incident.node, incident.index))
+    let download = |client: &Client, mut file: &File| client.incident().map(|bytes| file.write_all(&bytes));
+    keep(client, path, download, |part| {
+        let describe = |incident: Incident| {
+            let snapshot = if incident.snapshot.is_some() { "a snapshot" } else { "no snapshot" };
+            format!("{} at index {}, {snapshot}, {} log entries", incident.node, incident.index, incident.entries.len())
+        };
+        Ok(Incident::decode(&std::fs::read(part)?.into()).map(describe).map_err(|error| error.to_string()))
     })
 }
 
 /// Downloads a file from a node. Writes it under a temporary name first, so that `path` is never incomplete. `validate`
-/// validates the bytes and describes them.
+/// checks the file and describes it.
 fn keep(
     client: &Client,
     path: &Path,
-    ask: impl FnOnce(&Client) -> Result<Bytes, ClientError>,
-    validate: impl FnOnce(&Bytes) -> Result<String, String>,
+    download: impl FnOnce(&Client, &File) -> Result<io::Result<()>, ClientError>,
+    validate: impl FnOnce(&Path) -> io::Result<Result<String, String>>,
 ) -> Result<Exit, End> {
     let refused = |problem: &str| Err(Refusal::new(format!("{}: {problem}", path.display())).into());
     if path.as_os_str() == "-" {
@@ -199,17 +229,20 @@ fn keep(
         .suffix(".part")
         .make_in(directory, conflux::platform::create_private_file);
     // The original error message contains the temporary name.
-    let mut part = part.map_err(|error| of_file(error.kind().into()))?;
-    let bytes = ask(client)?;
+    let part = part.map_err(|error| of_file(error.kind().into()))?;
+    let length = || part.as_file().metadata().map_or(0, |it| it.len());
+    let progress = || Some(length() >> 20).filter(|size| *size > 0).map(|size| format!("received {size} MiB"));
+    with_progress(progress, || download(client, part.as_file()))?.map_err(of_file)?;
+    let bytes = length();
     // Do not keep a damaged download.
-    let summary = validate(&bytes).map_err(|problem| {
+    let summary = validate(part.path()).map_err(of_file)?.map_err(|problem| {
         let address = client.addresses().next().unwrap_or_default().to_owned();
         ClientError::BadAnswer { address, problem }
     })?;
-    part.write_all(&bytes).and_then(|()| part.as_file().sync_all()).map_err(of_file)?;
+    part.as_file().sync_all().map_err(of_file)?;
     part.persist_noclobber(path).map_err(|kept| of_file(kept.error))?;
     conflux::platform::sync_directory(directory).map_err(of_file)?;
-    tell!("{}: {summary}, {} bytes", path.display(), bytes.len());
+    tell!("{}: {summary}, {bytes} bytes", path.display());
     Ok(Exit::Good)
 }
 

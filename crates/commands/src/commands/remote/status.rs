@@ -270,8 +270,12 @@ impl Rows {
 
     /// Returns the number of rooms and the table of effects, each on new lines, or nothing if there are none.
     fn rooms_and_effects(&self) -> String {
-        let rooms = self.reports().max_by_key(|report| report.status.index).and_then(|report| report.rooms);
-        let mut text = rooms.map(|count| format!("\nrooms: {count}")).unwrap_or_default();
+        let rooms = self.reports().max_by_key(|report| report.status.index);
+        let mut text = match rooms.and_then(|report| Some((report.rooms?, report.rooms_asleep))) {
+            Some((count, 0)) => format!("\nrooms: {count}"),
+            Some((count, asleep)) => format!("\nrooms: {count}, of which {asleep} sleep"),
+            None => String::new(),
+        };
         let header = ["effect", "node", "open", "running", "stuck", "oldest", "succeeded", "failed", "given up", "why"];
         let mut table = vec![header.map(str::to_owned).to_vec()];
         let leads = |status: &StatusReport| status.leader.as_ref() == Some(&status.id);

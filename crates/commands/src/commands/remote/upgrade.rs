@@ -8,12 +8,15 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
+use conflux::UPGRADE_IN_PROGRESS;
+use conflux::status::NOTICES;
 use conflux::text::one_line;
 use conflux_core::{Digest, Index};
-use conflux_http::client::{TrialDetails, Upgrade};
+use conflux_http::client::{ClientError, TrialDetails, Upgrade};
 use conflux_http::{EditionReport, TrialReport};
 use serde_json::Value;
 
+use crate::commands::remote::progress::with_progress;
 use crate::commands::remote::{At, End, aligned, finish, print_answer, print_line};
 use crate::container::factory::Factory;
 #[cfg(feature = "scripts")]
@@ -143,11 +146,19 @@ fn ask(flags: &UpgradeFlags, script: Option<&NewScript>, is_back: bool, tested_o
     };
     // Try on a copy first, so that a failing or endless `migrate` blocks no calls.
     tell!("trying {what} on a copy of the state ...");
-    let TrialDetails { report: trial, warnings: others, calls_tried, .. } = client.try_upgrade_in_detail(&upgrade)?;
+    let TrialDetails { report: trial, warnings: others, calls_tried, rooms_asleep, migrates_sleeping, .. } =
+        client.try_upgrade_in_detail(&upgrade)?;
     let warnings = warnings(&trial, &others);
+    let sleeping = (rooms_asleep > 0).then(|| match migrates_sleeping {
+        true => format!("{rooms_asleep} sleeping rooms are not part of the dry run: the upgrade first tries them all, and then migrates them in the background"),
+        false => format!("{rooms_asleep} sleeping rooms stay as they are: `migrate` runs for them only with a new `version`"),
+    });
     if flags.dry_run {
         let has_rooms = client.report()?.rooms.is_some();
         print_line(&shown(&trial, calls_tried, &warnings, &what, has_rooms))?;
+        if let Some(sleeping) = sleeping {
+            print_line(&format!("  {sleeping}"))?;
+        }
         if script.is_some() {
             print_line(&format!(
                 "To upgrade only from what was tested here, add --tested-on {}",
@@ -157,10 +168,22 @@ fn ask(flags: &UpgradeFlags, script: Option<&NewScript>, is_back: bool, tested_o
         // As with `recover --dry-run`, a result that would lose data is a failure.
         return Ok(if warnings.is_empty() && trial.obstacle.is_none() { Exit::Good } else { Exit::BadLines });
     }
-    for warning in warnings {
+    for warning in warnings.into_iter().chain(sleeping) {
         tell!("{}", one_line(&warning));
     }
-    let now = client.upgrade(&upgrade)?;
+    let progress = || {
+        let notice = client.status().ok()?.notice?;
+        notice.split(NOTICES).find(|part| part.starts_with(UPGRADE_IN_PROGRESS)).map(|part| one_line(part).into())
+    };
+    let now = with_progress(progress, || {
+        loop {
+            match client.upgrade(&upgrade) {
+                // The trial on sleeping rooms may outlast a request.
+                Err(ClientError::Lost { .. }) if progress().is_some() => {}
+                answer => break answer,
+            }
+        }
+    })?;
     if now.index == present.index {
         return print_answer(&format!("{what}: the cluster already runs it, since index {}", now.index));
     }

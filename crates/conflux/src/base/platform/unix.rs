@@ -25,6 +25,14 @@ pub(crate) fn retry_while_shared(operation: impl Fn() -> io::Result<()>) -> io::
     operation()
 }
 
+pub(crate) fn read_at(file: &File, into: &mut [u8], offset: u64) -> io::Result<usize> {
+    std::os::unix::fs::FileExt::read_at(file, into, offset)
+}
+
+pub(crate) fn write_at(file: &File, bytes: &[u8], offset: u64) -> io::Result<usize> {
+    std::os::unix::fs::FileExt::write_at(file, bytes, offset)
+}
+
 pub(crate) fn inode(path: &Path) -> io::Result<Option<u64>> {
     Ok(Some(fs::metadata(path)?.ino()))
 }

@@ -74,6 +74,14 @@ pub(crate) fn retry_while_shared(operation: impl Fn() -> io::Result<()>) -> io::
     operation()
 }
 
+pub(crate) fn read_at(file: &File, into: &mut [u8], offset: u64) -> io::Result<usize> {
+    std::os::windows::fs::FileExt::seek_read(file, into, offset)
+}
+
+pub(crate) fn write_at(file: &File, bytes: &[u8], offset: u64) -> io::Result<usize> {
+    std::os::windows::fs::FileExt::seek_write(file, bytes, offset)
+}
+
 pub(crate) fn inode(path: &Path) -> io::Result<Option<u64>> {
     let (file, mut found) = (open(path, 0)?, BY_HANDLE_FILE_INFORMATION::default());
     // SAFETY: the handle is open, and the structure is valid for writes.

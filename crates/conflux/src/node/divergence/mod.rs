@@ -65,7 +65,9 @@ impl Divergence {
         let mut diverged = self.node.engine.watch_diverged();
         loop {
             if *diverged.borrow_and_update() {
-                self.health.divergence_notice.set(Some(LACKS_CODE.into()));
+                let damage = self.node.keeper.journal().cold().and_then(|cold| cold.damage.get());
+                let damage = damage.map(|damage| format!("{damage}. This node waits for a copy from the leader"));
+                self.health.divergence_notice.set(damage.or_else(|| Some(LACKS_CODE.into())));
                 self.await_state().await?;
                 self.health.divergence_notice.set(None);
             }

@@ -52,6 +52,8 @@ pub struct Metrics {
     pub busiest: Busiest,
     /// The number of rooms in the committed state, or `None` if the container has no rooms.
     pub rooms: Option<usize>,
+    /// The number of those rooms that sleep.
+    pub rooms_asleep: u64,
     /// The effects by kind: those that this node has a function for, and those that are open while it leads.
     pub effects: Vec<EffectMetrics>,
     /// The metrics of the Raft log.
@@ -116,6 +118,7 @@ impl Metrics {
             is_presence_failing: false,
             busiest: Busiest::default(),
             rooms: None,
+            rooms_asleep: 0,
             effects: Vec::new(),
             log: LogMetrics::default(),
             followers: Vec::new(),

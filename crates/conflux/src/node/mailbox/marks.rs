@@ -12,6 +12,10 @@ pub(crate) struct Mark {
     /// Whether the batch switches the cluster to this release's disk and message formats. All members must support
     /// them.
     pub(crate) raises_level: bool,
+    /// Whether it switches to the formats in which rooms can sleep. All members must support them.
+    pub(crate) allows_sleep: bool,
+    /// Whether all sleeping rooms now fit the code of the last upgrade.
+    pub(crate) ends_sweep: bool,
     /// Whether the batch makes all nodes forget the earlier ones.
     pub(crate) purges: bool,
     /// The digests of scripts that must no longer trigger an automatic upgrade when nodes restart with them. Ignored

@@ -30,8 +30,15 @@ pub(crate) struct ReadyUpgrade {
     /// Whether to refuse the upgrade if it would lose something, such as a method. See `Fork::upgrade_safely`.
     pub(crate) is_careful: bool,
     pub(crate) mark: Mark,
-    /// Receives `Ok` once the upgrade is applied, or the reason for a refusal. Dropped if the leadership ends first.
-    pub(crate) answer: oneshot::Sender<Result<(), String>>,
+    /// Dropped if the leadership ends first.
+    pub(crate) answer: oneshot::Sender<UpgradeAnswer>,
+}
+
+pub(crate) enum UpgradeAnswer {
+    Applied,
+    Refused(String),
+    /// The leader is still working through the sleeping rooms, and has come this far. It stops unless it is asked again.
+    Waiting(String),
 }
 
 pub(crate) struct Mailbox {

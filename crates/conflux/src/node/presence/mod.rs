@@ -81,6 +81,11 @@ impl Attendance {
         lock(&self.roll).as_mut().map(|roll| std::mem::take(&mut roll.changed)).unwrap_or_default()
     }
 
+    /// Returns the rooms that have users.
+    pub(crate) fn visited(&self) -> BTreeSet<RoomName> {
+        lock(&self.roll).iter().flat_map(Roll::rooms).cloned().collect()
+    }
+
     /// Returns the users who are present in a room but not in `recorded`, and those for whom the opposite holds. A new
     /// leader withholds the latter until it has waited for the reports, and then marks the room as changed.
     pub(crate) fn differences(&self, room: &Option<RoomName>, recorded: &[String]) -> (Vec<String>, Vec<String>) {

@@ -90,6 +90,10 @@ impl Roll {
         self.rooms.get(room).into_iter().flatten().map(|(user, seen)| (user, seen.nodes > 0))
     }
 
+    pub(super) fn rooms(&self) -> impl Iterator<Item = &RoomName> {
+        self.rooms.keys().flatten()
+    }
+
     /// Applies a node's report. Returns `false` if earlier reports are missing, so that the whole list is needed.
     pub(super) fn apply_report(&mut self, from: &NodeName, report: PresenceReport, now: Instant) -> bool {
         let PresenceReport { start, number, is_whole, present, mut absent } = report;

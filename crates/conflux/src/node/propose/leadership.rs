@@ -11,11 +11,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use conflux_core::bugs::{self, Bug};
 use conflux_core::fork::UserCalls;
-use conflux_core::level::purge_digest;
+use conflux_core::level::{SLEEP_LEVEL, purge_digest};
 use conflux_core::{
     Addendum, Batch, CallNumber, Container, FORMAT_LEVEL, FirstTries, Fork, Index, Record, Request, Requester,
     SessionId, SessionKey, Stamps, Verdict, audit,
 };
+use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesOrdered;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -28,6 +29,8 @@ use crate::node::propose::Proposer;
 use crate::node::propose::planner::Planner;
 use crate::node::propose::screen::Screen;
 use crate::node::propose::shares::{BATCH_TIME_MAX, Shares};
+use crate::node::propose::sleep::Sleep;
+use crate::node::propose::sweep::Step;
 use crate::node::propose::timing::{self, CallTimer};
 use crate::raft::{Proposal, Proposed};
 use crate::replica::local::{Local, Precomputed};
@@ -43,6 +46,9 @@ const BATCH_CALLS_MIN: usize = 16;
 pub(crate) const QUICK_COMMIT: Duration = Duration::from_millis(1);
 
 type Ticket = Pin<Box<dyn Future<Output = Proposed> + Send>>;
+
+/// The state that lasts for a whole term as the leader.
+pub(crate) type TermState<C> = (Planner<<C as Container>::Method>, Screen, Shares, Sleep<C>);
 
 pub(crate) struct Leadership<'a, C: Container> {
     pub(crate) proposer: &'a Proposer,
@@ -87,6 +93,11 @@ pub(crate) struct Leadership<'a, C: Container> {
     pub(crate) planner: &'a mut Planner<C::Method>,
     pub(crate) screen: &'a mut Screen,
     pub(crate) shares: &'a mut Shares,
+    pub(crate) sleep: &'a mut Sleep<C>,
+    /// The running step of a pass over the sleeping rooms.
+    pub(super) step: Option<BoxFuture<'static, Step>>,
+    /// The number of the replica's flushes that `fork` has followed.
+    pub(super) flushes: u64,
     /// The number of batches that were proposed on `fork`, and how many of the first of them were applied.
     pub(crate) handed_in: u64,
     pub(crate) applied: u64,
@@ -104,8 +115,9 @@ impl<'a, C: Container> Leadership<'a, C> {
         calls: &'a CallQueue<C>,
         term: u64,
         compare_after: u64,
-        (planner, screen, shares): &'a mut (Planner<C::Method>, Screen, Shares),
+        (planner, screen, shares, sleep): &'a mut TermState<C>,
     ) -> Self {
+        let flushes = local.flushes.load(Ordering::Acquire);
         let (store, resets) = {
             let store = local.store();
             (store.clone(), local.resets())
@@ -141,6 +153,9 @@ impl<'a, C: Container> Leadership<'a, C> {
             planner,
             screen,
             shares,
+            sleep,
+            step: None,
+            flushes,
             handed_in: 0,
             applied: 0,
             own_session: None,
@@ -155,13 +170,18 @@ impl<'a, C: Container> Leadership<'a, C> {
 
     /// Gives the next batch its `Addendum`: the secret for its calls' random numbers, and the scripts that must no
     /// longer trigger an automatic upgrade. Only a cluster that has or is switching to the newest formats gets one.
-    pub(crate) fn attach(&mut self, Mark { raises_level, mut settled, .. }: Mark) {
+    pub(crate) fn attach(&mut self, Mark { raises_level, allows_sleep, ends_sweep, mut settled, .. }: Mark) {
         let store = self.fork.store();
         if store.settled_files().is_pending() {
             settled.push(self.proposer.node.program.code);
         }
-        let has_level = raises_level || self.starts_at_highest_level || store.level() == FORMAT_LEVEL;
-        self.fork.attach(has_level.then(|| Addendum::new(self.proposer.node.next_key(), settled)));
+        let has_level = raises_level || self.starts_at_highest_level || store.level() >= FORMAT_LEVEL;
+        let level = if allows_sleep { SLEEP_LEVEL } else { store.level().max(FORMAT_LEVEL) };
+        self.fork.attach(has_level.then(|| {
+            let mut addendum = Addendum::new(self.proposer.node.next_key(), settled);
+            (addendum.level, addendum.ends_sweep) = (level, ends_sweep);
+            addendum
+        }));
     }
 
     /// Proposes a batch without calls.
@@ -278,6 +298,7 @@ impl<'a, C: Container> Leadership<'a, C> {
             {
                 self.screen.sizes.change(room, &**action);
                 self.planner.touch(Some(room.clone()));
+                self.sleep.touch(room, || rooms.contains(self.fork.store().state(), room));
             }
         }
     }

@@ -1,5 +1,6 @@
 //! Takes calls to the leader, and turns them into batches.
 
+mod awake;
 mod forward;
 mod leadership;
 mod open_effects;
@@ -10,6 +11,8 @@ mod room_sizes;
 mod screen;
 pub(crate) mod sequencer;
 mod shares;
+mod sleep;
+mod sweep;
 mod timer_budget;
 mod timing;
 

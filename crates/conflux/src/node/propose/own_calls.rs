@@ -10,6 +10,7 @@ use conflux_core::{
 
 use crate::base::test_clock::Idle;
 use crate::node::handle::OWN_SESSION;
+use crate::node::health::status::NOTICES;
 use crate::node::propose::leadership::Leadership;
 use crate::node::propose::plan::{Job, Now};
 use crate::node::propose::planner::{OwnCall, Room};
@@ -22,6 +23,10 @@ impl<C: Container> Leadership<'_, C> {
     /// Builds a batch from `requests` and submits it. The due timers of their rooms run first, so that, for example, an
     /// expired lock is not renewed. One batch of the leader's other calls also goes first.
     pub(crate) async fn propose(&mut self, requests: Vec<Request<C>>) -> Result<(), Stop> {
+        if self.fork.is_damaged() {
+            return Ok(());
+        }
+        let unavailable = self.move_rooms(&requests).await?;
         let (stamps, begun, rooms) = (self.stamps(), self.proposer.node.now(), self.rooms_of(&requests));
         for round in 0.. {
             if self.fork.is_damaged() {
@@ -50,6 +55,7 @@ impl<C: Container> Leadership<'_, C> {
             self.propose_own(calls, stamps).await?;
         }
         self.postpone(&requests);
+        self.refuse_unavailable(&requests, &unavailable);
         self.propose_at(requests, stamps).await
     }
 
@@ -74,9 +80,15 @@ impl<C: Container> Leadership<'_, C> {
             if is_long { proposer.planning.run(true, ask) } else { proposer.planning.run_of(&**store.container(), ask) }
         }
         self.planner.start_effects(self.applied, now);
+        if self.fork.store().sleeping().count() == 0 {
+            self.planner.visited.clear();
+        }
         proposer.is_wake_failing.store(self.planner.is_wake_failing(), Ordering::Relaxed);
         proposer.is_presence_failing.store(self.planner.is_presence_failing(), Ordering::Relaxed);
-        let notice = self.planner.problem().or_else(|| self.screen.problem()).or_else(|| self.planner.slow_hook());
+        let notice = self.sleep.problem(self.fork.store(), now.instant).into_iter();
+        let notice =
+            notice.chain(self.planner.problem().or_else(|| self.screen.problem()).or_else(|| self.planner.slow_hook()));
+        let notice = notice.reduce(|first, second| format!("{first}{NOTICES}{second}"));
         if proposer.waking_notice.set(notice.clone())
             && let Some(notice) = notice
         {
@@ -87,7 +99,8 @@ impl<C: Container> Leadership<'_, C> {
     /// Returns how long until the leader has a call of its own to make, or other background work.
     pub(crate) fn until_due(&self) -> Option<Duration> {
         let now = Now { instant: self.proposer.node.now(), stamps: self.stamps() };
-        self.planner.until_due(now).into_iter().chain(self.screen.sizes.until_due(now.instant)).min()
+        let sleep = self.sleep.until_due(self.fork.store(), !self.planner.visited.is_empty(), now);
+        [self.planner.until_due(now), self.screen.sizes.until_due(now.instant), sleep].into_iter().flatten().min()
     }
 
     /// Answers a test that waits for the leader to be idle, if it is. Returns whether one still waits.
@@ -108,7 +121,7 @@ impl<C: Container> Leadership<'_, C> {
     }
 
     /// Returns the open session that numbers the leader's own calls.
-    async fn own_session(&mut self, stamps: Stamps) -> Result<Option<(SessionId, SessionKey)>, Stop> {
+    pub(super) async fn own_session(&mut self, stamps: Stamps) -> Result<Option<(SessionId, SessionKey)>, Stop> {
         if self.own_session.as_ref().is_none_or(|id| self.fork.store().sessions().key(id).is_none()) {
             let me = self.proposer.node.me();
             let number = self.proposer.node.next_batch().1 | OWN_SESSION;

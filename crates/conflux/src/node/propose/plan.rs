@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conflux_core::bugs::{self, Bug};
+use conflux_core::sleep::{Alarms, Clock, Due};
 use conflux_core::text::one_line;
 use conflux_core::{Digest, Failure, Payload, Presence, Stamps, Wake};
 use tokio::time::Instant;
@@ -25,6 +26,17 @@ const SHORT_LIST: usize = 64;
 const LIST_PAUSE: Duration = Duration::from_micros(40);
 const SLOW_LIST: Duration = Duration::from_millis(2);
 const SLOW_LIST_PAUSES: u32 = 2;
+
+/// Returns the events that must wake a room with this timer and presence.
+pub(super) fn alarms<M>(wake: Option<&Wake<M>>, presence: Option<&Presence<M>>) -> Alarms {
+    let due = |wake: &Wake<M>| match wake.time_ms() {
+        Some(at_ms) => Due { clock: Clock::Wall, at_ms },
+        None => {
+            Due { clock: Clock::Elapsed, at_ms: wake.at.as_nanos().div_ceil(1_000_000).try_into().unwrap_or(u64::MAX) }
+        }
+    };
+    Alarms { timer: wake.map(due), tracks_presence: presence.is_some() }
+}
 
 /// The current time by the monotonic clock and by the cluster's clocks.
 #[derive(Clone, Copy)]
@@ -117,6 +129,16 @@ impl<M: Payload + Clone> Plan<M> {
     pub(super) fn is_empty(&self) -> bool {
         let has_lists = !self.effects.is_empty() || self.presence.is_some() || self.list_problem.is_some();
         matches!(self.wake, Ok(None)) && self.is_listed && !has_lists && !self.is_ended
+    }
+
+    /// Returns the alarms with which the room may sleep, or `None` if it must stay awake.
+    pub(super) fn alarms(&self, now: Now, timer_near: Duration) -> Option<Alarms> {
+        let wake = self.wake.as_ref().ok()?.as_ref();
+        let is_due = wake.is_some_and(|wake| wake.remaining(now.stamps.time_ms, now.stamps.elapsed) < timer_near);
+        let has_users = self.presence.as_ref().is_some_and(|it| !it.users.is_empty() || !self.moved.0.is_empty());
+        let has_effects = !self.effects.is_empty() && !bugs::is(Bug::SleepWithOpenEffect);
+        let is_busy = is_due || has_users || has_effects || self.effects.has_more || self.list_problem.is_some();
+        (self.is_listed && !is_busy && !self.is_ended).then(|| alarms(wake, self.presence.as_ref()))
     }
 
     pub(super) fn set_wake(&mut self, wake: Result<Option<Wake<M>>, Failure>, now: Instant) {

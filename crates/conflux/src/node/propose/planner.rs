@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conflux_core::bugs::{self, Bug};
+use conflux_core::sleep::Alarms;
 use conflux_core::text::one_line;
 use conflux_core::{Agenda, Container, Failure, Payload, RoomName, Store, agendas_since, panics};
 use serde_json::Value;
@@ -46,6 +47,8 @@ pub(crate) struct Planner<M> {
     asked_last: Room,
     /// The rooms to ask before the next batch.
     changed: BTreeSet<Room>,
+    /// The rooms without a plan whose users have changed. They may sleep.
+    pub(super) visited: BTreeSet<RoomName>,
     /// The changed rooms whose long lists are read later.
     deferred: BTreeSet<(Instant, Room)>,
     /// The rooms whose effects have further parts to list. They take turns, and the next may continue at `continue_at`.
@@ -81,6 +84,7 @@ impl<M: Payload + Clone> Planner<M> {
             unplanned: BTreeSet::new(),
             asked_last: None,
             changed: BTreeSet::new(),
+            visited: BTreeSet::new(),
             deferred: BTreeSet::new(),
             unfinished: VecDeque::new(),
             continue_at: Instant::now(),
@@ -111,6 +115,7 @@ impl<M: Payload + Clone> Planner<M> {
         self.deferred.clear();
         self.unfinished.clear();
         self.changed.clear();
+        self.visited = self.attendance.visited();
     }
 
     /// Clears the backoffs and rate limits, because an upgrade may have fixed a failing call.
@@ -157,6 +162,17 @@ impl<M: Payload + Clone> Planner<M> {
         self.changed.insert(room);
     }
 
+    /// Returns the alarms with which a room may sleep, or `Some(None)` if it must stay awake. Returns `None` if that is not
+    /// known yet, and has the room asked.
+    pub(super) fn alarms(&mut self, room: &RoomName, now: Now, timer_near: Duration) -> Option<Option<Alarms>> {
+        let room = Some(room.clone());
+        if self.unplanned.contains(&room) || self.changed.contains(&room) {
+            self.changed.insert(room);
+            return None;
+        }
+        Some(self.plans.get(&room).map_or(Some(Alarms::default()), |plan| plan.alarms(now, timer_near)))
+    }
+
     /// Has `rooms` asked next, if they were not asked yet. Returns whether there are such rooms.
     pub(super) fn ask_now(&mut self, rooms: &BTreeSet<Room>) -> bool {
         let unplanned = rooms.intersection(&self.unplanned);
@@ -181,6 +197,8 @@ impl<M: Payload + Clone> Planner<M> {
         for room in &rooms {
             if let Some(Plan { presence: Some(presence), moved, .. }) = self.plans.get_mut(room) {
                 *moved = self.attendance.differences(room, &presence.users);
+            } else {
+                self.visited.extend(room.clone());
             }
         }
         for Finished { ticket, room, id, outcome } in self.effects.take_finished() {

@@ -53,7 +53,8 @@ impl Screen {
         let (rooms, now, mut postponed) = (store.container().rooms(), Instant::now(), Vec::new());
         self.penalties.retain(|_, until| *until > now);
         // Each call creates at most one room.
-        let is_nearly_full = rooms.is_some_and(|rooms| rooms.count(store.state()) + requests.len() > self.rooms_max);
+        let count = store.room_count();
+        let is_nearly_full = count.is_some_and(|count| count + requests.len() > self.rooms_max);
         let is_clear = self.penalties.is_empty() && self.sizes.too_large.is_empty() && !is_nearly_full;
         if users.values().all(|user| is_clear && !user.is_room_effect()) {
             return postponed;
@@ -78,7 +79,7 @@ impl Screen {
                 self.sizes.measure_now(store, room);
             }
             let is_new = !rooms.contains(store.state(), room) && !created.contains(room);
-            let message = if is_new && rooms.count(store.state()) + created.len() >= self.rooms_max {
+            let message = if is_new && count.unwrap_or(0) + created.len() >= self.rooms_max {
                 Some(too_many_rooms(self.rooms_max))
             } else {
                 (!is_new && self.sizes.too_large.contains(room)).then(|| room_too_large(room, self.sizes.bytes_max))

@@ -12,19 +12,21 @@ use std::time::Duration;
 use bytes::Bytes;
 use conflux_core::payload::decode_foreign;
 use conflux_core::{BatchId, CallNumber, Container, Index, Request, SessionId, SessionKey, Stamps};
-use futures_util::StreamExt;
+use futures_util::future::OptionFuture;
+use futures_util::{FutureExt, StreamExt};
 use tokio::time::Instant;
 
 use crate::calls::call_queue::AnyCalls;
 use crate::calls::call_queue::CallQueue;
 use crate::message::{Calls, DecidedCalls, Message, SentCall, Source};
-use crate::node::mailbox::ReadyUpgrade;
 use crate::node::mailbox::marks::{Mark, WantedMark};
+use crate::node::mailbox::{ReadyUpgrade, UpgradeAnswer};
 use crate::node::propose::Proposer;
-use crate::node::propose::leadership::{Leadership, QUICK_COMMIT};
+use crate::node::propose::leadership::{Leadership, QUICK_COMMIT, TermState};
 use crate::node::propose::planner::Planner;
 use crate::node::propose::screen::Screen;
 use crate::node::propose::shares::Shares;
+use crate::node::propose::sleep::Sleep;
 use crate::node::propose::timer_budget::TICK;
 use crate::raft::{Proposed, View, Watcher};
 use crate::replica::local::Local;
@@ -62,7 +64,7 @@ enum End {
 }
 
 /// The number of a term as the leader, and the state that lasts for all of it.
-type Term<M> = (u64, (Planner<M>, Screen, Shares));
+type Term<C> = (u64, TermState<C>);
 
 pub(crate) struct Sequencer<C: Container> {
     pub(crate) proposer: Arc<Proposer>,
@@ -75,7 +77,7 @@ impl<C: Container> Sequencer<C> {
     pub(crate) async fn propose_batches(self) -> Result<(), Stop> {
         let mut watcher = self.proposer.node.engine.watch();
         let mut was_damaged = false;
-        let mut led: Option<Term<C::Method>> = None;
+        let mut led: Option<Term<C>> = None;
         loop {
             let _ = watcher.view();
             let leading = self.proposer.node.engine.leading();
@@ -121,7 +123,7 @@ impl<C: Container> Sequencer<C> {
         term: u64,
         watcher: &mut Watcher,
         was_damaged: &mut bool,
-        led: &mut Option<Term<C::Method>>,
+        led: &mut Option<Term<C>>,
     ) -> Result<End, Stop> {
         let heartbeat = self.proposer.node.options.timing.heartbeat;
         let fork_point = tokio::select! {
@@ -144,7 +146,7 @@ impl<C: Container> Sequencer<C> {
         let Proposer { node, effects, attendance, .. } = &*self.proposer;
         let (_, lasting) = led.get_or_insert_with(|| {
             let planner = Planner::new(effects.clone(), attendance.clone(), node.published.news_now().generation);
-            (term, (planner, Screen::new(&node.options), Shares::default()))
+            (term, (planner, Screen::new(&node.options), Shares::default(), Sleep::new(&node.options.settings)))
         });
         let mut leadership =
             Leadership::new(&self.proposer, &self.local, &self.calls, term, self.compare_after(), lasting);
@@ -157,6 +159,7 @@ impl<C: Container> Sequencer<C> {
         self.proposer.node.broadcast(kind::LEADING, Bytes::new());
         let ended = leadership.serve(watcher).await;
         self.local.expect_nothing();
+        leadership.sleep.restart(leadership.applied == leadership.handed_in);
         *was_damaged = leadership.fork.is_damaged();
         ended
     }
@@ -188,9 +191,10 @@ impl<C: Container> Leadership<'_, C> {
             if *diverged.borrow_and_update() {
                 return Ok(End::Again);
             }
+            self.follow_flushes();
             if !has_failed
                 && !self.fork.is_damaged()
-                && let Some(ready) = self.proposer.mailbox.take_upgrade()
+                && let Some(ready) = self.next_upgrade().await?
             {
                 has_failed |= self.upgrade(ready).await?;
             }
@@ -250,6 +254,7 @@ impl<C: Container> Leadership<'_, C> {
                     }
                 }
                 _ = diverged.changed() => {}
+                Some(step) = OptionFuture::from(self.step.as_mut()) => self.end_step(step),
                 () = self.proposer.node.wake.notified(), if idle => {}
                 () = tokio::time::sleep(pause), if idle => {
                     self.unpark();
@@ -258,7 +263,7 @@ impl<C: Container> Leadership<'_, C> {
                     self.compare_if_idle(elapsed);
                     if self.fork.is_due(elapsed) || self.proposer.divergence.comparison.is_wanted() || self.until_due() == Some(Duration::ZERO) {
                         self.propose(Vec::new()).await?;
-                    } else if self.planner.awaits_elapsed() && elapsed.saturating_sub(self.fork.store().stamps().elapsed) >= TICK {
+                    } else if (self.planner.awaits_elapsed() || self.sleep.awaits_elapsed(self.fork.store())) && elapsed.saturating_sub(self.fork.store().stamps().elapsed) >= TICK {
                         self.mark(Mark::default(), None).await?;
                     }
                 }
@@ -460,6 +465,20 @@ impl<C: Container> Leadership<'_, C> {
         rest
     }
 
+    /// Advances the work on sleeping rooms. Returns an upgrade that needs no more of it.
+    async fn next_upgrade(&mut self) -> Result<Option<ReadyUpgrade>, Stop> {
+        // A busy leader may always have another event first.
+        if let Some(step) = self.step.as_mut().and_then(FutureExt::now_or_never) {
+            self.end_step(step);
+        }
+        let proposer = self.proposer;
+        let admit = |ready| proposer.deciding.run(true, || self.admit_upgrade(ready));
+        match proposer.mailbox.take_upgrade().and_then(admit) {
+            Some(ready) => Ok(Some(ready)),
+            None => self.scan().await,
+        }
+    }
+
     /// Builds and submits the batch of an upgrade. Returns whether a batch was submitted.
     async fn upgrade(&mut self, ready: ReadyUpgrade) -> Result<bool, Stop> {
         let ReadyUpgrade { term, from, since, upgrade, is_careful, mark, answer } = ready;
@@ -488,7 +507,7 @@ impl<C: Container> Leadership<'_, C> {
                 );
                 let notify = move |proposed| {
                     if proposed == Proposed::Applied {
-                        let _ = answer.send(Ok(()));
+                        let _ = answer.send(UpgradeAnswer::Applied);
                     }
                 };
                 self.planner.forget_backoffs();
@@ -498,7 +517,7 @@ impl<C: Container> Leadership<'_, C> {
                 self.hand_in(batch, 0, notify).await.map(|()| true)
             }
             Err(failure) => {
-                let _ = answer.send(Err(failure.to_string()));
+                let _ = answer.send(UpgradeAnswer::Refused(failure.to_string()));
                 Ok(false)
             }
         }

@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use conflux_core::FORMAT_LEVEL;
+use conflux_core::level::SLEEP_LEVEL;
 use tokio::time::Instant;
 
 use crate::node::leader_requests::{LeaderReply, MemberError};
@@ -42,7 +43,10 @@ impl Upgrades {
     /// Switches the cluster to this release's formats once all members have run this release for long enough. Until
     /// then, returns a status text that explains the wait.
     pub(crate) async fn check_level(&self, way_back: &mut WayBack) -> Option<String> {
-        let level = self.node.published.news_now().level.filter(|level| *level < FORMAT_LEVEL)?;
+        let level = self.node.published.news_now().level?;
+        if level >= FORMAT_LEVEL {
+            return self.allow_sleep(level).await;
+        }
         let open = format!(
             "the cluster keeps format level {level}, so the earlier release of conflux can be started again. `random()` and `uuid()` are \
              predictable below level {FORMAT_LEVEL}"
@@ -65,9 +69,37 @@ impl Upgrades {
         Some(format!("{open}. The level rises in about {hours} h, or with `conflux upgrade --format-level`"))
     }
 
+    /// Raises the level for `--rooms-awake`, as the leader. Returns a status text if a member prevents that.
+    async fn allow_sleep(&self, level: u8) -> Option<String> {
+        self.node
+            .options
+            .settings
+            .rooms_awake()
+            .and(self.node.published.news_now().rooms)
+            .filter(|_| level < SLEEP_LEVEL)?;
+        let term = self.node.engine.leading()?;
+        let _voters_stay = self.membership.lock_voters().await;
+        let offers = self.offers(&[]).await;
+        let behind = offers.iter().filter(|(_, offer)| offer.as_ref().is_none_or(|offer| offer.level < SLEEP_LEVEL));
+        let behind = Vec::from_iter(behind.map(|(member, _)| &*member.name)).join(", ");
+        if !behind.is_empty() {
+            return Some(format!(
+                "--rooms-awake has no effect until all members support format level {SLEEP_LEVEL} (down, or not on this \
+                 release: {behind})"
+            ));
+        }
+        let mark = Mark { allows_sleep: true, ..Mark::default() };
+        if self.mailbox.commit_mark(term, mark, self.node.options.timing.election_timeout_max * 2).await {
+            tracing::info!(
+                "rooms can sleep now: the cluster has format level {SLEEP_LEVEL}, which earlier releases cannot read"
+            );
+        }
+        None
+    }
+
     /// Asks the leader to switch the cluster to this release's formats.
     pub(crate) async fn request_level(&self) -> Result<(), MemberError> {
-        if self.node.published.news_now().level == Some(FORMAT_LEVEL) {
+        if self.node.published.news_now().level >= Some(FORMAT_LEVEL) {
             return Ok(());
         }
         // A leader of an earlier release would not answer.
@@ -82,7 +114,7 @@ impl Upgrades {
         let not_done = || LeaderReply::NotLeading("the leader could not commit the change".into());
         let Some(term) = self.node.engine.leading() else { return not_done() };
         let _voters_stay = self.membership.lock_voters().await;
-        if self.node.published.news_now().level == Some(FORMAT_LEVEL) {
+        if self.node.published.news_now().level >= Some(FORMAT_LEVEL) {
             return LeaderReply::Done;
         }
         let offers = self.offers(&[]).await;
@@ -95,8 +127,8 @@ impl Upgrades {
         let has_upgraded = self.node.published.running().editions.len() > 1;
         let mark = Mark {
             raises_level: true,
-            purges: false,
             settled: superseded.filter(|_| has_upgraded).map(|(_, code)| code).collect(),
+            ..Mark::default()
         };
         if self.mailbox.commit_mark(term, mark, self.node.options.timing.election_timeout_max * 2).await {
             LeaderReply::Done

@@ -11,15 +11,15 @@ mod rolling;
 
 use std::collections::VecDeque;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use conflux_core::level::FORMAT_LEVEL_MIN;
+use conflux_core::level::{FORMAT_LEVEL_MIN, SLEEP_LEVEL};
 use conflux_core::{Edition, FORMAT_LEVEL, Index, NodeName, Upgrade};
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::base::notice::Notice;
 use crate::base::process;
@@ -29,7 +29,7 @@ use crate::node::handle::Handle;
 use crate::node::health::Health;
 use crate::node::leader_requests::{LeaderReply, LeaderRequests, LeaderService, MemberError};
 use crate::node::mailbox::marks::Mark;
-use crate::node::mailbox::{Mailbox, ReadyUpgrade};
+use crate::node::mailbox::{Mailbox, ReadyUpgrade, UpgradeAnswer};
 use crate::node::membership::Membership;
 use crate::node::read::{ReadError, Reader};
 use crate::node::upgrade::objection::Examiner;
@@ -40,6 +40,11 @@ use crate::wire::{Arrival, Kind, kind};
 
 /// The time that an upgrade may take to load the new code and convert the state, excluding message delays.
 const LOAD_TIME: Duration = Duration::from_secs(20);
+
+/// Starts the reply of a leader that is working through the sleeping rooms. It comes after `PROGRESS_PAUSE`.
+#[doc(hidden)]
+pub const UPGRADE_IN_PROGRESS: &str = "an upgrade is in progress";
+const PROGRESS_PAUSE: Duration = Duration::from_millis(250);
 
 /// How many refused upgrade requests a leader remembers, so that it also refuses their duplicates.
 const REFUSALS_MAX: usize = 64;
@@ -160,9 +165,14 @@ impl Upgrades {
     /// Upgrades the cluster to other container code, and waits until this node runs it.
     pub(crate) async fn upgrade(&self, wanted: UpgradeWanted) -> Result<Edition, UpgradeError> {
         let patience = self.node.options.deadline + LOAD_TIME;
-        let deadline = Instant::now() + patience;
         let to = wanted.to;
-        self.requests.ask(self, kind::UPGRADE, wanted.encode(), deadline, patience, LOAD_TIME).await?;
+        let deadline = loop {
+            let deadline = Instant::now() + patience;
+            match self.requests.ask(self, kind::UPGRADE, wanted.encode(), deadline, patience, LOAD_TIME).await {
+                Err(MemberError::Deadline(_, why)) if why.contains(UPGRADE_IN_PROGRESS) => {}
+                asked => break asked.map(|()| deadline.max(Instant::now() + self.node.options.deadline))?,
+            }
+        };
         match self.reader.read_barrier(deadline.saturating_duration_since(Instant::now())).await {
             Ok(()) => {}
             Err(ReadError::Deadline(..)) => return Err(UpgradeError::Deadline(patience, self.health.waiting_for())),
@@ -213,6 +223,15 @@ impl Upgrades {
             refused.push_front((wanted.id, why.clone()));
             refused.truncate(REFUSALS_MAX);
         }
+        drop(refused);
+        if let LeaderReply::NotLeading(text) = &asked
+            && text.starts_with(UPGRADE_IN_PROGRESS)
+        {
+            let news = DeployNews { running: self.node.source(), text: text.clone() };
+            self.node.broadcast(kind::DEPLOY, news.encode());
+            *self.latest_report.lock().unwrap_or_else(PoisonError::into_inner) = Some((news, Instant::now()));
+            sleep(PROGRESS_PAUSE).await;
+        }
         asked
     }
 
@@ -258,9 +277,9 @@ impl Upgrades {
             let (answer, answered) = oneshot::channel();
             let others = offers.iter().filter_map(|(_, offer)| Some(offer.as_ref()?.source.code));
             let mark = Mark {
-                purges: false,
                 raises_level,
                 settled: others.chain([self.node.program.code]).filter(|_| cause == Cause::Command).collect(),
+                ..Mark::default()
             };
             self.mailbox.put_upgrade(ReadyUpgrade { term, from, since, upgrade, is_careful, mark, answer });
             let mut watcher = self.node.engine.watch();
@@ -269,8 +288,9 @@ impl Upgrades {
             tokio::select! {
                 biased;
                 answer = answered => match answer {
-                    Ok(Ok(())) => LeaderReply::Done,
-                    Ok(Err(why)) => LeaderReply::Refused(why),
+                    Ok(UpgradeAnswer::Applied) => LeaderReply::Done,
+                    Ok(UpgradeAnswer::Refused(why)) => LeaderReply::Refused(why),
+                    Ok(UpgradeAnswer::Waiting(progress)) => LeaderReply::NotLeading(format!("{UPGRADE_IN_PROGRESS}: {progress}")),
                     Err(_) => not_done(),
                 },
                 () = deposed => not_done(),
@@ -299,7 +319,7 @@ impl Upgrades {
         }
         let behind = behind(offers).join(", ");
         let level = self.node.published.news_now().level;
-        if features.is_empty() || raises_level || level.map_or(behind.is_empty(), |level| level == FORMAT_LEVEL) {
+        if features.is_empty() || raises_level || level.map_or(behind.is_empty(), |level| level >= FORMAT_LEVEL) {
             return Ok(());
         }
         let first = if behind.is_empty() { String::new() } else { format!("start {behind} with this release, and ") };
@@ -333,7 +353,7 @@ impl Upgrades {
         // Send all requests before awaiting the first answer.
         let ask = |member: Member| {
             let answer =
-                self.node.request(&member.name, kind::EDITION, Bytes::from_static(&[FORMAT_LEVEL, ASKS_FOR_KINDS]));
+                self.node.request(&member.name, kind::EDITION, Bytes::from_static(&[SLEEP_LEVEL, ASKS_FOR_KINDS]));
             (member, answer)
         };
         let asked: Vec<_> = members.map(ask).collect();
@@ -412,7 +432,7 @@ impl Upgrades {
         if let Some(reply) = arrival.reply {
             let (running, follows) = (self.node.published.running(), self.node.program.follows);
             let methods = if follows && running.carried.is_some() { running.methods.clone() } else { Vec::new() };
-            let level = arrival.body.first().map_or(FORMAT_LEVEL_MIN, |asked| FORMAT_LEVEL.min(*asked));
+            let level = arrival.body.first().map_or(FORMAT_LEVEL_MIN, |asked| SLEEP_LEVEL.min(*asked));
             let has_kinds = arrival.body.get(1) == Some(&ASKS_FOR_KINDS);
             reply.send(
                 Offer {

@@ -171,7 +171,7 @@ impl Upgrades {
         }
         let (Objection { text, is_passing }, _) = seen.refused.as_ref()?;
         if !is_passing
-            && self.node.published.news_now().level == Some(FORMAT_LEVEL)
+            && self.node.published.news_now().level >= Some(FORMAT_LEVEL)
             && !self.node.replica.settled_files().contains(self.node.program.code)
         {
             // Persist the refusal. Its cause, such as recent actions that the new code ignores, may be gone after a
@@ -211,7 +211,7 @@ impl Upgrades {
             return Some(format!("{open} (down, or not on this release: {})", names.join(", ")));
         }
         let left = way_back.all_follow(Instant::now());
-        if left.is_zero() || self.node.published.news_now().level == Some(FORMAT_LEVEL) {
+        if left.is_zero() || self.node.published.news_now().level >= Some(FORMAT_LEVEL) {
             let wanted = self.own_upgrade(from, "all nodes ran a new release of conflux for a day")?;
             if let LeaderReply::Done = self.lead_upgrade(&wanted, Cause::Command).await {
                 return None;

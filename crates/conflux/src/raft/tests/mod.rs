@@ -37,7 +37,7 @@ impl Replica for Empty {
     }
 
     fn restore(self: Arc<Self>, _: &mut dyn Read, _: u64) -> Result<Install, Stop> {
-        Ok(Box::new(|| {}))
+        Ok(Box::new(drop))
     }
 
     fn report_stop(&self, _: &Stop) {}

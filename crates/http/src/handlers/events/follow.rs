@@ -18,6 +18,7 @@ use crate::context::patch_cache::{FollowEvent, Followed};
 use crate::context::query::parameters;
 use crate::handlers::events::sse::{RETRY_MS, feed};
 use crate::handlers::events::subscribe::last_event_id;
+use crate::handlers::read::rooms_sleep;
 use crate::protocol::event_id::EventId;
 use crate::protocol::response::Refused;
 use crate::server::Ending;
@@ -34,6 +35,7 @@ pub(crate) async fn follow(
         return Err(Refused::bad("bad_query", message));
     }
     let [] = parameters(&uri, [])?;
+    app.node.check_state().map_err(rooms_sleep)?;
     let begun = Follower::begin(app.clone(), last_event_id(&headers)?);
     feed(app, ending, stream::once(begun).filter_map(ready).flat_map(Follower::chunks))
 }
@@ -71,6 +73,8 @@ impl Follower {
             } else if self.ready.is_empty() {
                 self.state.changed().await.ok()?;
             }
+            // A patch would show a room that goes to sleep as removed.
+            self.app.node.check_state().ok()?;
         }
     }
 

@@ -199,7 +199,11 @@ impl Following {
     fn reset(&mut self, shown: Arc<Shown>) {
         (self.history, self.state_index) = (shown.history, shown.index);
         let head = format!("id: {}-{}\nevent: reset\ndata: ", shown.history, shown.index);
-        self.ready.extend([head.into(), shown.bytes(), Bytes::from_static(b"\n\n")]);
+        let (head, body) = match self.scope.is_room || self.scope.node.check_state().is_ok() {
+            true => (head, shown.bytes()),
+            false => (head + r#"{"rooms_sleep":true,"#, shown.bytes().slice(1..)),
+        };
+        self.ready.extend([head.into(), body, Bytes::from_static(b"\n\n")]);
         self.app.counters.sent(1, 1);
     }
 }

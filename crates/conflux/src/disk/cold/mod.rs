@@ -1,0 +1,322 @@
+//! The cold store: the file `rooms`, which holds the rooms that sleep.
+//!
+//! It follows the snapshots. Each has the changes since the last flush, and becomes durable before they are flushed, so
+//! a crash at any point leaves a file that the snapshot continues.
+
+mod pages;
+mod tables;
+#[cfg(test)]
+mod tests;
+
+use std::io::Read;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use conflux_core::sleep::{ColdRows, Due, RowChange, RowsHead, Totals, entries};
+use conflux_core::{Index, RoomError, RoomName};
+
+use self::tables::{Fault, RowFile, Summary, Tables, guarded};
+use super::directory::Directory;
+use super::files::Open;
+use super::snapshot::LEFT_BYTES;
+use crate::base::notice::Notice;
+
+pub(super) const NAME: &str = "rooms";
+
+/// A new file is filled in transactions of this many bytes.
+const FILL_BYTES: usize = 64 << 20;
+
+/// A flush stops unless the disk has space for this many times its next bytes, besides the log's reserve. After a write
+/// has failed, redb cannot read either until it is opened again.
+const SPACE_FACTOR: u64 = 3;
+const SPACE_STEP: u64 = 4 << 20;
+
+type Changes<'a> = &'a mut dyn Iterator<Item = Result<(RoomName, RowChange), Fault>>;
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The file of a node's sleeping rooms. Its methods block.
+pub struct ColdStore {
+    directory: Directory,
+    disk: u128,
+    /// Held while the file is written, opened or replaced. It says whether the file was opened, or found missing.
+    writing: Mutex<bool>,
+    /// The last commit, if there is a usable file.
+    latest: Mutex<Option<Arc<Tables>>>,
+    /// Whether an operation on `latest` has failed, so that the file must be opened again.
+    has_failed: AtomicBool,
+    is_closed: AtomicBool,
+    /// Why the file must be replaced by a copy from another node.
+    pub(crate) damage: Notice,
+    /// Why the last flush failed.
+    pub(crate) failure: Notice,
+}
+
+impl ColdStore {
+    pub(super) fn new(directory: Directory, disk: u128) -> Arc<ColdStore> {
+        Arc::new(ColdStore {
+            directory,
+            disk,
+            writing: Mutex::default(),
+            latest: Mutex::default(),
+            has_failed: AtomicBool::new(false),
+            is_closed: AtomicBool::new(false),
+            damage: Notice::default(),
+            failure: Notice::default(),
+        })
+    }
+
+    /// Ends all access to the directory. A running flush fails.
+    pub(super) fn close(&self) {
+        self.is_closed.store(true, Ordering::Release);
+        let _writing = lock(&self.writing);
+        lock(&self.latest).take().inspect(|tables| tables.file.pages.shut());
+    }
+
+    /// Returns the index from which another node may send changes, or 0 if it must send all rooms. Does not block.
+    pub(crate) fn index(&self) -> Index {
+        let index = lock(&self.latest).as_ref().map(|tables| tables.summary.index);
+        index.filter(|_| self.damage.get().is_none()).unwrap_or_default()
+    }
+
+    /// Returns the rooms as of the last flush. Does not block.
+    pub(crate) fn view(self: &Arc<Self>) -> Option<Arc<dyn ColdRows>> {
+        let tables = lock(&self.latest).clone()?;
+        Some(Arc::new(View { index: tables.summary.index, tables: Mutex::new(tables), store: Arc::downgrade(self) }))
+    }
+
+    /// Opens the file, if that is necessary. [`flush`](Self::flush) reports a file that is needed and missing.
+    pub(crate) fn open(&self) {
+        let _ = self.current(&mut lock(&self.writing));
+    }
+
+    /// Returns the last commit. After a failure, it opens the file again.
+    fn current(&self, is_opened: &mut bool) -> Result<Option<Arc<Tables>>, Fault> {
+        self.check_open()?;
+        if !*is_opened || self.has_failed.load(Ordering::Acquire) {
+            lock(&self.latest).as_ref().inspect(|tables| tables.file.pages.shut());
+            let opened = guarded(|| {
+                let tables = Tables::latest(RowFile::open(self.directory.files.reopen(&self.directory.file(NAME))?)?)?;
+                (tables.summary.disk == self.disk)
+                    .then_some(tables)
+                    .ok_or(Fault::Damage("it belongs to another data directory".into()))
+            });
+            *lock(&self.latest) = match opened {
+                Ok(tables) => Some(tables),
+                Err(Fault::Damage(_)) => None,
+                Err(other) => return Err(other),
+            };
+            *is_opened = true;
+            self.has_failed.store(false, Ordering::Release);
+        }
+        Ok(lock(&self.latest).clone())
+    }
+
+    fn check_open(&self) -> Result<(), Fault> {
+        if self.is_closed.load(Ordering::Acquire) { Err(Fault::Other("the disk is closed".into())) } else { Ok(()) }
+    }
+
+    /// Records a fault, and returns its message.
+    fn report(&self, fault: &Fault) -> String {
+        let file = self.directory.file(NAME);
+        let Fault::Damage(what) = fault else { return format!("{}: {fault}", file.display()) };
+        let message = format!("{} is damaged: {what}", file.display());
+        if self.damage.set_while(true, || message.clone()).is_some() {
+            tracing::error!("{message}");
+        }
+        message
+    }
+
+    /// Brings the file to the index of a durable snapshot, whose rows are the next bytes of `rows`. `is_base` is whether the
+    /// node's state starts from that snapshot, so that a later file is of no use.
+    pub(crate) fn flush(&self, head: &RowsHead, rows: &mut dyn Read, is_base: bool) -> Result<(), String> {
+        let mut changes =
+            entries(rows, head.length).map(|entry| entry.map_err(|error| Fault::Other(error.to_string())));
+        let flushed = self.try_flush(head, &mut changes, is_base);
+        let message = flushed.as_ref().err().map(|fault| self.report(fault));
+        let notice = message.as_ref().filter(|_| matches!(flushed, Err(Fault::Other(_))));
+        let notice =
+            notice.map(|why| format!("sleeping rooms stay in memory until the next snapshot: cannot write {why}"));
+        if self.failure.set(notice.clone())
+            && let Some(notice) = notice
+        {
+            tracing::warn!("{notice}");
+        }
+        message.map_or(Ok(()), Err)
+    }
+
+    fn try_flush(&self, head: &RowsHead, changes: Changes<'_>, is_base: bool) -> Result<(), Fault> {
+        let mut writing = lock(&self.writing);
+        let is_copy = head.since == Index(0) && self.damage.get().is_some();
+        let check =
+            |totals: Totals, what: &str| (totals == head.totals).then_some(()).ok_or(Fault::Damage(what.into()));
+        let problem = match self.current(&mut writing)?.filter(|_| !is_copy).map(|it| (it.summary, it.file.clone())) {
+            Some((summary, _)) if summary.index > head.index && !is_base => return Ok(()),
+            Some((summary, _)) if (summary.index, summary.totals) == (head.index, head.totals) => return Ok(()),
+            Some((summary, file)) if head.since > Index(0) && (head.since..head.index).contains(&summary.index) => {
+                let mut next = Summary { index: head.index, ..summary };
+                let committed = guarded(|| {
+                    let check = |totals| check(totals, "its rooms are not those that the log has put to sleep");
+                    file.commit(&mut next, &mut self.with_space(changes), check)?;
+                    Tables::latest(file)
+                });
+                *lock(&self.latest) = Some(committed.inspect_err(|_| self.has_failed.store(true, Ordering::Release))?);
+                return Ok(());
+            }
+            Some((summary, _)) => {
+                format!("it has the rooms of index {}, not those of {} to {}", summary.index, head.since, head.index)
+            }
+            None => "it is missing or unreadable".into(),
+        };
+        // The changes may happen to be all rooms.
+        let summary = Summary { disk: self.disk, index: head.index, horizon: head.index, ..Summary::default() };
+        let replaced = self.replace(summary, changes, |totals| check(totals, &problem));
+        match &replaced {
+            Ok(()) if self.damage.set(None) => tracing::info!("{} is repaired", self.directory.file(NAME).display()),
+            Ok(()) => {}
+            Err(Fault::Damage(_)) => drop(lock(&self.latest).take()),
+            Err(Fault::Other(_)) => {}
+        }
+        replaced
+    }
+
+    /// Fails the changes when the disk is nearly full or closed.
+    fn with_space(&self, changes: Changes<'_>) -> impl Iterator<Item = Result<(RoomName, RowChange), Fault>> {
+        let mut allowed = 0;
+        changes.map(move |change| {
+            // Each change copies at least one page.
+            let bytes =
+                4096 + change.as_ref().ok().and_then(|it| it.1.row.as_ref()).map_or(0, |row| row.bytes.len()) as u64;
+            if allowed < bytes {
+                self.check_open()?;
+                let free = self.directory.files.room(&self.directory.path)?.unwrap_or(u64::MAX);
+                allowed = (free.saturating_sub(LEFT_BYTES) / SPACE_FACTOR).min(SPACE_STEP);
+                if allowed < bytes {
+                    return Err(Fault::Other(format!("the disk has only {free} free bytes")));
+                }
+            }
+            allowed -= bytes;
+            change
+        })
+    }
+
+    /// Writes a new file with the given rows, and puts it in place if `check` accepts their totals.
+    fn replace(
+        &self,
+        mut summary: Summary,
+        rows: Changes<'_>,
+        check: impl FnOnce(Totals) -> Result<(), Fault>,
+    ) -> Result<(), Fault> {
+        let (Directory { files, .. }, temporary) = (&self.directory, self.directory.temporary(NAME));
+        let written = guarded(|| {
+            let file = RowFile::open(files.open(&temporary, Open::Create).map_err(|it| Fault::Other(it.to_string()))?)?;
+            let mut rows = self.with_space(rows).peekable();
+            loop {
+                let mut bytes = 0;
+                let mut part = std::iter::from_fn(|| {
+                    let next = rows.next_if(|_| bytes < FILL_BYTES)?;
+                    bytes += 64 + next.as_ref().ok().and_then(|it| it.1.row.as_ref()).map_or(0, |row| row.bytes.len());
+                    Some(next)
+                });
+                file.commit(&mut summary, &mut part, |_| Ok(()))?;
+                if rows.peek().is_none() {
+                    return check(summary.totals).and_then(|()| Tables::latest(file));
+                }
+            }
+        });
+        // If the removal fails, the next start repeats it.
+        let tables = written.inspect_err(|_| drop(files.remove(&temporary)))?;
+        let placed = self.directory.put_in_place(NAME);
+        // After an error, either file may have the name.
+        self.has_failed.store(placed.is_err(), Ordering::Release);
+        placed.map_err(|error| Fault::Other(error.to_string()))?;
+        *lock(&self.latest) = Some(tables);
+        Ok(())
+    }
+
+    /// Rewrites the file without the remains of earlier rows, unless that was done for this purge.
+    pub(crate) fn erase(&self, before_ms: u64) -> Result<(), String> {
+        let mut writing = lock(&self.writing);
+        let rewritten = self.current(&mut writing).and_then(|tables| match tables {
+            Some(tables) if tables.summary.purged_before < before_ms => {
+                let Summary { disk, index, totals, .. } = tables.summary;
+                let summary = Summary { disk, index, horizon: index, purged_before: before_ms, ..Summary::default() };
+                let check = |sum| (sum == totals).then_some(()).ok_or(Fault::Damage("rooms are missing".into()));
+                let replaced = guarded(|| self.replace(summary, &mut tables.rows_from("")?, check));
+                replaced.inspect_err(|_| self.has_failed.store(true, Ordering::Release))
+            }
+            None if self.damage.get().is_some() => Err(Fault::Other("it must be repaired first".into())),
+            _ => Ok(()),
+        });
+        rewritten.map_err(|fault| self.report(&fault))
+    }
+}
+
+/// The rooms as of one flush.
+struct View {
+    index: Index,
+    tables: Mutex<Arc<Tables>>,
+    store: Weak<ColdStore>,
+}
+
+impl View {
+    /// Runs `read`. After a failure, it continues with the reopened file, if that still has this index.
+    fn read<T>(&self, read: impl FnOnce(&Tables) -> Result<T, Fault>) -> Result<T, RoomError> {
+        let store = self.store.upgrade().ok_or_else(|| RoomError("the disk is closed".into()))?;
+        if store.has_failed.load(Ordering::Acquire) {
+            store.open();
+        }
+        let latest = lock(&store.latest).clone();
+        let tables = {
+            let mut own = lock(&self.tables);
+            if let Some(latest) = latest.as_ref().filter(|latest| latest.summary.index == self.index) {
+                *own = latest.clone();
+            }
+            own.clone()
+        };
+        guarded(|| read(&tables)).map_err(|fault| {
+            if latest.is_none_or(|latest| !Arc::ptr_eq(&latest.file, &tables.file)) {
+                return RoomError(store.damage.get().unwrap_or_else(|| format!("the file was replaced: {fault}")));
+            }
+            store.has_failed.store(true, Ordering::Release);
+            RoomError(store.report(&fault))
+        })
+    }
+}
+
+fn visit_all<K, V>(
+    items: impl Iterator<Item = Result<(K, V), Fault>>,
+    visit: &mut dyn FnMut(K, V) -> bool,
+) -> Result<(), Fault> {
+    for item in items {
+        let (key, value) = item?;
+        if !visit(key, value) {
+            break;
+        }
+    }
+    Ok(())
+}
+
+impl ColdRows for View {
+    fn index(&self) -> Index {
+        self.index
+    }
+
+    fn get(&self, room: &str) -> Result<Option<RowChange>, RoomError> {
+        self.read(|tables| tables.get(room))
+    }
+
+    fn rows_from(&self, from: &str, visit: &mut dyn FnMut(RoomName, RowChange) -> bool) -> Result<(), RoomError> {
+        self.read(|tables| visit_all(tables.rows_from(from)?, visit))
+    }
+
+    fn timers_from(&self, from: (Due, &str), visit: &mut dyn FnMut(Due, RoomName) -> bool) -> Result<(), RoomError> {
+        self.read(|tables| visit_all(tables.timers_from(from)?, visit))
+    }
+
+    fn changed_since(&self, since: Index) -> Result<Option<Vec<RoomName>>, RoomError> {
+        self.read(|tables| tables.changed_since(since))
+    }
+}

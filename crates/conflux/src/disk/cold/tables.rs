@@ -1,0 +1,260 @@
+//! The tables of the cold store.
+//!
+//! ```text
+//! rows      name -> index u64  row
+//! timers    (clock, time, name)
+//! changes   (index of a flush, number) -> names     for transfers; the oldest are removed
+//! summary   disk u128  index u64  totals  horizon u64  names u64  purged before u64
+//! ```
+
+use std::io;
+use std::sync::Arc;
+
+use conflux_core::bugs::{self, Bug};
+use conflux_core::codec::{CodecError, Reader, Writer};
+use conflux_core::sleep::{Clock, Due, Row, RowChange, Totals};
+use conflux_core::{Digest, Index, RoomName, panics};
+use redb::{Database, ReadOnlyTable, ReadableDatabase, ReadableTable, TableDefinition};
+
+use super::pages::Pages;
+use crate::disk::FileHandle;
+
+type TimerKey = (u8, u64, &'static str);
+
+const ROWS: TableDefinition<&str, &[u8]> = TableDefinition::new("rows");
+const TIMERS: TableDefinition<TimerKey, ()> = TableDefinition::new("timers");
+const CHANGES: TableDefinition<(u64, u64), &[u8]> = TableDefinition::new("changes");
+const SUMMARY: TableDefinition<(), &[u8]> = TableDefinition::new("summary");
+
+const CACHE_BYTES: usize = 32 << 20;
+
+/// The table of changes keeps about this many names. A follower that has missed more receives all rooms.
+const CHANGED_NAMES_MAX: u64 = 1_000_000;
+const NAMES_BYTES: usize = 60_000;
+
+/// The reason why an operation on the file failed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Fault {
+    /// The file does not hold what was written.
+    #[error("{0}")]
+    Damage(String),
+    #[error("{0}")]
+    Other(String),
+}
+
+impl From<redb::Error> for Fault {
+    fn from(error: redb::Error) -> Fault {
+        match error {
+            redb::Error::Io(error) => error.into(),
+            redb::Error::Corrupted(_) | redb::Error::TableDoesNotExist(_) => Fault::Damage(error.to_string()),
+            other => Fault::Other(other.to_string()),
+        }
+    }
+}
+
+impl From<io::Error> for Fault {
+    fn from(error: io::Error) -> Fault {
+        match error.kind() {
+            io::ErrorKind::InvalidData | io::ErrorKind::NotFound => Fault::Damage(error.to_string()),
+            _ => Fault::Other(error.to_string()),
+        }
+    }
+}
+
+impl From<CodecError> for Fault {
+    fn from(error: CodecError) -> Fault {
+        Fault::Damage(error.to_string())
+    }
+}
+
+macro_rules! convert_redb_errors {
+    ($($error:ident),+) => {$(
+        impl From<redb::$error> for Fault {
+            fn from(error: redb::$error) -> Fault {
+                redb::Error::from(error).into()
+            }
+        }
+    )+};
+}
+convert_redb_errors!(CommitError, DatabaseError, StorageError, TableError, TransactionError);
+
+/// Runs `work`, and turns a panic into a fault, because redb asserts some properties of its file.
+pub(super) fn guarded<T>(work: impl FnOnce() -> Result<T, Fault>) -> Result<T, Fault> {
+    panics::caught("redb", work).unwrap_or_else(|failure| Err(Fault::Damage(failure.to_string())))
+}
+
+#[derive(Clone, Copy, Default)]
+pub(super) struct Summary {
+    pub(super) disk: u128,
+    pub(super) index: Index,
+    pub(super) totals: Totals,
+    /// The table of changes is complete for the flushes after this index.
+    pub(super) horizon: Index,
+    /// The number of names in that table.
+    pub(super) names: u64,
+    /// The file has no remains from before this time.
+    pub(super) purged_before: u64,
+}
+
+impl Summary {
+    fn encode(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        bytes.put_digest(Digest(self.disk));
+        self.totals.encode(&mut bytes);
+        [self.index.0, self.horizon.0, self.names, self.purged_before].into_iter().for_each(|it| bytes.put_u64(it));
+        bytes
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Summary, CodecError> {
+        let (disk, totals) = (reader.digest("a disk's id")?.0, Totals::decode(reader)?);
+        let mut next = || reader.u64("the summary");
+        Ok(Summary {
+            disk,
+            totals,
+            index: Index(next()?),
+            horizon: Index(next()?),
+            names: next()?,
+            purged_before: next()?,
+        })
+    }
+}
+
+/// An open file. It is never closed cleanly, so that every start takes the path of a start after a crash.
+pub(super) struct RowFile {
+    pub(super) pages: Pages,
+    database: Database,
+}
+
+impl Drop for RowFile {
+    fn drop(&mut self) {
+        self.pages.shut();
+    }
+}
+
+fn timer_key<'a>(row: &Row, room: &'a str) -> Option<(u8, u64, &'a str)> {
+    row.alarms.timer.map(|due| (due.clock as u8, due.at_ms, room))
+}
+
+fn name_of(text: &str) -> Result<RoomName, Fault> {
+    RoomName::new(text).map_err(|error| Fault::Damage(error.to_string()))
+}
+
+impl RowFile {
+    /// Opens a file, or initializes an empty one.
+    pub(super) fn open(handle: Arc<dyn FileHandle>) -> Result<Arc<RowFile>, Fault> {
+        let pages = Pages::new(handle)?;
+        let database = redb::Builder::new().set_cache_size(CACHE_BYTES).create_with_backend(pages.clone())?;
+        Ok(Arc::new(RowFile { pages, database }))
+    }
+
+    /// Applies changes in one durable transaction, if `check` accepts the new totals. `summary` has the new index. The
+    /// changes are recorded for transfers if its horizon is before that.
+    pub(super) fn commit(
+        &self,
+        summary: &mut Summary,
+        changes: &mut dyn Iterator<Item = Result<(RoomName, RowChange), Fault>>,
+        check: impl FnOnce(Totals) -> Result<(), Fault>,
+    ) -> Result<(), Fault> {
+        let mut transaction = self.database.begin_write()?;
+        // Without this, opening the file after a crash reads all of it.
+        transaction.set_quick_repair(true);
+        {
+            let (mut rows, mut timers) = (transaction.open_table(ROWS)?, transaction.open_table(TIMERS)?);
+            let (mut log, mut names, mut bytes) = (transaction.open_table(CHANGES)?, vec![Vec::new()], Vec::new());
+            for change in changes {
+                let (room, change) = change?;
+                bytes.clear();
+                change.encode(&mut bytes);
+                let old = if change.row.is_some() { rows.insert(&*room, &*bytes)? } else { rows.remove(&*room)? };
+                if let Some(old) = old.map(|old| RowChange::decode(old.value())).transpose()?.and_then(|old| old.row) {
+                    summary.totals.subtract(&room, &old);
+                    timer_key(&old, &room).map(|key| timers.remove(key)).transpose()?;
+                }
+                if let Some(row) = &change.row {
+                    summary.totals.add(&room, row);
+                    let key = timer_key(row, &room).filter(|_| !bugs::is(Bug::TimersNotIndexed));
+                    key.map(|key| timers.insert(key, ())).transpose()?;
+                }
+                if summary.horizon < summary.index {
+                    names.extend(names.last().is_some_and(|last| last.len() > NAMES_BYTES).then(Vec::new));
+                    names.last_mut().expect("it starts with one").put_bytes(room.as_bytes());
+                    summary.names += 1;
+                }
+            }
+            check(summary.totals)?;
+            for (number, names) in (0..).zip(names).filter(|(_, names)| !names.is_empty()) {
+                log.insert((summary.index.0, number), &*names)?;
+            }
+            while summary.names > CHANGED_NAMES_MAX
+                && let Some((key, names)) = log.pop_first()?
+            {
+                summary.horizon = Index(key.value().0);
+                summary.names = summary.names.saturating_sub(read_names(names.value())?.len() as u64);
+            }
+            transaction.open_table(SUMMARY)?.insert((), &*summary.encode())?;
+        }
+        Ok(transaction.commit()?)
+    }
+}
+
+fn read_names(bytes: &[u8]) -> Result<Vec<RoomName>, CodecError> {
+    let mut reader = Reader::new(bytes);
+    std::iter::from_fn(|| (reader.left() > 0).then(|| RoomName::read(&mut reader))).collect()
+}
+
+/// The tables as of one commit. While this value exists, redb reuses none of their pages.
+pub(super) struct Tables {
+    pub(super) summary: Summary,
+    rows: ReadOnlyTable<&'static str, &'static [u8]>,
+    timers: ReadOnlyTable<TimerKey, ()>,
+    changes: ReadOnlyTable<(u64, u64), &'static [u8]>,
+    pub(super) file: Arc<RowFile>,
+}
+
+impl Tables {
+    pub(super) fn latest(file: Arc<RowFile>) -> Result<Arc<Tables>, Fault> {
+        let transaction = file.database.begin_read()?;
+        let summary = transaction.open_table(SUMMARY)?;
+        let bytes = summary.get(())?.ok_or_else(|| Fault::Damage("it has no summary".into()))?;
+        let summary = Summary::decode(&mut Reader::new(bytes.value()))?;
+        let (rows, timers) = (transaction.open_table(ROWS)?, transaction.open_table(TIMERS)?);
+        Ok(Arc::new(Tables { summary, rows, timers, changes: transaction.open_table(CHANGES)?, file }))
+    }
+
+    pub(super) fn get(&self, room: &str) -> Result<Option<RowChange>, Fault> {
+        Ok(self.rows.get(room)?.map(|bytes| RowChange::decode(bytes.value())).transpose()?)
+    }
+
+    pub(super) fn rows_from(
+        &self,
+        from: &str,
+    ) -> Result<impl Iterator<Item = Result<(RoomName, RowChange), Fault>>, Fault> {
+        Ok(self.rows.range(from..)?.map(|entry| {
+            let (room, bytes) = entry?;
+            Ok((name_of(room.value())?, RowChange::decode(bytes.value())?))
+        }))
+    }
+
+    pub(super) fn timers_from(
+        &self,
+        (due, room): (Due, &str),
+    ) -> Result<impl Iterator<Item = Result<(Due, RoomName), Fault>>, Fault> {
+        Ok(self.timers.range((due.clock as u8, due.at_ms, room)..)?.map(|entry| {
+            let key = entry?.0;
+            let (clock, at_ms, room) = key.value();
+            let clock = if clock == Clock::Elapsed as u8 { Clock::Elapsed } else { Clock::Wall };
+            Ok((Due { clock, at_ms }, name_of(room)?))
+        }))
+    }
+
+    pub(super) fn changed_since(&self, since: Index) -> Result<Option<Vec<RoomName>>, Fault> {
+        if since < self.summary.horizon {
+            return Ok(None);
+        }
+        let mut names = Vec::new();
+        for entry in self.changes.range((since.0.saturating_add(1), 0)..)? {
+            names.extend(read_names(entry?.1.value())?);
+        }
+        Ok(Some(names))
+    }
+}

@@ -1,0 +1,218 @@
+//! Tests the cold store, together with the changes in memory, against a plain map.
+
+use std::collections::BTreeMap;
+use std::io::Read;
+use std::path::Path;
+use std::sync::Arc;
+
+use conflux_core::codec::Writer;
+use conflux_core::sleep::{Alarms, Clock, Due, Row, RowsHead, Sleeping, Transition, after};
+use conflux_core::{Index, Random, RoomError, RoomName};
+
+use super::ColdStore;
+use crate::disk::directory::Directory;
+use crate::disk::{Files, Keep, SimulatedFiles};
+
+const FILE: &str = "/data/rooms";
+
+type Model = BTreeMap<RoomName, Row>;
+
+/// The rows of a snapshot.
+type Rows = (RowsHead, Vec<u8>);
+
+fn open(files: &SimulatedFiles) -> Arc<ColdStore> {
+    ColdStore::new(Directory { files: files.for_process(), path: "/data".into() }, 7)
+}
+
+fn new_files(seed: u64) -> SimulatedFiles {
+    let files = SimulatedFiles::new(seed);
+    files.create_directory(Path::new("/data")).unwrap();
+    files.sync_directory(Path::new("/")).unwrap();
+    files
+}
+
+fn flush(cold: &ColdStore, (head, bytes): &Rows) -> Result<(), String> {
+    cold.flush(head, &mut &**bytes, true)
+}
+
+struct Subject {
+    random: Random,
+    model: Model,
+    sleeping: Sleeping,
+    index: Index,
+}
+
+impl Subject {
+    fn new(seed: u64) -> Subject {
+        Subject { random: Random::new(seed), model: Model::new(), sleeping: Sleeping::default(), index: Index(0) }
+    }
+
+    /// Puts random rooms to sleep, and loads those that sleep already.
+    fn change(&mut self, count: u64) {
+        for _ in 0..count {
+            let (room, random) = (RoomName::new(&format!("r{}", self.random.below(60))).unwrap(), &mut self.random);
+            let transition = match self.model.remove(&room) {
+                Some(row) => Transition::Load { row, converted: None },
+                None => {
+                    let clock = [None, Some(Clock::Elapsed), Some(Clock::Wall)][random.below(3) as usize];
+                    let timer = clock.map(|clock| Due { clock, at_ms: random.below(9) });
+                    let length = [0, 30, 2_000, 9_000][random.below(4) as usize];
+                    let bytes = vec![random.below(256) as u8; length].into();
+                    let row = Row { bytes, alarms: Alarms { timer, tracks_presence: random.below(2) == 0 } };
+                    self.model.insert(room.clone(), row.clone());
+                    Transition::Sleep(row)
+                }
+            };
+            self.index = self.index.next();
+            self.sleeping.apply(&room, &transition, self.index);
+        }
+    }
+
+    /// Returns the rows of a snapshot for a cold store at `since`.
+    fn rows(&self, since: Index) -> Rows {
+        let ((since, mut stream), mut bytes) = (self.sleeping.export(since).unwrap(), Vec::new());
+        stream.reader.read_to_end(&mut bytes).unwrap();
+        assert_eq!(stream.length, bytes.len() as u64);
+        let mut head = vec![8; 29];
+        [self.index.0, 0, since.0].into_iter().for_each(|number| head.put_u64(number));
+        self.sleeping.totals().encode(&mut head);
+        head.put_u64(stream.length);
+        (RowsHead::decode(&head, u64::MAX).unwrap().unwrap(), bytes)
+    }
+
+    fn flush(&mut self, cold: &Arc<ColdStore>) {
+        flush(cold, &self.rows(self.sleeping.since())).unwrap();
+        self.sleeping.rebase(cold.view());
+    }
+
+    /// Returns the rooms of a cold store that is at this subject's index.
+    fn stored_in(&self, cold: &Arc<ColdStore>) -> Sleeping {
+        let mut sleeping = Sleeping::read(self.index, self.sleeping.totals(), &mut &[][..], 0).unwrap();
+        sleeping.rebase(cold.view());
+        sleeping
+    }
+}
+
+/// Panics if a read gives anything but the model's answer or an error.
+fn compare(sleeping: &Sleeping, model: &Model) -> Result<(), RoomError> {
+    assert_eq!(sleeping.count(), model.len() as u64);
+    for room in (0..60).map(|nth| format!("r{nth}")) {
+        assert_eq!(sleeping.get(&room)?.and_then(|stored| stored.row).as_ref(), model.get(&*room), "{room}");
+    }
+    let (mut listed, mut from) = (Vec::new(), String::new());
+    while let rows @ [.., (last, _)] = &sleeping.rows_from(&from, (7, 10_000))?[..] {
+        from = after(last);
+        listed.extend(rows.iter().map(|(room, stored)| (room.clone(), stored.row.clone().unwrap())));
+    }
+    assert_eq!(listed, Vec::from_iter(model.clone()));
+    let mut timers = Vec::from_iter(model.iter().filter_map(|(room, row)| Some((row.alarms.timer?, room.clone()))));
+    timers.sort();
+    for clock in [Clock::Elapsed, Clock::Wall] {
+        let from = (Due { clock, at_ms: 3 }, "r3");
+        let expected = timers.iter().filter(|(due, room)| due.clock == clock && (*due, &**room) >= from).take(5);
+        assert_eq!(sleeping.timers_from(from, 5)?, Vec::from_iter(expected.cloned()));
+    }
+    Ok(())
+}
+
+#[test]
+fn reads_transfers_and_earlier_views_agree_with_a_map() {
+    for seed in 0..6 {
+        let (mut subject, cold, follower) = (Subject::new(seed), open(&new_files(seed)), open(&new_files(seed)));
+        let mut earlier = (Sleeping::default(), Model::new());
+        for step in 1..40 {
+            let count = 1 + subject.random.below(30);
+            subject.change(count);
+            match subject.random.below(8) {
+                0..3 => subject.flush(&cold),
+                3 => {
+                    flush(&follower, &subject.rows(follower.index())).unwrap();
+                    compare(&subject.stored_in(&follower), &subject.model).unwrap();
+                }
+                4 => earlier = (subject.sleeping.clone(), subject.model.clone()),
+                5 => cold.erase(step).unwrap(),
+                _ => {}
+            }
+            compare(&subject.sleeping, &subject.model).unwrap();
+            compare(&earlier.0, &earlier.1).unwrap();
+        }
+    }
+}
+
+#[test]
+fn a_flush_that_is_interrupted_at_any_operation_can_be_repeated() {
+    for earlier_flushes in [0, 2] {
+        let (mut subject, files) = (Subject::new(1), new_files(1));
+        let cold = open(&files);
+        for _ in 0..earlier_flushes {
+            subject.change(20);
+            subject.flush(&cold);
+        }
+        subject.change(10);
+        let rows = subject.rows(subject.sleeping.since());
+        for keep in [Some(Keep::Everything), Some(Keep::Nothing), Some(Keep::Some), None] {
+            for nth in 1.. {
+                let image = files.image();
+                let mut cold = open(&image);
+                match keep {
+                    Some(keep) => image.crash_at(nth, keep),
+                    None => image.fail(nth, std::io::ErrorKind::Other),
+                }
+                let is_done = flush(&cold, &rows).is_ok();
+                image.heal();
+                if keep.is_some() {
+                    cold = open(&image);
+                }
+                flush(&cold, &rows).unwrap_or_else(|why| panic!("{keep:?} at operation {nth}: {why}"));
+                compare(&subject.stored_in(&cold), &subject.model).unwrap();
+                if is_done {
+                    assert!(nth > 5);
+                    break;
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn a_damaged_page_is_reported_and_a_copy_repairs_it() {
+    let (mut subject, files) = (Subject::new(2), new_files(2));
+    let cold = open(&files);
+    subject.change(30);
+    subject.flush(&cold);
+    subject.change(10);
+    subject.flush(&cold);
+    let (whole, none) = (subject.rows(Index(0)), subject.rows(subject.index));
+    let (content, mut reported) = (files.content(Path::new(FILE)).unwrap(), 0);
+    for page in (0..content.len()).step_by(4096).filter(|at| content[*at..*at + 4096] != [0; 4096]) {
+        let (image, mut content) = (files.image(), content.clone());
+        content[page + subject.random.below(200) as usize] ^= 1 << subject.random.below(8);
+        image.set_content(Path::new(FILE), content);
+        let cold = open(&image);
+        if flush(&cold, &none).is_err() || compare(&subject.stored_in(&cold), &subject.model).is_err() {
+            reported += 1;
+            assert!(cold.damage.get().is_some() && cold.index() == Index(0), "the page at {page}");
+            flush(&cold, &whole).unwrap();
+            compare(&subject.stored_in(&cold), &subject.model).unwrap();
+            assert_eq!(cold.damage.get(), None);
+        }
+    }
+    assert!(reported > 10, "{reported}");
+}
+
+#[test]
+fn a_full_disk_keeps_the_file_readable() {
+    let (mut subject, files) = (Subject::new(3), new_files(3));
+    let cold = open(&files);
+    subject.change(30);
+    subject.flush(&cold);
+    subject.change(200);
+    files.set_room(20_000);
+    assert!(flush(&cold, &subject.rows(subject.sleeping.since())).is_err());
+    assert!(cold.failure.get().is_some_and(|notice| notice.contains("free bytes")) && cold.damage.get().is_none());
+    compare(&subject.sleeping, &subject.model).unwrap();
+    files.heal();
+    subject.flush(&cold);
+    compare(&subject.sleeping, &subject.model).unwrap();
+    assert_eq!(cold.failure.get(), None);
+}

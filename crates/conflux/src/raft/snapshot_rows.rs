@@ -1,0 +1,134 @@
+//! Moves the sleeping rooms between snapshots and the cold store. All functions block.
+
+use std::io::{self, Read};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use conflux_core::Index;
+use conflux_core::sleep::{RowsHead, Sleeping, Stream};
+
+use crate::disk::{ColdStore, DiskError, Finished, Journal, SnapshotBytes, SnapshotHead};
+use crate::stop::Stop;
+
+/// The number of snapshot bytes read at a time.
+const PIECE_BYTES: usize = 1 << 20;
+
+/// The size of changes that a node holds in memory while it cannot flush them.
+pub(crate) const UNFLUSHED_BYTES_MAX: u64 = 256 << 20;
+
+/// A snapshot from another node with more rows than this is written again without them, once they are flushed.
+pub(super) const KEPT_ROWS_MAX: u64 = 1 << 20;
+
+/// Adapts a snapshot to `Read`. A failure is a [`DiskError`].
+struct Opened {
+    bytes: Arc<dyn SnapshotBytes>,
+    offset: u64,
+    piece: Bytes,
+}
+
+impl Read for Opened {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        if self.piece.is_empty() {
+            self.piece = self.bytes.read(self.offset, PIECE_BYTES).map_err(io::Error::other)?;
+            self.offset += self.piece.len() as u64;
+        }
+        let taken = self.piece.split_to(into.len().min(self.piece.len()));
+        into[..taken.len()].copy_from_slice(&taken);
+        Ok(taken.len())
+    }
+}
+
+/// Returns the bytes of a snapshot from `offset` on.
+pub(super) fn stream(bytes: &Arc<dyn SnapshotBytes>, offset: u64) -> Stream {
+    let reader = Box::new(Opened { bytes: bytes.clone(), offset, piece: Bytes::new() });
+    Stream { length: bytes.length().saturating_sub(offset), reader }
+}
+
+/// Converts the error of reading a [`stream`].
+pub(super) fn read_error(error: &io::Error) -> Stop {
+    let of_disk = error.get_ref().and_then(|error| error.downcast_ref::<DiskError>());
+    of_disk.map_or_else(|| unusable(error), |error| error.clone().into())
+}
+
+fn unusable(why: impl ToString) -> Stop {
+    Stop::Contents("the sleeping rooms".into(), why.to_string())
+}
+
+/// Writes a snapshot.
+pub(super) fn write(journal: &dyn Journal, head: SnapshotHead, mut content: Stream) -> Result<Arc<dyn Finished>, Stop> {
+    let (mut draft, mut piece) = (journal.draft(head)?, vec![0; 64 << 10]);
+    while content.length > 0 {
+        let length = content.length.min(piece.len() as u64) as usize;
+        content.reader.read_exact(&mut piece[..length]).map_err(|error| read_error(&error))?;
+        draft.write(&piece[..length])?;
+        content.length -= length as u64;
+    }
+    Ok(draft.finish()?)
+}
+
+/// A snapshot of format level 4, on a node that has a cold store.
+pub(super) struct SnapshotRows {
+    bytes: Arc<dyn SnapshotBytes>,
+    head: RowsHead,
+    cold: Arc<ColdStore>,
+}
+
+impl SnapshotRows {
+    /// Returns `None` for any other snapshot or node. Such a snapshot is complete by itself.
+    pub(super) fn of(journal: &dyn Journal, bytes: &Arc<dyn SnapshotBytes>) -> Result<Option<SnapshotRows>, Stop> {
+        let Some(cold) = journal.cold() else { return Ok(None) };
+        let head = RowsHead::decode(&bytes.read(0, RowsHead::BYTES as usize)?, bytes.length()).map_err(unusable)?;
+        Ok(head.map(|head| SnapshotRows { bytes: bytes.clone(), head, cold }))
+    }
+
+    /// Returns the snapshot without its rows, which may not fit into memory.
+    pub(super) fn without_rows(&self) -> Stream {
+        self.head.without_rows(stream(&self.bytes, self.head.end()))
+    }
+
+    /// Flushes the rows, and returns whether that succeeded. The cold store reports a failure. See [`ColdStore::flush`].
+    pub(super) fn flush(&self, is_base: bool) -> bool {
+        self.cold.flush(&self.head, &mut stream(&self.bytes, RowsHead::BYTES).reader, is_base).is_ok()
+    }
+
+    /// Returns the rooms that sleep at the snapshot's index. Those in the cold store are unreadable if it is damaged.
+    pub(super) fn sleeping(&self) -> Result<Sleeping, Stop> {
+        self.cold.open();
+        let RowsHead { index, since, totals, length, .. } = self.head;
+        let view = self.cold.view().filter(|view| (since..=index).contains(&view.index()));
+        let view = view.filter(|_| since > Index(0) || self.cold.index() == index);
+        let (since, length) =
+            if view.as_ref().is_some_and(|it| it.index() == index) { (index, 0) } else { (since, length) };
+        if length > 2 * UNFLUSHED_BYTES_MAX {
+            return Err(unusable(
+                self.cold.failure.get().unwrap_or_else(|| "start the node once to unpack them".into()),
+            ));
+        }
+        let mut sleeping = Sleeping::read(since, totals, &mut stream(&self.bytes, RowsHead::BYTES).reader, length)
+            .map_err(|error| read_error(&error))?;
+        view.into_iter().for_each(|view| sleeping.rebase(Some(view)));
+        Ok(sleeping)
+    }
+
+    /// Returns the snapshot for a node whose cold store is at `since`.
+    pub(super) fn for_receiver(&self, name: &str, since: Index) -> Result<Stream, Stop> {
+        let rows = self.sleeping()?.export(since).map_err(unusable)?;
+        match rows.0 {
+            Index(0) => tracing::info!("sending all sleeping rooms to {name}: {} bytes", rows.1.length),
+            since => {
+                tracing::info!("sending the changes of sleeping rooms after {since} to {name}: {} bytes", rows.1.length)
+            }
+        }
+        Ok(self.head.with_rows(rows, stream(&self.bytes, self.head.end())))
+    }
+}
+
+/// Replaces the disk's snapshot by one without its rows, if they are flushed and have more than `kept_max` bytes.
+pub(super) fn drop_flushed_rows(journal: &dyn Journal, kept_max: u64) -> Result<(), Stop> {
+    let Some(kept) = journal.snapshot() else { return Ok(()) };
+    let Some(rows) = SnapshotRows::of(journal, &kept.bytes)? else { return Ok(()) };
+    if rows.head.length > kept_max && rows.head.index > Index(0) && rows.cold.index() == rows.head.index {
+        write(journal, kept.head, rows.without_rows())?.keep()?;
+    }
+    Ok(())
+}

@@ -1,0 +1,73 @@
+//! Finds the state of a room that slept at some index. Retained states have only the rooms that were awake.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use conflux_core::sleep::{Transition, state_of, unreadable};
+use conflux_core::{Container, Index, RoomError, RoomName};
+use tokio::time::Instant;
+
+use crate::node::core::Core;
+use crate::replica::local::Local;
+use crate::timeline::answer::TimelineError;
+use crate::timeline::past::{Past, Point};
+
+/// The time limit for finding a room's next action.
+const SEARCH_TIME_MAX: Duration = Duration::from_secs(10);
+
+fn failed(error: RoomError) -> TimelineError {
+    TimelineError::Failed(error.to_string())
+}
+
+/// Returns a state at `index` that has `room` if the room existed then.
+pub(crate) fn room_at<C: Container>(
+    (core, local): (Arc<Core>, Arc<Local<C>>),
+    index: Index,
+    room: &RoomName,
+) -> Result<Arc<C::State>, TimelineError> {
+    let mut past = Past::new(core, local);
+    let point = past.point(index)?;
+    Ok(past.with_room(point, Some(room))?.state)
+}
+
+impl<C: Container> Past<C> {
+    /// Returns `point`, or a point with only `room` if that room slept then. Its state is in the action that next loads
+    /// it, or else in the cold store.
+    pub(super) fn with_room(&mut self, point: Point<C>, room: Option<&RoomName>) -> Result<Point<C>, TimelineError> {
+        let (now, container) = (self.local.store().all_rooms(), point.container.clone());
+        let Some((rooms, room)) = container.rooms().zip(room) else { return Ok(point) };
+        if rooms.contains(&point.state, room) || !now.sleeping.may_have_slept(point.index) {
+            return Ok(point);
+        }
+        let with = |bytes: &Arc<[u8]>| {
+            let state = state_of(&*container, &point.state, &[(room.clone(), bytes.clone())]);
+            Ok(Point { state: Arc::new(state.map_err(|why| failed(unreadable(room, why)))?), ..point.clone() })
+        };
+        if let Some(stored) = now.row(room).map_err(failed)?.filter(|stored| stored.index <= point.index) {
+            return match (&stored.row, now.earlier(&stored)) {
+                (Some(row), earlier) if earlier.is_none_or(|(upgrade, _)| point.index < upgrade) => with(&row.bytes),
+                _ => Ok(Point { state: now.state_with(Some(room)).map_err(failed)?, ..point }),
+            };
+        }
+        let (editions, begun, mut at) = (self.local.published.running().editions.clone(), Instant::now(), point.index);
+        while at < now.index {
+            let actions = self.actions(at, now.index)?;
+            if let Some(next) = actions.iter().find(|it| rooms.room_of_action(&it.action) == Some(room)) {
+                return match rooms.transition_of(&next.action) {
+                    Some(Transition::Load { converted: Some((upgrade, bytes)), .. }) if *upgrade <= point.index => {
+                        with(bytes)
+                    }
+                    Some(Transition::Load { row, .. }) => with(&row.bytes),
+                    _ => Ok(point),
+                };
+            }
+            let upgrade = editions.iter().map(|edition| edition.index).find(|index| *index == at.next());
+            at = actions.last().map(|last| last.index).or(upgrade).ok_or_else(|| self.not_held(at.next()))?;
+            if begun.elapsed() > SEARCH_TIME_MAX {
+                let why = format!("room {room:?} is not awake at index {}, and has no action up to {at}", point.index);
+                return Err(TimelineError::Failed(format!("{why}: look at a later state")));
+            }
+        }
+        Ok(point)
+    }
+}

@@ -1,0 +1,417 @@
+//! Tests rooms that sleep. The simulation tests them under faults.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use conflux::disk::{Files, SimulatedFiles};
+use conflux::timeline::{AgendaQuery, DiffQuery, Edit, Moment};
+use conflux::{
+    After, BackupFile, Caller, Container, FileDisk, InRoom, Index, JsonNode, MemoryChannel, Node, NodeBuilder,
+    Recovery, Rooms,
+};
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep};
+
+use crate::common::containers::Program;
+use crate::common::table::{Method, Table, Tables, perform, room, say, three, until};
+use crate::common::{close, leading, runs, serving, wait_for_notice};
+use crate::presence::visit;
+
+const NAMES: [&str; 3] = ["a", "b", "c"];
+const FILE: &str = "/data/rooms";
+
+/// Three nodes' disks, and their channel.
+struct Place {
+    channel: MemoryChannel,
+    files: [SimulatedFiles; 3],
+}
+
+fn disk(files: &SimulatedFiles) -> FileDisk {
+    FileDisk::simulated(files.clone(), "/data", Duration::from_millis(1))
+}
+
+impl Place {
+    fn new() -> Place {
+        Place { channel: MemoryChannel::new(), files: [1, 2, 3].map(SimulatedFiles::new) }
+    }
+
+    fn builder<C: Container>(&self, container: C, at: usize) -> NodeBuilder<C> {
+        let builder = Node::builder(container, NAMES[at]).founders(NAMES).channel(self.channel.clone());
+        builder.disk(disk(&self.files[at])).default_deadline(Duration::from_secs(60))
+    }
+
+    async fn open(&self, at: usize) -> Tables {
+        self.builder(Rooms::new(Table), at).rooms_awake(2).open().await.unwrap()
+    }
+
+    /// Starts the cluster, and says a room's name in each of `count` rooms.
+    async fn filled(&self, count: usize) -> Vec<Tables> {
+        let nodes = vec![self.open(0).await, self.open(1).await, self.open(2).await];
+        fill(&nodes[0], count).await;
+        serving(&nodes).await;
+        compact(&nodes).await;
+        nodes
+    }
+}
+
+async fn eventually(what: &str, holds: impl Fn() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(120);
+    while !holds() {
+        assert!(Instant::now() < deadline, "never: {what}");
+        sleep(Duration::from_millis(50)).await;
+    }
+}
+
+async fn fill(node: &Tables, count: usize) {
+    let call = |nth| node.perform(InRoom::new(&room(&format!("r{nth}")), say(&format!("r{nth}")))).start();
+    for started in Vec::from_iter((0..count).map(call)) {
+        started.await.unwrap();
+    }
+    eventually("the rooms sleep", || node.state().len() <= 2).await;
+}
+
+async fn compact<C: Container>(nodes: &[Node<C>]) {
+    for node in nodes {
+        node.compact().await.unwrap();
+    }
+}
+
+fn words(node: &Tables, name: &str) -> Vec<String> {
+    node.state_with(&room(name)).unwrap().get(name).map(|table| table.words.clone()).unwrap_or_default()
+}
+
+#[track_caller]
+fn assert_filled(node: &Tables, count: usize) {
+    assert_eq!(node.list_rooms("r", "", 0).unwrap().unwrap().count, count);
+    (0..count).map(|nth| format!("r{nth}")).for_each(|name| assert_eq!(words(node, &name)[0], name));
+}
+
+/// Uses other rooms until the named one sleeps.
+async fn put_to_sleep(node: &Tables, name: &str) {
+    for other in ["x", "y"] {
+        perform(node, other, say("noise")).await.unwrap();
+    }
+    until(node, |rooms| rooms.get(name).is_none()).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn sleep_is_turned_on_and_off_by_rolling_restarts() {
+    let place = Place::new();
+    let plain = async |at| place.builder(Rooms::new(Table), at).open().await.unwrap();
+    let mut nodes = vec![plain(0).await, plain(1).await, plain(2).await];
+    for nth in 0..30 {
+        perform(&nodes[0], &format!("r{nth}"), say(&format!("r{nth}"))).await.unwrap();
+    }
+    assert_eq!(nodes[0].format_level(), Some(3));
+    for at in 0..3 {
+        nodes[at].close().await;
+        nodes[at] = place.open(at).await;
+        serving(&nodes).await;
+    }
+    until(&nodes[0], |rooms| rooms.len() == 2).await;
+    assert_eq!(
+        (nodes[0].format_level(), nodes[0].metrics().rooms, nodes[0].metrics().rooms_asleep),
+        (Some(4), Some(30), 28)
+    );
+    serving(&nodes).await;
+    compact(&nodes).await;
+
+    let (index, name) = (
+        nodes[0].state().index(),
+        (0..).map(|nth| format!("r{nth}")).find(|it| nodes[0].state().get(it).is_none()).unwrap(),
+    );
+    let view = nodes[1].view_in(Some(&room(&name)), "words", &Caller::new("anna").unwrap(), &[]).unwrap();
+    assert_eq!((view, nodes[1].state().index()), (json!([name]), index), "a view loads no room");
+    assert!(nodes[0].check_state().unwrap_err().contains("28 rooms sleep"));
+    let page = nodes[2].list_rooms("r1", "r10", 3).unwrap().unwrap();
+    assert_eq!((page.rooms, page.count, page.more), (["r11", "r12", "r13"].map(room).to_vec(), 11, true));
+    perform(&nodes[1], &name, say("again")).await.unwrap();
+    assert_eq!(words(&nodes[1], &name), [&name, "again"]);
+    assert_eq!(nodes[1].in_room(&room(&name)).unwrap().log(99).len(), 2, "a room's log has no sleeps and loads");
+
+    for at in 0..3 {
+        nodes[at].close().await;
+        nodes[at] = plain(at).await;
+        serving(&nodes).await;
+    }
+    until(&nodes[0], |rooms| rooms.len() == 30).await;
+    assert_filled(&nodes[0], 30);
+    close(&nodes).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_leader_loads_rooms_for_their_timers_and_their_visitors() {
+    let place = Place::new();
+    let nodes = place.filled(5).await;
+    let due = nodes[0].elapsed() + Duration::from_secs(100);
+    perform(&nodes[0], "r0", Method::Alarm(due, "ring".into())).await.unwrap();
+    put_to_sleep(&nodes[0], "r0").await;
+    serving(&nodes).await;
+    compact(&nodes).await;
+    nodes[0].transfer_leadership(None).await.unwrap();
+
+    let page = visit(&nodes[1], "anna", "r1").await;
+    until(&nodes[0], |rooms| rooms.get("r1").is_some_and(|table| table.here.contains("anna"))).await;
+    put_to_sleep(&nodes[0], "x").await;
+    assert!(nodes[0].state().get("r1").is_some(), "a present user keeps a room awake");
+    drop(page);
+
+    eventually("the timer fires", || words(&nodes[0], "r0") == ["r0", "ring"]).await;
+    assert!(nodes[0].elapsed() < due + Duration::from_secs(1));
+    close(&nodes).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn users_wait_while_too_many_rooms_have_open_effects() {
+    let nodes = three(&MemoryChannel::new(), |builder| builder.rooms_awake(2)).await;
+    fill(&nodes[0], 5).await;
+    wait_for_notice(&nodes[0], "no data directory").await;
+    let due = nodes[0].elapsed() + Duration::from_secs(65);
+    perform(&nodes[0], "r2", Method::Alarm(due, "ring".into())).await.unwrap();
+    put_to_sleep(&nodes[0], "r2").await;
+    let until = due + Duration::from_secs(5);
+    for nth in 0..70 {
+        perform(&nodes[0], &format!("m{nth}"), Method::Send("mail".into(), json!(nth), Some(until))).await.unwrap();
+    }
+    wait_for_notice(&nodes[leading(&nodes)], "users must wait").await;
+    let as_user = |name| nodes[0].perform(InRoom::new(&room(name), say("hello"))).caller(Caller::new("anna").unwrap());
+    as_user("m0").await.unwrap();
+    perform(&nodes[0], "r0", say("operator")).await.unwrap();
+    assert!(as_user("r1").timeout(Duration::from_secs(3)).await.is_err());
+    eventually("a sleeping room's timer fires", || words(&nodes[0], "r2") == ["r2", "ring"]).await;
+    assert!(nodes[0].elapsed() < until);
+    eventually("the effects are given up", || nodes[0].state().len() == 2).await;
+    sleep(Duration::from_secs(3)).await;
+    as_user("r1").await.unwrap();
+    assert_eq!(words(&nodes[0], "r1"), ["r1", "hello"]);
+    close(&nodes).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_missing_or_damaged_file_is_repaired_from_a_peer() {
+    let place = Place::new();
+    let mut nodes = place.filled(40).await;
+    for is_missing in [true, false] {
+        // The last snapshot must not have the room.
+        perform(&nodes[0], "x", say("later")).await.unwrap();
+        serving(&nodes).await;
+        compact(&nodes).await;
+        nodes[2].close().await;
+        let mut content = place.files[2].content(Path::new(FILE)).unwrap();
+        for at in Vec::from_iter((0..content.len()).filter(|at| content[*at..].starts_with(b"r17"))) {
+            content[at] ^= 1;
+        }
+        place.files[2].set_content(Path::new(FILE), content);
+        if is_missing {
+            place.files[2].remove(Path::new(FILE)).unwrap();
+        }
+        place.builder(Rooms::new(Table), 2).check().expect("a peer can repair it");
+        nodes[2] = place.open(2).await;
+        assert!(nodes[2].state_with(&room("r17")).is_err(), "{is_missing}");
+        // Even as the leader, it must not create the room again.
+        let _ = nodes[0].transfer_leadership(Some("c")).await;
+        perform(&nodes[0], "r17", say("again")).await.unwrap();
+        put_to_sleep(&nodes[0], "r17").await;
+        eventually("c is repaired", || nodes[2].state_with(&room("r18")).is_ok() && nodes[2].status().notice.is_none())
+            .await;
+        serving(&nodes).await;
+        compact(&nodes).await;
+        assert_filled(&nodes[2], 40);
+    }
+    assert_eq!(words(&nodes[2], "r17"), ["r17", "again", "again"]);
+    close(&nodes).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lone_node_without_its_file_fails_calls_and_creates_no_room_again() {
+    let files = SimulatedFiles::new(1);
+    let builder = || Node::builder(Rooms::new(Table), "a").cluster_size(1).channel(MemoryChannel::new()).rooms_awake(2);
+    let node = builder().disk(disk(&files)).open().await.unwrap();
+    fill(&node, 10).await;
+    node.compact().await.unwrap();
+    put_to_sleep(&node, "r9").await;
+    node.compact().await.unwrap();
+    node.close().await;
+    let content = files.content(Path::new(FILE)).unwrap();
+    files.remove(Path::new(FILE)).unwrap();
+
+    let node = builder().disk(disk(&files)).open().await.unwrap();
+    wait_for_notice(&node, "restore a backup").await;
+    assert!(perform(&node, "r5", say("again")).await.unwrap_err().to_string().contains("cannot be read"));
+    assert!(node.backup().await.is_err());
+    node.close().await;
+    assert!(Recovery::new(Rooms::new(Table), "a").recover(&disk(&files)).is_err());
+    files.set_content(Path::new(FILE), content);
+    let node = builder().disk(disk(&files)).open().await.unwrap();
+    assert_filled(&node, 10);
+    node.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_that_was_away_receives_only_the_changes() {
+    let place = Place::new();
+    let mut nodes = place.filled(5).await;
+    for nth in 0..100 {
+        perform(&nodes[0], &format!("large{nth}"), say(&"x".repeat(10_000))).await.unwrap();
+    }
+    put_to_sleep(&nodes[0], "large99").await;
+    serving(&nodes).await;
+    compact(&nodes).await;
+    nodes[2].close().await;
+    let reopen =
+        async |at| place.builder(Rooms::new(Table), at).rooms_awake(2).compaction(16, 1 << 20).open().await.unwrap();
+    for at in 0..2 {
+        nodes[at].close().await;
+        nodes[at] = reopen(at).await;
+    }
+    perform(&nodes[0], "r0", Method::Close).await.unwrap();
+    for nth in 0..200 {
+        perform(&nodes[0], &format!("r{}", 1 + nth % 4), say("again")).await.unwrap();
+    }
+    sleep(Duration::from_secs(30)).await;
+    compact(&nodes[..2]).await;
+
+    let received = Arc::new(AtomicUsize::new(0));
+    let counter = received.clone();
+    place.channel.tap(move |_, to, frame, fate| {
+        counter.fetch_add(if &**to == "c" && fate.is_sending() { frame.len() } else { 0 }, Ordering::Relaxed);
+    });
+    nodes[2] = place.open(2).await;
+    nodes[2].linearizable_index().await.unwrap();
+    assert_eq!(nodes[2].metrics().snapshot_install_us.count(), 1);
+    assert!(received.load(Ordering::Relaxed) < 100_000, "{received:?}");
+    assert_eq!(
+        [words(&nodes[2], "r0").len(), words(&nodes[2], "r1").len(), words(&nodes[2], "large7").len()],
+        [0, 51, 1]
+    );
+    close(&nodes).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_purge_erases_a_room_that_has_slept() {
+    let place = Place::new();
+    let nodes = place.filled(10).await;
+    perform(&nodes[0], "gone", say("a secret")).await.unwrap();
+    put_to_sleep(&nodes[0], "gone").await;
+    serving(&nodes).await;
+    compact(&nodes).await;
+    let has_secret = |files: &SimulatedFiles| {
+        let contents = files
+            .list(Path::new("/data"))
+            .unwrap()
+            .into_iter()
+            .filter_map(|name| files.content(&Path::new("/data").join(name)));
+        Vec::from_iter(contents).concat().windows(8).any(|window| window == b"a secret")
+    };
+    assert!(place.files.iter().all(has_secret));
+    perform(&nodes[0], "gone", Method::Close).await.unwrap();
+    until(&nodes[0], |rooms| rooms.get("gone").is_none()).await;
+    assert!(nodes[0].purge().await.unwrap().members.iter().all(|member| member.pending.is_none()));
+    assert!(!place.files.iter().any(has_secret));
+    nodes.iter().for_each(|node| assert_filled(node, 10));
+    close(&nodes).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn backups_and_recoveries_keep_the_rooms_that_sleep() {
+    let place = Place::new();
+    let nodes = place.filled(30).await;
+    perform(&nodes[0], "r3", say("unflushed")).await.unwrap();
+    put_to_sleep(&nodes[0], "r3").await;
+    let (backup, mut file) = (nodes[0].backup().await.unwrap(), tempfile::NamedTempFile::new().unwrap());
+    std::io::copy(&mut nodes[0].backup_reader().await.unwrap(), &mut file).unwrap();
+    assert_eq!(conflux::Backup::decode(&std::fs::read(file.path()).unwrap()).unwrap().index, backup.index);
+    close(&nodes).await;
+
+    let (recovery, fresh) = (Recovery::new(Rooms::new(Table), "a"), [4, 5, 6].map(SimulatedFiles::new));
+    recovery.restore(&disk(&fresh[0]), &backup).unwrap();
+    recovery.restore_file(&disk(&fresh[1]), &BackupFile::open(file.path()).unwrap().unwrap()).unwrap();
+    recovery.recover_onto(&disk(&place.files[0]), &disk(&fresh[2])).unwrap();
+    recovery.recover(&disk(&place.files[0])).unwrap();
+    for files in fresh.iter().chain([&place.files[0]]) {
+        let builder = Node::builder(Rooms::new(Table), "a").cluster_size(1).channel(MemoryChannel::new());
+        let node = builder.rooms_awake(2).disk(disk(files)).open().await.unwrap();
+        perform(&node, "r3", say("restored")).await.unwrap();
+        assert_eq!(words(&node, "r3"), ["r3", "unflushed", "restored"]);
+        assert_filled(&node, 30);
+        node.close().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_timeline_shows_a_room_at_every_index() {
+    let place = Place::new();
+    let nodes = place.filled(3).await;
+    let (node, mut said) = (&nodes[0], Vec::new());
+    let start = node.state().index().0;
+    for word in ["one", "two", "three"] {
+        perform(node, "a", say(word)).await.unwrap();
+        said.push((node.in_room(&room("a")).unwrap().log(1)[0].index, word));
+        put_to_sleep(node, "a").await;
+        node.compact().await.unwrap();
+    }
+    let mut timeline = node.timeline();
+    let mut words_at =
+        |moment: &Moment| serde_json::from_str::<Value>(&timeline.state(moment).unwrap().json).unwrap()["words"].take();
+    for index in (start..=node.state().index().0).map(Index) {
+        let expected = Vec::from_iter(said.iter().filter(|(at, _)| *at <= index).map(|(_, word)| *word));
+        assert_eq!(words_at(&Moment::new(Some(index), Some("a"))), json!(expected), "at {index}");
+    }
+    let mut edited = Moment::new(None, Some("a"));
+    edited.what_if.push(Edit { index: said[1].0, action: None });
+    assert_eq!(words_at(&edited), json!(["one", "three"]));
+    assert!(timeline.state(&Moment::new(None, None)).unwrap_err().to_string().contains("name a room"));
+    let mut whole = DiffQuery::default();
+    whole.from.index = Some(Index(start));
+    assert!(timeline.diff(&whole).is_err());
+    let listed = timeline.agendas(&AgendaQuery::default()).unwrap().agendas;
+    assert_eq!(Vec::from_iter(listed.iter().map(|it| it.asleep)), [true, true, true, true, false, false]);
+    close(&nodes).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_upgrade_is_tried_on_all_sleeping_rooms_and_converts_each_once() {
+    const ROOMS: u64 = 600;
+    let program = |version| Program { version, ..Program::new(0, |sum: &mut u64, add: &u64| *sum += add) };
+    let convert = |sum: u64| sum.checked_mul(10).filter(|_| sum != 555).expect("555 is refused");
+    let place = Place::new();
+    let open = async |at| place.builder(Rooms::new(program(1)), at).rooms_awake(2).open().await.unwrap();
+    let old = [open(0).await, open(1).await, open(2).await];
+    let name = |nth: u64| room(&format!("r{nth}"));
+    for started in Vec::from_iter((0..ROOMS).map(|nth| old[0].perform(InRoom::new(&name(nth), nth)).start())) {
+        started.await.unwrap();
+    }
+    eventually("the rooms sleep", || old[0].state().len() == 2).await;
+    serving(&old).await;
+    compact(&old).await;
+    close(&old).await;
+
+    let both = || Rooms::new(After::new(program(1), program(2), convert).unwrap());
+    let open = async |at| place.builder(both(), at).rooms_awake(2).open().await.unwrap();
+    let nodes = [open(0).await, open(1).await, open(2).await];
+    serving(&nodes).await;
+    wait_for_notice(&nodes[leading(&nodes)], "555 is refused").await;
+    assert_eq!(nodes[0].container().version(), 1);
+    nodes[0].perform(InRoom::new(&name(555), 1)).await.unwrap();
+    nodes[0].upgrade(conflux::NewEdition::started_with()).await.unwrap();
+    runs(&nodes[1], 2).await;
+    nodes[1].perform(InRoom::new(&name(7), 1)).await.unwrap();
+    nodes[0].transfer_leadership(None).await.unwrap();
+    eventually("the sweep ends", || nodes.iter().all(|node| node.all_rooms().sweep.is_none())).await;
+    sleep(Duration::from_secs(1)).await;
+    close(&nodes).await;
+
+    // The next release needs no earlier version.
+    let node = place.builder(Rooms::new(program(2)), 0).rooms_awake(2).open().await.unwrap();
+    for nth in 0..ROOMS {
+        let expected = match nth {
+            7 => 71,
+            555 => 5560,
+            nth => 10 * nth,
+        };
+        assert_eq!(node.state_with(&name(nth)).unwrap().get(&name(nth)), Some(&expected));
+    }
+    node.close().await;
+}

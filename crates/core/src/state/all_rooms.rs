@@ -1,0 +1,232 @@
+//! Reads the rooms of a state, whether they are awake or sleep, and converts those that have slept through an upgrade.
+
+use std::sync::Arc;
+
+use crate::api::addressing::kinds;
+use crate::api::container::Container;
+use crate::api::room_access::{HAS_NO_ROOMS, RoomAccess};
+use crate::api::room_kind;
+use crate::base::bugs::{self, Bug};
+use crate::base::failure::Failure;
+use crate::base::ids::Index;
+use crate::base::room::RoomName;
+use crate::base::transition::Transition;
+use crate::base::{on_copy, panics};
+use crate::state::rows::{RoomError, RowChange};
+use crate::state::sleeping::{Sleeping, after};
+
+/// Rooms with their serialized states.
+pub type Saved = [(RoomName, Arc<[u8]>)];
+
+/// The work that is left after an upgrade: the leader loads each sleeping room whose state or agenda the new code changes.
+pub struct Sweep<C> {
+    /// The index of the last upgrade. Rows from before it have not been checked.
+    pub since: Index,
+    /// The index of an upgrade that converts rooms, and the code that wrote the rows from before it.
+    pub earlier: Option<(Index, Arc<C>)>,
+}
+
+impl<C> Clone for Sweep<C> {
+    fn clone(&self) -> Self {
+        Sweep { since: self.since, earlier: self.earlier.clone() }
+    }
+}
+
+/// Returns whether sleeping rooms must be converted for an upgrade: a version, the kinds or an initial state changes.
+pub fn converts<C: Container>(before: &C, next: &C) -> bool {
+    let versions =
+        |it: &C| (it.version(), Vec::from_iter(kinds(it).iter().map(|kind| (kind.name.clone(), kind.version))));
+    let initial = |container: &C| {
+        let (rooms, empty) = (container.rooms()?, container.initial());
+        let save = |room: RoomName| Some((room.clone(), rooms.save_room(&empty, &room).ok()?.into()));
+        let saved: Option<Vec<_>> = room_kind::one_of_each(rooms.kinds(), "any").into_iter().map(save).collect();
+        // Unlike the bytes, the digest does not depend on the order of a `HashMap`.
+        crate::value::payload::Payload::digest(&rooms.state_of(&empty, &saved?).ok()?).ok()
+    };
+    versions(before) != versions(next)
+        || !panics::caught("writing it", || initial(before).is_some_and(|it| Some(it) == initial(next)))
+            .unwrap_or(false)
+}
+
+fn failure(why: impl ToString) -> Failure {
+    Failure { message: why.to_string(), at: None }
+}
+
+fn rooms_of<C: Container>(container: &C) -> Result<&dyn RoomAccess<C::State, C::Method, C::Action>, Failure> {
+    container.rooms().ok_or_else(|| failure(HAS_NO_ROOMS))
+}
+
+/// Builds a state that has only `rooms`. See [`RoomAccess::state_of`].
+///
+/// # Errors
+/// Fails if the container cannot read one of them.
+pub fn state_of<C: Container>(container: &C, like: &C::State, rooms: &Saved) -> Result<C::State, Failure> {
+    let access = rooms_of(container)?;
+    panics::caught("reading the state", || access.state_of(like, rooms))?.map_err(failure)
+}
+
+/// Serializes one room. See [`RoomAccess::save_room`].
+///
+/// # Errors
+/// Fails if the container cannot write it.
+pub fn save_room<C: Container>(container: &C, state: &C::State, room: &RoomName) -> Result<Arc<[u8]>, Failure> {
+    let access = rooms_of(container)?;
+    panics::caught("writing the state", || access.save_room(state, room))?.map(Arc::from).map_err(failure)
+}
+
+/// Like [`state_of`], for rooms that `before` has written. For `is_trial`, see [`Container::take_over`].
+///
+/// # Errors
+/// Fails if a room cannot be read or converted.
+pub fn converted<C: Container>(
+    (before, next): (&C, &C),
+    like: &C::State,
+    rooms: &Saved,
+    is_trial: bool,
+) -> Result<C::State, Failure> {
+    let mut state = state_of(before, like, rooms)?;
+    on_copy::run(|| next.take_over(before, &mut state, is_trial)).map(|()| state)
+}
+
+/// One part of the sorted list of rooms.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RoomPage {
+    /// The index of the state that was listed.
+    pub index: Index,
+    /// The names.
+    pub rooms: Vec<RoomName>,
+    /// Whether more names follow.
+    pub more: bool,
+    /// The number of rooms with the prefix, on all pages. With a prefix, at most [`COUNTED_MAX`] sleeping rooms are counted.
+    pub count: usize,
+}
+
+/// The number of sleeping rooms that [`RoomPage::count`] counts one by one.
+pub const COUNTED_MAX: usize = 10_000;
+
+impl RoomPage {
+    /// Returns the first `limit` of those `names` that have the prefix and follow `last`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of(index: Index, mut names: Vec<RoomName>, (prefix, last, limit): (&str, &str, usize)) -> RoomPage {
+        names.retain(|name| name.starts_with(prefix));
+        let count = names.len();
+        names.retain(|name| **name > *last);
+        names.sort_unstable();
+        let more = names.len() > limit;
+        names.truncate(limit);
+        RoomPage { index, rooms: names, more, count }
+    }
+}
+
+/// A state with the rooms that sleep at its index. The methods may block.
+pub struct AllRooms<C: Container> {
+    /// The index.
+    pub index: Index,
+    /// The code that runs at that index.
+    pub container: Arc<C>,
+    /// The rooms that are awake.
+    pub state: Arc<C::State>,
+    /// The others.
+    pub sleeping: Arc<Sleeping>,
+    /// The unfinished sweep.
+    pub sweep: Option<Sweep<C>>,
+}
+
+impl<C: Container> Clone for AllRooms<C> {
+    fn clone(&self) -> Self {
+        let AllRooms { index, container, state, sleeping, sweep } = self;
+        let (container, state, sleeping, sweep) = (container.clone(), state.clone(), sleeping.clone(), sweep.clone());
+        AllRooms { index: *index, container, state, sleeping, sweep }
+    }
+}
+
+#[allow(clippy::missing_errors_doc, reason = "each method fails if a sleeping room cannot be read or converted")]
+impl<C: Container> AllRooms<C> {
+    /// Returns whether a room is in the state.
+    #[must_use]
+    pub fn is_awake(&self, room: &RoomName) -> bool {
+        self.container.rooms().is_some_and(|rooms| rooms.contains(&self.state, room))
+    }
+
+    /// Returns the row of a room, if it sleeps.
+    pub fn row(&self, room: &RoomName) -> Result<Option<RowChange>, RoomError> {
+        if self.sleeping.count() == 0 || self.is_awake(room) {
+            return Ok(None);
+        }
+        self.sleeping.get(room).map_err(|error| unreadable(room, error))
+    }
+
+    /// Returns whether a room exists.
+    pub fn contains(&self, room: &RoomName) -> Result<bool, RoomError> {
+        Ok(self.is_awake(room) || self.row(room)?.is_some())
+    }
+
+    /// Returns the index of the upgrade for which a row must be converted, and the code that wrote it.
+    #[must_use]
+    pub fn earlier(&self, stored: &RowChange) -> Option<(Index, &Arc<C>)> {
+        let (since, before) = self.sweep.as_ref()?.earlier.as_ref()?;
+        (stored.index < *since).then_some((*since, before))
+    }
+
+    /// Returns a state that has `room` if the room exists: that of the awake rooms, or one with only this room.
+    pub fn state_with(&self, room: Option<&RoomName>) -> Result<Arc<C::State>, RoomError> {
+        let Some(room) = room else { return Ok(self.state.clone()) };
+        let stored = match bugs::is(Bug::ViewSkipsColdChanges) && !self.is_awake(room) {
+            true => self.sleeping.without_changes().get(room)?,
+            false => self.row(room)?,
+        };
+        let Some((stored, row)) = stored.as_ref().and_then(|it| Some((it, it.row.as_ref()?))) else {
+            return Ok(self.state.clone());
+        };
+        let saved = [(room.clone(), row.bytes.clone())];
+        let state = match self.earlier(stored) {
+            Some((_, before)) => converted((before, &self.container), &self.state, &saved, false),
+            None => state_of(&*self.container, &self.state, &saved),
+        };
+        state.map(Arc::new).map_err(|failure| unreadable(room, failure))
+    }
+
+    /// Returns the action that loads a room with this row.
+    pub fn load(&self, room: &RoomName, stored: RowChange) -> Result<Transition, RoomError> {
+        let earlier = self.earlier(&stored).filter(|_| !bugs::is(Bug::UnconvertedLoad));
+        let row = stored.row.ok_or_else(|| unreadable(room, "it does not sleep"))?;
+        let convert = |(since, before): (Index, &Arc<C>)| {
+            let state = converted((before, &self.container), &self.state, &[(room.clone(), row.bytes.clone())], false)?;
+            Ok((since, save_room(&*self.container, &state, room)?))
+        };
+        let converted = earlier.map(convert).transpose().map_err(|failure: Failure| unreadable(room, failure))?;
+        Ok(Transition::Load { converted: converted.filter(|(_, bytes)| *bytes != row.bytes), row })
+    }
+
+    /// Returns the first `limit` names that start with `prefix` and follow `last`, or `None` if the container has no rooms.
+    pub fn list(&self, prefix: &str, last: &str, limit: usize) -> Result<Option<RoomPage>, RoomError> {
+        let Some(rooms) = self.container.rooms() else { return Ok(None) };
+        let mut names = rooms.names(&self.state);
+        let awake = names.iter().filter(|name| name.starts_with(prefix)).count();
+        names.extend(self.sleeping_names(prefix, after(last).max(prefix.to_owned()), limit.saturating_add(1))?);
+        let asleep = match prefix {
+            "" => usize::try_from(self.sleeping.count()).unwrap_or(usize::MAX),
+            _ => self.sleeping_names(prefix, prefix.to_owned(), COUNTED_MAX)?.len(),
+        };
+        Ok(Some(RoomPage { count: awake + asleep, ..RoomPage::of(self.index, names, (prefix, last, limit)) }))
+    }
+
+    fn sleeping_names(&self, prefix: &str, mut from: String, most: usize) -> Result<Vec<RoomName>, RoomError> {
+        let mut names = Vec::new();
+        while names.len() < most {
+            let rows = self.sleeping.rows_from(&from, ((most - names.len()).min(256), 1 << 20))?;
+            let before = names.len();
+            names.extend(rows.into_iter().map(|(room, _)| room).take_while(|room| room.starts_with(prefix)));
+            let Some(last) = names[before..].last() else { break };
+            from = after(last);
+        }
+        Ok(names)
+    }
+}
+
+/// Returns the error for a sleeping room that cannot be read.
+pub fn unreadable(room: &RoomName, why: impl std::fmt::Display) -> RoomError {
+    RoomError(format!("the sleeping room {room:?} cannot be read: {why}"))
+}

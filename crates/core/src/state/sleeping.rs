@@ -1,0 +1,281 @@
+//! The rooms that sleep at one index: the cold store as of its last flush, and the changes since then.
+
+use std::collections::BTreeSet;
+use std::io::{self, Read};
+use std::ops::Bound::{Included, Unbounded};
+use std::sync::Arc;
+
+use imbl::{OrdMap, OrdSet};
+
+use crate::base::bugs::{self, Bug};
+use crate::base::ids::Index;
+use crate::base::room::RoomName;
+use crate::base::transition::{Due, Transition};
+use crate::state::rows::{ColdRows, RoomError, RowChange, Stream, Totals, entries, entry_bytes};
+
+/// An export reads this many rooms at a time, or this many bytes.
+const EXPORT_CHUNK: (usize, usize) = (256, 1 << 20);
+
+/// The sleeping rooms. Cloning takes constant time, and a clone never changes.
+#[derive(Clone, Default)]
+pub struct Sleeping {
+    /// The rows at the index `since`. `None` if that is 0, or if they are not available.
+    flushed: Option<Arc<dyn ColdRows>>,
+    since: Index,
+    changes: OrdMap<RoomName, RowChange>,
+    /// The timers of the rows in `changes`.
+    timers: OrdSet<(Due, RoomName)>,
+    /// The length of the entries for `changes`.
+    changed_bytes: u64,
+    totals: Totals,
+    pub(crate) changed_at: Index,
+}
+
+// A panic cannot leave the cold store half changed, because this type only reads it.
+impl std::panic::UnwindSafe for Sleeping {}
+impl std::panic::RefUnwindSafe for Sleeping {}
+
+impl Sleeping {
+    /// Reads the changes after `since` from `length` bytes of `input`. `totals` are those of the result.
+    ///
+    /// # Errors
+    /// Fails if the bytes cannot be read, or are not entries.
+    pub fn read(since: Index, totals: Totals, input: &mut dyn Read, length: u64) -> io::Result<Sleeping> {
+        let mut sleeping = Sleeping { since, totals, ..Sleeping::default() };
+        for entry in entries(input, length) {
+            let (room, change) = entry?;
+            sleeping.put(room, change);
+        }
+        Ok(sleeping)
+    }
+
+    /// Returns the number of sleeping rooms.
+    #[must_use]
+    pub fn count(&self) -> u64 {
+        self.totals.count
+    }
+
+    /// Returns the sums over all rows.
+    #[must_use]
+    pub fn totals(&self) -> Totals {
+        self.totals
+    }
+
+    /// Returns the index of the last flush, or 0 if all rows are in memory.
+    #[must_use]
+    pub fn since(&self) -> Index {
+        self.since
+    }
+
+    /// Returns the cold store as of the last flush.
+    #[must_use]
+    pub fn cold_rows(&self) -> Option<Arc<dyn ColdRows>> {
+        self.flushed.clone()
+    }
+
+    /// Returns the size of the changes that are in memory.
+    #[must_use]
+    pub fn changed_bytes(&self) -> u64 {
+        self.changed_bytes
+    }
+
+    /// Returns whether any room may have slept at an index that is not later than this one.
+    #[must_use]
+    pub fn may_have_slept(&self, at: Index) -> bool {
+        self.count() > 0 || at < self.changed_at
+    }
+
+    fn put(&mut self, room: RoomName, change: RowChange) {
+        let timer = |change: &RowChange| Some((change.row.as_ref()?.alarms.timer?, room.clone()));
+        let new_timer = timer(&change);
+        self.changed_bytes += entry_bytes(&room, change.row.as_ref());
+        if let Some(old) = self.changes.insert(room.clone(), change) {
+            self.changed_bytes -= entry_bytes(&room, old.row.as_ref());
+            timer(&old).map(|timer| self.timers.remove(&timer));
+        }
+        self.timers.extend(new_timer);
+    }
+
+    /// Applies the action at `index`.
+    pub fn apply(&mut self, room: &RoomName, transition: &Transition, index: Index) {
+        match transition {
+            Transition::Sleep(row) => self.totals.add(room, row),
+            Transition::Load { row, .. } => self.totals.subtract(room, row),
+        }
+        let row = if let Transition::Sleep(row) = transition { Some(row.clone()) } else { None };
+        self.put(room.clone(), RowChange { index, row });
+        self.changed_at = index;
+    }
+
+    /// Drops the changes that `flushed` has, which must not be ahead of these rooms. It is ignored if it is older than
+    /// the last flush. `None` stands for a node without a cold store, which needs no deletions.
+    pub fn rebase(&mut self, flushed: Option<Arc<dyn ColdRows>>) {
+        let since = flushed.as_ref().map_or(Index(0), |rows| rows.index());
+        if since < self.since {
+            return;
+        }
+        let is_needed = |change: &RowChange| change.index > since && (flushed.is_some() || change.row.is_some());
+        let mut next = Sleeping { since, totals: self.totals, changed_at: self.changed_at, ..Sleeping::default() };
+        for (room, change) in self.changes.iter().filter(|(_, change)| is_needed(change)) {
+            next.put(room.clone(), change.clone());
+        }
+        *self = Sleeping { flushed, ..next };
+    }
+
+    /// Returns these rooms as of the last flush, for a planted bug.
+    pub(crate) fn without_changes(&self) -> Sleeping {
+        Sleeping { changes: OrdMap::new(), ..self.clone() }
+    }
+
+    fn flushed(&self) -> Result<Option<&dyn ColdRows>, RoomError> {
+        match &self.flushed {
+            _ if self.count() == 0 => Ok(None),
+            None if self.since > Index(0) => Err(RoomError(format!(
+                "the rooms that slept at index {} are not available: the file `rooms` is missing or damaged",
+                self.since
+            ))),
+            flushed => Ok(flushed.as_deref()),
+        }
+    }
+
+    /// Returns a room's row, if it sleeps. May block.
+    ///
+    /// # Errors
+    /// Fails if the cold store cannot be read.
+    pub fn get(&self, room: &str) -> Result<Option<RowChange>, RoomError> {
+        match self.changes.get(room) {
+            Some(change) => Ok(change.row.is_some().then(|| change.clone())),
+            None => self.flushed()?.map_or(Ok(None), |rows| rows.get(room)),
+        }
+    }
+
+    /// Returns the first rows from the name `from` on: at most `rooms_max`, and none after `bytes_max` is exceeded. May block.
+    ///
+    /// # Errors
+    /// Fails if the cold store cannot be read.
+    pub fn rows_from(
+        &self,
+        from: &str,
+        (rooms_max, bytes_max): (usize, usize),
+    ) -> Result<Vec<(RoomName, RowChange)>, RoomError> {
+        let (mut rows, mut bytes) = (Vec::new(), 0);
+        let mut add = |room: RoomName, change: RowChange| {
+            if let Some(row) = change.row.as_ref().filter(|_| rows.len() < rooms_max && bytes <= bytes_max) {
+                bytes += row.bytes.len();
+                rows.push((room, change));
+            }
+            rows.len() < rooms_max && bytes <= bytes_max
+        };
+        let mut changes = self.changes.range::<_, str>((Included(from), Unbounded)).peekable();
+        if let Some(flushed) = self.flushed()? {
+            flushed.rows_from(from, &mut |room, stored| {
+                while let Some((name, change)) = changes.next_if(|(name, _)| **name <= room) {
+                    let has_space = add(name.clone(), change.clone());
+                    if !has_space || *name == room {
+                        return has_space;
+                    }
+                }
+                add(room, stored)
+            })?;
+        }
+        changes.all(|(name, change)| add(name.clone(), change.clone()));
+        Ok(rows)
+    }
+
+    /// Returns the first `most` timers on the clock of `from`, from that time on. May block.
+    ///
+    /// # Errors
+    /// Fails if the cold store cannot be read.
+    pub fn timers_from(&self, from: (Due, &str), most: usize) -> Result<Vec<(Due, RoomName)>, RoomError> {
+        let mut timers = Vec::new();
+        if let Some(flushed) = self.flushed()? {
+            flushed.timers_from(from, &mut |due, room| {
+                let has_clock = due.clock == from.0.clock;
+                timers.extend((has_clock && !self.changes.contains_key(&room)).then_some((due, room)));
+                has_clock && timers.len() < most
+            })?;
+        }
+        let changed = self.timers.range((from.0, RoomName::first())..).filter(|(due, room)| (*due, &**room) >= from);
+        timers.extend(changed.take_while(|(due, _)| due.clock == from.0.clock).take(most).cloned());
+        timers.sort_unstable();
+        timers.truncate(most);
+        Ok(timers)
+    }
+
+    /// Returns the entries that turn the rows of any index from `since` on into these, and the index that they start from. That
+    /// is 0 if they are all rows, because the changes are no longer known. May block.
+    ///
+    /// # Errors
+    /// Fails if the cold store cannot be read.
+    pub fn export(&self, since: Index) -> Result<(Index, Stream), RoomError> {
+        let earlier = match &self.flushed {
+            _ if since == Index(0) => None,
+            _ if since >= self.since => Some(Vec::new()),
+            Some(flushed) => flushed.changed_since(since)?,
+            None => None,
+        };
+        let mut export = Export { sleeping: self.clone(), names: None, next: Some(String::new()), ..Export::default() };
+        let Some(earlier) = earlier else {
+            self.flushed()?;
+            return Ok((Index(0), Stream { length: self.totals.bytes, reader: Box::new(export) }));
+        };
+        let (mut names, mut length) = (BTreeSet::from_iter(self.changes.keys().cloned()), self.changed_bytes);
+        for room in earlier {
+            let row = if names.contains(&room) { continue } else { self.get(&room)?.and_then(|change| change.row) };
+            if row.is_some() || !bugs::is(Bug::TransferWithoutDeletions) {
+                length += entry_bytes(&room, row.as_ref());
+                names.insert(room);
+            }
+        }
+        export.names = Some(names);
+        Ok((since.min(self.since), Stream { length, reader: Box::new(export) }))
+    }
+}
+
+/// Returns the lowest text that follows a room's name.
+#[must_use]
+pub fn after(room: &str) -> String {
+    format!("{room}\0")
+}
+
+#[derive(Default)]
+struct Export {
+    sleeping: Sleeping,
+    /// The rooms that are left, unless all rows are exported.
+    names: Option<BTreeSet<RoomName>>,
+    /// Otherwise, the name at which to continue.
+    next: Option<String>,
+    buffer: io::Cursor<Vec<u8>>,
+}
+
+impl Export {
+    fn fill(&mut self) -> Result<(), RoomError> {
+        let mut bytes = Vec::new();
+        if let Some(names) = &mut self.names {
+            while bytes.len() < EXPORT_CHUNK.1
+                && let Some(room) = names.pop_first()
+            {
+                let change = match self.sleeping.changes.get(&room) {
+                    Some(change) => change.clone(),
+                    None => self.sleeping.get(&room)?.unwrap_or(RowChange { index: self.sleeping.since, row: None }),
+                };
+                change.write_entry(&room, &mut bytes);
+            }
+        } else if let Some(from) = &self.next {
+            let rows = self.sleeping.rows_from(from, EXPORT_CHUNK)?;
+            self.next = rows.last().map(|(room, _)| after(room));
+            rows.iter().for_each(|(room, change)| change.write_entry(room, &mut bytes));
+        }
+        self.buffer = io::Cursor::new(bytes);
+        Ok(())
+    }
+}
+
+impl Read for Export {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        if self.buffer.position() == self.buffer.get_ref().len() as u64 {
+            self.fill().map_err(io::Error::other)?;
+        }
+        self.buffer.read(into)
+    }
+}
