@@ -170,6 +170,7 @@ pub(crate) fn run_and_inspect<C: Container, R>(
             tally.add_times("batch applied", known.history.applied);
             tally.add_times("batch skipped", known.history.skipped);
             tally.add_times("woken", known.history.woken);
+            tally.add_times("room loaded", known.history.loads);
             (tally, known.history.index(), known.history.failures.clone())
         };
         let run = Run {
@@ -372,8 +373,11 @@ fn timers_are_on_time<C: Container>(world: &World<C>, leader: &Node<Observed<C>>
     if leader.status().notice.is_some() {
         return Ok(());
     }
-    let store = world.known().history.store().clone();
-    let (container, state) = (&*store.container().inner, &store.state().state);
+    let (store, whole) = {
+        let known = world.known();
+        (known.history.store().clone(), known.history.whole().clone())
+    };
+    let (container, state) = (&*store.container().inner, &whole.state);
     let rooms = all_rooms(container, state);
     let agendas = conflux::agendas(container, state, (&rooms, false), store.stamps().elapsed);
     for (room, agenda) in rooms.iter().zip(agendas) {
@@ -459,6 +463,7 @@ async fn one_state<C: Container>(world: &Arc<World<C>>) -> Result<(), Wrong> {
             wrong
         })?;
         has_its_part(name(at), node.status().role)?;
+        world.check_all_rooms(at, &node).await?;
     }
     world.log_line(Lane::World, format_args!("the end, at {}", world.known().history.index()));
     Ok(())

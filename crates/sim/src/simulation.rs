@@ -237,6 +237,15 @@ impl<C: Container> Simulation<C> {
         self
     }
 
+    /// Lets all but `rooms` rooms sleep, as [`NodeBuilder::rooms_awake`](conflux::NodeBuilder::rooms_awake) does. Loads,
+    /// views, reads and backups are then checked against a state in which none sleeps.
+    ///
+    /// The simulation fails to run if the container has no rooms, or `rooms` is 0.
+    pub fn rooms_awake(mut self, rooms: usize) -> Self {
+        self.subject.rooms_awake = Some(rooms);
+        self
+    }
+
     /// Enables upgrades during the runs.
     #[cfg(test)]
     pub(crate) fn with_upgrades(mut self) -> Self {

@@ -234,3 +234,15 @@ fn an_interrupt_reports_the_progress_so_far() {
     let trace = place.read("trace.json");
     assert!(trace.starts_with("{\"traceEvents\":[") && trace.ends_with("]}\n"), "it is whole");
 }
+
+#[test]
+fn the_container_of_the_guide_to_rooms_is_simulated_with_sleeping_rooms() {
+    let guide = include_str!("../../../../docs/guide/rooms.md");
+    let script = guide.split("```js\n").nth(1).and_then(|rest| rest.split("```").next()).expect("it has a container");
+    let place = TestDir::new("sim-sleep");
+    let app = place.write("app.js", format!("{script}export const sample = () => ['say', 'hello']"));
+    let options = ["--rooms-awake", "1", "--seeds", "1", "--seconds", "3", "--nodes", "3"];
+    conflux(&[&["sim", &app][..], &options].concat(), "").ended_with(0).prints(&["room loaded"]);
+    let plain = place.write("words.js", crate::common::WORDS);
+    conflux(&[&["sim", &plain][..], &options].concat(), "").refused_with(&["has no rooms"]);
+}

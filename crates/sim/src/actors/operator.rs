@@ -230,6 +230,7 @@ impl<C: Container> Operator<C> {
     fn have_all_saved(&self) -> bool {
         let known = self.world.known();
         !known.has_disk_aside
+            && !known.history.is_converting()
             && known.slots.iter().filter(|slot| slot.node.is_some() || slot.busy).all(|slot| {
                 let snapshot = known.logs.shelves[slot.disk.number].durable.snapshot.as_ref();
                 snapshot.is_some_and(|taken| taken.last >= known.history.upgraded_by)

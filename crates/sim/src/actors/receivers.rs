@@ -116,7 +116,7 @@ fn receive<C: Container>(world: &World<C>, call: &EffectCall) -> Result<Value, E
 /// Runs the final check of each of the user's receivers.
 pub(crate) fn check_all<C: Container>(world: &World<C>) -> Checked {
     let known = world.known();
-    let state = &known.history.store().state().state;
+    let state = &known.history.whole().state;
     for (kind, receiver) in &known.receivers {
         let checked = caught("the check", || receiver.check(state)).unwrap_or_else(|failure| Err(failure.to_string()));
         checked.map_err(|why| Wrong::new(Promise::Receiver, format!("{kind:?}: {why}")))?;

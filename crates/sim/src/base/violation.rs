@@ -51,6 +51,8 @@ pub enum Promise {
     SignalEnd,
     /// A purge leaves no earlier batch on any disk.
     Erasure,
+    /// A room that sleeps behaves as if it had stayed awake.
+    Sleep,
 }
 
 impl fmt::Display for Promise {
@@ -96,6 +98,7 @@ impl fmt::Display for Promise {
             Promise::SignalOrder => "the rule that signals are never reordered",
             Promise::SignalEnd => "the rule that the latest signal arrives, and ends with its page",
             Promise::Erasure => "the rule that a purge leaves nothing of the past",
+            Promise::Sleep => "the rule that sleeping does not change a room",
         })
     }
 }

@@ -27,6 +27,7 @@ mod reads;
 mod real_time;
 mod rooms;
 mod safe_membership;
+mod sleep;
 mod state_machine_safety;
 pub(crate) mod step;
 mod subscriptions;
@@ -51,6 +52,7 @@ pub(crate) use reads::{index_is_monotonic, linearizable, shown};
 pub(crate) use real_time::in_real_time;
 pub(crate) use rooms::{RoomDigests, may_be_removed, was_removed};
 pub(crate) use safe_membership::{SafeMembership, not_admitted};
+pub(crate) use sleep::{has_same_rooms, is_same_room, may_sleep};
 pub(crate) use subscriptions::{all_received, event_received};
 pub(crate) use timers::{is_on_time, kept_pace};
 

@@ -7,7 +7,7 @@ use conflux::{Container, Failure, RoomName, agendas};
 
 use crate::base::display::in_room;
 use crate::base::violation::{Checked, Promise, Wrong};
-use crate::check::{EffectChecks, PresenceChecks, may_be_removed, was_removed};
+use crate::check::{EffectChecks, PresenceChecks, may_be_removed, may_sleep, was_removed};
 use crate::subject::calls::Purpose;
 
 #[derive(Default)]
@@ -56,7 +56,8 @@ impl Agendas {
             Some(Purpose::Removal) => {
                 may_be_removed(room.as_ref(), self.ended.contains(room), self.effects.open_in(room))
             }
-            Some(Purpose::Timer(_) | Purpose::RoomEffect) | None => Ok(()),
+            Some(Purpose::Sleep) => may_sleep(room.as_ref(), self.ended.contains(room), self.effects.open_in(room)),
+            Some(Purpose::Timer(_) | Purpose::RoomEffect | Purpose::Load) | None => Ok(()),
         }
     }
 

@@ -85,6 +85,10 @@ impl<C: Container> Journal for WatchedJournal<C> {
         self.inner.erase()
     }
 
+    fn cold(&self) -> Option<Arc<conflux::disk::ColdStore>> {
+        self.inner.cold()
+    }
+
     fn metrics(&self) -> Option<conflux::metrics::DiskMetrics> {
         self.inner.metrics()
     }

@@ -15,10 +15,10 @@ use conflux::{
 };
 
 use crate::base::display;
-use crate::base::violation::{Checked, Promise, Wrong};
+use crate::base::violation::{Checked, Promise, Wrong, hold};
 use crate::check::{
-    CallOutcomes, Editions, ExactlyOnce, Judged, PageOrder, RoomDigests, comes_to_the_same, is_public, judged_on,
-    one_by_one, ran_for, stays_over, unreadable, what_was_asked,
+    CallOutcomes, Editions, ExactlyOnce, Judged, PageOrder, RoomDigests, comes_to_the_same, is_public, is_same_room,
+    judged_on, one_by_one, ran_for, stays_over, unreadable, what_was_asked,
 };
 use crate::cluster::agendas::Agendas;
 use crate::record::disk_logs::{Line, Voters};
@@ -40,6 +40,10 @@ pub(crate) struct History<C: Container> {
     /// The container that ran the last batch.
     container: Arc<Observed<C>>,
     store: Store<Observed<C>>,
+    /// If rooms may sleep: the state without the actions that put them to sleep and load them.
+    whole: Option<Arc<Marked<C::State>>>,
+    /// How many rooms were loaded.
+    pub(crate) loads: u64,
     /// The fingerprint of every committed state, by index, starting with the initial state.
     pub(crate) trails: Vec<Trail>,
     /// The id of the call behind each committed action, in order.
@@ -53,7 +57,7 @@ pub(crate) struct History<C: Container> {
     /// The script files that node restarts must not upgrade the cluster to, as recorded before the last batch was
     /// applied.
     settled: SettledFiles,
-    /// The log entry that contains the last upgrade.
+    /// The log entry that contains the last upgrade, or that ends the conversion of sleeping rooms for it.
     pub(crate) upgraded_by: Option<EntryId>,
     voters: Voters,
     /// The digest of each call as its caller sent it.
@@ -78,9 +82,10 @@ pub(crate) struct History<C: Container> {
     callers: BTreeMap<u64, Caller>,
     pub(crate) page_order: PageOrder,
     pub(crate) agendas: Agendas,
-    /// The room of each committed action, in order. `None` stands for the whole state.
-    changed: Vec<Option<RoomName>>,
-    /// The states after the latest batches, with their indexes. Empty unless the container has views.
+    /// The room of each committed action, in order. `Some(None)` stands for the whole state, and `None` for a sleep, a load or a rollback.
+    changed: Vec<Option<Option<RoomName>>>,
+    /// The states after the latest batches, with their indexes and all rooms. Empty unless the container has views, or
+    /// rooms sleep.
     states: VecDeque<(u64, Arc<Marked<C::State>>)>,
 }
 
@@ -127,6 +132,8 @@ impl<C: Container> History<C> {
             changed: Vec::new(),
             states: VecDeque::new(),
             container,
+            whole: subject.rooms_awake.map(|_| store.state().clone()),
+            loads: 0,
             store,
             trails: vec![Trail::default()],
             actions: Vec::new(),
@@ -170,10 +177,20 @@ impl<C: Container> History<C> {
         self.states.iter().rev().find(|(at, _)| *at == index).map(|(_, marked)| &marked.state)
     }
 
+    /// Like [`state_at`](Self::state_at), for use without the lock.
+    pub(crate) fn kept_state(&self, index: u64) -> Option<Arc<Marked<C::State>>> {
+        self.states.iter().rev().find(|(at, _)| *at == index).map(|(_, marked)| marked.clone())
+    }
+
+    /// Returns the latest state with all rooms. Its trail has no meaning.
+    pub(crate) fn whole(&self) -> &Arc<Marked<C::State>> {
+        self.whole.as_ref().unwrap_or(self.store.state())
+    }
+
     /// Returns whether an action after the index `from`, and up to `to`, changed `room`.
     pub(crate) fn has_changed(&self, room: &Option<RoomName>, from: u64, to: u64) -> bool {
         let between = self.changed.get(from as usize..to as usize).unwrap_or_default();
-        between.iter().any(|changed| changed.is_none() || changed == room)
+        between.iter().flatten().any(|changed| changed.is_none() || changed == room)
     }
 
     /// Records a call as its caller sent it. Returns `true` if it was sent before.
@@ -220,8 +237,8 @@ impl<C: Container> History<C> {
     }
 
     fn keep_state(&mut self) {
-        if self.has_views() && self.states.back().is_none_or(|(at, _)| *at < self.index()) {
-            self.states.push_back((self.index(), self.store.state().clone()));
+        if (self.has_views() || self.whole.is_some()) && self.states.back().is_none_or(|(at, _)| *at < self.index()) {
+            self.states.push_back((self.index(), self.whole().clone()));
             if self.states.len() > STATES_KEPT {
                 self.states.pop_front();
             }
@@ -230,7 +247,8 @@ impl<C: Container> History<C> {
 
     /// Records the agendas of all rooms of the latest state.
     fn list_all(&mut self) -> Checked {
-        let (inner, state) = (&*self.store.container().inner, &self.store.state().state);
+        let whole = self.whole().clone();
+        let (inner, state) = (&*self.store.container().inner, &whole.state);
         let at = (self.index(), self.store.stamps().elapsed);
         all_rooms(inner, state).iter().try_for_each(|room| self.agendas.list(inner, state, room, at))
     }
@@ -247,7 +265,7 @@ impl<C: Container> History<C> {
         self.settled.clone_from(self.store.settled_files());
         let mut sessions = Vec::new();
         self.note_sessions(&batch, &mut sessions);
-        let mut outcomes = Vec::new();
+        let (mut outcomes, converted) = (Vec::new(), self.is_converting());
         let applied =
             self.store.apply(&batch, |session, number, outcome| outcomes.push((session, number, outcome.clone())));
         let changes = match applied {
@@ -271,6 +289,11 @@ impl<C: Container> History<C> {
                 self.words.insert(method.tag, format!("the leader's {}", display::call(&method.value)));
             }
             if let Outcome::Failed { failure, .. } = outcome
+                && failure.message.starts_with("the sleeping room")
+            {
+                return Err(Wrong::new(Promise::Sleep, format!("a call fails: {failure}")));
+            }
+            if let Outcome::Failed { failure, .. } = outcome
                 && let Some(tag) = self.tag_of(&sessions, *session, *number)
             {
                 self.failed(tag, failure)?;
@@ -278,6 +301,9 @@ impl<C: Container> History<C> {
         }
         if changes.is_upgrade() {
             return self.upgraded(line.id);
+        }
+        if converted && !self.is_converting() {
+            self.upgraded_by = Some(line.id);
         }
         self.container = container;
         self.judge_again(&batch, &before, &sessions)?;
@@ -302,9 +328,10 @@ impl<C: Container> History<C> {
     }
 
     fn upgraded(&mut self, by: EntryId) -> Checked {
-        self.trails.push(self.store.state().trail);
+        let trail = self.store.state().trail;
+        self.changed.push((self.trails.last() != Some(&trail)).then_some(None));
+        self.trails.push(trail);
         self.actions.push(UPGRADE);
-        self.changed.push(None);
         self.keep_state();
         self.list_all()?;
         self.upgraded_by = Some(by);
@@ -356,6 +383,28 @@ impl<C: Container> History<C> {
         Some(self.container.decided.get(id, number)?.0)
     }
 
+    /// Returns whether rooms of an earlier version may still sleep.
+    pub(crate) fn is_converting(&self) -> bool {
+        self.store.sweep().is_some_and(|sweep| sweep.earlier.is_some())
+    }
+
+    /// Returns the index of the last state with this trail. That exceeds its length after a rollback, which changes no state.
+    pub(crate) fn index_of(&self, trail: Trail) -> u64 {
+        self.trails.iter().rposition(|known| *known == trail).map_or(trail.length, |index| index as u64)
+    }
+
+    fn is_transition(&self, action: &Tagged<C::Action>) -> bool {
+        C::rooms(&self.container.inner).is_some_and(|rooms| rooms.transition_of(&action.value).is_some())
+    }
+
+    /// Checks that the room of a method is in the state on which it runs.
+    fn is_loaded(&self, state: &C::State, method: &C::Method) -> Checked {
+        let Some((rooms, whole)) = C::rooms(&self.container.inner).zip(self.whole.as_ref()) else { return Ok(()) };
+        let sleeping =
+            rooms.room_of_method(method).filter(|it| rooms.contains(&whole.state, it) && !rooms.contains(state, it));
+        hold!(Sleep, sleeping.is_none(), "{} runs although its room sleeps", display::call(method))
+    }
+
     /// Checks that running a batch's methods again on the state before it gives the recorded results (promise 2).
     fn judge_again(
         &mut self,
@@ -368,7 +417,8 @@ impl<C: Container> History<C> {
         let mut calls = Vec::new();
         for record in batch.records.iter() {
             let Record::Call { session, number, verdict, .. } = record else { continue };
-            if matches!(verdict, Verdict::Repeated | Verdict::Conflict) {
+            let is_transition = matches!(verdict, Verdict::Action(action) if self.is_transition(action));
+            if is_transition || matches!(verdict, Verdict::Repeated | Verdict::Conflict) {
                 continue;
             }
             let known = sessions.iter().find(|(known, _)| known == session).map(|(_, id)| id.clone());
@@ -384,6 +434,7 @@ impl<C: Container> History<C> {
             if !is_woken(method.tag) {
                 what_was_asked(method.tag, self.asked.get(&method.tag).copied(), method.value.digest().ok())?;
             }
+            self.is_loaded(&before.state, &method.value)?;
             ran_for(self.words(method.tag), self.callers.get(&method.tag), requester.caller())?;
             if requester.caller().is_some() {
                 is_public(self.words(method.tag), self.rules.allows(&method.value).is_ok())?;
@@ -416,9 +467,15 @@ impl<C: Container> History<C> {
             let Tagged { tag, seen, .. } = &*change.action;
             let there = state.trail;
             let index = change.index;
-            judged_on(index, *seen, there)?;
+            let is_transition = self.is_transition(&change.action);
+            if !is_transition {
+                judged_on(index, *seen, there)?;
+            }
             let action = display::action(&*change.action);
-            if let Err(failure) = change.reduce(&self.container, &mut state) {
+            let whole = self.whole.as_mut().filter(|_| !is_transition).map(Arc::make_mut);
+            if let Err(failure) =
+                [&mut state].into_iter().chain(whole).try_for_each(|it| change.reduce(&self.container, it))
+            {
                 let what = format!("the reducer failed at {index}, but not on the leader: {failure}");
                 return Err(Wrong::new(Promise::OneHistory, what));
             }
@@ -434,8 +491,19 @@ impl<C: Container> History<C> {
             self.news.push(format!("{index} is call {tag}: {action}"));
             digests.changed_only(&*inner, &state.state, &room, index.0)?;
             self.agendas.allows(&room, purpose.as_ref())?;
-            self.agendas.list(&*inner, &state.state, &room, (index.0, change.stamps().elapsed))?;
-            self.changed.push(room);
+            if let Some(room) = room.as_ref().filter(|_| purpose == Some(Purpose::Load)) {
+                self.loads += 1;
+                is_same_room(
+                    &*inner,
+                    room,
+                    (&state.state, &self.whole().state),
+                    &format!("when it is loaded at {index}"),
+                )?;
+            }
+            if !is_transition {
+                self.agendas.list(&*inner, &state.state, &room, (index.0, change.stamps().elapsed))?;
+            }
+            self.changed.push((!is_transition).then_some(room));
             if let Err(broken) = holds(&*self.container.inner, &state.state) {
                 // Recompute the previous state, which is cheaper than copying every state.
                 let mut earlier = Marked::clone(before);

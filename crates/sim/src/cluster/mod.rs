@@ -5,6 +5,7 @@ pub(crate) mod disk;
 pub(crate) mod disk_watch;
 pub(crate) mod history;
 pub(crate) mod network;
+mod sleepers;
 pub(crate) mod slot;
 pub(crate) mod start_node;
 
@@ -140,6 +141,13 @@ impl<C: Container> World<C> {
         let decided = Arc::<Calls<C>>::default();
         let program = subject.founded_by(schedule.seed);
         let container = Arc::new(Observed::plain(subject.make()?, decided.clone(), program.of_checker()));
+        match subject.rooms_awake {
+            Some(0) => return Err("at least one room must be awake".into()),
+            Some(_) if Container::rooms(&*container).is_none() => {
+                return Err("no room can sleep, because the container has no rooms".into());
+            }
+            _ => {}
+        }
         let known = Known {
             slots: Vec::new(),
             logs: Logs::default(),
@@ -454,6 +462,10 @@ impl<C: Container> World<C> {
             self.log_line(Lane::Node(node), format_args!("leads term {}", status.term));
         }
         self.check(checked);
+        self.check_cold_store(node, status.notice.as_deref());
+        if before != index {
+            self.sample_rooms(node, opened);
+        }
         if let Some(why) = by_itself {
             let mut wrong = stopped(name(node), &why);
             if wrong.promise == Promise::OneHistory

@@ -21,6 +21,9 @@ use crate::subject::observed::Observed;
 use crate::subject::program::Program;
 use crate::trace::lane::Lane;
 
+/// A run is too short for rooms to sleep with timers that are a minute away.
+const TIMER_NEAR: Duration = Duration::from_millis(1500);
+
 impl<C: Container> World<C> {
     /// Starts a node, retrying after crashes. Returns `false` if it fails to start, which is a violation unless an
     /// injected fault explains it.
@@ -40,6 +43,7 @@ impl<C: Container> World<C> {
                 Ok(Ok(opened)) => {
                     let index = opened.state().index().0;
                     self.log_line(Lane::Node(node), format_args!("is open (opening {opening}), at {index}"));
+                    self.check_cold_store(node, opened.status().notice.as_deref());
                     let mut known = self.known();
                     let slot = &mut known.slots[node];
                     (slot.node, slot.opening, slot.busy, slot.index) = (Some(opened), opening, false, index);
@@ -184,6 +188,9 @@ impl<C: Container> World<C> {
             builder = builder.lowest_format_level();
         } else if needs_highest_level {
             builder = builder.highest_format_level();
+        }
+        if let Some(rooms) = self.subject.rooms_awake {
+            builder = builder.rooms_awake(rooms).timer_near(TIMER_NEAR);
         }
         if settings.short_sessions {
             let (session, chosen_id) = (SHORT_SESSION, SHORT_CHOSEN_ID);

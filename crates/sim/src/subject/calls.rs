@@ -55,6 +55,9 @@ pub(crate) enum Purpose {
     Removal,
     /// The call that the effect `room` makes.
     RoomEffect,
+    /// The actions that put a room to sleep and load it. No method runs for them.
+    Sleep,
+    Load,
 }
 
 /// The calls of a run.
@@ -96,7 +99,7 @@ impl<C: Container> Calls<C> {
     }
 
     /// Tags a leader's own call. The same room and purpose give the same tag.
-    pub(crate) fn own(&self, room: Option<&RoomName>, purpose: Purpose, method: C::Method) -> Tagged<C::Method> {
+    pub(crate) fn own<T>(&self, room: Option<&RoomName>, purpose: Purpose, method: T) -> Tagged<T> {
         let tag = WITH_PURPOSE | mix(fnv(format!("{room:?}{purpose:?}").as_bytes())) << 1;
         self.lock().purposes.insert(tag, purpose);
         Tagged::new(tag, method)

@@ -40,6 +40,8 @@ pub(crate) struct Subject<C: Container> {
     pub(crate) has_upgrades: bool,
     /// Whether an operator purges the cluster, in one of five runs.
     pub(crate) has_purges: bool,
+    /// The number of rooms above which the others sleep.
+    pub(crate) rooms_awake: Option<usize>,
     /// Set to stop the simulation early.
     pub(crate) stopped: Arc<AtomicBool>,
 }
@@ -54,6 +56,7 @@ impl<C: Container> Clone for Subject<C> {
             fatal: self.fatal.clone(),
             has_upgrades: self.has_upgrades,
             has_purges: self.has_purges,
+            rooms_awake: self.rooms_awake,
             stopped: self.stopped.clone(),
         }
     }
@@ -70,13 +73,19 @@ impl<C: Container> Subject<C> {
             fatal: None,
             has_upgrades: false,
             has_purges: true,
+            rooms_awake: None,
             stopped: Arc::default(),
         }
     }
 
     /// Returns the program that the first nodes are started with in the run of `seed`.
     pub(crate) fn founded_by(&self, seed: u64) -> Program {
-        if self.has_upgrades { Program::of_seed(seed) } else { Program::Fixed }
+        match Program::of_seed(seed) {
+            _ if !self.has_upgrades => Program::Fixed,
+            // That release has no rooms.
+            Program::Released if self.rooms_awake.is_some() => Program::rust(0, 0),
+            program => program,
+        }
     }
 
     pub(crate) fn is_stopped(&self) -> bool {

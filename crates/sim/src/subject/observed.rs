@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use conflux::RoomKind;
 use conflux::runtime::{Derived, Judgement, Runtime, RuntimeRef, Submission};
+use conflux::sleep::{Row, Transition};
 use conflux::{
     Agenda, Agendas, BatchContext, Bookmark, Call, CallError, Container, Context, Decided, Decision, Digest, Effect,
     Failure, Payload, PayloadError, Presence, Reduction, Reject, RoomAccess, RoomName, Shape, Users, ViewError, Wake,
@@ -58,6 +59,23 @@ impl<C: Container> Observed<C> {
 
     fn inner_rooms(&self) -> &dyn RoomAccess<C::State, C::Method, C::Action> {
         C::rooms(&self.inner).expect("the wrapper has rooms only if the container does")
+    }
+
+    /// Removes the version from a sleeping room's bytes. Fails if the room is older than this code.
+    fn without_version(&self, bytes: &[u8]) -> Result<Arc<[u8]>, PayloadError> {
+        match bytes.split_first_chunk() {
+            Some((version, rest)) if u32::from_le_bytes(*version) >= Container::version(self) => Ok(rest.into()),
+            _ => Err(PayloadError::new("it was not converted for this version")),
+        }
+    }
+
+    /// Returns the action that the user's container gets in place of `action`, if that loads a room.
+    fn inner_load(&self, action: &C::Action) -> Result<Option<C::Action>, PayloadError> {
+        let Some(rooms) = C::rooms(&self.inner) else { return Ok(None) };
+        let loaded = rooms.transition_of(action).and_then(Transition::loaded);
+        let Some((room, bytes)) = rooms.room_of_action(action).zip(loaded) else { return Ok(None) };
+        let row = Row { bytes: self.without_version(bytes)?, alarms: Default::default() };
+        Ok(Some(rooms.transition(room, Transition::Load { row, converted: None })))
     }
 
     /// Tags the calls that an agenda asks the leader for.
@@ -160,6 +178,30 @@ impl<C: Container> RoomAccess<Marked<C::State>, Tagged<C::Method>, Tagged<C::Act
 
     fn write_room(&self, state: &Marked<C::State>, room: &RoomName, text: &mut Vec<u8>) -> Result<(), PayloadError> {
         self.inner_rooms().write_room(&state.state, room, text)
+    }
+
+    // A sleeping room starts with the version that wrote it, so that a missing conversion shows.
+    fn save_room(&self, state: &Marked<C::State>, room: &RoomName) -> Result<Vec<u8>, PayloadError> {
+        Ok([&Container::version(self).to_le_bytes()[..], &self.inner_rooms().save_room(&state.state, room)?].concat())
+    }
+
+    fn state_of(
+        &self,
+        like: &Marked<C::State>,
+        rooms: &[(RoomName, Arc<[u8]>)],
+    ) -> Result<Marked<C::State>, PayloadError> {
+        let rooms = rooms.iter().map(|(room, bytes)| Ok((room.clone(), self.without_version(bytes)?)));
+        let rooms = rooms.collect::<Result<Vec<_>, PayloadError>>()?;
+        Ok(Marked { state: self.inner_rooms().state_of(&like.state, &rooms)?, trail: like.trail })
+    }
+
+    fn transition(&self, room: &RoomName, transition: Transition) -> Tagged<C::Action> {
+        let purpose = if transition.loaded().is_some() { Purpose::Load } else { Purpose::Sleep };
+        self.decided.own(Some(room), purpose, self.inner_rooms().transition(room, transition))
+    }
+
+    fn transition_of<'a>(&self, action: &'a Tagged<C::Action>) -> Option<&'a Transition> {
+        self.inner_rooms().transition_of(&action.value)
     }
 }
 
@@ -299,7 +341,10 @@ impl<C: Container> Container for Observed<C> {
     }
 
     fn migrate(&self, _: u32, state: &mut Self::State) {
-        state.trail = state.trail.after(self.program.runs().into(), b"upgrade");
+        // A sleeping room is converted in a state that already has the trail of the upgrade.
+        if !conflux::on_copy::is_active() {
+            state.trail = state.trail.after(self.program.runs().into(), b"upgrade");
+        }
         // Panic after changing the state, so that a leaked partial change would be detected.
         assert_ne!(self.program, Program::Script(BROKEN), "migrate, on purpose");
     }
@@ -401,10 +446,13 @@ impl<C: Container> Container for Observed<C> {
         batch: &BatchContext,
         actions: &[Reduction<'_, Self::Action>],
     ) -> Result<(), Failure> {
+        let loads: Result<Vec<_>, _> = actions.iter().map(|it| self.inner_load(&it.action.value)).collect();
+        let loads = loads.map_err(|error| Failure { message: error.to_string(), at: None })?;
         let inner: Vec<_> = actions
             .iter()
-            .map(|reduction| Reduction {
-                action: &reduction.action.value,
+            .zip(&loads)
+            .map(|(reduction, load)| Reduction {
+                action: load.as_ref().unwrap_or(&reduction.action.value),
                 index: reduction.index,
                 nth: reduction.nth,
                 session: reduction.session,

@@ -9,5 +9,6 @@ pub(crate) mod ledger;
 mod metronome;
 mod seeds;
 mod signals;
+mod sleep;
 mod tables;
 mod users;

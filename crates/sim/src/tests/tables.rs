@@ -38,15 +38,19 @@ pub(super) enum Method {
 
 impl Method {
     pub(super) fn draw(random: &mut Random) -> InRoom<Method> {
+        Method::draw_among(random, ROOMS)
+    }
+
+    pub(super) fn draw_among(random: &mut Random, rooms: u64) -> InRoom<Method> {
         let method = match random.below(20) {
             0..4 => Method::Mail,
             4..6 => Method::Cancel,
-            6 => Method::Visit(random.below(ROOMS)),
+            6 => Method::Visit(random.below(rooms)),
             7 => Method::Finish,
             8..10 => Method::Ban(format!("u{}", 1 + random.below(3))),
             _ => Method::Play(random.below(100)),
         };
-        InRoom::new(&RoomName::new(&format!("r{}", random.below(ROOMS))).expect("the name is valid"), method)
+        InRoom::new(&RoomName::new(&format!("r{}", random.below(rooms))).expect("the name is valid"), method)
     }
 }
 

@@ -15,7 +15,7 @@ use super::tables::{Method, Table};
 use crate::{Failed, FaultKind, Kept, Looked, Promise, Schedule, Simulation};
 
 /// Makes a run cheap. Pages make calls of their own, and much of a run only waits for the grace period of presence.
-fn make_cheap(schedule: &mut Schedule) {
+pub(super) fn make_cheap(schedule: &mut Schedule) {
     schedule.asks.retain(|ask| ask.number.is_multiple_of(12));
     schedule.asks.iter_mut().enumerate().for_each(|(number, ask)| ask.number = number);
     let settings = &mut schedule.settings;
@@ -136,24 +136,24 @@ fn a_leak_after_presence_calls_names_its_room() {
 }
 
 #[test]
-#[expect(clippy::disallowed_types, reason = "how long it takes here")]
 fn selected_seeds_pass() {
+    run_selected_seeds(tables(false));
+}
+
+/// Runs the seeds that the environment selects.
+#[expect(clippy::disallowed_types, reason = "how long it takes here")]
+pub(super) fn run_selected_seeds(simulation: Simulation<Rooms<Table>>) {
     if let Ok(seed) = std::env::var("SIM_SEED") {
         let kept = std::env::var("SIM_KEPT").unwrap_or_default().parse().expect("SIM_KEPT is a part of a schedule");
         let looked = Looked { messages: std::env::var("SIM_MESSAGES").is_ok(), view: false, print: true };
-        let run = tables(false).run_one(seed.parse().expect("SIM_SEED is a number"), &kept, looked);
+        let run = simulation.run_one(seed.parse().expect("SIM_SEED is a number"), &kept, looked);
         assert_eq!(run.expect("it can be run").wrong, None);
         return;
     }
     let seeds = seeds_of_the_environment();
     if let Ok(minutes) = std::env::var("SIM_MINUTES") {
         let minutes: f64 = minutes.parse().expect("SIM_MINUTES is a number");
-        return run_seeds(
-            &tables(false),
-            seeds,
-            std::time::Instant::now() + Duration::from_secs_f64(minutes * 60.0),
-            1,
-        );
+        return run_seeds(&simulation, seeds, std::time::Instant::now() + Duration::from_secs_f64(minutes * 60.0), 1);
     }
-    println!("{}", tables(false).seeds(seeds).try_run().unwrap_or_else(|failed| panic!("{failed}")));
+    println!("{}", simulation.seeds(seeds).try_run().unwrap_or_else(|failed| panic!("{failed}")));
 }

@@ -74,6 +74,9 @@ pub(crate) struct SimOptions {
     /// [default: null]
     #[arg(long, value_name = "KIND=JSON", value_parser = effect_result)]
     effect_result: Vec<(String, Value)>,
+    /// Let all but this many rooms sleep, and check them against a state in which none sleeps
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    rooms_awake: Option<u32>,
     /// Write a trace of the seed, or of the seed that failed, for a viewer such as ui.perfetto.dev; an existing file is
     /// replaced only when a trace is written
     #[arg(long, value_name = "FILE")]
@@ -214,6 +217,9 @@ pub(crate) fn run<F: Factory>(
     }
     if let Some(faults) = &options.faults {
         simulation = simulation.faults(faults.iter().copied());
+    }
+    if let Some(rooms) = options.rooms_awake {
+        simulation = simulation.rooms_awake(rooms as usize);
     }
     if let Some(threads) = options.threads {
         simulation = simulation.threads(threads);
@@ -400,6 +406,9 @@ fn with_options(options: &SimOptions) -> String {
     if let Some(faults) = &options.faults {
         let names: Vec<_> = faults.iter().map(|kind| kind.name()).collect();
         let _ = write!(command, " --faults {}", names.join(","));
+    }
+    if let Some(rooms) = options.rooms_awake {
+        let _ = write!(command, " --rooms-awake {rooms}");
     }
     if let Some(calls) = &options.calls {
         let _ = write!(command, " --calls {}", quoted_path(calls));

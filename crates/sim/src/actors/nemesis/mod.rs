@@ -233,6 +233,9 @@ async fn kill_all<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
     all && !seized.is_empty() && !world.schedule.settings.in_memory
 }
 
+/// About this many disk operations write a snapshot and flush its sleeping rooms.
+const FLUSH_OPERATIONS: u64 = 48;
+
 /// Crashes a node at one of the next polls of its tasks, or during one of its next disk operations.
 async fn kill_later<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
     let at_disk = fault.kind == FaultKind::KillAtDisk;
@@ -243,6 +246,13 @@ async fn kill_later<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool 
     let Some(life) = seize(world, fault.node) else { return false };
     announce(world, fault);
     match medium {
+        // A crash would rarely fall into the few steps between a snapshot and its flush.
+        Medium::Files(files, _) if at_disk && world.subject.rooms_awake.is_some() => {
+            files.crash_at(1 + Random::new(!fault.seed).below(FLUSH_OPERATIONS), fault.keep);
+            if let Some((node, _)) = world.node(fault.node) {
+                life.process.spawn(async move { node.compact().await });
+            }
+        }
         Medium::Files(files, _) if at_disk => files.crash_at(1 + fault.nth, fault.keep),
         _ => {
             *life.death.keep.lock().unwrap_or_else(PoisonError::into_inner) = fault.keep;

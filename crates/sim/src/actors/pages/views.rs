@@ -111,10 +111,11 @@ impl Views {
             let data = &item["error"]["data"];
             // The companion fails with the other views if they exceed a page's limits.
             let (Some(length), Some(hash)) = (data["length"].as_u64(), data["hash"].as_u64()) else { continue };
-            shown("a page", length, Trail { length, hash }, &history.trails)?;
-            indexes.insert(length);
+            let index = history.index_of(Trail { length, hash });
+            shown("a page", index, Trail { length, hash }, &history.trails)?;
+            indexes.insert(index);
             self.claims = data["claims"].as_object().cloned().unwrap_or_default();
-            self.open.entry(id - 1).and_modify(|view| view.index = length);
+            self.open.entry(id - 1).and_modify(|view| view.index = index);
         }
         hold!(Views, indexes.len() <= 1, "one update has views of the states {indexes:?}")?;
         let Some(index) = indexes.pop_first() else { return Ok(()) };
