@@ -93,11 +93,15 @@ fn chaos(root: &Path, options: &str) -> Result<(), Failure> {
 }
 
 /// The short chaos runs of `check`, with their options.
-const CHAOS: [(&str, &str); 5] = [
+const CHAOS: [(&str, &str); 6] = [
     ("chaos", "--apps ledger --minutes 0.5 --seed 1"),
     ("chaos by Redis", "--apps ledger --minutes 0.2 --seed 2 --channel redis --faults kill,partition,wipe,server"),
     ("chaos by a relay", "--apps ledger --minutes 0.2 --seed 2 --channel relay --faults kill,partition,wipe,server"),
-    ("chaos with applications", "--apps effects,jobs,users,rooms,cards --size 300 --minutes 0.1 --seed 3"),
+    ("chaos with applications", "--apps effects,jobs,users,cards --size 300 --minutes 0.1 --seed 3"),
+    (
+        "chaos with sleeping rooms and a learner",
+        "--apps rooms --rooms-awake 8 --learners 1 --size 100 --minutes 0.1 --seed 5",
+    ),
     ("chaos with the last release", "--old --apps ledger,cards --minutes 0.2 --seed 4"),
 ];
 

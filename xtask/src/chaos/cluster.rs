@@ -49,6 +49,9 @@ pub(super) struct Cluster {
     pub(super) programs: Programs,
     medium: Medium,
     founders: usize,
+    /// The number of nodes after the founders that have no vote.
+    learners: usize,
+    rooms_awake: Option<usize>,
     nodes: Vec<Node>,
     pub(super) network: Network,
     server: Server,
@@ -84,7 +87,7 @@ struct Server {
 }
 
 impl Cluster {
-    /// Prepares the directory, and ports for the founders and one spare node.
+    /// Prepares the directory, and ports for the founders, the learners and one spare node.
     pub(super) fn new(
         directory: &Path,
         programs: Programs,
@@ -104,7 +107,7 @@ impl Cluster {
         write(users::KEY_FILE, users::KEY)?;
         let mut ports = Ports::new();
         let mut nodes = Vec::new();
-        for _ in 0..=founders {
+        for _ in 0..=options.members() {
             let users_port = (options.has_level_3() && application.has_users()).then(|| ports.next()).transpose()?;
             nodes.push(Node { process: None, port: ports.next()?, http_port: ports.next()?, users_port });
         }
@@ -125,6 +128,8 @@ impl Cluster {
             programs,
             medium,
             founders,
+            learners: options.learners,
+            rooms_awake: options.rooms_awake,
             nodes,
             network,
             server,
@@ -133,14 +138,18 @@ impl Cluster {
         })
     }
 
-    /// Starts the founders.
+    /// Starts the founders and the learners.
     pub(super) fn found(&mut self) -> Result<(), String> {
         self.start_server()?;
-        for at in 0..self.founders {
+        for at in 0..self.founders + self.learners {
             self.start(at)?;
             self.world.slots[at].set_member(true);
         }
         Ok(())
+    }
+
+    pub(super) fn is_learner(&self, at: usize) -> bool {
+        (self.founders..self.founders + self.learners).contains(&at)
     }
 
     pub(super) fn name(&self, at: usize) -> &'static str {
@@ -219,6 +228,8 @@ impl Cluster {
         command.args(["--cluster-size", &self.founders.to_string()]);
         command.args(["--http", &format!("127.0.0.1:{}", node.http_port)]);
         command.args(self.application_flags(node));
+        command.args(self.is_learner(at).then_some("--learner"));
+        command.args(self.rooms_awake.map(|rooms| format!("--rooms-awake={rooms}")));
         match self.medium {
             Medium::Tcp => {
                 // List future nodes too: a configured address takes precedence over those that other nodes announce.

@@ -280,12 +280,12 @@ impl Faults<'_> {
         if rough {
             self.restart_leader(Kind::Wipe, at)?;
         }
-        self.await_vote(at)?;
+        self.await_role(at)?;
         if self.incarnation(at) == earlier {
             let name = self.cluster.name(at);
             return Err(Halt::Failed(format!("promise 10: {name} lost its disk but kept the incarnation {earlier:?}")));
         }
-        self.tally.count(Kind::Wipe, "voters rejoined", 1);
+        self.tally.count(Kind::Wipe, "nodes rejoined", 1);
         self.hit(Kind::Wipe, true);
         Ok(())
     }
@@ -299,7 +299,7 @@ impl Faults<'_> {
                 self.restart_leader(Kind::Members, spare)?;
             }
             self.change("add", spare)?;
-            self.await_vote(spare)?;
+            self.await_role(spare)?;
             self.cluster.world.slots[spare].set_member(true);
             self.tally.count(Kind::Members, "added", 1);
         }
@@ -388,7 +388,8 @@ impl Faults<'_> {
         self.settle()?;
         let (members, done) = (self.cluster.world.members(), self.tally.done(Kind::Restore));
         // The nodes take turns to give the backup, and to restore it.
-        let [source, first] = [done, done + 1].map(|nth| members[nth as usize % members.len()]);
+        let voters = Vec::from_iter(members.iter().copied().filter(|at| !self.cluster.is_learner(*at)));
+        let (source, first) = (members[done as usize % members.len()], voters[(done as usize + 1) % voters.len()]);
         let backup = format!("{done}.backup");
         self.set_epoch(2 * done + 1)?;
         // The node then has every call that was acknowledged in the earlier epoch.
@@ -409,7 +410,7 @@ impl Faults<'_> {
         let generation = generation.ok_or_else(|| format!("`restore` printed no --release-effects: {printed}"))?;
         self.cluster.sending = Sending::Unreleased;
         self.cluster.heal()?;
-        for at in members.iter().filter(|at| **at != first) {
+        for at in voters.iter().filter(|at| **at != first) {
             self.change("add", *at)?;
         }
         self.settle()?;
@@ -467,14 +468,15 @@ impl Faults<'_> {
         status["incarnation"].as_str().map(str::to_owned)
     }
 
-    /// Waits until a node votes.
-    fn await_vote(&mut self, at: usize) -> Result<(), Halt> {
+    /// Waits until a node votes, or has joined if it is a learner.
+    fn await_role(&mut self, at: usize) -> Result<(), Halt> {
         let deadline = Instant::now() + MEMBER_PATIENCE;
         let mut reply = None;
         while Instant::now() < deadline {
             let status = self.cluster.world.slots[at].client.status();
             let role = status.as_ref().and_then(|status| status["role"].as_str());
-            if matches!(role, Some("leader" | "follower")) {
+            let roles: &[&str] = if self.cluster.is_learner(at) { &["learner"] } else { &["leader", "follower"] };
+            if role.is_some_and(|role| roles.contains(&role)) {
                 return Ok(());
             }
             reply = status.or(reply);
@@ -482,7 +484,7 @@ impl Faults<'_> {
         }
         let name = self.cluster.name(at);
         let reply = reply.map_or_else(|| "nothing".to_owned(), |status| status.to_string());
-        Err(Halt::Failed(format!("promise 10: {name} does not vote after {MEMBER_PATIENCE:?}; last status: {reply}")))
+        Err(Halt::Failed(format!("promise 10: {name} lacks its role after {MEMBER_PATIENCE:?}; last status: {reply}")))
     }
 
     /// Takes the leader away and checks that the other nodes serve without it. The leader is killed, or in one-way
@@ -517,7 +519,7 @@ impl Faults<'_> {
     pub(super) fn settle(&mut self) -> Result<(), Halt> {
         self.cluster.heal()?;
         for at in self.cluster.world.members() {
-            self.await_vote(at)?;
+            self.await_role(at)?;
             self.must_serve(at, MEMBER_PATIENCE, "although all faults are healed")?;
         }
         Ok(())

@@ -141,10 +141,12 @@ fn again(options: &Options) -> String {
     let (minutes, medium, faults) = (length.as_secs_f64() / 60.0, medium.word(), faults.join(","));
     let (application, weather) = (options.application.word(), options.weather.word());
     let release = options.release.map(|release| format!(" {}", release.flag())).unwrap_or_default();
+    let (learners, awake) =
+        (options.learners, options.rooms_awake.map(|rooms| format!(" --rooms-awake {rooms}")).unwrap_or_default());
     let program = options.program.as_ref().map(|file| format!(" --program {}", file.display())).unwrap_or_default();
     format!(
         "--apps {application} --size {size} --minutes {minutes} --seed {seed} --nodes {nodes} --callers {callers} \
-         --channel {medium} --weather {weather} --faults {faults}{release}{program}"
+         --channel {medium} --weather {weather} --learners {learners} --faults {faults}{awake}{release}{program}"
     )
 }
 

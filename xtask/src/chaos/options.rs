@@ -26,6 +26,7 @@ and grown again.
 
 Usage: cargo xtask chaos [--apps NAME,...] [--size N] [--minutes N] [--seed N] [--nodes N] [--callers N]
                          [--channel tcp|redis|relay] [--weather calm|far|slow|one-way] [--faults KIND,...]
+                         [--learners N] [--rooms-awake N]
                          [--old | --older | --oldest] [--program FILE] [--keep] [--plan]
 
   --apps NAME,... run only these applications [all to which the other options apply]
@@ -33,6 +34,8 @@ Usage: cargo xtask chaos [--apps NAME,...] [--size N] [--minutes N] [--seed N] [
   --minutes N     the least time for which each application gets faults; 0.5 is half a minute [1]
   --seed N        determines the fault plan, but not timing or scheduling [a new seed, which is printed]
   --nodes N       the nodes that found the cluster, 3 to 7; one more is added and removed [3]
+  --learners N    more nodes, which serve clients without a vote; at most 7 nodes in all. Not with a release [0]
+  --rooms-awake N let the other rooms sleep. For rooms and cards only, and not with a release
   --callers N     the number of the ledger's clients that make calls, at most 64 [4]
   --channel C     the transport: tcp, or a redis-server or `conflux relay` that is started for the run [tcp]
   --weather W     the network conditions for the whole run [calm]. In any other weather, the leader is killed before each
@@ -49,7 +52,7 @@ Usage: cargo xtask chaos [--apps NAME,...] [--size N] [--minutes N] [--seed N] [
                   partition  links between nodes are cut or stalled, in one or both directions
                   slow       links between nodes are slow
                   wipe       a node is killed, and starts again without its data
-                  members    a node is added, and one is removed. For the ledger only
+                  members    a node is added, and one is removed. For the ledger only, without learners
                   transfer   leadership is handed over
                   purge      all members forget the past, also during other faults. Not with a release
                   upgrade    the cluster upgrades to another script. Not with --older or --oldest
@@ -78,6 +81,8 @@ pub(crate) struct Options {
     pub(crate) length: Duration,
     pub(crate) seed: u64,
     pub(crate) nodes: usize,
+    pub(crate) learners: usize,
+    pub(crate) rooms_awake: Option<usize>,
     pub(crate) callers: usize,
     pub(crate) medium: Medium,
     pub(crate) weather: Weather,
@@ -111,6 +116,8 @@ impl Options {
             length,
             seed,
             nodes: 3,
+            learners: 0,
+            rooms_awake: None,
             callers: 4,
             medium: Medium::Tcp,
             weather: Weather::Calm,
@@ -147,6 +154,8 @@ impl Options {
                     options.seed = value.parse().map_err(|_| format!("--seed must be a number, not {value:?}"))?;
                 }
                 "--nodes" => options.nodes = count(name, value()?, 3, NODES_MAX)?,
+                "--learners" => options.learners = count(name, value()?, 0, NODES_MAX - 3)?,
+                "--rooms-awake" => options.rooms_awake = Some(count(name, value()?, 1, SIZE_MAX)?),
                 "--callers" => options.callers = count(name, value()?, 1, CALLERS_MAX)?,
                 "--weather" => options.weather = Weather::parse(value()?)?,
                 "--channel" => options.medium = Medium::parse(value()?)?,
@@ -164,6 +173,15 @@ impl Options {
         if let Some(release) = options.release.filter(|_| options.medium != Medium::Tcp) {
             return Err(format!("{} needs --channel tcp", release.flag()));
         }
+        if options.members() > NODES_MAX {
+            return Err(format!(
+                "--nodes and --learners must add up to at most {NODES_MAX}, not {}",
+                options.members()
+            ));
+        }
+        if let Some(release) = options.release.filter(|_| options.learners > 0 || options.rooms_awake.is_some()) {
+            return Err(format!("the release of {} has neither --learners nor --rooms-awake", release.flag()));
+        }
         let size_max = if options.release.is_some() { RELEASED_SIZE_MAX } else { SIZE_MAX };
         options.size = size.map_or(Ok(SIZE.min(size_max)), |size| count("--size", size, 4, size_max))?;
         let faults = faults.map(|words| words.split(',').map(|word| Kind::parse(word, options.medium)).collect());
@@ -177,10 +195,14 @@ impl Options {
         for &application in named.as_deref().unwrap_or(&Application::ALL) {
             let mut run = Options { application, ..self.clone() };
             run.faults = run.applicable(faults);
-            if !run.faults.is_empty() && (application == Application::Ledger || run.has_level_3()) {
+            let can_sleep = run.rooms_awake.is_none() || application.has_rooms();
+            if !run.faults.is_empty() && can_sleep && (application == Application::Ledger || run.has_level_3()) {
                 runs.push(run);
             } else if named.is_some() {
-                return Err(format!("--apps {} cannot run with these faults, or this release", application.word()));
+                return Err(format!(
+                    "--apps {} cannot run with these faults, --rooms-awake, or this release",
+                    application.word()
+                ));
             }
         }
         match faults.into_iter().flatten().find(|kind| !runs.iter().any(|run| run.faults.contains(kind))) {
@@ -198,7 +220,7 @@ impl Options {
             |kind: &Kind| named.map_or(is_ledger || APPLICATION_FAULTS.contains(kind), |it| it.contains(kind));
         let applies = |kind: &Kind| match kind {
             // The players know only the founders.
-            Kind::Members => is_ledger,
+            Kind::Members => is_ledger && self.learners == 0,
             // An upgrade would raise the format level.
             Kind::Upgrade => self.has_level_3(),
             // The ledger's checks need one history. A restored cluster has the current build's format level.
@@ -208,6 +230,11 @@ impl Options {
             _ => true,
         };
         Kind::of(self.medium).into_iter().filter(is_wanted).filter(applies).collect()
+    }
+
+    /// Returns the number of nodes that start together.
+    pub(super) fn members(&self) -> usize {
+        self.nodes + self.learners
     }
 
     /// Returns whether the cluster starts at format level 3, which sockets, users and rooms need.

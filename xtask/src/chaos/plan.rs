@@ -115,7 +115,7 @@ pub(super) struct Plan {
 impl Plan {
     pub(super) fn new(options: &Options) -> Plan {
         let faults = options.faults.clone();
-        Plan { random: Random::new(options.seed, 0), nodes: options.nodes, faults, bag: Vec::new() }
+        Plan { random: Random::new(options.seed, 0), nodes: options.members(), faults, bag: Vec::new() }
     }
 
     fn who(&mut self) -> Who {

@@ -102,12 +102,15 @@ pub(super) fn play(directory: &Path, mut cluster: Cluster, options: &Options) ->
 
 /// Returns the argument of `players/main.mjs`.
 fn settings(cluster: &Cluster, options: &Options) -> Value {
-    let operators: Vec<&str> = cluster.world.slots.iter().take(options.nodes).map(|it| it.client.address()).collect();
-    let users = cluster.users_ports().into_iter().take(options.nodes).map(|port| format!("http://127.0.0.1:{port}"));
+    let operators: Vec<&str> =
+        cluster.world.slots.iter().take(options.members()).map(|it| it.client.address()).collect();
+    let users =
+        cluster.users_ports().into_iter().take(options.members()).map(|port| format!("http://127.0.0.1:{port}"));
     json!({
         "application": options.application.word(),
         "size": options.size,
         "purges": options.faults.contains(&Kind::Purge),
+        "sleeps": options.rooms_awake.is_some(),
         "operators": operators,
         "users": users.collect::<Vec<_>>(),
         "receiver": cluster.receiver_port,

@@ -9,7 +9,7 @@ import { count, fail, shown } from './report.mjs'
 /** No fault lasts nearly as long, so a wait without progress for this time is a violation. */
 const PATIENCE_MS = 120_000
 
-/** @type {{ application: string, size: number, operators: string[], users: string[], receiver: number }} */
+/** @type {{ application: string, size: number, purges: boolean, sleeps: boolean, operators: string[], users: string[], receiver: number }} */
 export const settings = JSON.parse(process.argv[2])
 
 /** `faults.rs` raises the epoch before a backup, and again when the cluster that served after it is dead. */
@@ -72,6 +72,34 @@ export async function ask(path, body) {
 }
 
 /**
+ * Reads the named rooms as they were at an index. Returns `null` if the node is down or lacks that past.
+ *
+ * @param {string} node @param {number} index @param {string[]} rooms
+ */
+export async function roomsAt(node, index, rooms) {
+  /** @type {Record<string, unknown>} */
+  const state = {}
+  for (const room of rooms) {
+    const { status, body } = await request(node, `/state?index=${index}&room=${room}`)
+    if ([0, 404, 503].includes(status)) return null
+    if (status !== 200) fail(`${node} answered ${status} for room ${room} at ${index}: ${shown(body)}`)
+    state[room] = body.state
+  }
+  return state
+}
+
+/** Reads all rooms one by one, because some sleep. Returns `null` if the node fails. @param {string} node */
+async function readRooms(node) {
+  if ((await request(node, '/state?linearizable=true&room=lobby')).status !== 200) return null
+  const { status, body: list } = await request(node, '/rooms?limit=10000')
+  if (status !== 200) return null
+  if (list.count !== list.rooms.length) fail(`${node} lists ${list.rooms.length} of ${list.count} rooms`)
+  const state = await roomsAt(node, list.index, list.rooms)
+  if ((await request(node, '/status')).body.rooms_asleep > 0) count('reads while rooms slept')
+  return state && { index: list.index, state }
+}
+
+/**
  * Reads the state, which includes every acknowledged call. No restore goes back behind it.
  *
  * @param {string} [room] @returns {Promise<{ index: number, state: any }>}
@@ -80,6 +108,11 @@ export async function read(room) {
   for (;; await sleep(100)) {
     const isDurable = durability()
     if (!isDurable()) continue
+    if (settings.sleeps && !room) {
+      const all = await readRooms(settings.operators[turn++ % settings.operators.length])
+      if (all !== null && isDurable()) return all
+      continue
+    }
     const { status, body } = await ask(`/state?linearizable=true${room ? `&room=${room}` : ''}`)
     if (status !== 200) fail(`a read got the status ${status}: ${shown(body)}`)
     if (isDurable()) return body

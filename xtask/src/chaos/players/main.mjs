@@ -10,7 +10,7 @@
 //   drain(state)        takes a step towards an empty collection
 //   drained(state)      checks the empty state, and prepares the next growth
 //   healed()            optional: checks that need a cluster without faults, while the collection is not empty
-import { ask, read, request, settings, until } from './cluster.mjs'
+import { ask, read, request, roomsAt, settings, until } from './cluster.mjs'
 import { count, counts, expectEqual, fail, report, shown } from './report.mjs'
 
 /** The state is checked after at most this many new items. */
@@ -47,10 +47,14 @@ async function drain() {
  * Checks that each node has the same state at an index, which it may have to rebuild from its history. Returns the number of nodes
  * that answered: a node may be down, or a restore may have begun a new history.
  *
- * @param {{ index: number, state: unknown }} past
+ * @param {{ index: number, state: any }} past
  */
 async function compare({ index, state }) {
-  const replies = await Promise.all(settings.operators.map((node) => request(node, `/state?index=${index}`)))
+  const replies = await Promise.all(settings.operators.map(async (node) => {
+    if (!settings.sleeps) return request(node, `/state?index=${index}`)
+    const rooms = await roomsAt(node, index, Object.keys(state))
+    return { status: rooms ? 200 : 404, body: { state: rooms } }
+  }))
   for (const [nth, { status, body }] of replies.entries()) {
     if (![0, 200, 404, 503].includes(status)) fail(`node ${nth + 1} answered ${status} for its state at ${index}: ${shown(body)}`)
     if (status !== 200) continue
@@ -79,6 +83,7 @@ await drain()
 await until('all nodes have a past state in their history', async () => await compare(last) === settings.operators.length)
 const { body: log } = await ask(`/inspect/log?method=${application.method}&limit=1`)
 if (!(log.calls?.[0]?.index >= before) || log.calls[0].args === null) fail(`the audit log lacks the last ${application.method}: ${shown(log)}`)
+if (settings.sleeps && !counts['reads while rooms slept']) fail('no room has slept: pass a smaller --rooms-awake')
 report({ counts })
 // A closing socket would wait for its node.
 process.exit()
