@@ -3,6 +3,7 @@ import { randomBytes } from 'node:crypto'
 import { fileURLToPath } from 'node:url'
 import { WebSocket } from 'ws'
 import { connect } from '../../packages/conflux/browser/users.js'
+import { limitMemory } from './cgroups.js'
 import { fail, freePorts, start, until } from './processes.js'
 
 let sockets = 0
@@ -23,11 +24,12 @@ class SpreadWebSocket extends WebSocket {
  * @param {Pick<import('./options.js').Job, 'subject' | 'conflux' | 'server'>} job
  * @param {string} script the file in containers/, if the subject is a script
  * @param {string[]} [flags]
- * @param {string[]} [ids] the ids of the nodes, which also name their data directories
+ * @param {string[]} [ids] the ids of the nodes, which also name their data directories. Those after the third are learners
+ * @param {number} [memoryBytes] the limit for each node
  */
-export async function startCluster({ subject, conflux, server }, script, flags = [], ids = ['n0', 'n1', 'n2']) {
+export async function startCluster({ subject, conflux, server }, script, flags = [], ids = ['n0', 'n1', 'n2'], memoryBytes) {
   const addresses = (await freePorts(3 * ids.length)).map((port) => `127.0.0.1:${port}`)
-  const peers = ids.map((id, nth) => `${id}=${addresses[3 * nth]}`).join()
+  const peers = ids.slice(0, 3).map((id, nth) => `${id}=${addresses[3 * nth]}`).join()
   const container = subject !== 'script' ? [] : [fileURLToPath(new URL(`containers/${script}`, import.meta.url))]
   const variables = {
     BENCH_CONTAINER: 'table',
@@ -35,15 +37,18 @@ export async function startCluster({ subject, conflux, server }, script, flags =
     // `npx conflux` sets these.
     ...flags.includes('--server') && { CONFLUX_NODE: process.execPath, CONFLUX_BUNDLER: fileURLToPath(new URL('../../packages/conflux/bin/bundle.js', import.meta.url)) },
   }
-  /** @type {{ id: string, pid: number, http: string, users: string }[]} */
-  const nodes = []
-  for (const [nth, id] of ids.entries()) {
-    const [http, users] = addresses.slice(3 * nth + 1)
-    const own = `--id ${id} ${subject === 'single' ? '--cluster-size 1' : `--data ${id}`} --peers ${peers} --http ${http} --users ${users} --guests --user-rate 1000000 --address-rate 1000000`
-    const pid = await start(subject === 'script' ? conflux : server, ['node', ...container, ...own.split(' '), ...flags], variables)
-    nodes.push({ id, pid, http, users })
+  const nodes = ids.map((id, nth) => ({ id, pid: 0, listen: addresses[3 * nth], http: addresses[3 * nth + 1], users: addresses[3 * nth + 2] }))
+
+  /** Starts a node, for the first time or after it was killed, and waits until it is ready. @param {typeof nodes[0]} node */
+  async function launch(node) {
+    const { id, listen, http, users } = node
+    const role = subject === 'single' ? '--cluster-size 1' : `--data ${id}${nodes.indexOf(node) < 3 ? '' : ` --learner --listen ${listen}`}`
+    const own = `--id ${id} ${role} --peers ${peers} --http ${http} --users ${users} --guests --user-rate 1000000 --address-rate 1000000`
+    node.pid = await start(subject === 'script' ? conflux : server, ['node', ...container, ...own.split(' '), ...flags], variables)
+    if (memoryBytes !== undefined) limitMemory(id, node.pid, memoryBytes)
+    await until(`node ${id}`, () => fetch(`http://${http}/readyz`).then(({ ok }) => ok, () => false), 1800)
   }
-  for (const { id, http } of nodes) await until(`node ${id}`, () => fetch(`http://${http}/readyz`).then(({ ok }) => ok, () => false))
+  await Promise.all(nodes.map(launch))
 
   /** Sends a request to the operators' port: a POST if it has a body. @param {string} path @param {object} [body] */
   async function ask(path, body, node = nodes[0]) {
@@ -60,7 +65,7 @@ export async function startCluster({ subject, conflux, server }, script, flags =
 
   let users = 0
 
-  /** Signs in a new guest. By default, guests are spread evenly over the nodes. */
+  /** Signs in a new guest. By default, guests are spread evenly over the nodes. @param {{ users: string }} [node] */
   async function signIn(node = nodes[users++ % nodes.length]) {
     const client = connect(`http://${node.users}`, { WebSocket: SpreadWebSocket, guest: randomBytes(16).toString('hex'), onError })
     await client.ready()
@@ -69,5 +74,5 @@ export async function startCluster({ subject, conflux, server }, script, flags =
 
   const { leader } = await roles()
   console.log(`  process ids: ${nodes.map((node) => `${node.pid}${node === leader ? ' (leader)' : ''}`).join(', ')}; generator ${process.pid}`)
-  return { nodes, ask, roles, signIn }
+  return { nodes, ask, roles, signIn, launch }
 }

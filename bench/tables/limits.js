@@ -21,24 +21,31 @@ const TURNS = 10
 const IDLE_MS = 2500
 
 /** @param {number} nth */
-const nameOf = (nth) => `room-${nth}`
+export const nameOf = (nth) => `room-${nth}`
 
-/** Starts a cluster, and connects the users who call it. @param {Job} job @param {string[]} [flags] @param {string[]} [ids] */
-async function prepare(job, flags = [], ids) {
-  const cluster = await startCluster(job, 'limits.js', ['--rooms-max', `${job.rooms * 2}`, ...flags], ids)
+/**
+ * Starts a cluster, and connects the users who call it.
+ *
+ * @param {Pick<Job, 'subject' | 'conflux' | 'server' | 'rooms'>} job @param {string[]} [flags] @param {string[]} [ids] @param {number} [memoryBytes]
+ */
+export async function prepare(job, flags = [], ids, memoryBytes) {
+  const cluster = await startCluster(job, 'limits.js', ['--rooms-max', `${job.rooms * 2}`, ...flags], ids, memoryBytes)
   const clients = await Promise.all(Array.from({ length: SOCKETS }, () => cluster.signIn()))
 
   /**
    * Performs calls with all windows full, as long as `hasMore` holds. Returns their number.
    *
    * @param {(nth: number) => boolean} hasMore @param {(nth: number) => [room: number, method: string, ...args: unknown[]]} callOf
+   * @param {number[]} [latencies] receives the time of each call
    */
-  async function perform(hasMore, callOf) {
+  async function perform(hasMore, callOf, latencies) {
     let count = 0
     await Promise.all(Array.from({ length: SOCKETS * WINDOW }, async (_, caller) => {
       while (hasMore(count)) {
         const [room, method, ...args] = callOf(count++)
-        await clients[caller % SOCKETS].perform(method, args, { room: nameOf(room) })
+        const begun = performance.now()
+        await clients[caller % clients.length].perform(method, args, { room: nameOf(room) })
+        latencies?.push(performance.now() - begun)
       }
     }))
     return count

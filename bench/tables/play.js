@@ -2,6 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { SEATS, handAfter, played } from './cards.js'
 import { cpuOf, fail, memoryOf, ofServers, until } from './processes.js'
+import { percentiles } from './report.js'
 import { subjects } from './subjects.js'
 
 /** The number of tables that connect at the same time. */
@@ -16,16 +17,17 @@ function move(table) {
   table.players[nth % 4].move(nth % 13, (played(nth) + 1) % 52)
 }
 
-/** @param {import('./options.js').Job} job */
-export async function play(job) {
-  const { subject, connections, active, seconds } = job
-  // A conflux node sends the newest view, so one update may contain several moves. The peers send each move.
-  const mayMerge = subject !== 'ws' && subject !== 'colyseus'
+/**
+ * Seats the players of `count` tables.
+ *
+ * @param {import('./subjects.js').Join} join @param {number} count @param {boolean} mayMerge whether an update may contain several moves
+ */
+export async function openTables(join, count, mayMerge) {
   /** @type {Table[]} */
-  const tables = Array.from({ length: connections / 4 }, () => ({ players: [], seen: [0, 0, 0, 0], moves: 0, movedAt: 0 }))
+  const tables = Array.from({ length: count }, () => ({ players: [], seen: [0, 0, 0, 0], moves: 0, movedAt: 0 }))
   /** @type {number[]} */
   let latencies = []
-  let [updates, merged, isPlaying] = [0, 0, true]
+  let [updates, merged, isPlaying] = [0, 0, false]
 
   /** @param {Table} table @param {number} seat @param {number} counter @param {number} top */
   function see(table, seat, counter, top) {
@@ -40,40 +42,54 @@ export async function play(job) {
     if (isPlaying) move(table)
   }
 
-  const join = await subjects[subject](job)
-  const emptyBytes = ofServers(memoryOf)
   const unseated = tables.entries()
   await Promise.all(Array.from({ length: CONNECTING }, async () => {
     for (const [room, table] of unseated) {
       for (const seat of SEATS) table.players.push(await join(room, seat, (counter, top) => see(table, seat, counter, top)))
     }
   }))
-  const seatedBytes = ofServers(memoryOf)
 
-  tables.slice(0, active).forEach(move)
-  await sleep(Math.min(2, seconds / 2) * 1000)
-  console.log('  measuring')
-  latencies = []
-  updates = merged = 0
-  const [begun, serverCpu, ownCpu] = [performance.now(), ofServers(cpuOf), cpuOf(process.pid)]
-  await sleep(seconds * 1000)
-  isPlaying = false
-  const moves = latencies.length || fail(`no move was made in ${seconds} s`)
-  const figures = {
-    rate: moves / (performance.now() - begun) * 1000,
-    serverCpu: (ofServers(cpuOf) - serverCpu) / moves,
-    generatorCpu: (cpuOf(process.pid) - ownCpu) / moves,
-    merged: 100 * merged / (updates + merged),
-    connectionBytes: (seatedBytes - emptyBytes) / connections / 1000,
-  }
-  const sorted = Float64Array.from(latencies).toSorted()
-
-  await until('all players to see the last move', () => tables.every((table) => table.seen.every((counter) => counter === table.moves)))
-  for (const [room, table] of tables.entries()) {
-    for (const seat of SEATS) {
-      const [cards, expected] = [table.players[seat].cards().join(), handAfter(seat, table.moves).join()]
-      if (cards !== expected) fail(`seat ${seat} at table ${room} sees the cards ${cards} instead of ${expected}`)
+  /**
+   * Lets the first `active` tables play, and checks what all players see afterwards.
+   *
+   * @param {number} active @param {number} seconds @param {() => number[]} usage returns counters, which are reported for each move
+   */
+  return async (active, seconds, usage) => {
+    isPlaying = true
+    tables.slice(0, active).forEach(move)
+    await sleep(Math.min(2, seconds / 2) * 1000)
+    latencies = []
+    updates = merged = 0
+    const [begun, before] = [performance.now(), usage()]
+    await sleep(seconds * 1000)
+    isPlaying = false
+    const moves = latencies.length || fail(`no move was made in ${seconds} s`)
+    const figures = {
+      rate: moves / (performance.now() - begun) * 1000,
+      used: usage().map((counter, nth) => (counter - before[nth]) / moves),
+      merged: 100 * merged / (updates + merged),
+      ...percentiles(latencies),
     }
+    await until('all players to see the last move', () => tables.every((table) => table.seen.every((counter) => counter === table.moves)))
+    for (const [room, table] of tables.entries()) {
+      for (const seat of SEATS) {
+        const [cards, expected] = [table.players[seat].cards().join(), handAfter(seat, table.moves).join()]
+        if (cards !== expected) fail(`seat ${seat} at table ${room} sees the cards ${cards} instead of ${expected}`)
+      }
+    }
+    return figures
   }
-  return { ...figures, p50: sorted[Math.floor(moves * 0.5)], p99: sorted[Math.floor(moves * 0.99)] }
+}
+
+/** @param {import('./options.js').Job} job */
+export async function play(job) {
+  const { subject, connections, active, seconds } = job
+  const join = await subjects[subject](job)
+  const emptyBytes = ofServers(memoryOf)
+  // A conflux node sends the newest view, so one update may contain several moves. The peers send each move.
+  const measure = await openTables(join, connections / 4, subject !== 'ws' && subject !== 'colyseus')
+  const connectionBytes = (ofServers(memoryOf) - emptyBytes) / connections / 1000
+  console.log('  measuring')
+  const { used: [serverCpu, generatorCpu], ...figures } = await measure(active, seconds, () => [ofServers(cpuOf), cpuOf(process.pid)])
+  return { ...figures, serverCpu, generatorCpu, connectionBytes }
 }

@@ -7,15 +7,20 @@ import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 
-const directory = mkdtempSync(join(tmpdir(), 'tables-'))
+/** The servers' working directory. */
+export const directory = mkdtempSync(join(tmpdir(), 'tables-'))
 
 /** The running servers, by process id. @type {Map<number, import('node:child_process').ChildProcess>} */
 const servers = new Map()
 
+/** The log file of each server that was started, by process id. @type {Map<number, string>} */
+const logs = new Map()
+
+const isRunning = (/** @type {number} */ pid) => !/^State:\s+Z/m.test(readFileSync(`/proc/${pid}/status`, 'utf8'))
+
 /** Stops the servers cleanly, and blocks until they have ended, for at most a minute. */
 function stopServers() {
   for (const server of servers.values()) server.kill('SIGTERM')
-  const isRunning = (/** @type {number} */ pid) => !/^State:\s+Z/m.test(readFileSync(`/proc/${pid}/status`, 'utf8'))
   const deadline = performance.now() + 60_000
   while ([...servers.keys()].some(isRunning) && performance.now() < deadline) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 50)
 }
@@ -38,18 +43,22 @@ export function fail(why) {
  * @param {string} program @param {string[]} args @param {Record<string, string>} [variables]
  */
 export async function start(program, args, variables) {
-  const log = join(directory, `${servers.size}.log`)
+  const log = join(directory, `${logs.size}.log`)
   const output = openSync(log, 'w')
   const env = { ...process.env, NODE_ENV: 'production', ...variables }
   const server = spawn(program, args, { cwd: directory, env, stdio: ['ignore', output, output] })
   await once(server, 'spawn')
   const pid = Number(server.pid)
   servers.set(pid, server)
+  logs.set(pid, log)
   server.on('exit', (code, signal) => {
     if (servers.delete(pid)) fail(`${basename(program)} ended with ${code ?? signal}: ${readFileSync(log, 'utf8').slice(-1000).trim()}`)
   })
   return pid
 }
+
+/** Returns all that a server has printed. @param {number} pid */
+export const logOf = (pid) => readFileSync(logs.get(pid) ?? fail(`${pid} is no server`), 'utf8')
 
 /** Kills a server that `start` returned. @param {number} pid */
 export function kill(pid) {
@@ -71,11 +80,11 @@ export async function freePorts(count) {
   return ports
 }
 
-/** Polls until `test` holds, for at most a minute. @param {string} what @param {() => unknown} test */
-export async function until(what, test) {
-  const deadline = performance.now() + 60_000
+/** Polls until `test` holds, for a limited time. @param {string} what @param {() => unknown} test */
+export async function until(what, test, seconds = 60) {
+  const deadline = performance.now() + seconds * 1000
   while (!await test()) {
-    if (performance.now() > deadline) fail(`waited 60 s for ${what}`)
+    if (performance.now() > deadline) fail(`waited ${seconds} s for ${what}`)
     await sleep(10)
   }
 }

@@ -24,6 +24,12 @@ export function median(values) {
   return (sorted[Math.floor(middle)] + sorted[Math.ceil(middle)]) / 2
 }
 
+/** @param {number[]} latencies */
+export function percentiles(latencies) {
+  const sorted = Float64Array.from(latencies).toSorted()
+  return { p50: sorted[Math.floor(sorted.length * 0.5)], p99: sorted[Math.floor(sorted.length * 0.99)] }
+}
+
 /** Shows the median, and the range if the values differ. @param {number[]} values */
 export function spread(values, unit = '') {
   if (values.length === 0) return '-'

@@ -65,14 +65,20 @@ async function colyseus() {
 /** @param {import('./options.js').Job} job @returns {Promise<Join>} */
 async function conflux(job) {
   const cluster = await startCluster(job, 'table.js', [], job.subject === 'single' ? ['n0'] : undefined)
+  return joinAs(() => cluster.signIn())
+}
+
+/** @param {(room: number) => ReturnType<Awaited<ReturnType<typeof startCluster>>['signIn']>} signIn @returns {Join} */
+export function joinAs(signIn) {
   return async (room, seat, see) => {
-    const client = await cluster.signIn()
-    client.subscribe(() => fail(`a player's client became ${client.status()}`))
+    const client = await signIn(room)
+    client.subscribe(() => client.status() === 'closed' || fail(`a player's client became ${client.status()}`))
     const table = client.room(`table-${room}`)
     await table.perform('sit', [seat])
     const view = table.view('table', [])
     await view.ready()
     view.subscribe(() => {
+      if (client.status() === 'closed') return
       const { counter, top } = view.get() ?? fail(view.error())
       see(counter, top)
     })

@@ -1,0 +1,30 @@
+/** Measures a cluster whose rooms do not fit into memory. `cargo xtask bench sleep` builds the program and runs this. */
+import { parseRun } from '../tables/options.js'
+import { table } from '../tables/report.js'
+
+const { chosen, ...run } = parseRun('sleep', ['calls', 'restart', 'away', 'upgrade', 'small'])
+
+// `--check` runs before the dependencies of this module are installed.
+const { SECTIONS, fillCluster } = await import('./sections.js')
+
+const sections = chosen.filter((name) => name !== 'small')
+/** @type {[title: string, rooms: number, method: string, sections: (keyof typeof SECTIONS)[]][]} */
+const sizes = []
+if (sections.length > 0) sizes.push(['rooms of 2 KB', 2_000_000, 'fill', sections])
+// This size takes longer than all the rest, so it runs only by name.
+if (chosen.includes('small') && process.argv.includes('--only')) sizes.push(['small rooms', 10_000_000, 'count', ['calls', 'restart', 'away']])
+
+for (const [title, rooms, method, names] of sizes) {
+  const { full, rows } = await fillCluster(run, Math.round(rooms * run.scale), method)
+  for (const name of names) {
+    console.log(`${name}, after ${Math.round(process.uptime())} s`)
+    for (const row of await SECTIONS[name](run, full)) {
+      console.log(`  ${row.join(': ')}`)
+      rows.push(row)
+    }
+  }
+  console.log(`\n${run.conflux}: ${title}, on three synced nodes with 512 MB each`)
+  console.log(table(['', ''], rows))
+  full.end()
+}
+process.exit()
