@@ -238,7 +238,11 @@ impl Disk for FileDisk {
             }
         };
         let journal = FileJournal {
-            cold: ColdStore::new(directory.clone(), place.disk),
+            cold: ColdStore::new(
+                directory.files.clone(),
+                (directory.file(cold::NAME), directory.temporary(cold::NAME)),
+                place.disk,
+            ),
             writer,
             thread: Mutex::new(thread),
             exclusive: Mutex::new(Some(exclusive)),

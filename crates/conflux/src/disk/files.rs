@@ -8,6 +8,9 @@ use std::sync::Arc;
 
 use crate::base::platform;
 
+/// Free space reserved for the log, because a node cannot run without writing its log.
+pub(super) const LEFT_BYTES: u64 = 256 * 1024;
+
 /// How a file is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Open {

@@ -20,7 +20,7 @@ use conflux_core::bugs::{self, Bug};
 use conflux_core::codec::{Reader, Writer as _};
 
 use super::directory::Directory;
-use super::files::{FileHandle, Open};
+use super::files::{FileHandle, LEFT_BYTES, Open};
 use super::writer::Writer;
 use super::{Change, DiskError, Draft, EntryId, Finished, KeptSnapshot, SnapshotBytes, SnapshotHead};
 
@@ -30,8 +30,6 @@ const CHUNK_BYTES: usize = 64 * 1024;
 /// A snapshot is synced after every this many chunks (1 MiB). Otherwise it could stall the log: on some file systems, a
 /// sync of the log waits for all pending writes to other files.
 const CHUNKS_SYNCED: u64 = 16;
-/// Free space reserved for the log, because a node cannot run without writing its log.
-pub(super) const LEFT_BYTES: u64 = 256 * 1024;
 pub(super) const PREFIX: &str = "snapshot-";
 /// Limit on the metadata size. A membership of hundreds of nodes is far smaller.
 const META_BYTES_MAX: usize = 16 * 1024 * 1024;

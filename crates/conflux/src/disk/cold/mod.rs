@@ -9,6 +9,7 @@ mod tables;
 mod tests;
 
 use std::io::Read;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
@@ -16,9 +17,7 @@ use conflux_core::sleep::{ColdRows, Due, RowChange, RowsHead, Totals, entries};
 use conflux_core::{Index, RoomError, RoomName};
 
 use self::tables::{Fault, RowFile, Summary, Tables, guarded};
-use super::directory::Directory;
-use super::files::Open;
-use super::snapshot::LEFT_BYTES;
+use super::files::{Files, LEFT_BYTES, Open};
 use crate::base::notice::Notice;
 
 pub(super) const NAME: &str = "rooms";
@@ -39,7 +38,10 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// The file of a node's sleeping rooms. Its methods block.
 pub struct ColdStore {
-    directory: Directory,
+    files: Arc<dyn Files>,
+    path: PathBuf,
+    /// The name under which a new file is written.
+    temporary: PathBuf,
     disk: u128,
     /// Held while the file is written, opened or replaced. It says whether the file was opened, or found missing.
     writing: Mutex<bool>,
@@ -55,9 +57,11 @@ pub struct ColdStore {
 }
 
 impl ColdStore {
-    pub(super) fn new(directory: Directory, disk: u128) -> Arc<ColdStore> {
+    pub(super) fn new(files: Arc<dyn Files>, (path, temporary): (PathBuf, PathBuf), disk: u128) -> Arc<ColdStore> {
         Arc::new(ColdStore {
-            directory,
+            files,
+            path,
+            temporary,
             disk,
             writing: Mutex::default(),
             latest: Mutex::default(),
@@ -98,7 +102,7 @@ impl ColdStore {
         if !*is_opened || self.has_failed.load(Ordering::Acquire) {
             lock(&self.latest).as_ref().inspect(|tables| tables.file.pages.shut());
             let opened = guarded(|| {
-                let tables = Tables::latest(RowFile::open(self.directory.files.reopen(&self.directory.file(NAME))?)?)?;
+                let tables = Tables::latest(RowFile::open(self.files.reopen(&self.path)?)?)?;
                 (tables.summary.disk == self.disk)
                     .then_some(tables)
                     .ok_or(Fault::Damage("it belongs to another data directory".into()))
@@ -114,13 +118,17 @@ impl ColdStore {
         Ok(lock(&self.latest).clone())
     }
 
+    fn directory(&self) -> &Path {
+        self.path.parent().expect("the file is in a data directory")
+    }
+
     fn check_open(&self) -> Result<(), Fault> {
         if self.is_closed.load(Ordering::Acquire) { Err(Fault::Other("the disk is closed".into())) } else { Ok(()) }
     }
 
     /// Records a fault, and returns its message.
     fn report(&self, fault: &Fault) -> String {
-        let file = self.directory.file(NAME);
+        let file = &self.path;
         let Fault::Damage(what) = fault else { return format!("{}: {fault}", file.display()) };
         let message = format!("{} is damaged: {what}", file.display());
         if self.damage.set_while(true, || message.clone()).is_some() {
@@ -174,7 +182,7 @@ impl ColdStore {
         let summary = Summary { disk: self.disk, index: head.index, horizon: head.index, ..Summary::default() };
         let replaced = self.replace(summary, changes, |totals| check(totals, &problem));
         match &replaced {
-            Ok(()) if self.damage.set(None) => tracing::info!("{} is repaired", self.directory.file(NAME).display()),
+            Ok(()) if self.damage.set(None) => tracing::info!("{} is repaired", self.path.display()),
             Ok(()) => {}
             Err(Fault::Damage(_)) => drop(lock(&self.latest).take()),
             Err(Fault::Other(_)) => {}
@@ -191,7 +199,7 @@ impl ColdStore {
                 4096 + change.as_ref().ok().and_then(|it| it.1.row.as_ref()).map_or(0, |row| row.bytes.len()) as u64;
             if allowed < bytes {
                 self.check_open()?;
-                let free = self.directory.files.room(&self.directory.path)?.unwrap_or(u64::MAX);
+                let free = self.files.room(self.directory())?.unwrap_or(u64::MAX);
                 allowed = (free.saturating_sub(LEFT_BYTES) / SPACE_FACTOR).min(SPACE_STEP);
                 if allowed < bytes {
                     return Err(Fault::Other(format!("the disk has only {free} free bytes")));
@@ -209,9 +217,9 @@ impl ColdStore {
         rows: Changes<'_>,
         check: impl FnOnce(Totals) -> Result<(), Fault>,
     ) -> Result<(), Fault> {
-        let (Directory { files, .. }, temporary) = (&self.directory, self.directory.temporary(NAME));
+        let ColdStore { files, temporary, .. } = self;
         let written = guarded(|| {
-            let file = RowFile::open(files.open(&temporary, Open::Create).map_err(|it| Fault::Other(it.to_string()))?)?;
+            let file = RowFile::open(files.open(temporary, Open::Create).map_err(|it| Fault::Other(it.to_string()))?)?;
             let mut rows = self.with_space(rows).peekable();
             loop {
                 let mut bytes = 0;
@@ -227,8 +235,8 @@ impl ColdStore {
             }
         });
         // If the removal fails, the next start repeats it.
-        let tables = written.inspect_err(|_| drop(files.remove(&temporary)))?;
-        let placed = self.directory.put_in_place(NAME);
+        let tables = written.inspect_err(|_| drop(files.remove(temporary)))?;
+        let placed = files.rename(temporary, &self.path).and_then(|()| files.sync_directory(self.directory()));
         // After an error, either file may have the name.
         self.has_failed.store(placed.is_err(), Ordering::Release);
         placed.map_err(|error| Fault::Other(error.to_string()))?;

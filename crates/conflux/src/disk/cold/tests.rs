@@ -10,7 +10,6 @@ use conflux_core::sleep::{Alarms, Clock, Due, Row, RowsHead, Sleeping, Transitio
 use conflux_core::{Index, Random, RoomError, RoomName};
 
 use super::ColdStore;
-use crate::disk::directory::Directory;
 use crate::disk::{Files, Keep, SimulatedFiles};
 
 const FILE: &str = "/data/rooms";
@@ -21,7 +20,7 @@ type Model = BTreeMap<RoomName, Row>;
 type Rows = (RowsHead, Vec<u8>);
 
 fn open(files: &SimulatedFiles) -> Arc<ColdStore> {
-    ColdStore::new(Directory { files: files.for_process(), path: "/data".into() }, 7)
+    ColdStore::new(files.for_process(), (FILE.into(), "/data/rooms.tmp".into()), 7)
 }
 
 fn new_files(seed: u64) -> SimulatedFiles {

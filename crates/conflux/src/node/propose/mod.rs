@@ -8,6 +8,7 @@ mod own_calls;
 mod plan;
 mod planner;
 mod room_sizes;
+mod scans;
 mod screen;
 pub(crate) mod sequencer;
 mod shares;
@@ -15,6 +16,7 @@ mod sleep;
 mod sweep;
 mod timer_budget;
 mod timing;
+mod transitions;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
