@@ -341,10 +341,11 @@ test('the devtools list an invalid effect as stuck', async () => {
   assert.match(problem, /uuid/i)
 })
 
+const sums = (node) => node.rooms().map((name) => node.room(name).getState().n)
+
 test('sleeping rooms are read, loaded, migrated and restored', async () => {
   const names = Array.from({ length: 20 }, (_, nth) => `r${String(nth).padStart(2, '0')}`)
   const options = { ...tables, ...place('sleep'), roomsAwake: 2 }
-  const sums = (node) => node.rooms().map((name) => node.room(name).getState().n)
   const first = opened(options)
   await first.ready()
   const events = []
