@@ -51,8 +51,8 @@ async function startRooms({ conflux }, rooms, method, sleeps = true) {
   async function load(share, seconds) {
     /** @type {number[]} */
     const latencies = []
-    const end = performance.now() + seconds * 1000
-    const ms = await timed(() => cluster.perform(() => performance.now() < end, (nth) => [nth % 100 < share ? cold() : nth * 7 % WARM, 'count'], latencies))
+    const deadline = performance.now() + seconds * 1000
+    const ms = await timed(() => cluster.perform(() => performance.now() < deadline, (nth) => [nth % 100 < share ? cold() : nth * 7 % WARM, 'count'], latencies))
     return { rate: latencies.length / ms * 1000, ...percentiles(latencies) }
   }
 
@@ -118,22 +118,22 @@ async function calls(run, full) {
   return [...rows, ['the first call in a sleeping room', `${shown(median(firsts))} ms, p99 ${shown(percentiles(firsts).p99)} ms`]]
 }
 
+/** Returns the times of a snapshot and of a restart, each after the same number of changes. @param {Cluster} cluster */
+async function timeRestart(cluster) {
+  const change = () => cluster.perform((nth) => nth < CHANGES, () => [cluster.cold(), 'count'])
+  for (const node of cluster.nodes) await cluster.ask('/snapshot', {}, node)
+  await change()
+  const { took_ms: snapshot } = await cluster.ask('/snapshot', {}, (await cluster.roles()).follower)
+  await change()
+  const follower = await cluster.killFollower()
+  return { snapshot, restart: await timed(() => cluster.launch(follower)) }
+}
+
 /** @param {Run} run @param {Cluster} full */
 async function restart(run, full) {
   const few = await startRooms(run, FEW, full.method)
-
-  /** @param {Cluster} cluster */
-  async function measure(cluster) {
-    const change = () => cluster.perform((nth) => nth < CHANGES, () => [cluster.cold(), 'count'])
-    for (const node of cluster.nodes) await cluster.ask('/snapshot', {}, node)
-    await change()
-    const { took_ms: snapshot } = await cluster.ask('/snapshot', {}, (await cluster.roles()).follower)
-    await change()
-    const follower = await cluster.killFollower()
-    return { snapshot, restart: await timed(() => cluster.launch(follower)) }
-  }
   const pairs = []
-  for (let round = 0; round < run.rounds; round++) pairs.push([await measure(few), await measure(full)])
+  for (let round = 0; round < run.rounds; round++) pairs.push([await timeRestart(few), await timeRestart(full)])
   few.end()
   const rows = []
   for (const [figure, title] of /** @type {const} */ ([['restart', 'a restart after `kill -9`'], ['snapshot', `a snapshot after ${shown(CHANGES)} cold calls`]])) {
@@ -159,9 +159,10 @@ async function away(run, full) {
   return [[`a follower that missed ${shown(rate * seconds)} calls in ${seconds} s, a tenth of them cold`, `caught up in ${shown(ms / 1000)} s by ${transfers || 'the log'}`]]
 }
 
+const read = (/** @type {string} */ file) => readFileSync(new URL(`../tables/containers/${file}`, import.meta.url), 'utf8')
+
 /** Upgrades with a `migrate` that changes every room, while one user calls. @param {Run} run @param {Cluster} full */
 async function upgrade(run, full) {
-  const read = (/** @type {string} */ file) => readFileSync(new URL(`../tables/containers/${file}`, import.meta.url), 'utf8')
   const next = 'export const version = 2\nexport const migrate = (state) => ({ ...state, chat: state.chat.toReversed(), top: 1 })'
   const files = { 'limits.js': `${read('limits.js')}\n${next}\n`, 'table.js': read('table.js') }
   let [slowest, isCalling] = [0, true]
