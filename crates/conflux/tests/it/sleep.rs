@@ -262,9 +262,9 @@ async fn a_follower_that_was_away_receives_only_the_changes() {
     nodes[2].close().await;
     let reopen =
         async |at| place.builder(Rooms::new(Table), at).rooms_awake(2).compaction(16, 1 << 20).open().await.unwrap();
-    for at in 0..2 {
-        nodes[at].close().await;
-        nodes[at] = reopen(at).await;
+    for (at, node) in nodes[..2].iter_mut().enumerate() {
+        node.close().await;
+        *node = reopen(at).await;
     }
     perform(&nodes[0], "r0", Method::Close).await.unwrap();
     for nth in 0..200 {
