@@ -14,7 +14,7 @@ use super::medium::Medium;
 use super::network::Network;
 use super::options::Options;
 use super::plan::Who;
-use super::process::{Process, last_line, lines_with};
+use super::process::{Process, is_proper_end, last_line, lines_with};
 use super::programs::Programs;
 use super::random::Random;
 use super::record::{Ending, Life, Record};
@@ -292,7 +292,7 @@ impl Cluster {
         let count = ending.len();
         for (at, mut process) in ending {
             let status = process.wait(END_PATIENCE);
-            if status.and_then(|status| status.code()) != Some(0) {
+            if !status.is_some_and(|status| is_proper_end(status, &last_line(&self.log(at)))) {
                 let status =
                     status.map_or_else(|| format!("still running after {END_PATIENCE:?}"), |it| it.to_string());
                 self.note_ending(at, format!("{status}, after SIGTERM"));

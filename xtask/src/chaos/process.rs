@@ -4,13 +4,16 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
 use std::io::Write as _;
-use std::os::unix::process::CommandExt as _;
+use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
+
+/// Precedes the output of each process in its log.
+const STARTED: &str = "---- started:";
 
 /// A child process, which is killed on drop.
 pub(super) struct Process {
@@ -23,7 +26,7 @@ impl Process {
         let shown = format!("{command:?}");
         let open = || File::options().create(true).append(true).open(log);
         let mut file = open().map_err(|error| format!("cannot write {}: {error}", log.display()))?;
-        let wrote = writeln!(file, "---- started: {shown}").and_then(|()| Ok((file.try_clone()?, file)));
+        let wrote = writeln!(file, "{STARTED} {shown}").and_then(|()| Ok((file.try_clone()?, file)));
         let (out, error) = wrote.map_err(|error| format!("cannot write {}: {error}", log.display()))?;
         command.stdin(Stdio::null()).stdout(out).stderr(error).env("RUST_BACKTRACE", "1");
         // Use a separate process group, so that Ctrl-C only reaches this program, which then ends its children.
@@ -120,4 +123,25 @@ pub(super) fn lines_with(path: &PathBuf, word: &str) -> Vec<String> {
 pub(super) fn last_line(path: &PathBuf) -> String {
     let text = std::fs::read(path).unwrap_or_default();
     String::from_utf8_lossy(&text).lines().last().unwrap_or_default().to_owned()
+}
+
+/// Returns whether a process that was sent SIGTERM has exited properly.
+///
+/// The signal may arrive before the process has installed its handlers. A node installs them before its first output.
+pub(super) fn is_proper_end(status: ExitStatus, last_line: &str) -> bool {
+    status.success() || (status.signal() == Some(Signal::TERM.as_raw()) && last_line.starts_with(STARTED))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sigterm_may_kill_only_a_process_without_output() {
+        let [exited, failed, killed, terminated] = [0, 1 << 8, 9, 15].map(ExitStatus::from_raw);
+        let (started, ran) = (format!("{STARTED} conflux node"), "a: follower, term 2");
+        assert!(is_proper_end(exited, ran) && is_proper_end(terminated, &started));
+        assert!(!is_proper_end(terminated, ran));
+        assert!(!is_proper_end(failed, &started) && !is_proper_end(killed, &started));
+    }
 }
