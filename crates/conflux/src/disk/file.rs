@@ -242,6 +242,7 @@ impl Disk for FileDisk {
                 directory.files.clone(),
                 (directory.file(cold::NAME), directory.temporary(cold::NAME)),
                 place.disk,
+                if self.blocks() { cold::Tuning::REAL } else { cold::Tuning::SIMULATED },
             ),
             writer,
             thread: Mutex::new(thread),

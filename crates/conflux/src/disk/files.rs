@@ -40,7 +40,7 @@ pub trait Files: Send + Sync + 'static {
     /// Opens a file.
     fn open(&self, file: &Path, how: Open) -> io::Result<Arc<dyn FileHandle>>;
 
-    /// Opens an existing file for reading and writing. Only the file of sleeping rooms needs this.
+    /// Opens an existing file for reading and writing at random offsets. Only the file of sleeping rooms needs this.
     fn reopen(&self, file: &Path) -> io::Result<Arc<dyn FileHandle>> {
         let _ = file;
         Err(io::ErrorKind::Unsupported.into())
@@ -136,7 +136,11 @@ impl Files for RealFiles {
     }
 
     fn reopen(&self, file: &Path) -> io::Result<Arc<dyn FileHandle>> {
-        Ok(Arc::new(RealFile(OpenOptions::new().read(true).write(true).open(file)?)))
+        let file = OpenOptions::new().read(true).write(true).open(file)?;
+        // Kernel readahead evicts useful pages, and caches the file in large units that are written back whole.
+        #[cfg(target_os = "linux")]
+        let _ = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::Random);
+        Ok(Arc::new(RealFile(file)))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {

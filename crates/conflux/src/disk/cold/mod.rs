@@ -16,7 +16,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use conflux_core::sleep::{ColdRows, Due, RowChange, RowsHead, Totals, entries};
 use conflux_core::{Index, RoomError, RoomName};
 
-use self::tables::{Fault, RowFile, Summary, Tables, guarded};
+pub(super) use self::tables::Tuning;
+use self::tables::{Fault, RowFile, Summary, Tables, guarded, take_bytes};
 use super::files::{Files, LEFT_BYTES, Open};
 use crate::base::notice::Notice;
 
@@ -43,6 +44,7 @@ pub struct ColdStore {
     /// The name under which a new file is written.
     temporary: PathBuf,
     disk: u128,
+    tuning: Tuning,
     /// Held while the file is written, opened or replaced. It says whether the file was opened, or found missing.
     writing: Mutex<bool>,
     /// The last commit, if there is a usable file.
@@ -57,12 +59,18 @@ pub struct ColdStore {
 }
 
 impl ColdStore {
-    pub(super) fn new(files: Arc<dyn Files>, (path, temporary): (PathBuf, PathBuf), disk: u128) -> Arc<ColdStore> {
+    pub(super) fn new(
+        files: Arc<dyn Files>,
+        (path, temporary): (PathBuf, PathBuf),
+        disk: u128,
+        tuning: Tuning,
+    ) -> Arc<ColdStore> {
         Arc::new(ColdStore {
             files,
             path,
             temporary,
             disk,
+            tuning,
             writing: Mutex::default(),
             latest: Mutex::default(),
             has_failed: AtomicBool::new(false),
@@ -102,7 +110,7 @@ impl ColdStore {
         if !*is_opened || self.has_failed.load(Ordering::Acquire) {
             lock(&self.latest).as_ref().inspect(|tables| tables.file.pages.shut());
             let opened = guarded(|| {
-                let tables = Tables::latest(RowFile::open(self.files.reopen(&self.path)?)?)?;
+                let tables = Tables::latest(RowFile::open(self.files.reopen(&self.path)?, self.tuning)?)?;
                 (tables.summary.disk == self.disk)
                     .then_some(tables)
                     .ok_or(Fault::Damage("it belongs to another data directory".into()))
@@ -182,7 +190,9 @@ impl ColdStore {
         let summary = Summary { disk: self.disk, index: head.index, horizon: head.index, ..Summary::default() };
         let replaced = self.replace(summary, changes, |totals| check(totals, &problem));
         match &replaced {
-            Ok(()) if self.damage.set(None) => tracing::info!("{} is repaired", self.path.display()),
+            Ok(()) if self.damage.set(None) => {
+                tracing::info!(target: "conflux::sleep", "{} is repaired", self.path.display())
+            }
             Ok(()) => {}
             Err(Fault::Damage(_)) => drop(lock(&self.latest).take()),
             Err(Fault::Other(_)) => {}
@@ -219,16 +229,11 @@ impl ColdStore {
     ) -> Result<(), Fault> {
         let ColdStore { files, temporary, .. } = self;
         let written = guarded(|| {
-            let file = RowFile::open(files.open(temporary, Open::Create).map_err(|it| Fault::Other(it.to_string()))?)?;
+            let created = files.open(temporary, Open::Create).and_then(|_| files.reopen(temporary));
+            let file = RowFile::open(created.map_err(|it| Fault::Other(it.to_string()))?, self.tuning)?;
             let mut rows = self.with_space(rows).peekable();
             loop {
-                let mut bytes = 0;
-                let mut part = std::iter::from_fn(|| {
-                    let next = rows.next_if(|_| bytes < FILL_BYTES)?;
-                    bytes += 64 + next.as_ref().ok().and_then(|it| it.1.row.as_ref()).map_or(0, |row| row.bytes.len());
-                    Some(next)
-                });
-                file.commit(&mut summary, &mut part, |_| Ok(()))?;
+                file.commit(&mut summary, &mut take_bytes(&mut rows, FILL_BYTES, 64), |_| Ok(()))?;
                 if rows.peek().is_none() {
                     return check(summary.totals).and_then(|()| Tables::latest(file));
                 }

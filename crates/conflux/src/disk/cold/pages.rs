@@ -138,6 +138,7 @@ impl StorageBackend for Pages {
 
     fn sync_data(&self) -> Result<(), BackendError> {
         self.0.unsynced.store(0, Ordering::Relaxed);
-        self.with(|file| file.sync())
+        // A failed sync may have dropped any page, and the next one succeeds. redb ignores the errors of some writes.
+        self.with(|file| file.sync()).inspect_err(|_| self.shut())
     }
 }

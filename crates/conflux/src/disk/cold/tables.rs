@@ -8,13 +8,14 @@
 //! ```
 
 use std::io;
+use std::iter::Peekable;
 use std::sync::Arc;
 
 use conflux_core::bugs::{self, Bug};
 use conflux_core::codec::{CodecError, Reader, Writer};
 use conflux_core::sleep::{Clock, Due, Row, RowChange, Totals};
 use conflux_core::{Digest, Index, RoomName, panics};
-use redb::{Database, ReadOnlyTable, ReadableDatabase, ReadableTable, TableDefinition};
+use redb::{Database, Durability, ReadOnlyTable, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
 
 use super::pages::Pages;
 use crate::disk::FileHandle;
@@ -27,6 +28,27 @@ const CHANGES: TableDefinition<(u64, u64), &[u8]> = TableDefinition::new("change
 const SUMMARY: TableDefinition<(), &[u8]> = TableDefinition::new("summary");
 
 const CACHE_BYTES: usize = 32 << 20;
+
+/// A thread reads ahead for at least this many changes.
+const READER_CHANGES: usize = 16;
+
+/// How a commit uses the disk.
+#[derive(Clone, Copy)]
+pub(crate) struct Tuning {
+    /// A commit is made in parts that write about this much. redb writes each page twice if a transaction exceeds half its
+    /// cache.
+    part_bytes: usize,
+    /// The number of threads that read the pages of a part first. redb itself waits for one page at a time.
+    readers: usize,
+}
+
+impl Tuning {
+    pub(crate) const REAL: Tuning = Tuning { part_bytes: CACHE_BYTES / 4, readers: 8 };
+    /// Has no threads, and several parts even for a few rooms.
+    pub(crate) const SIMULATED: Tuning = Tuning { part_bytes: 48 << 10, readers: 0 };
+}
+
+type Change = (RoomName, RowChange);
 
 /// The table of changes keeps about this many names. A follower that has missed more receives all rooms.
 const CHANGED_NAMES_MAX: u64 = 1_000_000;
@@ -76,7 +98,7 @@ macro_rules! convert_redb_errors {
         }
     )+};
 }
-convert_redb_errors!(CommitError, DatabaseError, StorageError, TableError, TransactionError);
+convert_redb_errors!(CommitError, DatabaseError, SetDurabilityError, StorageError, TableError, TransactionError);
 
 /// Runs `work`, and turns a panic into a fault, because redb asserts some properties of its file.
 pub(super) fn guarded<T>(work: impl FnOnce() -> Result<T, Fault>) -> Result<T, Fault> {
@@ -123,6 +145,7 @@ impl Summary {
 pub(super) struct RowFile {
     pub(super) pages: Pages,
     database: Database,
+    tuning: Tuning,
 }
 
 impl Drop for RowFile {
@@ -141,60 +164,119 @@ fn name_of(text: &str) -> Result<RoomName, Fault> {
 
 impl RowFile {
     /// Opens a file, or initializes an empty one.
-    pub(super) fn open(handle: Arc<dyn FileHandle>) -> Result<Arc<RowFile>, Fault> {
+    pub(super) fn open(handle: Arc<dyn FileHandle>, tuning: Tuning) -> Result<Arc<RowFile>, Fault> {
         let pages = Pages::new(handle)?;
         let database = redb::Builder::new().set_cache_size(CACHE_BYTES).create_with_backend(pages.clone())?;
-        Ok(Arc::new(RowFile { pages, database }))
+        Ok(Arc::new(RowFile { pages, database, tuning }))
     }
 
-    /// Applies changes in one durable transaction, if `check` accepts the new totals. `summary` has the new index. The
-    /// changes are recorded for transfers if its horizon is before that.
+    /// Applies changes atomically and durably, if `check` accepts the new totals. `summary` has the new index. The changes
+    /// are recorded for transfers if its horizon is before that.
+    ///
+    /// After an error, the file must be opened again, which discards the parts that were applied.
     pub(super) fn commit(
         &self,
         summary: &mut Summary,
-        changes: &mut dyn Iterator<Item = Result<(RoomName, RowChange), Fault>>,
+        changes: &mut dyn Iterator<Item = Result<Change, Fault>>,
         check: impl FnOnce(Totals) -> Result<(), Fault>,
     ) -> Result<(), Fault> {
-        let mut transaction = self.database.begin_write()?;
+        let (mut changes, mut names) = (changes.peekable(), vec![Vec::new()]);
+        let mut transaction = loop {
+            // Each change copies a leaf and a branch.
+            let part = take_bytes(&mut changes, self.tuning.part_bytes, 8192).collect::<Result<Vec<_>, _>>()?;
+            self.read_ahead(&part)?;
+            let mut transaction = self.database.begin_write()?;
+            apply(&transaction, &part, &mut summary.totals)?;
+            for (room, _) in part.iter().filter(|_| summary.horizon < summary.index) {
+                names.extend(names.last().is_some_and(|last| last.len() > NAMES_BYTES).then(Vec::new));
+                names.last_mut().expect("it starts with one").put_bytes(room.as_bytes());
+                summary.names += 1;
+            }
+            if changes.peek().is_none() {
+                break transaction;
+            }
+            transaction.set_durability(Durability::None)?;
+            transaction.commit()?;
+        };
+        check(summary.totals)?;
+        record_names(&transaction, &names, summary)?;
+        transaction.open_table(SUMMARY)?.insert((), &*summary.encode())?;
         // Without this, opening the file after a crash reads all of it.
         transaction.set_quick_repair(true);
-        {
-            let (mut rows, mut timers) = (transaction.open_table(ROWS)?, transaction.open_table(TIMERS)?);
-            let (mut log, mut names, mut bytes) = (transaction.open_table(CHANGES)?, vec![Vec::new()], Vec::new());
-            for change in changes {
-                let (room, change) = change?;
-                bytes.clear();
-                change.encode(&mut bytes);
-                let old = if change.row.is_some() { rows.insert(&*room, &*bytes)? } else { rows.remove(&*room)? };
-                if let Some(old) = old.map(|old| RowChange::decode(old.value())).transpose()?.and_then(|old| old.row) {
-                    summary.totals.subtract(&room, &old);
-                    timer_key(&old, &room).map(|key| timers.remove(key)).transpose()?;
-                }
-                if let Some(row) = &change.row {
-                    summary.totals.add(&room, row);
-                    let key = timer_key(row, &room).filter(|_| !bugs::is(Bug::TimersNotIndexed));
-                    key.map(|key| timers.insert(key, ())).transpose()?;
-                }
-                if summary.horizon < summary.index {
-                    names.extend(names.last().is_some_and(|last| last.len() > NAMES_BYTES).then(Vec::new));
-                    names.last_mut().expect("it starts with one").put_bytes(room.as_bytes());
-                    summary.names += 1;
-                }
-            }
-            check(summary.totals)?;
-            for (number, names) in (0..).zip(names).filter(|(_, names)| !names.is_empty()) {
-                log.insert((summary.index.0, number), &*names)?;
-            }
-            while summary.names > CHANGED_NAMES_MAX
-                && let Some((key, names)) = log.pop_first()?
-            {
-                summary.horizon = Index(key.value().0);
-                summary.names = summary.names.saturating_sub(read_names(names.value())?.len() as u64);
-            }
-            transaction.open_table(SUMMARY)?.insert((), &*summary.encode())?;
-        }
         Ok(transaction.commit()?)
     }
+
+    /// Reads the pages that `part` changes into the cache.
+    #[expect(clippy::disallowed_methods, reason = "simulated files have no readers")]
+    fn read_ahead(&self, part: &[Change]) -> Result<(), Fault> {
+        let readers = self.tuning.readers.min(part.len() / READER_CHANGES);
+        if readers < 2 {
+            return Ok(());
+        }
+        let rows = match self.database.begin_read()?.open_table(ROWS) {
+            Err(redb::TableError::TableDoesNotExist(_)) => return Ok(()),
+            rows => rows?,
+        };
+        let read =
+            |share: &[Change]| guarded(|| share.iter().try_for_each(|(room, _)| Ok(rows.get(&**room).map(drop)?)));
+        std::thread::scope(|scope| {
+            let spawn = |share| std::thread::Builder::new().spawn_scoped(scope, move || read(share)).ok();
+            let threads = Vec::from_iter(part.chunks(part.len().div_ceil(readers)).filter_map(spawn));
+            let faults = threads.into_iter().filter_map(|thread| thread.join().ok()?.err());
+            // After one read has failed, redb fails the others without the cause.
+            faults.max_by_key(|fault| matches!(fault, Fault::Damage(_))).map_or(Ok(()), Err)
+        })
+    }
+}
+
+/// Returns the next changes, up to `bytes_max`. Each counts as its row's size plus `overhead`.
+pub(super) fn take_bytes(
+    changes: &mut Peekable<impl Iterator<Item = Result<Change, Fault>>>,
+    bytes_max: usize,
+    overhead: usize,
+) -> impl Iterator<Item = Result<Change, Fault>> {
+    let mut bytes = 0;
+    std::iter::from_fn(move || {
+        let next = changes.next_if(|_| bytes < bytes_max)?;
+        bytes += overhead + next.as_ref().ok().and_then(|it| it.1.row.as_ref()).map_or(0, |row| row.bytes.len());
+        Some(next)
+    })
+}
+
+/// Changes rows and their timers.
+fn apply(transaction: &WriteTransaction, changes: &[Change], totals: &mut Totals) -> Result<(), Fault> {
+    let (mut rows, mut timers) = (transaction.open_table(ROWS)?, transaction.open_table(TIMERS)?);
+    let mut bytes = Vec::new();
+    for (room, change) in changes {
+        bytes.clear();
+        change.encode(&mut bytes);
+        let old = if change.row.is_some() { rows.insert(&**room, &*bytes)? } else { rows.remove(&**room)? };
+        if let Some(old) = old.map(|old| RowChange::decode(old.value())).transpose()?.and_then(|old| old.row) {
+            totals.subtract(room, &old);
+            timer_key(&old, room).map(|key| timers.remove(key)).transpose()?;
+        }
+        if let Some(row) = &change.row {
+            totals.add(room, row);
+            let key = timer_key(row, room).filter(|_| !bugs::is(Bug::TimersNotIndexed));
+            key.map(|key| timers.insert(key, ())).transpose()?;
+        }
+    }
+    Ok(())
+}
+
+/// Adds lists of names to the table of changes, and removes the oldest ones.
+fn record_names(transaction: &WriteTransaction, names: &[Vec<u8>], summary: &mut Summary) -> Result<(), Fault> {
+    let mut log = transaction.open_table(CHANGES)?;
+    for (number, names) in (0..).zip(names).filter(|(_, names)| !names.is_empty()) {
+        log.insert((summary.index.0, number), &**names)?;
+    }
+    while summary.names > CHANGED_NAMES_MAX
+        && let Some((key, names)) = log.pop_first()?
+    {
+        summary.horizon = Index(key.value().0);
+        summary.names = summary.names.saturating_sub(read_names(names.value())?.len() as u64);
+    }
+    Ok(())
 }
 
 fn read_names(bytes: &[u8]) -> Result<Vec<RoomName>, CodecError> {

@@ -8,9 +8,11 @@ use std::sync::Arc;
 use conflux_core::codec::Writer;
 use conflux_core::sleep::{Alarms, Clock, Due, Row, RowsHead, Sleeping, Transition, after};
 use conflux_core::{Index, Random, RoomError, RoomName};
+use redb::StorageBackend;
 
-use super::ColdStore;
-use crate::disk::{Files, Keep, SimulatedFiles};
+use super::pages::Pages;
+use super::{ColdStore, Tuning};
+use crate::disk::{Files, Keep, Open, SimulatedFiles};
 
 const FILE: &str = "/data/rooms";
 
@@ -20,7 +22,11 @@ type Model = BTreeMap<RoomName, Row>;
 type Rows = (RowsHead, Vec<u8>);
 
 fn open(files: &SimulatedFiles) -> Arc<ColdStore> {
-    ColdStore::new(files.for_process(), (FILE.into(), "/data/rooms.tmp".into()), 7)
+    open_with(files, Tuning::SIMULATED)
+}
+
+fn open_with(files: &SimulatedFiles, tuning: Tuning) -> Arc<ColdStore> {
+    ColdStore::new(files.for_process(), (FILE.into(), "/data/rooms.tmp".into()), 7, tuning)
 }
 
 fn new_files(seed: u64) -> SimulatedFiles {
@@ -48,8 +54,12 @@ impl Subject {
 
     /// Puts random rooms to sleep, and loads those that sleep already.
     fn change(&mut self, count: u64) {
+        self.change_among(60, count);
+    }
+
+    fn change_among(&mut self, rooms: u64, count: u64) {
         for _ in 0..count {
-            let (room, random) = (RoomName::new(&format!("r{}", self.random.below(60))).unwrap(), &mut self.random);
+            let (room, random) = (RoomName::new(&format!("r{}", self.random.below(rooms))).unwrap(), &mut self.random);
             let transition = match self.model.remove(&room) {
                 Some(row) => Transition::Load { row, converted: None },
                 None => {
@@ -174,6 +184,35 @@ fn a_flush_that_is_interrupted_at_any_operation_can_be_repeated() {
 }
 
 #[test]
+fn a_flush_that_exceeds_the_cache_is_atomic_and_reports_damage() {
+    let (mut subject, files) = (Subject::new(4), new_files(4));
+    let cold = open_with(&files, Tuning::REAL);
+    subject.change_among(10_000, 4_000);
+    subject.flush(&cold);
+    let (before, model) = (subject.sleeping.clone(), subject.model.clone());
+    subject.change_among(10_000, 6_000);
+    let (head, bytes) = subject.rows(subject.sleeping.since());
+
+    let image = files.image();
+    let cut_short = (head, bytes[..bytes.len() - 1].to_vec());
+    assert!(flush(&open_with(&image, Tuning::REAL), &cut_short).is_err());
+    assert!(image.content(Path::new(FILE)) != files.content(Path::new(FILE)), "no part has reached the file");
+    let (cold, mut stored) = (open_with(&image, Tuning::REAL), before);
+    cold.open();
+    stored.rebase(cold.view());
+    compare(&stored, &model).unwrap();
+    let rows = (head, bytes);
+    flush(&cold, &rows).unwrap();
+    compare(&subject.stored_in(&cold), &subject.model).unwrap();
+
+    let mut content = files.content(Path::new(FILE)).unwrap();
+    content[5 << 20..6 << 20].fill(1);
+    files.set_content(Path::new(FILE), content);
+    let cold = open_with(&files, Tuning::REAL);
+    assert!(flush(&cold, &rows).is_err() && cold.damage.get().is_some());
+}
+
+#[test]
 fn a_damaged_page_is_reported_and_a_copy_repairs_it() {
     let (mut subject, files) = (Subject::new(2), new_files(2));
     let cold = open(&files);
@@ -214,4 +253,15 @@ fn a_full_disk_keeps_the_file_readable() {
     subject.flush(&cold);
     compare(&subject.sleeping, &subject.model).unwrap();
     assert_eq!(cold.failure.get(), None);
+}
+
+#[test]
+fn no_sync_succeeds_after_one_has_failed() {
+    let files = new_files(5);
+    let pages = Pages::new(files.open(Path::new(FILE), Open::Create).unwrap()).unwrap();
+    pages.sync_data().unwrap();
+    files.fail(1, std::io::ErrorKind::Other);
+    assert!(pages.sync_data().is_err());
+    files.heal();
+    assert!(pages.sync_data().is_err());
 }
