@@ -21,6 +21,9 @@ const CHECK: &str = "conflux_script::check";
 /// The log target of upgrades. Only a server's log shows them; other commands report upgrades themselves.
 const UPGRADES: &str = "conflux::upgrades";
 
+/// The log target of transfers and repairs of sleeping rooms. Only a server's log shows them.
+const SLEEP: &str = "conflux::sleep";
+
 /// The log target of stuck effects. It is not logged: `node` prints them with its status, and `dev` once for each kind.
 const EFFECTS: &str = "conflux::effects";
 
@@ -101,7 +104,7 @@ impl Subscriber for Stderr {
             _ if metadata.is_span() => false,
             CONSOLE => true,
             CHECK | EFFECTS => false,
-            UPGRADES => true,
+            UPGRADES | SLEEP => true,
             target => target.starts_with("conflux") && *metadata.level() <= Level::WARN,
         }
     }
@@ -111,7 +114,7 @@ impl Subscriber for Stderr {
         if COMMAND_PRINTS_STATUS.load(Ordering::Relaxed) && NOTICES.contains(&event.metadata().target()) {
             return;
         }
-        if event.metadata().target() == UPGRADES && !is_log() {
+        if matches!(event.metadata().target(), UPGRADES | SLEEP) && !is_log() {
             return;
         }
         let mut line = LogLine::default();

@@ -113,12 +113,11 @@ impl SnapshotRows {
     /// Returns the snapshot for a node whose cold store is at `since`.
     pub(super) fn for_receiver(&self, name: &str, since: Index) -> Result<Stream, Stop> {
         let rows = self.sleeping()?.export(since).map_err(unusable)?;
-        match rows.0 {
-            Index(0) => tracing::info!("sending all sleeping rooms to {name}: {} bytes", rows.1.length),
-            since => {
-                tracing::info!("sending the changes of sleeping rooms after {since} to {name}: {} bytes", rows.1.length)
-            }
-        }
+        let what = match rows.0 {
+            Index(0) => "all sleeping rooms".to_owned(),
+            since => format!("the changes of sleeping rooms after {since}"),
+        };
+        tracing::info!(target: "conflux::sleep", "sending {what} to {name}: {} bytes", rows.1.length);
         Ok(self.head.with_rows(rows, stream(&self.bytes, self.head.end())))
     }
 }

@@ -91,6 +91,7 @@ impl Upgrades {
         let mark = Mark { allows_sleep: true, ..Mark::default() };
         if self.mailbox.commit_mark(term, mark, self.node.options.timing.election_timeout_max * 2).await {
             tracing::info!(
+                target: "conflux::sleep",
                 "rooms can sleep now: the cluster has format level {SLEEP_LEVEL}, which earlier releases cannot read"
             );
         }
