@@ -23,7 +23,15 @@ const SNAPSHOT_PART: u64 = 4;
 /// The maximum factor by which a large snapshot raises the limits. The log is held in memory and replayed on start.
 const SCALE_MAX: u64 = 8;
 
+/// A smaller backlog needs too little memory to matter, whatever the limits are.
+const BACKLOG_UNIT_MIN: usize = 16 << 20;
+
 impl Compaction {
+    /// Returns the size of the entries that wait for a snapshot, as a multiple of the limit.
+    pub(super) fn backlog(self, bytes: usize) -> f64 {
+        bytes as f64 / self.bytes_max.max(BACKLOG_UNIT_MIN) as f64
+    }
+
     /// Scales the limits to the snapshot's size, so that a large snapshot is not rewritten every few actions.
     pub(super) fn beside(self, snapshot_bytes: u64) -> Compaction {
         let scale = (snapshot_bytes / SNAPSHOT_PART / self.bytes_max.max(1) as u64).clamp(1, SCALE_MAX) as usize;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
@@ -62,6 +63,8 @@ pub(super) struct Log {
     pub(super) snapshot_meters: Arc<SnapshotMeters>,
     /// Retry state for a snapshot that could not be written.
     pub(super) postponed: Arc<Postponed>,
+    /// Whether a snapshot is being written, or its sleeping rooms are being flushed.
+    pub(super) is_building: Arc<AtomicBool>,
 }
 
 /// The in-memory log, including changes that are not yet durable. Invariant, for the values known here:
@@ -170,6 +173,7 @@ impl Log {
             journal,
             snapshot_meters: Arc::default(),
             postponed: Arc::default(),
+            is_building: Arc::default(),
         })
     }
 

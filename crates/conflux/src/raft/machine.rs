@@ -2,6 +2,7 @@
 
 use std::future;
 use std::io::{self, Read, Write};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::Poll;
 
@@ -411,7 +412,10 @@ impl RaftSnapshotBuilder<Types> for Builder {
             keep_and_flush(&*journal, &*finished, &*replica)?;
             Ok::<_, Stop>(finished.bytes())
         });
-        let bytes = match bytes.await? {
+        self.log.is_building.store(true, Ordering::Relaxed);
+        let bytes = bytes.await;
+        self.log.is_building.store(false, Ordering::Relaxed);
+        let bytes = match bytes? {
             Ok(bytes) => {
                 self.log.postponed.over();
                 bytes

@@ -1,6 +1,7 @@
 //! Snapshot creation and log compaction.
 
 use std::sync::PoisonError;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -71,6 +72,20 @@ impl Engine {
                 let _ = self.raft.trigger().purge_log(upto).await;
             }
         })
+    }
+
+    /// Returns how far the log has grown beyond the last snapshot, as a multiple of its limit. Returns 0 unless a snapshot or
+    /// its flush is running.
+    pub(crate) fn backlog(&self) -> f64 {
+        if !self.log.is_building.load(Ordering::Relaxed) {
+            return 0.0;
+        }
+        self.limits().backlog(self.log.size_after(self.log.snapshot_id()).1)
+    }
+
+    /// Waits until the running compaction has ended, which includes its flush of sleeping rooms.
+    pub(crate) async fn await_compaction(&self) {
+        drop(self.compacting.lock().await);
     }
 
     /// Snapshots all applied entries without purging the log. Returns the snapshot's last entry.
@@ -161,6 +176,12 @@ impl Engine {
                 self.raft.trigger().snapshot().await.map_err(|error| self.ended(error.to_string()))?;
                 let mut metrics = self.raft.data_metrics();
                 let built = metrics.find(|metrics| metrics.snapshot.filter(|built| Some(*built) > snapshot));
+                let is_ignored = async {
+                    tokio::time::sleep(ASK_AGAIN).await;
+                    while self.log.is_building.load(Ordering::Relaxed) {
+                        tokio::time::sleep(ASK_AGAIN).await;
+                    }
+                };
                 tokio::select! {
                     biased;
                     built = built => if let Err(watch::Gone) = built {
@@ -168,7 +189,7 @@ impl Engine {
                     },
                     stop = self.log.postponed.next(failures) => return Err(stop),
                     // The engine ignores the trigger while it is building or finishing another snapshot.
-                    () = tokio::time::sleep(ASK_AGAIN) => {}
+                    () = is_ignored => {}
                 }
             }
         })

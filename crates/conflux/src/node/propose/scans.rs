@@ -28,6 +28,8 @@ pub(super) enum Step {
     /// Why the upgrade is refused, or else the last room of a step that reads them in order.
     Tried(Result<Option<RoomName>, String>, usize),
     Unreadable(RoomError),
+    /// The step only waited for a flush.
+    Waited,
 }
 
 /// Where a pass continues, and how many rooms it has read.
@@ -66,12 +68,14 @@ pub(super) struct Scans<C: Container> {
     pub(super) sweep: Cursor,
     /// Whether the present sweep could not load a room, and must be repeated.
     pub(super) has_missed: bool,
+    /// Whether the last step only waited for a flush.
+    pub(super) has_waited: bool,
     pub(super) trial: Option<Trial<C>>,
 }
 
 impl<C: Container> Default for Scans<C> {
     fn default() -> Self {
-        Scans { sweep: Cursor::default(), has_missed: false, trial: None }
+        Scans { sweep: Cursor::default(), has_missed: false, has_waited: false, trial: None }
     }
 }
 

@@ -206,7 +206,7 @@ impl<C: Container> Leadership<'_, C> {
             }
             let (mut idle, mut held) = (false, None);
             while self.in_flight.len() < IN_FLIGHT_MAX && !has_failed && !self.fork.is_damaged() {
-                held = self.time_to_wait(gather_until);
+                held = self.sleep.pause(self.proposer.node.now()).or_else(|| self.time_to_wait(gather_until));
                 let requests = if held.is_some() { Vec::new() } else { self.gather().await? };
                 if requests.is_empty() {
                     idle = true;

@@ -23,6 +23,19 @@ pub(super) const BUSY_PAUSE: Duration = Duration::from_secs(1);
 /// After a room could not be read, the work that no call waits for is repeated after this long.
 pub(super) const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
+/// The leader's pause for each room that it puts to sleep, when the [backlog](crate::raft::Engine::backlog) is 2.
+const FLUSH_PAUSE: Duration = Duration::from_millis(16);
+const FLUSH_PAUSE_MAX: Duration = Duration::from_millis(750);
+const FLUSH_POLL: Duration = Duration::from_millis(20);
+
+/// Returns how long the leader pauses after it has put `rooms` to sleep.
+///
+/// Rooms can change faster than the disk takes them. Without a pause, each flush would then take longer than the last, and
+/// the log and the changes would fill the memory.
+pub(super) fn flush_pause(backlog: f64, rooms: usize) -> Duration {
+    FLUSH_PAUSE.mul_f64((backlog - 1.0).clamp(0.0, 10.0).powi(2) * rooms as f64).min(FLUSH_PAUSE_MAX)
+}
+
 /// The leader's state for sleeping rooms. It lasts for one term.
 pub(crate) struct Sleep<C: Container> {
     setting: Option<usize>,
@@ -42,6 +55,8 @@ pub(crate) struct Sleep<C: Container> {
     pub(super) overloaded_until: Option<Instant>,
     /// Until when no room is loaded for a timer or an upgrade either.
     pub(super) halted_until: Option<Instant>,
+    /// Until when no call is decided and no room is moved, so that the flush catches up. See [`flush_pause`].
+    pub(super) paused_until: Option<Instant>,
     pub(super) scans: Scans<C>,
 }
 
@@ -72,6 +87,7 @@ impl<C: Container> Sleep<C> {
             unsaved: None,
             overloaded_until: None,
             halted_until: None,
+            paused_until: None,
             scans: Scans::default(),
         }
     }
@@ -107,6 +123,11 @@ impl<C: Container> Sleep<C> {
         self.halted_until.is_some_and(|until| now < until)
     }
 
+    /// During a pause for a flush, returns when to check again. The end of the flush ends the pause.
+    pub(super) fn pause(&self, now: Instant) -> Option<Duration> {
+        self.paused_until.filter(|until| now < *until).map(|until| (until - now).min(FLUSH_POLL))
+    }
+
     pub(super) fn awaits_elapsed(&self, store: &Store<C>) -> bool {
         store.sleeping().count() > 0 && self.timers[Clock::Elapsed as usize].is_some()
     }
@@ -133,7 +154,8 @@ impl<C: Container> Sleep<C> {
         let upkeep = upkeep.map(|until| until.max(pause(self.is_halted(now.instant))));
         let loads = upkeep.chain(has_visits.then(|| pause(self.is_overloaded(now.instant)))).min();
         let loads = loads.filter(|_| store.sleeping().count() > 0);
-        [sleeps, retry, loads].into_iter().flatten().min()
+        let until = [sleeps, retry, loads].into_iter().flatten().min();
+        until.map(|until| until.max(self.pause(now.instant).unwrap_or_default()))
     }
 
     pub(super) fn problem(&self, store: &Store<C>, now: Instant) -> Option<String> {
@@ -173,5 +195,39 @@ impl Unloaded {
 
     pub(super) fn of_container(error: RoomError) -> Unloaded {
         Unloaded { error, is_disk_error: false }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Models callers that each wait for their answer, and a disk that takes `flushed` rooms a second. A room adds 4 KiB
+    /// to a log whose limit is 16 MiB. Returns the largest backlog, and the number of rooms a second.
+    fn saturate(callers: usize, flushed: f64) -> (f64, f64) {
+        let (mut backlog, mut largest, mut rooms, mut now, mut flush_end) = (0.0_f64, 0.0_f64, 0, 0.0, 0.0);
+        while now < 3600.0 {
+            if now >= flush_end && backlog >= 0.5 {
+                flush_end = now + std::mem::take(&mut backlog) * 4096.0 / flushed;
+            }
+            backlog += callers as f64 / 4096.0;
+            now += callers as f64 / 5000.0;
+            now += flush_pause(backlog, callers).as_secs_f64().min((flush_end - now).max(0.0));
+            (largest, rooms) = (largest.max(backlog), rooms + callers);
+        }
+        (largest, rooms as f64 / now)
+    }
+
+    #[test]
+    fn pauses_bound_the_backlog_and_keep_a_slow_disk_busy() {
+        for (callers, flushed) in [(1, 100.0), (32, 100.0), (256, 500.0), (1024, 1500.0), (1024, 4000.0)] {
+            let (backlog, rate) = saturate(callers, flushed);
+            assert!(backlog < 3.5 && rate > 0.85 * flushed, "{callers} callers, {flushed}: {backlog}, {rate}");
+        }
+    }
+
+    #[test]
+    fn a_fast_disk_causes_no_pause() {
+        assert!(saturate(256, 20_000.0).1 > 4999.0);
     }
 }

@@ -144,6 +144,13 @@ impl<C: Container> Leadership<'_, C> {
                 return self.mark(Mark { ends_sweep: true, ..Mark::default() }, None).await.map(|()| None);
             }
         }
+        // More work would make the leader pause. Still take one step after each flush, in case calls keep the disk busy.
+        if !std::mem::take(&mut scans.has_waited) && self.proposer.node.engine.backlog() > 1.0 {
+            let node = self.proposer.node.clone();
+            let flushed = process::spawn(async move { node.engine.await_compaction().await });
+            self.step = Some(flushed.map(|_| Step::Waited).boxed());
+            return Ok(None);
+        }
         let (all, from, elapsed) = (store.all_rooms(), scans.sweep.from.clone(), store.stamps().elapsed);
         self.step = Some(spawn(move || {
             let mut rows = all.sleeping.rows_from(&from, STEP)?;
@@ -161,6 +168,10 @@ impl<C: Container> Leadership<'_, C> {
         self.step = None;
         let scans = &mut self.sleep.scans;
         let refusal = match step {
+            Step::Waited => {
+                scans.has_waited = true;
+                return;
+            }
             Step::Swept(rooms, last, count) => {
                 scans.sweep.advance(last.as_ref(), count);
                 return self.sleep.wanted.extend(rooms);

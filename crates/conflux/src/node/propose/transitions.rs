@@ -12,7 +12,7 @@ use futures_util::future::join_all;
 use crate::base::process;
 use crate::node::propose::leadership::Leadership;
 use crate::node::propose::plan::Now;
-use crate::node::propose::sleep::{BUSY_PAUSE, Unloaded, awake_count, first_timers, until_load};
+use crate::node::propose::sleep::{BUSY_PAUSE, Unloaded, awake_count, first_timers, flush_pause, until_load};
 use crate::raft::UNFLUSHED_BYTES_MAX;
 use crate::stop::Stop;
 
@@ -97,6 +97,7 @@ impl<C: Container> Leadership<'_, C> {
         if std::mem::replace(&mut self.flushes, flushes) != flushes {
             let flushed = self.local.store().sleeping().cold_rows();
             self.fork.rebase(flushed);
+            self.sleep.paused_until = None;
         }
     }
 
@@ -129,7 +130,7 @@ impl<C: Container> Leadership<'_, C> {
                 needed.insert(room.clone(), Reason::Call);
             }
         }
-        if !self.sleep.is_halted(now.instant) {
+        if !self.sleep.is_halted(now.instant) && self.sleep.pause(now.instant).is_none() {
             for (room, reason) in self.uncalled_rooms(now).await {
                 needed.entry(room).and_modify(|known| *known = reason.max(*known)).or_insert(reason);
             }
@@ -142,6 +143,11 @@ impl<C: Container> Leadership<'_, C> {
             }
         }
         let mut transitions = self.sleeps(loads.len(), &called, now);
+        if !transitions.is_empty() {
+            let pause = flush_pause(self.proposer.node.engine.backlog(), transitions.len());
+            let until = (!pause.is_zero()).then(|| self.proposer.node.now() + pause);
+            self.sleep.paused_until = self.sleep.paused_until.max(until);
+        }
         transitions.append(&mut loads);
         self.propose_transitions(transitions, &needed, &mut unavailable).await?;
         if let Some((_, unloaded)) = unavailable.unreadable.first_key_value() {
