@@ -10,7 +10,7 @@ import { median, percentiles, shown, spread } from '../tables/report.js'
 /** @typedef {Awaited<ReturnType<typeof startRooms>>} Cluster */
 
 const MEMORY_BYTES = 512_000_000
-const AWAKE = 10_000
+const AWAKE = 5000
 
 /** The number of rooms that warm calls use. */
 const WARM = 1000
@@ -21,6 +21,9 @@ const CHANGES = 2000
 
 /** Two clusters take this many turns in a round, because the speed of a machine can change by half within seconds. */
 const TURNS = 4
+
+/** Calls that all load a room run for several flushes, which limit their rate. */
+const COLD_SECONDS = 20
 
 let clusters = 0
 
@@ -106,9 +109,13 @@ async function calls(run, full) {
   const rows = [[`warm calls a second, to a cluster of ${shown(AWAKE)} rooms that never sleep`, spread(ratios)]]
   for (const share of [0, 1, 10, 100]) {
     const results = []
-    for (let round = 0; round < run.rounds; round++) results.push(await full.load(share, share === 100 ? 6 : 2))
+    for (let round = 0; round < run.rounds; round++) results.push(await full.load(share, share === 100 ? COLD_SECONDS : 3))
     rows.push([`calls a second, ${share} % cold`, `${spread(results.map(({ rate }) => rate))}, p99 ${spread(results.map(({ p99 }) => p99), 'ms')}`])
   }
+  const { leader, follower } = await full.roles()
+  rows.push(['peak resident memory, leader and follower', `${[leader, follower].map(({ pid }) => shown(memoryOf(pid, 'VmHWM') / 1e6)).join(' and ')} MB`])
+  // A snapshot ends after the running flush.
+  for (const node of full.nodes) await full.ask('/snapshot', {}, node)
   await sleep(3000)
   const firsts = []
   for (let nth = 0; nth < 200; nth++) {

@@ -96,8 +96,8 @@ export function cpuOf(pid) {
   return (Number(user) + Number(system)) * 10_000
 }
 
-/** Returns the resident bytes of a process. @param {number} pid */
-export const memoryOf = (pid) => Number(readFileSync(`/proc/${pid}/status`, 'utf8').match(/^VmRSS:\s+(\d+)/m)?.[1]) * 1024
+/** Returns the resident bytes of a process, or their peak for `VmHWM`. @param {number} pid */
+export const memoryOf = (pid, field = 'VmRSS') => Number(readFileSync(`/proc/${pid}/status`, 'utf8').match(`\n${field}:\\s+(\\d+)`)?.[1]) * 1024
 
 /** Sums a figure over the running servers. @param {(pid: number) => number} of */
 export const ofServers = (of) => [...servers.keys()].reduce((sum, pid) => sum + of(pid), 0)
