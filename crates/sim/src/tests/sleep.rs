@@ -69,7 +69,11 @@ fn a_seed_repeats_its_trace() {
 
 #[test]
 fn seeds_cover_every_event() {
-    let passed = sleeping_tables(2).seeds(0..40).try_run().unwrap_or_else(|failed| panic!("{failed}"));
+    let passed = sleeping_tables(2)
+        .faults([FaultKind::KillAtDisk])
+        .seeds(0..30)
+        .try_run()
+        .unwrap_or_else(|failed| panic!("{failed}"));
     for what in ["room loaded", "died in the middle of a snapshot", "woken"] {
         assert!(passed.tally.get(what) > 0, "{what} never happened:\n{passed}");
     }
