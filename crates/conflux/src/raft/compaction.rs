@@ -26,7 +26,24 @@ const SCALE_MAX: u64 = 8;
 /// A smaller backlog needs too little memory to matter, whatever the limits are.
 const BACKLOG_UNIT_MIN: usize = 16 << 20;
 
+/// A follower that cannot compact its log accepts entries up to this multiple of the limits. The log of a leader that pauses
+/// for its flush stays below it.
+const FULL_FACTOR: usize = 8;
+
 impl Compaction {
+    /// Returns whether a log is too large to wait for the repair of a diverged state.
+    pub(super) fn is_full_for_repair(self, (entries, bytes): (usize, usize)) -> bool {
+        entries / FULL_FACTOR > self.batches_max || bytes / FULL_FACTOR > self.bytes_max
+    }
+
+    /// Returns whether a log is too large to wait for a running snapshot.
+    ///
+    /// A long log leaves many changes of sleeping rooms in the snapshot. The scaled limit has a lower factor, so that those
+    /// do not allow an even longer log.
+    pub(super) fn is_full_for_snapshot(self, bytes: usize, snapshot_bytes: u64) -> bool {
+        self.backlog(bytes) > FULL_FACTOR as f64 && self.beside(snapshot_bytes).backlog(bytes) > 2.0
+    }
+
     /// Returns the size of the entries that wait for a snapshot, as a multiple of the limit.
     pub(super) fn backlog(self, bytes: usize) -> f64 {
         bytes as f64 / self.bytes_max.max(BACKLOG_UNIT_MIN) as f64
@@ -154,6 +171,19 @@ mod tests {
             postponed.add(Stop::Engine("the disk is full".into()));
             assert!(poll!(next).is_ready());
         }
+    }
+
+    #[test]
+    fn a_log_is_full_only_far_above_its_limits() {
+        for (bytes_max, snapshot_mib, full_mib) in
+            [(1_000, 0, 128), (32 << 20, 0, 256), (16 << 20, 256, 128), (16 << 20, 4096, 256)]
+        {
+            let compaction = Compaction { batches_max: 10, bytes_max };
+            let is_full = |mib: usize| compaction.is_full_for_snapshot(mib << 20, snapshot_mib << 20);
+            assert_eq!([full_mib, full_mib + 1].map(is_full), [false, true], "{bytes_max}, {snapshot_mib}");
+        }
+        let small = Compaction { batches_max: 10, bytes_max: 1_000 };
+        assert_eq!([(80, 8_000), (88, 0), (0, 8_008)].map(|size| small.is_full_for_repair(size)), [false, true, true]);
     }
 
     #[test]

@@ -2,14 +2,13 @@
 //! until it receives the state of a healthy replica.
 //!
 //! The repair bypasses openraft, which would reject a snapshot of entries that it already has. The member's log is
-//! still valid, so it keeps replicating and counts towards the quorum.
+//! still valid, so it keeps replicating and counts towards the quorum, until that log is full.
 
 use std::sync::PoisonError;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use openraft::EmptyNode;
-use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
+use openraft::network::RPCOption;
 
 use super::engine::{Engine, NotLeading};
 use super::log;
@@ -50,10 +49,7 @@ impl Engine {
     /// Sends the current state to a diverged member. Does nothing if a transfer to it is already running.
     pub(crate) fn send_state<'a>(&'a self, to: &'a Member) -> BoxFuture<'a, Result<(), NotLeading>> {
         Box::pin(async move {
-            if !self.sending.lock().unwrap_or_else(PoisonError::into_inner).insert(to.clone()) {
-                return Ok(());
-            }
-            let _sending = Sending { engine: self, to };
+            let Some(_transfer) = self.peers.transfers.begin(to) else { return Ok(()) };
             self.try_send_state(to).await
         })
     }
@@ -70,8 +66,7 @@ impl Engine {
         if self.leading() != Some(vote.leader_id.term) {
             return Err(NotLeading("this node is not the leader".into()));
         }
-        let mut link = self.peers.clone().new_client(to.clone(), &EmptyNode {}).await;
-        link.full_snapshot(vote, snapshot, std::future::pending(), RPCOption::new(ANSWER_WAIT)).await?;
+        self.peers.link(to).send_snapshot(vote, snapshot, std::future::pending(), RPCOption::new(ANSWER_WAIT)).await?;
         Ok(())
     }
 
@@ -117,17 +112,5 @@ impl Engine {
             Ok(())
         });
         put.await?
-    }
-}
-
-/// Marks a state transfer to a member as running until dropped.
-struct Sending<'a> {
-    engine: &'a Engine,
-    to: &'a Member,
-}
-
-impl Drop for Sending<'_> {
-    fn drop(&mut self) {
-        self.engine.sending.lock().unwrap_or_else(PoisonError::into_inner).remove(self.to);
     }
 }

@@ -51,8 +51,8 @@ pub(crate) struct Engine {
     pub(super) peers: Peers,
     /// Whether this replica's state differs from the other replicas' and awaits replacement. See [`Engine::diverge`].
     pub(super) diverged: watch::Sender<bool>,
-    /// The members to which a state transfer is running.
-    pub(super) sending: Mutex<BTreeSet<Member>>,
+    /// Whether the last entries from the leader were refused. See [`Engine::check_log_space`].
+    pub(super) is_log_full: AtomicBool,
     /// Held while a snapshot is built or a diverged state is replaced.
     pub(super) compacting: tokio::sync::Mutex<()>,
     /// Whether a leader has replicated to this member since the flag was last read.
@@ -131,7 +131,8 @@ impl Engine {
             let config = config.validate().map_err(|error| Stop::Engine(error.to_string()))?;
             let applied = position.lock().unwrap_or_else(PoisonError::into_inner).shared_applied.clone();
             let (pace, flow, seen) = (Arc::new(Pace::new(timing)), Arc::default(), Arc::default());
-            let peers = Peers { wire, cluster, journal, commit_updates: Arc::default(), pace, flow, seen };
+            let (commit_updates, transfers) = (Arc::default(), Arc::default());
+            let peers = Peers { wire, cluster, journal, commit_updates, pace, flow, seen, transfers };
             let raft = Raft::new(me.clone(), Arc::new(config), peers.clone(), log.clone(), machine);
             let raft = raft.await.map_err(|error| Stop::Engine(error.to_string()))?;
             Ok(Engine {
@@ -144,7 +145,7 @@ impl Engine {
                 replica,
                 peers,
                 diverged,
-                sending: Mutex::default(),
+                is_log_full: AtomicBool::new(false),
                 compacting: tokio::sync::Mutex::default(),
                 leader_contact: AtomicBool::new(false),
                 compaction,

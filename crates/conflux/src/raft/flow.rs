@@ -1,9 +1,10 @@
-//! Flow control for replication: limits the bytes in flight to a follower and adapts timeouts to message size.
+//! Flow control for replication: limits the bytes and snapshots in flight to a follower, and adapts timeouts to message size.
 //!
 //! An append that times out is resent behind the copy that is still in flight. The timeout therefore grows with the
 //! message size and after each failure, so that a message gets through any link that makes progress.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use litemap::LiteMap;
@@ -92,6 +93,39 @@ impl Window {
             }
         };
         Reservation { bytes: bytes.max(UNDER_WAY_MAX - self.0.available_permits()), _permit: permit }
+    }
+}
+
+/// The members to which a snapshot is being sent. A member receives one at a time, so a repair and the engine would otherwise
+/// interrupt each other's transfers.
+#[derive(Default)]
+pub(super) struct Transfers(Mutex<BTreeSet<Member>>);
+
+/// Marks a transfer as running until dropped.
+pub(super) struct Transfer<'a> {
+    transfers: &'a Transfers,
+    to: &'a Member,
+}
+
+impl Transfers {
+    fn lock(&self) -> MutexGuard<'_, BTreeSet<Member>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn is_running(&self, to: &Member) -> bool {
+        self.lock().contains(to)
+    }
+
+    /// Returns `None` if another transfer to the member is running.
+    pub(super) fn begin<'a>(&'a self, to: &'a Member) -> Option<Transfer<'a>> {
+        let is_first = self.lock().insert(to.clone());
+        is_first.then(|| Transfer { transfers: self, to })
+    }
+}
+
+impl Drop for Transfer<'_> {
+    fn drop(&mut self) {
+        self.transfers.lock().remove(self.to);
     }
 }
 

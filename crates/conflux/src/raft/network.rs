@@ -21,7 +21,7 @@ use openraft::raft::{StreamAppendError, StreamAppendResult, TransferLeaderRespon
 use tokio::time::{Instant, timeout_at};
 
 use super::commit_updates::CommitUpdates;
-use super::flow::{Flow, Window};
+use super::flow::{Flow, Transfers, Window};
 use super::machine::off_task;
 use super::pace::Pace;
 use super::rpc::{Addressed, Message, Piece};
@@ -60,6 +60,7 @@ pub(super) struct Peers {
     pub(super) pace: Arc<Pace>,
     pub(super) flow: Arc<Flow>,
     pub(super) seen: Arc<Seen>,
+    pub(super) transfers: Arc<Transfers>,
 }
 
 impl Peers {
@@ -245,6 +246,59 @@ impl Link {
             .map_err(unreachable)
     }
 
+    /// Sends a snapshot in pieces, and waits until it is installed. The caller must have begun one of the [`Transfers`].
+    pub(super) async fn send_snapshot(
+        &self,
+        vote: EngineVote,
+        snapshot: Snapshot,
+        cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
+        option: RPCOption,
+    ) -> Result<SnapshotResponse, StreamingError<Types>> {
+        let mut cancel = std::pin::pin!(cancel);
+        let Snapshot { meta, snapshot: SnapshotData { bytes: content, .. } } = snapshot;
+        // A piece for a member that is down would delay the next one by its long timeout.
+        if self.peers.pace.is_silent(&self.target) {
+            self.beat(vote.clone()).await?;
+        }
+        let conflux_core::sleep::Stream { length: total, mut reader } = self.content(content).await?;
+        let mut offset = 0;
+        loop {
+            let read = off_task(&self.peers.journal, move || {
+                let mut bytes = vec![0; (total - offset).min(PIECE_BYTES as u64) as usize];
+                reader.read_exact(&mut bytes).map(|()| (reader, Bytes::from(bytes)))
+            });
+            let bytes;
+            (reader, bytes) = read.await.map_err(unreachable)?.map_err(unreachable)?;
+            let (begin, length) = (offset, bytes.len());
+            let end = begin + length as u64;
+            let piece = Piece { vote: vote.clone(), meta: meta.clone(), offset, total, bytes };
+            let (least, allowance) = (option.hard_ttl(), self.peers.flow.allowance(&self.target, length));
+            let sent = Instant::now();
+            let answer = self.ask_for_long::<Option<SnapshotResponse>, _>(kind::SNAPSHOT, piece, (least, allowance));
+            let answer = tokio::select! {
+                biased;
+                closed = &mut cancel => return Err(closed.into()),
+                answer = answer => answer,
+            };
+            if answer.is_err() && sent.elapsed() >= least + allowance {
+                self.peers.flow.failed(&self.target, length);
+            }
+            let answer = answer?;
+            // The follower reports the outcome after the last piece, or earlier if it already knows it.
+            if let Some(response) = answer {
+                if response.vote == vote {
+                    self.peers.seen.acknowledged(&self.target, vote.leader_id.term, meta.last_log_id);
+                }
+                return Ok(response);
+            }
+            if begin == total {
+                // The follower has all pieces and is still installing. This request was an empty piece that polled it.
+                tokio::time::sleep(ASK_AGAIN).await;
+            }
+            offset = end;
+        }
+    }
+
     async fn ask_for_vote(
         &self,
         kind: Kind,
@@ -369,49 +423,10 @@ impl RaftNetworkV2<Types> for Link {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse, StreamingError<Types>> {
-        let mut cancel = std::pin::pin!(cancel);
-        let Snapshot { meta, snapshot: SnapshotData { bytes: content, .. } } = snapshot;
-        // A piece for a member that is down would delay the next one by its long timeout.
-        if self.peers.pace.is_silent(&self.target) {
-            self.beat(vote.clone()).await?;
-        }
-        let conflux_core::sleep::Stream { length: total, mut reader } = self.content(content).await?;
-        let mut offset = 0;
-        loop {
-            let read = off_task(&self.peers.journal, move || {
-                let mut bytes = vec![0; (total - offset).min(PIECE_BYTES as u64) as usize];
-                reader.read_exact(&mut bytes).map(|()| (reader, Bytes::from(bytes)))
-            });
-            let bytes;
-            (reader, bytes) = read.await.map_err(unreachable)?.map_err(unreachable)?;
-            let (begin, length) = (offset, bytes.len());
-            let end = begin + length as u64;
-            let piece = Piece { vote: vote.clone(), meta: meta.clone(), offset, total, bytes };
-            let (least, allowance) = (option.hard_ttl(), self.peers.flow.allowance(&self.target, length));
-            let sent = Instant::now();
-            let answer = self.ask_for_long::<Option<SnapshotResponse>, _>(kind::SNAPSHOT, piece, (least, allowance));
-            let answer = tokio::select! {
-                biased;
-                closed = &mut cancel => return Err(closed.into()),
-                answer = answer => answer,
-            };
-            if answer.is_err() && sent.elapsed() >= least + allowance {
-                self.peers.flow.failed(&self.target, length);
-            }
-            let answer = answer?;
-            // The follower reports the outcome after the last piece, or earlier if it already knows it.
-            if let Some(response) = answer {
-                if response.vote == vote {
-                    self.peers.seen.acknowledged(&self.target, vote.leader_id.term, meta.last_log_id);
-                }
-                return Ok(response);
-            }
-            if begin == total {
-                // The follower has all pieces and is still installing. This request was an empty piece that polled it.
-                tokio::time::sleep(ASK_AGAIN).await;
-            }
-            offset = end;
-        }
+        let Some(_transfer) = self.peers.transfers.begin(&self.target) else {
+            return Err(unreachable(format!("another snapshot is being sent to {}", self.target)).into());
+        };
+        self.send_snapshot(vote, snapshot, cancel, option).await
     }
 
     async fn transfer_leader(
@@ -424,7 +439,10 @@ impl RaftNetworkV2<Types> for Link {
     }
 
     fn backoff(&self) -> Option<Backoff> {
-        // Retry often, so that a returning peer is noticed within a heartbeat or two rather than a second.
-        Some(Backoff::new(std::iter::repeat(Duration::from_millis(50))))
+        // Retry often, so that a returning peer is noticed within a heartbeat or two rather than a second. During a repair,
+        // however, entries that the member refuses would take the bandwidth of its transfer.
+        let (transfers, target) = (self.peers.transfers.clone(), self.target.clone());
+        let pause = move || Duration::from_millis(if transfers.is_running(&target) { 1000 } else { 50 });
+        Some(Backoff::new(std::iter::repeat_with(pause)))
     }
 }

@@ -6,6 +6,8 @@
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use conflux_core::Index;
+
 use super::engine::Engine;
 use super::incoming_snapshot::{Next, Outcome, Receiving, Stage};
 use super::log::head_of;
@@ -24,6 +26,8 @@ const PIECE_BYTES_MAX: usize = 4 << 20;
 /// How long the response to the last piece waits for the installation. It is well below the sender's timeout, and the
 /// sender polls again afterwards.
 const INSTALL_WAIT: Duration = Duration::from_secs(2);
+
+const STILL_INSTALLING: &str = "an earlier snapshot is still being installed";
 
 impl Engine {
     /// Handles one piece of a snapshot from the leader. Returns the outcome once the snapshot is complete and
@@ -72,6 +76,17 @@ impl Engine {
         }
     }
 
+    /// Returns the index from which the leader may send the changes of sleeping rooms. Fails while a snapshot is installed,
+    /// because that moves the index, and the leader would prepare its transfer in vain.
+    pub(super) fn cold_index(&self) -> Result<Index, Refusal> {
+        let receiving = self.receiving.lock().unwrap_or_else(PoisonError::into_inner);
+        if matches!(&*receiving, Some(Receiving { stage: Stage::Installing(task, _), .. }) if !task.is_finished()) {
+            return Err(Refusal(STILL_INSTALLING.into()));
+        }
+        // A diverged node's rooms may be wrong, too.
+        Ok(self.log.journal.cold().filter(|_| !self.is_diverged()).map(|cold| cold.index()).unwrap_or_default())
+    }
+
     /// Decides how to handle a piece. After `Next::Write`, other pieces are refused until [`written`](Self::written).
     fn next(&self, sender: &Member, piece: &Piece) -> Result<Next, Refusal> {
         let mut receiving = self.receiving.lock().unwrap_or_else(PoisonError::into_inner);
@@ -84,7 +99,7 @@ impl Engine {
                 return Ok(Next::Wait(outcome.clone()));
             }
             Some((false, Stage::Installing(task, _))) if !task.is_finished() => {
-                return Err(Refusal("an earlier snapshot is still being installed".into()));
+                return Err(Refusal(STILL_INSTALLING.into()));
             }
             _ => {}
         }

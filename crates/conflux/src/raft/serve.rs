@@ -100,6 +100,9 @@ impl Engine {
 
     async fn append(&self, body: &Bytes) -> Result<Bytes, Refusal> {
         let request: AppendRequest = self.addressed(body)?;
+        if !request.entries.is_empty() {
+            self.check_log_space(request.leader_commit)?;
+        }
         #[cfg(feature = "bugs")]
         self.truncate_behind(&request).await?;
         let response = self.raft.append_entries(request).await?;
@@ -146,14 +149,7 @@ impl Engine {
             kind::SNAPSHOT => self.receive(from, self.addressed(body)?).await?.encode(),
             kind::COLD_INDEX => {
                 self.addressed::<()>(body)?;
-                // A diverged node's rooms may be wrong, too.
-                self.log
-                    .journal
-                    .cold()
-                    .filter(|_| !self.is_diverged())
-                    .map(|cold| cold.index())
-                    .unwrap_or_default()
-                    .encode()
+                self.cold_index()?.encode()
             }
             kind::READ_INDEX => {
                 let index = self.read_index().await.map_err(|NotLeading(why)| Refusal(why))?;

@@ -10,6 +10,7 @@ use super::compaction::Compaction;
 use super::engine::Engine;
 use super::log::entry_id;
 use super::machine::off_task;
+use super::rpc::Refusal;
 use super::snapshot_rows::{SnapshotRows, drop_flushed_rows};
 use super::types::LogId;
 use crate::base::watch;
@@ -81,6 +82,28 @@ impl Engine {
             return 0.0;
         }
         self.limits().backlog(self.log.size_after(self.log.snapshot_id()).1)
+    }
+
+    /// Fails if this follower must not accept more entries, because its log is far above the limits and cannot be compacted
+    /// yet. It then falls behind instead of running out of memory, and the leader later sends it a snapshot.
+    pub(super) fn check_log_space(&self, leader_commit: Option<LogId>) -> Result<(), Refusal> {
+        let waits_for = if self.is_diverged() {
+            // A leader that is behind this state cannot replace it, and may need this node's log to commit.
+            let can_be_repaired = leader_commit >= self.applied_id();
+            // The limits are not scaled, because the disk's snapshot has all sleeping rooms while it is installed.
+            (can_be_repaired && self.compaction.is_full_for_repair(self.log.size())).then_some("its state is repaired")
+        } else {
+            let is_full = self.log.is_building.load(Ordering::Relaxed)
+                && self.compaction.is_full_for_snapshot(self.log.size().1, self.snapshot_bytes());
+            is_full.then_some("its snapshot is written")
+        };
+        let was_full = self.is_log_full.swap(waits_for.is_some(), Ordering::Relaxed);
+        let Some(event) = waits_for else { return Ok(()) };
+        let reason = format!("the log of {} is full, so it accepts no entries until {event}", self.me.name);
+        if !was_full {
+            tracing::warn!("{reason}");
+        }
+        Err(Refusal(reason))
     }
 
     /// Waits until the running compaction has ended, which includes its flush of sleeping rooms.

@@ -142,6 +142,24 @@ async fn sleep_is_turned_on_and_off_by_rolling_restarts() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn no_room_sleeps_until_all_members_support_it() {
+    let place = Place::new();
+    let plain = async |at| place.builder(Rooms::new(Table), at).open().await.unwrap();
+    let old = [plain(0).await, plain(1).await, plain(2).await];
+    serving(&old).await;
+    close(&old).await;
+    let mut nodes = vec![place.open(0).await, place.open(1).await];
+    for nth in 0..10 {
+        perform(&nodes[0], &format!("r{nth}"), say("hello")).await.unwrap();
+    }
+    wait_for_notice(&nodes[leading(&nodes)], "(down, or not on this release: c)").await;
+    assert_eq!((nodes[0].format_level(), nodes[0].state().len()), (Some(3), 10));
+    nodes.push(place.open(2).await);
+    eventually("the rooms sleep", || nodes[0].state().len() == 2).await;
+    close(&nodes).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_new_leader_loads_rooms_for_their_timers_and_their_visitors() {
     let place = Place::new();
     let nodes = place.filled(5).await;
@@ -222,6 +240,58 @@ async fn a_missing_or_damaged_file_is_repaired_from_a_peer() {
     }
     assert_eq!(words(&nodes[2], "r17"), ["r17", "again", "again"]);
     close(&nodes).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_repair_under_load_bounds_the_log_and_copies_the_rooms_once() {
+    const ROOMS_BYTES: usize = 6_000_000;
+    for has_quorum_without_it in [true, false] {
+        let place = Place::new();
+        let open = async |at| {
+            let batches_max = if at == 2 { 4 } else { 64 };
+            place.builder(Rooms::new(Table), at).rooms_awake(2).compaction(batches_max, 8 << 20).open().await.unwrap()
+        };
+        let mut nodes = vec![open(0).await, open(1).await, open(2).await];
+        for nth in 0..30 {
+            perform(&nodes[0], &format!("large{nth}"), say(&"x".repeat(ROOMS_BYTES / 30))).await.unwrap();
+        }
+        fill(&nodes[0], 5).await;
+        for _ in 0..2 {
+            put_to_sleep(&nodes[0], "r4").await;
+            serving(&nodes).await;
+            compact(&nodes).await;
+        }
+        nodes[2].close().await;
+        place.files[2].remove(Path::new(FILE)).unwrap();
+        let copied = Arc::new(AtomicUsize::new(0));
+        let counter = copied.clone();
+        place.channel.tap(move |_, to, frame, fate| {
+            let is_copy = &**to == "c" && fate.is_sending() && frame[frame.len() / 2..].starts_with(b"xxxxxxxx");
+            counter.fetch_add(if is_copy { frame.len() } else { 0 }, Ordering::Relaxed);
+        });
+        ["a", "b"].into_iter().for_each(|from| place.channel.slow(from, "c", Duration::from_millis(200)));
+        nodes[2] = open(2).await;
+        sleep(Duration::from_secs(1)).await;
+        let leader = leading(&nodes[..2]);
+
+        let (mut calls, mut longest_log) = (0, 0);
+        while nodes[2].state_with(&room("large7")).is_err() {
+            if longest_log >= 8 * 4 && !has_quorum_without_it {
+                nodes[1 - leader].close().await;
+            }
+            perform(&nodes[leader], "x", say("again")).await.unwrap();
+            (calls, longest_log) = (calls + 1, longest_log.max(nodes[2].metrics().log.entries));
+            assert!(calls < 1000, "the repair never ends");
+            sleep(Duration::from_millis(20)).await;
+        }
+        assert!((8 * 4..64).contains(&longest_log), "{longest_log} entries after {calls} calls");
+        assert_eq!(calls > 150, has_quorum_without_it, "{calls}");
+        nodes[2].linearizable_index().await.unwrap();
+        assert_eq!(words(&nodes[2], "x").len(), 2 + calls);
+        assert_filled(&nodes[2], 5);
+        assert!((ROOMS_BYTES * 9 / 10..ROOMS_BYTES * 11 / 10).contains(&copied.load(Ordering::Relaxed)), "{copied:?}");
+        close(&nodes).await;
+    }
 }
 
 #[tokio::test(start_paused = true)]
