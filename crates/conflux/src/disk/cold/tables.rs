@@ -184,7 +184,10 @@ impl RowFile {
         let mut transaction = loop {
             // Each change copies a leaf and a branch.
             let part = take_bytes(&mut changes, self.tuning.part_bytes, 8192).collect::<Result<Vec<_>, _>>()?;
-            self.read_ahead(&part)?;
+            // A new file is filled in order, from the cache.
+            if summary.horizon < summary.index {
+                self.read_ahead(&part)?;
+            }
             let mut transaction = self.database.begin_write()?;
             apply(&transaction, &part, &mut summary.totals)?;
             for (room, _) in part.iter().filter(|_| summary.horizon < summary.index) {
