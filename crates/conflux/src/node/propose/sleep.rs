@@ -55,7 +55,7 @@ pub(crate) struct Sleep<C: Container> {
     pub(super) overloaded_until: Option<Instant>,
     /// Until when no room is loaded for a timer or an upgrade either.
     pub(super) halted_until: Option<Instant>,
-    /// Until when no call is decided and no room is moved, so that the flush catches up. See [`flush_pause`].
+    /// Until when calls, and loads for timers and upgrades, wait so that the flush catches up. See [`flush_pause`].
     pub(super) paused_until: Option<Instant>,
     pub(super) scans: Scans<C>,
 }
