@@ -15,6 +15,7 @@ const servers = new Map()
 
 /** The log file of each server that was started, by process id. @type {Map<number, string>} */
 const logs = new Map()
+let started = 0
 
 const isRunning = (/** @type {number} */ pid) => !/^State:\s+Z/m.test(readFileSync(`/proc/${pid}/status`, 'utf8'))
 
@@ -43,7 +44,7 @@ export function fail(why) {
  * @param {string} program @param {string[]} args @param {Record<string, string>} [variables]
  */
 export async function start(program, args, variables) {
-  const log = join(directory, `${logs.size}.log`)
+  const log = join(directory, `${started++}.log`)
   const output = openSync(log, 'w')
   const env = { ...process.env, NODE_ENV: 'production', ...variables }
   const server = spawn(program, args, { cwd: directory, env, stdio: ['ignore', output, output] })
