@@ -25,6 +25,9 @@ const TURNS = 4
 /** Calls that all load a room run for several flushes, which limit their rate. */
 const COLD_SECONDS = 20
 
+/** The percentage of calls that load a room during a repair. */
+const REPAIR_COLD_SHARE = 2
+
 let clusters = 0
 
 /** @param {() => Promise<unknown>} work */
@@ -151,19 +154,48 @@ async function restart(run, full) {
   return rows
 }
 
+/** @param {Cluster} full */
+const logsOf = (full) => full.nodes.map(({ pid }) => logOf(pid))
+
+/** Describes the snapshots that a follower was sent after the logs `before`. @param {Cluster} full @param {{ id: string }} follower @param {string[]} before */
+function transfersTo(full, follower, before) {
+  const log = logsOf(full).map((text, nth) => text.slice(before[nth].length)).join('')
+  const sent = [...log.matchAll(new RegExp(`sending (all|the changes).* to ${follower.id}: (\\d+) bytes`, 'g'))]
+  return sent.map(([, what, bytes]) => `${what}, ${shown(Number(bytes) / 1e6)} MB`).join('; ')
+}
+
 /** @param {Run} run @param {Cluster} full */
 async function away(run, full) {
-  const [follower, seconds] = [await full.killFollower(), Math.max(10, 60 * Math.min(1, run.scale))]
+  const [follower, before, seconds] = [await full.killFollower(), logsOf(full), Math.max(10, 60 * Math.min(1, run.scale))]
   const { rate } = await full.load(10, seconds)
   const catchingUp = timed(async () => {
     await full.launch(follower)
     await full.ask(`/state?linearizable=true&room=${nameOf(0)}`, undefined, follower)
   })
   const [ms] = await Promise.all([catchingUp, full.load(1, 5)])
-  const log = full.nodes.map(({ pid }) => logOf(pid)).join('')
-  const sent = [...log.matchAll(new RegExp(`sending (all|the changes).* to ${follower.id}: (\\d+) bytes`, 'g'))]
-  const transfers = sent.map(([, what, bytes]) => `${what}, ${shown(Number(bytes) / 1e6)} MB`).join('; ')
-  return [[`a follower that missed ${shown(rate * seconds)} calls in ${seconds} s, a tenth of them cold`, `caught up in ${shown(ms / 1000)} s by ${transfers || 'the log'}`]]
+  return [[`a follower that missed ${shown(rate * seconds)} calls in ${seconds} s, a tenth of them cold`, `caught up in ${shown(ms / 1000)} s by ${transfersTo(full, follower, before) || 'the log'}`]]
+}
+
+/** Deletes a follower's file, and calls until it has caught up again. @param {Run} _run @param {Cluster} full */
+async function repair(_run, full) {
+  const [follower, before] = [await full.killFollower(), logsOf(full)]
+  rmSync(join(directory, follower.id, 'rooms'))
+  let isRepaired = false
+  const repairing = timed(async () => {
+    await full.launch(follower)
+    const query = `/state?linearizable=true&room=${nameOf(full.cold())}`
+    await until('the repair', () => full.ask(query, undefined, follower).catch(() => sleep(1000)), 3600)
+    isRepaired = true
+  })
+  const results = []
+  // oxlint-disable-next-line no-unmodified-loop-condition
+  while (!isRepaired) results.push(await full.load(REPAIR_COLD_SHARE, 5))
+  const { leader } = await full.roles()
+  return [
+    ['a follower that lost its file', `caught up in ${shown(await repairing / 1000)} s by ${transfersTo(full, follower, before)}`],
+    [`calls a second meanwhile, ${REPAIR_COLD_SHARE} % cold`, `${spread(results.map(({ rate }) => rate))}, p99 ${spread(results.map(({ p99 }) => p99), 'ms')}`],
+    ['peak resident memory, leader and that follower', `${[leader, follower].map(({ pid }) => shown(memoryOf(pid, 'VmHWM') / 1e6)).join(' and ')} MB`],
+  ]
 }
 
 const read = (/** @type {string} */ file) => readFileSync(new URL(`../tables/containers/${file}`, import.meta.url), 'utf8')
@@ -193,4 +225,4 @@ async function upgrade(run, full) {
   ]
 }
 
-export const SECTIONS = { calls, restart, away, upgrade }
+export const SECTIONS = { calls, restart, away, repair, upgrade }

@@ -47,7 +47,7 @@ Options:
   --only SECTION         users: sockets or transfers; tables: any of load, quiet, cost, size, failover, timers and webhooks;
                          neighbours: any of methods, views, effects and backlog; devtools: any of load, audit, history, past and large;
                          server: any of signals, routes and effects; scale: any of tables and calls;
-                         sleep: any of calls, restart, away and upgrade, or small for ten million small rooms
+                         sleep: any of calls, restart, away, repair and upgrade, or small for ten million small rooms
   --subjects NAME,...    users: rust, script, postgres; tables: ws, colyseus, rust, script, single. A partial run writes no page
   --sockets N            the number of sockets with a shared view (default: 10000)
   --connections N,...    the numbers of players; N:ACTIVE also sets the number of active rooms (default: 3000:100,10000:500)
