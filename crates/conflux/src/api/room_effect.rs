@@ -47,7 +47,7 @@ fn run<C: Container>(node: Option<Node<C>>, call: &EffectCall) -> BoxFuture<'sta
         let user = UserCall { source: UserCall::ROOM_EFFECT, ..UserCall::default() };
         let perform = node.perform(method).sender(Sender { user, turn: Some((room, None)) });
         // The id drops repeats for as long as the cluster remembers it.
-        Ok(perform.request_id(format!("effect:{}", call.key())).start())
+        Ok(perform.request_id(format!("{}{}", UserCall::ROOM_EFFECT_ID, call.key())).start())
     };
     let started = start();
     async move {

@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use conflux::{MemoryChannel, MemoryDisk, Node};
+use conflux::{InRoom, MemoryChannel, MemoryDisk, Node, PerformError};
 
+use crate::common::table::{room, say, three};
 use crate::common::{Words, append, close, leading, open_each};
 
 #[tokio::test(start_paused = true)]
@@ -64,4 +65,23 @@ async fn a_purge_by_age_keeps_the_history_of_a_call_after_an_idle_time() {
         |name| std::fs::read(directory.path().join(name)).is_ok_and(|bytes| bytes.windows(3).any(|it| it == b"new"));
     until(&|| segments().into_iter().any(has_word)).await;
     node.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_purge_keeps_whether_the_call_of_a_room_effect_succeeded() {
+    let nodes = three(&MemoryChannel::new(), |builder| builder).await;
+    let call = |id: &str, word: &str| nodes[0].perform(InRoom::new(&room("a"), say(word))).request_id(id);
+    for id in ["effect:", "other:"] {
+        call(&format!("{id}1"), "hello").await.unwrap();
+        call(&format!("{id}2"), "").await.unwrap_err();
+    }
+    for _ in 0..2 {
+        nodes[0].purge().await.unwrap();
+        assert!(call("effect:1", "hello").await.unwrap().action.is_none());
+        let failure = call("effect:2", "").await.unwrap_err().to_string();
+        assert!(failure.contains("a purge has erased the reason"), "{failure}");
+        assert!(matches!(call("other:1", "hello").await, Err(PerformError::Unknown { .. })));
+    }
+    assert_eq!(nodes[0].state().get("a").unwrap().words.len(), 2);
+    close(&nodes).await;
 }

@@ -162,6 +162,9 @@ impl UserCall {
     /// The `source` of the call that a `room` effect makes.
     pub const ROOM_EFFECT: u64 = 2;
 
+    /// The prefix of the request id of that call.
+    pub const ROOM_EFFECT_ID: &str = "effect:";
+
     /// Returns whether later calls of the same node may take effect before this one.
     #[must_use]
     pub fn may_wait(&self) -> bool {

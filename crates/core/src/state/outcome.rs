@@ -10,6 +10,10 @@ use crate::base::payload_error::PayloadError;
 use crate::log::batch::{BatchError, Record, Verdict};
 use crate::log::shared_action::SharedAction;
 
+static ERASED: LazyLock<Arc<Failure>> = LazyLock::new(|| {
+    Arc::new(Failure { message: "the call failed, and a purge has erased the reason".into(), at: None })
+});
+
 static FORGOTTEN: LazyLock<Arc<Failure>> = LazyLock::new(|| {
     let message = "the outcome of this request id is no longer remembered".into();
     Arc::new(Failure { message, at: Some("the table of request ids".into()) })
@@ -79,12 +83,27 @@ impl<C: Container> Outcome<C> {
 
     /// Returns whether the outcome has any of the container's data.
     pub(crate) fn has_contents(&self) -> bool {
-        !(matches!(self, Outcome::Nothing { .. } | Outcome::Void | Outcome::Conflict) || self.is_forgotten())
+        match self {
+            Outcome::Nothing { .. } | Outcome::Void | Outcome::Conflict => false,
+            Outcome::Failed { failure, .. } => *failure != *ERASED && !self.is_forgotten(),
+            Outcome::Committed { .. } | Outcome::Rejected { .. } => true,
+        }
     }
 
     /// Returns the outcome without any of the container's data.
     pub(crate) fn erased(self) -> Self {
         if self.has_contents() { Outcome::forgotten() } else { self }
+    }
+
+    /// Like [`erased`](Self::erased), but keeps whether the call succeeded.
+    pub(crate) fn success_or_failure(self) -> Self {
+        match self {
+            Outcome::Committed { index, .. } => Outcome::Nothing { index },
+            Outcome::Rejected { index, .. } | Outcome::Failed { index, .. } if self.has_contents() => {
+                Outcome::Failed { index, failure: ERASED.clone() }
+            }
+            other => other,
+        }
     }
 
     /// Converts a call's logged result to the outcome for its caller. `index` is the state's index after the call.

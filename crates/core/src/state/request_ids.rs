@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use crate::api::container::Container;
 use crate::base::bugs::{self, Bug};
+use crate::base::caller::UserCall;
 use crate::base::codec::{CodecError, Reader, Writer};
 use crate::base::digest::Digest;
 use crate::base::ids::{PageCall, SeriesId};
@@ -261,7 +262,10 @@ impl<C: Container> ChosenIds<C> {
         }
         for (position, (_, id)) in self.order.iter().take_while(|(_, (decided, _))| *decided <= until) {
             let entry = self.entries.remove(id).expect("each ordered id has an entry");
-            self.entries.insert(id, Entry { outcome: entry.outcome.erased(), ..entry });
+            // A `room` effect may still be open, and must then report whether its call succeeded.
+            let is_effect = id.starts_with(UserCall::ROOM_EFFECT_ID);
+            let outcome = if is_effect { entry.outcome.success_or_failure() } else { entry.outcome.erased() };
+            self.entries.insert(id, Entry { outcome, ..entry });
             self.large_bytes -= self.large.remove(position).unwrap_or(0);
         }
     }
