@@ -208,6 +208,19 @@ async fn users_wait_while_too_many_rooms_have_open_effects() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_room_that_sleeps_before_it_is_measured_keeps_its_limit() {
+    let nodes = three(&MemoryChannel::new(), |builder| builder.rooms_awake(2).room_bytes_max(1000)).await;
+    fill(&nodes[0], 5).await;
+    perform(&nodes[0], "full", say(&"x".repeat(2000))).await.unwrap();
+    put_to_sleep(&nodes[0], "full").await;
+    sleep(Duration::from_secs(1)).await;
+    let as_user = nodes[0].perform(InRoom::new(&room("full"), say("more"))).caller(Caller::new("anna").unwrap());
+    let refused = as_user.await.unwrap_err().to_string();
+    assert!(refused.contains("has more than 1000"), "{refused}");
+    close(&nodes).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_missing_or_damaged_file_is_repaired_from_a_peer() {
     let place = Place::new();
     let mut nodes = place.filled(40).await;

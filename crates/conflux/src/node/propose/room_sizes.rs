@@ -116,6 +116,27 @@ impl RoomSizes {
         self.record(room, json_length(&**store.container(), store.state(), room, &mut Vec::new()));
     }
 
+    /// Measures a room that was just loaded from `row_bytes`, if it may be near its limit. It may have gone to sleep before
+    /// it was measured.
+    pub(super) fn load<C: Container>(&mut self, store: &Store<C>, room: &RoomName, row_bytes: usize) {
+        if row_bytes > self.bytes_max / UNMEASURED_FRACTION {
+            self.measure_now(store, room);
+        }
+    }
+
+    /// Shortens the queue if it mostly holds rooms that were removed or sleep. Rooms can pass through the state faster than
+    /// they are measured. `count` is the number of rooms in the state.
+    fn drop_absent(&mut self, count: usize, is_present: impl Fn(&RoomName) -> bool) {
+        let (queue, set) = &mut self.unmeasured;
+        if queue.len() > 2 * count + JOB_ROOMS {
+            // Measuring an absent room clears what is recorded about it.
+            let is_recorded = |room: &RoomName| self.nearly_full.contains(room) || self.large.contains_key(room);
+            set.retain(|room| is_present(room) || is_recorded(room));
+            queue.retain(|room| set.contains(room));
+            self.received.retain(|room, _| is_present(room));
+        }
+    }
+
     /// Returns how long until [`advance`](Self::advance) has work.
     pub(super) fn until_due(&self, now: Instant) -> Option<Duration> {
         (self.job.is_some() || !self.unmeasured.0.is_empty()).then(|| self.due_at.saturating_duration_since(now))
@@ -134,6 +155,9 @@ impl RoomSizes {
     }
 
     fn start<C: Container>(&mut self, store: &Store<C>) -> Option<Job> {
+        if let Some(rooms) = store.container().rooms() {
+            self.drop_absent(rooms.count(store.state()), |room| rooms.contains(store.state(), room));
+        }
         let (now, (queue, set)) = (Instant::now(), &mut self.unmeasured);
         let is_resting = |rest: &Rest| {
             let allowed = match self.bytes_max.checked_sub(rest.bytes) {
@@ -212,4 +236,23 @@ fn json_length<C: Container>(container: &C, state: &C::State, room: &RoomName, t
         let _ = panics::caught("writing it", || rooms.write_room(state, room, text));
     }
     text.len()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_queue_is_bounded_by_the_rooms_in_the_state() {
+        let (mut sizes, name) = (RoomSizes::new(1000), |nth| RoomName::new(&format!("r{nth:05}")).unwrap());
+        sizes.record(&name(0), 2000);
+        for nth in 0..10_000_usize {
+            sizes.receive(&name(nth), 1);
+            let oldest = name(nth.saturating_sub(9));
+            sizes.drop_absent(10, |room| *room >= oldest);
+            let (queue, set) = &sizes.unmeasured;
+            assert!(queue.len() == set.len() && queue.len().max(sizes.received.len()) <= 20 + JOB_ROOMS);
+            assert!([name(0), oldest, name(nth)].iter().all(|room| set.contains(room)));
+        }
+    }
 }

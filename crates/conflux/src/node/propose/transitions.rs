@@ -302,8 +302,12 @@ impl<C: Container> Leadership<'_, C> {
 
     fn follow(&mut self, room: &RoomName, transition: &Transition, reason: Option<&Reason>) {
         self.planner.touch(Some(room.clone()));
-        let Transition::Sleep(row) = transition else {
-            return self.sleep.awake.touch(room, reason != Some(&Reason::Upkeep));
+        let row = match transition {
+            Transition::Sleep(row) => row,
+            Transition::Load { row, .. } => {
+                self.screen.sizes.load(self.fork.store(), room, row.bytes.len());
+                return self.sleep.awake.touch(room, reason != Some(&Reason::Upkeep));
+            }
         };
         self.sleep.awake.forget(room);
         self.sleep.scans.note_sleep(room);
