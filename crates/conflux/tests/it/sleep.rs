@@ -274,6 +274,10 @@ async fn a_slow_repair_under_load_bounds_the_log_and_copies_the_rooms_once() {
             serving(&nodes).await;
             compact(&nodes).await;
         }
+        if leading(&nodes) == 2 {
+            nodes[2].transfer_leadership(None).await.unwrap();
+        }
+        serving(&nodes).await;
         nodes[2].close().await;
         place.files[2].remove(Path::new(FILE)).unwrap();
         let copied = Arc::new(AtomicUsize::new(0));
@@ -284,10 +288,12 @@ async fn a_slow_repair_under_load_bounds_the_log_and_copies_the_rooms_once() {
         });
         ["a", "b"].into_iter().for_each(|from| place.channel.slow(from, "c", Duration::from_millis(200)));
         nodes[2] = open(2).await;
-        sleep(Duration::from_secs(1)).await;
         let leader = leading(&nodes[..2]);
+        // Otherwise the calls could leave it behind before its log is full.
+        perform(&nodes[leader], "x", say("again")).await.unwrap();
+        eventually("c accepts entries", || nodes[2].metrics().log.last == nodes[leader].metrics().log.last).await;
 
-        let (mut calls, mut longest_log) = (0, 0);
+        let (mut calls, mut longest_log) = (1, 0);
         while nodes[2].state_with(&room("large7")).is_err() {
             if longest_log >= 8 * 4 && !has_quorum_without_it {
                 nodes[1 - leader].close().await;
@@ -298,7 +304,7 @@ async fn a_slow_repair_under_load_bounds_the_log_and_copies_the_rooms_once() {
             sleep(Duration::from_millis(20)).await;
         }
         assert!((8 * 4..64).contains(&longest_log), "{longest_log} entries after {calls} calls");
-        assert_eq!(calls > 150, has_quorum_without_it, "{calls}");
+        assert_eq!(calls > 100, has_quorum_without_it, "{calls}");
         nodes[2].linearizable_index().await.unwrap();
         assert_eq!(words(&nodes[2], "x").len(), 2 + calls);
         assert_filled(&nodes[2], 5);
