@@ -293,7 +293,9 @@ impl<C: Container> History<C> {
             {
                 return Err(Wrong::new(Promise::Sleep, format!("a call fails: {failure}")));
             }
+            // A retry after a purge gets a placeholder, which is no failure of the container.
             if let Outcome::Failed { failure, .. } = outcome
+                && !outcome.is_forgotten()
                 && let Some(tag) = self.tag_of(&sessions, *session, *number)
             {
                 self.failed(tag, failure)?;
