@@ -6,9 +6,7 @@ use std::process::{Command, Stdio};
 use crate::background::Background;
 use crate::examples::{self, Compare};
 use crate::steps::{Failure, Steps, run};
-use crate::{
-    apps, builds, documents, imports, instructions, npm, production, reference, release, selects, tools, words,
-};
+use crate::{documents, imports, instructions, npm, production, reference, selects, tools, variants, words};
 
 /// Runs the tests that need only Rust. With `quick`, runs the static checks and the unit tests instead.
 pub(crate) fn test(root: &Path, quick: bool, keep_going: bool) -> bool {
@@ -32,7 +30,7 @@ pub(crate) fn test(root: &Path, quick: bool, keep_going: bool) -> bool {
 /// Runs the checks that need browsers, servers or packages. They mostly wait, so [`lints`] and the slow tests of the
 /// simulation run beside them.
 pub(crate) fn check(root: &Path, keep_going: bool) -> bool {
-    let mut steps = Steps::new(root, 12 + CHAOS.len(), keep_going);
+    let mut steps = Steps::new(root, 11 + CHAOS.len(), keep_going);
     steps.step("set-up", |root| install_nextest(root).and_then(|()| tools::set_up(root)));
     steps.cargo("build", BUILD, &[]);
     // These tests can use all processors until the end, so they have the lowest priority.
@@ -57,7 +55,6 @@ pub(crate) fn check(root: &Path, keep_going: bool) -> bool {
         Ok(())
     });
     steps.step("the package for Node", npm::check);
-    steps.step("pages of applications", apps::check);
     for (what, options) in CHAOS {
         steps.step(what, |root| chaos(root, options));
     }
@@ -68,12 +65,9 @@ pub(crate) fn check(root: &Path, keep_going: bool) -> bool {
 
 /// Runs the checks whose results do not depend on the machine's load.
 pub(crate) fn lints(root: &Path, keep_going: bool) -> bool {
-    let mut steps = Steps::new(root, 8, keep_going);
+    let mut steps = Steps::new(root, 5, keep_going);
     steps.step("format and lints", lint);
-    steps.step("feature sets", builds::feature_sets);
-    steps.step("macOS and Windows", release::check_types);
-    steps.step("the release workflow", release::check_workflow);
-    steps.step("bench and fuzz", |root| builds::bench(root, false).and_then(|()| builds::fuzz(root)));
+    steps.step("variants of the build", variants::lint_if_changed);
     steps.cargo("documentation", "cargo doc --workspace --no-deps", &[("RUSTDOCFLAGS", "-D warnings")]);
     // Exclude the example that depends on unpublished crates.
     let packages = "cargo package --workspace --exclude conflux-example-upgrade --no-verify --allow-dirty --quiet";
@@ -93,16 +87,12 @@ fn chaos(root: &Path, options: &str) -> Result<(), Failure> {
 }
 
 /// The short chaos runs of `check`, with their options.
-const CHAOS: [(&str, &str); 6] = [
+const CHAOS: [(&str, &str); 5] = [
     ("chaos", "--apps ledger --minutes 0.5 --seed 1"),
     ("chaos by Redis", "--apps ledger --minutes 0.2 --seed 2 --channel redis --faults kill,partition,wipe,server"),
     ("chaos by a relay", "--apps ledger --minutes 0.2 --seed 2 --channel relay --faults kill,partition,wipe,server"),
     ("chaos with applications", "--apps effects,jobs,users,cards --size 300 --minutes 0.1 --seed 3"),
-    (
-        "chaos with sleeping rooms and a learner",
-        "--apps rooms --rooms-awake 8 --learners 1 --size 100 --minutes 0.1 --seed 5",
-    ),
-    ("chaos with the last release", "--old --apps ledger,cards --minutes 0.2 --seed 4"),
+    ("chaos with the team chat and a learner", "--apps chat --learners 1 --size 60 --minutes 0.1 --seed 5"),
 ];
 
 /// Saves the current output of the examples as their expected output.

@@ -26,6 +26,7 @@ mod selects;
 mod soak;
 mod steps;
 mod tools;
+mod variants;
 mod words;
 
 use std::path::{Path, PathBuf};
@@ -45,12 +46,13 @@ Commands:
           the examples, chaos, slow tests and those that need browsers, servers or packages, and beside them `lint`
           and the seeds that failed once; CI runs `test`, then `check`
   lint [--keep-going]
-          format, lints, feature sets, types on macOS and Windows, the API's documentation, the crates' packages and instruction counts
+          format, lints, the API's documentation, the crates' packages and instruction counts; and feature sets, macOS, Windows,
+          bench/ and fuzz/ if their inputs have changed
   chaos [--apps NAME,...] [--minutes N] [--seed N] [--channel tcp|redis|relay] [--faults KIND,...]
           kill, pause, partition, wipe, upgrade and restore real nodes while clients use real applications;
           see `cargo xtask chaos --help`
   soak [--only PART,...] [--minutes N] [--from SEED]
-          everything that is too slow for CI: many seeds, the first releases, long chaos; see `cargo xtask soak --help`
+          everything that is too slow for CI: many seeds, earlier releases, long chaos; see `cargo xtask soak --help`
   bench [compare|transfer|users|tables|neighbours|large|sleep|scale|server|devtools|npm|alone]
           benchmark conflux against its peers, the machine's limits and databases, and alone; see `cargo xtask bench --help`
   instructions [--bless]

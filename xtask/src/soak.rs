@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use crate::checks::WORKSPACE;
 use crate::steps::{Failure, Steps, run};
-use crate::{builds, checks, npm, release, tools};
+use crate::{apps, builds, checks, npm, release, tools, variants};
 
 pub(crate) struct Options {
     minutes: f64,
@@ -18,7 +18,8 @@ pub(crate) struct Options {
 /// A name for `--only`, and the work.
 type Part = (&'static str, fn(&Path, &Options) -> Result<(), Failure>);
 
-const PARTS: [Part; 14] = [
+const PARTS: [Part; 16] = [
+    ("variants", |root, _| variants::lint(root)),
     ("bench", |root, _| builds::bench(root, true).and_then(|()| builds::tests_without_features(root))),
     ("simulation", simulation),
     ("seeds", |root, options| new_seeds(root, options, "seeds")),
@@ -28,11 +29,12 @@ const PARTS: [Part; 14] = [
     ("deploys", deploys),
     ("scripts", scripts),
     ("npm", package),
+    ("pages", |root, _| run(root, checks::BUILD, &[]).and_then(|()| apps::check(root))),
     ("files", |root, _| run(root, checks::BUILD, &[]).and_then(|()| npm::soak_files(root))),
     ("platforms", |root, _| release::soak(root)),
     ("applications", |root, _| chaos(root, &APPLICATIONS)),
     ("networks", |root, _| chaos(root, &NETWORKS)),
-    ("releases", |root, _| chaos(root, &["--older", "--oldest"])),
+    ("releases", |root, _| chaos(root, &RELEASES)),
 ];
 
 /// A year.
@@ -41,6 +43,7 @@ const MINUTES_MAX: f64 = 525_600.0;
 pub(crate) const HELP: &str = "\
 Runs everything that is too slow for CI, as before a release. All parts run, even if one fails:
 
+  variants       the lints of feature sets, macOS, Windows, bench/ and fuzz/, which `check` runs only if their inputs have changed
   bench          the lints that `check` leaves out: bench/ with hiqlite, and tests without features
   simulation     the slow tests of the simulation, optimized, and the tests of the model
   seeds          new seeds. One that breaks a promise is reported at once, and the next one runs
@@ -50,11 +53,12 @@ Runs everything that is too slow for CI, as before a release. All parts run, eve
   deploys        reboots, deploys and restores in many orders
   scripts        many seeds for the trees and drafts of scripts, and reserved keys with more features of serde_json
   npm            the slow tests of the npm package
+  pages          the pages of the applications in apps/, in Chromium
   files          the images of examples/workspace in a real S3 server
   platforms      builds a release, and runs it with old glibc and musl, under qemu and under Wine
   applications   chaos with the real applications, whose collections grow into the thousands
   networks       chaos with each network condition and channel
-  releases       chaos with the releases before the last one, which are built from the git history
+  releases       chaos among nodes of each earlier release, which are built from the git history
 
 Usage: cargo xtask soak [--only PART,...] [--minutes N] [--from SEED]
 
@@ -154,9 +158,12 @@ fn package(root: &Path, options: &Options) -> Result<(), Failure> {
 
 const APPLICATIONS: [&str; 3] = [
     "--apps effects,jobs,users,rooms,cards",
-    "--rooms-awake 20 --size 500 --faults kill,pause,partition,wipe,purge,upgrade,restore",
+    "--rooms-awake 20 --size 500 --faults kill,pause,partition,wipe,purge,upgrade,restore,damage",
     "--apps ledger,cards --learners 3",
 ];
+
+const RELEASES: [&str; 5] =
+    ["--old --apps ledger,cards", "--old --apps chat --size 200", "--third --apps ledger,cards", "--older", "--oldest"];
 
 const NETWORKS: [&str; 5] = [
     "--apps ledger --weather far --faults kill,partition,wipe",

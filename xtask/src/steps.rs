@@ -14,9 +14,25 @@ pub(crate) struct Steps {
     root: PathBuf,
     count: usize,
     keep_going: bool,
-    /// The name, duration and success of each finished step.
-    done: Vec<(&'static str, Duration, bool)>,
+    done: Vec<Done>,
     begun: Instant,
+}
+
+/// A finished step.
+struct Done {
+    name: &'static str,
+    elapsed: Duration,
+    /// The processor time of the programs that ended during the step.
+    busy: Duration,
+    has_passed: bool,
+}
+
+/// Returns the processor time of all child processes that have ended. It is zero without Linux's `/proc`.
+fn children_time() -> Duration {
+    let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
+    // `cutime` and `cstime` count hundredths of a second.
+    let fields = stat.rsplit_once(") ").into_iter().flat_map(|(_, rest)| rest.split(' ').skip(13).take(2));
+    Duration::from_millis(10 * fields.filter_map(|field| field.parse::<u64>().ok()).sum::<u64>())
 }
 
 impl Steps {
@@ -31,7 +47,7 @@ impl Steps {
     }
 
     fn failed(&self) -> impl Iterator<Item = &'static str> {
-        self.done.iter().filter(|(_, _, good)| !good).map(|(name, _, _)| *name)
+        self.done.iter().filter(|step| !step.has_passed).map(|step| step.name)
     }
 
     /// Runs a step, unless an earlier failure has stopped the sequence.
@@ -40,9 +56,10 @@ impl Steps {
             return;
         }
         println!("\n==== {}/{} {name}", self.done.len() + 1, self.count);
-        let begun = Instant::now();
+        let (begun, before) = (Instant::now(), children_time());
         let result = work(&self.root);
-        self.done.push((name, begun.elapsed(), result.is_ok()));
+        let busy = children_time().saturating_sub(before);
+        self.done.push(Done { name, elapsed: begun.elapsed(), busy, has_passed: result.is_ok() });
         if let Err(failure) = result {
             eprintln!("\n{failure}");
         }
@@ -55,9 +72,10 @@ impl Steps {
 
     /// Prints the summary and returns whether all steps passed.
     pub(crate) fn finish(self) -> bool {
-        println!();
-        for (name, elapsed, good) in &self.done {
-            println!("{:>6}  {:>7.1} s  {name}", if *good { "ok" } else { "FAILED" }, elapsed.as_secs_f64());
+        println!("\n{:>17}  {:>9}", "elapsed", "processor");
+        for Done { name, elapsed, busy, has_passed } in &self.done {
+            let result = if *has_passed { "ok" } else { "FAILED" };
+            println!("{result:>6}  {:>7.1} s  {:>7.1} s  {name}", elapsed.as_secs_f64(), busy.as_secs_f64());
         }
         let all = self.begun.elapsed().as_secs_f64();
         let failed: Vec<&str> = self.failed().collect();
