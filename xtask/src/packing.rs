@@ -10,7 +10,7 @@ use crate::steps::{Failure, run, typed};
 pub(crate) const PACKAGE: &str = "packages/conflux";
 
 /// The version in `package.json`.
-pub(crate) const VERSION: &str = "2.1.0";
+pub(crate) const VERSION: &str = "2.2.0";
 
 /// Runs `npm pack` in a directory and returns the archive.
 pub(crate) fn pack_at(package: &Path, into: &Path) -> Result<PathBuf, Failure> {

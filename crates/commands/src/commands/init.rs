@@ -49,7 +49,7 @@ const REACT: Files = files!("react/": "src/app.ts" "src/store.ts" "src/Todos.tsx
 const VITE: Files = files!("react/": "tsconfig.json" "vite.config.js" "gitignore");
 
 /// The version of the npm package in the template's `package.json`.
-const DEPENDENCY: &str = r#""conflux": "^2.1.0""#;
+const DEPENDENCY: &str = r#""conflux": "^2.2.0""#;
 
 /// Returns the command that runs this program. If npm installed it, only `npx` finds it.
 fn command() -> &'static str {
