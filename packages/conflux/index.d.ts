@@ -447,6 +447,8 @@ declare namespace conflux {
     rooms: number | null
     /** The number of those that sleep. */
     roomsAsleep: number
+    /** Whether this node's file of sleeping rooms is damaged, and not yet repaired. `notice` has the details. */
+    roomsDamaged: boolean
     effects: EffectStatus[]
     /** Up to five rooms and methods, and 64 views, that took the most time on this node in the last five to ten seconds, the busiest first. Only the leader runs methods. */
     busiest: { rooms: Busy[], methods: Busy[], views: Busy[] }

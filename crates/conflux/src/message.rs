@@ -693,7 +693,7 @@ mod tests {
                     user: Some(Box::new(UserCall {
                         requester: conflux_core::Caller::new("u1").ok().into(),
                         oldest_open: Some(7),
-                        source: 9,
+                        source: conflux_core::CallSource::Address(9),
                         refusal: None,
                     })),
                 },

@@ -104,11 +104,14 @@ pub mod held {
 pub mod sleep {
     pub use crate::base::digest::Digester;
     pub use crate::base::transition::{Alarms, Clock, Due, Row, Transition};
+    pub use crate::leader::transitions::{TrialState, Tried};
     pub use crate::state::all_rooms::{
-        AllRooms, COUNTED_MAX, Saved, Sweep, converted, converts, save_room, state_of, unreadable,
+        AllRooms, COUNTED_MAX, NEEDS_VERSION, Part, STEP, Saved, Sweep, converted, converts, has_same_versions,
+        save_room, state_of, unreadable,
     };
-    pub use crate::state::rows::{ColdRows, ROW_BYTES_MAX, RowChange, Stream, Totals, entries};
-    pub use crate::state::sleeping::{Sleeping, after};
+    pub use crate::state::damage::{Gap, Patch};
+    pub use crate::state::rows::{ColdRows, ROW_BYTES_MAX, RowChange, Stream, Totals, after, entries};
+    pub use crate::state::sleeping::Sleeping;
     pub use crate::state::snapshot_rows::RowsHead;
 }
 
@@ -125,9 +128,9 @@ pub use api::room_access::RoomAccess;
 pub use api::room_kind::RoomKind;
 pub use api::users::{Users, VIEW_BYTES_MAX, ViewError, ViewRun, Viewer};
 pub use api::wake::Wake;
-pub use base::caller::{Caller, CallerError};
 #[doc(hidden)]
-pub use base::caller::{Refusal, Requester, UserCall};
+pub use base::caller::{CallSource, Refusal, Requester, UserCall};
+pub use base::caller::{Caller, CallerError};
 pub use base::context::{Context, Origin, Random, Stamps};
 pub use base::digest::Digest;
 pub use base::ids::{BatchId, CallNumber, Incarnation, Index, NodeName, RequestId, SessionId, SessionKey};

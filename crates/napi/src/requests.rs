@@ -171,15 +171,16 @@ impl OpenNode {
                 let mut status = serde_json::to_value(status).map_err(|error| error.to_string())?;
                 (status["formatLevel"], status["wakeFailing"]) = (format_level.into(), wake_failing.into());
                 (status["presenceFailing"], status["busiest"]) = (presence_failing.into(), serde_json::json!(busiest));
-                let Metrics { rooms, rooms_asleep, effects, .. } = node.metrics();
+                let Metrics { rooms, rooms_asleep, are_rooms_damaged, effects, .. } = node.metrics();
                 (status["rooms"], status["roomsAsleep"]) = (rooms.into(), rooms_asleep.into());
+                status["roomsDamaged"] = are_rooms_damaged.into();
                 status["effects"] = effects.iter().map(effect_status).collect();
                 json(&status)
             }
             Question::RaiseFormatLevel => node
                 .raise_format_level()
                 .await
-                .map(|()| conflux::FORMAT_LEVEL.to_string())
+                .map(|()| node.metrics().format_level.unwrap_or(conflux::FORMAT_LEVEL).to_string())
                 .map_err(|error| error.to_string()),
             Question::Members => json(&node.members().into_iter().map(MemberReport::from).collect::<Vec<_>>()),
             Question::Backup(file) => {

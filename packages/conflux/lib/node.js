@@ -394,7 +394,7 @@ class ConfluxNode {
     return {
       id: this.id, role: 'waiting', term: 0, leader: null, quorum: false, index: 0, agreed: null, parted: 0, mending: false, generation: 0, cluster: null,
       incarnation: null, voters: [], learners: [], notice: `the node cannot open yet: ${this.#waitsFor}`, stopped: null,
-      formatLevel: null, wakeFailing: false, presenceFailing: false, rooms: this.#replica.editions.hasRooms ? 0 : null, roomsAsleep: 0, effects: [],
+      formatLevel: null, wakeFailing: false, presenceFailing: false, roomsDamaged: false, rooms: this.#replica.editions.hasRooms ? 0 : null, roomsAsleep: 0, effects: [],
       busiest: { rooms: [], methods: [], views: [] },
     }
   }

@@ -5,7 +5,7 @@ const { Unfit, copied } = require('../cjs/values')
 const { checkNames, failure, wrong } = require('./error')
 
 /** @typedef {(operation: string) => Promise<any>} Ask sends the JSON of an operation, and resolves with the parsed answer */
-/** @typedef {{ caller: string, claims: object }} User */
+/** @typedef {{ caller: string, claims: object, address?: string }} User `address` pays for the operations */
 
 /** The maximum length of an operation's JSON. A frame has room for three bytes for each character. */
 const LENGTH_MAX = 2 << 20
@@ -109,7 +109,7 @@ class Operator {
 
   /** Returns the second argument of `fetch`. @param {User | null} user @param {string} address */
   contextOf(user, address) {
-    return { caller: user?.caller ?? null, claims: user?.claims ?? null, address, asUser: user && this.userIn(user), asOperator: this.handle }
+    return { caller: user?.caller ?? null, claims: user?.claims ?? null, address, asUser: user && this.userIn({ ...user, address }), asOperator: this.handle }
   }
 }
 

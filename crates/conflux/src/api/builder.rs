@@ -90,7 +90,7 @@ impl<C: Container> Node<C> {
             forget_after: None,
             timer_near: Duration::from_secs(60),
             is_seeded: false,
-            starts_at_highest_level: None,
+            first_level: None,
             effects: Vec::new(),
             other_effects: None,
             effect_timeouts: BTreeMap::new(),
@@ -313,17 +313,22 @@ impl<C: Container> NodeBuilder<C> {
     /// Makes a newly founded cluster use the oldest supported disk and message formats, as earlier releases do. For
     /// tests.
     #[doc(hidden)]
-    pub fn lowest_format_level(mut self) -> Self {
-        self.options.starts_at_highest_level = Some(false);
+    pub fn lowest_format_level(self) -> Self {
+        self.first_format_level(conflux_core::level::FORMAT_LEVEL_MIN)
+    }
+
+    /// Makes a newly founded cluster start at a format level. For tests.
+    #[doc(hidden)]
+    pub fn first_format_level(mut self, level: u8) -> Self {
+        self.options.first_level = Some(level);
         self
     }
 
     /// Makes a newly founded cluster use the newest formats even if a founder does not answer. For tests in which all
     /// nodes run this release.
     #[doc(hidden)]
-    pub fn highest_format_level(mut self) -> Self {
-        self.options.starts_at_highest_level = Some(true);
-        self
+    pub fn highest_format_level(self) -> Self {
+        self.first_format_level(conflux_core::FORMAT_LEVEL)
     }
 
     /// Replaces the system's wall clock. `now_ms` returns milliseconds since the Unix epoch. For tests.

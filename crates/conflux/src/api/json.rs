@@ -252,6 +252,11 @@ pub trait JsonViews: Send {
     /// Returns whether a room exists. The single state of a container without rooms always does.
     fn contains(&self, room: Option<&RoomName>) -> bool;
 
+    /// Returns a future that reads a room on another thread, if using the room would wait for the disk.
+    fn read_ahead(&self, _room: &RoomName) -> Option<BoxFuture<'static, ()>> {
+        None
+    }
+
     /// Returns whether a view has just failed because its room sleeps and could not be read. The failure may be temporary.
     fn is_unreadable(&self, _room: Option<&RoomName>) -> bool {
         false
@@ -299,8 +304,8 @@ pub trait JsonUsers: Send + Sync {
     /// the node is converting it for an upgrade.
     fn confirms_leader(&self, time: Duration) -> BoxFuture<'static, bool>;
 
-    /// Returns whether a call in `room` would create it.
-    fn is_new_room(&self, room: &RoomName) -> bool;
+    /// Returns whether a call in `room` would create it now. The future is ready unless it must read the disk.
+    fn is_new_room(&self, room: &RoomName) -> BoxFuture<'static, bool>;
 
     /// Counts a view that was granted to a user, or that no longer is. A user with a granted view is present.
     fn count_view(&self, room: Option<&RoomName>, user: &str, is_granted: bool);
@@ -393,9 +398,10 @@ pub trait JsonNode: Send + Sync {
     }
 
     /// Returns this node with `perform` and `perform_again` not ordered with the node's other calls, so that they can wait
-    /// for their room's turn. Returns `None` if that would change nothing.
+    /// for their room's turn. `address` is a hash of the network address that pays for them. Returns `None` if that would change
+    /// nothing.
     #[doc(hidden)]
-    fn unordered(&self) -> Option<Arc<dyn JsonNode>> {
+    fn unordered(&self, _address: Option<u64>) -> Option<Arc<dyn JsonNode>> {
         None
     }
 
@@ -560,6 +566,11 @@ pub trait JsonNode: Send + Sync {
     fn backup_reader(&self) -> BoxFuture<'static, Result<BackupReader, TakeError>> {
         let backup = self.backup();
         Box::pin(async move { backup.await.map(BackupReader::from) })
+    }
+
+    /// See [`Node::backup_of_undamaged`](crate::Node::backup_of_undamaged).
+    fn backup_of_undamaged(&self) -> BoxFuture<'static, Result<BackupReader, TakeError>> {
+        self.backup_reader()
     }
 
     /// Takes a snapshot now: see [`Node::compact`](crate::Node::compact).

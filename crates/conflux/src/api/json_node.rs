@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conflux_core::json_patch::patch_between_texts;
+use conflux_core::level::USERS_LEVEL;
 use conflux_core::sleep::AllRooms;
 use conflux_core::{
-    CallError, Caller, Committed, Container, Digest, Edition, FORMAT_LEVEL, Index, NodeName, Payload, RequestId,
+    CallError, CallSource, Caller, Committed, Container, Digest, Edition, Index, NodeName, Payload, RequestId,
     RoomError, RoomName, RoomPage, UserCall,
 };
 use futures_core::future::BoxFuture;
@@ -181,9 +182,8 @@ fn prepare_call<C: Container>(
     options: JsonPerform,
 ) -> Result<Perform<C>, CallError> {
     let mut perform = Node::perform(node, method_in(&*node.container(), node.room.as_ref(), method, arguments)?);
-    if let Some(room) = node.room.clone().filter(|_| node.is_unordered) {
-        let user =
-            UserCall { requester: node.caller.clone().into(), source: UserCall::UNORDERED, ..UserCall::default() };
+    if let Some(room) = node.room.clone().filter(|_| node.source != CallSource::Node) {
+        let user = UserCall { requester: node.caller.clone().into(), source: node.source, ..UserCall::default() };
         perform = perform.sender(Sender { user, turn: Some((room, None)) });
     } else if let Some(caller) = &node.caller {
         perform = perform.caller(caller.clone());
@@ -246,11 +246,11 @@ impl<C: Container> JsonNode for Node<C> {
         Some(Arc::new(node))
     }
 
-    fn unordered(&self) -> Option<Arc<dyn JsonNode>> {
+    fn unordered(&self, address: Option<u64>) -> Option<Arc<dyn JsonNode>> {
         // A leader of a lower level may not understand the call's sender.
-        self.room.as_ref().filter(|_| self.core().node.published.news_now().level >= Some(FORMAT_LEVEL))?;
+        self.room.as_ref().filter(|_| self.core().node.published.news_now().level >= Some(USERS_LEVEL))?;
         let mut node = self.clone();
-        node.is_unordered = true;
+        node.source = address.map_or(CallSource::Request, CallSource::Address);
         Some(Arc::new(node))
     }
 
@@ -434,6 +434,11 @@ impl<C: Container> JsonNode for Node<C> {
     fn backup_reader(&self) -> BoxFuture<'static, Result<BackupReader, TakeError>> {
         let node = self.clone();
         async move { Node::backup_reader(&node).await }.boxed()
+    }
+
+    fn backup_of_undamaged(&self) -> BoxFuture<'static, Result<BackupReader, TakeError>> {
+        let node = self.clone();
+        async move { Node::backup_of_undamaged(&node).await }.boxed()
     }
 
     fn compact(&self) -> BoxFuture<'static, Result<Compacted, CompactError>> {

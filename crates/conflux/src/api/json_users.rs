@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use conflux_core::addressing::kinds;
-use conflux_core::level::USERS_NEED_LEVEL;
+use conflux_core::level::{USERS_LEVEL, USERS_NEED_LEVEL};
 use conflux_core::runtime::{LiveRun, Liveness, Reader, Trace};
 use conflux_core::sleep::AllRooms;
 use conflux_core::{
-    CallError, Caller, Container, Digest, FORMAT_LEVEL, Failure, NodeName, Owed, Requester, RoomError, RoomName,
+    CallError, CallSource, Caller, Container, Digest, Failure, NodeName, Owed, Requester, RoomError, RoomName,
     UserCall, Users, ViewError,
 };
 use futures_core::future::BoxFuture;
@@ -25,6 +25,7 @@ use crate::api::json::{JsonOutcome, JsonState, JsonUsers, JsonViews, OnChanges, 
 use crate::api::json_node::{comparable, to_json_outcome, unprintable};
 use crate::api::node::Node;
 use crate::base::activity::Activity;
+use crate::base::process;
 use crate::base::usage::{Stopwatch, Usage};
 use crate::calls::call_queue::Sender;
 use crate::node::files::FileSource;
@@ -120,6 +121,14 @@ impl<C: Container> JsonViews for Views<C> {
         rooms.is_none_or(|(rooms, name)| self.state_with(room).is_ok_and(|state| rooms.contains(&state, name)))
     }
 
+    fn read_ahead(&self, room: &RoomName) -> Option<BoxFuture<'static, ()>> {
+        if !self.all.sleeping.is_on_disk(room) || self.all.is_awake(room) || self.decoded.borrow().contains_key(room) {
+            return None;
+        }
+        let (sleeping, room) = (self.all.sleeping.clone(), room.clone());
+        Some(process::off_task(move || drop(sleeping.get(&room))).map(drop).boxed())
+    }
+
     fn is_unreadable(&self, room: Option<&RoomName>) -> bool {
         room.is_some_and(|room| self.decoded.borrow().get(room).is_some_and(Result::is_err))
     }
@@ -137,7 +146,7 @@ impl<C: Container> JsonUsers for Node<C> {
         if self.container().users().views().next().is_none() {
             return Some("the cluster's container has no views, so it admits no users".into());
         }
-        self.format_level().is_some_and(|level| level < FORMAT_LEVEL).then(|| USERS_NEED_LEVEL.into())
+        self.format_level().is_some_and(|level| level < USERS_LEVEL).then(|| USERS_NEED_LEVEL.into())
     }
 
     fn perform_as(
@@ -159,7 +168,8 @@ impl<C: Container> JsonUsers for Node<C> {
             let refused = |failure: Failure| CallError::Arguments { name: name.into(), message: failure.message };
             container.users().allows(&method).map_err(refused)?;
         }
-        let (oldest_open, source) = (order.map(|it| it.oldest_open), order.map_or(0, |it| it.source));
+        let (oldest_open, source) =
+            (order.map(|it| it.oldest_open), CallSource::of_hash(order.map_or(0, |it| it.source)));
         let requester = match principal {
             Principal::Operator => Requester::Operator,
             Principal::User(caller) => Requester::User(caller.clone()),
@@ -209,9 +219,14 @@ impl<C: Container> JsonUsers for Node<C> {
         async move { node.core().reader.confirms_leader(time).await }.boxed()
     }
 
-    fn is_new_room(&self, room: &RoomName) -> bool {
+    fn is_new_room(&self, room: &RoomName) -> BoxFuture<'static, bool> {
         let all = self.all_rooms();
-        all.container.rooms().is_some() && all.contains(room) == Ok(false)
+        let is_absent = all.container.rooms().is_some() && !all.is_awake(room);
+        let (sleeping, room) = (all.sleeping, room.clone());
+        if !is_absent || !sleeping.is_on_disk(&room) {
+            return std::future::ready(is_absent && sleeping.get(&room) == Ok(None)).boxed();
+        }
+        process::off_task(move || sleeping.get(&room) == Ok(None)).map(Result::unwrap_or_default).boxed()
     }
 
     fn count_view(&self, room: Option<&RoomName>, user: &str, is_granted: bool) {

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use conflux_core::sleep::AllRooms;
 use conflux_core::{
-    Caller, Committed, Container, Digest, Found, Index, NodeName, Payload, RequestId, RoomError, RoomName, RoomPage,
-    RosterChange, ViewError,
+    CallSource, Caller, Committed, Container, Digest, Found, Index, NodeName, Payload, RequestId, RoomError, RoomName,
+    RoomPage, RosterChange, ViewError,
 };
 use futures_util::future::BoxFuture;
 use serde_json::Value;
@@ -71,8 +71,8 @@ pub struct Node<C: Container> {
     pub(super) room: Option<RoomName>,
     /// The user for whom the JSON interface performs: see [`JsonNode::as_caller`](crate::JsonNode::as_caller).
     pub(super) caller: Option<Caller>,
-    /// Whether the calls of the JSON interface may wait for their room's turn, while later calls pass them.
-    pub(super) is_unordered: bool,
+    /// The source of the JSON interface's calls. Unless it is the node, later calls may pass them.
+    pub(super) source: CallSource,
 }
 
 impl<C: Container> Clone for Node<C> {
@@ -126,7 +126,7 @@ impl<C: Container> Node<C> {
     pub(crate) fn of(instance: Instance<C>) -> Node<C> {
         let handles = ThreadHandles::new(&instance);
         let handle = Arc::new(Handle { instance, handles, runtime: tokio::runtime::Handle::current() });
-        let node = Node { handle, room: None, caller: None, is_unordered: false };
+        let node = Node { handle, room: None, caller: None, source: CallSource::Node };
         node.examine_deploys();
         node
     }
@@ -134,7 +134,7 @@ impl<C: Container> Node<C> {
     /// Returns a function that gives this node without keeping it open.
     pub(super) fn downgrade(&self) -> impl Fn() -> Option<Node<C>> + use<C> {
         let weak = Arc::downgrade(&self.handle);
-        move || weak.upgrade().map(|handle| Node { handle, room: None, caller: None, is_unordered: false })
+        move || weak.upgrade().map(|handle| Node { handle, room: None, caller: None, source: CallSource::Node })
     }
 
     pub(crate) fn core(&self) -> &Arc<Core> {
@@ -290,7 +290,16 @@ impl<C: Container> Node<C> {
     /// # Errors
     /// As [`backup`](Self::backup).
     pub async fn backup_reader(&self) -> Result<BackupReader, TakeError> {
-        self.core().back_up().await
+        self.core().back_up(false).await
+    }
+
+    /// Like [`backup_reader`](Self::backup_reader), but leaves out the sleeping rooms that cannot be read because their
+    /// file is damaged. The node's log names them.
+    ///
+    /// # Errors
+    /// As [`backup`](Self::backup).
+    pub async fn backup_of_undamaged(&self) -> Result<BackupReader, TakeError> {
+        self.core().back_up(true).await
     }
 
     /// Takes a snapshot of everything that this node has applied so far, and trims its log. Nodes do this automatically

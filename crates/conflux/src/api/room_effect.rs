@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use conflux_core::{Container, RoomName, UserCall};
+use conflux_core::{CallSource, Container, RoomName, UserCall};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use serde::Deserialize;
@@ -40,11 +40,13 @@ fn run<C: Container>(node: Option<Node<C>>, call: &EffectCall) -> BoxFuture<'sta
         let room = RoomName::new(&room).map_err(EffectError::permanent)?;
         // The leader checks this, too, but that costs a batch.
         let rooms_max = node.core().node.options.settings.rooms_max();
-        if node.core().node.published.news_now().rooms >= Some(rooms_max) && node.is_new_room(&room) {
+        if node.core().node.published.news_now().rooms >= Some(rooms_max)
+            && node.is_new_room(&room).now_or_never() == Some(true)
+        {
             return Err(EffectError::permanent(too_many_rooms(rooms_max)));
         }
         let method = method_in(&*node.container(), Some(&room), &method, args).map_err(EffectError::permanent)?;
-        let user = UserCall { source: UserCall::ROOM_EFFECT, ..UserCall::default() };
+        let user = UserCall { source: CallSource::RoomEffect, ..UserCall::default() };
         let perform = node.perform(method).sender(Sender { user, turn: Some((room, None)) });
         // The id drops repeats for as long as the cluster remembers it.
         Ok(perform.request_id(format!("{}{}", UserCall::ROOM_EFFECT_ID, call.key())).start())

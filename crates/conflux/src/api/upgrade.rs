@@ -4,10 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conflux_core::addressing::methods_beyond;
-use conflux_core::container::holds;
 use conflux_core::difference::Difference;
 use conflux_core::edition::EDITION_BYTES_MAX;
-use conflux_core::{Container, Digest, Edition, Index, NodeName, check_agendas, on_copy};
+use conflux_core::{Container, Digest, Edition, Index, NodeName, on_copy};
 use tokio::time::Instant;
 
 use crate::api::node::Node;
@@ -17,8 +16,12 @@ use crate::node::read::ReadError;
 use crate::node::upgrade::UpgradeError;
 use crate::node::upgrade::objection::Objection;
 use crate::node::upgrade::request::UpgradeWanted;
-use crate::replica::{fit, view_fit};
+use crate::replica::examination::examine;
+use crate::replica::fit;
 use crate::timeline::rehearsal;
+
+/// A dry run tries sleeping rooms for this long. The check of a deploy by restarts tries them all.
+const DRY_RUN_TIME: Duration = Duration::from_secs(5);
 
 /// The container code (the *edition*) to upgrade to, and the options for [`Node::upgrade`].
 #[derive(Clone, Debug)]
@@ -122,8 +125,10 @@ pub struct UpgradeTrial {
     /// The types and counts of recent actions that could not be tried at all, because time ran out or `migrate` fails
     /// on the state before them.
     pub untried: Vec<(String, u64)>,
-    /// The number of sleeping rooms. This report covers only the others.
+    /// The number of sleeping rooms.
     pub rooms_asleep: u64,
+    /// The number of those that were tried. A dry run stops after five seconds.
+    pub sleeping_tried: u64,
     /// Whether the upgrade migrates the sleeping rooms. It then tries them all before it begins.
     pub migrates_sleeping: bool,
     /// Why the new code's invariant does not hold on the state, if so.
@@ -224,7 +229,7 @@ impl<C: Container> Node<C> {
     pub async fn try_upgrade(&self, edition: NewEdition) -> Result<UpgradeTrial, UpgradeError> {
         self.catch_up().await?;
         let (code, node) = (self.code_of(&edition)?, self.clone());
-        let tried = process::off_task(move || node.tried(&code)).await;
+        let tried = process::off_task(move || node.tried(&code, DRY_RUN_TIME)).await;
         let trial = tried.map_err(|_| UpgradeError::Closed)?.map_err(UpgradeError::Refused)?;
         let to = Source { version: trial.version, code: trial.code };
         let obstacle = self.core().upgrades.upgrade_obstacle(to, &trial.newer_features, &edition.without).await;
@@ -234,10 +239,12 @@ impl<C: Container> Node<C> {
     /// Makes deploys by restarts depend on the dry run of [`try_upgrade`](Self::try_upgrade).
     pub(super) fn examine_deploys(&self) {
         let node = self.downgrade();
-        self.core().upgrades.examine_by(Arc::new(move |code| match node().map(|node| node.tried(code)) {
-            Some(Ok(trial)) => trial.objection(),
-            Some(Err(why)) => Some(Objection::to_failure(why)),
-            None => Some(Objection::passing("the node is closing")),
+        self.core().upgrades.examine_by(Arc::new(move |code| {
+            match node().map(|node| node.tried(code, Duration::MAX)) {
+                Some(Ok(trial)) => trial.objection(),
+                Some(Err(why)) => Some(Objection::to_failure(why)),
+                None => Some(Objection::passing("the node is closing")),
+            }
         }));
     }
 
@@ -251,11 +258,11 @@ impl<C: Container> Node<C> {
     /// Switches the cluster to this release's disk and message formats, [`FORMAT_LEVEL`](crate::FORMAT_LEVEL), now.
     /// Earlier releases of conflux cannot run the cluster after that.
     ///
-    /// A new cluster starts at that level. An older cluster reaches it a day after all members run this release, or
-    /// with an explicit upgrade.
+    /// A new cluster starts at that level. An older cluster reaches it a day after all members run this release. While some
+    /// run an earlier release, the level rises only as far as that allows.
     ///
     /// # Errors
-    /// Fails if a member is down or runs an earlier release, or no leader answers in time.
+    /// Fails if a member is down or supports no higher level, or no leader answers in time.
     pub async fn raise_format_level(&self) -> Result<(), UpgradeError> {
         self.catch_up().await?;
         self.core().upgrades.request_level().await?;
@@ -292,9 +299,9 @@ impl<C: Container> Node<C> {
         code.ok_or_else(|| UpgradeError::Refused(none.into()))
     }
 
-    fn tried(&self, code: &[u8]) -> Result<UpgradeTrial, String> {
+    fn tried(&self, code: &[u8], time_max: Duration) -> Result<UpgradeTrial, String> {
         let store = self.local().store().clone();
-        let (running, state) = (store.container(), store.state());
+        let running = store.container();
         let begun = Instant::now();
         let new = load::<C>(running, code)?;
         let loading = begun.elapsed();
@@ -305,15 +312,13 @@ impl<C: Container> Node<C> {
         let took = if self.members().len() > 1 { loading + 2 * converting } else { converting };
         let (calls_tried, rejected_calls, untried_calls) =
             on_copy::run(|| rehearsal::try_calls(self.core().clone(), self.local().clone(), &store, &new));
-        let warnings = [
-            fit::version_mismatch(&store, &new, &converted),
-            fit::missing_fields(&store, &new, &converted),
-            fit::dropped_rooms(&store, &new, &converted),
-            rejected_calls,
-        ];
-        let views = on_copy::run(|| view_fit::warnings((&**running, &**state), (&new, &*converted)));
-        let mut passing = on_copy::run(|| fit::lost_work(&store, &new, &converted));
+        let found = on_copy::run(|| examine(&store, (&new, &converted), time_max))?;
+        let dropped_rooms = fit::dropped_rooms(&store, &new, &converted);
+        let warnings = [found.version_mismatch, found.missing_fields, dropped_rooms, rejected_calls];
+        let mut passing = found.lost_work.warnings();
         passing.extend(untried_calls);
+        passing
+            .extend(found.unreadable.map(|why| format!("not all sleeping rooms were tried with the new code: {why}")));
         let ignored = self.local().ignored_by(&store, &new);
         Ok(UpgradeTrial {
             code: new.code(),
@@ -330,12 +335,11 @@ impl<C: Container> Node<C> {
             migrates_sleeping: store.sleeping().count() > 0
                 && !store.goes_back_to(&new)
                 && conflux_core::sleep::converts(&**store.container(), &new),
-            broken: holds(&new, &converted).err(),
-            wake_failure: check_agendas(&new, &converted, store.stamps().elapsed)
-                .err()
-                .map(|failure| failure.to_string()),
+            sleeping_tried: found.sleeping_tried,
+            broken: found.broken,
+            wake_failure: found.wake_failure,
             obstacle: None,
-            warnings: warnings.into_iter().flatten().chain(views).chain(passing.clone()).collect(),
+            warnings: warnings.into_iter().flatten().chain(found.views).chain(passing.clone()).collect(),
             passing,
             newer_features: fit::added_features(&**running, &new),
         })

@@ -56,6 +56,7 @@ pub struct Preview<C: Container> {
     recovered: Recovered,
     state: Arc<C::State>,
     rooms_asleep: u64,
+    lost_rooms: Option<String>,
     ignored: Ignored,
 }
 
@@ -76,6 +77,12 @@ impl<C: Container> Preview<C> {
     #[must_use]
     pub fn rooms_asleep(&self) -> u64 {
         self.rooms_asleep
+    }
+
+    /// Describes the sleeping rooms that the recovery loses. See [`Recovery::skip_damaged`].
+    #[must_use]
+    pub fn lost_rooms(&self) -> Option<&str> {
+        self.lost_rooms.as_deref()
     }
 
     /// Returns the kinds of logged actions that earlier code produced and that never have an effect under the current
@@ -218,13 +225,22 @@ pub struct Recovery<C: Container> {
     container: Arc<C>,
     id: NodeName,
     code: Code,
+    skips_damaged: bool,
 }
 
 impl<C: Container> Recovery<C> {
     /// Creates a recovery for the node named `id`. By default, `container` must be the code that produced the data.
     #[must_use]
     pub fn new(container: C, id: &str) -> Self {
-        Recovery { container: Arc::new(container), id: id.into(), code: Code::Same }
+        Recovery { container: Arc::new(container), id: id.into(), code: Code::Same, skips_damaged: false }
+    }
+
+    /// If `true`, the recovery continues without the sleeping rooms that cannot be read because their file is damaged.
+    /// Otherwise it fails, and names them.
+    #[must_use]
+    pub fn skip_damaged(mut self, skip: bool) -> Self {
+        self.skips_damaged = skip;
+        self
     }
 
     /// If `true`, accepts data produced by another version or other code of the container.
@@ -254,11 +270,12 @@ impl<C: Container> Recovery<C> {
     /// # Errors
     /// As [`recover`](Self::recover).
     pub fn preview(&self, disk: &dyn Disk) -> Result<Preview<C>, RecoverError> {
-        let (Planned { held, recovered, .. }, _) = self.planned_from(disk)?;
+        let (Planned { held, recovered, lost_rooms, .. }, _) = self.planned_from(disk)?;
         Ok(Preview {
             recovered,
             state: held.store.state().clone(),
             rooms_asleep: held.store.sleeping().count(),
+            lost_rooms,
             ignored: held.ignored,
         })
     }
@@ -270,7 +287,8 @@ impl<C: Container> Recovery<C> {
     /// data, unless that is [allowed](Self::changed) and the current code can read and reduce it.
     pub fn recover(&self, disk: &dyn Disk) -> Result<Recovered, RecoverError> {
         let (planned, journal) = self.planned_from(disk)?;
-        planned.begin(&journal.0, None)
+        let rows = planned.is_salvaged.then(|| planned.held.store.sleeping().export(Index(0))).transpose();
+        planned.begin(&journal.0, rows.map_err(unreadable)?.map(|(_, rows)| rows))
     }
 
     /// Like `recover`, but writes the new cluster to the empty disk `fresh`. The data on `disk` is unchanged, so you
@@ -320,14 +338,20 @@ impl<C: Container> Recovery<C> {
         if contents.entries.is_empty() && contents.snapshot.is_none() {
             return Err(RecoverError::Empty);
         }
-        let held = DiskImage::read(self.container.clone(), (contents, &*journal.0), self.code)?;
-        // No other node could repair a lost cold store afterwards.
-        held.store.sleeping().rows_from("", (1, 1)).map_err(unreadable)?;
+        let mut held = DiskImage::read(self.container.clone(), (contents, &*journal.0), self.code)?;
+        // No other node could repair the cold store afterwards.
+        let (rest, lost_rooms) = held.store.sleeping().salvaged().map_err(unreadable)?.unzip();
+        let (is_salvaged, lost_rooms) = (rest.is_some(), lost_rooms.flatten());
+        if let Some(lost) = lost_rooms.as_ref().filter(|_| !self.skips_damaged) {
+            let advice = "Recover another node, or continue without them with `--skip-damaged`";
+            return Err(unreadable(format!("{lost}. {advice}")).into());
+        }
+        rest.into_iter().for_each(|rest| held.store.set_sleeping(rest));
         let roster = held.store.roster();
         // A moved node has a different incarnation from the one that was removed.
         let moved = || roster.has_removed(&self.id) && !held.voters.contains(&self.id);
         let removed = roster.is_removed(&self.id, identity.incarnation) || moved();
-        Ok((self.planned(held, identity.cluster, removed)?, journal))
+        Ok((Planned { is_salvaged, lost_rooms, ..self.planned(held, identity.cluster, removed)? }, journal))
     }
 
     fn begin_on(&self, disk: &dyn Disk, planned: Planned<C>, rows: Option<Stream>) -> Result<Recovered, RecoverError> {
@@ -381,7 +405,7 @@ impl<C: Container> Recovery<C> {
         held.store =
             Store::reborn(held.store, generation, roster).for_new_cluster().time_at_most(WallClock::system().now_ms());
         let saved = held.save(self.code)?;
-        Ok(Planned { held, saved, me, recovered })
+        Ok(Planned { held, saved, me, recovered, is_salvaged: false, lost_rooms: None })
     }
 }
 
@@ -411,6 +435,9 @@ struct Planned<C: Container> {
     saved: Vec<u8>,
     me: Member,
     recovered: Recovered,
+    /// Whether the cold store is damaged and must be written again, and which rooms it has lost.
+    is_salvaged: bool,
+    lost_rooms: Option<String>,
 }
 
 impl<C: Container> Planned<C> {

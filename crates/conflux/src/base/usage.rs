@@ -62,16 +62,22 @@ pub(crate) struct Stopwatch {
     /// When the stopwatch was started.
     pub(crate) at: Instant,
     waited: Duration,
+    pretended: Duration,
 }
 
 impl Stopwatch {
     pub(crate) fn start() -> Stopwatch {
-        Stopwatch { at: Instant::now(), waited: long::total_waited() }
+        Stopwatch { at: Instant::now(), waited: long::total_waited(), pretended: long::total_pretended() }
     }
 
     /// Returns the time used between the starts of this stopwatch and of a `later` one.
     pub(crate) fn until(self, later: Stopwatch) -> Duration {
-        (later.at - self.at).saturating_sub(later.waited.saturating_sub(self.waited))
+        self.passed(later).saturating_sub(later.waited.saturating_sub(self.waited))
+    }
+
+    /// Like [`until`](Self::until), including the time for which the container waited.
+    pub(crate) fn passed(self, later: Stopwatch) -> Duration {
+        later.at - self.at + later.pretended.saturating_sub(self.pretended)
     }
 
     pub(crate) fn used(self) -> Duration {

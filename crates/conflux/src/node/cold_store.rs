@@ -1,14 +1,37 @@
-//! Reads through the cold store in the background, and has it repaired when it is damaged.
+//! Reads through the cold store in the background, and repairs it when it is damaged.
+//!
+//! If another voter's file is whole, the node receives a whole state as a diverged one does. Otherwise it continues to serve,
+//! and asks all members for the rows that it cannot read.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use conflux_core::bugs::{self, Bug};
+use conflux_core::codec::{CodecError, Reader, Writer};
 use conflux_core::level::SLEEP_LEVEL;
-use conflux_core::sleep::{Clock, Due, Sleeping, after};
-use tokio::time::sleep;
+use conflux_core::sleep::{Clock, Due, Gap, Patch, Sleeping, after, entries};
+use conflux_core::{Index, NodeName};
+use futures_util::future::join_all;
+use tokio::time::{sleep, timeout};
 
+use crate::base::process;
+use crate::disk::ColdStore;
 use crate::node::handle::Handle;
-use crate::raft::off_task;
+use crate::raft::{UNFLUSHED_BYTES_MAX, View, off_task};
+use crate::wire::{Arrival, kind};
+
+/// A node that waits for a whole state continues without it after this many checks have found no voter that has one.
+const CHECKS_MAX: u32 = 3;
+
+/// The time in which a member must answer a request for rows.
+const ANSWER_TIME: Duration = Duration::from_secs(5);
+
+/// The pause after a repair has failed doubles up to this.
+const REPAIR_PAUSE_MAX: Duration = Duration::from_secs(30);
+
+/// The maximum length of a name in a request for rows.
+const NAME_BYTES_MAX: usize = 256;
 
 /// A scan reads this many rooms or bytes at a time, with this pause in between. The next one starts after `SCAN_PAUSE`.
 const STEP: (usize, usize) = (256, 1 << 20);
@@ -42,11 +65,157 @@ pub(super) fn notice(node: &Handle) -> Option<String> {
         let text = "sleeping rooms stay in memory, because this node has no data directory";
         return (node.published.news_now().rooms_asleep > 0).then(|| text.into());
     };
-    let alone = "No other voter has a copy: restore a backup, or put back the file";
+    let advice = "No other node has a copy: put back the file, restore a backup, or continue without those rooms by \
+        `conflux recover --skip-damaged`";
     let damage = cold.damage.get().filter(|_| !node.engine.is_diverged());
-    damage
-        .map(|damage| if node.has_other_voters() { damage } else { format!("{damage}. {alone}") })
-        .or(cold.failure.get())
+    let explain = |damage| match cold.lost.get() {
+        Some(lost) => format!("{damage}. {lost}. {advice}"),
+        None => format!("{damage}. This node asks the others for the rooms that it cannot read"),
+    };
+    damage.map(explain).or(cold.failure.get())
+}
+
+/// The first byte of an answer to [`kind::ROWS`]. The entries follow it.
+const MORE: u8 = 0;
+const COMPLETE: u8 = 1;
+const UNREADABLE: u8 = 2;
+
+/// Answers a request for the rows in a gap, from the sleeping rooms at `index`. Blocks.
+fn rows_in(sleeping: &Sleeping, request: &[u8], index: Index) -> Result<Vec<u8>, String> {
+    let mut reader = Reader::new(request);
+    let mut read = || {
+        let since = Index(reader.u64("the index of a flush")?);
+        Ok::<_, CodecError>((since, reader.text("a name", NAME_BYTES_MAX)?, reader.text("a name", NAME_BYTES_MAX)?))
+    };
+    let (since, from, end) = read().map_err(|error| error.to_string())?;
+    if index < since {
+        return Err(format!("this node has not reached index {since}"));
+    }
+    let (mut answer, mut from) = (vec![MORE], from.to_owned());
+    while answer.len() < STEP.1 && answer[0] == MORE {
+        // One row at a time, so that damage here withholds only the rows that it affects.
+        match sleeping.rows_from(&from, (1, 0)).map(|mut rows| rows.pop()) {
+            Ok(Some((room, row))) if end.is_empty() || *room < *end => {
+                row.write_entry(&room, &mut answer);
+                from = after(&room);
+            }
+            Ok(_) => answer[0] = COMPLETE,
+            Err(_) => answer[0] = UNREADABLE,
+        }
+    }
+    Ok(answer)
+}
+
+/// Answers a member that asks for the rows that it cannot read.
+pub(super) fn answer_rows(node: &Arc<Handle>, arrival: Arrival) {
+    let (Some(reply), request, node) = (arrival.reply, arrival.body, node.clone()) else { return };
+    process::spawn(async move {
+        let (index, sleeping) = (node.published.index(), node.replica.sleeping());
+        match process::off_task(move || rows_in(&sleeping, &request, index)).await {
+            Ok(Ok(answer)) => reply.send(answer.into()),
+            Ok(Err(why)) => reply.refuse(&why),
+            Err(error) => reply.refuse(&error.to_string()),
+        }
+    });
+}
+
+/// Adds the rows of a gap to `patch`, from whichever of the `members` has them. On failure, returns whether
+/// every member has answered that it cannot read them either.
+async fn fill(node: &Handle, members: &[NodeName], (gap, since): (&Gap, Index), patch: &mut Patch) -> Result<(), bool> {
+    let (mut from, mut bytes, mut refusals, mut is_lost) = (gap.start(), 0, 0, true);
+    for member in members.iter().cycle() {
+        let mut request = Vec::new();
+        request.put_u64(since.0);
+        [&*from, gap.before.as_deref().unwrap_or_default()].iter().for_each(|name| request.put_bytes(name.as_bytes()));
+        let answer = timeout(ANSWER_TIME, node.request(member, kind::ROWS, request.into())).await;
+        let answer: Bytes = answer.ok().and_then(Result::ok).unwrap_or_default();
+        let mut body = answer.get(1..).unwrap_or_default();
+        let length = body.len() as u64;
+        // The sums over all rows reveal a wrong one later.
+        let rows = entries(&mut body, length).map_while(Result::ok);
+        let rows = Vec::from_iter(rows.filter(|(room, _)| **room >= *from && !gap.precedes(room)));
+        refusals = if rows.is_empty() { refusals + 1 } else { 0 };
+        from = rows.last().map_or(from, |(room, _)| after(room));
+        patch.rows.extend(rows);
+        bytes += length;
+        match answer.first() {
+            Some(&COMPLETE) => return Ok(()),
+            Some(_) => {}
+            None => is_lost = false,
+        }
+        is_lost &= bytes <= UNFLUSHED_BYTES_MAX;
+        if refusals >= members.len() || bytes > UNFLUSHED_BYTES_MAX {
+            break;
+        }
+    }
+    Err(is_lost)
+}
+
+/// Replaces the file by one with the rows that this node can read, and those that other members supply. `gaps` keeps the
+/// result of reading the file for as long as no member can fill them.
+async fn patch_file(node: &Handle, cold: &ColdStore, gaps: &mut Option<Vec<Gap>>) -> Result<(), String> {
+    let (sleeping, is_repeat) = (node.replica.sleeping(), gaps.is_some());
+    let (since, mut patch) = (sleeping.since(), Patch::default());
+    patch.gaps = match gaps.take() {
+        Some(gaps) => gaps,
+        None => {
+            off_task(node.keeper.journal(), move || sleeping.gaps().gaps).await.map_err(|error| error.to_string())?
+        }
+    };
+    let View { voters, learners, .. } = node.engine.view();
+    let members = Vec::from_iter(voters.into_iter().chain(learners).filter(|it| it != node.me()).map(|it| it.name));
+    let (mut open, mut is_lost) = (Patch::default(), true);
+    for gap in patch.gaps.clone() {
+        if let Err(is_certain) = fill(node, &members, (&gap, since), &mut patch).await {
+            is_lost &= is_certain;
+            open.gaps.push(gap);
+        }
+    }
+    if !open.gaps.is_empty() {
+        *gaps = Some(patch.gaps.clone());
+    }
+    // A gap may have only rooms that have changed since, so an incomplete patch is worth trying, too.
+    if (open.gaps.is_empty() || !is_repeat || (is_lost && cold.lost.get().is_none()))
+        && let Err(count) = node.engine.patch_rows(patch).await.map_err(|stop| stop.to_string())?
+        && !open.gaps.is_empty()
+        && is_lost
+        && cold.lost.set(Some(open.describe(count)))
+    {
+        tracing::error!("{}", open.describe(count));
+    }
+    Ok(())
+}
+
+/// Runs until the cold store is no longer damaged.
+async fn repair(node: &Handle, cold: &ColdStore) {
+    let interval = node.options.timing.election_timeout_max;
+    // The number of checks without a whole file, if this task has made the node wait for a state.
+    let (mut waiting, mut gaps, mut pause) = (None, None, interval);
+    while cold.damage.get().is_some() {
+        let voters = node.engine.view().voters;
+        let asked = voters.iter().filter(|voter| *voter != node.me()).map(|voter| node.engine.has_whole_rooms(voter));
+        let has_whole = join_all(asked).await.contains(&true);
+        waiting = waiting.filter(|_| node.engine.is_diverged()).map(|checks| if has_whole { 0 } else { checks + 1 });
+        let mut result = Ok(());
+        if waiting >= Some(CHECKS_MAX) {
+            result = node.engine.resume().await;
+        } else if has_whole && !node.engine.is_diverged() {
+            waiting = node.engine.diverge(|| cold.damage.get().is_some()).then_some(0);
+        }
+        if !has_whole && !node.engine.is_diverged() && cold.damage.get().is_some() {
+            result = patch_file(node, cold, &mut gaps).await;
+            pause = (2 * pause).min(REPAIR_PAUSE_MAX);
+        } else {
+            pause = interval;
+        }
+        if let Err(why) = result {
+            gaps = None;
+            tracing::warn!("the file of sleeping rooms could not be repaired yet: {why}");
+        }
+        if cold.damage.get().is_some() {
+            sleep(pause).await;
+        }
+    }
 }
 
 /// Runs until the node closes.
@@ -68,13 +237,10 @@ pub(super) async fn scan_and_repair(node: Arc<Handle>) {
             sleep(SCAN_PAUSE).await;
         }
     };
-    let repair = async {
-        while cold.damage.watch().find(Clone::clone).await.is_ok() {
-            if node.has_other_voters() && !node.engine.is_diverged() {
-                node.engine.diverge(|| cold.damage.get().is_some());
-            }
-            sleep(node.options.timing.election_timeout_max).await;
+    let repairs = async {
+        while cold.damage.watch().find(Clone::clone).await.is_ok() && !bugs::is(Bug::DamageStays) {
+            repair(&node, &cold).await;
         }
     };
-    tokio::join!(biased; scan, repair);
+    tokio::join!(biased; scan, repairs);
 }

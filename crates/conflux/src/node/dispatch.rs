@@ -8,6 +8,7 @@ use crate::base::process;
 use crate::base::responder_pool::ResponderPool;
 use crate::channel::Inbox;
 use crate::message::{Calls, Compared, DecidedCalls, Expect, Message, Postponed, Predicted, StateWanted};
+use crate::node::cold_store;
 use crate::node::core::Core;
 use crate::node::presence::report::PresenceReport;
 use crate::raft::Engine;
@@ -90,6 +91,7 @@ impl Core {
             kind::ROSTER | kind::HAND_OVER => self.requests.serve(self.membership.clone(), arrival),
             kind::UPGRADE | kind::LEVEL => self.requests.serve(self.upgrades.clone(), arrival),
             kind::PURGE => self.requests.serve(self.purges.clone(), arrival),
+            kind::ROWS => cold_store::answer_rows(&self.node, arrival),
             kind::PURGED => self.purges.answer_progress(arrival),
             kind::CALLS => {
                 if let Ok(calls) = Calls::decode(&arrival.body)

@@ -55,17 +55,25 @@ pub enum CompactError {
 }
 
 impl Core {
-    /// Takes a backup that includes everything committed before this call.
-    pub(crate) async fn back_up(&self) -> Result<BackupReader, TakeError> {
+    /// Takes a backup that includes everything committed before this call. With `skips_damaged`, it lacks the sleeping
+    /// rooms that cannot be read.
+    pub(crate) async fn back_up(&self, skips_damaged: bool) -> Result<BackupReader, TakeError> {
         self.reader.read_barrier(self.node.options.deadline).await?;
-        let store = self.node.replica.freeze();
+        let mut store = self.node.replica.freeze();
         let (cluster, generation, index) = (self.node.cluster(), store.generation(), store.index());
         // The state may be large, so serialize it off the threads that handle messages.
-        let saved = crate::base::process::off_task(move || store.save());
-        let saved = saved.await.map_err(|error| TakeError::Save(error.to_string()))?;
-        let damage = || self.node.keeper.journal().cold()?.damage.get();
-        let store = saved
-            .map_err(|error| TakeError::Save(damage().unwrap_or_else(|| Halt::Digest { index, error }.to_string())))?;
+        let is_damaged = self.node.keeper.journal().cold().is_some_and(|cold| cold.damage.get().is_some());
+        let saved = crate::base::process::off_task(move || {
+            let lost =
+                if is_damaged || skips_damaged { store.salvage().map_err(|error| error.to_string())? } else { None };
+            match lost {
+                Some(lost) if skips_damaged => tracing::warn!("a backup lacks rooms: {lost}"),
+                Some(lost) => return Err(format!("{lost}. `conflux backup --skip-damaged` saves the other rooms")),
+                None => {}
+            }
+            store.save().map_err(|error| Halt::Digest { index, error }.to_string())
+        });
+        let store = saved.await.map_err(|error| error.to_string()).flatten().map_err(TakeError::Save)?;
         Ok(BackupReader::new((cluster, generation, index), store))
     }
 

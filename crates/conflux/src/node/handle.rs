@@ -57,8 +57,8 @@ pub(crate) struct Options {
     pub(crate) test_clock: Option<Arc<TestClock>>,
     /// Whether the random numbers for methods derive from a test's seed instead of the operating system's randomness.
     pub(crate) is_seeded: bool,
-    /// Whether a new cluster starts at the highest format level or the lowest, if a test has fixed that.
-    pub(crate) starts_at_highest_level: Option<bool>,
+    /// The format level at which a new cluster starts, if a test has fixed that.
+    pub(crate) first_level: Option<u8>,
     /// The functions that run effects, by kind.
     pub(crate) effects: Vec<(String, Runner)>,
     /// The function for all other kinds.
@@ -169,9 +169,12 @@ impl Handle {
         self.engine.view().voters.iter().any(|voter| voter != self.me())
     }
 
-    /// Returns whether this node's cold store is damaged, and no other voter has a copy.
+    /// Returns whether this node's cold store is damaged, and no other node has supplied its rooms.
     pub(crate) fn has_lost_rooms(&self) -> bool {
-        self.keeper.journal().cold().is_some_and(|cold| cold.damage.get().is_some()) && !self.has_other_voters()
+        self.keeper
+            .journal()
+            .cold()
+            .is_some_and(|cold| cold.lost.get().is_some() || (cold.damage.get().is_some() && !self.has_other_voters()))
     }
 
     /// Stops serving because of a fatal error.

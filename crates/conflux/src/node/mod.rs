@@ -24,6 +24,7 @@ mod propose;
 pub(crate) mod purge;
 pub(crate) mod read;
 mod report;
+mod scheduler;
 mod shutdown;
 mod signals;
 mod tasks;

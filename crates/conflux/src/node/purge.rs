@@ -9,8 +9,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use conflux_core::level::purge_digest;
-use conflux_core::{FORMAT_LEVEL, NodeName};
+use conflux_core::NodeName;
+use conflux_core::level::USERS_LEVEL;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 use serde::{Deserialize, Serialize};
@@ -36,6 +36,12 @@ const RETRY_PAUSE: Duration = Duration::from_secs(5);
 /// A purge asks each member this often, and waits this long for one that answers but has not finished.
 const ASK_PAUSE: Duration = Duration::from_millis(100);
 const WAIT_MAX: Duration = Duration::from_secs(60);
+
+/// A purge waits this long for the sweep of an upgrade.
+const SWEEP_WAIT_MAX: Duration = Duration::from_secs(30);
+
+const UNSWEPT: &str = "sleeping rooms still have their state from before the last upgrade. Purge again once \
+    `conflux status` no longer shows that they are being adapted";
 
 /// The result of [`Node::purge`](crate::Node::purge).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -104,7 +110,7 @@ impl Purges {
             let age = self.node.options.forget_after.filter(|_| self.node.engine.leading().is_some())?;
             let news = self.node.published.news_now();
             let ahead = Duration::from_millis(news.time_ms.saturating_sub(self.node.options.wall_clock.now_ms()));
-            if news.level? < FORMAT_LEVEL {
+            if news.level? < USERS_LEVEL {
                 return Some(format!("--forget-after has no effect, because {NEEDS_LEVEL}"));
             }
             (ahead > age / 4).then(|| {
@@ -115,13 +121,37 @@ impl Purges {
 
     /// Commits a purge, and waits for the members that answer.
     pub(crate) async fn purge(&self) -> Result<Purge, MemberError> {
+        let is_converting = || self.node.published.news_now().is_converting;
         let (patience, answer_time) = (self.node.options.deadline, self.node.options.timing.election_timeout_max * 4);
-        self.requests.ask(self, kind::PURGE, Bytes::new(), Instant::now() + patience, patience, answer_time).await?;
-        self.reader.read_barrier(patience).await.map_err(|error| MemberError::Pending(patience, error.to_string()))?;
+        let catch_up = async || {
+            self.reader.read_barrier(patience).await.map_err(|error| MemberError::Pending(patience, error.to_string()))
+        };
+        // The sweep after an upgrade copies the earlier states to the log, so a purge is complete only after it.
+        let until = Instant::now() + SWEEP_WAIT_MAX;
+        let is_unswept = loop {
+            let was_converting = is_converting();
+            self.requests
+                .ask(self, kind::PURGE, Bytes::new(), Instant::now() + patience, patience, answer_time)
+                .await?;
+            catch_up().await?;
+            if !was_converting && !is_converting() {
+                break false;
+            }
+            while is_converting() && Instant::now() < until {
+                sleep(ASK_PAUSE).await;
+            }
+            if is_converting() {
+                break true;
+            }
+        };
         let before_ms = self.node.published.news_now().purged_before;
         let View { voters, learners, .. } = self.node.engine.view();
         let names = BTreeSet::from_iter(voters.into_iter().chain(learners).map(|member| member.name));
-        Ok(Purge { before_ms, members: join_all(names.iter().map(|name| self.await_member(name, before_ms))).await })
+        let mut members = join_all(names.iter().map(|name| self.await_member(name, before_ms))).await;
+        for member in members.iter_mut().filter(|_| is_unswept) {
+            member.pending.get_or_insert_with(|| UNSWEPT.into());
+        }
+        Ok(Purge { before_ms, members })
     }
 
     async fn await_member(&self, name: &NodeName, before_ms: u64) -> MemberPurge {
@@ -193,8 +223,8 @@ impl Purges {
         self.node.activity.forget_before(before_ms);
         let is_due =
             before_ms >= news.purged_before + age_ms / 8 && self.node.published.content_ms() >= news.purged_before;
-        if let Some(term) = self.node.engine.leading().filter(|_| is_due && news.level >= Some(FORMAT_LEVEL)) {
-            let mark = Mark { settled: vec![purge_digest(before_ms)], ..Mark::default() };
+        if let Some(term) = self.node.engine.leading().filter(|_| is_due && news.level >= Some(USERS_LEVEL)) {
+            let mark = Mark { purge: Some(before_ms), ..Mark::default() };
             self.mailbox.commit_mark(term, mark, self.node.options.deadline).await;
         }
     }
@@ -210,7 +240,8 @@ impl Purges {
         if published.snapshot_purged_before() < before_ms {
             engine.snapshot_now().await.map_err(|stop| stop.to_string())?;
         }
-        engine.erase_rows(before_ms).await?;
+        // A damaged file must not keep the others from being erased.
+        let rows_erased = engine.erase_rows(before_ms).await;
         let is_old = |batch: &[u8]| replica.time_of_batch(batch).is_some_and(|time_ms| time_ms <= before_ms);
         engine.purge_through(&is_old).await.map_err(|stop| stop.to_string())?;
         let journal = keeper.journal().clone();
@@ -221,7 +252,7 @@ impl Purges {
             process::off_task(move || replica.forget_history(before_ms)).await.map_err(|error| error.to_string())??;
             left.retain(|path| std::path::absolute(path).ok() != std::path::absolute(directory).ok());
         }
-        Ok(left.iter().map(|path| path.display().to_string()).collect())
+        rows_erased.map(|()| left.iter().map(|path| path.display().to_string()).collect())
     }
 }
 
@@ -237,7 +268,7 @@ impl LeaderService for Purges {
             {
                 return not_done();
             }
-            if self.node.published.news_now().level < Some(FORMAT_LEVEL) {
+            if self.node.published.news_now().level < Some(USERS_LEVEL) {
                 return LeaderReply::Refused(NEEDS_LEVEL.into());
             }
             match self.mailbox.commit_mark(term, Mark { purges: true, ..Mark::default() }, patience).await {

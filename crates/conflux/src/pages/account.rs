@@ -17,6 +17,16 @@ pub trait Account: Send + Sync {
         None
     }
 
+    /// Like [`charge_views`](Self::charge_views), for the reserve that serves pages with quick views while others wait.
+    fn charge_reserve(&self, spent: Duration) -> Option<Instant> {
+        self.charge_views(spent)
+    }
+
+    /// Returns the place of the page's user in the line. Among the pages that wait, the earliest goes first.
+    fn next_turn(&self) -> Option<Instant> {
+        None
+    }
+
     /// Is called with the size of each update when it is built, and with 0 once it has been sent.
     fn hold_update(&self, bytes: usize) {
         let _ = bytes;
@@ -32,3 +42,8 @@ pub trait Account: Send + Sync {
         let _ = (code, message);
     }
 }
+
+/// The account of work that only takes its turn among the rooms.
+pub struct Unlimited;
+
+impl Account for Unlimited {}

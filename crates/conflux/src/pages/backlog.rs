@@ -15,6 +15,7 @@ pub(super) type PageId = u64;
 pub(super) enum Reason {
     Answer,
     View,
+    Query,
     /// The page has sent signals, or those of others have changed.
     Signal,
 }
@@ -34,7 +35,7 @@ impl Backlog {
     }
 
     pub(super) fn has_room(&self, room: &Option<RoomName>) -> bool {
-        [Reason::Answer, Reason::View, Reason::Signal]
+        [Reason::Answer, Reason::View, Reason::Query, Reason::Signal]
             .into_iter()
             .any(|reason| self.pages.contains_key(&(room.clone(), reason)))
     }

@@ -10,10 +10,12 @@ use std::time::Duration;
 
 use conflux_core::bugs::{self, Bug};
 use conflux_core::ids::PageCall;
+use conflux_core::runtime::Liveness;
 use conflux_core::{Caller, RoomName, long};
 use futures_core::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
+use tokio::sync::Semaphore;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
@@ -24,7 +26,7 @@ use crate::base::process;
 use crate::base::usage::Stopwatch;
 use crate::pages::backlog::{Backlog, Lane, PageId, Reason};
 use crate::pages::sent_signals::{SentSignals, Signal};
-use crate::pages::tab::{Link, Tab};
+use crate::pages::tab::{Link, OpenQuery, Pool, Tab};
 use crate::pages::update::{self, Caches, OpenView, Round, ViewKey, Watch};
 
 pub(super) const NO_LEADER: &str = "this node has no leader";
@@ -54,6 +56,11 @@ const PLANNED_MIN: usize = 64;
 /// A view that ran out of time runs again after a pause, which doubles from the first of these to the second.
 const RETRY_PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
 
+/// The number of sleeping rooms that are read at a time.
+const READS_MAX: usize = 8;
+
+const POSTPONED: &str = "the views of an address take more than its share of the time, so its pages skip states";
+
 /// A page that does not read may pile up this many answers.
 const ANSWERS_MAX: usize = 64 * PageCall::WINDOW as usize;
 
@@ -72,6 +79,11 @@ pub(super) enum Command {
         id: PageId,
         link: Arc<Link>,
         principal: Principal,
+    },
+    Query {
+        id: PageId,
+        link: Arc<Link>,
+        query: Box<OpenQuery>,
     },
     Close {
         id: PageId,
@@ -108,6 +120,9 @@ pub(super) struct Hub {
     node: Arc<dyn JsonNode>,
     commands: UnboundedReceiver<Command>,
     answers: FuturesUnordered<BoxFuture<'static, Answer>>,
+    /// The pages whose sleeping rooms are being read, and the permits for those reads.
+    reads: FuturesUnordered<BoxFuture<'static, PageId>>,
+    readers: Arc<Semaphore>,
     tabs: BTreeMap<PageId, Tab>,
     /// The open views of each room that are not stale.
     by_room: Lookup<RoomName, BTreeSet<(PageId, u32)>>,
@@ -136,6 +151,8 @@ impl Hub {
             node,
             commands,
             answers: FuturesUnordered::new(),
+            reads: FuturesUnordered::new(),
+            readers: Arc::new(Semaphore::new(READS_MAX)),
             tabs: BTreeMap::new(),
             by_room: Lookup::new(),
             subscriptions: BTreeSet::new(),
@@ -186,6 +203,7 @@ impl Hub {
                     None => return,
                 },
                 Some(answer) = self.answers.next() => self.handle_command(Command::Answer(answer)),
+                Some(id) = self.reads.next() => self.resume(id),
                 () = sleep_until(again.unwrap_or_else(Instant::now)), if again.is_some() => {}
                 () = std::future::ready(()), if !self.backlog.is_empty() => {}
             }
@@ -208,18 +226,20 @@ impl Hub {
         while let Some(Some(answer)) = tokio::task::unconstrained(self.answers.next()).now_or_never() {
             self.handle_command(Command::Answer(answer));
         }
+        while !self.reads.is_empty()
+            && let Some(Some(id)) = self.reads.next().now_or_never()
+        {
+            self.resume(id);
+        }
         let due = ..=(Instant::now(), PageId::MAX);
         if !self.signalling.is_empty() && self.signals_at <= due.end.0 {
             self.signals_at = due.end.0 + SIGNAL_PAUSE;
             std::mem::take(&mut self.signalling).into_iter().for_each(|id| self.enqueue(id));
         }
         let mut resumed = Vec::from_iter(self.postponed.extract_if(due, |_| true).map(|(_, id)| id));
-        // The pages of an address in debt take turns.
-        resumed.sort_by_key(|id| self.tabs.get(id).map(|tab| tab.served_at));
-        for id in resumed {
-            self.tabs.entry(id).and_modify(|tab| tab.is_postponed = false);
-            self.enqueue(id);
-        }
+        // The users of an address in debt take turns, and so do the pages of each user.
+        resumed.sort_by_cached_key(|id| self.tabs.get(id).map(|tab| (tab.link.account.next_turn(), tab.served)));
+        resumed.into_iter().for_each(|id| self.resume(id));
         for (_, id) in Vec::from_iter(self.retries.extract_if(due, |_| true)) {
             let views = self.tabs.get_mut(&id).into_iter().flat_map(|tab| tab.views.values_mut());
             views.filter(|view| view.is_late).for_each(OpenView::invalidate);
@@ -227,9 +247,17 @@ impl Hub {
         }
     }
 
-    /// Puts a page into the backlog if it has answers, stale views or unchecked signals.
+    fn resume(&mut self, id: PageId) {
+        self.tabs.entry(id).and_modify(|tab| tab.is_postponed = false);
+        self.enqueue(id);
+    }
+
+    /// Puts a page into the backlog if it has a query, answers, stale views or unchecked signals.
     fn enqueue(&mut self, id: PageId) {
         let Some(tab) = self.tabs.get_mut(&id).filter(|tab| !tab.is_postponed) else { return };
+        if let Some(query) = &tab.query {
+            return self.backlog.join((query.0.room.clone(), Reason::Query), id, &mut tab.lanes);
+        }
         if !tab.answers.is_empty() {
             return self.backlog.join((tab.answers_room.clone(), Reason::Answer), id, &mut tab.lanes);
         }
@@ -245,6 +273,11 @@ impl Hub {
     fn handle_command(&mut self, command: Command) {
         match command {
             Command::Open { id, link, principal } => drop(self.tabs.insert(id, Tab::new(link, principal))),
+            Command::Query { id, link, query } => {
+                let principal = Principal::User(query.0.caller.clone());
+                self.tabs.insert(id, Tab { query: Some(query), ..Tab::new(link, principal) });
+                self.enqueue(id);
+            }
             Command::Close { id } => self.close(id),
             Command::Renew { id, caller } => {
                 let Some(tab) = self.tabs.get_mut(&id) else { return };
@@ -270,8 +303,8 @@ impl Hub {
             Command::Signal { id, signal } => {
                 let (Some(tab), Some(users)) = (self.tabs.get_mut(&id), self.node.users()) else { return };
                 let Some(caller) = tab.principal.user() else { return };
-                let signals =
-                    tab.signals.get_or_insert_with(|| Box::new(SentSignals::new(users.signals().clone(), caller)));
+                let new = || Box::new(SentSignals::new(users.signals().clone(), caller, tab.link.source));
+                let signals = tab.signals.get_or_insert_with(new);
                 let (room, is_first) = (signal.room.clone(), signals.waiting.is_empty());
                 match signals.push(signal, &*tab.link.account) {
                     Some(text) => self.handle_command(Command::Answer(Answer { id, room, text })),
@@ -401,10 +434,9 @@ impl Hub {
         for turn in plans.chunk_by(|one, other| one.0 == other.0) {
             let (turn_begun, mut count) = (now, 0);
             while let Some(planned) = turn.get(count).filter(|_| !is_over) {
-                now = self.check_signal(planned.1, &round, now);
-                now = self.update(planned, &mut round, now);
+                now = self.serve_page(planned, &mut round, now);
                 count += 1;
-                let elapsed = now.at - begun.at;
+                let elapsed = begun.passed(now);
                 is_over = elapsed > time_max + 2 * round.shared_time;
                 if elapsed > SHORT_ROUND {
                     long::goes_on();
@@ -424,61 +456,102 @@ impl Hub {
         self.caches = round.into_caches(|room| self.backlog.has_room(room));
     }
 
-    /// Checks one of a page's signals, unless the page must wait. Returns the time afterwards.
-    fn check_signal(&mut self, id: PageId, round: &Round<'_>, begun: Stopwatch) -> Stopwatch {
-        let Some(tab) = self.tabs.get_mut(&id).filter(|tab| !tab.is_postponed) else { return begun };
-        let signals = tab.signals.as_mut().filter(|signals| !signals.waiting.is_empty());
-        let Some((signals, caller)) = signals.zip(tab.principal.user()) else { return begun };
-        if let Some(until) = tab.link.account.charge_views(Duration::ZERO) {
-            tab.is_postponed = true;
-            self.postponed.insert((until, id));
-            return begun;
-        }
-        // A page that does not read loses the reasons beyond a few.
-        let refusal = signals.check_one(&*round.state, caller, &*tab.link.account);
-        tab.answers.extend(refusal.filter(|_| tab.answers.len() < ANSWERS_MAX / 2));
-        let ended = Stopwatch::start();
-        tab.link.account.charge_views(begun.until(ended));
-        ended
-    }
-
-    /// Builds a page's update, unless it must wait or needs none. Returns the time afterwards.
-    fn update(&mut self, (lane, id, last): &Planned, round: &mut Round<'_>, begun: Stopwatch) -> Stopwatch {
+    /// Gives a page its turn, unless it must wait or needs none. Returns the time afterwards.
+    fn serve_page(&mut self, (lane, id, last): &Planned, round: &mut Round<'_>, begun: Stopwatch) -> Stopwatch {
         let Some(tab) = self.tabs.get_mut(id) else { return begun };
         if let Ok(place) = tab.lanes.binary_search(lane) {
             tab.lanes.remove(place);
         }
         // An idle page keeps no allocation.
         tab.lanes.shrink_to_fit();
-        if tab.is_postponed || (tab.answers.is_empty() && !tab.views.values().any(|view| view.is_stale)) {
+        if tab.is_postponed {
             return begun;
         }
-        {
-            let mut shared = tab.link.lock();
-            shared.was_skipped = shared.is_busy;
-            if shared.is_busy {
-                return begun;
+        let is_behind = !tab.answers.is_empty() || tab.views.values().any(|view| view.is_stale);
+        let has_signal = tab.signals.as_ref().is_some_and(|signals| !signals.waiting.is_empty());
+        if !has_signal && tab.query.is_none() && (!is_behind || tab.link.skips_update()) {
+            return begun;
+        }
+        let Some(pool) = self.admit(*id, round) else { return begun };
+        let tab = self.tabs.get_mut(id).expect("the page was admitted");
+        if let Some((query, result)) = tab.query.take().map(|query| *query) {
+            let (room, reader) = (query.room.as_ref(), (query.reader, &*query.name));
+            if !result.is_closed() {
+                let _ =
+                    result.send(round.state.run_live(room, reader, &query.caller, &query.args, Liveness::Once).value);
             }
+            let ended = Stopwatch::start();
+            tab.charge(pool, begun.until(ended));
+            self.tabs.remove(id);
+            return ended;
         }
-        if let Some(until) = tab.link.account.charge_views(Duration::ZERO) {
-            tab.is_postponed = true;
-            self.postponed.insert((until, *id));
-            return begun;
+        if let Some((signals, caller)) = tab.signals.as_mut().zip(tab.principal.user()) {
+            // A page that does not read loses the reasons beyond a few.
+            let refusal = signals.check_one(&*round.state, caller, &*tab.link.account);
+            tab.answers.extend(refusal.filter(|_| tab.answers.len() < ANSWERS_MAX / 2));
         }
+        if !has_signal || ((is_behind || !tab.answers.is_empty()) && !tab.link.skips_update()) {
+            return self.update((*id, *last), pool, round, begun);
+        }
+        let ended = Stopwatch::start();
+        tab.charge(pool, begun.until(ended));
+        // A quick signal says nothing about the page's views.
+        tab.served = Some((begun.at, begun.until(ended).max(tab.served.map_or(Duration::ZERO, |(_, took)| took))));
+        ended
+    }
+
+    /// Returns the pool that pays for a page's turn. Returns `None` if the page must wait for its account, or until its
+    /// sleeping rooms are read. Those are read on other threads, so that this task then finds them in the file's cache.
+    fn admit(&mut self, id: PageId, round: &Round<'_>) -> Option<Pool> {
+        let tab = self.tabs.get_mut(&id)?;
+        let pool = tab.pool().inspect_err(|until| {
+            tab.link.account.log("user_views", POSTPONED);
+            self.postponed.insert((*until, id));
+        });
+        let has_read = pool.is_err() || std::mem::take(&mut tab.has_read);
+        let reads = Vec::from_iter(tab.rooms().filter(|_| !has_read).filter_map(|room| round.state.read_ahead(room)));
+        tab.is_postponed = pool.is_err() || !reads.is_empty();
+        if !reads.is_empty() {
+            let readers = self.readers.clone();
+            let read = async move {
+                for read in reads {
+                    let _permit = readers.acquire().await;
+                    read.await;
+                }
+                id
+            };
+            tab.has_read = true;
+            self.reads.push(read.boxed());
+        }
+        pool.ok().filter(|_| !tab.is_postponed)
+    }
+
+    /// Builds a page's update. Returns the time afterwards.
+    fn update(
+        &mut self,
+        (id, last): (PageId, Option<u64>),
+        pool: Pool,
+        round: &mut Round<'_>,
+        begun: Stopwatch,
+    ) -> Stopwatch {
+        let Some(tab) = self.tabs.get_mut(&id) else { return begun };
         for (number, view) in tab.views.iter().filter(|(_, view)| view.is_stale && view.watch != Watch::Once) {
-            view.room().map(|room| self.by_room.entry(room.clone()).or_default().insert((*id, *number)));
+            view.room().map(|room| self.by_room.entry(room.clone()).or_default().insert((id, *number)));
         }
-        tab.served_at = begun.at;
+        let has_views = tab.views.values().any(|view| view.is_stale);
         let items = round.changes(&tab.principal, &mut tab.views, &*tab.link.account, begun);
         let ended = Stopwatch::start();
         let now = ended.at;
-        tab.link.account.charge_views(begun.until(ended));
+        tab.charge(pool, begun.until(ended));
+        if has_views {
+            tab.served = Some((begun.at, begun.until(ended)));
+        }
         if !tab.views.values().any(|view| view.is_late) {
             tab.retry = None;
         } else if tab.retry.is_none_or(|(at, _)| at <= now) {
             let pause = tab.retry.map_or(RETRY_PAUSES.0, |(_, pause)| (pause * 2).min(RETRY_PAUSES.1));
             tab.retry = Some((now + pause, pause));
-            self.retries.insert((now + pause, *id));
+            self.retries.insert((now + pause, id));
         }
         if !items.is_empty() || !tab.answers.is_empty() {
             let last = last.filter(|last| *last > tab.last);

@@ -21,10 +21,12 @@ use std::time::Duration;
 use conflux_core::bugs::{self, Bug};
 use conflux_core::ids::PageCall;
 use conflux_core::room_access::{HAS_NO_ROOMS, NEEDS_ROOM};
-use conflux_core::{Caller, RoomName, reason};
+use conflux_core::runtime::ViewValue;
+use conflux_core::{Caller, RoomName, ViewError, reason};
 use futures_util::FutureExt;
 use serde_json::Value;
 use tokio::sync::mpsc::UnboundedSender;
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::api::json::{JsonNode, PageOrder};
@@ -35,8 +37,9 @@ use crate::pages::tab::Link;
 use crate::pages::update::ViewKey;
 
 pub use crate::api::json::Principal;
-pub use account::Account;
+pub use account::{Account, Unlimited};
 pub use sent_signals::Signal;
+pub use tab::Query;
 pub use update::Watch;
 
 /// The time that a new page waits for its node to catch up with the leader.
@@ -86,7 +89,6 @@ pub struct Page {
     hub: UnboundedSender<Command>,
     link: Arc<Link>,
     principal: Principal,
-    source: u64,
     /// The size of the arguments of each open view.
     views: BTreeMap<u32, usize>,
     /// The sum of those sizes.
@@ -103,6 +105,12 @@ impl Pages {
         Pages { node, hub: Mutex::default(), last_id: AtomicU64::new(0) }
     }
 
+    /// Returns the id of the node.
+    #[must_use]
+    pub fn node_id(&self) -> &str {
+        self.node.id()
+    }
+
     /// Connects a page, once this node has everything that was committed before. The page may come from another node,
     /// and must not see an older state here.
     ///
@@ -117,15 +125,35 @@ impl Pages {
             account.log("user_unavailable", &why);
             return Err("this cluster admits no users now");
         }
-        let (id, link) = (self.last_id.fetch_add(1, Ordering::Relaxed), Arc::new(Link::new(key, sent, account)));
+        let (id, link) =
+            (self.last_id.fetch_add(1, Ordering::Relaxed), Arc::new(Link::new(key, source, sent, account)));
         let has_rooms = users.has_rooms();
+        let hub = self.hub();
+        hub.send(Command::Open { id, link: link.clone(), principal: principal.clone() }).map_err(|_| hub::NO_LEADER)?;
+        let (node, views) = (self.node.clone(), BTreeMap::new());
+        Ok(Page { id, node, hub, link, principal, views, argument_bytes: 0, has_rooms, has_update_out: false })
+    }
+
+    /// Runs a query on a state that includes every call that has ended at any node. It takes its turn as a page's view does.
+    ///
+    /// # Errors
+    /// The outer error says why the node cannot run the query now.
+    pub async fn query(&self, query: Query, account: Arc<dyn Account>) -> Result<Result<ViewValue, ViewError>, String> {
+        self.node.linearizable_index().await.map_err(|error| error.to_string())?;
+        let (id, link) = (self.last_id.fetch_add(1, Ordering::Relaxed), Arc::new(Link::new(0, 0, 0, account)));
+        let ((sender, result), hub) = (oneshot::channel(), self.hub());
+        // A task that has ended drops the sender.
+        let _ = hub.send(Command::Query { id, link: link.clone(), query: Box::new((query, sender)) });
+        result.await.map_err(|_| link.lock().end.unwrap_or(hub::NO_LEADER).into())
+    }
+
+    /// Returns the queue of the task that computes updates, and starts that task if necessary.
+    fn hub(&self) -> UnboundedSender<Command> {
         let mut known = self.hub.lock().unwrap_or_else(PoisonError::into_inner);
         let running = known.as_ref().and_then(|hub| hub.upgrade()).filter(|hub| !hub.is_closed());
         let hub = running.unwrap_or_else(|| Hub::start(self.node.clone()));
         *known = Some(hub.downgrade());
-        hub.send(Command::Open { id, link: link.clone(), principal: principal.clone() }).map_err(|_| hub::NO_LEADER)?;
-        let (node, views) = (self.node.clone(), BTreeMap::new());
-        Ok(Page { id, node, hub, link, principal, source, views, argument_bytes: 0, has_rooms, has_update_out: false })
+        hub
     }
 }
 
@@ -217,7 +245,7 @@ impl Page {
             shared.highest = shared.highest.max(number);
         }
         let call = PageCall { page: self.link.key, number };
-        let order = PageOrder { call, oldest_open: oldest, first_try: since, source: self.source };
+        let order = PageOrder { call, oldest_open: oldest, first_try: since, source: self.link.source };
         let users = self.node.users().expect("a page is only opened on a node with users");
         let audience = self.audience(room.is_some());
         match users.perform_as(

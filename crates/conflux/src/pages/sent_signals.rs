@@ -45,8 +45,8 @@ pub(super) struct SentSignals {
 }
 
 impl SentSignals {
-    pub(super) fn new(board: Arc<Board>, caller: &Caller) -> SentSignals {
-        SentSignals { publisher: Publisher::new(board, Some(caller.id())), waiting: Vec::new() }
+    pub(super) fn new(board: Arc<Board>, caller: &Caller, source: u64) -> SentSignals {
+        SentSignals { publisher: Publisher::new(board, Some(caller.id())).at_address(source), waiting: Vec::new() }
     }
 
     /// Queues a signal, or returns the answer that refuses it.

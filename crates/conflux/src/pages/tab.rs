@@ -5,7 +5,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 use std::time::Duration;
 
-use conflux_core::RoomName;
+use conflux_core::runtime::{Reader, ViewValue};
+use conflux_core::{Caller, RoomName, ViewError};
+use serde_json::Value;
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::api::json::{JsonOutcome, Principal};
@@ -15,9 +18,34 @@ use crate::pages::backlog::Lane;
 use crate::pages::sent_signals::SentSignals;
 use crate::pages::update::OpenView;
 
+/// A page whose last update took less than this may use its account's reserve.
+const QUICK_UPDATE: Duration = Duration::from_millis(5);
+
+/// A single run of a view, of a signal's function or of its audience.
+#[expect(missing_docs, reason = "they are the arguments of a view")]
+pub struct Query {
+    pub room: Option<RoomName>,
+    pub reader: Reader,
+    pub name: String,
+    pub caller: Caller,
+    pub args: Vec<Value>,
+}
+
+/// A query, and the sender of its result.
+pub(super) type OpenQuery = (Query, oneshot::Sender<Result<ViewValue, ViewError>>);
+
+/// The part of an account from which a page's work is paid.
+#[derive(Clone, Copy)]
+pub(super) enum Pool {
+    Main,
+    Reserve,
+}
+
 /// The part of a page that its connection and the task that computes updates share.
 pub(super) struct Link {
     pub(super) key: u128,
+    /// See [`Hello::source`](super::Hello::source).
+    pub(super) source: u64,
     pub(super) account: Arc<dyn Account>,
     shared: Mutex<Shared>,
 }
@@ -38,8 +66,8 @@ pub(super) struct Shared {
 }
 
 impl Link {
-    pub(super) fn new(key: u128, highest: u64, account: Arc<dyn Account>) -> Link {
-        Link { key, account, shared: Mutex::new(Shared { highest, ..Shared::default() }) }
+    pub(super) fn new(key: u128, source: u64, highest: u64, account: Arc<dyn Account>) -> Link {
+        Link { key, source, account, shared: Mutex::new(Shared { highest, ..Shared::default() }) }
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, Shared> {
@@ -52,6 +80,13 @@ impl Link {
         let waker = shared.waker.take();
         drop(shared);
         waker.into_iter().for_each(Waker::wake);
+    }
+
+    /// Returns whether the previous update has yet to be sent. If so, the page asks for its turn when it has been.
+    pub(super) fn skips_update(&self) -> bool {
+        let mut shared = self.lock();
+        shared.was_skipped = shared.is_busy;
+        shared.is_busy
     }
 
     pub(super) fn deliver(&self, update: String) {
@@ -86,9 +121,14 @@ pub(super) struct Tab {
     pub(super) answers_room: Option<RoomName>,
     /// The number of the latest call that an update has reported as included in the views.
     pub(super) last: u64,
-    pub(super) served_at: Instant,
-    /// Whether the page waits for its account.
+    /// When the last update was built, and how long that took.
+    pub(super) served: Option<(Instant, Duration)>,
+    /// Whether the page waits for its account, or for its sleeping rooms to be read.
     pub(super) is_postponed: bool,
+    /// Whether the sleeping rooms for its next turn have been read.
+    pub(super) has_read: bool,
+    /// Set if the tab stands for a query, and ends with it.
+    pub(super) query: Option<Box<OpenQuery>>,
     /// The lanes of the backlog in which the page waits, sorted. The first that has its turn updates all views.
     pub(super) lanes: Vec<Lane>,
     /// When the views that ran out of time run again, and the pause that ends then.
@@ -106,11 +146,39 @@ impl Tab {
             answers: Vec::new(),
             answers_room: None,
             last: 0,
-            served_at: Instant::now(),
+            served: None,
+            has_read: false,
+            query: None,
             is_postponed: false,
             lanes: Vec::new(),
             retry: None,
             signals: None,
         }
+    }
+
+    /// Returns the pool that pays for the page's next turn, or the time until which the page must wait.
+    pub(super) fn pool(&self) -> Result<Pool, Instant> {
+        let Some(until) = self.link.account.charge_views(Duration::ZERO) else { return Ok(Pool::Main) };
+        let was_quick = self.served.is_some_and(|(_, took)| took < QUICK_UPDATE);
+        let mut stale = self.views.values().filter(|view| view.is_stale);
+        let has_signal = self.signals.as_ref().is_some_and(|signals| !signals.waiting.is_empty());
+        if self.query.is_some() || (has_signal && !was_quick) || stale.any(|view| !was_quick || view.is_new()) {
+            return Err(until);
+        }
+        self.link.account.charge_reserve(Duration::ZERO).map_or(Ok(Pool::Reserve), |later| Err(later.min(until)))
+    }
+
+    pub(super) fn charge(&self, pool: Pool, spent: Duration) {
+        match pool {
+            Pool::Main => self.link.account.charge_views(spent),
+            Pool::Reserve => self.link.account.charge_reserve(spent),
+        };
+    }
+
+    /// Returns the rooms that the page's next turn reads.
+    pub(super) fn rooms(&self) -> impl Iterator<Item = &RoomName> {
+        let views = self.views.values().filter(|view| view.is_stale).filter_map(OpenView::room);
+        let signal = self.signals.as_ref().and_then(|signals| signals.waiting.first()?.room.as_ref());
+        views.chain(signal).chain(self.query.as_ref().and_then(|query| query.0.room.as_ref()))
     }
 }

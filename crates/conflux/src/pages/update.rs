@@ -148,6 +148,11 @@ impl OpenView {
         self.is_audience_stale |= !bugs::is(Bug::AudienceAskedOnce);
     }
 
+    /// Returns whether the view has never run.
+    pub(super) fn is_new(&self) -> bool {
+        self.sent.is_none()
+    }
+
     pub(super) fn room(&self) -> Option<&RoomName> {
         self.key.as_ref()?.0.0.as_ref()
     }

@@ -38,6 +38,28 @@ impl Engine {
         still
     }
 
+    /// Undoes [`diverge`](Self::diverge) for a replica whose state is right, and applies the entries that it has skipped.
+    pub(crate) async fn resume(&self) -> Result<(), String> {
+        let _alone = self.compacting.lock().await;
+        let (replica, log, position) = (self.replica.clone(), self.log.clone(), self.position.clone());
+        let diverged = self.diverged.clone();
+        let resumed = off_task(&self.log.journal, move || {
+            loop {
+                let mut there = position.lock().unwrap_or_else(PoisonError::into_inner);
+                if !there.apply_skipped(&*replica, &log)? {
+                    diverged.send(false);
+                    return Ok(());
+                }
+            }
+        });
+        resumed.await.map_err(|error| error.to_string())?.map_err(|refusal: Refusal| refusal.0)
+    }
+
+    /// Returns whether a member has a cold store in which it has found no damage.
+    pub(crate) async fn has_whole_rooms(&self, member: &Member) -> bool {
+        self.peers.link(member).cold_index().await.is_ok_and(|index| index.0 > 0)
+    }
+
     pub(crate) fn watch_diverged(&self) -> watch::Receiver<bool> {
         self.diverged.subscribe()
     }

@@ -233,12 +233,17 @@ impl Link {
         }
     }
 
+    /// Returns the index of the member's cold store, or 0 if that is missing or damaged.
+    pub(super) async fn cold_index(&self) -> Result<Index, RpcError> {
+        self.ask(kind::COLD_INDEX, (), self.peers.pace.timing.patience()).await
+    }
+
     /// Returns what to send of a snapshot. Of the sleeping rooms, that is what the member's cold store lacks.
     async fn content(&self, bytes: Arc<dyn SnapshotBytes>) -> Result<conflux_core::sleep::Stream, RpcError> {
         let (journal, whole) = (self.peers.journal.clone(), snapshot_rows::stream(&bytes, 0));
         let rows = off_task(&self.peers.journal, move || SnapshotRows::of(&*journal, &bytes)).await;
         let Some(rows) = rows.map_err(unreachable)?.map_err(unreachable)? else { return Ok(whole) };
-        let since: Index = self.ask(kind::COLD_INDEX, (), self.peers.pace.timing.patience()).await?;
+        let since = self.cold_index().await?;
         let name = self.target.name.clone();
         off_task(&self.peers.journal, move || rows.for_receiver(&name, since))
             .await

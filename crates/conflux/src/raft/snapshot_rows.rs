@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use conflux_core::Index;
-use conflux_core::sleep::{RowsHead, Sleeping, Stream};
+use conflux_core::sleep::{Patch, RowsHead, Sleeping, Stream};
 
 use crate::disk::{ColdStore, DiskError, Finished, Journal, SnapshotBytes, SnapshotHead};
 use crate::stop::Stop;
@@ -130,4 +130,27 @@ pub(super) fn drop_flushed_rows(journal: &dyn Journal, kept_max: u64) -> Result<
         write(journal, kept.head, rows.without_rows())?.keep()?;
     }
     Ok(())
+}
+
+/// Replaces a damaged cold store by one that has the rooms of the disk's snapshot, with `patch` in place of its gaps. Returns
+/// the number of rooms that are missing instead, unless the result has exactly the rooms that the log has put to sleep.
+pub(super) fn patch_rows(journal: &dyn Journal, patch: Patch) -> Result<Result<(), u64>, Stop> {
+    let of_snapshot = || {
+        let kept = journal.snapshot().ok_or_else(|| unusable("there is no snapshot"))?;
+        let rows = SnapshotRows::of(journal, &kept.bytes)?.ok_or_else(|| unusable("the snapshot has none"))?;
+        Ok::<_, Stop>((kept.head, rows))
+    };
+    let (head, rows) = of_snapshot()?;
+    let whole = rows.sleeping()?.patched(patch).map_err(unusable)?;
+    if whole.totals() != rows.head.totals {
+        return Ok(Err(rows.head.totals.count.saturating_sub(whole.count())));
+    }
+    // The new file is filled from a snapshot, because the old one cannot be opened again while a file is written.
+    let all = whole.export(Index(0)).map_err(unusable)?;
+    write(journal, head, rows.head.with_rows(all, stream(&rows.bytes, rows.head.end())))?.keep()?;
+    let (_, rows) = of_snapshot()?;
+    if !rows.flush(true) {
+        return Err(unusable(rows.cold.failure.get().unwrap_or_else(|| "the new file cannot be written".into())));
+    }
+    drop_flushed_rows(journal, KEPT_ROWS_MAX).map(Ok)
 }

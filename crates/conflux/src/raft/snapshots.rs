@@ -4,6 +4,8 @@ use std::sync::PoisonError;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use conflux_core::bugs::{self, Bug};
+use conflux_core::sleep::Patch;
 use futures_util::future::BoxFuture;
 
 use super::compaction::Compaction;
@@ -11,7 +13,7 @@ use super::engine::Engine;
 use super::log::entry_id;
 use super::machine::off_task;
 use super::rpc::Refusal;
-use super::snapshot_rows::{SnapshotRows, drop_flushed_rows};
+use super::snapshot_rows::{SnapshotRows, drop_flushed_rows, patch_rows};
 use super::types::LogId;
 use crate::base::watch;
 use crate::disk::EntryId;
@@ -56,7 +58,7 @@ impl Engine {
             let Compaction { batches_max, bytes_max } = self.limits();
             let is_due = self.log.postponed.is_due();
             let waits = !is_due && self.log.postponed.again_at().is_some();
-            let has_outgrown = entries > batches_max || bytes > bytes_max;
+            let has_outgrown = (entries > batches_max || bytes > bytes_max) && !bugs::is(Bug::LogIsNeverCompacted);
             if waits || self.is_diverged() || !(has_outgrown || is_due) {
                 return;
             }
@@ -159,6 +161,18 @@ impl Engine {
             cold.erase(before_ms).map(|()| replica.rebase(cold.view()))
         });
         erased.await.map_err(|error| error.to_string())?
+    }
+
+    /// Repairs the cold store with rows from other nodes. See [`patch_rows`].
+    pub(crate) async fn patch_rows(&self, patch: Patch) -> Result<Result<(), u64>, Stop> {
+        let _alone = self.compacting.lock().await;
+        self.snapshot_upto(self.applied_id()).await?;
+        let (journal, replica) = (self.log.journal.clone(), self.replica.clone());
+        let patched = off_task(&self.log.journal, move || {
+            let patched = patch_rows(&*journal, patch)?;
+            Ok(patched.inspect(|()| replica.rebase(journal.cold().and_then(|cold| cold.view()))))
+        });
+        patched.await.map_err(|error| Stop::Engine(error.to_string()))?
     }
 
     /// Purges the log. Returns `false` if the engine delays that for a lagging follower.

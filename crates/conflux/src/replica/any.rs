@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use conflux_core::level::SettledFiles;
 use conflux_core::sleep::{Sleeping, Stream};
-use conflux_core::{Container, Digest, Halt, Index, PayloadError, Store, Upgrade};
+use conflux_core::{Container, Digest, Halt, Index, PayloadError, RoomError, Store, Upgrade};
 
 use crate::base::offload::Offload;
 use crate::message::{Checkpoint, Source};
@@ -74,12 +74,20 @@ pub(crate) trait Frozen: Send {
     fn digest(&self) -> Result<Digest, Halt>;
     /// Serializes the store with all sleeping rooms.
     fn save(&self) -> Result<Stream, PayloadError>;
+    /// Leaves out the sleeping rooms that cannot be read, and describes them if there are any. Blocks.
+    fn salvage(&mut self) -> Result<Option<String>, RoomError>;
     /// Serializes the store as it was before the first action. Returns `None` unless the cluster replicates its code
     /// and was never upgraded.
     fn save_beginning(&self) -> Option<Result<Vec<u8>, PayloadError>>;
 }
 
 impl<C: Container> Frozen for Store<C> {
+    fn salvage(&mut self) -> Result<Option<String>, RoomError> {
+        let Some((rest, lost)) = self.sleeping().salvaged()? else { return Ok(None) };
+        self.set_sleeping(rest);
+        Ok(lost)
+    }
+
     fn generation(&self) -> u64 {
         Store::generation(self)
     }

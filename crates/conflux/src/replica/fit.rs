@@ -101,32 +101,49 @@ pub(crate) fn missing_fields<C: Container>(store: &Store<C>, new: &C, converted:
     })
 }
 
-/// Returns a warning each for the open effects and for the timers that the `new` container would no longer list.
-pub(crate) fn lost_work<C: Container>(store: &Store<C>, new: &C, converted: &C::State) -> Vec<String> {
-    let elapsed = store.stamps().elapsed;
-    // Rooms that are sorted into kinds may get other names.
-    let has_names = !sorts_rooms(&**store.container(), new);
-    let before = Work::of(&**store.container(), store.state(), elapsed, has_names);
-    if before.effects.is_empty() && before.timers.is_empty() {
-        return Vec::new();
+/// The open effects and the timers that new code would no longer list.
+#[derive(Default)]
+pub(crate) struct LostWork {
+    effects: usize,
+    kinds: BTreeSet<Arc<str>>,
+    timers: usize,
+}
+
+impl LostWork {
+    /// Adds the losses of a state that the `new` container turns into `converted`.
+    pub(crate) fn add<C: Container>(&mut self, store: &Store<C>, new: &C, (state, converted): (&C::State, &C::State)) {
+        let elapsed = store.stamps().elapsed;
+        // Rooms that are sorted into kinds may get other names.
+        let has_names = !sorts_rooms(&**store.container(), new);
+        let before = Work::of(&**store.container(), state, elapsed, has_names);
+        if before.effects.is_empty() && before.timers.is_empty() {
+            return;
+        }
+        let after = Work::of(new, converted, elapsed, has_names);
+        if after.has_failed {
+            return;
+        }
+        for (_, kind) in before.effects.into_iter().filter(|(id, _)| !after.effects.contains_key(id)) {
+            self.effects += 1;
+            self.kinds.insert(kind);
+        }
+        self.timers += match has_names {
+            true => before.timers.difference(&after.timers).count(),
+            false => before.timers.len().saturating_sub(after.timers.len()),
+        };
     }
-    let after = Work::of(new, converted, elapsed, has_names);
-    let mut warnings = Vec::new();
-    let lost: Vec<_> = before.effects.iter().filter(|(id, _)| !after.effects.contains_key(*id)).collect();
-    if !lost.is_empty() && !after.has_failed {
-        let kinds: BTreeSet<&str> = lost.iter().map(|(_, kind)| &***kind).collect();
-        let (count, kinds) = (lost.len(), Vec::from_iter(kinds).join(", "));
-        warnings
-            .push(format!("open effects would never run, because `effects` would not list them: {count} of {kinds}"));
+
+    pub(crate) fn warnings(self) -> Vec<String> {
+        let (LostWork { effects, timers, .. }, kinds) = (&self, Vec::from_iter(self.kinds.iter().cloned()).join(", "));
+        let of_effects =
+            format!("open effects would never run, because `effects` would not list them: {effects} of {kinds}");
+        let of_timers = format!("timers would never fire, because `wake` would not return them: {timers}");
+        [(effects, of_effects), (timers, of_timers)]
+            .into_iter()
+            .filter(|(count, _)| **count > 0)
+            .map(|it| it.1)
+            .collect()
     }
-    let count = match has_names {
-        true => before.timers.difference(&after.timers).count(),
-        false => before.timers.len().saturating_sub(after.timers.len()),
-    };
-    if count > 0 && !after.has_failed {
-        warnings.push(format!("timers would never fire, because `wake` would not return them: {count}"));
-    }
-    warnings
 }
 
 /// The work that a state asks the leader to do.
@@ -163,7 +180,11 @@ pub(crate) fn added_features<C: Container>(running: &C, new: &C) -> Vec<&'static
 }
 
 /// Describes how `version` and `migrate` contradict each other, if they do.
-pub(crate) fn version_mismatch<C: Container>(store: &Store<C>, new: &C, converted: &C::State) -> Option<String> {
+pub(crate) fn version_mismatch<C: Container>(
+    store: &Store<C>,
+    new: &C,
+    (state, converted): (&C::State, &C::State),
+) -> Option<String> {
     let (running, version) = (store.container(), new.version());
     if store.goes_back_to(new) {
         return None;
@@ -194,7 +215,7 @@ pub(crate) fn version_mismatch<C: Container>(store: &Store<C>, new: &C, converte
     }
     let is_harmless = || {
         let mut again = converted.clone();
-        hints::extends(new, store.state(), converted)
+        hints::extends(new, state, converted)
             && new.take_over(new, &mut again, true).is_ok()
             && hints::extends(new, converted, &again)
     };

@@ -422,7 +422,7 @@ impl<C: Container> Local<C> {
                     if converts && store.sweep().is_none() {
                         self.published.has_swept.store(true, Ordering::Relaxed);
                     }
-                    let is_purge = batch.addendum().is_some_and(|addendum| addendum.purge().is_some());
+                    let is_purge = batch.addendum().is_some_and(|addendum| addendum.purge.is_some());
                     // Outcomes age by `elapsed`, which pauses while the cluster is down, so they may need further purges.
                     if !is_purge || store.sessions().has_contents() {
                         self.published.content_ms.store(store.stamps().time_ms, Ordering::Relaxed);

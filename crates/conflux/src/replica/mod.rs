@@ -2,6 +2,7 @@
 
 pub(crate) mod any;
 pub(crate) mod elapsed;
+pub(crate) mod examination;
 pub(crate) mod fit;
 pub(crate) mod local;
 pub(crate) mod published;

@@ -31,6 +31,8 @@ pub(crate) struct StateInfo {
     /// The number of rooms, if the container has them, and how many of them sleep.
     pub(crate) rooms: Option<usize>,
     pub(crate) rooms_asleep: u64,
+    /// Whether sleeping rooms may still have the state from before an upgrade.
+    pub(crate) is_converting: bool,
     /// See [`Store::purged_before`].
     pub(crate) purged_before: u64,
     pub(crate) closed: bool,
@@ -50,6 +52,7 @@ impl StateInfo {
             level,
             rooms: store.room_count(),
             rooms_asleep: store.sleeping().count(),
+            is_converting: store.sweep().is_some_and(|sweep| sweep.earlier.is_some()),
             purged_before: store.purged_before(),
             closed: false,
         }

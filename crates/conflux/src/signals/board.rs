@@ -15,8 +15,9 @@ use crate::signals::message::{Change, SignalMessage};
 use crate::signals::peer::{Peer, Unsent};
 use crate::signals::values::{Key, Room, SenderId, Values};
 
-/// The maximum size of the values of this node's senders: in total, and of one signal in one room.
+/// The maximum size of the values of this node's senders: in total, from one network address, and of one signal in one room.
 const NODE_BYTES_MAX: usize = 64 << 20;
+const ADDRESS_BYTES_MAX: usize = 2 << 20;
 const SIGNAL_BYTES_MAX: usize = 256 << 10;
 
 /// A value counts as this many bytes more, for its key.
@@ -43,6 +44,8 @@ struct Held {
     /// The JSON of the sender's id, the caller and the value.
     item: Arc<str>,
     expires: Instant,
+    /// The hash of the network address that pays for the value on this node, or 0.
+    source: u64,
 }
 
 #[derive(Default)]
@@ -51,6 +54,7 @@ struct State {
     /// The number and the cost of the values of this node's senders.
     own_count: usize,
     own_bytes: usize,
+    bytes_by_source: BTreeMap<u64, usize>,
     /// The number of subscriptions in each room.
     watched: BTreeMap<Room, usize>,
     /// The watched rooms whose values have changed since the last flush.
@@ -96,12 +100,23 @@ impl State {
     fn put(&mut self, key: Key, held: Option<Held>, own: u64) {
         let size = |held: Option<&Held>| held.map_or((0, 0), |held| (1, cost(&held.item)));
         let added = size(held.as_ref());
+        if let Some(held) = held.as_ref().filter(|held| held.source != 0) {
+            *self.bytes_by_source.entry(held.source).or_default() += added.1;
+        }
         let before = match held {
             Some(held) => self.values.insert(key.clone(), held),
             None => self.values.remove(&key),
         };
         if added.0 == 0 && before.is_none() {
             return;
+        }
+        if let Some(before) = &before
+            && let Entry::Occupied(mut bytes) = self.bytes_by_source.entry(before.source)
+        {
+            *bytes.get_mut() -= cost(&before.item);
+            if *bytes.get() == 0 {
+                bytes.remove();
+            }
         }
         if key.sender.start == own {
             let removed = size(before.as_ref());
@@ -176,15 +191,18 @@ impl Board {
     }
 
     /// Sets the value of one of this node's senders. Returns `false`, and withdraws the value, if it does not fit.
-    pub(super) fn set(&self, key: Key, item: Arc<str>, expires: Instant) -> bool {
+    pub(super) fn set(&self, key: Key, (item, source): (Arc<str>, u64), expires: Instant) -> bool {
         self.change(|state| {
             let before = state.values.get(&key).map_or(0, |held| cost(&held.item));
             let fits = cost(&item) <= before || {
                 let own = state.of_signal(&key.room, &key.name).filter(|(key, _)| key.sender.start == self.start);
                 let (of_signal, added) = (own.map(|(_, held)| cost(&held.item)).sum::<usize>(), cost(&item) - before);
-                of_signal + added <= SIGNAL_BYTES_MAX && state.own_bytes + added <= NODE_BYTES_MAX
+                let of_source = state.bytes_by_source.get(&source).copied().unwrap_or(0);
+                of_signal + added <= SIGNAL_BYTES_MAX
+                    && of_source + added <= ADDRESS_BYTES_MAX
+                    && state.own_bytes + added <= NODE_BYTES_MAX
             };
-            state.put(key, fits.then_some(Held { item, expires }), self.start);
+            state.put(key, fits.then_some(Held { item, expires, source }), self.start);
             fits
         })
     }
@@ -193,7 +211,8 @@ impl Board {
     pub(super) fn withdraw(&self, key: Key, delay: Duration) {
         self.change(|state| {
             let held = state.values.get(&key).filter(|_| !delay.is_zero());
-            let held = held.map(|it| Held { item: it.item.clone(), expires: it.expires.min(Instant::now() + delay) });
+            let held =
+                held.map(|it| Held { item: it.item.clone(), expires: it.expires.min(Instant::now() + delay), ..*it });
             state.put(key, held, self.start);
         });
     }
@@ -252,7 +271,7 @@ impl Board {
                     Change::Unwatch(room) => peer.set_watched(room, false),
                     Change::Clear(room) => state.clear(&room, |its| its == start, own),
                     Change::Value { room, name, sender, life, item } if state.watched.contains_key(&room) => {
-                        let held = (!item.is_empty()).then(|| Held { item, expires: now + life });
+                        let held = (!item.is_empty()).then(|| Held { item, expires: now + life, source: 0 });
                         state.put(Key { room, name, sender: SenderId { start, number: sender } }, held, own);
                     }
                     Change::Value { .. } => {}

@@ -37,6 +37,8 @@ pub struct Publisher {
     /// The JSON of the caller.
     caller: String,
     is_page: bool,
+    /// The hash of the network address that pays for the values, or 0.
+    source: u64,
     /// The keys that may have a value, and their number at which those without one are removed.
     keys: Mutex<(BTreeSet<Key>, usize)>,
 }
@@ -56,7 +58,13 @@ impl Publisher {
     #[must_use]
     pub fn new(board: Arc<Board>, caller: Option<&str>) -> Publisher {
         let (id, keys) = (board.new_sender(), Mutex::new((BTreeSet::new(), PAGE_VALUES_MAX)));
-        Publisher { board, id, caller: json!(caller).to_string(), is_page: caller.is_some(), keys }
+        Publisher { board, id, caller: json!(caller).to_string(), is_page: caller.is_some(), source: 0, keys }
+    }
+
+    /// Counts the values against the share of the network address with this hash.
+    pub(crate) fn at_address(mut self, source: u64) -> Publisher {
+        self.source = source;
+        self
     }
 
     /// Sends a value to the audience of the signal `name`, in place of this publisher's previous one. It lasts for `life`.
@@ -111,11 +119,11 @@ impl Publisher {
             keys.insert(key.clone());
         }
         let item = format!(r#"{{"id":"{}","caller":{},"value":{json}}}"#, self.id, self.caller);
-        match self.board.set(key, item.into(), Instant::now() + life.min(SIGNAL_LIFE_MAX)) {
+        match self.board.set(key, (item.into(), self.source), Instant::now() + life.min(SIGNAL_LIFE_MAX)) {
             true => Ok(()),
-            false => {
-                Err(SignalError(format!("the values of the signal {name} take too much memory: send smaller ones")))
-            }
+            false => Err(SignalError(format!(
+                "the values of the signal {name} take too much memory: send smaller or fewer ones"
+            ))),
         }
     }
 }

@@ -154,3 +154,17 @@ async fn limits_refuse_a_signal_and_its_time_ends_it() {
     assert_eq!(net.boards[0].own_values(10), []);
     send(64, "1").unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn one_address_cannot_take_the_memory_for_signals() {
+    let mut net = Net::new();
+    let board = net.boards[0].clone();
+    let page = |address| Publisher::new(board.clone(), Some("anna")).at_address(address);
+    let send = |page: &Publisher, nth| page.send(room(nth).as_ref(), "n", &"1".repeat(4000), SIGNAL_LIFE).is_ok();
+    let greedy = Vec::from_iter((0..1000).map(|_| page(1)));
+    let sent = greedy.iter().zip(0..).filter(|(page, nth)| send(page, *nth)).count();
+    assert!((450..525).contains(&sent), "{sent} values of 4 KB");
+    assert!(send(&page(2), 1000));
+    net.run(SIGNAL_LIFE + Duration::from_millis(300)).await;
+    assert!(send(&greedy[999], 999));
+}

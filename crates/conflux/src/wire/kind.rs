@@ -50,6 +50,8 @@ pub(crate) const COMPARED: Kind = Kind(48);
 pub(crate) const DIGEST_AT: Kind = Kind(49);
 pub(crate) const STATE_WANTED: Kind = Kind(50);
 pub(crate) const RESHAPED: Kind = Kind(51);
+/// Asks a node for the sleeping rooms in a range of names. Older conflux releases do not answer.
+pub(crate) const ROWS: Kind = Kind(52);
 
 /// The human-readable name of a kind.
 pub(crate) fn name(kind: Kind) -> &'static str {
@@ -91,6 +93,7 @@ pub(crate) fn name(kind: Kind) -> &'static str {
         DIGEST_AT => "digest at",
         STATE_WANTED => "state wanted",
         RESHAPED => "reshaped",
+        ROWS => "rows",
         _ => "unknown",
     }
 }

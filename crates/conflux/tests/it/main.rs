@@ -21,6 +21,7 @@ mod perform;
 mod presence;
 mod purge;
 mod recover;
+mod request_ids;
 mod rooms;
 mod scenarios;
 mod script_deploys;

@@ -69,7 +69,8 @@ async fn a_purge_by_age_keeps_the_history_of_a_call_after_an_idle_time() {
 
 #[tokio::test(start_paused = true)]
 async fn a_purge_keeps_whether_the_call_of_a_room_effect_succeeded() {
-    let nodes = three(&MemoryChannel::new(), |builder| builder).await;
+    // Below level 5, the prefix of an id says that it belongs to an effect.
+    let nodes = three(&MemoryChannel::new(), |builder| builder.first_format_level(3)).await;
     let call = |id: &str, word: &str| nodes[0].perform(InRoom::new(&room("a"), say(word))).request_id(id);
     for id in ["effect:", "other:"] {
         call(&format!("{id}1"), "hello").await.unwrap();

@@ -8,8 +8,8 @@ use std::time::Duration;
 use conflux::disk::{Files, SimulatedFiles};
 use conflux::timeline::{AgendaQuery, DiffQuery, Edit, Moment};
 use conflux::{
-    After, BackupFile, Caller, Container, FileDisk, InRoom, Index, JsonNode, MemoryChannel, Node, NodeBuilder,
-    Recovery, Rooms,
+    After, BackupFile, Caller, Container, Context, FileDisk, InRoom, Index, JsonNode, MemoryChannel, Never, Node,
+    NodeBuilder, Recovery, Rooms,
 };
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
@@ -99,7 +99,7 @@ async fn put_to_sleep(node: &Tables, name: &str) {
 #[tokio::test(start_paused = true)]
 async fn sleep_is_turned_on_and_off_by_rolling_restarts() {
     let place = Place::new();
-    let plain = async |at| place.builder(Rooms::new(Table), at).open().await.unwrap();
+    let plain = async |at| place.builder(Rooms::new(Table), at).first_format_level(3).open().await.unwrap();
     let mut nodes = vec![plain(0).await, plain(1).await, plain(2).await];
     for nth in 0..30 {
         perform(&nodes[0], &format!("r{nth}"), say(&format!("r{nth}"))).await.unwrap();
@@ -144,8 +144,9 @@ async fn sleep_is_turned_on_and_off_by_rolling_restarts() {
 #[tokio::test(start_paused = true)]
 async fn no_room_sleeps_until_all_members_support_it() {
     let place = Place::new();
-    let plain = async |at| place.builder(Rooms::new(Table), at).open().await.unwrap();
+    let plain = async |at| place.builder(Rooms::new(Table), at).first_format_level(3).open().await.unwrap();
     let old = [plain(0).await, plain(1).await, plain(2).await];
+    perform(&old[0], "r0", say("hello")).await.unwrap();
     serving(&old).await;
     close(&old).await;
     let mut nodes = vec![place.open(0).await, place.open(1).await];
@@ -182,7 +183,7 @@ async fn a_new_leader_loads_rooms_for_their_timers_and_their_visitors() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn users_wait_while_too_many_rooms_have_open_effects() {
+async fn a_backlog_of_effects_stops_only_the_timers_that_add_to_it() {
     let nodes = three(&MemoryChannel::new(), |builder| builder.rooms_awake(2)).await;
     fill(&nodes[0], 5).await;
     wait_for_notice(&nodes[0], "no data directory").await;
@@ -190,21 +191,173 @@ async fn users_wait_while_too_many_rooms_have_open_effects() {
     perform(&nodes[0], "r2", Method::Alarm(due, "ring".into())).await.unwrap();
     put_to_sleep(&nodes[0], "r2").await;
     let until = due + Duration::from_secs(5);
-    for nth in 0..70 {
+    for nth in 0..140 {
         perform(&nodes[0], &format!("m{nth}"), Method::Send("mail".into(), json!(nth), Some(until))).await.unwrap();
     }
-    wait_for_notice(&nodes[leading(&nodes)], "users must wait").await;
     let as_user = |name| nodes[0].perform(InRoom::new(&room(name), say("hello"))).caller(Caller::new("anna").unwrap());
-    as_user("m0").await.unwrap();
-    perform(&nodes[0], "r0", say("operator")).await.unwrap();
-    assert!(as_user("r1").timeout(Duration::from_secs(3)).await.is_err());
+    for name in ["m0", "r1", "new"] {
+        as_user(name).timeout(Duration::from_secs(1)).await.unwrap();
+    }
     eventually("a sleeping room's timer fires", || words(&nodes[0], "r2") == ["r2", "ring"]).await;
     assert!(nodes[0].elapsed() < until);
     eventually("the effects are given up", || nodes[0].state().len() == 2).await;
-    sleep(Duration::from_secs(3)).await;
-    as_user("r1").await.unwrap();
-    assert_eq!(words(&nodes[0], "r1"), ["r1", "hello"]);
+
+    // A room whose timer is rejected cannot sleep either.
+    let due = nodes[0].elapsed() + Duration::from_secs(90);
+    for name in (0..140).map(|nth| format!("t{nth}")) {
+        perform(&nodes[0], &name, say("stubborn")).await.unwrap();
+        perform(&nodes[0], &name, Method::Alarm(due, "ring".into())).await.unwrap();
+    }
+    sleep(Duration::from_secs(90)).await;
+    wait_for_notice(&nodes[leading(&nodes)], "the timers of sleeping rooms must wait").await;
+    assert!((128..=130).contains(&nodes[0].state().len()), "{}", nodes[0].state().len());
+    as_user("r3").timeout(Duration::from_secs(1)).await.unwrap();
+    assert_eq!(words(&nodes[0], "r3"), ["r3", "hello"]);
     close(&nodes).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rejected_call_leaves_its_room_asleep() {
+    let place = Place::new();
+    let nodes = place.filled(5).await;
+    put_to_sleep(&nodes[0], "r4").await;
+    let index = nodes[0].state().index();
+    let call = |name, word| nodes[0].perform(InRoom::new(&room(name), say(word))).start();
+    for started in [call("r0", ""), call("y", "beside"), call("r1", ""), call("none", "")] {
+        let outcome = started.await.map(|done| done.index).map_err(|error| error.to_string());
+        assert!(
+            outcome.as_ref().map_or_else(|why| why.contains("silence in"), |at| *at == index.next()),
+            "{outcome:?}"
+        );
+    }
+    assert_eq!(nodes[0].state().index(), index.next());
+    assert_eq!(words(&nodes[0], "y"), ["noise", "beside"]);
+
+    let (rejected, accepted) = (call("r0", ""), call("r1", "again"));
+    assert!(rejected.await.is_err() && accepted.await.is_ok());
+    assert!(nodes[0].state().get("r0").is_none() && words(&nodes[0], "r1") == ["r1", "again"]);
+    close(&nodes).await;
+}
+
+/// Counts the throws of a coin that show heads. Tails changes nothing.
+struct Coin;
+
+impl Container for Coin {
+    type State = u64;
+    type Method = ();
+    type Action = ();
+    type Rejection = Never;
+
+    fn initial(&self) -> u64 {
+        0
+    }
+
+    fn decide(&self, heads: &u64, (): (), context: &Context<'_>) -> Result<Option<()>, Never> {
+        Ok((*heads == 0 || context.random().below(2) == 0).then_some(()))
+    }
+
+    fn reduce(&self, heads: &mut u64, (): &(), _: &Context<'_>) {
+        *heads += 1;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_trial_does_not_change_the_odds_of_a_random_method() {
+    let builder = Node::builder(Rooms::new(Coin), "a").cluster_size(1).channel(MemoryChannel::new());
+    let node = builder.seed(1).rooms_awake(1).open().await.unwrap();
+    let mut heads = 0;
+    for nth in 0..420 {
+        let done = node.perform(InRoom::new(&room(&format!("r{}", nth % 20)), ())).await.unwrap();
+        heads += usize::from(nth >= 20 && done.action.is_some());
+    }
+    assert!((160..240).contains(&heads), "{heads} of 400");
+    node.close().await;
+}
+
+/// Flips a bit in each place of a node's file that has the name of a room.
+fn damage(files: &SimulatedFiles, name: &str) {
+    let mut content = files.content(Path::new(FILE)).unwrap();
+    let text = format!("<{name}>");
+    let places = Vec::from_iter((0..content.len()).filter(|at| content[*at..].starts_with(text.as_bytes())));
+    assert!(!places.is_empty(), "{name} is not in the file");
+    places.into_iter().for_each(|at| content[at] ^= 1);
+    files.set_content(Path::new(FILE), content);
+}
+
+/// Fills 40 rooms, of which two fit on a page, and writes them to the files of `nodes`.
+async fn fill_pages(nodes: &[Tables]) {
+    for name in (10..50).map(|nth| format!("r{nth}")) {
+        perform(&nodes[0], &name, say(&format!("<{name}>{}", "x".repeat(1500)))).await.unwrap();
+    }
+    for _ in 0..2 {
+        put_to_sleep(&nodes[0], "r49").await;
+        serving(nodes).await;
+        compact(nodes).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn files_that_are_damaged_in_different_rooms_repair_each_other() {
+    // With two damaged files, both take a whole copy. With three, each takes the rows that it lacks.
+    for damaged in [&["r15", "r35"][..], &["r15", "r35", "r45"]] {
+        let place = Place::new();
+        let nodes = [place.open(0).await, place.open(1).await, place.open(2).await];
+        fill_pages(&nodes).await;
+        close(&nodes).await;
+        place.files.iter().zip(damaged).for_each(|(files, name)| damage(files, name));
+        let mut nodes = vec![place.open(0).await, place.open(1).await];
+        sleep(Duration::from_secs(5)).await;
+        nodes.push(place.open(2).await);
+        for name in ["y", "r15", "r35", "r45"] {
+            perform(&nodes[2], name, say("again")).await.unwrap();
+        }
+        let is_whole = |node: &Tables| !node.metrics().are_rooms_damaged && node.list_rooms("", "", 99).is_ok();
+        eventually("all files are whole", || nodes.iter().all(is_whole)).await;
+        serving(&nodes).await;
+        for (node, name) in nodes.iter().flat_map(|node| (10..50).map(move |nth| (node, format!("r{nth}")))) {
+            assert!(words(node, &name)[0].starts_with(&format!("<{name}>")));
+        }
+        assert!(nodes[0].status().term < 20);
+        close(&nodes).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn rooms_that_no_node_can_read_fail_alone_and_can_be_left_behind() {
+    let place = Place::new();
+    let nodes = [place.open(0).await, place.open(1).await, place.open(2).await];
+    fill_pages(&nodes).await;
+    close(&nodes).await;
+    place.files.iter().for_each(|files| damage(files, "r25"));
+    let nodes = [place.open(0).await, place.open(1).await, place.open(2).await];
+    for node in &nodes {
+        wait_for_notice(node, "Their names sort between \"r2").await;
+        assert!(node.metrics().are_rooms_damaged);
+    }
+    assert!(perform(&nodes[0], "r25", say("again")).await.unwrap_err().to_string().contains("cannot be read"));
+    for name in ["y", "r10", "r49", "new"] {
+        perform(&nodes[0], name, say("again")).await.unwrap();
+    }
+    let refused = nodes[0].backup().await.unwrap_err().to_string();
+    assert!(refused.contains("Their names sort between") && refused.contains("--skip-damaged"), "{refused}");
+    let mut bytes = Vec::new();
+    std::io::copy(&mut nodes[0].backup_of_undamaged().await.unwrap(), &mut bytes).unwrap();
+    close(&nodes).await;
+
+    let (recovery, fresh) = (Recovery::new(Rooms::new(Table), "a"), SimulatedFiles::new(4));
+    recovery.restore(&disk(&fresh), &conflux::Backup::decode(&bytes).unwrap()).unwrap();
+    assert!(recovery.plan(&disk(&place.files[0])).unwrap_err().to_string().contains("Their names sort between"));
+    recovery.skip_damaged(true).recover(&disk(&place.files[0])).unwrap();
+    for files in [&fresh, &place.files[0]] {
+        let builder = Node::builder(Rooms::new(Table), "a").cluster_size(1).channel(MemoryChannel::new());
+        let node = builder.rooms_awake(2).disk(disk(files)).open().await.unwrap();
+        let kept = node.list_rooms("r", "", 99).unwrap().unwrap().rooms;
+        assert!((37..40).contains(&kept.len()) && !kept.contains(&room("r25")), "{kept:?}");
+        assert_eq!(words(&node, "r10")[1], "again");
+        perform(&node, "r25", say("new")).await.unwrap();
+        assert!(node.backup().await.is_ok() && !node.metrics().are_rooms_damaged);
+        node.close().await;
+    }
 }
 
 #[tokio::test(start_paused = true)]

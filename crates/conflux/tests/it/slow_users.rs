@@ -49,15 +49,21 @@ async fn a_slow_call_postpones_the_calls_of_its_address_only() {
     node.perform(Method::Sleep(0)).await.unwrap();
     let pages = Pages::new(Arc::new(node.clone()));
     let open = async |key, source| open_page(&pages, Some("guest"), key, source).await;
-    let outcome = async |page: &mut Page, millis: u64| {
+    let call = |page: &mut Page, millis: u64| {
         let (since, method, args) = (node.time(), "Sleep".into(), vec![millis.into()]);
         assert!(page.call(Call { number: 1, oldest: 1, since, again: false, room: None, method, args }));
+    };
+    let outcome = async |page: &mut Page| {
         serde_json::from_str::<Value>(&page.next().await.unwrap()).unwrap()["answers"][0]["outcome"].clone()
     };
     let (mut slow, mut neighbour, mut stranger) = (open(1, 1).await, open(2, 1).await, open(3, 2).await);
-    // The penalty lasts four times as long as the call.
-    assert_eq!(outcome(&mut slow, 1000).await, "done");
-    assert_eq!(outcome(&mut neighbour, 0).await, "retry");
-    assert_eq!(outcome(&mut stranger, 0).await, "done");
+    // The address owes four times as long as the call took.
+    call(&mut slow, 1000);
+    assert_eq!(outcome(&mut slow).await, "done");
+    call(&mut neighbour, 0);
+    call(&mut stranger, 0);
+    assert_eq!(outcome(&mut stranger).await, "done");
+    assert_eq!(outcome(&mut neighbour).await, "retry");
+    assert!(node.metrics().delayed_calls.contains(&("address", 1)));
     node.close().await;
 }

@@ -4,14 +4,15 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use conflux::pages::{Call, Page, Pages};
+use conflux::pages::{Account, Call, Hello, Page, Pages, Principal, Query};
+use conflux::runtime::Reader;
 use conflux::{
-    Container, Context, InRoom, JsonNode, JsonOutcome, JsonPerform, MemoryChannel, Never, Node, Rooms, Users,
+    Caller, Container, Context, InRoom, JsonNode, JsonOutcome, JsonPerform, MemoryChannel, Never, Node, Rooms, Users,
 };
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::common::pages::open_page;
 use crate::common::table::room;
@@ -144,7 +145,7 @@ async fn a_call_passes_another_rooms_slow_calls_which_keep_their_order() {
     for (page, key) in busy.iter_mut().zip(0..) {
         (1..=16).for_each(|number| call(page, &nodes[key as usize % 3], ("busy", "slow"), key, number));
     }
-    let unordered = nodes.iter().map(|node| JsonNode::in_room(node, &room("busy")).unwrap().unordered().unwrap());
+    let unordered = nodes.iter().map(|node| JsonNode::in_room(node, &room("busy")).unwrap().unordered(None).unwrap());
     let perform =
         |node: &dyn JsonNode, number| node.perform("slow", vec![json!(99), json!(number)], Default::default());
     let requests = unordered.flat_map(|node| Vec::from_iter((0..16).map(|number| perform(&*node, number).unwrap())));
@@ -203,6 +204,43 @@ async fn an_answer_and_a_view_pass_another_rooms_slow_views() {
     close(&nodes).await;
 }
 
+/// An address whose views must wait while the flag is set.
+struct Office(AtomicBool);
+
+impl Account for Office {
+    fn charge_views(&self, _: Duration) -> Option<Instant> {
+        self.0.load(Ordering::Relaxed).then(|| Instant::now() + SLOW)
+    }
+
+    fn charge_reserve(&self, _: Duration) -> Option<Instant> {
+        None
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_address_in_debt_gets_answers_while_its_queries_wait() {
+    let sleeper = Sleeper::default();
+    let nodes = sleeper.nodes(&["a"]).await;
+    let port = Pages::new(Arc::new(nodes[0].clone()));
+    let (caller, account) = (Caller::new("anna").unwrap(), Arc::new(Office(true.into())));
+    let hello =
+        Hello { key: 1, principal: Principal::User(caller.clone()), sent: 0, source: 1, account: account.clone() };
+    let mut page = port.open(hello).await.unwrap();
+    let query =
+        Query { room: Some(room("first")), reader: Reader::View, name: "count".into(), caller, args: Vec::new() };
+    let calls = async {
+        for number in 1..=3 {
+            call(&mut page, &nodes[0], ("quiet", "quick"), 0, number);
+            await_answers(&mut page, 1).await;
+        }
+        assert_eq!(sleeper.runs(), 0);
+        account.0.store(false, Ordering::Relaxed);
+    };
+    let (value, ()) = tokio::join!(port.query(query, account.clone()), calls);
+    assert!(value.unwrap().is_ok() && sleeper.runs() == 1);
+    close(&nodes).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_view_that_ran_out_of_time_runs_again_without_a_change() {
     let nodes = Sleeper::default().nodes(&["a"]).await;
@@ -222,7 +260,7 @@ async fn a_view_that_ran_out_of_time_runs_again_without_a_change() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_held_call_that_expires_has_a_truthful_outcome() {
     let nodes = Sleeper::default().nodes(&["a"]).await;
-    let busy = JsonNode::in_room(&nodes[0], &room("busy")).unwrap().unordered().unwrap();
+    let busy = JsonNode::in_room(&nodes[0], &room("busy")).unwrap().unordered(None).unwrap();
     let perform = |number: u64, timeout: Option<Duration>| {
         let options = JsonPerform { timeout, request_id: (number % 2 == 1).then(|| format!("id {number}")) };
         busy.perform("slow", vec![json!(0), json!(number)], options).unwrap()

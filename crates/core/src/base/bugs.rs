@@ -105,11 +105,21 @@ pub enum Bug {
     TransferWithoutDeletions,
     /// The leader loads a room of an earlier version without converting it.
     UnconvertedLoad,
+    /// The scheduler lets a call run while its room is still being read, and the call creates the room again.
+    UnreadMeansMissing,
+    /// The scheduler keeps the result of a read after its room has gone to sleep, and a call creates the room again.
+    ReadOutlivesSleep,
+    /// The leader logs an action of a sleeping room that it has only tried, without loading the room.
+    TrialKeepsAction,
+    /// A node never compacts its log, which therefore grows without a bound.
+    LogIsNeverCompacted,
+    /// A node never repairs its damaged cold store.
+    DamageStays,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 46] = [
+    pub const ALL: [Bug; 51] = [
         Bug::NoChainCheck,
         Bug::SessionsLostInSnapshot,
         Bug::SessionsExpireByLocalClock,
@@ -156,6 +166,11 @@ impl Bug {
         Bug::FlushBeforeSnapshot,
         Bug::TransferWithoutDeletions,
         Bug::UnconvertedLoad,
+        Bug::UnreadMeansMissing,
+        Bug::ReadOutlivesSleep,
+        Bug::TrialKeepsAction,
+        Bug::LogIsNeverCompacted,
+        Bug::DamageStays,
     ];
 }
 

@@ -139,6 +139,29 @@ pub enum Refusal {
     Failed(Failure),
 }
 
+/// The way by which a call has reached its node.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum CallSource {
+    /// The application, or an operator's browser tab.
+    #[default]
+    Node,
+    /// A request from an unknown address. The call is ordered with no other.
+    Request,
+    /// A `room` effect.
+    RoomEffect,
+    /// A user's browser tab or request, with a hash of its network address. That address pays for the call.
+    Address(u64),
+}
+
+impl CallSource {
+    /// Returns the source for the hash of an address, which is 0 for an operator.
+    #[must_use]
+    pub fn of_hash(hash: u64) -> CallSource {
+        if hash == 0 { CallSource::Node } else { CallSource::Address(hash) }
+    }
+}
+
 /// The data about a call's requester that the leader needs, and that is not written to the log.
 #[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -148,33 +171,20 @@ pub struct UserCall {
     /// The lowest call number for which the browser tab still awaits an answer. `None` unless the request id is a
     /// [`PageCall`](crate::ids::PageCall).
     pub oldest_open: Option<u64>,
-    /// A hash of the browser tab's network address. The leader postpones the calls from an address that blocks it.
-    /// Without a browser tab, it is 0, [`UNORDERED`](Self::UNORDERED) or [`ROOM_EFFECT`](Self::ROOM_EFFECT).
-    pub source: u64,
+    /// The way by which the call has arrived.
+    pub source: CallSource,
     /// Set by the leader, and never encoded.
     pub refusal: Option<Refusal>,
 }
 
 impl UserCall {
-    /// The `source` of a call that is ordered with no other, such as a request over HTTP.
-    pub const UNORDERED: u64 = 1;
-
-    /// The `source` of the call that a `room` effect makes.
-    pub const ROOM_EFFECT: u64 = 2;
-
-    /// The prefix of the request id of that call.
+    /// The prefix of the request id of the call that a `room` effect makes.
     pub const ROOM_EFFECT_ID: &str = "effect:";
 
     /// Returns whether later calls of the same node may take effect before this one.
     #[must_use]
     pub fn may_wait(&self) -> bool {
-        self.oldest_open.is_some() || self.source != 0
-    }
-
-    /// Returns whether a `room` effect makes the call.
-    #[must_use]
-    pub fn is_room_effect(&self) -> bool {
-        self.oldest_open.is_none() && self.source == Self::ROOM_EFFECT
+        self.oldest_open.is_some() || self.source != CallSource::Node
     }
 
     /// Appends the encoding to `bytes`.
@@ -186,7 +196,12 @@ impl UserCall {
         }
         // Pages count from 1.
         bytes.put_varint(self.oldest_open.unwrap_or(0));
-        bytes.put_varint(self.source);
+        bytes.put_varint(match self.source {
+            CallSource::Node => 0,
+            CallSource::Request => 1,
+            CallSource::RoomEffect => 2,
+            CallSource::Address(hash) => hash.max(if self.oldest_open.is_some() { 1 } else { 3 }),
+        });
     }
 
     /// Reads what [`encode`](Self::encode) wrote.
@@ -196,7 +211,12 @@ impl UserCall {
     pub fn decode(reader: &mut Reader<'_>) -> Result<UserCall, CodecError> {
         let caller = reader.flag("whether a call has a caller")?.then(|| decode_caller(reader)).transpose()?;
         let oldest_open = Some(reader.varint("a page's oldest call")?).filter(|number| *number > 0);
-        Ok(UserCall { requester: caller.into(), oldest_open, source: reader.varint("a page's source")?, refusal: None })
+        let source = match (reader.varint("a call's source")?, oldest_open) {
+            (1, None) => CallSource::Request,
+            (2, None) => CallSource::RoomEffect,
+            (hash, _) => CallSource::of_hash(hash),
+        };
+        Ok(UserCall { requester: caller.into(), oldest_open, source, refusal: None })
     }
 }
 

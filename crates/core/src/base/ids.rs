@@ -184,6 +184,13 @@ pub struct PageCall {
 impl PageCall {
     /// The maximum number of unanswered calls from one browser tab.
     pub const WINDOW: u64 = 16;
+
+    /// Parses a request id. Returns `None` if it has another form.
+    #[must_use]
+    pub fn parse(id: &str) -> Option<PageCall> {
+        let id = SeriesId::parse(id).filter(|id| id.window == PageCall::WINDOW)?;
+        Some(PageCall { page: id.series, number: id.number })
+    }
 }
 
 impl fmt::Display for PageCall {

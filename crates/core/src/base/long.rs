@@ -10,6 +10,7 @@ use std::time::Duration;
 thread_local! {
     static OTHERS: Cell<Option<fn()>> = const { Cell::new(None) };
     static WAITED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+    static PRETENDED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
 }
 
 /// Runs `work`. If it calls `goes_on`, `others` is called to move this thread's other tasks elsewhere.
@@ -38,6 +39,17 @@ pub fn goes_on() {
 /// charged for that time.
 pub fn waited(time: Duration) {
     WAITED.set(WAITED.get().saturating_add(time));
+}
+
+/// Makes the current view count as taking this long. The simulation needs this, because its clock stands still.
+pub fn pretend(time: Duration) {
+    PRETENDED.set(PRETENDED.get().saturating_add(time));
+}
+
+/// Returns the sum of the times that [`pretend`] has reported on this thread.
+#[must_use]
+pub fn total_pretended() -> Duration {
+    PRETENDED.get()
 }
 
 /// Returns the sum of the times that [`waited`] has reported on this thread.

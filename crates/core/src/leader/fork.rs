@@ -27,7 +27,7 @@ use crate::log::level::{Addendum, USERS_NEED_LEVEL};
 use crate::log::roster::{Roster, RosterChange};
 use crate::log::shared_action::{SharedAction, Together};
 use crate::reflect::call::CallError;
-use crate::state::request_ids::is_same_call;
+use crate::state::request_ids::{IdOwner, is_same_call};
 use crate::state::session::{Found, Session};
 use crate::state::store::{Halt, Store};
 use crate::value::payload::Payload;
@@ -75,6 +75,22 @@ pub enum Request<C: Container> {
         /// The current voters, according to the Raft engine.
         voters: BTreeSet<NodeName>,
     },
+}
+
+impl<C: Container> Clone for Request<C> {
+    fn clone(&self) -> Self {
+        match *self {
+            Request::Open { ref id, as_of } => Request::Open { id: id.clone(), as_of },
+            Request::Call { session, number, floor, ref chosen, ref audit, ref method } => {
+                let (chosen, audit, method) = (chosen.clone(), audit.clone(), method.clone());
+                Request::Call { session, number, floor, chosen, audit, method }
+            }
+            Request::Void { session, number, floor } => Request::Void { session, number, floor },
+            Request::Roster { ref change, ref voters } => {
+                Request::Roster { change: change.clone(), voters: voters.clone() }
+            }
+        }
+    }
 }
 
 impl<C: Container> Request<C> {
@@ -133,7 +149,7 @@ pub struct Fork<C: Container> {
     /// The cluster's elapsed time when this copy was made.
     elapsed_at_fork: Duration,
     retention: Retention,
-    damaged: bool,
+    pub(crate) damaged: bool,
     pub(crate) nesting: Nesting,
     /// The extra metadata, such as the random key, to append to the next batch. `None` if there is none to append.
     addendum: Option<Addendum>,
@@ -286,23 +302,46 @@ impl<C: Container> Fork<C> {
     pub fn batch_of_users(
         &mut self,
         counter: u64,
-        mut stamps: Stamps,
+        stamps: Stamps,
         seed: u64,
         requests: Vec<Request<C>>,
-        (first_tries, user_calls): (&FirstTries, &UserCalls),
+        users: (&FirstTries, &UserCalls),
         compare: bool,
     ) -> Result<Option<Batch<C>>, Halt> {
-        if !first_tries.is_empty() {
-            // This batch must be strictly later than any time that a caller can have observed.
-            let later = self.store.stamps.elapsed.saturating_add(Duration::from_nanos(1));
-            stamps.elapsed = stamps.elapsed.max(later).min(ELAPSED_MAX);
-        }
-        assert!(!self.damaged, "a damaged fork is thrown away");
+        let stamps = self.stamps_for_tries(stamps, users.0);
         let sweep = self.store.sessions.sweep(stamps.elapsed, self.retention.session, self.retention.chosen_id);
         if let Some(sweep) = &sweep {
             // Sweep first, so that requests are checked against the swept table. Applying it again later is a no-op.
             self.store.sessions.change(sweep, stamps.elapsed).expect("a sweep contradicts nothing");
         }
+        let records = self.records(stamps, seed, requests, users, sweep);
+        if records.is_empty() && !compare {
+            return Ok(None);
+        }
+        let batch = self.complete(self.header(counter, stamps, seed, compare), records);
+        self.store.advance(&batch, |_, _, _| {})?;
+        Ok(Some(batch))
+    }
+
+    /// Makes a batch with retries strictly later than any time that their callers can have observed.
+    pub(crate) fn stamps_for_tries(&self, mut stamps: Stamps, first_tries: &FirstTries) -> Stamps {
+        if !first_tries.is_empty() {
+            let later = self.store.stamps.elapsed.saturating_add(Duration::from_nanos(1));
+            stamps.elapsed = stamps.elapsed.max(later).min(ELAPSED_MAX);
+        }
+        stamps
+    }
+
+    /// Decides the requests, and returns the records of their batch. Changes the state, but not the rest of the store.
+    pub(crate) fn records(
+        &mut self,
+        stamps: Stamps,
+        seed: u64,
+        requests: Vec<Request<C>>,
+        (first_tries, user_calls): (&FirstTries, &UserCalls),
+        sweep: Option<Record<C>>,
+    ) -> Vec<Record<C>> {
+        assert!(!self.damaged, "a damaged fork is thrown away");
         let Admitted { roster, opens, calls, open, mut records } = self.admit(requests, first_tries, user_calls);
         let context = BatchContext { base: self.store.index, stamps, seed };
         if !calls.is_empty() {
@@ -316,13 +355,7 @@ impl<C: Container> Fork<C> {
         }
         let first = sweep.into_iter().chain(roster.map(Record::Roster)).chain(opens.into_iter().map(Record::Open));
         records.splice(0..0, first);
-        if records.is_empty() && !compare {
-            return Ok(None);
-        }
-
-        let batch = self.complete(self.header(counter, stamps, seed, compare), records);
-        self.store.advance(&batch, |_, _, _| {})?;
-        Ok(Some(batch))
+        records
     }
 
     /// Returns the header of the next batch.
@@ -428,8 +461,12 @@ impl<C: Container> Fork<C> {
                         admitted.records.push(Record::Void { session, number, floor });
                     }
                 }
-                Request::Call { session, number, floor, chosen, audit, method } => {
+                Request::Call { session, number, floor, mut chosen, audit, method } => {
                     let Some(by) = take(session, number) else { continue };
+                    if let Some(chosen) = &mut chosen {
+                        let owner = IdOwner::of(&chosen.id, user_calls.get(&(session, number)));
+                        sessions.chosen.assign(chosen, owner, self.addendum.as_ref().map_or(0, |it| it.level));
+                    }
                     let known = chosen.as_ref().and_then(|chosen| {
                         let known = sessions.chosen.call_after(&chosen_here, &chosen.id);
                         Some(if is_same_call(known?, chosen.call) { Verdict::Repeated } else { Verdict::Conflict })

@@ -17,7 +17,7 @@ use crate::leader::fork::Fork;
 use crate::log::batch::{Batch, Record};
 use crate::log::edition::{self, Edition, Editions, Upgrade};
 use crate::log::roster::Roster;
-use crate::state::all_rooms::{Sweep, converts};
+use crate::state::all_rooms::{NEEDS_VERSION, Sweep, converts};
 use crate::state::store::{Changes, Halt, Store};
 
 impl<C: Container> Store<C> {
@@ -134,9 +134,7 @@ impl<C: Container> Store<C> {
             let is_unchanged =
                 || hints::extends(next, &self.state, &state) && hints::extends(next, &state, &self.state);
             if is_trial && self.sleeping.count() > 0 && !converts(&*self.container, next) && !is_unchanged() {
-                let message =
-                    "`migrate` changes rooms, but runs for those that sleep only with a new `version`: raise it";
-                return Err(Failure { message: message.into(), at: None });
+                return Err(Failure { message: NEEDS_VERSION.into(), at: None });
             }
             return Ok(Arc::new(state));
         };
@@ -193,18 +191,15 @@ impl<C: Container> Store<C> {
             None => self.taken_up_by(&container, is_trial).map_err(failed)?,
         };
         self.sweep = self.sweep_after(&container).map_err(|index| {
-            failed(Failure { message: format!("rooms still sleep unconverted since the upgrade at {index}"), at: None })
+            failed(Failure { message: format!("sleeping rooms are still being adapted to the upgrade at index {index}: upgrade again once `conflux status` no longer shows that"), at: None })
         })?;
         self.advance(batch, |_, _, _| {})?;
         if self.editions.ran.is_empty() {
             self.editions.add(self.first_edition(), None);
         }
         // This holds even if `migrate` changed nothing: a list that it converts may have been empty.
-        let converts_sleepers =
-            self.sweep.as_ref().and_then(|it| it.earlier.as_ref()).is_some_and(|(at, _)| *at == self.index);
         let has_new_shape = hints::migrates(&*container)
             && match kinds(&*container) {
-                _ if converts_sleepers => true,
                 [] => container.version() != self.container.version(),
                 _ => kind_versions(&*self.container, &container).any(|(kind, before)| kind.version != before),
             };

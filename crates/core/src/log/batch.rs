@@ -468,7 +468,8 @@ impl<C: Container> Record<C> {
 }
 
 pub(crate) fn chosen_id(reader: &mut Reader<'_>) -> Result<ChosenId, CodecError> {
-    let id = reader.text("a request id", REQUEST_ID_BYTES_MAX)?.into();
+    // A stored id may end with a mark and 32 digits for its owner.
+    let id = reader.text("a request id", REQUEST_ID_BYTES_MAX + 33)?.into();
     Ok(ChosenId { id, call: reader.digest("the call of a request id")? })
 }
 

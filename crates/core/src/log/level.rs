@@ -5,6 +5,7 @@
 //! | 2 | all formats of the releases that had no numbered level |
 //! | 3 | [`RandomKey`], [`NumberedCall`](crate::base::ids::NumberedCall), [`SettledFiles`], a cap on stored outcomes, users |
 //! | 4 | rooms that sleep |
+//! | 5 | request ids that belong to their caller; a field for the time of a purge |
 //!
 //! A cluster's level never decreases, and a release of conflux cannot read data above its own level. A leader therefore
 //! raises the level only if all members support the new one.
@@ -15,11 +16,17 @@ use crate::base::codec::{CodecError, Reader, Writer};
 use crate::base::digest::Digest;
 use crate::base::random::RandomKey;
 
-/// The version of the log and snapshot formats that every cluster of this release of conflux reaches.
-pub const FORMAT_LEVEL: u8 = 3;
+/// The highest version of the log and snapshot formats that this release of conflux supports. Every cluster reaches it.
+pub const FORMAT_LEVEL: u8 = 5;
 
-/// The highest format level that this release supports. A cluster reaches it only when its rooms are to sleep.
+/// The lowest format level at which rooms can sleep.
 pub const SLEEP_LEVEL: u8 = 4;
+
+/// The lowest format level at which a cluster admits users.
+pub const USERS_LEVEL: u8 = 3;
+
+/// The lowest format level at which request ids belong to their callers, and a purge has a field of its own.
+pub(crate) const OWNERS_LEVEL: u8 = 5;
 
 /// The format level of a cluster whose level has never been raised.
 pub const FORMAT_LEVEL_MIN: u8 = 2;
@@ -32,20 +39,8 @@ pub const USERS_NEED_LEVEL: &str = "users need format level 3: raise it with `co
 /// The maximum number of code digests in `SettledFiles`. The oldest are forgotten first.
 const SETTLED_MAX: usize = 256;
 
-/// The upper half of a settled digest that is a purge. Its lower half is the purge's time. Earlier releases carry such a
-/// digest through their logs and snapshots like any other, so a purge needs no new format level.
+/// Below level 5, a purge is encoded as a settled digest with this upper half. Its lower half is the purge's time.
 const PURGE: u128 = u64::from_be_bytes(*b"\0purged\0") as u128;
-
-/// Returns the entry of [`Addendum::settled`] that makes all nodes forget the batches from before `before_ms`.
-#[doc(hidden)]
-#[must_use]
-pub fn purge_digest(before_ms: u64) -> Digest {
-    Digest(PURGE << 64 | u128::from(before_ms))
-}
-
-fn time_of_purge(digest: &Digest) -> Option<u64> {
-    (digest.0 >> 64 == PURGE).then_some(digest.0 as u64)
-}
 
 /// Extra metadata in the last record of each batch, from format level 3 on. Applying the batch raises the cluster's
 /// format level to `level`.
@@ -61,27 +56,23 @@ pub struct Addendum {
     /// Whether all rooms that slept through the last upgrade now fit its code. Needs [`SLEEP_LEVEL`].
     #[doc(hidden)]
     pub ends_sweep: bool,
+    /// If the batch is a purge: the time before which it makes all nodes forget, in milliseconds since 1970.
+    #[doc(hidden)]
+    pub purge: Option<u64>,
 }
 
 impl Addendum {
-    /// Creates a batch's extra metadata at [`FORMAT_LEVEL`]. Keeps at most 256 digests of `settled`.
+    /// Creates a batch's extra metadata at format level 3. Keeps at most 256 digests of `settled`.
     #[must_use]
     pub fn new(key: RandomKey, mut settled: Vec<Digest>) -> Addendum {
         settled.truncate(SETTLED_MAX);
-        Addendum { level: FORMAT_LEVEL, key, settled, ends_sweep: false }
-    }
-
-    /// Returns the time before which this batch makes all nodes forget, if it is a purge.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn purge(&self) -> Option<u64> {
-        self.settled.iter().filter_map(time_of_purge).max()
+        Addendum { level: USERS_LEVEL, key, settled, ends_sweep: false, purge: None }
     }
 
     pub(crate) fn encode(&self, bytes: &mut Vec<u8>) {
         bytes.put_u8(self.level);
         bytes.put_bytes(&self.key.0);
-        put_digests(bytes, &self.settled);
+        put_settled(bytes, self.level, &self.settled, self.purge.unwrap_or(0));
         if self.level >= SLEEP_LEVEL {
             bytes.put_u8(self.ends_sweep.into());
         }
@@ -90,8 +81,9 @@ impl Addendum {
     pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Addendum, CodecError> {
         let (level, key) = (read_level(reader)?, reader.bytes("the key of a batch")?);
         let key = RandomKey(key.try_into().map_err(|_| CodecError::invalid("the length of a key", key.len()))?);
-        let settled = read_digests(reader)?;
-        Ok(Addendum { level, key, settled, ends_sweep: level >= SLEEP_LEVEL && reader.flag("the end of a sweep")? })
+        let (settled, purged_before) = read_settled(reader, level)?;
+        let ends_sweep = level >= SLEEP_LEVEL && reader.flag("the end of a sweep")?;
+        Ok(Addendum { level, key, settled, ends_sweep, purge: (purged_before > 0).then_some(purged_before) })
     }
 }
 
@@ -125,60 +117,60 @@ impl SettledFiles {
         self.is_pending = true;
     }
 
-    /// Returns the time of the latest purge, or 0.
-    pub(crate) fn purged_before(&self) -> u64 {
-        self.codes.iter().filter_map(time_of_purge).max().unwrap_or(0)
-    }
-
-    /// Replaces the time of the latest purge. 0 removes it.
-    pub(crate) fn set_purged_before(&mut self, before_ms: u64) {
-        let codes = Arc::make_mut(&mut self.codes);
-        codes.retain(|known| time_of_purge(known).is_none());
-        codes.extend((before_ms > 0).then(|| purge_digest(before_ms)));
-        codes.drain(..codes.len().saturating_sub(SETTLED_MAX));
-    }
-
     pub(crate) fn add(&mut self, added: &[Digest]) {
         for code in added {
-            let purged = self.purged_before().max(time_of_purge(code).unwrap_or(0));
             let codes = Arc::make_mut(&mut self.codes);
             codes.retain(|known| known != code);
             codes.push(*code);
-            self.set_purged_before(purged);
-            self.is_pending &= time_of_purge(code).is_some();
+            codes.drain(..codes.len().saturating_sub(SETTLED_MAX));
+            self.is_pending = false;
         }
     }
 
-    pub(crate) fn encode(&self, bytes: &mut Vec<u8>) {
+    /// Appends the digests, and the time of the latest purge or 0.
+    pub(crate) fn encode(&self, bytes: &mut Vec<u8>, level: u8, purged_before: u64) {
         bytes.put_u8(u8::from(self.is_pending));
-        put_digests(bytes, &self.codes);
+        put_settled(bytes, level, &self.codes, purged_before);
     }
 
-    pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<SettledFiles, CodecError> {
+    pub(crate) fn decode(reader: &mut Reader<'_>, level: u8) -> Result<(SettledFiles, u64), CodecError> {
         let is_pending = reader.flag("whether the settled files are pending")?;
-        Ok(SettledFiles { is_pending, codes: Arc::new(read_digests(reader)?) })
+        let (codes, purged_before) = read_settled(reader, level)?;
+        Ok((SettledFiles { is_pending, codes: Arc::new(codes) }, purged_before))
     }
 }
 
 pub(crate) fn read_level(reader: &mut Reader<'_>) -> Result<u8, CodecError> {
     match reader.u8("the format level")? {
-        level @ (FORMAT_LEVEL | SLEEP_LEVEL) => Ok(level),
+        level @ USERS_LEVEL..=FORMAT_LEVEL => Ok(level),
         level => {
             let supported =
-                format!("{level}, but this release supports {SLEEP_LEVEL}: install a newer release of conflux");
+                format!("{level}, but this release supports {FORMAT_LEVEL}: install a newer release of conflux");
             Err(CodecError::invalid("the format level", supported))
         }
     }
 }
 
-fn put_digests(bytes: &mut Vec<u8>, digests: &[Digest]) {
-    bytes.put_varint(digests.len() as u64);
-    digests.iter().for_each(|digest| bytes.put_digest(*digest));
+/// Appends settled digests, and the time of a purge or 0.
+fn put_settled(bytes: &mut Vec<u8>, level: u8, digests: &[Digest], purged_before: u64) {
+    let purge = (level < OWNERS_LEVEL && purged_before > 0).then_some(Digest(PURGE << 64 | u128::from(purged_before)));
+    let count = (digests.len() + usize::from(purge.is_some())).min(SETTLED_MAX);
+    bytes.put_varint(count as u64);
+    let kept = &digests[digests.len() - (count - usize::from(purge.is_some()))..];
+    kept.iter().copied().chain(purge).for_each(|digest| bytes.put_digest(digest));
+    if level >= OWNERS_LEVEL {
+        bytes.put_varint(purged_before);
+    }
 }
 
-fn read_digests(reader: &mut Reader<'_>) -> Result<Vec<Digest>, CodecError> {
-    match reader.count("the settled files", 16)? {
-        count @ ..=SETTLED_MAX => (0..count).map(|_| reader.digest("settled files")).collect(),
-        count => Err(CodecError::invalid("the settled files", count)),
-    }
+fn read_settled(reader: &mut Reader<'_>, level: u8) -> Result<(Vec<Digest>, u64), CodecError> {
+    let mut digests: Vec<Digest> = match reader.count("the settled files", 16)? {
+        count @ ..=SETTLED_MAX => (0..count).map(|_| reader.digest("settled files")).collect::<Result<_, _>>()?,
+        count => return Err(CodecError::invalid("the settled files", count)),
+    };
+    let purged_before = match level {
+        OWNERS_LEVEL.. => reader.varint("the time of a purge")?,
+        _ => digests.extract_if(.., |digest| digest.0 >> 64 == PURGE).map(|digest| digest.0 as u64).max().unwrap_or(0),
+    };
+    Ok((digests, purged_before))
 }

@@ -12,8 +12,12 @@ use crate::base::ids::Index;
 use crate::base::room::RoomName;
 use crate::base::transition::Transition;
 use crate::base::{on_copy, panics};
-use crate::state::rows::{RoomError, RowChange};
-use crate::state::sleeping::{Sleeping, after};
+use crate::state::rows::{RoomError, RowChange, after};
+use crate::state::sleeping::Sleeping;
+
+/// A pass over all sleeping rooms takes this many at a time, or this many bytes. A container inside Node runs no call while
+/// it works on them.
+pub const STEP: (usize, usize) = (64, 128 << 10);
 
 /// Rooms with their serialized states.
 pub type Saved = [(RoomName, Arc<[u8]>)];
@@ -32,10 +36,19 @@ impl<C> Clone for Sweep<C> {
     }
 }
 
-/// Returns whether sleeping rooms must be converted for an upgrade: a version, the kinds or an initial state changes.
-pub fn converts<C: Container>(before: &C, next: &C) -> bool {
+/// Returns whether two containers have the same version, and the same kinds with the same versions.
+pub fn has_same_versions<C: Container>(before: &C, next: &C) -> bool {
     let versions =
         |it: &C| (it.version(), Vec::from_iter(kinds(it).iter().map(|kind| (kind.name.clone(), kind.version))));
+    versions(before) == versions(next)
+}
+
+/// The error for a `migrate` that changes rooms although no version changes, while rooms sleep.
+pub const NEEDS_VERSION: &str =
+    "`migrate` changes rooms, but runs for those that sleep only with a new `version`: raise it";
+
+/// Returns whether sleeping rooms must be converted for an upgrade: a version, the kinds or an initial state changes.
+pub fn converts<C: Container>(before: &C, next: &C) -> bool {
     let initial = |container: &C| {
         let (rooms, empty) = (container.rooms()?, container.initial());
         let save = |room: RoomName| Some((room.clone(), rooms.save_room(&empty, &room).ok()?.into()));
@@ -43,7 +56,7 @@ pub fn converts<C: Container>(before: &C, next: &C) -> bool {
         // Unlike the bytes, the digest does not depend on the order of a `HashMap`.
         crate::value::payload::Payload::digest(&rooms.state_of(&empty, &saved?).ok()?).ok()
     };
-    versions(before) != versions(next)
+    !has_same_versions(before, next)
         || !panics::caught("writing it", || initial(before).is_some_and(|it| Some(it) == initial(next)))
             .unwrap_or(false)
 }
@@ -120,7 +133,17 @@ impl RoomPage {
     }
 }
 
-/// A state with the rooms that sleep at its index. The methods may block.
+/// Some sleeping rooms, decoded for the running code.
+pub struct Part<C: Container> {
+    /// The code that wrote the rooms, if they were converted.
+    pub before: Option<Arc<C>>,
+    /// The rooms as they are stored.
+    pub saved: Vec<(RoomName, Arc<[u8]>)>,
+    /// A state that has only these rooms.
+    pub state: C::State,
+}
+
+/// A state with the rooms that sleep at its index. Work on every room must use [`states`](Self::states). The methods may block.
 pub struct AllRooms<C: Container> {
     /// The index.
     pub index: Index,
@@ -186,6 +209,35 @@ impl<C: Container> AllRooms<C> {
             None => state_of(&*self.container, &self.state, &saved),
         };
         state.map(Arc::new).map_err(|failure| unreadable(room, failure))
+    }
+
+    /// Returns states that together have every room: first the rooms that are awake, then the others, a few at a time.
+    pub fn states(&self) -> impl Iterator<Item = Result<Arc<C::State>, RoomError>> {
+        let asleep = self.sleeping.chunks(STEP).flat_map(|rows| {
+            let parts =
+                rows.and_then(|rows| self.parts(&rows, false).map_err(|failure| RoomError(failure.to_string())));
+            parts.map_or_else(
+                |error| vec![Err(error)],
+                |parts| parts.into_iter().map(|it| Ok(it.state.into())).collect(),
+            )
+        });
+        std::iter::once(Ok(self.state.clone())).chain(asleep)
+    }
+
+    /// Decodes rows into one part for those that must be converted, and one for the others. For `is_trial`, see
+    /// [`Container::take_over`].
+    pub fn parts(&self, rows: &[(RoomName, RowChange)], is_trial: bool) -> Result<Vec<Part<C>>, Failure> {
+        let (old, current): (Vec<_>, Vec<_>) = rows.iter().partition(|(_, stored)| self.earlier(stored).is_some());
+        let part = |rows: Vec<&(RoomName, RowChange)>| {
+            let saved = rows.iter().filter_map(|(room, it)| Some((room.clone(), it.row.as_ref()?.bytes.clone())));
+            let (saved, before) = (Vec::from_iter(saved), self.earlier(&rows[0].1).map(|(_, before)| before.clone()));
+            let state = match &before {
+                Some(before) => converted((before, &self.container), &self.state, &saved, is_trial)?,
+                None => state_of(&*self.container, &self.state, &saved)?,
+            };
+            Ok(Part { before, saved, state })
+        };
+        [old, current].into_iter().filter(|rows| !rows.is_empty()).map(part).collect()
     }
 
     /// Returns the action that loads a room with this row.

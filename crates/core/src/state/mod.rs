@@ -2,6 +2,7 @@
 
 pub(crate) mod all_rooms;
 pub(crate) mod changes;
+pub(crate) mod damage;
 pub mod history;
 pub mod outcome;
 pub(crate) mod request_ids;

@@ -7,12 +7,13 @@ use std::time::Duration;
 
 use crate::api::container::Container;
 use crate::base::bugs::{self, Bug};
-use crate::base::caller::UserCall;
+use crate::base::caller::{CallSource, Caller, UserCall};
 use crate::base::codec::{CodecError, Reader, Writer};
 use crate::base::digest::Digest;
 use crate::base::ids::{PageCall, SeriesId};
 use crate::base::payload_error::PayloadError;
 use crate::log::batch::{BatchError, ChosenId, chosen_id, elapsed, put_elapsed};
+use crate::log::level::OWNERS_LEVEL;
 use crate::state::outcome::Outcome;
 
 /// A wildcard call digest: a request id stored with it treats every call as a retry.
@@ -24,6 +25,42 @@ const SMALL_BYTES_MAX: usize = 128;
 /// The maximum total size of remembered outcomes over 128 bytes. Beyond it, the oldest are dropped. Their ids are kept,
 /// so their calls never run again.
 pub const OUTCOME_BYTES_MAX: usize = 32 << 20;
+
+/// Separates a stored request id from its owner.
+const OWNER_MARK: char = '\0';
+
+/// The party to which a request id belongs. From format level 5 on, equal ids of different owners are different ids.
+#[derive(Clone, Copy)]
+pub(crate) enum IdOwner<'a> {
+    Operator,
+    User(&'a Caller),
+    RoomEffect,
+}
+
+impl IdOwner<'_> {
+    /// Returns the owner of a call's id. The numbered ids of a page or a client count as the operator's, because they
+    /// identify their sender already. A route passes on whatever id a stranger has sent, so a call with an address never does.
+    pub(crate) fn of<'a>(id: &str, user: Option<&'a UserCall>) -> IdOwner<'a> {
+        let Some(user) = user.filter(|user| user.oldest_open.is_none()) else { return IdOwner::Operator };
+        match (user.requester.caller(), user.source) {
+            (None, CallSource::RoomEffect) => IdOwner::RoomEffect,
+            (Some(caller), CallSource::Address(_)) => IdOwner::User(caller),
+            (Some(caller), _) if SeriesId::parse(id).is_none() => IdOwner::User(caller),
+            _ => IdOwner::Operator,
+        }
+    }
+
+    /// Returns the text under which an id of this owner is stored, unless that is the id itself.
+    fn stored(self, id: &str) -> Option<String> {
+        match self {
+            IdOwner::Operator => id.contains(OWNER_MARK).then(|| format!("{id}{OWNER_MARK}")),
+            IdOwner::User(caller) => {
+                Some(format!("{id}{OWNER_MARK}{:032x}", Digest::of_bytes(caller.id().as_bytes()).0))
+            }
+            IdOwner::RoomEffect => Some(format!("{id}{OWNER_MARK}e")),
+        }
+    }
+}
 
 /// Returns whether the digest `call` matches `known`, the digest stored with a request id, so that the call is a retry.
 pub(crate) fn is_same_call(known: Digest, call: Digest) -> bool {
@@ -122,6 +159,8 @@ pub(crate) struct ChosenIds<C: Container> {
     /// Whether the size limits of format level 3 apply: only a client's latest `NumberedCall` is kept, and large
     /// outcomes total at most [`OUTCOME_BYTES_MAX`].
     pub(crate) is_bounded: bool,
+    /// The elapsed time from which ids are stored with their [owner](IdOwner). `None` below format level 5.
+    pub(crate) owned_since: Option<Duration>,
 }
 
 impl<C: Container> Clone for ChosenIds<C> {
@@ -134,7 +173,15 @@ impl<C: Container> Default for ChosenIds<C> {
     fn default() -> Self {
         let (texts, series, order, large) = Default::default();
         let entries = Entries { texts, series };
-        ChosenIds { entries, order, large, large_bytes: 0, forgotten: Duration::ZERO, is_bounded: false }
+        ChosenIds {
+            entries,
+            order,
+            large,
+            large_bytes: 0,
+            forgotten: Duration::ZERO,
+            is_bounded: false,
+            owned_since: None,
+        }
     }
 }
 
@@ -158,6 +205,56 @@ impl<C: Container> ChosenIds<C> {
                 .is_some_and(|id| self.entries.last_of(id) > Some(id.number))
                 .then(|| (ANY_CALL, Outcome::forgotten())),
         }
+    }
+
+    /// Like [`find`](Self::find), but without an operator's call it finds that of another owner. If several have used the id,
+    /// the outcome counts as forgotten.
+    pub(crate) fn find_of_any_owner(&self, id: &str) -> Option<Outcome<C>> {
+        let start = format!("{id}{OWNER_MARK}");
+        let owned = self.entries.texts.range::<str, _>((Included(&*start), Unbounded));
+        let owned = owned.map_while(|(stored, entry)| Some((stored.strip_prefix(&start)?, entry)));
+        let mut owned = owned.filter(|(owner, _)| !owner.contains(OWNER_MARK)).map(|(_, entry)| entry.outcome.clone());
+        let first = self.find(id).map(|(_, outcome)| outcome);
+        first.or_else(|| owned.next().map(|outcome| if owned.next().is_some() { outcome.erased() } else { outcome }))
+    }
+
+    /// Returns whether an id was stored before ids had owners.
+    fn is_unowned(&self, id: &str) -> bool {
+        let decided = || self.entries.get(id).map(|entry| self.order[&entry.position].0);
+        self.owned_since.is_none_or(|since| decided().is_some_and(|decided| decided < since))
+    }
+
+    /// Gives all later ids an owner. The time is that after the last id, because a test's clock may stand still.
+    pub(crate) fn begin_owners(&mut self) {
+        let last = self.order.values().next_back();
+        self.owned_since.get_or_insert(last.map_or(Duration::ZERO, |last| last.0 + Duration::from_nanos(1)));
+    }
+
+    /// Replaces an id by the text under which it is stored for its owner. An id from before format level 5 stays as it is, so
+    /// that a retry finds it. `level` is the level of the call's batch.
+    pub(crate) fn assign(&self, chosen: &mut ChosenId, owner: IdOwner<'_>, level: u8) {
+        let is_owned = || match self.owned_since {
+            Some(_) => !self.is_unowned(&chosen.id),
+            None => level >= OWNERS_LEVEL && self.entries.get(&chosen.id).is_none(),
+        };
+        if let Some(stored) = owner.stored(&chosen.id).filter(|_| is_owned()) {
+            chosen.id = stored.into();
+        }
+    }
+
+    /// Returns the outcome that remains of a stored id when its contents are dropped. A `room` effect may still be open, and
+    /// must then report whether its call succeeded. It would otherwise wait for its id to expire, and run again.
+    fn remainder(&self, id: &str, outcome: Outcome<C>) -> Outcome<C> {
+        let is_effect = id.ends_with("\0e") || (id.starts_with(UserCall::ROOM_EFFECT_ID) && self.is_unowned(id));
+        if is_effect { outcome.success_or_failure() } else { outcome.erased() }
+    }
+
+    /// Replaces the outcome of a stored id by its [remainder](Self::remainder).
+    fn drop_contents(&mut self, position: u64) {
+        let id = self.order[&position].1.clone();
+        let entry = self.entries.get(&id).expect("each ordered id has an entry").clone();
+        self.entries.insert(&id, Entry { outcome: self.remainder(&id, entry.outcome), ..entry });
+        self.large_bytes -= self.large.remove(&position).unwrap_or(0);
     }
 
     /// Returns the call digest that [`find`](Self::find) will return for `id` once the ids in `added` are inserted.
@@ -219,12 +316,9 @@ impl<C: Container> ChosenIds<C> {
         self.push(chosen, outcome, bytes.len(), now);
         while self.is_bounded
             && self.large_bytes > OUTCOME_BYTES_MAX
-            && let Some((position, bytes)) = self.large.pop_first()
+            && let Some((&position, _)) = self.large.first_key_value()
         {
-            self.large_bytes -= bytes;
-            let id = &self.order[&position].1;
-            let entry = self.entries.remove(id).expect("each ordered id has an entry");
-            self.entries.insert(id, Entry { outcome: Outcome::forgotten(), ..entry });
+            self.drop_contents(position);
         }
     }
 
@@ -260,14 +354,10 @@ impl<C: Container> ChosenIds<C> {
             self.expire(until);
             self.forgotten = forgotten;
         }
-        for (position, (_, id)) in self.order.iter().take_while(|(_, (decided, _))| *decided <= until) {
-            let entry = self.entries.remove(id).expect("each ordered id has an entry");
-            // A `room` effect may still be open, and must then report whether its call succeeded.
-            let is_effect = id.starts_with(UserCall::ROOM_EFFECT_ID);
-            let outcome = if is_effect { entry.outcome.success_or_failure() } else { entry.outcome.erased() };
-            self.entries.insert(id, Entry { outcome, ..entry });
-            self.large_bytes -= self.large.remove(position).unwrap_or(0);
-        }
+        let earlier = self.order.iter().take_while(|(_, (decided, _))| *decided <= until);
+        Vec::from_iter(earlier.map(|(position, _)| *position))
+            .into_iter()
+            .for_each(|position| self.drop_contents(position));
     }
 
     /// Returns whether a purge would erase any outcome.

@@ -26,6 +26,12 @@ const ENTRY_BYTES: usize = 4 + 1 + 8;
 #[error("{0}")]
 pub struct RoomError(#[doc(hidden)] pub String);
 
+/// Returns the lowest text that follows a room's name.
+#[must_use]
+pub fn after(room: &str) -> String {
+    format!("{room}\0")
+}
+
 /// The last change of a room's row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RowChange {
@@ -52,7 +58,8 @@ impl RowChange {
         Ok(RowChange { index, row: (reader.left() > 0).then(|| Row::decode(&mut reader)).transpose()? })
     }
 
-    pub(crate) fn write_entry(&self, room: &str, bytes: &mut Vec<u8>) {
+    /// Appends the entry for the change of a room.
+    pub fn write_entry(&self, room: &str, bytes: &mut Vec<u8>) {
         bytes.put_u32(entry_bytes(room, self.row.as_ref()) as u32 - 4);
         bytes.put_u8(room.len() as u8);
         bytes.put(room.as_bytes());
@@ -143,6 +150,13 @@ pub trait ColdRows: Send + Sync {
 
     /// Visits the rows from the name `from` on, in order, until `visit` returns `false`.
     fn rows_from(&self, from: &str, visit: &mut dyn FnMut(RoomName, RowChange) -> bool) -> Result<(), RoomError>;
+
+    /// Like [`rows_from`](Self::rows_from), backwards from the last row before the name `end`, or from the last of all.
+    fn rows_before(
+        &self,
+        end: Option<&str>,
+        visit: &mut dyn FnMut(RoomName, RowChange) -> bool,
+    ) -> Result<(), RoomError>;
 
     /// Like [`rows_from`](Self::rows_from), for the timers, which are ordered by their time and then by their room.
     fn timers_from(&self, from: (Due, &str), visit: &mut dyn FnMut(Due, RoomName) -> bool) -> Result<(), RoomError>;

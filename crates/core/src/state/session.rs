@@ -233,10 +233,11 @@ impl<C: Container> Sessions<C> {
     }
 
     /// Looks up a call by its chosen request id. Returns `None` if the id is not yet known or has expired. The outcome
-    /// may be [forgotten](Outcome::is_forgotten).
+    /// may be [forgotten](Outcome::is_forgotten). If several callers have used the id, it is that of an operator's call, or
+    /// else of the latest one.
     #[must_use]
     pub fn find_chosen(&self, id: &str) -> Option<Outcome<C>> {
-        self.chosen.find(id).map(|(_, outcome)| outcome)
+        self.chosen.find_of_any_owner(id)
     }
 
     /// Returns the number of the last decided call from the browser tab `page`, if the cluster still remembers one.

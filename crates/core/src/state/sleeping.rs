@@ -11,7 +11,8 @@ use crate::base::bugs::{self, Bug};
 use crate::base::ids::Index;
 use crate::base::room::RoomName;
 use crate::base::transition::{Due, Transition};
-use crate::state::rows::{ColdRows, RoomError, RowChange, Stream, Totals, entries, entry_bytes};
+use crate::state::damage::{self, Gap, Patch, Patched};
+use crate::state::rows::{ColdRows, RoomError, RowChange, Stream, Totals, after, entries, entry_bytes};
 
 /// An export reads this many rooms at a time, or this many bytes.
 const EXPORT_CHUNK: (usize, usize) = (256, 1 << 20);
@@ -138,6 +139,12 @@ impl Sleeping {
         }
     }
 
+    /// Returns whether [`get`](Self::get) would read the cold store.
+    #[must_use]
+    pub fn is_on_disk(&self, room: &str) -> bool {
+        self.count() > 0 && self.flushed.is_some() && !self.changes.contains_key(room)
+    }
+
     /// Returns a room's row, if it sleeps. May block.
     ///
     /// # Errors
@@ -180,6 +187,53 @@ impl Sleeping {
         }
         changes.all(|(name, change)| add(name.clone(), change.clone()));
         Ok(rows)
+    }
+
+    /// Returns all rows in order, a few at a time. Each step may block. It ends after an error.
+    pub fn chunks(&self, size: (usize, usize)) -> impl Iterator<Item = Result<Vec<(RoomName, RowChange)>, RoomError>> {
+        let mut from = Some(String::new());
+        std::iter::from_fn(move || {
+            let rows = self.rows_from(&from.take()?, size);
+            from = rows.as_ref().ok().and_then(|rows| rows.last()).map(|(room, _)| after(room));
+            Some(rows).filter(|rows| !rows.as_ref().is_ok_and(Vec::is_empty))
+        })
+    }
+
+    /// Reads the whole cold store, and returns the parts that cannot be read. Blocks.
+    #[must_use]
+    pub fn gaps(&self) -> Patch {
+        let gaps =
+            self.flushed().map_or_else(|_| vec![Gap::default()], |rows| rows.map(damage::gaps).unwrap_or_default());
+        Patch { gaps, ..Patch::default() }
+    }
+
+    /// Returns these rooms with a patch in place of the gaps, for [`export`](Self::export). The totals are those of the rows
+    /// that the result has, so they show whether any is missing. Blocks.
+    ///
+    /// # Errors
+    /// Fails if a row outside the gaps cannot be read.
+    pub fn patched(&self, patch: Patch) -> Result<Sleeping, RoomError> {
+        let flushed: Arc<dyn ColdRows> = Arc::new(Patched { rows: self.flushed.clone(), index: self.since, patch });
+        let (patched, mut totals) = (Sleeping { flushed: Some(flushed), ..self.clone() }, Totals::default());
+        for chunk in patched.chunks(EXPORT_CHUNK) {
+            chunk?.iter().for_each(|(room, stored)| stored.row.iter().for_each(|row| totals.add(room, row)));
+        }
+        Ok(Sleeping { totals, ..patched })
+    }
+
+    /// Reads all rows. If the cold store is damaged, returns the rooms that can be read, with a description of the others if
+    /// there are any. Blocks.
+    ///
+    /// # Errors
+    /// Fails if the damage changes meanwhile.
+    pub fn salvaged(&self) -> Result<Option<(Sleeping, Option<String>)>, RoomError> {
+        let patch = self.gaps();
+        if patch.gaps.is_empty() {
+            return Ok(None);
+        }
+        let rest = self.patched(patch.clone())?;
+        let lost = (rest.totals != self.totals).then(|| patch.describe(self.count().saturating_sub(rest.count())));
+        Ok(Some((rest, lost)))
     }
 
     /// Returns the first `most` timers on the clock of `from`, from that time on. May block.
@@ -230,12 +284,6 @@ impl Sleeping {
         export.names = Some(names);
         Ok((since.min(self.since), Stream { length, reader: Box::new(export) }))
     }
-}
-
-/// Returns the lowest text that follows a room's name.
-#[must_use]
-pub fn after(room: &str) -> String {
-    format!("{room}\0")
 }
 
 #[derive(Default)]

@@ -7,6 +7,7 @@
 //! head  time u64  elapsed u64  sessions  roster                    the metadata, which also includes:
 //!   code  editions                                                 in layouts 5, 7 and 9: current code, past upgrades
 //!   level u8  forgotten u64  settled files                         from layout 6 on: the data of format level 3
+//!   purged before  owned since u64                                 from format level 5 on
 //!   last transition u64  sweep                                     in layouts 8 and 9
 //! state                                                            as the container writes it
 //! digest u128                                                      the digest of the state
@@ -29,7 +30,7 @@ use crate::base::panics;
 use crate::base::payload_error::PayloadError;
 use crate::log::batch::BatchError;
 use crate::log::edition::Editions;
-use crate::log::level::{FORMAT_LEVEL_MIN, SLEEP_LEVEL, SettledFiles, read_level};
+use crate::log::level::{FORMAT_LEVEL_MIN, OWNERS_LEVEL, SLEEP_LEVEL, SettledFiles, read_level};
 use crate::log::roster::Roster;
 use crate::state::all_rooms::{Sweep, converts};
 use crate::state::rows::Stream;
@@ -133,15 +134,16 @@ impl<C: Container> Store<C> {
         if has_level {
             table.put_u8(self.level);
             crate::log::batch::put_elapsed(&mut table, self.sessions.chosen.forgotten);
-            self.settled.encode(&mut table);
+            self.settled.encode(&mut table, self.level, self.purged_before);
+            self.sessions.chosen.owned_since.into_iter().for_each(|at| crate::log::batch::put_elapsed(&mut table, at));
         }
-        if self.level >= SLEEP_LEVEL {
+        if self.saves_rows() {
             self.write_sweep(&mut table);
         }
         let mut begin = Vec::with_capacity(BEGIN_BYTES);
         begin.put_u8(match (has_editions, has_level) {
-            (false, _) if self.level >= SLEEP_LEVEL => WITH_ROWS,
-            (true, _) if self.level >= SLEEP_LEVEL => WITH_CODE_AND_ROWS,
+            (false, _) if self.saves_rows() => WITH_ROWS,
+            (true, _) if self.saves_rows() => WITH_CODE_AND_ROWS,
             (false, false) => LAYOUT,
             (true, false) => WITH_CODE,
             (false, true) => WITH_LEVEL,
@@ -153,7 +155,7 @@ impl<C: Container> Store<C> {
         begin.put_u64(self.index.0);
         begin.put_u64(table.len() as u64);
         let mut start = Stream::of(begin.clone());
-        if self.level >= SLEEP_LEVEL {
+        if self.saves_rows() {
             let (since, rows) = match has_rows {
                 true => self.sleeping.export(self.sleeping.since()).map_err(PayloadError::new)?,
                 false => (self.index, Stream::of(Vec::new())),
@@ -264,13 +266,15 @@ impl<C: Container> Store<C> {
             true => Store::<C>::read_editions(&mut reader)?,
             false => ([].into(), Editions::default()),
         };
-        let (mut level, mut settled) = (FORMAT_LEVEL_MIN, SettledFiles::default());
+        let (mut level, mut settled, mut purged_before) = (FORMAT_LEVEL_MIN, SettledFiles::default(), 0);
         if layout >= WITH_LEVEL {
             level = read_level(&mut reader)?;
             sessions.chosen.forgotten = crate::log::batch::elapsed(&mut reader)?;
-            settled = SettledFiles::decode(&mut reader)?;
+            (settled, purged_before) = SettledFiles::decode(&mut reader, level)?;
+            sessions.chosen.owned_since =
+                (level >= OWNERS_LEVEL).then(|| crate::log::batch::elapsed(&mut reader)).transpose()?;
         }
-        if (layout >= WITH_ROWS) != (level >= SLEEP_LEVEL) {
+        if level <= SLEEP_LEVEL && (layout >= WITH_ROWS) != (level == SLEEP_LEVEL) {
             return Err(CodecError::invalid("the format level", level).into());
         }
         let maker = match maker {
@@ -309,7 +313,6 @@ impl<C: Container> Store<C> {
         let stored_digest = Reader::new(&read(input, DIGEST_BYTES as u64)?).digest("the digest of a snapshot")?;
         let container = if code == Code::Same { maker.clone() } else { container };
         let known_by = if code == Code::Same { got } else { container.code() };
-        let mut needs_conversion = false;
         if check(&container).is_err() {
             // Each kind has its own version, which only the code that wrote the snapshot knows.
             let has_kinds = !kinds(&*container).is_empty();
@@ -319,12 +322,14 @@ impl<C: Container> Store<C> {
                     .map(|_| maker.clone())
                     .or_else(|| C::of_edition(&container, &carried).ok().map(Arc::new))
             };
-            needs_conversion = container.rooms().is_some()
-                && (version != container.version() || writer().is_some_and(|before| converts(&*before, &*container)));
+            let mut unmigrated = None;
             if sleeping.count() > 0 {
-                if needs_conversion {
+                let before = writer();
+                if version != container.version() || before.as_ref().is_some_and(|it| converts(&**it, &*container)) {
                     return Err(unreadable(PayloadError::new(ROOMS_SLEEP)).into());
                 }
+                // Without the earlier code, only the rooms that are awake can show that the others need a conversion.
+                unmigrated = before.is_none().then(|| Payload::digest(&restored).ok());
                 sweep = Some(Sweep { since: index.next(), earlier: sweep.and_then(|sweep| sweep.earlier) });
             }
             let migrated = match has_kinds.then(writer).flatten() {
@@ -333,6 +338,9 @@ impl<C: Container> Store<C> {
                 _ => panics::caught("migrate", || container.migrate(version, &mut restored)),
             };
             migrated.map_err(|failure| unreadable(PayloadError::new(failure)))?;
+            if unmigrated.is_some_and(|digest| digest != Payload::digest(&restored).ok()) {
+                return Err(unreadable(PayloadError::new(ROOMS_SLEEP)).into());
+            }
         }
         let stamps = Stamps { time_ms, elapsed };
         let mut store = Store {
@@ -346,10 +354,10 @@ impl<C: Container> Store<C> {
             generation,
             code: known_by,
             reshaped: false,
-            needs_conversion,
             editions: if code == Code::Same { editions } else { Editions::default() },
             level,
             settled,
+            purged_before,
             sleeping: Arc::new(sleeping),
             sweep,
         };

@@ -10,11 +10,14 @@ use crate::base::digest::Digest;
 use crate::base::failure::Failure;
 use crate::base::ids::{BatchId, CallNumber, Index, SessionId, SessionKey};
 use crate::base::payload_error::PayloadError;
+use crate::base::room::RoomName;
+use crate::base::transition::{Row, Transition};
 use crate::log::batch::{Batch, Record, Verdict};
 use crate::log::edition::Editions;
-use crate::log::level::{FORMAT_LEVEL, FORMAT_LEVEL_MIN, SLEEP_LEVEL, SettledFiles};
+use crate::log::level::{FORMAT_LEVEL, FORMAT_LEVEL_MIN, OWNERS_LEVEL, SLEEP_LEVEL, SettledFiles};
 use crate::log::roster::Roster;
-use crate::state::all_rooms::{AllRooms, Sweep};
+use crate::log::shared_action::SharedAction;
+use crate::state::all_rooms::{AllRooms, Sweep, save_room, unreadable};
 pub use crate::state::changes::{Changes, Committed};
 use crate::state::outcome::{Outcome, Run};
 use crate::state::rows::ColdRows;
@@ -63,12 +66,12 @@ pub struct Store<C: Container> {
     pub(crate) code: Digest,
     /// See [`Store::is_reshaped`].
     pub(crate) reshaped: bool,
-    /// Whether this store was restored with changed code, which cannot use the rooms in the log's sleeps and loads.
-    pub(crate) needs_conversion: bool,
     /// See [`Store::editions`].
     pub(crate) editions: Editions,
     pub(crate) level: u8,
     pub(crate) settled: SettledFiles,
+    /// See [`Store::purged_before`].
+    pub(crate) purged_before: u64,
     /// The rooms that are not in `state`.
     pub(crate) sleeping: Arc<Sleeping>,
     pub(crate) sweep: Option<Sweep<C>>,
@@ -222,10 +225,10 @@ impl<C: Container> Store<C> {
             roster: Roster::default(),
             generation: 0,
             reshaped: false,
-            needs_conversion: false,
             editions: Editions::default(),
             level: FORMAT_LEVEL_MIN,
             settled: SettledFiles::default(),
+            purged_before: 0,
             sleeping: Arc::default(),
             sweep: None,
         }
@@ -356,7 +359,7 @@ impl<C: Container> Store<C> {
     /// without a purge.
     #[must_use]
     pub fn purged_before(&self) -> u64 {
-        self.settled.purged_before()
+        self.purged_before
     }
 
     /// Prepares the store of a restored or recovered cluster. It switches to the newest log and snapshot formats, and
@@ -369,8 +372,16 @@ impl<C: Container> Store<C> {
     }
 
     pub(crate) fn raise(&mut self, level: u8) {
+        if level >= OWNERS_LEVEL {
+            self.sessions.chosen.begin_owners();
+        }
         self.level = self.level.max(level);
         self.sessions.chosen.is_bounded = self.level > FORMAT_LEVEL_MIN;
+    }
+
+    /// Returns whether snapshots have a part for sleeping rooms. From level 5 on, that begins with the first such room.
+    pub(crate) fn saves_rows(&self) -> bool {
+        self.level == SLEEP_LEVEL || (self.level > SLEEP_LEVEL && self.sleeping.changed_at > Index(0))
     }
 
     /// Caps the store's wall-clock time at `time_ms` (milliseconds since 1970). Used when starting a new history,
@@ -379,7 +390,7 @@ impl<C: Container> Store<C> {
     pub fn time_at_most(mut self, time_ms: u64) -> Self {
         self.stamps.time_ms = self.stamps.time_ms.min(time_ms);
         // A purge in the future would hide later ones.
-        self.settled.set_purged_before(self.purged_before().min(time_ms));
+        self.purged_before = self.purged_before.min(time_ms);
         self
     }
 
@@ -505,13 +516,11 @@ impl<C: Container> Store<C> {
             }
             return self.apply_upgrade(batch, upgrade, precomputed, false).map(Applied::Changes);
         }
-        let is_other = self.needs_conversion || header.version != self.container.version();
-        if code == Code::Changed && is_other && self.has_transition(batch) {
-            return Err(Halt::Reducer {
-                index: self.index,
-                failure: Failure { message: ROOMS_SLEEP.into(), at: None },
-            });
-        }
+        let is_other =
+            || code == Code::Changed && Halt::check_code(&*self.container, header.version, header.code).is_err();
+        let own = (is_other() && self.has_transition(batch)).then(|| self.with_own_rooms(batch)).transpose();
+        let own = own.map_err(|failure| Halt::Reducer { index: self.index, failure })?;
+        let batch = own.as_ref().unwrap_or(batch);
         let changes = self.changes(batch, decided)?;
         if precomputed.is_none() || header.id.counter.is_multiple_of(REDUCED_AGAIN) {
             let reductions = changes.reductions();
@@ -581,6 +590,10 @@ impl<C: Container> Store<C> {
         if self.level >= SLEEP_LEVEL {
             self.follow_transitions(batch);
         }
+        if self.level < OWNERS_LEVEL && batch.addendum().is_some_and(|addendum| addendum.level >= OWNERS_LEVEL) {
+            // The ids in the batch that raises the level have owners already.
+            self.sessions.chosen.begin_owners();
+        }
         let mut at = 0;
         while let Some(record) = records.get(at) {
             let (Record::Call { session, .. } | Record::Void { session, .. }) = record else {
@@ -592,7 +605,8 @@ impl<C: Container> Store<C> {
                             self.raise(addendum.level);
                             self.settled.add(&addendum.settled);
                             self.sweep.take_if(|_| addendum.ends_sweep);
-                            if let Some(before_ms) = addendum.purge() {
+                            if let Some(before_ms) = addendum.purge {
+                                self.purged_before = self.purged_before.max(before_ms);
                                 let age = Duration::from_millis(header.stamps.time_ms.saturating_sub(before_ms));
                                 self.sessions.erase_outcomes(now.saturating_sub(age));
                             }
@@ -619,6 +633,34 @@ impl<C: Container> Store<C> {
     fn has_transition(&self, batch: &Batch<C>) -> bool {
         let rooms = self.container.rooms();
         rooms.is_some_and(|rooms| actions_of(batch).any(|action| rooms.transition_of(action).is_some()))
+    }
+
+    /// Returns a batch of sleeps and loads with the rooms as this store has them. Those in the batch are the results of
+    /// other code. The leader later sweeps all rooms, because their alarms are, too.
+    fn with_own_rooms(&mut self, batch: &Batch<C>) -> Result<Batch<C>, Failure> {
+        let (all, rooms) = (self.all_rooms(), self.container.rooms().expect("the batch has transitions"));
+        let own = |room: &RoomName, transition: &Transition| match transition {
+            Transition::Sleep(row) => {
+                Ok(Transition::Sleep(Row { bytes: save_room(&*all.container, &all.state, room)?, alarms: row.alarms }))
+            }
+            Transition::Load { .. } => {
+                let stored = all.row(room).and_then(|row| row.ok_or_else(|| unreadable(room, "it does not sleep")));
+                stored.and_then(|stored| all.load(room, stored)).map_err(|error| Failure { message: error.0, at: None })
+            }
+        };
+        let records = batch.records.iter().map(|record| match record {
+            &Record::Call { session, number, floor, verdict: Verdict::Action(ref action), .. }
+                if let Some((transition, room)) = rooms.transition_of(action).zip(rooms.room_of_action(action)) =>
+            {
+                let verdict = Verdict::Action(SharedAction::new(rooms.transition(room, own(room, transition)?)));
+                Ok(Record::Call { session, number, floor, chosen: None, audit: None, verdict })
+            }
+            other => Ok(other.clone()),
+        });
+        let batch = Batch { header: batch.header.clone(), records: Arc::new(records.collect::<Result<_, Failure>>()?) };
+        let since = Index(self.index.0 + batch.actions() + 1);
+        self.sweep = Some(Sweep { since, earlier: self.sweep.take().and_then(|sweep| sweep.earlier) });
+        Ok(batch)
     }
 
     /// Records the rooms that a batch puts to sleep or loads.

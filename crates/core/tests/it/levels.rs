@@ -49,7 +49,7 @@ fn a_higher_level_is_refused_with_the_next_step() {
     let store = opened(Board);
     let mut bytes = keyed(&store, 0, 0, vec![call(1, 1, None, Method::Claim(1))]).encode().expect("it is written");
     let level = bytes.len() - 35;
-    bytes[level] = conflux_core::level::SLEEP_LEVEL + 1;
+    bytes[level] = conflux_core::FORMAT_LEVEL + 1;
     let error = Batch::<Board>::decode(&bytes).expect_err("the level is unknown").to_string();
     assert!(error.contains("install a newer release"), "{error}");
 }

@@ -155,9 +155,12 @@ pub struct TrialDetails {
     pub warnings: Vec<String>,
     /// The number of audited calls that were run with the new code; `None` from a node of an earlier release.
     pub calls_tried: Option<u64>,
-    /// The number of sleeping rooms, which the dry run does not cover.
+    /// The number of sleeping rooms.
     #[serde(default)]
     pub rooms_asleep: u64,
+    /// The number of those that the dry run has tried.
+    #[serde(default)]
+    pub sleeping_tried: u64,
     /// Whether the upgrade migrates them, after a trial of its own.
     #[serde(default)]
     pub migrates_sleeping: bool,
@@ -528,13 +531,26 @@ impl Client {
     ///
     /// # Errors
     /// As [`backup`](Self::backup). The inner error is that of writing the file.
-    pub fn backup_into(&self, mut file: &File) -> Result<io::Result<()>, ClientError> {
-        let (output, unwritten) = (file, Cell::new(None));
-        let ask = |address: &Address, turn| {
-            let response = self.ask(address, "/backup", Turn { whole: DOWNLOAD_TIME, ..turn })?;
+    pub fn backup_into(&self, file: &File) -> Result<io::Result<()>, ClientError> {
+        self.download_backup("/backup", file)
+    }
+
+    /// Like [`backup_into`](Self::backup_into), but leaves out the sleeping rooms that the node cannot read.
+    ///
+    /// # Errors
+    /// As [`backup_into`](Self::backup_into).
+    pub fn backup_of_undamaged_into(&self, file: &File) -> Result<io::Result<()>, ClientError> {
+        self.download_backup("/backup?skip_damaged=true", file)
+    }
+
+    fn download_backup(&self, path: &str, mut file: &File) -> Result<io::Result<()>, ClientError> {
+        let (output, unwritten, has_begun) = (file, Cell::new(None), Cell::new(false));
+        let download = |address: &Address, turn| {
+            let response = self.ask(address, path, Turn { whole: DOWNLOAD_TIME, ..turn })?;
             if response.status() != StatusCode::OK {
                 return Ok(response);
             }
+            has_begun.set(true);
             let (mut body, mut piece, mut output) = (response.into_body().into_reader(), vec![0; 1 << 20], output);
             let mut written = output.set_len(0).and_then(|()| output.rewind());
             while written.is_ok()
@@ -544,6 +560,11 @@ impl Client {
             }
             unwritten.set(written.err());
             Ok(Response::new(Body::builder().data([])))
+        };
+        // A node that finds damage can only break off the download. It refuses the next one with the reason.
+        let ask = |address: &Address, turn| {
+            has_begun.set(false);
+            download(address, turn).or_else(|error| if has_begun.get() { download(address, turn) } else { Err(error) })
         };
         self.in_turn_until(Need::Leader, ask, WORK_TIME, read_file, may_be_asked_again)?;
         Ok(unwritten.take().map_or_else(|| file.flush(), Err))

@@ -28,6 +28,7 @@ use crate::protocol::response::Refused;
 pub(crate) use exchange::Origin;
 pub use exports::Exports;
 pub use frame::fuzz_frames;
+pub(crate) use operations::Payers;
 pub use operations::{Operations, result_of_attempt};
 pub use private_socket::{Connection, PrivateSocket};
 

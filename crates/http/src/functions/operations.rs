@@ -1,13 +1,15 @@
 //! The operations that server functions ask of their node: calls, queries, states and signals.
 
 use std::collections::HashMap;
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
 use conflux::activity::EventKind;
+use conflux::pages::{Account, Pages, Query, Unlimited};
 use conflux::room_access::{HAS_NO_ROOMS, NEEDS_ROOM};
-use conflux::runtime::{Liveness, Reader};
+use conflux::runtime::{Reader, ViewValue};
 use conflux::{
     CallError, Caller, EffectCall, EffectError, JsonNode, JsonOutcome, JsonPerform, Publisher, RoomName, SIGNAL_LIFE,
     ViewError,
@@ -54,6 +56,8 @@ enum Verb {
 struct User {
     caller: String,
     claims: Map<String, Value>,
+    /// The address of the request that the user has made. It pays for the operation.
+    address: Option<IpAddr>,
 }
 
 /// The result of one attempt, as `effects.js` writes it.
@@ -80,11 +84,25 @@ pub fn result_of_attempt(json: &str) -> Result<Value, EffectError> {
     }
 }
 
+/// The users' port, whose addresses pay for the operations that their requests cause.
+pub(crate) trait Payers: Send + Sync {
+    /// Returns the pages with which queries take turns.
+    fn pages(&self) -> &Arc<Pages>;
+
+    /// Returns the hash by which the leader knows an address.
+    fn source(&self, address: IpAddr) -> u64;
+
+    fn account(self: Arc<Self>, address: IpAddr, user: Caller) -> Arc<dyn Account>;
+}
+
 /// Runs the operations of one node's functions.
 #[derive(Default)]
 pub struct Operations {
     attempts: Mutex<HashMap<u64, EffectCall>>,
     publisher: OnceLock<Publisher>,
+    payers: Mutex<Option<Weak<dyn Payers>>>,
+    /// The pages of the running queries, if the node has no users' port.
+    own_pages: Mutex<Weak<Pages>>,
 }
 
 /// An attempt whose function may publish signals. Dropping it records the attempt for the devtools.
@@ -147,6 +165,21 @@ impl Operations {
         self.attempts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub(crate) fn set_payers(&self, payers: &Arc<impl Payers + 'static>) {
+        *self.payers.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::downgrade(payers) as Weak<dyn Payers>);
+    }
+
+    /// Returns the pages of `node`: those of the users' port, if it has one.
+    fn pages(&self, node: &Arc<dyn JsonNode>, payers: Option<&dyn Payers>) -> Arc<Pages> {
+        let mut own = self.own_pages.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = payers.map(|payers| payers.pages().clone()).into_iter().chain(own.upgrade());
+        known.find(|pages| pages.node_id() == node.id()).unwrap_or_else(|| {
+            let pages = Arc::new(Pages::new(node.clone()));
+            *own = Arc::downgrade(&pages);
+            pages
+        })
+    }
+
     /// Registers an attempt. `node` gets its record for the devtools.
     pub fn begin(&self, call: EffectCall, node: Option<Arc<dyn JsonNode>>) -> Attempt<'_> {
         static ATTEMPTS: AtomicU64 = AtomicU64::new(0);
@@ -168,6 +201,8 @@ impl Operations {
         let users = node.users().ok_or_else(|| invalid("this node has no server functions"))?;
         let (room, time) =
             (room.as_deref().map(RoomName::new).transpose().map_err(invalid)?, ms.map(Duration::from_millis));
+        let payers = self.payers.lock().unwrap_or_else(PoisonError::into_inner).as_ref().and_then(Weak::upgrade);
+        let payer = payers.clone().zip(user.as_ref().and_then(|user| user.address));
         let caller =
             user.map(|user| Caller::new(&user.caller)?.with_claims(&user.claims)).transpose().map_err(invalid)?;
         let scoped = match &room {
@@ -183,7 +218,8 @@ impl Operations {
                 };
                 let mut options = JsonPerform::default();
                 (options.timeout, options.request_id) = (time, request_id);
-                let outcome = node.unordered().unwrap_or(node).perform(&name, args, options).map_err(|error| {
+                let source = payer.map(|(payers, address)| payers.source(address));
+                let outcome = node.unordered(source).unwrap_or(node).perform(&name, args, options).map_err(|error| {
                     failure(
                         if matches!(error, CallError::UnknownMethod { .. }) { "unknown_method" } else { "invalid" },
                         &error.to_string(),
@@ -198,7 +234,10 @@ impl Operations {
                     _ => Reader::View,
                 };
                 let caller = caller.ok_or_else(|| invalid("a query needs a user"))?;
-                Ok(read(node.clone(), move |node| query(node, room.as_ref(), (reader, &name), &caller, &args)))
+                let account = payer.map(|(payers, address)| payers.account(address, caller.clone()));
+                let (pages, account) = (self.pages(node, payers.as_deref()), account.unwrap_or(Arc::new(Unlimited)));
+                let result = async move { pages.query(Query { room, reader, name, caller, args }, account).await };
+                Ok(result.map(|result| result.map_or_else(|why| failure("unavailable", &why), answer_of_query)).boxed())
             }
             Verb::State => Ok(read(scoped, |node| {
                 if let Err(why) = node.check_state() {
@@ -237,15 +276,8 @@ fn read(
     answer.map(|answer| answer.unwrap_or_else(|why| failure("unavailable", &why))).boxed()
 }
 
-fn query(
-    node: &dyn JsonNode,
-    room: Option<&RoomName>,
-    reader: (Reader, &str),
-    caller: &Caller,
-    arguments: &[Value],
-) -> String {
-    let state = node.users().expect("the operation has checked this").views(None, &mut |_, _| {});
-    match state.run_live(room, reader, caller, arguments, Liveness::Once).value {
+fn answer_of_query(result: Result<ViewValue, ViewError>) -> String {
+    match result {
         Ok(result) => value(&result.json()),
         Err(ViewError::Rejected(rejection)) => rejected(&rejection.message, rejection.data.as_ref()),
         Err(ViewError::Failed(error)) => failed(&error),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_TYPE};
-use axum::http::{HeaderValue, Response, StatusCode};
+use axum::http::{HeaderValue, Response, StatusCode, Uri};
 use bytes::Bytes;
 use conflux::{CompactError, MemberError, TakeError};
 use serde::Deserialize;
@@ -94,8 +94,11 @@ fn not_changed(error: &MemberError) -> Result<Response<Body>, Refused> {
 }
 
 /// `GET /backup`.
-pub(crate) async fn backup(State(app): State<Arc<AppState>>) -> Result<Response<Body>, Refused> {
-    let backup = app.node.backup_reader().await.map_err(|error| match error {
+pub(crate) async fn backup(State(app): State<Arc<AppState>>, uri: Uri) -> Result<Response<Body>, Refused> {
+    // Earlier releases ignored the query here, so other parameters are accepted.
+    let skips_damaged = uri.query().is_some_and(|query| query.split('&').any(|pair| pair == "skip_damaged=true"));
+    let backup = if skips_damaged { app.node.backup_of_undamaged() } else { app.node.backup_reader() };
+    let backup = backup.await.map_err(|error| match error {
         TakeError::Read(error) => Refused::new(StatusCode::SERVICE_UNAVAILABLE, "not_readable", error.to_string()),
         TakeError::Save(_) => Refused::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", error.to_string()),
     })?;

@@ -82,11 +82,12 @@ pub(crate) async fn upgrade(State(app): State<Arc<AppState>>, request: Request) 
     let report = if dry_run {
         let tried = app.node.try_upgrade(new).await.map_err(refused)?;
         let (warnings, calls_tried, rooms_asleep) = (json!(tried.warnings), tried.calls_tried, tried.rooms_asleep);
-        let migrates_sleeping = tried.migrates_sleeping;
+        let (migrates_sleeping, sleeping_tried) = (tried.migrates_sleeping, tried.sleeping_tried);
         serde_json::to_value(TrialReport::from(tried)).map(|mut report| {
             report["warnings"] = warnings;
             report["calls_tried"] = json!(calls_tried);
             report["rooms_asleep"] = json!(rooms_asleep);
+            report["sleeping_tried"] = json!(sleeping_tried);
             report["migrates_sleeping"] = json!(migrates_sleeping);
             report
         })
@@ -100,7 +101,10 @@ pub(crate) async fn upgrade(State(app): State<Arc<AppState>>, request: Request) 
 /// `POST /format-level`: switches the cluster to the newest disk and wire formats of this release.
 pub(crate) async fn raise_level(State(app): State<Arc<AppState>>) -> Result<Response<Body>, Refused> {
     app.node.raise_format_level().await.map_err(refused)?;
-    Ok(response::value(StatusCode::OK, &json!({"format_level": conflux::FORMAT_LEVEL})))
+    Ok(response::value(
+        StatusCode::OK,
+        &json!({"format_level": app.node.metrics().format_level.unwrap_or(conflux::FORMAT_LEVEL)}),
+    ))
 }
 
 fn refused(error: UpgradeError) -> Refused {

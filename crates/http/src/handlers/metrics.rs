@@ -102,6 +102,8 @@ fn render_node(out: &mut Exposition, metrics: &Metrics) {
     if let Some(rooms) = metrics.rooms {
         out.gauge("conflux_rooms", "Rooms in the node's committed state.", rooms);
         out.gauge("conflux_rooms_asleep", "Those of the rooms that sleep on disk.", metrics.rooms_asleep);
+        let help = "1 while this node's file of sleeping rooms is damaged.";
+        out.gauge("conflux_rooms_damaged", help, u8::from(metrics.are_rooms_damaged));
     }
 
     let LogMetrics { last, committed, applied, snapshot, purged, entries, bytes } = metrics.log;
@@ -146,6 +148,10 @@ fn render_load(out: &mut Exposition, metrics: &Metrics) {
     let help =
         "Messages with calls from other nodes that were dropped because the queue was full. They are sent again.";
     out.counter("conflux_inbound_dropped_total", help, metrics.inbound_dropped);
+    out.family("conflux_calls_delayed_total", "counter", "Calls that this node made wait as the leader, by limit.");
+    for (limit, count) in &metrics.delayed_calls {
+        out.sample("conflux_calls_delayed_total", &[("limit", limit)], count);
+    }
     let help = "Batches of this node's sequencer that are in flight in the log.";
     out.gauge("conflux_batches_in_flight", help, metrics.batches_in_flight);
     out.histogram("conflux_batch_calls", "Calls in each batch that was proposed here.", &metrics.batch_calls, 1.0);

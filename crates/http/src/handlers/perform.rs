@@ -149,7 +149,7 @@ async fn try_perform(app: &AppState, request: Request) -> Result<(&'static str, 
         });
     }
     // Concurrent requests have no order.
-    let node = node.unordered().unwrap_or(node);
+    let node = node.unordered(None).unwrap_or(node);
     let performed = match first_try {
         Some(first_try) => node.perform_again(&method, args, options, first_try)?,
         None => node.perform(&method, args, options)?,

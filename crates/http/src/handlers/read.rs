@@ -82,6 +82,10 @@ const ROOMS_MAX: usize = 10_000;
 pub(crate) async fn rooms(State(app): State<Arc<AppState>>, uri: Uri) -> Result<Response<Body>, Refused> {
     let [prefix, after, limit] = parameters(&uri, ["prefix", "after", "limit"])?;
     let limit = number("limit", limit)?.unwrap_or(ROOMS_DEFAULT);
+    // A node that has not received the cluster's state would list no rooms.
+    if app.node.status().index == Index(0) {
+        app.node.serves(READY_WITHIN).await.map_err(not_readable)?;
+    }
     let (node, prefix, after) = (app.node.clone(), prefix.unwrap_or_default(), after.unwrap_or_default());
     let page =
         heavy(&app, move || node.list_rooms(&prefix, &after, limit.min(ROOMS_MAX))).await?.map_err(not_readable)?;

@@ -8,8 +8,9 @@ use axum::extract::ws::rejection::WebSocketUpgradeRejection;
 use axum::extract::{State, WebSocketUpgrade};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::Response;
+use conflux::level::USERS_LEVEL;
 use conflux::pages::{Account, Call, Hello, Page, Pages, Principal};
-use conflux::{FORMAT_LEVEL, JsonNode, RoomName};
+use conflux::{JsonNode, RoomName};
 use serde_json::{Value, json};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
@@ -195,7 +196,7 @@ impl Visitor for Operator {
         let hello = Hello { key: self.key, principal: Principal::Operator, sent, source: 0, account };
         let page = self.sockets.pages.open(hello).await.map_err(End::unavailable)?;
         // The node has caught up now, so it knows the level.
-        if self.app.node.metrics().format_level.is_some_and(|level| level < FORMAT_LEVEL) {
+        if self.app.node.metrics().format_level.is_some_and(|level| level < USERS_LEVEL) {
             return Err(unsupported("the socket needs format level 3 (`conflux upgrade --format-level`)"));
         }
         Ok(page)

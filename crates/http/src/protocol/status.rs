@@ -70,6 +70,9 @@ pub struct NodeReport {
     /// The number of those that sleep.
     #[serde(default)]
     pub rooms_asleep: u64,
+    /// Whether the node's file of sleeping rooms is damaged, and not yet repaired.
+    #[serde(default)]
+    pub rooms_damaged: bool,
     /// The effects, by kind.
     #[serde(default)]
     pub effects: Vec<EffectReport>,
@@ -93,6 +96,7 @@ impl NodeReport {
             presence_failing: metrics.is_presence_failing,
             rooms: metrics.rooms,
             rooms_asleep: metrics.rooms_asleep,
+            rooms_damaged: metrics.are_rooms_damaged,
             effects: metrics.effects.into_iter().map(EffectReport::from).collect(),
             busiest: metrics.busiest.into(),
             server: node.users().and_then(|users| users.activity().server()),

@@ -12,11 +12,14 @@ use tokio::time::Instant;
 
 use crate::server::peers::network_of;
 use crate::server::resources::{Counted, public_connections_allowed};
-use crate::socket::debt::{BURST, Debt};
+use crate::socket::debt::{BURST, Debt, TIME_SHARES};
 use crate::users::options::UserLimits;
 
 /// A user or an address may send this many times as many signals as other messages.
 const SIGNALS_PER_MESSAGE: u32 = 4;
+
+/// A user's next turn is put off by this multiple of the last one, so that a quick page passes about this many slow ones.
+const TURN_WEIGHT: u32 = 256;
 
 /// The rate limiters of one user or IP address. Each socket holds a reference, so the reference count is the number of
 /// sockets, plus one for the table.
@@ -24,14 +27,29 @@ pub(super) struct Budget {
     per_message: Duration,
     pub(super) messages: Debt,
     signals: Debt,
-    /// Limits the time spent computing views. Used only for IP addresses, not for users.
-    pub(super) views: Debt,
+    /// Limit the time spent computing views, and that for quick ones while the others wait. Used only for IP addresses.
+    views: Debt,
+    reserve: Debt,
+    /// A user's place in the line of its address: the time of its last turn, plus a multiple of what that took.
+    turn_at: Mutex<Option<Instant>>,
 }
 
 impl Budget {
     /// Charges for `count` messages. Returns the time until which the sender must pause, if any.
     pub(super) fn charge(&self, count: u32) -> Option<Instant> {
         self.messages.add(self.per_message * count)
+    }
+
+    /// Charges an address and its user for views. Returns the time until which no more may run, if any.
+    pub(super) fn charge_views(&self, user: Option<&Budget>, spent: Duration, is_reserve: bool) -> Option<Instant> {
+        if let Some(user) = user.filter(|_| !spent.is_zero()) {
+            *user.turn_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now() + spent * TURN_WEIGHT);
+        }
+        if is_reserve { &self.reserve } else { &self.views }.add(spent * TIME_SHARES)
+    }
+
+    pub(super) fn turn_at(&self) -> Option<Instant> {
+        *self.turn_at.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Charges for `count` signals. Returns `false` if they exceed their allowance.
@@ -57,6 +75,11 @@ impl<K: Eq + Hash> Table<K> {
     /// Returns the budget that a new socket of this user or address is charged to, or `None` if it has too many
     /// sockets.
     fn admit(&self, key: K) -> Option<Arc<Budget>> {
+        Some(self.get(key)).filter(|budget| Arc::strong_count(budget) - 1 <= self.sockets_max)
+    }
+
+    /// Returns the budget of a user or address, however many sockets it has.
+    fn get(&self, key: K) -> Arc<Budget> {
         let (budgets, sweep_at) = &mut *self.budgets.lock().unwrap_or_else(PoisonError::into_inner);
         if budgets.len() >= *sweep_at {
             // A debt outlives its sockets, so that reconnecting does not clear it.
@@ -71,10 +94,11 @@ impl<K: Eq + Hash> Table<K> {
                 messages: Debt::new(),
                 signals: Debt::new(),
                 views: Debt::new(),
+                reserve: Debt::new(),
+                turn_at: Mutex::default(),
             })
         };
-        let budget = budgets.entry(key).or_insert_with(new);
-        (Arc::strong_count(budget) <= self.sockets_max).then(|| budget.clone())
+        budgets.entry(key).or_insert_with(new).clone()
     }
 }
 
@@ -90,6 +114,12 @@ pub(super) struct Admitted {
     /// A nonzero hash of the address, which is the same on every node.
     pub(super) source: u64,
     _socket: (OwnedSemaphorePermit, Counted),
+}
+
+/// Returns a nonzero hash of an address's network, which is the same on every node.
+pub(super) fn source_of(address: IpAddr) -> u64 {
+    let hash = digest(&SHA256, network_of(address).to_string().as_bytes());
+    u64::from_be_bytes(*hash.as_ref().first_chunk().expect("SHA-256 has 32 bytes")).max(1)
 }
 
 impl Quotas {
@@ -109,9 +139,17 @@ impl Quotas {
             return Err("this address has sent too much");
         }
         let socket = self.sockets.clone().try_acquire_owned().ok().zip(Counted::within(public_connections_allowed()));
-        let hash = digest(&SHA256, network.to_string().as_bytes());
-        let source = u64::from_be_bytes(*hash.as_ref().first_chunk().expect("SHA-256 has 32 bytes")).max(1);
-        Ok(Admitted { address, source, _socket: socket.ok_or("this node has too many sockets")? })
+        Ok(Admitted { address, source: source_of(network), _socket: socket.ok_or("this node has too many sockets")? })
+    }
+
+    /// Returns the budget of an address, for work that one of its requests has caused.
+    pub(super) fn of_address(&self, address: IpAddr) -> Arc<Budget> {
+        self.addresses.get(network_of(address))
+    }
+
+    /// Like [`of_address`](Self::of_address), for a user.
+    pub(super) fn of_user(&self, id: &str) -> Arc<Budget> {
+        self.users.get(id.to_owned())
     }
 
     /// Admits a request to an application's route. While the budget is held, it counts like a socket of its address.

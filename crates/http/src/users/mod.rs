@@ -76,8 +76,11 @@ pub fn router(node: Arc<dyn JsonNode>, mut options: UserOptions) -> Router {
     let own = options.routes.take();
     let site =
         options.www.clone().map(|(directory, private)| Arc::new(Site::new(directory, private, Some(node.clone()))));
-    let (pages, release) = (Pages::new(node.clone()), Release::new(node.clone(), site.clone()));
+    let (pages, release) = (Arc::new(Pages::new(node.clone())), Release::new(node.clone(), site.clone()));
     let port = Arc::new(Port { pages, quotas: Quotas::new(&options.limits), node, options, site, release });
+    if let Some(functions) = &port.options.functions {
+        functions.operations.set_payers(&port);
+    }
     let router = Router::new().route("/socket", get(upgrade)).route("/users.js", get(client)).fallback(other);
     let own = own.map(|own| own.layer(from_fn_with_state(port.clone(), routes::identify)));
     own.into_iter().fold(router.with_state(port), Router::merge)

@@ -1,13 +1,17 @@
 //! Admits the requests to an application's own routes on the users' port, and identifies their callers.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 
+use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::{ConnectInfo, Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use conflux::Caller;
+use hyper::body::{Frame, SizeHint};
 
 use crate::functions::{Functions, Origin};
 use crate::protocol::refusals;
@@ -69,13 +73,43 @@ async fn admit(port: &Port, peer: IpAddr, headers: &HeaderMap) -> Result<(Visit,
     Ok((Visit { caller, address }, budget))
 }
 
+/// The body of a response that counts against its address's limits until it has been sent.
+struct Holding {
+    body: Body,
+    _budget: Arc<Budget>,
+}
+
+impl HttpBody for Holding {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        Pin::new(&mut self.body).poll_frame(context)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+fn holding(response: Response, budget: Arc<Budget>) -> Response {
+    response.map(|body| Body::new(Holding { body, _budget: budget }))
+}
+
 /// The middleware of routes in Rust.
 pub(super) async fn identify(State(port): State<Arc<Port>>, request: Request, next: Next) -> Response {
     let port = &port;
     let respond = |mut request: Request| async move {
-        let (visit, _budget) = admit(port, peer_of(&request), request.headers()).await?;
+        let (visit, budget) = admit(port, peer_of(&request), request.headers()).await?;
         request.extensions_mut().insert(visit);
-        Ok(next.run(request).await)
+        Ok(holding(next.run(request).await, budget))
     };
     super::cors::allowing(&port.options.origins, request, respond).await
 }
@@ -83,9 +117,10 @@ pub(super) async fn identify(State(port): State<Arc<Port>>, request: Request, ne
 /// Passes a request to the server functions.
 pub(super) async fn fetch(port: &Port, functions: &Functions, request: Request) -> Result<Response, Response> {
     let peer = peer_of(&request);
-    let (Visit { caller, address }, _budget) = admit(port, peer, request.headers()).await?;
+    let (Visit { caller, address }, budget) = admit(port, peer, request.headers()).await?;
     let forwarded = request.headers().get("x-forwarded-proto").filter(|_| port.options.trusted_proxies.contains(peer));
     let is_https = forwarded
         .map_or(request.extensions().get::<Encrypted>().is_some(), |scheme| scheme.as_bytes().starts_with(b"https"));
-    Ok(functions.fetch(&*port.node, request, Origin { caller: caller.as_ref(), address, is_https }).await)
+    let origin = Origin { caller: caller.as_ref(), address, is_https };
+    Ok(holding(functions.fetch(&*port.node, request, origin).await, budget))
 }

@@ -1,20 +1,22 @@
 //! The rules of an end user's WebSocket: how the user signs in, and what each message, failure and view costs.
 
 use std::fmt::Write as _;
+use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use conflux::ids::PageCall;
 use conflux::pages::{Account, Call, Hello, Page, Pages, Principal};
 use conflux::{Caller, CallerError, JsonNode};
+use futures_util::FutureExt;
 use ring::digest::{SHA256, digest};
 use tokio::time::{Instant, timeout};
 
+use crate::functions::Payers;
 use crate::protocol::refusals;
-use crate::socket::debt::TIME_SHARES;
 use crate::socket::messages::{End, FromPage, Greeting};
 use crate::socket::session::{SIGN_IN_TIME, Visitor, page_key};
-use crate::users::limits::{Admitted, Budget, Quotas};
+use crate::users::limits::{Admitted, Budget, Quotas, source_of};
 use crate::users::options::{SignInError, SignedIn, UserOptions};
 use crate::users::release::Release;
 use crate::www::site::Site;
@@ -42,7 +44,7 @@ pub(super) struct Port {
     pub(super) node: Arc<dyn JsonNode>,
     pub(super) options: UserOptions,
     pub(super) quotas: Quotas,
-    pub(super) pages: Pages,
+    pub(super) pages: Arc<Pages>,
     pub(super) site: Option<Arc<Site>>,
     pub(super) release: Arc<Release>,
 }
@@ -70,6 +72,42 @@ impl Port {
             Some(Duration::ZERO) => Err(SignInError::Refused("the token has expired".into())),
             left => Ok((caller, left)),
         }
+    }
+}
+
+/// The account of a query that a route makes for a user. It holds no budget, because that would count as a socket.
+struct RouteAccount {
+    port: Arc<Port>,
+    address: IpAddr,
+    user: Caller,
+}
+
+impl Account for RouteAccount {
+    fn charge_views(&self, spent: Duration) -> Option<Instant> {
+        let quotas = &self.port.quotas;
+        quotas.of_address(self.address).charge_views(Some(&quotas.of_user(self.user.id())), spent, false)
+    }
+
+    fn next_turn(&self) -> Option<Instant> {
+        self.port.quotas.of_user(self.user.id()).turn_at()
+    }
+
+    fn log(&self, code: &'static str, message: &str) {
+        refusals::record(code, message);
+    }
+}
+
+impl Payers for Port {
+    fn pages(&self) -> &Arc<Pages> {
+        &self.pages
+    }
+
+    fn source(&self, address: IpAddr) -> u64 {
+        source_of(address)
+    }
+
+    fn account(self: Arc<Self>, address: IpAddr, user: Caller) -> Arc<dyn Account> {
+        Arc::new(RouteAccount { port: self, address, user })
     }
 }
 
@@ -110,7 +148,15 @@ impl Account for Budgets {
     }
 
     fn charge_views(&self, spent: Duration) -> Option<Instant> {
-        self.admitted.address.views.add(spent * TIME_SHARES)
+        self.admitted.address.charge_views(self.user.get().map(|user| &**user), spent, false)
+    }
+
+    fn charge_reserve(&self, spent: Duration) -> Option<Instant> {
+        self.admitted.address.charge_views(self.user.get().map(|user| &**user), spent, true)
+    }
+
+    fn next_turn(&self) -> Option<Instant> {
+        self.user.get()?.turn_at()
     }
 
     fn reveals_errors(&self) -> bool {
@@ -214,9 +260,16 @@ impl Visitor for User {
             return None;
         }
         if let Some(FromPage::Call(Call { room: Some(room), .. }, _)) = message
-            && self.port.node.users().is_some_and(|users| users.is_new_room(room))
+            && let Some(mut is_new) = self.port.node.users().map(|users| users.is_new_room(room))
         {
-            cost += NEW_ROOM_COST;
+            match (&mut is_new).now_or_never() {
+                Some(is_new) => cost += u32::from(is_new) * NEW_ROOM_COST,
+                // The socket does not wait for the disk, so its next message pays.
+                None => {
+                    let budgets = self.budgets.clone();
+                    tokio::spawn(is_new.map(move |is_new| budgets.charge(u32::from(is_new) * NEW_ROOM_COST)));
+                }
+            }
         }
         let until = self.budgets.charge(cost);
         if until.is_some() {

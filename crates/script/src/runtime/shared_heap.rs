@@ -227,7 +227,14 @@ impl Engine {
         self.enter().convert(state, step, is_limited).map_err(|cut| match cut {
             Cut::Limit(Limit::Time, at) => {
                 let message = over(Limit::Time, &self.options, MIGRATION_TIME);
-                Failure { message: format!("{name} {message}: an endless loop?"), at }
+                let advice = match self.script.has_rooms {
+                    true => {
+                        " The limit is for all rooms that are awake together. If there are many, let them sleep with \
+                        `--rooms-awake`"
+                    }
+                    false => "",
+                };
+                Failure { message: format!("{name} {message}: an endless loop?{advice}"), at }
             }
             cut => cut.into_failure(name, &self.options),
         })

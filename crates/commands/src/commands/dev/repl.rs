@@ -263,7 +263,10 @@ impl Session {
                 }
                 self.news.iter().for_each(|news| news.select(room.as_ref()));
                 let users = users_of(&**self.cluster.choose(at)?)?;
-                let is_new = room.as_ref().is_some_and(|room| users.is_new_room(room));
+                let is_new = match &room {
+                    Some(room) => users.is_new_room(room).await,
+                    None => false,
+                };
                 self.room.clone_from(&room);
                 Report::Room { room, is_new }
             }

@@ -58,6 +58,9 @@ pub(crate) struct RecoverArguments {
     /// the new reducer
     #[arg(long)]
     pub(crate) changed: bool,
+    /// Continue without the sleeping rooms that cannot be read because their file is damaged
+    #[arg(long)]
+    pub(crate) skip_damaged: bool,
     /// Only show what would happen, and what may be lost
     #[arg(long, conflicts_with = "yes")]
     pub(crate) dry_run: bool,
@@ -71,14 +74,21 @@ pub(crate) struct RecoverArguments {
 
 /// Starts a one-node cluster from the contents of a data directory.
 pub(crate) fn recover<F: Factory>(factory: &F, arguments: &RecoverArguments) -> Result<Exit, Refusal> {
-    let RecoverArguments { place: NodeDirectory { id, data, machine }, moved, changed, dry_run, yes, ignore_actions } =
-        arguments;
+    let RecoverArguments {
+        place: NodeDirectory { id, data, machine },
+        moved,
+        changed,
+        skip_damaged,
+        dry_run,
+        yes,
+        ignore_actions,
+    } = arguments;
     // Opening a missing directory would create it.
     if !data.is_dir() {
         return Err(Refusal::new(format!("{} is not a directory: pass the data directory of {id:?}", data.display())));
     }
     let disk = disk(data, *moved, machine.as_deref());
-    let recovery = Recovery::new(factory.make()?, id).changed(*changed);
+    let recovery = Recovery::new(factory.make()?, id).changed(*changed).skip_damaged(*skip_damaged);
     let preview = recovery.preview(&disk).map_err(Refusal::in_flags)?;
     refuse_older(factory, preview.recovered())?;
     if *yes && !ignore_actions {
@@ -90,6 +100,9 @@ pub(crate) fn recover<F: Factory>(factory: &F, arguments: &RecoverArguments) -> 
     }
     if let count @ 1.. = preview.rooms_asleep() {
         say!("  it also keeps {count} rooms that sleep")?;
+    }
+    if let Some(lost) = preview.lost_rooms() {
+        say!("  {lost}. They would be lost")?;
     }
     if let Some(lost) = lost(preview.ignored()) {
         say!("  {lost}")?;

@@ -137,7 +137,7 @@ Examples:
 
 Asks every address, and compares the states of several nodes at the newest position that all of them have reached.
 Also shows the number of rooms and, if the leader is among the addresses, the effects and why any are stuck.
-Names the busiest rooms, methods and views. Exits with 1 while timers or presence fail on the leader.
+Names the busiest rooms, methods and views. Exits with 1 while timers or presence fail on the leader, or sleeping rooms are damaged.
 {AT_HELP}
 {STATUS_HELP}"))]
     Status {
@@ -199,6 +199,9 @@ The file is checksummed, and `restore` starts a cluster from it. An existing fil
         /// The backup file to create
         #[arg(value_name = "FILE")]
         file: PathBuf,
+        /// Leave out the sleeping rooms that cannot be read because their file is damaged
+        #[arg(long)]
+        skip_damaged: bool,
         #[command(flatten)]
         at: At,
     },

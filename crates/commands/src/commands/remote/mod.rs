@@ -76,7 +76,7 @@ fn ask(name: &str, command: RemoteCommand) -> Result<Exit, End> {
         RemoteCommand::Leader { command: LeaderCommand::Transfer { to, at } } => {
             print_answer(&at.client()?.transfer(to.as_deref())?)
         }
-        RemoteCommand::Backup { file, at } => backup(&at.client()?, &file),
+        RemoteCommand::Backup { file, skip_damaged, at } => backup(&at.client()?, &file, skip_damaged),
         RemoteCommand::Incident { output, at } => incident(&at.client()?, &output),
         RemoteCommand::Snapshot { at } => snapshot(&at.client()?),
         RemoteCommand::Purge { at } => purge(&at.client()?),
@@ -181,8 +181,16 @@ fn watch(client: &Client, from: Option<Index>) -> Result<Exit, End> {
 }
 
 /// Downloads a backup of the committed state, validates it and saves it at `path`.
-fn backup(client: &Client, path: &Path) -> Result<Exit, End> {
-    keep(client, path, Client::backup_into, |part| {
+fn backup(client: &Client, path: &Path, skips_damaged: bool) -> Result<Exit, End> {
+    // The refusal of a whole backup names the rooms that are left out.
+    let download = |client: &Client, file: &File| match client.backup_into(file) {
+        Err(error) if skips_damaged && !matches!(error, ClientError::Unreachable { .. }) => {
+            tell!("{error}\nsaving the other rooms ...");
+            client.backup_of_undamaged_into(file)
+        }
+        result => result,
+    };
+    keep(client, path, download, |part| {
         Ok(BackupFile::open(part)?
             .map(|it| format!("everything up to {}", it.description().index))
             .map_err(|it| it.to_string()))

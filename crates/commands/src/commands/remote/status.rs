@@ -132,7 +132,7 @@ impl Rows {
         if self.is_split() || self.clusters().len() > 1 {
             return Ok(Exit::Diverged);
         }
-        if self.reports().any(|report| report.wake_failing || report.presence_failing) {
+        if self.reports().any(|report| report.wake_failing || report.presence_failing || report.rooms_damaged) {
             return Ok(Exit::BadLines);
         }
         let mut errors = Vec::new();

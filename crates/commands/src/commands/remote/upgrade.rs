@@ -146,12 +146,22 @@ fn ask(flags: &UpgradeFlags, script: Option<&NewScript>, is_back: bool, tested_o
     };
     // Try on a copy first, so that a failing or endless `migrate` blocks no calls.
     tell!("trying {what} on a copy of the state ...");
-    let TrialDetails { report: trial, warnings: others, calls_tried, rooms_asleep, migrates_sleeping, .. } =
-        client.try_upgrade_in_detail(&upgrade)?;
+    let TrialDetails {
+        report: trial,
+        warnings: others,
+        calls_tried,
+        rooms_asleep,
+        sleeping_tried,
+        migrates_sleeping,
+        ..
+    } = client.try_upgrade_in_detail(&upgrade)?;
     let warnings = warnings(&trial, &others);
-    let sleeping = (rooms_asleep > 0).then(|| match migrates_sleeping {
-        true => format!("{rooms_asleep} sleeping rooms are not part of the dry run: the upgrade first tries them all, and then migrates them in the background"),
-        false => format!("{rooms_asleep} sleeping rooms stay as they are: `migrate` runs for them only with a new `version`"),
+    let sleeping = (rooms_asleep > 0).then(|| {
+        let next = match migrates_sleeping {
+            true => "The upgrade first runs `migrate` on them all, and then migrates them in the background",
+            false => "They stay as they are: `migrate` runs for them only with a new `version`",
+        };
+        format!("{sleeping_tried} of {rooms_asleep} sleeping rooms were tried. {next}")
     });
     if flags.dry_run {
         let has_rooms = client.report()?.rooms.is_some();

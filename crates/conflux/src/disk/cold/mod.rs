@@ -54,6 +54,8 @@ pub struct ColdStore {
     is_closed: AtomicBool,
     /// Why the file must be replaced by a copy from another node.
     pub(crate) damage: Notice,
+    /// The rooms that a repair could not get from any node.
+    pub(crate) lost: Notice,
     /// Why the last flush failed.
     pub(crate) failure: Notice,
 }
@@ -76,6 +78,7 @@ impl ColdStore {
             has_failed: AtomicBool::new(false),
             is_closed: AtomicBool::new(false),
             damage: Notice::default(),
+            lost: Notice::default(),
             failure: Notice::default(),
         })
     }
@@ -191,6 +194,7 @@ impl ColdStore {
         let replaced = self.replace(summary, changes, |totals| check(totals, &problem));
         match &replaced {
             Ok(()) if self.damage.set(None) => {
+                self.lost.set(None);
                 tracing::info!(target: "conflux::sleep", "{} is repaired", self.path.display())
             }
             Ok(()) => {}
@@ -318,7 +322,17 @@ impl ColdRows for View {
     }
 
     fn get(&self, room: &str) -> Result<Option<RowChange>, RoomError> {
-        self.read(|tables| tables.get(room))
+        // Another thread's failure also fails the reads that are running.
+        let get = || self.read(|tables| tables.get(room));
+        get().or_else(|_| get())
+    }
+
+    fn rows_before(
+        &self,
+        end: Option<&str>,
+        visit: &mut dyn FnMut(RoomName, RowChange) -> bool,
+    ) -> Result<(), RoomError> {
+        self.read(|tables| visit_all(tables.rows_before(end)?, visit))
     }
 
     fn rows_from(&self, from: &str, visit: &mut dyn FnMut(RoomName, RowChange) -> bool) -> Result<(), RoomError> {

@@ -15,7 +15,10 @@ use conflux_core::bugs::{self, Bug};
 use conflux_core::codec::{CodecError, Reader, Writer};
 use conflux_core::sleep::{Clock, Due, Row, RowChange, Totals};
 use conflux_core::{Digest, Index, RoomName, panics};
-use redb::{Database, Durability, ReadOnlyTable, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
+use redb::{
+    AccessGuard, Database, Durability, ReadOnlyTable, ReadableDatabase, ReadableTable, TableDefinition,
+    WriteTransaction,
+};
 
 use super::pages::Pages;
 use crate::disk::FileHandle;
@@ -68,8 +71,11 @@ impl From<redb::Error> for Fault {
     fn from(error: redb::Error) -> Fault {
         match error {
             redb::Error::Io(error) => error.into(),
-            redb::Error::Corrupted(_) | redb::Error::TableDoesNotExist(_) => Fault::Damage(error.to_string()),
-            other => Fault::Other(other.to_string()),
+            // These describe this process. Every other error describes the file, such as its version or a table's type.
+            redb::Error::PreviousIo | redb::Error::DatabaseClosed | redb::Error::LockPoisoned(_) => {
+                Fault::Other(error.to_string())
+            }
+            other => Fault::Damage(other.to_string()),
         }
     }
 }
@@ -160,6 +166,13 @@ fn timer_key<'a>(row: &Row, room: &'a str) -> Option<(u8, u64, &'a str)> {
 
 fn name_of(text: &str) -> Result<RoomName, Fault> {
     RoomName::new(text).map_err(|error| Fault::Damage(error.to_string()))
+}
+
+fn row_of(
+    entry: redb::Result<(AccessGuard<'_, &'static str>, AccessGuard<'_, &'static [u8]>)>,
+) -> Result<Change, Fault> {
+    let (room, bytes) = entry?;
+    Ok((name_of(room.value())?, RowChange::decode(bytes.value())?))
 }
 
 impl RowFile {
@@ -314,10 +327,19 @@ impl Tables {
         &self,
         from: &str,
     ) -> Result<impl Iterator<Item = Result<(RoomName, RowChange), Fault>>, Fault> {
-        Ok(self.rows.range(from..)?.map(|entry| {
-            let (room, bytes) = entry?;
-            Ok((name_of(room.value())?, RowChange::decode(bytes.value())?))
-        }))
+        Ok(self.rows.range(from..)?.map(row_of))
+    }
+
+    pub(super) fn rows_before(
+        &self,
+        end: Option<&str>,
+    ) -> Result<impl Iterator<Item = Result<(RoomName, RowChange), Fault>>, Fault> {
+        Ok(match end {
+            Some(end) => self.rows.range(..end)?,
+            None => self.rows.range(..)?,
+        }
+        .rev()
+        .map(row_of))
     }
 
     pub(super) fn timers_from(

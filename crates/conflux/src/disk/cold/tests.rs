@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use conflux_core::codec::Writer;
-use conflux_core::sleep::{Alarms, Clock, Due, Row, RowsHead, Sleeping, Transition, after};
+use conflux_core::sleep::{Alarms, Clock, Due, Row, RowChange, RowsHead, Sleeping, Transition, after};
 use conflux_core::{Index, Random, RoomError, RoomName};
 use redb::StorageBackend;
 
@@ -236,6 +236,62 @@ fn a_damaged_page_is_reported_and_a_copy_repairs_it() {
         }
     }
     assert!(reported > 10, "{reported}");
+}
+
+#[test]
+fn damaged_pages_lose_only_their_own_rooms_and_a_patch_restores_them() {
+    let (mut subject, files) = (Subject::new(6), new_files(6));
+    subject.change_among(400, 300);
+    subject.flush(&open(&files));
+    let (content, mut losses) = (files.content(Path::new(FILE)).unwrap(), Vec::new());
+    let pages = Vec::from_iter((0..content.len()).step_by(4096).filter(|at| content[*at..*at + 4096] != [0; 4096]));
+    let mut needless = Vec::new();
+    for round in 0..40 {
+        let (image, mut content) = (files.image(), content.clone());
+        for _ in 0..=round % 3 {
+            content[pages[2 + subject.random.below(pages.len() as u64 - 2) as usize] + 100] ^= 1;
+        }
+        image.set_content(Path::new(FILE), content);
+        let cold = open(&image);
+        cold.open();
+        let stored = subject.stored_in(&cold);
+        let mut patch = stored.gaps();
+        let rows = |sleeping: &Sleeping| Vec::from_iter(sleeping.chunks((7, 1 << 20)).flat_map(Result::unwrap));
+        let rest = BTreeMap::from_iter(rows(&stored.patched(patch.clone()).unwrap()));
+        for (room, row) in &subject.model {
+            let is_in_gap = patch.gaps.iter().any(|gap| *gap.start() <= **room && !gap.precedes(room));
+            assert_eq!(rest.get(room).and_then(|it| it.row.as_ref()), (!is_in_gap).then_some(row), "round {round}");
+            if is_in_gap {
+                patch.rows.insert(room.clone(), RowChange { index: Index(1), row: Some(row.clone()) });
+            }
+        }
+        losses.push(patch.rows.len());
+        needless.push(patch.rows.keys().filter(|room| stored.get(room).is_ok()).count());
+        assert_eq!(stored.patched(patch).unwrap().totals(), subject.sleeping.totals(), "round {round}");
+    }
+    // A damaged branch loses many rooms, and a leaf a few.
+    let small = losses.iter().filter(|lost| (1..subject.model.len() / 8).contains(lost)).count();
+    assert!(small >= 25, "{losses:?} of {}", subject.model.len());
+    // The probes can miss a few readable rooms between two damaged pages.
+    assert!(needless.iter().all(|count| *count < subject.model.len() / 16), "{needless:?}");
+}
+
+#[test]
+fn every_flipped_bit_in_the_header_is_harmless_or_damage() {
+    let (mut subject, files) = (Subject::new(7), new_files(7));
+    let cold = open(&files);
+    for _ in 0..2 {
+        subject.change(10);
+        subject.flush(&cold);
+    }
+    let (content, none) = (files.content(Path::new(FILE)).unwrap(), subject.rows(subject.index));
+    for at in 4096..4096 + 320 {
+        let (image, mut content) = (files.image(), content.clone());
+        content[at] ^= 1;
+        image.set_content(Path::new(FILE), content);
+        let cold = open(&image);
+        assert_eq!(flush(&cold, &none).is_err(), cold.damage.get().is_some(), "byte {at}: {:?}", cold.failure.get());
+    }
 }
 
 #[test]

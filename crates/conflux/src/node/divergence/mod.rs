@@ -296,7 +296,7 @@ impl Divergence {
             let leader = watcher.view().leader;
             match leader {
                 Some(leader) if leader == *self.node.me() => {
-                    self.membership.offer_leadership().await;
+                    self.membership.pass_leadership_on().await;
                 }
                 // A member without a log need not ask: the leader sends it entries or a snapshot anyway.
                 Some(leader) if self.node.engine.extent().last.is_some() => {

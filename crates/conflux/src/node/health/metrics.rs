@@ -54,6 +54,8 @@ pub struct Metrics {
     pub rooms: Option<usize>,
     /// The number of those rooms that sleep.
     pub rooms_asleep: u64,
+    /// Whether this node has found damage in its file of sleeping rooms, and has not repaired it yet.
+    pub are_rooms_damaged: bool,
     /// The effects by kind: those that this node has a function for, and those that are open while it leads.
     pub effects: Vec<EffectMetrics>,
     /// The metrics of the Raft log.
@@ -70,6 +72,8 @@ pub struct Metrics {
     pub inbound_bytes: usize,
     /// The number of messages with calls that were dropped because the queue was full. Their senders resend them.
     pub inbound_dropped: u64,
+    /// How often the leader has made a call wait on this node, by the name of the limit.
+    pub delayed_calls: Vec<(&'static str, u64)>,
     /// The number of batches of calls that this node has proposed as the leader and that are not applied yet.
     pub batches_in_flight: usize,
     /// The number of calls in each batch that this node proposed. Buckets: [`COUNT_BOUNDS`].
@@ -119,6 +123,7 @@ impl Metrics {
             busiest: Busiest::default(),
             rooms: None,
             rooms_asleep: 0,
+            are_rooms_damaged: false,
             effects: Vec::new(),
             log: LogMetrics::default(),
             followers: Vec::new(),
@@ -127,6 +132,7 @@ impl Metrics {
             inbound_calls: 0,
             inbound_bytes: 0,
             inbound_dropped: 0,
+            delayed_calls: Vec::new(),
             batches_in_flight: 0,
             batch_calls: Histogram::of_counts().read(),
             batch_decide_us: Histogram::of_times().read(),

@@ -9,15 +9,14 @@ use tokio::sync::{Notify, oneshot};
 /// The contents of a batch without calls, apart from the time.
 #[derive(Clone, Default)]
 pub(crate) struct Mark {
-    /// Whether the batch switches the cluster to this release's disk and message formats. All members must support
-    /// them.
-    pub(crate) raises_level: bool,
-    /// Whether it switches to the formats in which rooms can sleep. All members must support them.
-    pub(crate) allows_sleep: bool,
+    /// The format level to which the batch raises the cluster, or 0. All members must support it.
+    pub(crate) level: u8,
     /// Whether all sleeping rooms now fit the code of the last upgrade.
     pub(crate) ends_sweep: bool,
     /// Whether the batch makes all nodes forget the earlier ones.
     pub(crate) purges: bool,
+    /// A time before which all nodes are to forget, if the batch does not make them forget everything.
+    pub(crate) purge: Option<u64>,
     /// The digests of scripts that must no longer trigger an automatic upgrade when nodes restart with them. Ignored
     /// while the cluster's formats are older than version 3.
     pub(crate) settled: Vec<Digest>,

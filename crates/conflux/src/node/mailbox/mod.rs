@@ -34,6 +34,9 @@ pub(crate) struct ReadyUpgrade {
     pub(crate) answer: oneshot::Sender<UpgradeAnswer>,
 }
 
+/// Ends the refusal of an upgrade for which sleeping rooms could not be read.
+pub(crate) const AFTER_REPAIR: &str = "Try again once the file is repaired";
+
 pub(crate) enum UpgradeAnswer {
     Applied,
     Refused(String),

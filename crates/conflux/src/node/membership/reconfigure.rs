@@ -329,6 +329,18 @@ impl Membership {
         matches!(self.hand_over_to(None).await, LeaderReply::Done)
     }
 
+    /// Like [`offer_leadership`](Self::offer_leadership), to the voter whose name follows this node's. If all nodes that
+    /// cannot serve do this, the leadership reaches one that can.
+    pub(crate) async fn pass_leadership_on(&self) {
+        let (voters, me) = (names(&self.node.engine.view().voters), &self.node.me().name);
+        let (later, earlier): (Vec<_>, Vec<_>) = voters.iter().filter(|name| *name != me).partition(|name| *name > me);
+        for name in later.into_iter().chain(earlier) {
+            if !matches!(self.hand_over_to(Some(name)).await, LeaderReply::Refused(_)) {
+                return;
+            }
+        }
+    }
+
     /// Returns one of `voters`, other than this node, that can lead immediately.
     fn successor(&self, voters: &BTreeSet<Member>, name: Option<&str>) -> Option<Member> {
         let others =

@@ -1,7 +1,7 @@
-//! The leader's state while it decides calls on one *fork*, its working copy of the state that runs ahead of the
-//! commit, and how it submits the resulting batches to Raft.
+//! Builds batches on one *fork*, the leader's working copy of the state that runs ahead of the commit, and submits them to
+//! Raft. It does not decide when a call runs.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -11,12 +11,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use conflux_core::bugs::{self, Bug};
 use conflux_core::fork::UserCalls;
-use conflux_core::level::{SLEEP_LEVEL, purge_digest};
+use conflux_core::laps::{self, Lap};
+use conflux_core::level::USERS_LEVEL;
+use conflux_core::sleep::{Transition, TrialState, Tried};
 use conflux_core::{
-    Addendum, Batch, CallNumber, Container, FORMAT_LEVEL, FirstTries, Fork, Index, Record, Request, Requester,
-    SessionId, SessionKey, Stamps, Verdict, audit,
+    Addendum, Batch, CallNumber, Container, FirstTries, Fork, Index, RandomKey, Record, Request, Requester, RoomName,
+    SessionId, SessionKey, Stamps, Store, audit,
 };
-use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesOrdered;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -24,21 +25,18 @@ use tokio::time::Instant;
 use crate::calls::call_queue::{AnyCalls, CallQueue};
 use crate::calls::trace;
 use crate::message::{Expect, Message, Postponed, Predicted};
+use crate::node::handle::OWN_SESSION;
 use crate::node::mailbox::marks::Mark;
 use crate::node::propose::Proposer;
-use crate::node::propose::planner::Planner;
-use crate::node::propose::scans::Step;
-use crate::node::propose::screen::Screen;
-use crate::node::propose::shares::{BATCH_TIME_MAX, Shares};
-use crate::node::propose::sleep::Sleep;
-use crate::node::propose::timing::{self, CallTimer};
+use crate::node::propose::timing;
+use crate::node::scheduler::BATCH_TIME_MAX;
 use crate::raft::{Proposal, Proposed};
 use crate::replica::local::{Local, Precomputed};
 use crate::stop::Stop;
 use crate::wire::kind;
 
 /// Maximum number of calls in a batch. Further calls go into the next one.
-const BATCH_CALLS_MAX: usize = 1024;
+pub(super) const BATCH_CALLS_MAX: usize = 1024;
 /// The batch size limit never falls below this, however slow the container is.
 const BATCH_CALLS_MIN: usize = 16;
 /// The leader delays a small batch to gather more calls only if commits are faster than this, and for at most this
@@ -47,8 +45,27 @@ pub(crate) const QUICK_COMMIT: Duration = Duration::from_millis(1);
 
 type Ticket = Pin<Box<dyn Future<Output = Proposed> + Send>>;
 
-/// The state that lasts for a whole term as the leader.
-pub(crate) type TermState<C> = (Planner<<C as Container>::Method>, Screen, Shares, Sleep<C>);
+/// The seed and the key from which the calls of a batch draw their random numbers. A batch that is decided again uses the same.
+pub(super) type Draw = Option<(u64, Option<RandomKey>)>;
+
+/// The calls for one batch, and how to decide them.
+pub(super) struct Work<'a, C: Container> {
+    pub(super) requests: Vec<Request<C>>,
+    pub(super) users: (&'a FirstTries, &'a UserCalls),
+    pub(super) is_timed: bool,
+    /// The state to decide them on, if some of their rooms sleep.
+    pub(super) trial: Option<TrialState<C>>,
+    pub(super) draw: &'a mut Draw,
+}
+
+/// The result of deciding calls.
+pub(super) struct Decided<C: Container> {
+    pub(super) tried: Tried<C>,
+    pub(super) took: Duration,
+    pub(super) laps: Vec<(Lap, Duration)>,
+    /// The lines that the calls have logged.
+    pub(super) lines: Vec<(usize, String)>,
+}
 
 pub(crate) struct Leadership<'a, C: Container> {
     pub(crate) proposer: &'a Proposer,
@@ -60,9 +77,8 @@ pub(crate) struct Leadership<'a, C: Container> {
     pub(crate) since: Instant,
     /// The time that the cluster served between the last batch and the creation of `fork`.
     idle: Duration,
-    /// Whether a new cluster's first batch uses this release's newest disk and message formats.
-    pub(crate) starts_at_highest_level: bool,
-    call_timer: CallTimer,
+    /// The format level of a new cluster's first batch, or 0.
+    pub(crate) first_level: u8,
     pub(crate) in_flight: FuturesOrdered<Ticket>,
     /// The number of actions left before the replicas next compare their state digests.
     compare_after: u64,
@@ -70,32 +86,14 @@ pub(crate) struct Leadership<'a, C: Container> {
     compared: Option<(Index, Instant)>,
     /// The last time at which a batch was in flight, or a member was lagging or silent.
     pub(crate) quiet_since: Instant,
-    /// The calls in the current batch whose callers want the leader's decision before the commit.
-    pub(crate) wanted: Vec<(SessionId, CallNumber)>,
-    /// The cluster time at which each call in the current batch was first tried, if its caller gave one.
-    pub(crate) first_tries: FirstTries,
-    /// For each call in the current batch that an end user made, the details of that user.
-    pub(crate) user_calls: UserCalls,
     /// The number of calls that this container can decide in a fraction of a heartbeat. A batch blocks a thread, and
     /// must not delay heartbeats. The limit starts low, because an oversized batch may have ended the previous
     /// leadership.
     pub(crate) batch_calls_max: usize,
-    /// The number of calls that the last batch postponed.
-    postponed: usize,
-    /// Whether other nodes' calls go before this node's in the next batch. They alternate while not all calls fit.
-    pub(crate) are_remote_first: bool,
-    /// Whether this node's own calls were set aside because the session that numbers them could not be opened yet.
-    pub(crate) parked: bool,
     /// The call count and creation time of each batch in flight.
     pub(crate) flights: VecDeque<(usize, Instant)>,
     /// Recent commit times, as a moving average.
     pub(crate) commit_time: Duration,
-    pub(crate) planner: &'a mut Planner<C::Method>,
-    pub(crate) screen: &'a mut Screen,
-    pub(crate) shares: &'a mut Shares,
-    pub(crate) sleep: &'a mut Sleep<C>,
-    /// The running step of a pass over the sleeping rooms.
-    pub(super) step: Option<BoxFuture<'static, Step>>,
     /// The number of the replica's flushes that `fork` has followed.
     pub(super) flushes: u64,
     /// The number of batches that were proposed on `fork`, and how many of the first of them were applied.
@@ -115,14 +113,12 @@ impl<'a, C: Container> Leadership<'a, C> {
         calls: &'a CallQueue<C>,
         term: u64,
         compare_after: u64,
-        (planner, screen, shares, sleep): &'a mut TermState<C>,
     ) -> Self {
         let flushes = local.flushes.load(Ordering::Acquire);
         let (store, resets) = {
             let store = local.store();
             (store.clone(), local.resets())
         };
-        planner.restart(&store);
         let since = Instant::now();
         let idle = proposer.node.published.clock().read(since).saturating_sub(store.stamps().elapsed);
         let idle = if bugs::is(Bug::IdleTimeLost) { Duration::ZERO } else { idle };
@@ -130,36 +126,39 @@ impl<'a, C: Container> Leadership<'a, C> {
             proposer,
             local,
             calls,
-            call_timer: CallTimer::new(&**store.container()),
             fork: Fork::new(store, term, proposer.node.me().incarnation, proposer.node.options.retention),
             resets,
             since,
             idle,
-            starts_at_highest_level: false,
+            first_level: 0,
             in_flight: FuturesOrdered::new(),
             compare_after,
             compared: None,
             quiet_since: Instant::now(),
-            wanted: Vec::new(),
-            user_calls: UserCalls::new(),
-            first_tries: FirstTries::new(),
             batch_calls_max: BATCH_CALLS_MIN,
-            postponed: 0,
-            are_remote_first: false,
-            parked: false,
             flights: VecDeque::new(),
             // Hold back no batch until a commit has been measured.
             commit_time: QUICK_COMMIT,
-            planner,
-            screen,
-            shares,
-            sleep,
-            step: None,
             flushes,
             handed_in: 0,
             applied: 0,
             own_session: None,
         }
+    }
+
+    pub(crate) fn store(&self) -> &Store<C> {
+        self.fork.store()
+    }
+
+    /// Lets the working copy drop the changes that the replica has flushed. Returns whether there was a flush.
+    pub(super) fn follow_flushes(&mut self) -> bool {
+        let flushes = self.local.flushes.load(Ordering::Acquire);
+        let has_flushed = std::mem::replace(&mut self.flushes, flushes) != flushes;
+        if has_flushed {
+            let flushed = self.local.store().sleeping().cold_rows();
+            self.fork.rebase(flushed);
+        }
+        has_flushed
     }
 
     pub(crate) fn stamps(&self) -> conflux_core::Stamps {
@@ -169,17 +168,22 @@ impl<'a, C: Container> Leadership<'a, C> {
     }
 
     /// Gives the next batch its `Addendum`: the secret for its calls' random numbers, and the scripts that must no
-    /// longer trigger an automatic upgrade. Only a cluster that has or is switching to the newest formats gets one.
-    pub(crate) fn attach(&mut self, Mark { raises_level, allows_sleep, ends_sweep, mut settled, .. }: Mark) {
+    /// longer trigger an automatic upgrade. Only a cluster that has or is reaching format level 3 gets one.
+    pub(crate) fn attach(&mut self, mark: Mark) {
+        self.attach_with(mark, &mut None);
+    }
+
+    /// Like [`attach`](Self::attach), with the secret in `key`. If there is none, a new one is put there.
+    fn attach_with(&mut self, mark: Mark, key: &mut Option<RandomKey>) {
+        let Mark { level, ends_sweep, purge, mut settled, .. } = mark;
         let store = self.fork.store();
         if store.settled_files().is_pending() {
             settled.push(self.proposer.node.program.code);
         }
-        let has_level = raises_level || self.starts_at_highest_level || store.level() >= FORMAT_LEVEL;
-        let level = if allows_sleep { SLEEP_LEVEL } else { store.level().max(FORMAT_LEVEL) };
-        self.fork.attach(has_level.then(|| {
-            let mut addendum = Addendum::new(self.proposer.node.next_key(), settled);
-            (addendum.level, addendum.ends_sweep) = (level, ends_sweep);
+        let level = level.max(self.first_level).max(store.level());
+        self.fork.attach((level >= USERS_LEVEL).then(|| {
+            let mut addendum = Addendum::new(*key.get_or_insert_with(|| self.proposer.node.next_key()), settled);
+            (addendum.level, addendum.ends_sweep, addendum.purge) = (level, ends_sweep, purge);
             addendum
         }));
     }
@@ -192,7 +196,7 @@ impl<'a, C: Container> Leadership<'a, C> {
             // The time must separate the earlier batches from the later ones, even if the clock has not advanced.
             let store = self.fork.store();
             stamps.time_ms = stamps.time_ms.max(store.stamps().time_ms.max(store.purged_before()) + 1);
-            mark.settled.push(purge_digest(stamps.time_ms));
+            mark.purge = Some(stamps.time_ms);
         }
         self.attach(mark);
         let batch = self.fork.tick(counter, stamps, seed)?;
@@ -205,101 +209,92 @@ impl<'a, C: Container> Leadership<'a, C> {
         self.hand_in(batch, 0, notify).await
     }
 
-    /// Returns how many calls to gather for the next batch. Postponed calls take no time, and hide those behind them.
-    pub(crate) fn gather_max(&self) -> usize {
-        if self.postponed > 0 { BATCH_CALLS_MAX } else { self.batch_calls_max }
-    }
-
-    /// Sets the refusal of each call that must not run in the next batch, and notifies the nodes of those that they must
-    /// send again. If that message is lost, the caller learns that its call was not accepted.
-    pub(crate) fn postpone(&mut self, requests: &[Request<C>]) {
-        let store = self.fork.store();
-        let mut postponed = self.screen.refuse(store, requests, &mut self.user_calls);
-        self.shares.postpone(&**store.container(), requests, &mut self.user_calls, &mut postponed);
-        self.postponed = postponed.len();
-        let mut by_session = BTreeMap::<SessionKey, Vec<CallNumber>>::new();
-        postponed.into_iter().for_each(|(session, number)| by_session.entry(session).or_default().push(number));
-        for (key, numbers) in by_session {
-            let Some(session) = store.sessions().get(key).map(conflux_core::Session::id) else { continue };
-            if session.node == self.proposer.node.me().name {
-                self.calls.postponed(session, &numbers);
-            } else {
-                let message = Postponed { session: session.clone(), numbers };
-                self.proposer.node.post(&session.node, kind::POSTPONED, message.encode());
-            }
-        }
-    }
-
-    pub(crate) async fn propose_at(&mut self, mut requests: Vec<Request<C>>, stamps: Stamps) -> Result<(), Stop> {
-        let proposer = self.proposer;
+    /// Runs the methods of `work`. If that gives a batch, it must be [submitted](Self::submit) next.
+    pub(super) fn decide(&mut self, work: Work<'_, C>, stamps: Stamps) -> Result<Decided<C>, Stop> {
+        let (Work { mut requests, users, is_timed, trial, draw }, proposer) = (work, self.proposer);
         let comparison = &proposer.divergence.comparison;
         let compare = (self.compare_after == 0 || comparison.is_wanted())
             && self.compared.is_none_or(|(index, begun)| comparison.has_rested(index, begun));
         let (counter, seed) = proposer.node.next_batch();
-        self.attach(Mark::default());
-        let asked = asked(&requests);
-        let (calls, begun) = (requests.len(), Instant::now());
-        let container = self.fork.store().container().clone();
-        let is_timed = self.call_timer.begin(&*container, &requests, proposer.node.options.audit);
-        let ((batch, lines), laps) = proposer.deciding.run_of(&container, || {
+        let (seed, key) = draw.get_or_insert((seed, None));
+        self.attach_with(Mark::default(), key);
+        let (container, seed, begun) = (self.store().container().clone(), *seed, Instant::now());
+        let ((tried, lines), laps) = proposer.deciding.run_of(&container, || {
             if proposer.node.options.audit {
-                add_audit(&*container, &mut requests, &self.user_calls);
+                add_audit(&*container, &mut requests, users.1);
             }
-            let users = (&self.first_tries, &self.user_calls);
             let decide = || {
-                (
-                    self.fork.batch_of_users(counter, stamps, seed, requests, users, compare),
-                    conflux_core::laps::take_lines(),
-                )
+                let tried = match trial {
+                    Some(state) => self.fork.try_batch((counter, stamps, seed), requests, users, compare, state),
+                    None => self.fork.batch_of_users(counter, stamps, seed, requests, users, compare).map(Tried::Batch),
+                };
+                (tried, laps::take_lines())
             };
             let limit = if container.rooms().is_some() { BATCH_TIME_MAX } else { Duration::MAX };
             if is_timed { timing::timed(limit, decide) } else { (decide(), Vec::new()) }
         });
-        let (batch, took) = (batch?, begun.elapsed());
-        let is_full = calls >= self.gather_max();
-        self.pace(calls.saturating_sub(self.postponed), took);
-        if (self.call_back(&asked) || is_full) && !self.is_own(&asked) {
-            self.are_remote_first ^= true;
-        }
-        let Some(batch) = batch else { return Ok(()) };
-        if is_timed {
-            self.call_timer.end((&batch, took), &laps, self.shares, &proposer.usage);
-            if proposer.node.options.audit {
-                timing::keep_notes(&batch, &laps, lines, &proposer.node.activity);
-            }
-        }
-        self.screen.observe(&*container, &batch, &self.user_calls, took);
-        self.touch_rooms(&batch);
-        if compare {
-            comparison.begin();
+        Ok(Decided { tried: tried?, took: begun.elapsed(), laps, lines })
+    }
+
+    /// Proposes a batch of `calls` calls that were decided in the time `took`.
+    pub(super) async fn submit(&mut self, batch: Batch<C>, calls: usize, took: Duration) -> Result<(), Stop> {
+        let proposer = self.proposer;
+        if batch.header.compare {
+            proposer.divergence.comparison.begin();
             self.compare_after = proposer.node.options.digest_every;
             self.compared = Some((batch.header.base, Instant::now()));
         } else {
             self.compare_after = self.compare_after.saturating_sub(batch.actions());
         }
-        self.send_decisions(&batch);
         #[cfg(feature = "bugs")]
         if bugs::is(Bug::RejectionBeforeItsBatch) {
             self.answer_early(&batch);
         }
-        let meters = proposer.meters.clone();
-        meters.batch_calls.record(calls as u64);
-        meters.decide_time.record_time(took);
+        proposer.meters.batch_calls.record(calls as u64);
+        proposer.meters.decide_time.record_time(took);
         let decided = trace::Decided::of(&proposer.node.me().name, self.fork.term(), &batch, self.fork.store());
         self.hand_in(batch, calls, move |proposed| decided.end(proposed)).await
     }
 
-    /// Notes the rooms that the actions of `batch` have changed.
-    fn touch_rooms(&mut self, batch: &Batch<C>) {
-        let Some(rooms) = self.fork.store().container().rooms() else { return self.planner.touch(None) };
-        for record in batch.records.iter() {
-            if let Record::Call { verdict: Verdict::Action(action), .. } = record
-                && let Some(room) = rooms.room_of_action(action)
-            {
-                self.screen.sizes.change(room, &**action);
-                self.planner.touch(Some(room.clone()));
-                self.sleep.touch(room, || rooms.contains(self.fork.store().state(), room));
-            }
+    /// Proposes a batch that runs no method. It may open a session, expire others, or compare the replicas.
+    pub(super) async fn propose_plain(&mut self, open: Option<Request<C>>, stamps: Stamps) -> Result<(), Stop> {
+        let (requests, users) = (Vec::from_iter(open), (&FirstTries::new(), &UserCalls::new()));
+        let calls = requests.len();
+        match self.decide(Work { requests, users, is_timed: false, trial: None, draw: &mut None }, stamps)? {
+            Decided { tried: Tried::Batch(Some(batch)), took, .. } => self.submit(batch, calls, took).await,
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the open session that numbers the leader's own calls.
+    pub(super) async fn own_session(&mut self, stamps: Stamps) -> Result<Option<(SessionId, SessionKey)>, Stop> {
+        if self.own_session.as_ref().is_none_or(|id| self.store().sessions().key(id).is_none()) {
+            let me = self.proposer.node.me();
+            let number = self.proposer.node.next_batch().1 | OWN_SESSION;
+            let id = SessionId { node: me.name.clone(), incarnation: me.incarnation, number };
+            self.own_session = Some(id.clone());
+            self.propose_plain(Some(Request::Open { id, as_of: stamps.elapsed }), stamps).await?;
+        }
+        Ok(self.own_session.clone().and_then(|id| self.store().sessions().key(&id).map(|key| (id, key))))
+    }
+
+    /// Proposes a batch that puts rooms to sleep and loads others. The inner error says why the container cannot do that.
+    pub(super) async fn propose_transitions(
+        &mut self,
+        transitions: &[(RoomName, Transition)],
+    ) -> Result<Result<(), String>, Stop> {
+        let Some((_, session)) = self.own_session(self.stamps()).await? else {
+            return Ok(Err("the leader has no session".into()));
+        };
+        let (proposer, container) = (self.proposer, self.store().container().clone());
+        let ((counter, seed), stamps) = (proposer.node.next_batch(), self.stamps());
+        self.attach(Mark::default());
+        match proposer
+            .deciding
+            .run_of(&*container, || self.fork.transitions((counter, stamps, seed), session, transitions))
+        {
+            Ok(batch) => self.hand_in(batch, 0, drop).await.map(Ok),
+            Err(halt) => Ok(Err(halt.to_string())),
         }
     }
 
@@ -334,7 +329,7 @@ impl<'a, C: Container> Leadership<'a, C> {
     }
 
     /// Adapts the batch size limit to the time that the last batch took.
-    fn pace(&mut self, calls: usize, took: Duration) {
+    pub(super) fn pace(&mut self, calls: usize, took: Duration) {
         let bound = self.proposer.node.options.timing.heartbeat / 4;
         if took > bound {
             let fits = calls as u128 * bound.as_nanos() / took.as_nanos();
@@ -344,26 +339,16 @@ impl<'a, C: Container> Leadership<'a, C> {
         }
     }
 
-    /// Returns whether a batch has the calls that the leader makes by itself.
-    fn is_own(&self, asked: &[(SessionKey, CallNumber)]) -> bool {
-        let own = self.own_session.as_ref().and_then(|id| self.fork.store().sessions().key(id));
-        asked.iter().any(|(key, _)| Some(*key) == own)
-    }
-
-    /// Asks nodes to resend the calls left undecided because the container ended a batch early. Returns whether it did.
-    fn call_back(&self, asked: &[(SessionKey, CallNumber)]) -> bool {
-        if self.fork.is_damaged() {
-            // All origins resend at the next fork.
-            return false;
+    /// Notifies a session's node of the calls that it must send again. If that message is lost, their callers learn that
+    /// the calls were not accepted.
+    pub(super) fn notify_postponed(&self, key: SessionKey, numbers: Vec<CallNumber>) {
+        let Some(session) = self.store().sessions().get(key).map(conflux_core::Session::id) else { return };
+        if session.node == self.proposer.node.me().name {
+            self.calls.postponed(session, &numbers);
+        } else {
+            let message = Postponed { session: session.clone(), numbers };
+            self.proposer.node.post(&session.node, kind::POSTPONED, message.encode());
         }
-        let mut has_asked = false;
-        for (key, last) in asked {
-            let Some(next) = self.fork.next(*key).filter(|next| next <= last) else { continue };
-            let Some(id) = self.fork.store().sessions().get(*key).map(conflux_core::Session::id) else { continue };
-            self.expect(id, next);
-            has_asked = true;
-        }
-        has_asked
     }
 
     /// Asks the node that owns `session` to resend its calls from number `next`.
@@ -377,11 +362,10 @@ impl<'a, C: Container> Leadership<'a, C> {
     }
 
     /// Sends the leader's uncommitted decisions in `batch` to the callers that asked for them.
-    fn send_decisions(&mut self, batch: &Batch<C>) {
-        if self.wanted.is_empty() {
+    pub(super) fn send_decisions(&self, batch: &Batch<C>, wanted: &mut Vec<(SessionId, CallNumber)>) {
+        if wanted.is_empty() {
             return;
         }
-        let mut wanted = std::mem::take(&mut self.wanted);
         for record in batch.records.iter() {
             let Record::Call { session, number, verdict, .. } = record else { continue };
             let sessions = self.fork.store().sessions();
@@ -399,7 +383,6 @@ impl<'a, C: Container> Leadership<'a, C> {
         }
         // Keep calls that may be in a later batch, but bound the list, because some are never decided.
         wanted.truncate(BATCH_CALLS_MAX);
-        self.wanted = wanted;
     }
 }
 
@@ -408,7 +391,7 @@ impl<C: Container> Leadership<'_, C> {
     /// A deliberate bug for testing the simulator: answers local calls that were rejected or had nothing to do, before
     /// their batch is committed.
     fn answer_early(&self, batch: &Batch<C>) {
-        use conflux_core::Outcome;
+        use conflux_core::{Outcome, Verdict};
         let mut index = batch.header.base;
         for record in batch.records.iter() {
             let Record::Call { session, number, verdict, .. } = record else { continue };
@@ -435,17 +418,4 @@ fn add_audit<C: Container>(container: &C, requests: &mut [Request<C>], user_call
             *audit = Some(audit::record(container, method, requester));
         }
     }
-}
-
-/// Returns the last call number of each consecutive run of calls from one session.
-fn asked<C: Container>(requests: &[Request<C>]) -> Vec<(SessionKey, CallNumber)> {
-    let mut runs: Vec<(SessionKey, CallNumber)> = Vec::new();
-    for request in requests {
-        let (Request::Call { session, number, .. } | Request::Void { session, number, .. }) = request else { continue };
-        match runs.last_mut() {
-            Some((last, latest)) if last == session => *latest = *number,
-            _ => runs.push((*session, *number)),
-        }
-    }
-    runs
 }

@@ -1,22 +1,22 @@
 //! Takes calls to the leader, and turns them into batches.
 
-mod awake;
+mod delays;
 mod forward;
+mod intake;
 mod leadership;
+mod loads;
 mod open_effects;
 mod own_calls;
 mod plan;
 mod planner;
 mod room_sizes;
 mod scans;
-mod screen;
 pub(crate) mod sequencer;
-mod shares;
 mod sleep;
 mod sweep;
+mod term;
 mod timer_budget;
 mod timing;
-mod transitions;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
@@ -31,6 +31,7 @@ use crate::node::effects::EffectRunner;
 use crate::node::handle::Handle;
 use crate::node::mailbox::Mailbox;
 use crate::node::presence::Attendance;
+use crate::node::propose::delays::Delays;
 use crate::node::upgrade::Upgrades;
 
 /// The state that outlives a leader's term, shared by the tasks that forward calls and that decide them.
@@ -92,6 +93,7 @@ pub(crate) struct SequencerMeters {
     pub(crate) commit_time: Histogram,
     pub(crate) in_flight: AtomicUsize,
     pub(crate) forks: AtomicU64,
+    pub(crate) delays: Delays,
 }
 
 impl Default for SequencerMeters {
@@ -102,6 +104,7 @@ impl Default for SequencerMeters {
             commit_time: Histogram::of_times(),
             in_flight: AtomicUsize::new(0),
             forks: AtomicU64::new(0),
+            delays: Delays::default(),
         }
     }
 }

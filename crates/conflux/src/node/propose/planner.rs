@@ -19,9 +19,9 @@ use crate::node::effects::{EffectRunner, Finished};
 use crate::node::presence::Attendance;
 use crate::node::propose::open_effects::{NewEffect, OpenEffects};
 use crate::node::propose::plan::{Job, Now, Plan, Repeated, Schedule};
-use crate::node::propose::shares::BATCH_TIME_MAX;
 use crate::node::propose::timer_budget::{Try, key};
 use crate::node::propose::timing::{self, HookTimes, SlowHooks};
+use crate::node::scheduler::BATCH_TIME_MAX;
 
 pub(super) type Room = Option<RoomName>;
 

@@ -9,7 +9,9 @@ use std::time::Duration;
 
 use conflux_core::addressing::check_room;
 use conflux_core::container::holds;
-use conflux_core::sleep::{AllRooms, RowChange, Sweep, after, converted, save_room, state_of};
+use conflux_core::sleep::{
+    AllRooms, NEEDS_VERSION, Part, RowChange, Sweep, after, has_same_versions, save_room, state_of,
+};
 use conflux_core::{Agenda, Container, Digest, Failure, Index, RoomError, RoomName, Store, agendas_since, hints};
 use tokio::time::Instant;
 
@@ -102,35 +104,12 @@ impl<C: Container> Scans<C> {
         self.trial.iter_mut().for_each(|trial| trial.again.extend([room.clone()]));
     }
 
-    /// Returns the status text about a long sweep.
+    /// Returns the status text about a sweep that converts rooms, or takes long.
     pub(super) fn progress(&self, store: &Store<C>) -> Option<String> {
-        store.sweep().filter(|_| self.sweep.done >= 1000)?;
+        store.sweep().filter(|sweep| sweep.earlier.is_some() || self.sweep.done >= 1000)?;
         let percent = (self.sweep.done as u64 * 10 / store.sleeping().count().max(1)).min(9) * 10;
         Some(format!("the sleeping rooms are being adapted to the last upgrade: {percent} % done"))
     }
-}
-
-/// Builds the states of `rows` under the code of `all`: one for the rooms that must be converted, and one for the others.
-fn states<C: Container>(all: &AllRooms<C>, rows: &Rows, is_trial: bool) -> Result<Vec<Part<C>>, Failure> {
-    let (old, current): (Vec<_>, Vec<_>) = rows.iter().partition(|(_, stored)| all.earlier(stored).is_some());
-    let part = |rows: Vec<&(RoomName, RowChange)>| {
-        let saved =
-            Vec::from_iter(rows.iter().filter_map(|(room, it)| Some((room.clone(), it.row.as_ref()?.bytes.clone()))));
-        let before = all.earlier(&rows[0].1).map(|(_, before)| before.clone());
-        let state = match &before {
-            Some(before) => converted((before, &all.container), &all.state, &saved, is_trial)?,
-            None => state_of(&*all.container, &all.state, &saved)?,
-        };
-        Ok(Part { before, saved, state })
-    };
-    [old, current].into_iter().filter(|rows| !rows.is_empty()).map(part).collect()
-}
-
-struct Part<C: Container> {
-    /// The code that wrote the rooms, if they were converted.
-    before: Option<Arc<C>>,
-    saved: Vec<(RoomName, Arc<[u8]>)>,
-    state: C::State,
 }
 
 /// Returns the rooms of `rows` that the running code would not have put to sleep as they are.
@@ -140,7 +119,7 @@ pub(super) fn outdated<C: Container>(
     elapsed: Duration,
 ) -> Result<Vec<RoomName>, Failure> {
     let mut outdated = Vec::new();
-    for Part { before, saved, state } in states(all, rows, false)? {
+    for Part { before, saved, state } in all.parts(rows, false)? {
         let names = Vec::from_iter(saved.iter().map(|(room, _)| Some(room.clone())));
         let mut agendas =
             agendas_since(&*all.container, &state, (&names, true), &vec![None; names.len()], elapsed).into_iter();
@@ -169,12 +148,14 @@ pub(super) fn try_rooms<C: Container>(all: &AllRooms<C>, rows: &Rows, is_careful
     for (room, _) in rows {
         check_room(next, Some(room)).map_err(|why| format!("the sleeping room {room:?} would be lost: {why}"))?;
     }
-    for Part { before, saved, state } in states(all, rows, true).map_err(|failure| failure.to_string())? {
+    for Part { before, saved, state } in all.parts(rows, true).map_err(|failure| failure.to_string())? {
         saved.iter().try_for_each(|(room, _)| save_room(next, &state, room).map(drop)).map_err(|it| it.to_string())?;
-        let Some(before) = before.filter(|_| is_careful) else { continue };
+        let Some(before) = before.filter(|before| is_careful || has_same_versions(&**before, next)) else { continue };
         let old = state_of(&*before, &all.state, &saved).map_err(|failure| failure.to_string())?;
         let lost = match hints::extends(next, &old, &state) {
+            true if !is_careful => Ok(()),
             true => holds(next, &state).map_err(|broken| format!("the invariant would not hold: {broken}")),
+            false if has_same_versions(&*before, next) => return Err(NEEDS_VERSION.into()),
             false => Err("`migrate` changes what is in the state".into()),
         };
         lost.map_err(|lost| format!("{lost}. If that is intended, upgrade with `conflux upgrade APP.js`"))?;

@@ -18,16 +18,16 @@ use tokio::time::Instant;
 
 use crate::calls::call_queue::AnyCalls;
 use crate::calls::call_queue::CallQueue;
-use crate::message::{Calls, DecidedCalls, Message, SentCall, Source};
+use crate::message::{Calls, DecidedCalls, Message, Source};
 use crate::node::mailbox::marks::{Mark, WantedMark};
 use crate::node::mailbox::{ReadyUpgrade, UpgradeAnswer};
 use crate::node::propose::Proposer;
-use crate::node::propose::leadership::{Leadership, QUICK_COMMIT, TermState};
-use crate::node::propose::planner::Planner;
-use crate::node::propose::screen::Screen;
-use crate::node::propose::shares::Shares;
-use crate::node::propose::sleep::Sleep;
+use crate::node::propose::intake::Selected;
+use crate::node::propose::leadership::{BATCH_CALLS_MAX, Leadership, QUICK_COMMIT};
+use crate::node::propose::sweep::Scanned;
+use crate::node::propose::term::{Term, WAITING_MAX, now_of};
 use crate::node::propose::timer_budget::TICK;
+use crate::node::scheduler::READ_GRACE;
 use crate::raft::{Proposed, View, Watcher};
 use crate::replica::local::Local;
 use crate::stop::Stop;
@@ -63,9 +63,6 @@ enum End {
     Over,
 }
 
-/// The number of a term as the leader, and the state that lasts for all of it.
-type Term<C> = (u64, TermState<C>);
-
 pub(crate) struct Sequencer<C: Container> {
     pub(crate) proposer: Arc<Proposer>,
     pub(crate) local: Arc<Local<C>>,
@@ -77,7 +74,7 @@ impl<C: Container> Sequencer<C> {
     pub(crate) async fn propose_batches(self) -> Result<(), Stop> {
         let mut watcher = self.proposer.node.engine.watch();
         let mut was_damaged = false;
-        let mut led: Option<Term<C>> = None;
+        let mut led: Option<(u64, Term<C>)> = None;
         loop {
             let _ = watcher.view();
             let leading = self.proposer.node.engine.leading();
@@ -123,7 +120,7 @@ impl<C: Container> Sequencer<C> {
         term: u64,
         watcher: &mut Watcher,
         was_damaged: &mut bool,
-        led: &mut Option<Term<C>>,
+        led: &mut Option<(u64, Term<C>)>,
     ) -> Result<End, Stop> {
         let heartbeat = self.proposer.node.options.timing.heartbeat;
         let fork_point = tokio::select! {
@@ -137,30 +134,34 @@ impl<C: Container> Sequencer<C> {
             return Ok(if matches!(changed, Ok(Err(_))) { End::Over } else { End::Again });
         }
         let is_first = self.local.store().head() == BatchId::ROOT;
-        let starts_at_highest_level = is_first && self.proposer.upgrades.may_start_at_highest_level().await;
+        let first_level = if is_first { self.proposer.upgrades.first_level().await } else { 0 };
         if self.proposer.node.engine.leading() != Some(term) {
             return Ok(End::Again);
         }
         self.proposer.meters.forks.fetch_add(1, Ordering::Relaxed);
         self.proposer.meters.in_flight.store(0, Ordering::Relaxed);
-        let Proposer { node, effects, attendance, .. } = &*self.proposer;
-        let (_, lasting) = led.get_or_insert_with(|| {
-            let planner = Planner::new(effects.clone(), attendance.clone(), node.published.news_now().generation);
-            (term, (planner, Screen::new(&node.options), Shares::default(), Sleep::new(&node.options.settings)))
-        });
-        let mut leadership =
-            Leadership::new(&self.proposer, &self.local, &self.calls, term, self.compare_after(), lasting);
-        leadership.starts_at_highest_level = starts_at_highest_level;
+        let (_, lasting) = led.get_or_insert_with(|| (term, Term::new(&self.proposer)));
+        let mut leadership = Leadership::new(&self.proposer, &self.local, &self.calls, term, self.compare_after());
+        lasting.begin(&leadership);
+        leadership.first_level = first_level;
         if *was_damaged {
             leadership.fork.find_out();
         }
         self.proposer.mailbox.inbound.clear();
         self.calls.rewind(None, None);
         self.proposer.node.broadcast(kind::LEADING, Bytes::new());
-        let ended = leadership.serve(watcher).await;
+        let mut serving = Serving {
+            proposer: &self.proposer,
+            leadership,
+            term: lasting,
+            voided: 0,
+            are_remote_first: false,
+            parked: false,
+        };
+        let ended = serving.serve(watcher).await;
         self.local.expect_nothing();
-        leadership.sleep.restart(leadership.applied == leadership.handed_in);
-        *was_damaged = leadership.fork.is_damaged();
+        serving.term.end(&serving.leadership);
+        *was_damaged = serving.leadership.fork.is_damaged();
         ended
     }
 
@@ -176,7 +177,20 @@ impl<C: Container> Sequencer<C> {
     }
 }
 
-impl<C: Container> Leadership<'_, C> {
+/// The sequencer while it has a working copy of the state.
+struct Serving<'a, C: Container> {
+    proposer: &'a Proposer,
+    leadership: Leadership<'a, C>,
+    term: &'a mut Term<C>,
+    /// The number of calls that the last batch only logged as void.
+    voided: usize,
+    /// Whether other nodes' calls go before this node's in the next batch. They alternate while not all calls fit.
+    are_remote_first: bool,
+    /// Whether this node's own calls were set aside because the session that numbers them could not be opened yet.
+    parked: bool,
+}
+
+impl<C: Container> Serving<'_, C> {
     async fn serve(&mut self, watcher: &mut Watcher) -> Result<End, Stop> {
         let (heartbeat, tick) = (self.proposer.node.options.timing.heartbeat, Duration::from_secs(1));
         let mut diverged = self.proposer.node.engine.watch_diverged();
@@ -184,64 +198,77 @@ impl<C: Container> Leadership<'_, C> {
         // includes all that were applied.
         let mut has_failed = false;
         let (mut own_calls_at, mut gather_until) = (Instant::now(), Instant::now());
-        if self.fork.store().settled_files().is_pending() {
-            self.mark(Mark::default(), None).await?;
+        if self.leadership.fork.store().settled_files().is_pending() {
+            self.leadership.mark(Mark::default(), None).await?;
         }
         loop {
             if *diverged.borrow_and_update() {
                 return Ok(End::Again);
             }
-            self.follow_flushes();
+            if self.leadership.follow_flushes() {
+                self.term.scheduler.paused_until = None;
+            }
             if !has_failed
-                && !self.fork.is_damaged()
+                && !self.leadership.fork.is_damaged()
                 && let Some(ready) = self.next_upgrade().await?
             {
                 has_failed |= self.upgrade(ready).await?;
             }
             while !has_failed
-                && !self.fork.is_damaged()
-                && let Some(WantedMark { mark, done, .. }) = self.proposer.mailbox.marks.take(self.fork.term())
+                && !self.leadership.fork.is_damaged()
+                && let Some(WantedMark { mark, done, .. }) =
+                    self.proposer.mailbox.marks.take(self.leadership.fork.term())
             {
-                self.mark(mark, done).await?;
+                self.leadership.mark(mark, done).await?;
             }
             let (mut idle, mut held) = (false, None);
-            while self.in_flight.len() < IN_FLIGHT_MAX && !has_failed && !self.fork.is_damaged() {
-                held = self.sleep.pause(self.proposer.node.now()).or_else(|| self.time_to_wait(gather_until));
-                let requests = if held.is_some() { Vec::new() } else { self.gather().await? };
-                if requests.is_empty() {
+            while self.leadership.in_flight.len() < IN_FLIGHT_MAX && !has_failed && !self.leadership.fork.is_damaged() {
+                // A busy leader may always have another event first.
+                while let Some(Some(read)) = self.term.sleep.reads.next().now_or_never() {
+                    self.term.sleep.end_read(read, &mut self.term.scheduler.rooms, now_of(&self.leadership));
+                }
+                held = self.time_to_wait(gather_until);
+                let selected = if held.is_some() { None } else { Some(self.gather().await?) };
+                let Some((selected, is_full)) = selected.filter(|(selected, _)| !selected.requests.is_empty()) else {
                     idle = true;
                     break;
-                }
-                gather_until = Instant::now() + self.time_to_gather();
-                self.propose(requests).await?;
-                self.first_tries.clear();
+                };
+                (gather_until, self.voided) = (Instant::now() + self.time_to_gather(), selected.voided);
+                self.are_remote_first ^= self.term.propose(&mut self.leadership, selected).await? || is_full;
+                self.term.intake.end_batch();
             }
-            if (has_failed || self.fork.is_damaged()) && self.in_flight.is_empty() {
+            if (has_failed || self.leadership.fork.is_damaged()) && self.leadership.in_flight.is_empty() {
                 return Ok(End::Again);
             }
-            if !has_failed && !self.fork.is_damaged() {
-                self.work_in_background();
+            if !has_failed && !self.leadership.fork.is_damaged() {
+                self.term.work_in_background(&self.leadership);
                 // The sleep below restarts at every event, so it cannot be the only way to make these calls.
-                if idle && self.until_due() == Some(Duration::ZERO) && Instant::now() >= own_calls_at {
-                    self.propose(Vec::new()).await?;
+                if idle
+                    && self.term.until_due(&self.leadership) == Some(Duration::ZERO)
+                    && Instant::now() >= own_calls_at
+                {
+                    self.term.propose(&mut self.leadership, Selected::of(Vec::new())).await?;
                     own_calls_at = Instant::now() + OWN_CALLS_PAUSE;
                     continue;
                 }
             }
-            let tick = if idle && self.report_idle() { OWN_CALLS_PAUSE } else { tick };
-            let until_due = self.until_due().map_or(tick, |until| until.clamp(OWN_CALLS_PAUSE, tick));
+            let tick = if idle && self.term.report_idle(&mut self.leadership) { OWN_CALLS_PAUSE } else { tick };
+            let until_due =
+                self.term.until_due(&self.leadership).map_or(tick, |until| until.clamp(OWN_CALLS_PAUSE, tick));
+            // Calls that wait on the leader may be due at any time.
+            let held = held.or((!self.term.intake.requests.is_empty()).then_some(READ_GRACE));
             let pause = held.map_or(if self.parked { heartbeat } else { until_due }, |held| held.min(until_due));
             tokio::select! {
                 biased;
-                Some(proposed) = self.in_flight.next(), if !self.in_flight.is_empty() => {
-                    self.proposer.meters.in_flight.store(self.in_flight.len(), Ordering::Relaxed);
-                    if let Some((_, created_at)) = self.flights.pop_front() {
-                        self.commit_time = (self.commit_time * 7 + created_at.elapsed()) / 8;
-                        self.shares.observe_commit(created_at.elapsed());
+                Some(proposed) = self.leadership.in_flight.next(), if !self.leadership.in_flight.is_empty() => {
+                    self.proposer.meters.in_flight.store(self.leadership.in_flight.len(), Ordering::Relaxed);
+                    if let Some((_, created_at)) = self.leadership.flights.pop_front() {
+                        self.leadership.commit_time = (self.leadership.commit_time * 7 + created_at.elapsed()) / 8;
+                        self.term.scheduler.observe_commit(created_at.elapsed());
                     }
-                    self.quiet_since = Instant::now();
+                    self.leadership.quiet_since = Instant::now();
                     has_failed |= proposed != Proposed::Applied;
-                    self.applied += u64::from(!has_failed);
+                    self.leadership.applied += u64::from(!has_failed);
                     self.unpark();
                 }
                 changed = watcher.changed() => {
@@ -249,35 +276,31 @@ impl<C: Container> Leadership<'_, C> {
                         return Ok(End::Over);
                     }
                     let _ = watcher.view();
-                    if self.proposer.node.engine.leading() != Some(self.fork.term()) {
+                    if self.proposer.node.engine.leading() != Some(self.leadership.fork.term()) {
                         return Ok(End::Again);
                     }
                 }
                 _ = diverged.changed() => {}
-                Some(step) = OptionFuture::from(self.step.as_mut()) => self.end_step(step),
+                Some(step) = OptionFuture::from(self.term.sleep.step.as_mut()) => {
+                    self.term.sleep.end_step(step, &mut self.term.scheduler.rooms, self.proposer.node.now());
+                }
+                Some(read) = self.term.sleep.reads.next(), if !self.term.sleep.reads.is_empty() => {
+                    self.term.sleep.end_read(read, &mut self.term.scheduler.rooms, now_of(&self.leadership));
+                }
                 () = self.proposer.node.wake.notified(), if idle => {}
                 () = tokio::time::sleep(pause), if idle => {
                     self.unpark();
                     // Even without calls, expiry or a state comparison may be due.
-                    let Stamps { elapsed, .. } = self.stamps();
+                    let Stamps { elapsed, .. } = self.leadership.stamps();
                     self.compare_if_idle(elapsed);
-                    if self.fork.is_due(elapsed) || self.proposer.divergence.comparison.is_wanted() || self.until_due() == Some(Duration::ZERO) {
-                        self.propose(Vec::new()).await?;
-                    } else if (self.planner.awaits_elapsed() || self.sleep.awaits_elapsed(self.fork.store())) && elapsed.saturating_sub(self.fork.store().stamps().elapsed) >= TICK {
-                        self.mark(Mark::default(), None).await?;
+                    if self.leadership.fork.is_due(elapsed) || self.proposer.divergence.comparison.is_wanted() || self.term.until_due(&self.leadership) == Some(Duration::ZERO) {
+                        self.term.propose(&mut self.leadership, Selected::of(Vec::new())).await?;
+                    } else if (self.term.planner.awaits_elapsed() || self.term.sleep.awaits_elapsed(self.leadership.fork.store())) && elapsed.saturating_sub(self.leadership.fork.store().stamps().elapsed) >= TICK {
+                        self.leadership.mark(Mark::default(), None).await?;
                     }
                 }
             }
         }
-    }
-
-    /// Does a bounded part of the work that no call waits for.
-    fn work_in_background(&mut self) {
-        self.planner.ask_some();
-        if self.screen.sizes.until_due(self.proposer.node.now()) == Some(Duration::ZERO) {
-            self.screen.sizes.advance(self.fork.store());
-        }
-        self.look_ahead();
     }
 
     /// Has the replicas compare their state digests if the cluster has gone idle with actions not yet compared.
@@ -285,7 +308,7 @@ impl<C: Container> Leadership<'_, C> {
     ///
     /// It waits for members that are catching up or sending something large, as one more batch would slow them down.
     fn compare_if_idle(&mut self, elapsed: Duration) {
-        let (proposer, store) = (self.proposer, self.fork.store());
+        let (proposer, store) = (self.proposer, self.leadership.fork.store());
         if proposer.divergence.comparison.lock().last.unwrap_or_default() >= store.index() {
             return;
         }
@@ -294,23 +317,23 @@ impl<C: Container> Leadership<'_, C> {
             let progress = proposer.node.engine.progress(member);
             progress.is_some_and(|it| it.caught_up && it.silent.is_some_and(|silent| silent < IDLE_MIN / 2))
         };
-        if !self.flights.is_empty()
+        if !self.leadership.flights.is_empty()
             || !voters.iter().chain(&learners).filter(|member| *member != proposer.node.me()).all(is_quiet)
         {
-            self.quiet_since = Instant::now();
+            self.leadership.quiet_since = Instant::now();
         }
         let idle = elapsed.saturating_sub(store.stamps().elapsed);
-        if voters.len() > 1 && (self.quiet_since.elapsed() >= IDLE_MIN || idle >= IDLE_MAX) {
+        if voters.len() > 1 && (self.leadership.quiet_since.elapsed() >= IDLE_MIN || idle >= IDLE_MAX) {
             proposer.divergence.comparison.want();
         }
     }
 
     /// Returns how long the batch after the current one may gather calls.
     fn time_to_gather(&self) -> Duration {
-        let time = (self.commit_time * GATHER_COMMITS).min(GATHER_MAX);
+        let time = (self.leadership.commit_time * GATHER_COMMITS).min(GATHER_MAX);
         // Each user counts once. A few users with many calls may make no more until those are answered.
         let mut seen = BTreeSet::new();
-        let callers = self.user_calls.values().filter_map(|user| user.requester.caller());
+        let callers = self.term.intake.user_calls.values().filter_map(|user| user.requester.caller());
         let mut users = callers.filter(|caller| seen.insert(caller.id()));
         // Timers are too coarse for a shorter wait.
         if time >= QUICK_COMMIT && users.nth(BUSY_USERS - 1).is_some() { time } else { Duration::ZERO }
@@ -321,54 +344,76 @@ impl<C: Container> Leadership<'_, C> {
         let left = gather_until.saturating_duration_since(Instant::now());
         if !left.is_zero() {
             let (remote, ..) = self.proposer.mailbox.inbound.metrics();
-            return (!self.calls.has(GATHERED_CALLS.saturating_sub(remote))).then_some(left);
+            return (!self.leadership.calls.has(GATHERED_CALLS.saturating_sub(remote))).then_some(left);
         }
-        let in_flight: usize = self.flights.iter().map(|(calls, _)| calls).sum();
-        let is_quick = self.commit_time < QUICK_COMMIT
-            && self.flights.front().is_none_or(|(_, created_at)| created_at.elapsed() < QUICK_COMMIT);
+        let in_flight: usize = self.leadership.flights.iter().map(|(calls, _)| calls).sum();
+        let is_quick = self.leadership.commit_time < QUICK_COMMIT
+            && self.leadership.flights.front().is_none_or(|(_, created_at)| created_at.elapsed() < QUICK_COMMIT);
         let least = if is_quick { in_flight / WORTH_WHILE } else { 0 };
-        (!self.calls.has(least) && !self.proposer.mailbox.inbound.has_any()).then_some(QUICK_COMMIT)
+        let least = least.saturating_sub(self.term.intake.requests.len());
+        (!self.leadership.calls.has(least) && !self.proposer.mailbox.inbound.has_any()).then_some(QUICK_COMMIT)
     }
 
     /// Retries this node's calls that were set aside because the cluster could not yet start tracking their numbers
     /// (open their session). That may succeed now that the state has advanced.
     fn unpark(&mut self) {
         if std::mem::take(&mut self.parked) {
-            self.calls.rewind(None, None);
+            self.leadership.calls.rewind(None, None);
         }
     }
 
-    /// Collects the calls and membership changes for the next batch, from this node and from others. If a sender starts
-    /// a new session (a numbered sequence of calls), a separate batch records that first.
-    async fn gather(&mut self) -> Result<Vec<Request<C>>, Stop> {
-        let mut requests = Vec::new();
-        self.user_calls.clear();
+    /// Collects calls and membership changes, from this node and from others, and selects those for the next batch. Also
+    /// returns whether further calls may wait. If a sender starts a new session (a numbered sequence of calls), a separate
+    /// batch records that first.
+    async fn gather(&mut self) -> Result<(Selected<C>, bool), Stop> {
+        let intake = &mut self.term.intake;
+        // Calls that are only logged as void take no time, and hide those behind them.
+        let most =
+            if self.voided > 0 || intake.has_waited() { BATCH_CALLS_MAX } else { self.leadership.batch_calls_max };
+        let most = if intake.has_more { 0 } else { (intake.requests.len() + most).min(WAITING_MAX) };
         let changes = self.proposer.mailbox.inbound.take_changes();
         if !changes.is_empty() {
             let voters: BTreeSet<_> =
                 self.proposer.node.engine.view().voters.into_iter().map(|voter| voter.name).collect();
-            requests.extend(changes.into_iter().map(|change| Request::Roster { change, voters: voters.clone() }));
+            intake
+                .requests
+                .extend(changes.into_iter().map(|change| Request::Roster { change, voters: voters.clone() }));
         }
         if self.are_remote_first {
-            self.gather_remote(&mut requests).await?;
-            self.gather_local(&mut requests).await?;
+            self.gather_remote(most).await?;
+            self.gather_local(most).await?;
         } else {
-            self.gather_local(&mut requests).await?;
-            self.gather_remote(&mut requests).await?;
+            self.gather_local(most).await?;
+            self.gather_remote(most).await?;
         }
-        Ok(requests)
+        let is_full = most > 0 && self.term.intake.requests.len() >= most;
+        if self.leadership.fork.is_damaged() {
+            return Ok((Selected::of(Vec::new()), false));
+        }
+        let selected = self.term.select(&self.leadership);
+        if selected.requests.is_empty() {
+            self.term.intake.end_batch();
+        }
+        Ok((selected, is_full))
     }
 
-    async fn gather_local(&mut self, requests: &mut Vec<Request<C>>) -> Result<(), Stop> {
+    /// Takes this node's calls, until `most` calls wait.
+    async fn gather_local(&mut self, most: usize) -> Result<(), Stop> {
+        let waiting = self.term.intake.requests.len();
+        if self.term.intake.has_waited() && waiting >= most {
+            return Ok(());
+        }
         // Read the time before taking calls. If the store advanced in between, the session could have opened and
         // expired.
-        let as_of = self.local.published.news_now().elapsed;
-        let most = self.gather_max().saturating_sub(requests.len()).max(1);
-        let Some(calls) = self.calls.take_local(most, as_of, self.proposer.node.cluster()) else { return Ok(()) };
+        let as_of = self.leadership.local.published.news_now().elapsed;
+        let most = most.saturating_sub(waiting).max(1);
+        let Some(calls) = self.leadership.calls.take_local(most, as_of, self.proposer.node.cluster()) else {
+            return Ok(());
+        };
         match self.session(&calls.session, calls.open).await? {
             Some(key) => {
-                if let Some(next) = self.next_of(key, &calls, requests) {
-                    self.take(key, next, calls, requests, Some);
+                if let Some(next) = self.next_of(key, &calls) {
+                    self.term.intake.add(key, next, calls, Some);
                 }
             }
             None => self.parked = true,
@@ -376,11 +421,12 @@ impl<C: Container> Leadership<'_, C> {
         Ok(())
     }
 
-    async fn gather_remote(&mut self, requests: &mut Vec<Request<C>>) -> Result<(), Stop> {
-        while requests.len() < self.gather_max() {
+    /// Takes other nodes' calls, until `most` calls wait.
+    async fn gather_remote(&mut self, most: usize) -> Result<(), Stop> {
+        while self.term.intake.requests.len() < most {
             let Some((calls, bytes)) = self.proposer.mailbox.inbound.pop() else { break };
             if let Some(key) = self.session(&calls.session, calls.open).await?
-                && let Some(rest) = self.receive(key, calls, requests)
+                && let Some(rest) = self.receive(key, calls, most)
             {
                 self.proposer.mailbox.inbound.put_back(rest, bytes);
             }
@@ -391,112 +437,79 @@ impl<C: Container> Leadership<'_, C> {
     /// Returns the key of the session that numbers a node's calls. If the session is not open and the sender asked to
     /// open it by giving `as_of`, proposes that first.
     async fn session(&mut self, id: &SessionId, as_of: Option<Duration>) -> Result<Option<SessionKey>, Stop> {
-        if self.fork.store().sessions().key(id).is_none()
+        if self.leadership.fork.store().sessions().key(id).is_none()
             && let Some(as_of) = as_of
         {
-            self.propose(vec![Request::Open { id: id.clone(), as_of }]).await?;
+            let open = Selected::of(vec![Request::Open { id: id.clone(), as_of }]);
+            self.term.propose(&mut self.leadership, open).await?;
         }
-        Ok(self.fork.store().sessions().key(id))
+        Ok(self.leadership.fork.store().sessions().key(id))
     }
 
     /// Returns the number of the next call to decide from the sender of `calls`. If `calls` starts after a gap in the
     /// numbers, asks the sender to resend and returns `None`.
-    fn next_of<M>(&self, key: SessionKey, calls: &Calls<M>, requests: &[Request<C>]) -> Option<CallNumber> {
-        let next = self.fork.next(key)?;
-        // Calls of the same session may be in `requests` already.
-        let next = requests.iter().rev().find_map(|request| number_in(request, key)).map_or(next, CallNumber::next);
+    fn next_of<M>(&self, key: SessionKey, calls: &Calls<M>) -> Option<CallNumber> {
+        let next = self.leadership.fork.next(key)?;
+        let next = self.term.intake.next_of(key).unwrap_or(next);
         if calls.first > next {
-            self.expect(&calls.session, next);
+            self.leadership.expect(&calls.session, next);
             return None;
         }
         Some(next)
     }
 
-    /// Adds the calls from `next` on to `requests`. `read` returns `None` for a method that this node cannot decode.
-    fn take<M>(
-        &mut self,
-        key: SessionKey,
-        next: CallNumber,
-        calls: Calls<M>,
-        requests: &mut Vec<Request<C>>,
-        read: impl Fn(M) -> Option<C::Method>,
-    ) {
-        let (session, floor) = (key, calls.floor);
-        requests.reserve(calls.calls.len());
-        let numbers = (calls.first.0..).map(CallNumber);
-        for (number, call) in numbers.zip(calls.calls).filter(|(number, _)| *number >= next) {
-            let call = match call {
-                SentCall::Void => None,
-                SentCall::Run { method, chosen, first_try, predict, user } => {
-                    if let Some(user) = user {
-                        self.user_calls.insert((key, number), *user);
-                    }
-                    if let Some(first_try) = first_try {
-                        self.first_tries.insert((key, number), first_try);
-                    }
-                    if predict {
-                        self.wanted.push((calls.session.clone(), number));
-                    }
-                    read(method).map(|method| (method, chosen))
-                }
-            };
-            requests.push(match call {
-                Some((method, chosen)) => Request::Call { session, number, floor, chosen, audit: None, method },
-                // An undecodable call can never be decided, so its number is voided.
-                None => Request::Void { session, number, floor },
-            });
-        }
-    }
-
-    /// Adds remote calls to `requests`, and returns those that do not fit into the batch.
-    fn receive(&mut self, key: SessionKey, mut calls: Calls, requests: &mut Vec<Request<C>>) -> Option<Calls> {
-        let next = self.next_of(key, &calls, requests)?;
+    /// Takes remote calls until `most` calls wait, and returns the others.
+    fn receive(&mut self, key: SessionKey, mut calls: Calls, most: usize) -> Option<Calls> {
+        let next = self.next_of(key, &calls)?;
         if calls.first < next {
             self.notify_decided(key, &calls);
         }
-        let free = self.gather_max().saturating_sub(requests.len());
+        let free = most.saturating_sub(self.term.intake.requests.len());
         let end = CallNumber(next.0 + free as u64);
         let fit = (end.0 - calls.first.0) as usize;
         let rest = (calls.calls.len() > fit).then(|| {
             let (session, open, floor) = (calls.session.clone(), calls.open, calls.floor);
             Calls { session, open, floor, first: end, calls: calls.calls.split_off(fit) }
         });
-        self.take(key, next, calls, requests, |method| decode_foreign(&method).ok());
+        self.term.intake.add(key, next, calls, |method| decode_foreign(&method).ok());
         rest
     }
 
     /// Advances the work on sleeping rooms. Returns an upgrade that needs no more of it.
     async fn next_upgrade(&mut self) -> Result<Option<ReadyUpgrade>, Stop> {
         // A busy leader may always have another event first.
-        if let Some(step) = self.step.as_mut().and_then(FutureExt::now_or_never) {
-            self.end_step(step);
+        let (proposer, store, Term { sleep, scheduler, .. }) =
+            (self.proposer, self.leadership.store(), &mut *self.term);
+        if let Some(step) = sleep.step.as_mut().and_then(FutureExt::now_or_never) {
+            sleep.end_step(step, &mut scheduler.rooms, proposer.node.now());
         }
-        let proposer = self.proposer;
-        let admit = |ready| proposer.deciding.run(true, || self.admit_upgrade(ready));
-        match proposer.mailbox.take_upgrade().and_then(admit) {
-            Some(ready) => Ok(Some(ready)),
-            None => self.scan().await,
+        let admit = |ready| proposer.deciding.run(true, || sleep.admit_upgrade(ready, store));
+        let admitted = proposer.mailbox.take_upgrade().and_then(admit).map(Scanned::Upgrade);
+        match admitted.or_else(|| sleep.scan(&proposer.node, store, &scheduler.rooms)) {
+            Some(Scanned::Upgrade(ready)) => Ok(Some(ready)),
+            Some(Scanned::Swept(mark)) => self.leadership.mark(mark, None).await.map(|()| None),
+            None => Ok(None),
         }
     }
 
     /// Builds and submits the batch of an upgrade. Returns whether a batch was submitted.
     async fn upgrade(&mut self, ready: ReadyUpgrade) -> Result<bool, Stop> {
         let ReadyUpgrade { term, from, since, upgrade, is_careful, mark, answer } = ready;
-        let store = self.fork.store();
+        let store = self.leadership.fork.store();
         let running = Source { version: store.container().version(), code: store.code() };
         let is_later = store.editions().last().is_some_and(|edition| edition.index > since);
-        if running != from || is_later || term != self.fork.term() || answer.is_closed() {
+        if running != from || is_later || term != self.leadership.fork.term() || answer.is_closed() {
             // Dropping `answer` makes the requester check the running edition again.
             return Ok(false);
         }
-        let (proposer, stamps) = (self.proposer, self.stamps());
+        let (proposer, stamps) = (self.proposer, self.leadership.stamps());
         let (counter, seed) = proposer.node.next_batch();
-        self.attach(mark);
-        let container = self.fork.store().container().clone();
+        self.leadership.attach(mark);
+        let container = self.leadership.fork.store().container().clone();
         let begun = Instant::now();
         let built = proposer.deciding.run_of(&container, || match is_careful {
-            true => self.fork.upgrade_safely(counter, stamps, seed, upgrade),
-            false => self.fork.upgrade(counter, stamps, seed, upgrade),
+            true => self.leadership.fork.upgrade_safely(counter, stamps, seed, upgrade),
+            false => self.leadership.fork.upgrade(counter, stamps, seed, upgrade),
         });
         match built {
             Ok(batch) => {
@@ -510,11 +523,11 @@ impl<C: Container> Leadership<'_, C> {
                         let _ = answer.send(UpgradeAnswer::Applied);
                     }
                 };
-                self.planner.forget_backoffs();
+                self.term.planner.forget_backoffs();
                 proposer.waking_notice.set(None);
                 // Compare the converted states at once.
                 proposer.divergence.comparison.want();
-                self.hand_in(batch, 0, notify).await.map(|()| true)
+                self.leadership.hand_in(batch, 0, notify).await.map(|()| true)
             }
             Err(failure) => {
                 let _ = answer.send(UpgradeAnswer::Refused(failure.to_string()));
@@ -527,7 +540,7 @@ impl<C: Container> Leadership<'_, C> {
     /// behind.
     fn notify_decided(&self, key: SessionKey, calls: &Calls) {
         let places: Vec<Option<Index>> = {
-            let store = self.local.store();
+            let store = self.leadership.local.store();
             let Some(session) = store.sessions().get(key) else { return };
             let outcomes = session.decided_from(calls.first).take(calls.calls.len());
             // An erased outcome has lost its index.
@@ -537,14 +550,5 @@ impl<C: Container> Leadership<'_, C> {
             let decided = DecidedCalls { session: calls.session.clone(), first: calls.first, places };
             self.proposer.node.post(&calls.session.node, kind::DECIDED, decided.encode());
         }
-    }
-}
-
-fn number_in<C: Container>(request: &Request<C>, key: SessionKey) -> Option<CallNumber> {
-    match request {
-        Request::Call { session, number, .. } | Request::Void { session, number, .. } if *session == key => {
-            Some(*number)
-        }
-        _ => None,
     }
 }

@@ -1,18 +1,23 @@
-//! The leader's knowledge of the rooms that are awake, and of when it must next move one.
+//! The leader's work on sleeping rooms, and when that work is next due.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use conflux_core::level::SLEEP_LEVEL;
 use conflux_core::sleep::{Clock, Due};
 use conflux_core::{Container, RoomError, RoomName, Stamps, Store};
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
 use tokio::time::Instant;
 
 use crate::base::settings::Settings;
-use crate::node::propose::awake::Awake;
 use crate::node::propose::plan::Now;
-use crate::node::propose::scans::Scans;
+use crate::node::propose::scans::{Scans, Step};
+use crate::node::scheduler::{Cause, Found, Scheduler, Unloaded};
 use crate::raft::UNFLUSHED_BYTES_MAX;
+
+/// Timers may keep this many times `--rooms-awake` rooms awake, but at least `UNCALLED_MIN`. So may a sweep.
+const UNCALLED_FACTOR: usize = 4;
+const UNCALLED_MIN: usize = 128;
 
 /// A room is loaded this long before its timer is due.
 const TIMER_LEAD_MS: u64 = 1000;
@@ -26,9 +31,8 @@ pub(super) const RETRY_PAUSE: Duration = Duration::from_secs(5);
 /// The leader's pause for each room that it puts to sleep, when the [backlog](crate::raft::Engine::backlog) is 2.
 const FLUSH_PAUSE: Duration = Duration::from_millis(16);
 const FLUSH_PAUSE_MAX: Duration = Duration::from_millis(750);
-const FLUSH_POLL: Duration = Duration::from_millis(20);
 
-/// Returns how long the leader pauses after it has put `rooms` to sleep.
+/// Returns how long the leader loads and creates no room after it has put `rooms` to sleep.
 ///
 /// Rooms can change faster than the disk takes them. Without a pause, each flush would then take longer than the last, and
 /// the log and the changes would fill the memory.
@@ -36,27 +40,31 @@ pub(super) fn flush_pause(backlog: f64, rooms: usize) -> Duration {
     FLUSH_PAUSE.mul_f64((backlog - 1.0).clamp(0.0, 10.0).powi(2) * rooms as f64).min(FLUSH_PAUSE_MAX)
 }
 
+/// The result of work that has read the file of sleeping rooms off the leader's task.
+pub(super) enum Read {
+    /// Whether calls wait for the rooms, and the ticket and the result of each.
+    Rooms(bool, Vec<(u64, Found)>),
+    /// The next timers on a clock.
+    Timers(Clock, Result<Vec<(Due, RoomName)>, RoomError>),
+}
+
 /// The leader's state for sleeping rooms. It lasts for one term.
 pub(crate) struct Sleep<C: Container> {
     setting: Option<usize>,
     rooms_max: usize,
-    pub(super) awake: Awake,
-    /// Whether `awake` has the rooms of the present working copy.
-    pub(super) is_listed: bool,
     /// For each clock, a time and room that no sleeping timer precedes. `None` if there is no such timer.
     pub(super) timers: [Option<(Due, String)>; 2],
-    /// The rooms that a scan has selected for loading.
-    pub(super) wanted: BTreeSet<RoomName>,
+    /// The running reads, and how many of them read rooms without calls, rooms with calls, and timers.
+    /// They describe the present working copy of the state.
+    pub(super) reads: FuturesUnordered<BoxFuture<'static, Read>>,
+    pub(super) room_reads: [usize; 2],
+    pub(super) timer_reads: usize,
+    /// The running step of a pass over the sleeping rooms.
+    pub(super) step: Option<BoxFuture<'static, Step>>,
     /// The last room that could not be read, and when to retry.
     pub(super) failure: Option<(Unloaded, Instant)>,
     /// The last room that could not be written.
     pub(super) unsaved: Option<(RoomName, String)>,
-    /// Until when users' calls that need another room are refused.
-    pub(super) overloaded_until: Option<Instant>,
-    /// Until when no room is loaded for a timer or an upgrade either.
-    pub(super) halted_until: Option<Instant>,
-    /// Until when calls, and loads for timers and upgrades, wait so that the flush catches up. See [`flush_pause`].
-    pub(super) paused_until: Option<Instant>,
     pub(super) scans: Scans<C>,
 }
 
@@ -74,27 +82,31 @@ pub(super) fn awake_count<C: Container>(store: &Store<C>) -> usize {
     store.container().rooms().map_or(0, |rooms| rooms.count(store.state()))
 }
 
+/// Returns whether the changes of sleeping rooms have filled the memory, because they cannot be written.
+pub(super) fn is_disk_full<C: Container>(store: &Store<C>) -> bool {
+    store.sleeping().changed_bytes() > UNFLUSHED_BYTES_MAX
+}
+
 impl<C: Container> Sleep<C> {
     pub(super) fn new(settings: &Settings) -> Self {
         Sleep {
             setting: settings.rooms_awake(),
             rooms_max: settings.rooms_max(),
-            awake: Awake::default(),
-            is_listed: false,
             timers: first_timers(),
-            wanted: BTreeSet::new(),
+            reads: FuturesUnordered::new(),
+            room_reads: [0; 2],
+            timer_reads: 0,
+            step: None,
             failure: None,
             unsaved: None,
-            overloaded_until: None,
-            halted_until: None,
-            paused_until: None,
             scans: Scans::default(),
         }
     }
 
     /// Starts on a new working copy of the state. `is_continued` is whether it has all batches of the last one.
     pub(super) fn restart(&mut self, is_continued: bool) {
-        (self.is_listed, self.timers) = (false, first_timers());
+        (self.timers, self.reads, self.step) = (first_timers(), FuturesUnordered::new(), None);
+        (self.room_reads, self.timer_reads) = ([0; 2], 0);
         self.scans.restart(is_continued);
     }
 
@@ -110,65 +122,51 @@ impl<C: Container> Sleep<C> {
         limit.map_or(0, |limit| awake_count(store).saturating_sub(limit))
     }
 
-    /// Returns whether some of the rooms that are awake may be able to sleep now.
-    pub(super) fn has_candidates(&self, now: Instant) -> bool {
-        !self.is_listed || self.awake.until_any(now) == Some(Duration::ZERO)
-    }
-
-    pub(super) fn is_overloaded(&self, now: Instant) -> bool {
-        self.overloaded_until.is_some_and(|until| now < until)
-    }
-
-    pub(super) fn is_halted(&self, now: Instant) -> bool {
-        self.halted_until.is_some_and(|until| now < until)
-    }
-
-    /// During a pause for a flush, returns when to check again. The end of the flush ends the pause.
-    pub(super) fn pause(&self, now: Instant) -> Option<Duration> {
-        self.paused_until.filter(|until| now < *until).map(|until| (until - now).min(FLUSH_POLL))
+    /// Returns the number of rooms that timers may keep awake. A sweep may keep as many.
+    pub(super) fn uncalled_max(&self, store: &Store<C>) -> usize {
+        self.limit(store).map_or(usize::MAX, |limit| limit.saturating_mul(UNCALLED_FACTOR).max(UNCALLED_MIN))
     }
 
     pub(super) fn awaits_elapsed(&self, store: &Store<C>) -> bool {
-        store.sleeping().count() > 0 && self.timers[Clock::Elapsed as usize].is_some()
-    }
-
-    /// Records that an action has changed a room.
-    pub(super) fn touch(&mut self, room: &RoomName, exists: impl FnOnce() -> bool) {
-        if self.is_listed {
-            if exists() { self.awake.touch(room, true) } else { self.awake.forget(room) }
-        }
+        store.sleeping().count() > 0 && (self.timers[Clock::Elapsed as usize].is_some() || self.timer_reads > 0)
     }
 
     pub(super) fn fail(&mut self, error: Unloaded, now: Instant) {
         self.failure = Some((error, self.failure.as_ref().map_or(now + RETRY_PAUSE, |(_, at)| *at)));
     }
 
-    /// Returns how long until a room is to sleep or to be loaded.
-    pub(super) fn until_due(&self, store: &Store<C>, has_visits: bool, now: Now) -> Option<Duration> {
-        let sleeps = (self.excess(store) > 0).then(|| self.awake.until_any(now.instant).filter(|_| self.is_listed));
-        let sleeps = sleeps.map(|until| until.unwrap_or(if self.is_listed { BUSY_PAUSE } else { Duration::ZERO }));
+    /// Returns how long until a room is to sleep or to be loaded, or a timer is to be read. The end of a read may change that.
+    pub(super) fn until_due(&self, store: &Store<C>, scheduler: &Scheduler, now: Now) -> Option<Duration> {
+        let rooms = &scheduler.rooms;
+        let sleeps = if rooms.is_ordered { rooms.until_any(now.instant) } else { Some(Duration::ZERO) };
+        let sleeps = (self.excess(store) > 0).then(|| sleeps.unwrap_or(BUSY_PAUSE));
         let retry = self.failure.as_ref().map(|(_, at)| at.saturating_duration_since(now.instant));
-        let timers = self.timers.iter().flatten().map(|(due, _)| Duration::from_millis(until_load(*due, now.stamps)));
-        let pause = |is_paused| if is_paused { BUSY_PAUSE } else { Duration::ZERO };
-        let upkeep = timers.chain((!self.wanted.is_empty()).then_some(Duration::ZERO));
-        let upkeep = upkeep.map(|until| until.max(pause(self.is_halted(now.instant))));
-        let loads = upkeep.chain(has_visits.then(|| pause(self.is_overloaded(now.instant)))).min();
-        let loads = loads.filter(|_| store.sleeping().count() > 0);
-        let until = [sleeps, retry, loads].into_iter().flatten().min();
-        until.map(|until| until.max(self.pause(now.instant).unwrap_or_default()))
+        let may_read_timers = store.sleeping().count() > 0
+            && !is_disk_full(store)
+            && self.timer_reads == 0
+            && !rooms.is_wanted(Cause::Timer);
+        let timers = self.timers.iter().flatten().filter(|_| may_read_timers);
+        let timers = timers.map(|(due, _)| Duration::from_millis(until_load(*due, now.stamps))).min();
+        let loads = rooms.loadable().next().map(|_| Duration::ZERO);
+        let pause = scheduler.paused_until.map(|until| until.saturating_duration_since(now.instant));
+        let until = [sleeps, retry, timers, loads].into_iter().flatten().min();
+        until.map(|until| until.max(pause.unwrap_or_default())).or(pause.filter(|pause| !pause.is_zero()))
     }
 
-    pub(super) fn problem(&self, store: &Store<C>, now: Instant) -> Option<String> {
+    pub(super) fn problem(&self, store: &Store<C>, scheduler: &Scheduler) -> Option<String> {
         if let Some((Unloaded { error, .. }, _)) = &self.failure {
             return Some(error.to_string());
         }
-        if self.is_overloaded(now) {
-            let why = match store.sleeping().changed_bytes() > UNFLUSHED_BYTES_MAX {
-                true => "the sleeping rooms cannot be written to the disk: free some space",
-                false => "too many rooms cannot sleep: raise `--rooms-awake`, or end their open effects",
-            };
-            let who = if self.is_halted(now) { "users and timers" } else { "users" };
-            return Some(format!("{who} must wait for rooms that are not awake, because {why}"));
+        if is_disk_full(store) {
+            let who = "users and timers must wait for rooms that are not awake";
+            return Some(format!("{who}, because the sleeping rooms cannot be written to the disk: free some space"));
+        }
+        for (cause, who) in [(Cause::Timer, "the timers of sleeping rooms"), (Cause::Sweep, "the last upgrade's sweep")]
+        {
+            if scheduler.rooms.is_halted(cause, self.uncalled_max(store)) {
+                let advice = "raise `--rooms-awake`, or end their open effects";
+                return Some(format!("{who} must wait, because too many loaded rooms cannot sleep: {advice}"));
+            }
         }
         if let Some(limit) = self.limit(store).filter(|_| self.setting.is_none()) {
             return Some(format!(
@@ -177,24 +175,6 @@ impl<C: Container> Sleep<C> {
         }
         let unsaved = self.unsaved.as_ref().map(|(room, why)| format!("room {room:?} cannot sleep: {why}"));
         unsaved.or_else(|| self.scans.progress(store))
-    }
-}
-
-/// Why a room was not loaded.
-#[derive(Clone)]
-pub(super) struct Unloaded {
-    pub(super) error: RoomError,
-    /// Whether the disk failed, so that a later attempt or another leader may succeed. Otherwise the container did.
-    pub(super) is_disk_error: bool,
-}
-
-impl Unloaded {
-    pub(super) fn of_disk(error: RoomError) -> Unloaded {
-        Unloaded { error, is_disk_error: true }
-    }
-
-    pub(super) fn of_container(error: RoomError) -> Unloaded {
-        Unloaded { error, is_disk_error: false }
     }
 }
 

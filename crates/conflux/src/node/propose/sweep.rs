@@ -1,25 +1,23 @@
 //! Runs the trials and sweeps of [`scans`](super::scans) off the task, a few rooms at a time.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use conflux_core::addressing::sorts_rooms;
-use conflux_core::sleep::{AllRooms, Sweep, converts};
-use conflux_core::{Container, Index, RoomError, on_copy};
+use conflux_core::sleep::{AllRooms, STEP, Sweep, converts};
+use conflux_core::{Container, Index, RoomError, Store, on_copy};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 
 use crate::base::process;
+use crate::node::handle::Handle;
 use crate::node::mailbox::marks::Mark;
-use crate::node::mailbox::{ReadyUpgrade, UpgradeAnswer};
-use crate::node::propose::leadership::Leadership;
+use crate::node::mailbox::{AFTER_REPAIR, ReadyUpgrade, UpgradeAnswer};
 use crate::node::propose::scans::{AWAKE_AT_UPGRADE, Cursor, Step, Trial, outdated, try_rooms};
-use crate::node::propose::sleep::Unloaded;
-use crate::stop::Stop;
-
-/// A step takes this many rooms, or this many bytes. A container inside Node runs no call meanwhile.
-const STEP: (usize, usize) = (64, 128 << 10);
+use crate::node::propose::sleep::{Sleep, is_disk_full};
+use crate::node::scheduler::{Cause, Rooms, Unloaded};
 
 /// A trial ends if its upgrade is not requested again within this time.
 const TRIAL_PATIENCE: Duration = Duration::from_secs(30);
@@ -31,27 +29,43 @@ fn spawn(step: impl FnOnce() -> Result<Step, RoomError> + Send + 'static) -> Box
         .boxed()
 }
 
-impl<C: Container> Leadership<'_, C> {
+/// The batch that a pass asks for at its end.
+pub(super) enum Scanned {
+    /// The trial of this upgrade has passed.
+    Upgrade(ReadyUpgrade),
+    /// All sleeping rooms fit the code of the last upgrade.
+    Swept(Mark),
+}
+
+/// Returns whether the cluster has purged while sleeping rooms still had the state from before an upgrade. That purge has
+/// missed whatever the upgrade removes.
+fn has_purged_early<C: Container>(store: &Store<C>) -> bool {
+    let Some((index, _)) = store.sweep().and_then(|sweep| sweep.earlier.as_ref()) else { return false };
+    let upgrade = store.editions().iter().find(|edition| edition.index == *index).map(|edition| edition.time_ms);
+    store.purged_before() > upgrade.unwrap_or(0)
+}
+
+impl<C: Container> Sleep<C> {
     /// Returns an upgrade that may be proposed now. Otherwise it answers the request, or keeps it for the trial's end.
-    pub(super) fn admit_upgrade(&mut self, ready: ReadyUpgrade) -> Option<ReadyUpgrade> {
-        let store = self.fork.store();
+    pub(super) fn admit_upgrade(&mut self, ready: ReadyUpgrade, store: &Store<C>) -> Option<ReadyUpgrade> {
         let (running, asleep) = (store.container(), store.sleeping().count());
-        let is_many = self.sleep.limit(store).and(store.room_count()).is_some_and(|count| count > AWAKE_AT_UPGRADE);
+        let is_many = self.limit(store).and(store.room_count()).is_some_and(|count| count > AWAKE_AT_UPGRADE);
         let Some(next) = (asleep > 0 || is_many).then(|| ready.upgrade.container(&**running).ok()).flatten() else {
             return Some(ready);
         };
         let answer = |ready: ReadyUpgrade, answer| ready.answer.send(answer).ok().and(None);
         let key = (next.code(), ready.since, ready.is_careful);
-        if self.sleep.scans.trial.as_ref().is_none_or(|trial| trial.key != key) {
+        if self.scans.trial.as_ref().is_none_or(|trial| trial.key != key) {
             let Ok(sweep) = store.sweep_after(&next) else {
-                if let Some((Unloaded { error, is_disk_error: false }, _)) = &self.sleep.failure {
+                if let Some((Unloaded { error, is_disk_error: false }, _)) = &self.failure {
                     let why = format!(
                         "the last upgrade is unfinished: {error}. Correct `migrate` without a new `version` first"
                     );
                     return answer(ready, UpgradeAnswer::Refused(why));
                 }
-                let done =
-                    format!("{} of {asleep} sleeping rooms are adapted to the last one", self.sleep.scans.sweep.done);
+                // Rooms go to sleep and are loaded during the pass, so it may read more than sleep now.
+                let done = asleep.min(self.scans.sweep.done as u64);
+                let done = format!("{done} of {asleep} sleeping rooms are adapted to the last one");
                 return answer(ready, UpgradeAnswer::Waiting(done));
             };
             let is_converting = converts(&**running, &*next);
@@ -63,7 +77,7 @@ impl<C: Container> Leadership<'_, C> {
                 return Some(ready);
             }
             self.step = None;
-            self.sleep.scans.trial = Some(Trial {
+            self.scans.trial = Some(Trial {
                 key,
                 next,
                 sweep: Some(Sweep { since: Index(u64::MAX), earlier }),
@@ -76,10 +90,10 @@ impl<C: Container> Leadership<'_, C> {
             });
         }
         let steps = store.room_count().unwrap_or(0).saturating_sub(asleep as usize) / STEP.0;
-        let trial = self.sleep.scans.trial.as_mut()?;
+        let trial = self.scans.trial.as_mut()?;
         trial.asked_at = Instant::now();
         if let Some(why) = trial.refusal.take() {
-            self.sleep.scans.trial = None;
+            self.scans.trial = None;
             return answer(ready, UpgradeAnswer::Refused(why));
         }
         if !trial.cursor.is_over && asleep > (AWAKE_AT_UPGRADE + trial.cursor.done) as u64 {
@@ -90,23 +104,27 @@ impl<C: Container> Leadership<'_, C> {
         None
     }
 
-    /// Starts the next step, if none is running. Returns an upgrade whose trial has ended.
-    pub(super) async fn scan(&mut self) -> Result<Option<ReadyUpgrade>, Stop> {
-        let (store, now) = (self.fork.store(), self.proposer.node.now());
+    /// Starts the next step, if none is running.
+    pub(super) fn scan(&mut self, node: &Arc<Handle>, store: &Store<C>, rooms: &Rooms) -> Option<Scanned> {
         if self.step.is_some() {
-            return Ok(None);
+            return None;
         }
-        let is_settled = self.sleep.excess(store) == 0 || !self.sleep.has_candidates(now);
+        let may_sleep = || !rooms.is_ordered || rooms.until_any(node.now()) == Some(Duration::ZERO);
+        let is_settled = self.excess(store) == 0 || !may_sleep();
         // A room that the container cannot load must not hold up the others.
-        let is_failing =
-            self.sleep.failure.as_ref().is_some_and(|(it, _)| it.is_disk_error || self.sleep.scans.sweep.is_over);
-        self.sleep.scans.trial.take_if(|trial| trial.asked_at.elapsed() > TRIAL_PATIENCE);
-        if let Some(trial) = self.sleep.scans.trial.as_mut().filter(|trial| trial.refusal.is_none()) {
+        let is_failing = self.failure.as_ref().is_some_and(|(it, _)| it.is_disk_error || self.scans.sweep.is_over);
+        self.scans.trial.take_if(|trial| trial.asked_at.elapsed() > TRIAL_PATIENCE);
+        if let Some(trial) = self.scans.trial.as_mut().filter(|trial| trial.refusal.is_none()) {
             trial.closing.take_if(|(ready, _)| ready.answer.is_closed());
             let is_tried = trial.cursor.is_over && trial.again.is_empty();
             if let Some((_, steps)) = trial.closing.as_mut().filter(|_| trial.cursor.is_over) {
                 if is_tried && (is_settled || *steps == 0) {
-                    return Ok(self.sleep.scans.trial.take().and_then(|trial| trial.closing).map(|(ready, _)| ready));
+                    return self
+                        .scans
+                        .trial
+                        .take()
+                        .and_then(|trial| trial.closing)
+                        .map(|(ready, _)| Scanned::Upgrade(ready));
                 }
                 *steps = steps.saturating_sub(usize::from(!is_tried));
             }
@@ -125,31 +143,32 @@ impl<C: Container> Leadership<'_, C> {
                     }
                     Ok(Step::Tried(try_rooms(&all, &rows, is_careful).map(|()| last), count))
                 }));
-                return Ok(None);
+                return None;
             }
         }
-        let wakes_all = store.sleeping().count() > 0 && self.sleep.limit(store).is_none();
-        if store.sleeping().count() == 0 {
-            self.sleep.wanted.clear();
-        }
-        let is_waiting = is_failing || !self.sleep.wanted.is_empty() || self.sleep.is_halted(now);
+        let wakes_all = store.sleeping().count() > 0 && self.limit(store).is_none();
+        let is_waiting = is_failing || rooms.is_wanted(Cause::Sweep) || is_disk_full(store);
         if is_waiting || (store.sweep().is_none() && !wakes_all) {
-            return Ok(None);
+            return None;
         }
-        let scans = &mut self.sleep.scans;
+        let scans = &mut self.scans;
         if scans.sweep.is_over {
             let is_complete = !std::mem::take(&mut scans.has_missed) && store.sweep().is_some();
             scans.sweep = Cursor::default();
             if is_complete {
-                return self.mark(Mark { ends_sweep: true, ..Mark::default() }, None).await.map(|()| None);
+                return Some(Scanned::Swept(Mark {
+                    ends_sweep: true,
+                    purges: has_purged_early(store),
+                    ..Mark::default()
+                }));
             }
         }
         // More work would make the leader pause. Still take one step after each flush, in case calls keep the disk busy.
-        if !std::mem::take(&mut scans.has_waited) && self.proposer.node.engine.backlog() > 1.0 {
-            let node = self.proposer.node.clone();
+        if !std::mem::take(&mut scans.has_waited) && node.engine.backlog() > 1.0 {
+            let node = node.clone();
             let flushed = process::spawn(async move { node.engine.await_compaction().await });
             self.step = Some(flushed.map(|_| Step::Waited).boxed());
-            return Ok(None);
+            return None;
         }
         let (all, from, elapsed) = (store.all_rooms(), scans.sweep.from.clone(), store.stamps().elapsed);
         self.step = Some(spawn(move || {
@@ -160,21 +179,21 @@ impl<C: Container> Leadership<'_, C> {
             let selected = if wakes_all { None } else { outdated(&all, &rows, elapsed).ok() };
             Ok(Step::Swept(selected.unwrap_or_else(|| rows.into_iter().map(|(room, _)| room).collect()), last, count))
         }));
-        Ok(None)
+        None
     }
 
     /// Applies the result of the running step.
-    pub(super) fn end_step(&mut self, step: Step) {
+    pub(super) fn end_step(&mut self, step: Step, rooms: &mut Rooms, now: Instant) {
         self.step = None;
-        let scans = &mut self.sleep.scans;
+        let scans = &mut self.scans;
         let refusal = match step {
             Step::Waited => {
                 scans.has_waited = true;
                 return;
             }
-            Step::Swept(rooms, last, count) => {
+            Step::Swept(selected, last, count) => {
                 scans.sweep.advance(last.as_ref(), count);
-                return self.sleep.wanted.extend(rooms);
+                return selected.iter().for_each(|room| rooms.want(room, Cause::Sweep));
             }
             Step::Tried(Ok(last), count) => {
                 let trial = scans.trial.as_mut().filter(|trial| !trial.cursor.is_over);
@@ -183,15 +202,15 @@ impl<C: Container> Leadership<'_, C> {
             }
             Step::Tried(Err(why), _) => why,
             Step::Unreadable(error) => {
-                self.sleep.fail(Unloaded::of_disk(error.clone()), self.proposer.node.now());
-                error.to_string()
+                self.fail(Unloaded::of_disk(error.clone()), now);
+                format!("{error}. {AFTER_REPAIR}")
             }
         };
-        let Some(trial) = &mut self.sleep.scans.trial else { return };
+        let Some(trial) = &mut self.scans.trial else { return };
         match trial.closing.take() {
             Some((ready, _)) => {
                 let _ = ready.answer.send(UpgradeAnswer::Refused(refusal));
-                self.sleep.scans.trial = None;
+                self.scans.trial = None;
             }
             None => trial.refusal = Some(refusal),
         }

@@ -3,13 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use conflux_core::fork::UserCalls;
 use conflux_core::laps::{self, Lap};
 use conflux_core::{Batch, CallNumber, Container, Payload, Record, Request, RoomName, SessionKey, Verdict, panics};
 use tokio::time::Instant;
 
 use crate::base::activity::{Activity, CallNotes};
 use crate::base::usage::Usage;
-use crate::node::propose::shares::Shares;
+use crate::node::propose::intake::{maker_of, payer_of};
+use crate::node::scheduler::Scheduler;
 
 /// Without rooms, the times serve only the metrics. Of the batches with more calls than this, one in as many is measured.
 const SAMPLING: u32 = 16;
@@ -92,6 +94,7 @@ impl SlowHooks {
 type NamedCall = (SessionKey, CallNumber, Option<RoomName>, Option<String>);
 
 /// Measures the calls of the batches on one working copy of the state.
+#[derive(Default)]
 pub(super) struct CallTimer {
     methods: BTreeSet<String>,
     large_batches: u32,
@@ -106,11 +109,11 @@ impl CallTimer {
         CallTimer { methods: methods.into_iter().collect(), large_batches: 0, calls: Vec::new(), weight: 1 }
     }
 
-    /// Notes the calls of the next batch, and returns whether it is to be measured. With `is_audited`, each is.
-    pub(super) fn begin<C: Container>(&mut self, container: &C, requests: &[Request<C>], is_audited: bool) -> bool {
+    /// Notes the calls of the next batch, and returns whether it is to be measured. With `is_required`, it is.
+    pub(super) fn begin<C: Container>(&mut self, container: &C, requests: &[Request<C>], is_required: bool) -> bool {
         let rooms = container.rooms();
         self.calls.clear();
-        self.weight = if rooms.is_none() && !is_audited && requests.len() > SAMPLING as usize { SAMPLING } else { 1 };
+        self.weight = if rooms.is_none() && !is_required && requests.len() > SAMPLING as usize { SAMPLING } else { 1 };
         self.large_batches = self.large_batches.wrapping_add(u32::from(self.weight > 1));
         if self.large_batches.is_multiple_of(self.weight) {
             self.calls.extend(requests.iter().filter_map(|request| {
@@ -119,16 +122,22 @@ impl CallTimer {
                 Some((*session, *number, room, panics::caught("naming it", || method.call_name()).ok().flatten()))
             }));
         }
+        self.is_timing()
+    }
+
+    pub(super) fn is_timing(&self) -> bool {
         !self.calls.is_empty()
     }
 
-    /// Charges the `laps` of a batch that `took` this long to their rooms and methods.
+    /// Charges the `laps` of a batch that `took` this long to their rooms, methods and payers. The calls in the `loaded`
+    /// rooms have run twice. `users` is `None` for the leader's own calls.
     pub(super) fn end<C: Container>(
         &self,
         (batch, took): (&Batch<C>, Duration),
-        laps: &[(Lap, Duration)],
-        shares: &mut Shares,
-        usage: &Usage,
+        (laps, loaded): (&[(Lap, Duration)], &BTreeSet<RoomName>),
+        users: Option<&UserCalls>,
+        (scheduler, usage): (&mut Scheduler, &Usage),
+        now: Instant,
     ) {
         let mut named = self.calls.iter();
         let ran = batch.records.iter().filter(|record| has_run(record)).filter_map(|record| match record {
@@ -148,10 +157,15 @@ impl CallTimer {
         // A call that a limit has stopped reports no lap, nor do the calls of a container that overrides `decide_batch`.
         let unmeasured = times.iter().filter(|(_, time)| time.is_none()).count() as u32;
         let estimate = took.saturating_sub(measured) / unmeasured.max(1);
-        let (mut rooms, now) = (BTreeMap::<&RoomName, (u32, Duration)>::new(), Instant::now());
-        usage.record(now, |period| {
-            for ((.., room, method), time) in times {
-                let time = time.unwrap_or(estimate);
+        let mut rooms = BTreeMap::<&RoomName, (u32, Duration)>::new();
+        usage.record(Instant::now(), |period| {
+            for ((session, number, room, method), time) in times {
+                let runs = 1 + u32::from(room.as_ref().is_some_and(|room| loaded.contains(room)));
+                let time = time.unwrap_or(estimate) * runs;
+                if let Some(users) = users {
+                    let user = users.get(&(*session, *number));
+                    scheduler.charge_call(user.and_then(payer_of), || maker_of(user, || 0), time, now);
+                }
                 if let Some(method) = method.as_ref().filter(|method| self.methods.contains(*method)) {
                     period.methods.add(method, time * self.weight);
                 }
@@ -161,6 +175,6 @@ impl CallTimer {
             }
             rooms.iter().for_each(|(room, (_, time))| period.rooms.add(room, *time));
         });
-        rooms.into_iter().for_each(|(room, (calls, time))| shares.observe(room, calls, time, now));
+        rooms.into_iter().for_each(|(room, (calls, time))| scheduler.charge_room(room, calls, time, now));
     }
 }

@@ -4,37 +4,57 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use conflux_core::FORMAT_LEVEL;
-use conflux_core::level::SLEEP_LEVEL;
+use conflux_core::level::{FORMAT_LEVEL_MIN, SLEEP_LEVEL, USERS_LEVEL};
 use tokio::time::Instant;
 
 use crate::node::leader_requests::{LeaderReply, MemberError};
 use crate::node::mailbox::marks::Mark;
 use crate::node::upgrade::rollback_window::WayBack;
-use crate::node::upgrade::{Offers, Upgrades, behind};
+use crate::node::upgrade::{Offers, Upgrades};
 use crate::wire::kind;
 
+/// Returns the names of the members that are down or do not support a level.
+fn lacking(offers: &Offers, level: u8) -> String {
+    let lacking = offers.iter().filter(|(_, offer)| offer.as_ref().is_none_or(|offer| offer.level < level));
+    Vec::from_iter(lacking.map(|(member, _)| &*member.name)).join(", ")
+}
+
+/// Returns whether a member has answered, and runs an earlier release.
+fn has_earlier(offers: &Offers) -> bool {
+    offers.iter().filter_map(|(_, offer)| offer.as_ref()).any(|offer| offer.level < FORMAT_LEVEL)
+}
+
+/// Returns the level to which a request raises a cluster that has `level`. Level 4 is left out, because it only serves
+/// `--rooms-awake`.
+fn next_level(offers: &Offers, level: Option<u8>) -> Result<u8, String> {
+    match &*lacking(offers, FORMAT_LEVEL) {
+        "" => Ok(FORMAT_LEVEL),
+        _ if level < Some(USERS_LEVEL) && lacking(offers, USERS_LEVEL).is_empty() => Ok(USERS_LEVEL),
+        names => Err(format!(
+            "cannot raise the format level while members are down or run an earlier release of conflux: {names}. Start them with this \
+             release, or remove them"
+        )),
+    }
+}
+
 impl Upgrades {
-    /// Returns whether all members support the newest disk and message formats, so that a new cluster may use them from
-    /// its first batch.
-    pub(crate) async fn may_start_at_highest_level(&self) -> bool {
-        if let Some(fixed) = self.node.options.starts_at_highest_level {
-            return fixed;
-        }
-        // No earlier release can run a container with rooms, so an unreachable founder need not keep users out.
-        if self.node.published.news_now().rooms.is_some() {
-            return true;
+    /// Returns the format level of a new cluster's first batch: the highest that all members are known to support.
+    pub(crate) async fn first_level(&self) -> u8 {
+        if let Some(level) = self.node.options.first_level {
+            return level;
         }
         // A founder does not answer until it knows the cluster, so start with short timeouts.
         let mut patience = self.node.options.timing.heartbeat;
         loop {
             let offers = self.offers_within(&[], patience).await;
-            if behind(&offers).is_empty() {
-                return true;
+            let level = next_level(&offers, None).unwrap_or(FORMAT_LEVEL_MIN);
+            if level > FORMAT_LEVEL_MIN {
+                return level;
             }
-            let has_earlier = offers.iter().filter_map(|(_, offer)| offer.as_ref()).any(|it| it.level < FORMAT_LEVEL);
-            if has_earlier || patience * 2 > self.node.options.timing.election_timeout_max {
-                self.is_level_overdue.store(!has_earlier, Ordering::Relaxed);
-                return false;
+            if has_earlier(&offers) || patience * 2 > self.node.options.timing.election_timeout_max {
+                self.is_level_overdue.store(!has_earlier(&offers), Ordering::Relaxed);
+                // Every release that can run rooms has level 3, so an unreachable founder need not keep users out.
+                return if self.node.published.news_now().rooms.is_some() { USERS_LEVEL } else { FORMAT_LEVEL_MIN };
             }
             patience *= 2;
         }
@@ -43,22 +63,23 @@ impl Upgrades {
     /// Switches the cluster to this release's formats once all members have run this release for long enough. Until
     /// then, returns a status text that explains the wait.
     pub(crate) async fn check_level(&self, way_back: &mut WayBack) -> Option<String> {
-        let level = self.node.published.news_now().level?;
-        if level >= FORMAT_LEVEL {
-            return self.allow_sleep(level).await;
-        }
+        let level = self.node.published.news_now().level.filter(|level| *level < FORMAT_LEVEL)?;
+        let lacks = match level {
+            USERS_LEVEL.. => format!("All users share one set of request ids below level {FORMAT_LEVEL}"),
+            _ => format!("`random()` and `uuid()` are predictable below level {USERS_LEVEL}"),
+        };
         let open = format!(
-            "the cluster keeps format level {level}, so the earlier release of conflux can be started again. `random()` and `uuid()` are \
-             predictable below level {FORMAT_LEVEL}"
+            "the cluster keeps format level {level}, so the earlier release of conflux can be started again. {lacks}"
         );
+        let sleep = if level == USERS_LEVEL { self.allow_sleep().await } else { None };
         let offers = self.offers(&[]).await;
-        let behind = behind(&offers).join(", ");
+        let behind = lacking(&offers, FORMAT_LEVEL);
         if !behind.is_empty() {
             way_back.one_is_silent(Instant::now());
-            if offers.iter().any(|(_, offer)| offer.as_ref().is_some_and(|offer| offer.level < FORMAT_LEVEL)) {
+            if has_earlier(&offers) {
                 self.is_level_overdue.store(false, Ordering::Relaxed);
             }
-            return Some(format!("{open} (down, or not on this release: {behind})"));
+            return sleep.or(Some(format!("{open} (down, or not on this release: {behind})")));
         }
         let left = way_back.all_follow(Instant::now());
         let is_due = left.is_zero() || self.is_level_overdue.load(Ordering::Relaxed);
@@ -70,29 +91,22 @@ impl Upgrades {
     }
 
     /// Raises the level for `--rooms-awake`, as the leader. Returns a status text if a member prevents that.
-    async fn allow_sleep(&self, level: u8) -> Option<String> {
-        self.node
-            .options
-            .settings
-            .rooms_awake()
-            .and(self.node.published.news_now().rooms)
-            .filter(|_| level < SLEEP_LEVEL)?;
+    async fn allow_sleep(&self) -> Option<String> {
+        self.node.options.settings.rooms_awake().and(self.node.published.news_now().rooms)?;
         let term = self.node.engine.leading()?;
         let _voters_stay = self.membership.lock_voters().await;
-        let offers = self.offers(&[]).await;
-        let behind = offers.iter().filter(|(_, offer)| offer.as_ref().is_none_or(|offer| offer.level < SLEEP_LEVEL));
-        let behind = Vec::from_iter(behind.map(|(member, _)| &*member.name)).join(", ");
+        let behind = lacking(&self.offers(&[]).await, SLEEP_LEVEL);
         if !behind.is_empty() {
             return Some(format!(
                 "--rooms-awake has no effect until all members support format level {SLEEP_LEVEL} (down, or not on this \
                  release: {behind})"
             ));
         }
-        let mark = Mark { allows_sleep: true, ..Mark::default() };
+        let mark = Mark { level: SLEEP_LEVEL, ..Mark::default() };
         if self.mailbox.commit_mark(term, mark, self.node.options.timing.election_timeout_max * 2).await {
             tracing::info!(
                 target: "conflux::sleep",
-                "rooms can sleep now: the cluster has format level {SLEEP_LEVEL}, which earlier releases cannot read"
+                "rooms can sleep now: the cluster has format level {SLEEP_LEVEL}, which releases without sleeping rooms cannot read"
             );
         }
         None
@@ -104,7 +118,7 @@ impl Upgrades {
             return Ok(());
         }
         // A leader of an earlier release would not answer.
-        check_members(&self.offers(&[]).await).map_err(MemberError::Refused)?;
+        next_level(&self.offers(&[]).await, self.node.published.news_now().level).map_err(MemberError::Refused)?;
         let (patience, answer_time) = (self.node.options.deadline, self.node.options.timing.election_timeout_max * 4);
         self.requests.ask(self, kind::LEVEL, Bytes::new(), Instant::now() + patience, patience, answer_time).await
     }
@@ -119,15 +133,17 @@ impl Upgrades {
             return LeaderReply::Done;
         }
         let offers = self.offers(&[]).await;
-        if let Err(why) = check_members(&offers) {
-            return LeaderReply::Refused(why);
-        }
-        // An upgrade below this level could not record the files that it superseded.
+        let before = self.node.published.news_now().level;
+        let level = match next_level(&offers, before) {
+            Ok(level) => level,
+            Err(why) => return LeaderReply::Refused(why),
+        };
+        // An upgrade below level 3 could not record the files that it superseded.
         let others = offers.iter().filter_map(|(_, offer)| offer.as_ref()).map(|it| (it.is_fresh, it.source.code));
         let superseded = others.chain([(self.is_fresh(), self.node.program.code)]).filter(|(is_fresh, _)| !is_fresh);
-        let has_upgraded = self.node.published.running().editions.len() > 1;
+        let has_upgraded = before < Some(USERS_LEVEL) && self.node.published.running().editions.len() > 1;
         let mark = Mark {
-            raises_level: true,
+            level,
             settled: superseded.filter(|_| has_upgraded).map(|(_, code)| code).collect(),
             ..Mark::default()
         };
@@ -136,15 +152,5 @@ impl Upgrades {
         } else {
             not_done()
         }
-    }
-}
-
-fn check_members(offers: &Offers) -> Result<(), String> {
-    match &*behind(offers).join(", ") {
-        "" => Ok(()),
-        names => Err(format!(
-            "cannot raise the format level while members are down or run an earlier release of conflux: {names}. Start them with this \
-             release, or remove them"
-        )),
     }
 }

@@ -15,8 +15,8 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use conflux_core::level::{FORMAT_LEVEL_MIN, SLEEP_LEVEL};
-use conflux_core::{Edition, FORMAT_LEVEL, Index, NodeName, Upgrade};
+use conflux_core::level::{FORMAT_LEVEL, FORMAT_LEVEL_MIN, USERS_LEVEL};
+use conflux_core::{Edition, Index, NodeName, Upgrade};
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -100,7 +100,7 @@ fn not_done() -> LeaderReply {
 
 /// Returns the members that are down or run an earlier release.
 fn behind(offers: &Offers) -> Vec<&str> {
-    let behind = offers.iter().filter(|(_, offer)| offer.as_ref().is_none_or(|offer| offer.level < FORMAT_LEVEL));
+    let behind = offers.iter().filter(|(_, offer)| offer.as_ref().is_none_or(|offer| offer.level < USERS_LEVEL));
     behind.map(|(member, _)| &*member.name).collect()
 }
 
@@ -277,7 +277,7 @@ impl Upgrades {
             let (answer, answered) = oneshot::channel();
             let others = offers.iter().filter_map(|(_, offer)| Some(offer.as_ref()?.source.code));
             let mark = Mark {
-                raises_level,
+                level: if raises_level { USERS_LEVEL } else { 0 },
                 settled: others.chain([self.node.program.code]).filter(|_| cause == Cause::Command).collect(),
                 ..Mark::default()
             };
@@ -319,7 +319,7 @@ impl Upgrades {
         }
         let behind = behind(offers).join(", ");
         let level = self.node.published.news_now().level;
-        if features.is_empty() || raises_level || level.map_or(behind.is_empty(), |level| level >= FORMAT_LEVEL) {
+        if features.is_empty() || raises_level || level.map_or(behind.is_empty(), |level| level >= USERS_LEVEL) {
             return Ok(());
         }
         let first = if behind.is_empty() { String::new() } else { format!("start {behind} with this release, and ") };
@@ -353,7 +353,7 @@ impl Upgrades {
         // Send all requests before awaiting the first answer.
         let ask = |member: Member| {
             let answer =
-                self.node.request(&member.name, kind::EDITION, Bytes::from_static(&[SLEEP_LEVEL, ASKS_FOR_KINDS]));
+                self.node.request(&member.name, kind::EDITION, Bytes::from_static(&[FORMAT_LEVEL, ASKS_FOR_KINDS]));
             (member, answer)
         };
         let asked: Vec<_> = members.map(ask).collect();
@@ -432,7 +432,7 @@ impl Upgrades {
         if let Some(reply) = arrival.reply {
             let (running, follows) = (self.node.published.running(), self.node.program.follows);
             let methods = if follows && running.carried.is_some() { running.methods.clone() } else { Vec::new() };
-            let level = arrival.body.first().map_or(FORMAT_LEVEL_MIN, |asked| SLEEP_LEVEL.min(*asked));
+            let level = arrival.body.first().map_or(FORMAT_LEVEL_MIN, |asked| FORMAT_LEVEL.min(*asked));
             let has_kinds = arrival.body.get(1) == Some(&ASKS_FOR_KINDS);
             reply.send(
                 Offer {

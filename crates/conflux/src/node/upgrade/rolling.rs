@@ -5,13 +5,15 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use conflux_core::{Edition, FORMAT_LEVEL};
+use conflux_core::Edition;
+use conflux_core::level::USERS_LEVEL;
 use tokio::time::{Instant, sleep};
 
 use crate::base::process;
 use crate::message::{Message, Source};
 use crate::node::health::status::NOTICES;
 use crate::node::leader_requests::LeaderReply;
+use crate::node::mailbox::AFTER_REPAIR;
 use crate::node::mailbox::marks::Mark;
 use crate::node::upgrade::objection::Objection;
 use crate::node::upgrade::request::{DeployNews, UpgradeWanted};
@@ -171,7 +173,7 @@ impl Upgrades {
         }
         let (Objection { text, is_passing }, _) = seen.refused.as_ref()?;
         if !is_passing
-            && self.node.published.news_now().level >= Some(FORMAT_LEVEL)
+            && self.node.published.news_now().level >= Some(USERS_LEVEL)
             && !self.node.replica.settled_files().contains(self.node.program.code)
         {
             // Persist the refusal. Its cause, such as recent actions that the new code ignores, may be gone after a
@@ -193,6 +195,7 @@ impl Upgrades {
             }
         }
         match self.lead_upgrade(wanted, Cause::Deploy).await {
+            LeaderReply::Refused(text) if text.contains(AFTER_REPAIR) => Some(Objection { text, is_passing: true }),
             LeaderReply::Refused(why) => Some(Objection::to_refusal(why, is_script)),
             _ => None,
         }
@@ -211,7 +214,7 @@ impl Upgrades {
             return Some(format!("{open} (down, or not on this release: {})", names.join(", ")));
         }
         let left = way_back.all_follow(Instant::now());
-        if left.is_zero() || self.node.published.news_now().level >= Some(FORMAT_LEVEL) {
+        if left.is_zero() || self.node.published.news_now().level >= Some(USERS_LEVEL) {
             let wanted = self.own_upgrade(from, "all nodes ran a new release of conflux for a day")?;
             if let LeaderReply::Done = self.lead_upgrade(&wanted, Cause::Command).await {
                 return None;

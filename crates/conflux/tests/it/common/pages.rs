@@ -3,10 +3,7 @@
 use std::sync::Arc;
 
 use conflux::Caller;
-use conflux::pages::{Account, Hello, Page, Pages, Principal};
-
-struct Unlimited;
-impl Account for Unlimited {}
+use conflux::pages::{Hello, Page, Pages, Principal, Unlimited};
 
 /// Opens the page `key` of `user`, or of an operator, from the address `source`.
 pub(crate) async fn open_page(pages: &Pages, user: Option<&str>, key: u128, source: u64) -> Page {

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use axum::body::Body;
 use axum::routing::get;
 use axum::{Extension, Router};
 use conflux_http::users::{UserOptions, Visit};
@@ -15,7 +16,8 @@ async fn open(options: UserOptions) -> Cluster {
     async fn me(Extension(Visit { caller, address, .. }): Extension<Visit>) -> String {
         format!("{} at {address}", caller.as_ref().map_or("a stranger", |caller| caller.id()))
     }
-    Cluster::open(1, options.routes(Router::new().route("/api/me", get(me)))).await
+    let events = async || Body::from_stream(futures_util::stream::pending::<Result<String, std::io::Error>>());
+    Cluster::open(1, options.routes(Router::new().route("/api/me", get(me)).route("/api/events", get(events)))).await
 }
 
 async fn ask(port: SocketAddr, header: &str) -> String {
@@ -49,4 +51,23 @@ async fn a_route_has_the_rate_limit_of_its_address() {
         }
     }
     panic!("no request was refused");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_open_response_counts_like_a_socket_of_its_address() {
+    let cluster = open(limited(|limits| limits.address_sockets_max = 2)).await;
+    let mut streams = Vec::new();
+    for _ in 0..2 {
+        let mut stream = TcpStream::connect(cluster.ports[0]).await.unwrap();
+        stream.write_all(b"GET /api/events HTTP/1.1\r\nhost: x\r\n\r\n").await.unwrap();
+        let mut status = [0; 12];
+        stream.read_exact(&mut status).await.unwrap();
+        assert_eq!(&status, b"HTTP/1.1 200");
+        streams.push(stream);
+    }
+    assert!(ask(cluster.ports[0], "accept: */*").await.starts_with("HTTP/1.1 429"));
+    drop(streams);
+    while !ask(cluster.ports[0], "accept: */*").await.starts_with("HTTP/1.1 200") {
+        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+    }
 }

@@ -1,0 +1,38 @@
+//! Counts and logs the calls that the leader's limits delay.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::node::scheduler::Delay;
+
+/// Each limit is logged at most once in this time.
+const LOG_PAUSE: Duration = Duration::from_secs(60);
+
+/// For each [`Delay`]: the number of delayed calls, and when that was last logged.
+type Counts = [(u64, Option<Instant>); Delay::ALL.len()];
+
+#[derive(Default)]
+pub(crate) struct Delays(Mutex<Counts>);
+
+impl Delays {
+    fn lock(&self) -> MutexGuard<'_, Counts> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn record(&self, node: &str, delay: Delay, now: Instant) {
+        let (count, logged_at) = &mut self.lock()[delay as usize];
+        *count += 1;
+        if logged_at.is_none_or(|at| now - at >= LOG_PAUSE) {
+            *logged_at = Some(now);
+            let (limit, why) = delay.describe();
+            tracing::info!(target: "conflux::limits", node, "calls wait ({count} so far for the limit `{limit}`), because {why}");
+        }
+    }
+
+    /// Returns the number of delayed calls for each limit.
+    pub(crate) fn counts(&self) -> Vec<(&'static str, u64)> {
+        Delay::ALL.into_iter().zip(*self.lock()).map(|(delay, (count, _))| (delay.describe().0, count)).collect()
+    }
+}

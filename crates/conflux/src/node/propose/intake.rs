@@ -1,0 +1,260 @@
+//! The calls that the leader has received and not yet put into a batch.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use conflux_core::fork::UserCalls;
+use conflux_core::ids::PageCall;
+use conflux_core::{
+    CallNumber, CallSource, Caller, Container, Digest, FirstTries, Payload, Refusal, Request, RoomName, SessionId,
+    SessionKey, Store, UserCall, panics,
+};
+use tokio::time::Instant;
+
+use crate::message::{Calls, SentCall};
+use crate::node::scheduler::{Ask, Delay, Maker, Payer, Place, Schedule, Verdict};
+
+/// Identifies a call by its session and number.
+pub(super) type CallKey = (SessionKey, CallNumber);
+
+fn hash_of(caller: &Caller) -> u64 {
+    Digest::of_bytes(caller.id().as_bytes()).0 as u64
+}
+
+/// Returns the party that has made a call. `bytes` returns the size of the call.
+pub(super) fn maker_of(user: Option<&UserCall>, bytes: impl FnOnce() -> usize) -> Maker {
+    match user.map(|user| (user.requester.caller(), user.source)) {
+        Some((Some(caller), _)) => Maker::User(hash_of(caller)),
+        Some((None, CallSource::RoomEffect)) => Maker::RoomEffect(bytes()),
+        _ => Maker::Operator,
+    }
+}
+
+/// Returns the party that pays for a call. An ordered call has none, because it would delay all later calls of its node.
+pub(super) fn payer_of(user: &UserCall) -> Option<Payer> {
+    match user.source {
+        CallSource::Address(hash) => Some(Payer::Address(hash)),
+        CallSource::Request => user.requester.caller().map(hash_of).map(Payer::User),
+        CallSource::Node | CallSource::RoomEffect => None,
+    }
+}
+
+pub(super) fn key_of<C: Container>(request: &Request<C>) -> Option<CallKey> {
+    match request {
+        Request::Call { session, number, .. } | Request::Void { session, number, .. } => Some((*session, *number)),
+        _ => None,
+    }
+}
+
+pub(super) fn room_of<'a, C: Container>(container: &C, request: &'a Request<C>) -> Option<&'a RoomName> {
+    let Request::Call { method, .. } = request else { return None };
+    container.rooms()?.room_of_method(method)
+}
+
+/// Returns the size of a method or an action.
+pub(super) fn encoded_length(payload: &impl Payload) -> usize {
+    let mut bytes = Vec::new();
+    let _ = panics::caught("writing it", || payload.encode(&mut bytes));
+    bytes.len()
+}
+
+/// The calls for one batch.
+pub(super) struct Selected<C: Container> {
+    pub(super) requests: Vec<Request<C>>,
+    /// The number of calls that are only logged as void, and those of them whose nodes are to send them again.
+    pub(super) voided: usize,
+    pub(super) postponed: BTreeMap<SessionKey, Vec<CallNumber>>,
+}
+
+impl<C: Container> Selected<C> {
+    pub(super) fn of(requests: Vec<Request<C>>) -> Self {
+        Selected { requests, voided: 0, postponed: BTreeMap::new() }
+    }
+}
+
+/// The wait of a call that has been scheduled before.
+#[derive(Clone, Copy)]
+struct Wait {
+    since: Instant,
+    /// Whether it has been counted as delayed.
+    is_counted: bool,
+}
+
+pub(super) struct Intake<C: Container> {
+    /// The requests, in order. Those of one session have consecutive numbers.
+    pub(super) requests: Vec<Request<C>>,
+    /// The waits of the first requests.
+    waits: Vec<Wait>,
+    /// The details of the user or effect behind each call that has one.
+    pub(super) user_calls: UserCalls,
+    /// The cluster time at which each call was first tried, if its caller gave one.
+    pub(super) first_tries: FirstTries,
+    /// The calls whose callers want the leader's decision before the commit.
+    pub(super) wanted: Vec<(SessionId, CallNumber)>,
+    /// Whether the last batch had no space for requests that could have run.
+    pub(super) has_more: bool,
+}
+
+impl<C: Container> Default for Intake<C> {
+    fn default() -> Self {
+        let (requests, waits, user_calls, first_tries, wanted) = Default::default();
+        Intake { requests, waits, user_calls, first_tries, wanted, has_more: false }
+    }
+}
+
+impl<C: Container> Intake<C> {
+    /// Returns the number that follows the last waiting call of a session.
+    pub(super) fn next_of(&self, key: SessionKey) -> Option<CallNumber> {
+        self.requests.iter().rev().filter_map(key_of).find(|(session, _)| *session == key).map(|(_, last)| last.next())
+    }
+
+    /// Adds the calls from `next` on. `read` returns `None` for a method that this node cannot decode.
+    pub(super) fn add<M>(
+        &mut self,
+        session: SessionKey,
+        next: CallNumber,
+        calls: Calls<M>,
+        read: impl Fn(M) -> Option<C::Method>,
+    ) {
+        let floor = calls.floor;
+        self.requests.reserve(calls.calls.len());
+        let numbers = (calls.first.0..).map(CallNumber);
+        for (number, call) in numbers.zip(calls.calls).filter(|(number, _)| *number >= next) {
+            let call = match call {
+                SentCall::Void => None,
+                SentCall::Run { method, chosen, first_try, predict, user } => {
+                    if let Some(user) = user {
+                        self.user_calls.insert((session, number), *user);
+                    }
+                    if let Some(first_try) = first_try {
+                        self.first_tries.insert((session, number), first_try);
+                    }
+                    if predict {
+                        self.wanted.push((calls.session.clone(), number));
+                    }
+                    read(method).map(|method| (method, chosen))
+                }
+            };
+            self.requests.push(match call {
+                Some((method, chosen)) => Request::Call { session, number, floor, chosen, audit: None, method },
+                // An undecodable call can never be decided, so its number is voided.
+                None => Request::Void { session, number, floor },
+            });
+        }
+    }
+
+    /// Returns the rooms in which `room` effects make calls.
+    pub(super) fn rooms_of_effects(&self, container: &C) -> BTreeSet<RoomName> {
+        if self.user_calls.values().all(|user| user.source != CallSource::RoomEffect) {
+            return BTreeSet::new();
+        }
+        let is_effect =
+            |request: &&Request<C>| self.user(request).is_some_and(|it| it.source == CallSource::RoomEffect);
+        self.requests.iter().filter(is_effect).filter_map(|request| room_of(container, request)).cloned().collect()
+    }
+
+    pub(super) fn user(&self, request: &Request<C>) -> Option<&UserCall> {
+        self.user_calls.get(&key_of(request)?)
+    }
+
+    /// Returns whether any of the requests has been scheduled before.
+    pub(super) fn has_waited(&self) -> bool {
+        !self.waits.is_empty()
+    }
+
+    /// Describes the requests for the scheduler.
+    pub(super) fn asks(&self, store: &Store<C>, now: Instant) -> Vec<Ask<'_>> {
+        let container = &**store.container();
+        let is_awake = |room| container.rooms().is_some_and(|rooms| rooms.contains(store.state(), room));
+        let waits = self.waits.iter().map(|wait| wait.since).chain(std::iter::repeat(now));
+        let asks = self.requests.iter().zip(waits).map(|(request, since)| {
+            let (method, chosen, user) = match request {
+                Request::Call { method, chosen, .. } => (Some(method), chosen.as_deref(), self.user(request)),
+                _ => (None, None, None),
+            };
+            let page = chosen.filter(|_| user.is_some_and(|user| user.oldest_open.is_some()));
+            Ask {
+                session: key_of(request).map(|(session, _)| session),
+                since,
+                room: room_of(container, request).map(|room| (room, is_awake(room))),
+                maker: maker_of(user, || method.map_or(0, encoded_length)),
+                payer: user.and_then(payer_of),
+                page: page.and_then(|chosen| Some(PageCall::parse(&chosen.id)?.page)),
+                may_wait: user.is_some_and(UserCall::may_wait),
+            }
+        });
+        asks.collect()
+    }
+
+    /// Takes all requests, none of which has waited.
+    pub(super) fn select_all(&mut self) -> Selected<C> {
+        self.has_more = false;
+        Selected::of(std::mem::take(&mut self.requests))
+    }
+
+    /// Takes the requests that do not stay on the leader. `count` is called once for each call that a limit delays.
+    pub(super) fn select(&mut self, schedule: Schedule, now: Instant, mut count: impl FnMut(Delay)) -> Selected<C> {
+        self.waits.resize(self.requests.len(), Wait { since: now, is_counted: false });
+        for (at, delay) in schedule.delays {
+            if !std::mem::replace(&mut self.waits[at].is_counted, true) {
+                count(delay);
+            }
+        }
+        self.has_more = schedule.has_more;
+        let waiting = std::mem::take(&mut self.requests).into_iter().zip(std::mem::take(&mut self.waits));
+        let mut selected = Selected::of(Vec::new());
+        for ((request, wait), verdict) in waiting.zip(schedule.verdicts) {
+            let refusal = match (verdict, key_of(&request)) {
+                (Verdict::Wait(Place::Leader), _) => {
+                    self.requests.push(request);
+                    self.waits.push(wait);
+                    continue;
+                }
+                (Verdict::Wait(place), Some((session, number))) => {
+                    selected.voided += 1;
+                    if place == Place::Node {
+                        selected.postponed.entry(session).or_default().push(number);
+                    }
+                    Some(((session, number), Refusal::Later))
+                }
+                (Verdict::Fail(failure), Some(call)) => Some((call, Refusal::Failed(failure))),
+                _ => None,
+            };
+            if let Some((call, refusal)) = refusal {
+                self.user_calls.entry(call).or_default().refusal = Some(refusal);
+            }
+            selected.requests.push(request);
+        }
+        selected
+    }
+
+    /// Puts selected requests back in front, so that they are scheduled again.
+    pub(super) fn put_back(&mut self, requests: Vec<Request<C>>, now: Instant) {
+        self.user_calls.values_mut().for_each(|user| user.refusal = None);
+        self.waits.splice(0..0, requests.iter().map(|_| Wait { since: now, is_counted: false }));
+        self.requests.splice(0..0, requests);
+        self.has_more = true;
+    }
+
+    /// Drops the waiting calls of a session, because its node sends them again after earlier ones.
+    pub(super) fn drop_session(&mut self, key: SessionKey) {
+        let is_kept = |request: &Request<C>| key_of(request).is_none_or(|(session, _)| session != key);
+        let mut kept = self.requests.iter().map(is_kept);
+        self.waits.retain(|_| kept.next() == Some(true));
+        self.requests.retain(is_kept);
+    }
+
+    /// Forgets the details of the calls that no longer wait.
+    pub(super) fn end_batch(&mut self) {
+        if self.requests.is_empty() {
+            self.user_calls.clear();
+            return self.first_tries.clear();
+        }
+        let mut firsts = BTreeMap::new();
+        self.requests.iter().filter_map(key_of).for_each(|(session, number)| {
+            firsts.entry(session).or_insert(number);
+        });
+        let waits = |(session, number): &CallKey| firsts.get(session).is_some_and(|first| first <= number);
+        self.user_calls.retain(|call, _| waits(call));
+        self.first_tries.retain(|call, _| waits(call));
+    }
+}

@@ -1,0 +1,476 @@
+//! Decides when the leader runs each call.
+//!
+//! The [`Scheduler`] answers *run*, *wait* or *fail*. It knows no container, reads no clock and does no I/O. The leader
+//! reports what has happened, and asks which rooms to read, to measure and to put to sleep.
+//! `docs/internals/limits.md` lists the limits with their reasons.
+
+mod payers;
+mod rooms;
+mod sizes;
+#[cfg(test)]
+mod tests;
+mod turns;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use conflux_core::bugs::{self, Bug};
+use conflux_core::{Failure, RoomName, SessionKey};
+use tokio::time::Instant;
+
+use self::payers::Payers;
+pub(crate) use self::payers::{Maker, Payer};
+use self::rooms::Lookup;
+pub(crate) use self::rooms::{Cause, Found, Rooms, Sleeper, Unloaded};
+pub(crate) use self::turns::BATCH_TIME_MAX;
+use self::turns::{Share, Turns};
+use crate::replica::rooms::{room_too_large, too_many_rooms};
+
+/// A call waits this long behind one whose room is being read. Most reads end sooner, and passing costs that call a commit.
+pub(crate) const READ_GRACE: Duration = Duration::from_millis(2);
+
+/// A read that takes this long counts as failed.
+const READ_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// The number of one payer's calls for which rooms are read at a time.
+const PAYER_READS_MAX: usize = 16;
+
+/// The rows of a batch's sleeping rooms are parsed on the leader's task. No further one is added beyond this size.
+const TRIAL_BYTES_MAX: usize = 1 << 20;
+
+/// Calls from pages are failed at most once in this time, because such a failure ends its batch.
+const FAILURE_PAUSE: Duration = Duration::from_millis(10);
+
+/// The facts about one call.
+#[derive(Clone, Copy)]
+pub(crate) struct Ask<'a> {
+    /// The calls of a session are decided in order. A change of membership has none.
+    pub(crate) session: Option<SessionKey>,
+    /// When the leader received the call.
+    pub(crate) since: Instant,
+    /// The call's room, and whether it is in the leader's state.
+    pub(crate) room: Option<(&'a RoomName, bool)>,
+    pub(crate) maker: Maker,
+    pub(crate) payer: Option<Payer>,
+    /// The calls of a page keep their order, also across rooms.
+    pub(crate) page: Option<u128>,
+    /// Whether later calls of its session may pass it.
+    pub(crate) may_wait: bool,
+}
+
+/// The facts about the leader's state and disk.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Facts {
+    /// The number of rooms, including those that sleep.
+    pub(crate) rooms: usize,
+    pub(crate) has_sleepers: bool,
+    /// Whether the changes of sleeping rooms have filled the memory, because they cannot be written.
+    pub(crate) is_disk_full: bool,
+    /// Whether the file of sleeping rooms is damaged, and no other node can replace it.
+    pub(crate) has_lost_rooms: bool,
+    /// Whether the leader can keep no further waiting calls.
+    pub(crate) is_queue_full: bool,
+}
+
+/// The answer for one call.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    Run,
+    Wait(Place),
+    Fail(Failure),
+}
+
+/// Where a call waits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Place {
+    /// The call stays on the leader, and so do the later calls of its session.
+    Leader,
+    /// The call is logged as void, and its node sends it again (`calls/held.rs`).
+    Node,
+    /// The call is logged as void, and its caller learns that it was not accepted. A page repeats it after a pause.
+    Caller,
+}
+
+/// The limit that makes a call wait.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Delay {
+    Read,
+    Turn,
+    Payer,
+    Flush,
+    Disk,
+    Size,
+}
+
+impl Delay {
+    pub(crate) const ALL: [Delay; 6] = [Delay::Read, Delay::Turn, Delay::Payer, Delay::Flush, Delay::Disk, Delay::Size];
+
+    /// Returns the label for the metrics, and the explanation for the log.
+    pub(crate) fn describe(self) -> (&'static str, &'static str) {
+        match self {
+            Delay::Read => ("read", "their sleeping rooms are read slowly: check the disk, or raise `--rooms-awake`"),
+            Delay::Turn => ("turn", "their rooms have used their turns: `conflux status` lists the busiest rooms"),
+            Delay::Payer => ("address", "their address or user has used its share of the leader's time or disk"),
+            Delay::Flush => ("flush", "rooms go to sleep faster than the disk takes them: raise `--rooms-awake`"),
+            Delay::Disk => ("disk", "the file of sleeping rooms cannot be read or written: see `conflux status`"),
+            Delay::Size => ("size", "their rooms are full or must be measured first"),
+        }
+    }
+}
+
+/// The scheduler's answer for the calls that wait on the leader.
+#[derive(Debug, Default)]
+pub(crate) struct Schedule {
+    /// One verdict for each call.
+    pub(crate) verdicts: Vec<Verdict>,
+    /// The position of each call that a limit makes wait.
+    pub(crate) delays: Vec<(usize, Delay)>,
+    /// The rooms to read, the most urgent first.
+    pub(crate) reads: Vec<RoomName>,
+    /// Whether further calls could have run, if the batch were larger.
+    pub(crate) has_more: bool,
+}
+
+/// The result of examining a call by itself.
+enum Finding {
+    Ready,
+    Delayed(Delay),
+    Failed(String),
+    /// An earlier call of the same page is delayed.
+    BehindPage,
+}
+
+/// The state that one pass over the calls builds up.
+#[derive(Default)]
+struct Pass<'a> {
+    created: BTreeSet<&'a RoomName>,
+    /// The size of the calls that `room` effects make in each room.
+    received: BTreeMap<&'a RoomName, usize>,
+    /// The rooms to read, each with its position among those of its payer.
+    reads: Vec<(usize, &'a RoomName)>,
+    sleepers_by_payer: BTreeMap<Option<Payer>, usize>,
+    /// The sleeping rooms whose calls are ready, the size of their rows, and whether others were left for the next batch.
+    tried: BTreeSet<&'a RoomName>,
+    tried_bytes: usize,
+    has_more: bool,
+}
+
+/// Lasts for one term as the leader.
+pub(crate) struct Scheduler {
+    pub(crate) rooms: Rooms,
+    payers: Payers,
+    turns: Turns,
+    rooms_max: usize,
+    fail_at: Option<Instant>,
+    /// Until when no room is loaded or created, so that the flush of sleeping rooms catches up.
+    pub(crate) paused_until: Option<Instant>,
+}
+
+impl Scheduler {
+    pub(crate) fn new(rooms_max: usize, room_bytes_max: usize) -> Scheduler {
+        let (rooms, payers, turns) = (Rooms::new(room_bytes_max), Payers::default(), Turns::default());
+        Scheduler { rooms, payers, turns, rooms_max, fail_at: None, paused_until: None }
+    }
+
+    /// Returns whether any `calls` calls of operators and users may run, so that [`schedule`](Self::schedule) can be skipped.
+    pub(crate) fn admits_all(&self, calls: usize, facts: Facts, now: Instant) -> bool {
+        let has_space = facts.rooms.saturating_add(calls) <= self.rooms_max && !self.rooms.has_full();
+        has_space && !facts.has_sleepers && !self.is_paused(now) && !self.rooms.has_busy() && self.payers.is_empty()
+    }
+
+    pub(crate) fn is_paused(&self, now: Instant) -> bool {
+        self.paused_until.is_some_and(|until| now < until)
+    }
+
+    /// Forgets the rooms and payers that no longer matter.
+    pub(crate) fn expire(&mut self, now: Instant) {
+        self.rooms.expire(now);
+        self.payers.expire(now);
+    }
+
+    /// Answers for each call. At most `most` of them run.
+    pub(crate) fn schedule(&mut self, asks: &[Ask<'_>], most: usize, facts: Facts, now: Instant) -> Schedule {
+        let mut pass = Pass::default();
+        self.charge_reads(asks, now);
+        let mut findings = Vec::from_iter(asks.iter().map(|ask| self.examine(ask, &mut pass, facts, now)));
+        self.take_turns(asks, &mut findings, now);
+        self.space_failures(asks, &mut findings, now);
+        pass.reads.sort_by_key(|(nth, _)| *nth);
+        let reads = pass.reads.into_iter().map(|(_, room)| room.clone()).collect();
+        let mut schedule = Schedule { reads, ..place(asks, findings, most, facts, now) };
+        schedule.has_more |= pass.has_more;
+        for (ask, verdict) in asks.iter().zip(&schedule.verdicts) {
+            if let (Maker::RoomEffect(bytes), Some((room, _)), Verdict::Run) = (ask.maker, ask.room, verdict) {
+                self.rooms.receive(room, bytes);
+            }
+        }
+        schedule
+    }
+
+    /// Charges each row to the payer who has asked for it. A payer in debt must not occupy the memory for rows.
+    fn charge_reads(&mut self, asks: &[Ask<'_>], now: Instant) {
+        for ask in asks {
+            let (Some(payer), Some((room, false))) = (ask.payer, ask.room) else { continue };
+            if let Some(bytes) = self.rooms.take_unpaid(room) {
+                self.payers.charge_bytes(payer, bytes, false, now);
+            }
+            if self.rooms.is_crowded() && self.payers.owes_time(payer, now) && self.rooms.sleeper(room).is_some() {
+                self.rooms.release(room);
+            }
+        }
+    }
+
+    fn examine<'a>(&self, ask: &Ask<'a>, pass: &mut Pass<'a>, facts: Facts, now: Instant) -> Finding {
+        if ask.payer.is_some_and(|payer| self.payers.owes_time(payer, now)) {
+            return Finding::Delayed(Delay::Payer);
+        }
+        // A call that reaches several rooms must pass this for each of them.
+        ask.room.map_or(Finding::Ready, |room| self.examine_room(ask, room, pass, facts, now))
+    }
+
+    fn examine_room<'a>(
+        &self,
+        ask: &Ask<'a>,
+        (room, is_awake): (&'a RoomName, bool),
+        pass: &mut Pass<'a>,
+        facts: Facts,
+        now: Instant,
+    ) -> Finding {
+        // This is `None` for a room that does not exist.
+        let is_full = match is_awake {
+            true => Some(self.rooms.is_full(room)),
+            false => match self.examine_absent(ask, room, pass, facts, now) {
+                Ok(sleeper) => sleeper.map(|it| it.json_bytes.is_some_and(|bytes| bytes > self.rooms.bytes_max)),
+                Err(finding) => return finding,
+            },
+        };
+        match (ask.maker, is_full) {
+            (Maker::Operator, _) => Finding::Ready,
+            (_, Some(true)) => Finding::Failed(room_too_large(room, self.rooms.bytes_max)),
+            (Maker::RoomEffect(_), _) if self.rooms.must_measure(room, pass.received.get(room).map_or(0, |it| *it)) => {
+                Finding::Delayed(Delay::Size)
+            }
+            (_, None) if !pass.created.contains(room) && facts.rooms + pass.created.len() >= self.rooms_max => {
+                Finding::Failed(too_many_rooms(self.rooms_max))
+            }
+            (maker, exists) => {
+                if let Maker::RoomEffect(bytes) = maker {
+                    *pass.received.entry(room).or_default() += bytes;
+                }
+                pass.created.extend(exists.is_none().then_some(room));
+                Finding::Ready
+            }
+        }
+    }
+
+    /// Returns the row of a room that is not in the state, or `None` if the room does not exist. Running a call without
+    /// this answer could create a sleeping room again.
+    fn examine_absent<'a>(
+        &self,
+        ask: &Ask<'a>,
+        room: &'a RoomName,
+        pass: &mut Pass<'a>,
+        facts: Facts,
+        now: Instant,
+    ) -> Result<Option<&Sleeper>, Finding> {
+        if facts.is_disk_full && matches!(ask.maker, Maker::User(_)) {
+            return Err(Finding::Delayed(Delay::Disk));
+        }
+        if self.is_paused(now) {
+            return Err(Finding::Delayed(Delay::Flush));
+        }
+        if !facts.has_sleepers {
+            return Ok(None);
+        }
+        let nth = pass.sleepers_by_payer.entry(ask.payer).and_modify(|count| *count += 1).or_default();
+        Err(match self.rooms.lookup(room) {
+            None if ask.payer.is_some_and(|payer| self.payers.owes_bytes(payer, now)) => Finding::Delayed(Delay::Payer),
+            None => {
+                pass.reads.extend((ask.payer.is_none() || *nth < PAYER_READS_MAX).then_some((*nth, room)));
+                Finding::Delayed(if now - ask.since < READ_TIME_MAX { Delay::Read } else { Delay::Disk })
+            }
+            Some(Lookup { found: None, .. }) if bugs::is(Bug::UnreadMeansMissing) => return Ok(None),
+            Some(Lookup { found: None, at, .. }) => {
+                Finding::Delayed(if now - *at < READ_TIME_MAX { Delay::Read } else { Delay::Disk })
+            }
+            Some(Lookup { found: Some(Found::Missing), .. }) => return Ok(None),
+            Some(Lookup { found: Some(Found::Sleeper(sleeper)), .. }) => {
+                if pass.tried_bytes < TRIAL_BYTES_MAX && pass.tried.insert(room) {
+                    pass.tried_bytes += sleeper.bytes();
+                }
+                if pass.tried.contains(room) {
+                    return Ok(Some(sleeper));
+                }
+                pass.has_more = true;
+                Finding::Delayed(Delay::Read)
+            }
+            Some(Lookup { found: Some(Found::Unreadable(unloaded)), .. }) => {
+                match unloaded.is_disk_error && !facts.has_lost_rooms {
+                    true => Finding::Delayed(Delay::Disk),
+                    false => Finding::Failed(unloaded.error.to_string()),
+                }
+            }
+        })
+    }
+
+    /// Delays the ready calls that do not fit into the turn of their payer or of their room.
+    fn take_turns(&mut self, asks: &[Ask<'_>], findings: &mut [Finding], now: Instant) {
+        let movable = |findings: &[Finding]| {
+            Vec::from_iter((0..asks.len()).filter(|at| asks[*at].may_wait && matches!(findings[*at], Finding::Ready)))
+        };
+        let mut by_payer = BTreeMap::<Payer, Vec<usize>>::new();
+        for at in if self.payers.is_empty() { Vec::new() } else { movable(findings) } {
+            asks[at].payer.into_iter().for_each(|payer| by_payer.entry(payer).or_default().push(at));
+        }
+        for (payer, calls) in by_payer {
+            let excess = self.payers.select(payer, calls, |at| asks[at].maker, self.turns.length());
+            excess.into_iter().for_each(|at| findings[at] = Finding::Delayed(Delay::Payer));
+        }
+        if !self.rooms.has_busy() {
+            return;
+        }
+        let mut rooms = asks.iter().filter_map(|ask| ask.room);
+        let others_wait = rooms.any(|(room, _)| self.rooms.share(room).is_none_or(|share| !share.rests(now)));
+        let mut by_room = BTreeMap::<&RoomName, Vec<usize>>::new();
+        for at in movable(findings) {
+            let busy = asks[at].room.filter(|(room, _)| self.rooms.share(room).is_some());
+            busy.into_iter().for_each(|(room, _)| by_room.entry(room).or_default().push(at));
+        }
+        for (room, calls) in by_room {
+            let allowance = self.allowance(room, others_wait, now);
+            let share = self.rooms.share_mut(room).expect("only busy rooms were collected");
+            let excess = share.select(calls, |at| asks[at].session, allowance, now);
+            excess.into_iter().for_each(|at| findings[at] = Finding::Delayed(Delay::Turn));
+        }
+    }
+
+    /// Delays the failures of pages and of `room` effects that follow each other too closely, because each ends its batch.
+    fn space_failures(&mut self, asks: &[Ask<'_>], findings: &mut [Finding], now: Instant) {
+        let is_effect = |ask: &Ask<'_>| matches!(ask.maker, Maker::RoomEffect(_));
+        let mut failing =
+            asks.iter().zip(&*findings).map(|(ask, it)| is_effect(ask) && matches!(it, Finding::Failed(_)));
+        let last_effect = failing.rposition(|is_failing| is_failing);
+        for (at, (ask, finding)) in asks.iter().zip(findings).enumerate() {
+            if !matches!(finding, Finding::Failed(_)) || ask.maker == Maker::Operator {
+                continue;
+            }
+            let is_early = ask.page.is_some() && self.fail_at.is_some_and(|fail_at| now < fail_at);
+            if is_early || (is_effect(ask) && Some(at) != last_effect) {
+                *finding = Finding::Delayed(Delay::Size);
+            } else {
+                self.fail_at = Some(now + FAILURE_PAUSE);
+            }
+        }
+    }
+
+    /// Returns how many calls of a room may run in the next batch. `others_wait` is set if another room has calls for it.
+    pub(crate) fn allowance(&self, room: &RoomName, others_wait: bool, now: Instant) -> usize {
+        self.rooms.share(room).map_or(usize::MAX, |share| share.allowance(self.turns.length(), others_wait, now))
+    }
+
+    /// Records that a sleeping room was loaded. `is_called` is whether a call needs it.
+    pub(crate) fn enter(&mut self, room: &RoomName, is_called: bool, now: Instant) {
+        let json_bytes = self.rooms.sleeper(room).and_then(|sleeper| sleeper.json_bytes);
+        self.rooms.enter(room, is_called);
+        json_bytes.into_iter().for_each(|bytes| self.rooms.set_size(room, bytes, now));
+    }
+
+    pub(crate) fn observe_commit(&mut self, took: Duration) {
+        self.turns.observe_commit(took);
+    }
+
+    /// Records that `calls` calls of a room took `time` in a batch that has just ended.
+    pub(crate) fn charge_room(&mut self, room: &RoomName, calls: u32, time: Duration, now: Instant) {
+        let turn = self.turns.length();
+        if let Some(share) = self.rooms.share_mut(room) {
+            share.observe(calls, time, turn, now);
+        } else if let Some(share) = Share::if_busy(calls, time, turn, now) {
+            self.rooms.make_busy(room, share);
+        }
+    }
+
+    /// Records that a call of `maker` took `time`.
+    pub(crate) fn charge_call(
+        &mut self,
+        payer: Option<Payer>,
+        maker: impl FnOnce() -> Maker,
+        time: Duration,
+        now: Instant,
+    ) {
+        self.payers.charge_time(payer, maker, time, now);
+    }
+
+    /// Records that a row of this size was loaded for a call.
+    pub(crate) fn charge_load(&mut self, payer: Payer, bytes: usize, now: Instant) {
+        self.payers.charge_bytes(payer, bytes, true, now);
+    }
+}
+
+/// Decides where the delayed calls wait. A session's calls are decided in order, so a call that stays on the leader keeps
+/// the later ones there. It is therefore logged as void if a later call needs to pass it.
+fn place(asks: &[Ask<'_>], mut findings: Vec<Finding>, most: usize, facts: Facts, now: Instant) -> Schedule {
+    /// The last call of a session that can run, and the last of those that has waited for [`READ_GRACE`].
+    #[derive(Clone, Copy, Default)]
+    struct Passing {
+        any: Option<usize>,
+        impatient: Option<usize>,
+        /// Set at a call that nothing may pass, and in the second loop at the first call that stays on the leader.
+        is_blocked: bool,
+    }
+    let (mut sessions, mut delayed_pages) = (BTreeMap::<Option<SessionKey>, Passing>::new(), BTreeSet::new());
+    for (at, (ask, finding)) in asks.iter().zip(&mut findings).enumerate() {
+        let passing = sessions.entry(ask.session).or_default();
+        match finding {
+            Finding::Delayed(delay) => {
+                delayed_pages.extend(ask.page);
+                passing.is_blocked |= !ask.may_wait && *delay != Delay::Disk;
+            }
+            _ if ask.page.is_some_and(|page| delayed_pages.contains(&page)) => *finding = Finding::BehindPage,
+            _ if passing.is_blocked => {}
+            _ if now - ask.since >= READ_GRACE => (passing.any, passing.impatient) = (Some(at), Some(at)),
+            _ => passing.any = Some(at),
+        }
+    }
+    sessions.values_mut().for_each(|passing| passing.is_blocked = false);
+    let (mut schedule, mut runs) = (Schedule::default(), 0);
+    for (at, (ask, finding)) in asks.iter().zip(findings).enumerate() {
+        let passing = sessions.get_mut(&ask.session).expect("the first loop has added it");
+        if let Finding::Delayed(delay) = finding
+            && (delay != Delay::Read || now - ask.since >= 10 * READ_GRACE)
+        {
+            schedule.delays.push((at, delay));
+        }
+        let stays = |passer: Option<usize>| !ask.may_wait || (passer < Some(at) && !facts.is_queue_full);
+        let verdict = match finding {
+            _ if passing.is_blocked => Verdict::Wait(Place::Leader),
+            Finding::Ready if runs >= most => {
+                schedule.has_more = true;
+                Verdict::Wait(Place::Leader)
+            }
+            Finding::Ready => Verdict::Run,
+            Finding::Failed(message) => Verdict::Fail(Failure { message, at: None }),
+            Finding::Delayed(Delay::Read) if stays(passing.impatient) => Verdict::Wait(Place::Leader),
+            Finding::Delayed(Delay::Flush | Delay::Payer) if stays(passing.any) => Verdict::Wait(Place::Leader),
+            Finding::Delayed(Delay::Disk) => Verdict::Wait(Place::Caller),
+            // The page's repeats count against its rate limit, whereas its node would repeat the call for free.
+            Finding::Delayed(Delay::Payer | Delay::Size) if ask.page.is_some() => Verdict::Wait(Place::Caller),
+            Finding::Delayed(_) => Verdict::Wait(Place::Node),
+            // The call is out of order. Its node treats it as it treats the earlier one.
+            Finding::BehindPage => Verdict::Wait(Place::Caller),
+        };
+        runs += usize::from(verdict == Verdict::Run);
+        passing.is_blocked |= verdict == Verdict::Wait(Place::Leader);
+        schedule.verdicts.push(verdict);
+    }
+    if !facts.is_queue_full && schedule.verdicts.iter().all(|verdict| matches!(verdict, Verdict::Wait(_))) {
+        // No call would pass the others, and their nodes would send them again at once, for as long as the delay lasts.
+        let mut staying = BTreeSet::new();
+        for (ask, verdict) in asks.iter().zip(&mut schedule.verdicts) {
+            staying.extend((*verdict == Verdict::Wait(Place::Node)).then_some(ask.session));
+            if staying.contains(&ask.session) {
+                *verdict = Verdict::Wait(Place::Leader);
+            }
+        }
+    }
+    schedule
+}

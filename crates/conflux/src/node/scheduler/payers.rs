@@ -1,0 +1,141 @@
+//! Charges the leader's work to the address or user that has caused it, in whichever rooms.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::turns::{MEMORY, calls_in, predict};
+
+/// A payer may use `1 / TIME_SHARES` of the leader's time, after a burst of `TIME_BURST`.
+const TIME_SHARES: u32 = 4;
+const TIME_BURST: Duration = Duration::from_millis(100);
+
+/// A quicker call costs nothing, because the rate limits of the users' port already bound the sum of such calls.
+const FREE_TIME: Duration = Duration::from_micros(500);
+
+/// A slower call is charged even if its payer is the only caller, because it blocks the leader's own work, too.
+const SLOW_CALL: Duration = Duration::from_millis(250);
+
+/// A payer may have this many bytes of sleeping rooms read in a second, after a burst of `BYTES_BURST` at that rate. A
+/// loaded room counts `WRITE_FACTOR` times, because every node writes it to the log twice and to its file once.
+const BYTES_PER_SECOND: u32 = 16 << 20;
+const BYTES_BURST: Duration = Duration::from_secs(2);
+const WRITE_FACTOR: u32 = 3;
+
+/// The kind of party that made a call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Maker {
+    /// The limits of rooms do not apply to an operator.
+    Operator,
+    /// An end user, with a hash of the user's id.
+    User(u64),
+    /// A `room` effect, with the size of its call. Users can cause these, so the limits of rooms apply.
+    RoomEffect(usize),
+}
+
+/// The party that pays for a call. Each has a hash.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Payer {
+    /// The address pays if it is known, because a guest can take a new identity at will.
+    Address(u64),
+    User(u64),
+}
+
+struct Account {
+    /// The times at which the payer's debts will be paid.
+    time_paid_at: Instant,
+    bytes_paid_at: Instant,
+    per_call: Duration,
+    /// When each of the payer's users last made a costly call.
+    users: BTreeMap<u64, Instant>,
+}
+
+#[derive(Default)]
+pub(super) struct Payers {
+    accounts: BTreeMap<Payer, Account>,
+    /// The payer of the last call, and when a call last had another payer than the call before it.
+    last: Option<Option<Payer>>,
+    shared_at: Option<Instant>,
+    expire_at: Option<Instant>,
+}
+
+impl Payers {
+    pub(super) fn is_empty(&self) -> bool {
+        self.accounts.is_empty()
+    }
+
+    pub(super) fn expire(&mut self, now: Instant) {
+        if self.accounts.is_empty() || self.expire_at.is_some_and(|at| now < at) {
+            return;
+        }
+        self.expire_at = Some(now + MEMORY / 5);
+        self.accounts.retain(|_, account| {
+            // With many users in line, each one's turn may be long ago.
+            account.users.retain(|_, at| now - *at < 12 * MEMORY);
+            now < account.time_paid_at.max(account.bytes_paid_at) + MEMORY
+        });
+    }
+
+    pub(super) fn owes_time(&self, payer: Payer, now: Instant) -> bool {
+        self.accounts.get(&payer).is_some_and(|account| account.time_paid_at > now + TIME_BURST * TIME_SHARES)
+    }
+
+    pub(super) fn owes_bytes(&self, payer: Payer, now: Instant) -> bool {
+        self.accounts.get(&payer).is_some_and(|account| account.bytes_paid_at > now + BYTES_BURST)
+    }
+
+    /// Selects the `calls` of a payer that fit into a turn, and returns the others. The user who has waited longest goes
+    /// first.
+    pub(super) fn select(
+        &self,
+        payer: Payer,
+        mut calls: Vec<usize>,
+        maker_of: impl Fn(usize) -> Maker,
+        turn: Duration,
+    ) -> Vec<usize> {
+        let Some(account) = self.accounts.get(&payer).filter(|it| it.per_call >= FREE_TIME) else { return Vec::new() };
+        calls.sort_by_key(|call| match maker_of(*call) {
+            Maker::User(user) => account.users.get(&user).copied(),
+            _ => None,
+        });
+        calls.split_off(calls_in(turn, account.per_call).min(calls.len()))
+    }
+
+    fn account(&mut self, payer: Payer, now: Instant) -> &mut Account {
+        let new =
+            || Account { time_paid_at: now, bytes_paid_at: now, per_call: Duration::ZERO, users: BTreeMap::new() };
+        self.accounts.entry(payer).or_insert_with(new)
+    }
+
+    pub(super) fn charge_time(
+        &mut self,
+        payer: Option<Payer>,
+        maker: impl FnOnce() -> Maker,
+        time: Duration,
+        now: Instant,
+    ) {
+        if self.last.replace(payer).is_some_and(|last| last != payer) {
+            self.shared_at = Some(now);
+        }
+        let Some(payer) = payer else { return };
+        let is_shared = self.shared_at.is_some_and(|at| now - at < MEMORY);
+        if time < if is_shared { FREE_TIME } else { SLOW_CALL } {
+            // A few quick calls must not hide the slow ones among them.
+            self.accounts.entry(payer).and_modify(|account| account.per_call -= account.per_call / 16);
+            return;
+        }
+        let account = self.account(payer, now);
+        account.time_paid_at = account.time_paid_at.max(now) + time * TIME_SHARES;
+        account.per_call = predict(account.per_call, time);
+        if let Maker::User(user) = maker() {
+            account.users.insert(user, now);
+        }
+    }
+
+    pub(super) fn charge_bytes(&mut self, payer: Payer, bytes: usize, is_written: bool, now: Instant) {
+        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).saturating_mul(if is_written { WRITE_FACTOR } else { 1 });
+        let account = self.account(payer, now);
+        account.bytes_paid_at = account.bytes_paid_at.max(now) + Duration::from_secs(bytes.into()) / BYTES_PER_SECOND;
+    }
+}

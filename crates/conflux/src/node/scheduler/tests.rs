@@ -1,0 +1,260 @@
+use std::sync::Arc;
+
+use conflux_core::sleep::{Alarms, Row, Transition};
+use conflux_core::{Random, RoomError};
+
+use super::*;
+
+const MS: Duration = Duration::from_millis(1);
+const RUN: Verdict = Verdict::Run;
+const STAYS: Verdict = Verdict::Wait(Place::Leader);
+const AT_NODE: Verdict = Verdict::Wait(Place::Node);
+const AT_CALLER: Verdict = Verdict::Wait(Place::Caller);
+
+const SLEEPERS: Facts =
+    Facts { rooms: 10, has_sleepers: true, is_disk_full: false, has_lost_rooms: false, is_queue_full: false };
+
+fn name(text: &str) -> RoomName {
+    RoomName::new(text).unwrap()
+}
+
+fn sleeper(version: u8) -> Found {
+    let row =
+        Row { bytes: Arc::from([version]), alarms: Alarms { timer: None, tracks_presence: version.is_multiple_of(2) } };
+    Found::Sleeper(Sleeper { load: Transition::Load { row, converted: None }, json_bytes: None, is_unswept: false })
+}
+
+/// A call of the user `user` at the address `address`, over HTTP.
+fn ask(room: &RoomName, is_awake: bool, (address, user): (u64, u64), since: Instant) -> Ask<'_> {
+    let (session, room, payer) = (Some(SessionKey(1)), Some((room, is_awake)), Some(Payer::Address(address)));
+    Ask { session, since, room, maker: Maker::User(user), payer, page: None, may_wait: true }
+}
+
+fn verdicts(scheduler: &mut Scheduler, asks: &[Ask<'_>], now: Instant) -> Vec<Verdict> {
+    scheduler.schedule(asks, usize::MAX, SLEEPERS, now).verdicts
+}
+
+#[test]
+fn a_call_passes_one_whose_room_is_read_slowly() {
+    let (mut scheduler, now, [cold, warm]) = (Scheduler::new(100, 1000), Instant::now(), ["cold", "warm"].map(name));
+    let asks = [ask(&cold, false, (1, 1), now), ask(&warm, true, (2, 2), now)];
+    let schedule = scheduler.schedule(&asks, usize::MAX, SLEEPERS, now);
+    assert_eq!((schedule.verdicts, schedule.reads), (vec![STAYS, STAYS], vec![cold.clone()]));
+    let ticket = scheduler.rooms.begin_read(&cold, now).unwrap();
+    assert_eq!(verdicts(&mut scheduler, &asks, now + READ_GRACE), [AT_NODE, RUN]);
+    assert_eq!(verdicts(&mut scheduler, &asks[..1], now + READ_GRACE), [STAYS], "no call needs to pass it");
+    let ordered = [Ask { may_wait: false, ..asks[0] }, asks[1], Ask { session: Some(SessionKey(2)), ..asks[1] }];
+    assert_eq!(verdicts(&mut scheduler, &ordered, now + READ_GRACE), [STAYS, STAYS, RUN]);
+    assert_eq!(verdicts(&mut scheduler, &ordered, now + READ_TIME_MAX), [AT_CALLER, RUN, RUN]);
+    scheduler.rooms.end_read(ticket, sleeper(1), now);
+    assert_eq!(verdicts(&mut scheduler, &asks, now), [RUN, RUN]);
+}
+
+#[test]
+fn an_unreadable_room_fails_only_if_no_node_has_it() {
+    let (mut scheduler, now, room) = (Scheduler::new(100, 1000), Instant::now(), name("bad"));
+    let ticket = scheduler.rooms.begin_read(&room, now).unwrap();
+    scheduler.rooms.end_read(ticket, Found::Unreadable(Unloaded::of_disk(RoomError("damaged".into()))), now);
+    let asks = [ask(&room, false, (1, 1), now)];
+    assert_eq!(verdicts(&mut scheduler, &asks, now), [AT_CALLER]);
+    let lost = scheduler.schedule(&asks, 1, Facts { has_lost_rooms: true, ..SLEEPERS }, now).verdicts;
+    assert_eq!(lost, [Verdict::Fail(Failure { message: "damaged".into(), at: None })]);
+}
+
+#[test]
+fn one_payers_reads_do_not_precede_anothers() {
+    let (mut scheduler, now) = (Scheduler::new(1000, 1000), Instant::now());
+    let rooms = Vec::from_iter((0..200).map(|nth| name(&format!("r{nth}"))));
+    let asks = Vec::from_iter(rooms.iter().enumerate().map(|(nth, room)| ask(room, false, (nth as u64 / 199, 1), now)));
+    let reads = scheduler.schedule(&asks, usize::MAX, SLEEPERS, now).reads;
+    assert_eq!((reads.len(), &reads[1]), (PAYER_READS_MAX + 1, &rooms[199]));
+}
+
+#[test]
+fn the_allowance_follows_the_time_of_a_rooms_calls() {
+    let (mut scheduler, room, now) = (Scheduler::new(100, 1000), name("busy"), Instant::now());
+    scheduler.charge_room(&room, 100, MS, now);
+    assert_eq!(scheduler.allowance(&room, true, now), usize::MAX);
+    scheduler.charge_room(&room, 50, 5 * MS, now);
+    assert_eq!(scheduler.allowance(&room, true, now), 40);
+    scheduler.charge_room(&room, 1, 30 * MS, now);
+    assert_eq!([true, false].map(|others_wait| scheduler.allowance(&room, others_wait, now)), [0, 1]);
+    assert_eq!(scheduler.allowance(&room, true, now + 30 * MS), 1);
+    (0..20).for_each(|_| scheduler.charge_room(&room, 1, MS / 100, now));
+    let quick = scheduler.allowance(&room, false, now);
+    (0..50).for_each(|_| scheduler.observe_commit(40 * MS));
+    assert!(quick > 300 && scheduler.allowance(&room, false, now) >= 5 * quick);
+    scheduler.observe_commit(MS);
+    assert_eq!(scheduler.allowance(&room, false, now), quick);
+    scheduler.expire(now + turns::MEMORY);
+    assert!(scheduler.rooms.records.is_empty());
+}
+
+#[test]
+fn an_address_gets_a_quarter_of_the_time_and_its_users_take_turns() {
+    const CALL: Duration = Duration::from_millis(3);
+    let (mut scheduler, begun) = (Scheduler::new(1000, 1000), Instant::now());
+    let rooms = Vec::from_iter((0..41).map(|nth| name(&format!("r{nth}"))));
+    // One user at the address has 39 calls open, and a colleague has one. The last call is from elsewhere.
+    let who = |nth: usize| [(1, 1), (1, 2), (2, 3)][nth.saturating_sub(38)];
+    let (mut now, mut runs) = (begun, [0_u32; 3]);
+    while now < begun + Duration::from_secs(20) {
+        let asks = Vec::from_iter(rooms.iter().enumerate().map(|(nth, room)| ask(room, true, who(nth), now)));
+        let verdicts = verdicts(&mut scheduler, &asks, now);
+        assert_eq!(verdicts[40], RUN);
+        for nth in (0..asks.len()).filter(|nth| verdicts[*nth] == RUN) {
+            let time = if nth < 40 { CALL } else { Duration::ZERO };
+            now += time;
+            scheduler.charge_call(asks[nth].payer, || asks[nth].maker, time, now);
+            runs[nth.saturating_sub(38)] += 1;
+        }
+        now += MS;
+    }
+    let share = (CALL * (runs[0] + runs[1])).as_secs_f64() / 20.0;
+    assert!((0.24..0.27).contains(&share) && runs[0].abs_diff(runs[1]) < 100, "{share}, {runs:?}");
+}
+
+#[test]
+fn the_only_caller_is_not_limited() {
+    let (mut scheduler, now) = (Scheduler::new(1000, 1000), Instant::now());
+    (0..1000).for_each(|_| scheduler.charge_call(Some(Payer::Address(1)), || Maker::User(1), 10 * MS, now));
+    assert!(scheduler.admits_all(1, Facts::default(), now));
+}
+
+#[test]
+fn an_address_that_loads_much_waits_only_for_sleeping_rooms() {
+    let (mut scheduler, now, room) = (Scheduler::new(1000, 1000), Instant::now(), name("large"));
+    scheduler.charge_load(Payer::Address(1), 16 << 20, now);
+    let cold = scheduler.schedule(&[ask(&room, false, (1, 1), now)], 1, SLEEPERS, now);
+    assert_eq!((cold.reads, cold.delays), (Vec::new(), vec![(0, Delay::Payer)]));
+    assert_eq!(verdicts(&mut scheduler, &[ask(&room, true, (1, 1), now)], now), [RUN]);
+    let later = now + Duration::from_secs(1);
+    assert_eq!(scheduler.schedule(&[ask(&room, false, (1, 1), now)], 1, SLEEPERS, later).reads, [room]);
+}
+
+#[test]
+fn a_read_outlives_the_record_of_a_load_that_was_never_committed() {
+    let (mut scheduler, now, room) = (Scheduler::new(100, 1000), Instant::now(), name("cold"));
+    scheduler.rooms.order(&[]);
+    scheduler.enter(&room, true, now);
+    scheduler.rooms.restart();
+    let ticket = scheduler.rooms.begin_read(&room, now).unwrap();
+    scheduler.rooms.end_read(ticket, sleeper(1), now);
+    assert_eq!(verdicts(&mut scheduler, &[ask(&room, false, (1, 1), now)], now), [RUN]);
+    scheduler.rooms.order(&[]);
+    assert!(scheduler.rooms.sleeper(&room).is_some() && scheduler.rooms.oldest(1, now).is_empty());
+}
+
+#[test]
+fn large_rows_are_charged_once_and_tried_one_at_a_time() {
+    let (mut scheduler, now, rooms) = (Scheduler::new(100, 1 << 30), Instant::now(), ["a", "b", "c"].map(name));
+    for room in &rooms[..2] {
+        let row = Row { bytes: vec![0; 20 << 20].into(), alarms: Alarms { timer: None, tracks_presence: false } };
+        let found = Sleeper { load: Transition::Load { row, converted: None }, json_bytes: None, is_unswept: false };
+        let ticket = scheduler.rooms.begin_read(room, now).unwrap();
+        scheduler.rooms.end_read(ticket, Found::Sleeper(found), now);
+    }
+    let asks = rooms.each_ref().map(|room| ask(room, false, (1, 1), now));
+    let schedule = scheduler.schedule(&asks, usize::MAX, SLEEPERS, now);
+    assert_eq!((schedule.verdicts, schedule.has_more, schedule.reads), (vec![RUN, STAYS, STAYS], true, Vec::new()));
+    assert_eq!(scheduler.schedule(&asks, usize::MAX, SLEEPERS, now + 600 * MS).reads, rooms[2..]);
+}
+
+/// Checks the order of verdicts for any calls: a session's calls leave the leader in order, an ordered call is never passed,
+/// and a page's call never runs after one of its earlier calls was delayed.
+#[test]
+fn seeded_calls_keep_their_order() {
+    let rooms = ["a", "b", "c", "d"].map(name);
+    for seed in 0..500 {
+        let (random, mut scheduler, now) = (&mut Random::new(seed), Scheduler::new(100, 1000), Instant::now());
+        scheduler.charge_room(&rooms[0], 1, 3 * MS, now);
+        let ticket = scheduler.rooms.begin_read(&rooms[3], now).unwrap();
+        scheduler.rooms.end_read(ticket, sleeper(0), now);
+        let asks = Vec::from_iter((0..random.below(30)).map(|_| {
+            let (room, session, page) = (random.below(4) as usize, random.below(2), random.below(5));
+            let plain = ask(&rooms[room], room < 2, (1, 1), now + MS * random.below(4) as u32);
+            let page = (page < 2).then_some(u128::from(2 * page + session));
+            Ask { session: Some(SessionKey(session)), page, may_wait: page.is_some() || random.below(4) > 0, ..plain }
+        }));
+        let most = 1 + random.below(20) as usize;
+        let verdicts = scheduler.schedule(&asks, most, SLEEPERS, now + 3 * MS).verdicts;
+        assert!(verdicts.iter().filter(|verdict| **verdict == RUN).count() <= most, "seed {seed}");
+        assert!(verdicts.contains(&RUN) || !verdicts.contains(&AT_NODE), "seed {seed} returns calls for nothing");
+        for (at, (ask, verdict)) in asks.iter().zip(&verdicts).enumerate() {
+            assert!(ask.may_wait || [RUN, STAYS].contains(verdict), "seed {seed}");
+            assert!(*verdict != RUN || ask.room.is_some_and(|(room, _)| *room != rooms[2]), "seed {seed}");
+            for (earlier, before) in asks.iter().zip(&verdicts).take(at).filter(|(it, _)| it.session == ask.session) {
+                assert!(*before != STAYS || *verdict == STAYS, "seed {seed}");
+                assert!(
+                    earlier.page.is_none_or(|it| Some(it) != ask.page) || *before == RUN || *verdict != RUN,
+                    "seed {seed}"
+                );
+            }
+        }
+    }
+}
+
+/// Compares the records with a model in which each room is awake, sleeps in some version, or does not exist.
+#[test]
+fn seeded_events_leave_no_stale_read_and_no_record_behind() {
+    let names = Vec::from_iter((0..6).map(|nth| name(&format!("r{nth}"))));
+    for seed in 0..300 {
+        let (random, mut scheduler, mut now) = (&mut Random::new(seed), Scheduler::new(100, 1000), Instant::now());
+        let (mut awake, mut asleep) = (BTreeSet::new(), BTreeMap::<RoomName, u8>::new());
+        let (mut reads, mut measuring) = (Vec::new(), Vec::new());
+        scheduler.rooms.order(&[]);
+        for step in 0..300_u32 {
+            now += MS * random.below(300) as u32;
+            let (room, rooms) = (&names[random.below(6) as usize], &mut scheduler.rooms);
+            let is_awake = awake.contains(room);
+            match random.below(10) {
+                0 | 1 if is_awake || matches!(rooms.found(room), Some(Found::Missing)) => {
+                    awake.insert(room.clone());
+                    rooms.change(room, || 1);
+                }
+                2 if is_awake => {
+                    awake.remove(room);
+                    asleep.extend((random.below(4) > 0).then(|| (room.clone(), step as u8)));
+                    rooms.leave(room);
+                }
+                3 if !is_awake => {
+                    let found = asleep.get(room).map_or(Found::Missing, |version| sleeper(*version));
+                    reads.extend(rooms.begin_read(room, now).map(|ticket| (ticket, found)));
+                }
+                4 if !reads.is_empty() => {
+                    let (ticket, found) = reads.swap_remove(random.below(reads.len() as u64) as usize);
+                    rooms.end_read(ticket, found, now);
+                }
+                5 if !is_awake && rooms.sleeper(room).is_some() => {
+                    asleep.remove(room);
+                    awake.insert(room.clone());
+                    scheduler.enter(room, random.below(2) == 0, now);
+                }
+                6 if !is_awake => rooms.want(room, Cause::ALL[random.below(3) as usize]),
+                6 => rooms.hold(room, now + 500 * MS),
+                7 if measuring.is_empty() => measuring = rooms.begin_measuring(3, now),
+                7 => {
+                    let bytes = [None, Some(10), Some(900), Some(200_000)][random.below(4) as usize];
+                    measuring.drain(..).for_each(|room| rooms.end_measuring(&room, bytes, now));
+                }
+                8 if random.below(8) == 0 => {
+                    rooms.restart();
+                    rooms.order(&Vec::from_iter(awake.iter().cloned()));
+                }
+                _ => scheduler.expire(now),
+            }
+            scheduler.rooms.check();
+            for room in names.iter().filter(|room| !awake.contains(*room) && scheduler.rooms.found(room).is_some()) {
+                let found = scheduler.rooms.sleeper(room).and_then(|it| it.load.loaded()).map(|bytes| bytes[0]);
+                assert_eq!(found, asleep.get(room).copied(), "seed {seed}, step {step}");
+            }
+            let oldest = scheduler.rooms.oldest(usize::MAX, now);
+            assert!(oldest.iter().all(|room| awake.contains(room)), "seed {seed}, step {step}");
+        }
+        for room in &names {
+            scheduler.rooms.dismiss(room);
+            scheduler.rooms.leave(room);
+        }
+        assert!(scheduler.rooms.records.is_empty(), "seed {seed}");
+    }
+}

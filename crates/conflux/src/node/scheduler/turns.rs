@@ -1,0 +1,99 @@
+//! Shares the leader's time between rooms.
+//!
+//! A room gets one turn in each batch. The times of the room's last calls predict how many fit into it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use conflux_core::SessionKey;
+use tokio::time::Instant;
+
+/// The time that one room gets in a batch while commits are fast. One call may always run, however long it takes.
+const TURN_MIN: Duration = Duration::from_millis(4);
+
+/// A batch ends after this time, because a prediction was wrong or its calls could not wait.
+pub(crate) const BATCH_TIME_MAX: Duration = Duration::from_millis(25);
+
+/// A room's share is forgotten once it has not used half a turn for this long.
+pub(super) const MEMORY: Duration = Duration::from_secs(5);
+
+/// Returns how many calls that take `per_call` fit into a turn.
+pub(super) fn calls_in(turn: Duration, per_call: Duration) -> usize {
+    usize::try_from(turn.as_nanos() / per_call.as_nanos().max(1)).unwrap_or(usize::MAX).max(1)
+}
+
+/// Returns the prediction for the next call. It rises at once, and falls gradually.
+pub(super) fn predict(before: Duration, latest: Duration) -> Duration {
+    latest.max((before + latest) / 2)
+}
+
+#[derive(Default)]
+pub(super) struct Turns {
+    /// The shortest recent time of a commit. An average would grow with the turns, because they delay its measurement.
+    commit_time: Duration,
+}
+
+impl Turns {
+    pub(super) fn observe_commit(&mut self, took: Duration) {
+        self.commit_time = took.min(self.commit_time + self.commit_time / 8 + TURN_MIN / 4);
+    }
+
+    /// Returns the length of a turn. A postponed call loses a commit, so slow commits need longer turns.
+    pub(super) fn length(&self) -> Duration {
+        (self.commit_time / 2).clamp(TURN_MIN, BATCH_TIME_MAX)
+    }
+}
+
+/// The recent use of the leader by a busy room.
+pub(super) struct Share {
+    per_call: Duration,
+    /// After a long turn, the room yields to other rooms for as long as that turn took.
+    rests_until: Instant,
+    pub(super) busy_at: Instant,
+    /// When a call from each node's session last ran. The node that has waited longest goes first.
+    served: BTreeMap<Option<SessionKey>, Instant>,
+}
+
+impl Share {
+    /// Returns a share for a room whose `calls` have taken at least half a turn.
+    pub(super) fn if_busy(calls: u32, time: Duration, turn: Duration, now: Instant) -> Option<Share> {
+        (time >= turn / 2).then(|| {
+            let mut share = Share { per_call: Duration::ZERO, rests_until: now, busy_at: now, served: BTreeMap::new() };
+            share.observe(calls, time, turn, now);
+            share
+        })
+    }
+
+    pub(super) fn observe(&mut self, calls: u32, time: Duration, turn: Duration, now: Instant) {
+        self.per_call = predict(self.per_call, time / calls.max(1));
+        if time >= turn / 2 {
+            self.busy_at = now;
+        }
+        if time > 2 * turn {
+            self.rests_until = now + time;
+        }
+    }
+
+    pub(super) fn rests(&self, now: Instant) -> bool {
+        now < self.rests_until
+    }
+
+    pub(super) fn allowance(&self, turn: Duration, others_wait: bool, now: Instant) -> usize {
+        if others_wait && self.rests(now) { 0 } else { calls_in(turn, self.per_call) }
+    }
+
+    /// Selects `allowance` of the `calls`, and returns the others.
+    pub(super) fn select(
+        &mut self,
+        mut calls: Vec<usize>,
+        session_of: impl Fn(usize) -> Option<SessionKey>,
+        allowance: usize,
+        now: Instant,
+    ) -> Vec<usize> {
+        self.served.retain(|_, at| now - *at < MEMORY);
+        calls.sort_by_key(|call| self.served.get(&session_of(*call)).copied());
+        let excess = calls.split_off(allowance.min(calls.len()));
+        self.served.extend(calls.first().map(|call| (session_of(*call), now)));
+        excess
+    }
+}
