@@ -23,8 +23,8 @@ use crate::base::names::{name, number};
 use crate::base::random::chance;
 use crate::base::violation::{Checked, Promise, Wrong, hold};
 use crate::check::{
-    BACK_WITHIN, Stand, WITHIN, all_answered, all_received, denied_and_done, has_its_part, is_on_time, is_one,
-    kept_pace, no_panic, out_of_order, stuck,
+    BACK_WITHIN, Stand, WITHIN, all_answered, all_received, denied_and_done, has_its_part, is_compacted, is_on_time,
+    is_one, kept_pace, no_panic, out_of_order, stuck,
 };
 use crate::cluster::World;
 use crate::cluster::history::Failures;
@@ -464,6 +464,11 @@ async fn one_state<C: Container>(world: &Arc<World<C>>) -> Result<(), Wrong> {
         })?;
         has_its_part(name(at), node.status().role)?;
         world.check_all_rooms(at, &node).await?;
+        let metrics = node.metrics();
+        for (limit, _) in metrics.delayed_calls.iter().filter(|(_, count)| *count > 0) {
+            world.count(if matches!(*limit, "turn" | "address") { "waited for a turn" } else { "waited for a room" });
+        }
+        is_compacted(name(at), (metrics.log.entries, metrics.snapshot_bytes), world.schedule.settings.compaction)?;
     }
     world.log_line(Lane::World, format_args!("the end, at {}", world.known().history.index()));
     Ok(())

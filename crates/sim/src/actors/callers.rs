@@ -232,7 +232,10 @@ impl<C: Container> Call<C> {
     fn answered(mut self, number: usize, answer: &Performed<Observed<C>>) {
         let claim = Claim::of::<C>(answer);
         let given = self.given(number, &claim);
-        self.world.check(waited_out(number, &claim, given));
+        // A leader that cannot read a call's room refuses the call at once.
+        if !(matches!(claim, Claim::NeverProposed { .. }) && self.world.known().history.had_damage) {
+            self.world.check(waited_out(number, &claim, given));
+        }
         if self.method.padding > HUGE && matches!(claim, Claim::Decided { .. }) {
             self.world.count("huge-call");
         }

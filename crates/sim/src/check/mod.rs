@@ -16,6 +16,7 @@ mod hostile_bytes;
 mod leader_completeness;
 mod liveness;
 mod log_matching;
+mod log_size;
 mod one_history;
 mod one_vote;
 mod order_of_indexes;
@@ -43,6 +44,7 @@ pub(crate) use exactly_once::{ExactlyOnce, denied_and_done, has_a_rival, out_of_
 pub(crate) use honest_answers::{CallOutcomes, answered, forgotten, stays_over, undecided};
 pub(crate) use hostile_bytes::{no_panic, opening_ended, unreadable, what_was_asked};
 pub(crate) use liveness::{BACK_WITHIN, WITHIN, has_its_part, stopped, stuck};
+pub(crate) use log_size::is_compacted;
 pub(crate) use one_history::{Stand, is_one, of_another_version, one_by_one};
 pub(crate) use order_of_indexes::kept;
 pub(crate) use pages::{PageOrder, ended_in_time, page_answered};

@@ -59,7 +59,7 @@ pub(crate) struct History<C: Container> {
     settled: SettledFiles,
     /// The log entry that contains the last upgrade, or that ends the conversion of sleeping rooms for it.
     pub(crate) upgraded_by: Option<EntryId>,
-    voters: Voters,
+    pub(crate) voters: Voters,
     /// The digest of each call as its caller sent it.
     pub(crate) asked: BTreeMap<u64, Digest>,
     /// How many batches were applied, and how many skipped.
@@ -81,6 +81,8 @@ pub(crate) struct History<C: Container> {
     /// The user behind each call that has one.
     callers: BTreeMap<u64, Caller>,
     pub(crate) page_order: PageOrder,
+    /// Whether several cold stores were damaged at once, so that views and calls may fail until they are repaired.
+    pub(crate) had_damage: bool,
     pub(crate) agendas: Agendas,
     /// The room of each committed action, in order. `Some(None)` stands for the whole state, and `None` for a sleep, a load or a rollback.
     changed: Vec<Option<Option<RoomName>>>,
@@ -128,6 +130,7 @@ impl<C: Container> History<C> {
             rules,
             callers: BTreeMap::new(),
             page_order: PageOrder::default(),
+            had_damage: false,
             agendas: Agendas::default(),
             changed: Vec::new(),
             states: VecDeque::new(),
@@ -167,9 +170,9 @@ impl<C: Container> History<C> {
     }
 
     /// Returns the user who makes a scheduled call, or `None` for an operator. It follows from the call's id, so all
-    /// attempts agree on it.
+    /// attempts agree on it, and so does a call that reuses its request id.
     pub(crate) fn caller_of(&self, method: &Tagged<C::Method>) -> Option<Caller> {
-        self.subject.users.draw(&self.rules, &method.value, &mut Random::new(method.tag))
+        self.subject.users.draw(&self.rules, &method.value, &mut Random::new(method.tag & !1))
     }
 
     /// Returns the committed state at `index`, if it is recent and ends a batch.
@@ -399,12 +402,10 @@ impl<C: Container> History<C> {
         C::rooms(&self.container.inner).is_some_and(|rooms| rooms.transition_of(&action.value).is_some())
     }
 
-    /// Checks that the room of a method is in the state on which it runs.
-    fn is_loaded(&self, state: &C::State, method: &C::Method) -> Checked {
-        let Some((rooms, whole)) = C::rooms(&self.container.inner).zip(self.whole.as_ref()) else { return Ok(()) };
-        let sleeping =
-            rooms.room_of_method(method).filter(|it| rooms.contains(&whole.state, it) && !rooms.contains(state, it));
-        hold!(Sleep, sleeping.is_none(), "{} runs although its room sleeps", display::call(method))
+    /// Returns the room of a method if it sleeps in `state`.
+    fn sleeping_room<'a>(&self, state: &C::State, method: &'a C::Method) -> Option<&'a RoomName> {
+        let (rooms, whole) = C::rooms(&self.container.inner).zip(self.whole.as_ref())?;
+        rooms.room_of_method(method).filter(|it| rooms.contains(&whole.state, it) && !rooms.contains(state, it))
     }
 
     /// Checks that running a batch's methods again on the state before it gives the recorded results (promise 2).
@@ -416,7 +417,7 @@ impl<C: Container> History<C> {
     ) -> Checked {
         let id = batch.header.id;
         let mut judged = Vec::new();
-        let mut calls = Vec::new();
+        let (mut calls, mut has_sleepers) = (Vec::new(), false);
         for record in batch.records.iter() {
             let Record::Call { session, number, verdict, .. } = record else { continue };
             let is_transition = matches!(verdict, Verdict::Action(action) if self.is_transition(action));
@@ -436,7 +437,11 @@ impl<C: Container> History<C> {
             if !is_woken(method.tag) {
                 what_was_asked(method.tag, self.asked.get(&method.tag).copied(), method.value.digest().ok())?;
             }
-            self.is_loaded(&before.state, &method.value)?;
+            if self.sleeping_room(&before.state, &method.value).is_some() {
+                let has_action = matches!(verdict, Verdict::Action(_));
+                hold!(Sleep, !has_action, "{} changes its room, which sleeps", display::call(&method.value))?;
+                has_sleepers = true;
+            }
             ran_for(self.words(method.tag), self.callers.get(&method.tag), requester.caller())?;
             if requester.caller().is_some() {
                 is_public(self.words(method.tag), self.rules.allows(&method.value).is_ok())?;
@@ -449,7 +454,9 @@ impl<C: Container> History<C> {
         if calls.is_empty() {
             return Ok(());
         }
-        let mut state = Marked::clone(before);
+        // A call that changes nothing may run on a room that sleeps.
+        let state = if has_sleepers { &self.whole().state } else { &before.state };
+        let mut state = Marked { state: state.clone(), trail: before.trail };
         let Decided { decisions, .. } =
             batch.with_context(|context| self.container.runtime().decide_calls(&mut state, context, calls));
         comes_to_the_same::<C>(id, &judged, &decisions)

@@ -146,7 +146,10 @@ impl<C: Container> World<C> {
         let plain = Observed::plain(inner, self.decided.clone(), program);
         // Both settings must give the same results.
         let copies_at_once = opening % 2 == 1;
-        let container = Observed { version_ahead, ballast: settings.ballast, copies_at_once, ..plain };
+        // Only rooms and users take turns.
+        let has_turns = self.has_views || conflux::Container::rooms(&plain).is_some();
+        let costs = Some(self.random(3_000_000).next_u64()).filter(|seed| has_turns && !seed.is_multiple_of(3));
+        let container = Observed { version_ahead, ballast: settings.ballast, copies_at_once, costs, ..plain };
         let inner: Arc<dyn Disk> = match &disk.medium {
             Medium::Memory(disk) => Arc::new(disk.clone()),
             Medium::Files(_, disk) => Arc::new(disk.clone()),
@@ -155,9 +158,6 @@ impl<C: Container> World<C> {
         let begun = Instant::now();
         let begun_ms = self.trace.now() / 1000;
         let world = Arc::downgrade(self);
-        // Users are refused until the level has risen, which the checkers would take for a fault. A cluster with rooms
-        // starts at the highest level by itself.
-        let needs_highest_level = self.has_views && conflux::Container::rooms(&container).is_none();
         let mut builder = Node::builder(container, name(node))
             .channel(self.channel.clone())
             .disk(WatchedDisk { inner, watch })
@@ -186,7 +186,8 @@ impl<C: Container> World<C> {
             .digest_every(settings.digest_every);
         if self.starts_low() {
             builder = builder.lowest_format_level();
-        } else if needs_highest_level {
+        } else if has_turns {
+            // Users are refused until the level has risen, which the checkers would take for a fault.
             builder = builder.highest_format_level();
         }
         if let Some(rooms) = self.subject.rooms_awake {

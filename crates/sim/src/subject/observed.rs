@@ -3,8 +3,10 @@
 
 use std::io::{Read, Write};
 use std::sync::Arc;
+use std::time::Duration;
 
 use conflux::RoomKind;
+use conflux::laps::{self, Lap};
 use conflux::runtime::{Derived, Judgement, Runtime, RuntimeRef, Submission};
 use conflux::sleep::{Row, Transition};
 use conflux::{
@@ -32,6 +34,15 @@ pub(crate) fn is_in_audience(index: u64, user: &conflux::Caller) -> bool {
     !(index + user.id().bytes().map(u64::from).sum::<u64>()).is_multiple_of(4)
 }
 
+/// Returns the time that the call or view `nth` reports. A third take longer than a room's turn.
+fn cost(seed: u64, nth: u64) -> Duration {
+    let drawn = mix(seed ^ mix(nth));
+    Duration::from_micros(if drawn.is_multiple_of(3) { 2_000 + drawn % 13_000 } else { drawn % 400 })
+}
+
+/// A simulated container ends its batch after this time, as a real one does.
+const BATCH_TIME_MAX: Duration = Duration::from_millis(25);
+
 /// The user's container as simulated nodes run it, with ids added to its calls and fingerprints to its states.
 pub(crate) struct Observed<C: Container> {
     pub(crate) inner: Arc<C>,
@@ -42,6 +53,8 @@ pub(crate) struct Observed<C: Container> {
     /// Whether a leader reuses the state that it computed before the commit, instead of running the reducer again after
     /// it.
     pub(crate) copies_at_once: bool,
+    /// The seed from which calls and views draw the time that they report, or `None` if they take no time.
+    pub(crate) costs: Option<u64>,
     /// The calls that leaders have decided.
     pub(crate) decided: Arc<Calls<C>>,
     pub(crate) program: Program,
@@ -50,7 +63,7 @@ pub(crate) struct Observed<C: Container> {
 impl<C: Container> Observed<C> {
     /// Wraps a container with call ids and state fingerprints only: no version offset and no filler in snapshots.
     pub(crate) fn plain(inner: Arc<C>, decided: Arc<Calls<C>>, program: Program) -> Observed<C> {
-        Observed { inner, version_ahead: 0, ballast: 0, copies_at_once: false, decided, program }
+        Observed { inner, version_ahead: 0, ballast: 0, copies_at_once: false, costs: None, decided, program }
     }
 
     fn running(&self, program: Program) -> Observed<C> {
@@ -227,8 +240,17 @@ impl<C: Container> Runtime<Self> for Observed<C> {
         &self,
         state: &mut Marked<C::State>,
         batch: &BatchContext,
-        calls: Vec<Submission<Tagged<C::Method>>>,
+        mut calls: Vec<Submission<Tagged<C::Method>>>,
     ) -> Decided<Self> {
+        if let Some(seed) = self.costs.filter(|_| laps::is_timed()) {
+            let (mut sum, mut nth) = (Duration::ZERO, 0);
+            while let Some(call) = calls.get(nth).filter(|_| sum <= BATCH_TIME_MAX) {
+                let time = cost(seed, call.method.tag);
+                laps::record(Lap::Call(nth), time);
+                (sum, nth) = (sum + time, nth + 1);
+            }
+            calls.truncate(nth);
+        }
         self.decided.record(&calls);
         let marks: Vec<_> =
             calls.iter().map(|call| (call.method.tag, call.method.padding, call.origin.clone())).collect();
@@ -376,8 +398,12 @@ impl<C: Container> Container for Observed<C> {
     }
 
     fn users(&self) -> Users<Self::State, Self::Method> {
+        let costs = self.costs;
         let users = C::users(&self.inner).wrapped(
-            |outer: &Self::State, _| Ok(&outer.state),
+            move |outer: &Self::State, _| {
+                costs.into_iter().for_each(|seed| conflux::long::pretend(cost(seed, outer.trail.length)));
+                Ok(&outer.state)
+            },
             |outer, disguise| Ok(Marked { state: disguise(&outer.state)?, trail: outer.trail }),
             |method: &Self::Method| Some(method.value.clone()),
         );
@@ -460,7 +486,8 @@ impl<C: Container> Container for Observed<C> {
             })
             .collect();
         self.inner.reduce_batch(&mut state.state, batch, &inner)?;
-        for reduction in actions {
+        // The loads of a trial have no index of their own, and are not part of the history.
+        for reduction in actions.iter().filter(|reduction| reduction.index != batch.base) {
             state.trail = self.follow(state.trail, batch, reduction);
         }
         Ok(())

@@ -28,7 +28,7 @@ fn sleeping_tables(awake: usize) -> Simulation<Rooms<Table>> {
 }
 
 /// Each bug, the fault that exposes it, the seed at which the search starts, and the promises that may be broken.
-const FOUND: [(Bug, FaultKind, u64, &[Promise]); 7] = [
+const FOUND: [(Bug, FaultKind, u64, &[Promise]); 12] = [
     (Bug::SleepWithOpenEffect, FaultKind::Delay, 0, &[Promise::Sleep]),
     (Bug::ColdMeansMissing, FaultKind::Delay, 2, &[Promise::Sleep]),
     (Bug::TimersNotIndexed, FaultKind::Transfer, 2, &[Promise::Timers]),
@@ -36,10 +36,15 @@ const FOUND: [(Bug, FaultKind, u64, &[Promise]); 7] = [
     (Bug::FlushBeforeSnapshot, FaultKind::KillAtDisk, 8, &[Promise::Sleep]),
     (Bug::TransferWithoutDeletions, FaultKind::Partition, 2, &[Promise::Sleep]),
     (Bug::UnconvertedLoad, FaultKind::Delay, 1, &[Promise::Sleep, Promise::Upgrades]),
+    (Bug::UnreadMeansMissing, FaultKind::Delay, 0, &[Promise::Sleep]),
+    (Bug::ReadOutlivesSleep, FaultKind::Delay, 0, &[Promise::Sleep]),
+    (Bug::TrialKeepsAction, FaultKind::Delay, 0, &[Promise::Sleep]),
+    (Bug::LogIsNeverCompacted, FaultKind::Delay, 0, &[Promise::Liveness]),
+    (Bug::DamageStays, FaultKind::BitFlip, 8, &[Promise::Liveness, Promise::Sleep]),
 ];
 
 /// The number of seeds that are tried for each bug.
-const SEEDS_MAX: u64 = 200;
+const SEEDS_MAX: u64 = 40;
 
 fn broken(bug: Option<Bug>, fault: FaultKind, seed: u64) -> Option<Promise> {
     let run = std::thread::spawn(move || {
@@ -52,8 +57,15 @@ fn broken(bug: Option<Bug>, fault: FaultKind, seed: u64) -> Option<Promise> {
 /// Prints the seed that finds each bug. Enter it in `FOUND` if it is not the first that is tried.
 #[test]
 fn each_planted_bug_is_found_by_its_checker() {
-    for (bug, fault, from, promises) in FOUND {
-        let finds = |seed: &u64| broken(Some(bug), fault, *seed).is_some_and(|promise| promises.contains(&promise));
+    // `BUGS=Name,Name` selects some.
+    let selected = std::env::var("BUGS").ok();
+    let is_selected =
+        |bug: Bug| selected.as_ref().is_none_or(|names| names.split(',').any(|it| it == format!("{bug:?}")));
+    for (bug, fault, from, promises) in FOUND.into_iter().filter(|found| is_selected(found.0)) {
+        let finds = |seed: &u64| {
+            let found = broken(Some(bug), fault, *seed).inspect(|promise| println!("seed {seed} breaks {promise:?}"));
+            found.is_some_and(|promise| promises.contains(&promise))
+        };
         let seed = (from..from + SEEDS_MAX).find(finds).unwrap_or_else(|| panic!("{bug:?} is not found"));
         println!("{bug:?} is found by seed {seed}");
         assert_eq!(broken(None, fault, seed), None, "seed {seed} with {fault} fails without {bug:?}");
@@ -74,7 +86,7 @@ fn seeds_cover_every_event() {
         .seeds(0..30)
         .try_run()
         .unwrap_or_else(|failed| panic!("{failed}"));
-    for what in ["room loaded", "died in the middle of a snapshot", "woken"] {
+    for what in ["room loaded", "died in the middle of a snapshot", "woken", "waited for a turn"] {
         assert!(passed.tally.get(what) > 0, "{what} never happened:\n{passed}");
     }
 }

@@ -66,6 +66,9 @@ async fn run_fault<C: Container>(world: Arc<World<C>>, mut fault: Fault) {
         FaultKind::Pause => pause(&world, &fault).await,
         FaultKind::DiskError | FaultKind::DiskFull => fail_disk(&world, &fault).await,
         FaultKind::SlowDisk => slow_disk(&world, &fault).await,
+        FaultKind::BitFlip if world.subject.rooms_awake.is_some() && fault.seed.is_multiple_of(2) => {
+            damage_rooms(&world, &fault).await
+        }
         FaultKind::BitFlip => flip(&world, &fault).await,
         FaultKind::ClockJump => jump(&world, &fault),
         FaultKind::Seat => change_members(&world, &fault, seat(world.clone(), fault.clone())).await,
@@ -441,6 +444,62 @@ async fn close<C: Container>(world: &World<C>, node: usize) {
     if let Some(closed) = closed {
         closed.close().await;
     }
+}
+
+/// Damages the files of sleeping rooms of all voters but one, and waits until they have repaired them. Returns whether any
+/// file was damaged.
+async fn damage_rooms<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
+    const PAGE: usize = 4096;
+    if std::mem::replace(&mut world.known().members_change, true) {
+        return false;
+    }
+    let is_voter =
+        |node: &usize| world.known().history.voters.iter().flatten().any(|(voter, _)| **voter == *name(*node));
+    let slots = world.known().slots.len();
+    let mut voters = Vec::from_iter((0..slots).filter(is_voter));
+    let random = &mut Random::new(fault.seed);
+    if !voters.is_empty() {
+        voters.remove(random.below(voters.len() as u64) as usize);
+    }
+    let mut damaged = Vec::new();
+    for node in voters {
+        let Medium::Files(files, _) = world.known().slots[node].disk.medium.clone() else { continue };
+        let rooms = || files_of(&files).into_iter().find(|(file, _)| file.ends_with("rooms"));
+        let Some(life) = rooms().and_then(|_| seize(world, node)) else { continue };
+        kill(world, node, &life, Keep::Everything);
+        if let Some((file, mut content)) = rooms() {
+            // Most pages are unused, so a single bit would rarely matter.
+            for page in content.chunks_mut(PAGE).skip(1 + random.below(2) as usize) {
+                page[random.below(page.len() as u64) as usize] ^= u8::from(random.below(4) > 0);
+            }
+            world.log_line(Lane::Node(node), format_args!("bits of {} flip", file.display()));
+            files.set_content(&file, content);
+        }
+        excuse(world, node, Excuse::Damage);
+        world.known().history.had_damage = true;
+        damaged.push((node, life));
+    }
+    let nodes = Vec::from_iter(damaged.iter().map(|(node, _)| *node));
+    if !nodes.is_empty() {
+        announce(world, fault);
+        sleep(fault.lasts).await;
+    }
+    for (node, _life) in damaged {
+        world.open(node).await;
+    }
+    let is_repaired = |node: &usize| {
+        let opened = world.known().slots[*node].node.clone();
+        opened.is_some_and(|it| !it.metrics().are_rooms_damaged && it.all_rooms().list("", "", usize::MAX).is_ok())
+    };
+    for _ in 0..300 {
+        if nodes.iter().all(is_repaired) {
+            // Until now, the only whole copy must not be wiped.
+            world.known().members_change = false;
+            break;
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
+    !nodes.is_empty()
 }
 
 /// Flips a bit in a file on a node's disk, and later replaces the disk. The node must detect the damage unless it is

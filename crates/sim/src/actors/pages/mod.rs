@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use conflux::ids::PageCall;
-use conflux::pages::{Account, Call, Hello, Page, Pages, Principal};
+use conflux::pages::{Call, Hello, Page, Pages, Principal, Unlimited};
 use conflux::process::Process;
 use conflux::{Caller, ClusterTime, Container, Node, Random, RoomName};
 use serde_json::Value;
@@ -43,10 +43,6 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 /// The pages of each run of a node, by its opening. A strong reference would keep a dead node's disk in use.
 type Ports = Arc<Mutex<BTreeMap<u64, Weak<Pages>>>>;
-
-struct Unlimited;
-
-impl Account for Unlimited {}
 
 /// Starts the pages of a run, if the container admits users.
 pub(crate) fn open_all<C: Container>(world: &Arc<World<C>>) {

@@ -128,7 +128,8 @@ impl Views {
             let Some(held) = &view.held else { continue };
             let run = history.rules.run_in(view.room.as_ref(), &view.name, state, &user, &view.arguments);
             let expected = as_sent(run.value);
-            if *held != expected {
+            let is_unreadable = history.had_damage && held.as_ref().is_err_and(|error| error["code"] == "failed");
+            if *held != expected && !is_unreadable {
                 let [held, expected] =
                     [held, &expected].map(|(Ok(json) | Err(json))| cut(&json.to_string(), VIEW_CHARS));
                 let what = format!("{} is {held}, but on the state at {index} it is {expected}", view.describe());
