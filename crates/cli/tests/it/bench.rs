@@ -46,7 +46,7 @@ fn the_maximum_number_of_callers_all_get_answers() {
 fn processes_with_disks_are_compared_with_machine_baselines() {
     let data = TestDir::new("bench-processes");
     for at in ["leader", "follower"] {
-        let arguments = ["--channel", "tcp", "--callers", "1", "--seconds", "0.2", "--at", at, "--limits", "--data"];
+        let arguments = ["--channel", "tcp", "--callers", "1", "--performs", "50", "--at", at, "--limits", "--data"];
         let (bench, _) = measured(&[&arguments[..], &[&data.path("")]].concat());
         let row = &bench["rows"][0];
         assert!(bench["channel"] == "tcp" && bench["at"] == at && row["failed"] == 0, "{bench}");

@@ -100,6 +100,21 @@ fn edits_sort_rooms_and_migrate_each_kind_by_its_version() {
 }
 
 #[test]
+fn an_edit_that_sleeping_rooms_would_miss_is_refused() {
+    let script = format!("{BEFORE}export const rooms = true");
+    let mut dev = Dev::of(&script, "watched-sleep", &["--nodes", "1", "--rooms-awake", "1"]);
+    for room in 1..4 {
+        dev.ask(&format!(":room {room}"));
+        dev.ask("append \"foo\"");
+    }
+    dev.place.write("app.js", script.replace("initialState = {", "initialState = { tags: [],"));
+    assert!(dev.wait_for("keep running the code from before").contains("rooms sleep"));
+    dev.place.write("app.js", format!("{script}\n// A comment."));
+    dev.wait_for("was edited and reloaded");
+    dev.end();
+}
+
+#[test]
 fn the_state_survives_a_code_edit() {
     let mut dev = Dev::start("watched", &[]);
     assert_eq!(dev.ask("append \"foo\"")["index"], 1);

@@ -26,14 +26,14 @@ fn directories(name: &str) -> TestDir {
     unpacked(name, &released("shop-cluster.tar.gz"))
 }
 
-fn unpacked(name: &str, archive: &str) -> TestDir {
+pub(crate) fn unpacked(name: &str, archive: &str) -> TestDir {
     let place = TestDir::new(name);
     let unpacked = Command::new("tar").args(["-xzf", archive, "-C", &place.path("")]).status();
     assert!(unpacked.expect("there is a tar").success());
     TestDir(place.0.join("cluster"))
 }
 
-fn recover(script: &str, place: &TestDir, id: &str, flags: &[&str]) -> Ran {
+pub(crate) fn recover(script: &str, place: &TestDir, id: &str, flags: &[&str]) -> Ran {
     conflux(&[&["recover", script, "--id", id, "--data", &place.path(id)], flags].concat(), "")
 }
 
@@ -178,125 +178,5 @@ mod raffle {
     fn incident_replays_to_its_digest() {
         let ran = conflux(&["replay", &released(".incident"), &released("-2.js"), "--state"], "");
         assert_eq!(ran.ended_with(0).answers(), [raffle()]);
-    }
-}
-
-/// The banks of fa43cd89: rooms with open webhooks, timers and present users, and a history with an audit and an upgrade.
-mod bank {
-    use serde_json::Map;
-
-    use super::*;
-    use crate::common::within;
-    use crate::rooms::{Receiver, SECRET};
-
-    const HISTORY: [&str; 3] = ["--history", "500MB", "--audit"];
-
-    fn released(file: &str) -> String {
-        format!("{}/tests/released/fa43cd89/bank{file}", env!("CARGO_MANIFEST_DIR"))
-    }
-
-    /// The last index and state, and the answers that the release gave.
-    fn expected() -> Value {
-        serde_json::from_str(&fs::read_to_string(released(".expected.json")).expect("it exists")).expect("it is JSON")
-    }
-
-    fn last_state() -> Value {
-        let expected = expected();
-        json!({"index": expected["index"], "state": expected["state"]})
-    }
-
-    fn directories(name: &str) -> TestDir {
-        let place = unpacked(name, &released("-cluster.tar.gz"));
-        // This archive has no folder `cluster`.
-        TestDir(place.0.parent().expect("it is in the test's directory").to_owned())
-    }
-
-    /// Compares the fields that the release had. Later releases may add some, and `history` depends on the node.
-    #[track_caller]
-    fn assert_includes(got: &Value, wanted: &Value, context: &str) {
-        for (name, value) in wanted.as_object().expect("an answer is an object") {
-            assert!(name == "history" || got[name] == *value, "{context}: {name} is {}, not {value}", got[name]);
-        }
-    }
-
-    #[test]
-    fn each_moved_directory_answers_from_its_history() {
-        let (data, expected) = (directories("released-bank-moved"), expected());
-        for id in ["a", "b", "c"] {
-            // The peers are down, so the node has only its own data.
-            let [a, b, c] = free();
-            let flags = ["--id", id, "--data", &data.path(id), "--moved", "--peers", &format!("a={a},b={b},c={c}")];
-            let node = Node::run(&released("-2.js"), &[&flags[..], &HISTORY].concat());
-            let state = within(|| match node.ask(&["state"]).answers().pop().unwrap_or_default() {
-                state if state["index"] == expected["index"] => Ok(state),
-                state => Err(state),
-            });
-            assert_eq!(state, last_state(), "{id}");
-            for answer in expected["answers"].as_array().expect("it is a list") {
-                let arguments = answer["args"].as_array().expect("it is a list").iter();
-                let arguments: Vec<&str> = arguments.map(|word| word.as_str().expect("it is text")).collect();
-                let (got, context) = (node.ask(&arguments).ended_with(0).answers(), format!("{id}: {arguments:?}"));
-                let wanted = answer["lines"].as_array().expect("it is a list");
-                assert_eq!(got.len(), wanted.len(), "{context}");
-                got.iter().zip(wanted).for_each(|(got, wanted)| assert_includes(got, wanted, &context));
-            }
-        }
-    }
-
-    /// Starts the node that `recover` or `restore` has prepared, and checks that it continues the open work.
-    fn assert_continues(place: &TestDir, prepared: &Ran) {
-        let generation = prepared.stdout.split_once("--release-effects ").expect("it names the flag").1;
-        let generation = generation.split(|c: char| !c.is_ascii_digit()).next().expect("a split has a part");
-        let (expected, receiver) = (expected(), Receiver::of("pay"));
-        let (data, secret) = (place.path("a"), place.write("webhook.secret", SECRET));
-        let flags = ["--data", &data, "--effect", &receiver.effect, "--effect-secret-file", &secret];
-        let node =
-            Node::start(&released("-2.js"), &[&flags[..], &HISTORY, &["--release-effects", generation]].concat());
-
-        let once = ["perform", "note", "\"once\"", "--room", "beta", "--request-id", "order-17", "--timeout", "60s"];
-        let repeated = node.ask(&[&once[..], &["--as", "anna", "--claims", r#"{"role":"admin"}"#]].concat());
-        assert_includes(&repeated.ended_with(0).answers()[0], &expected["once"], "a repeated call");
-        let first = node.ask(&["state", "--index", &expected["index"].to_string()]).ended_with(0);
-        assert_includes(&first.answers()[0], &last_state(), "the first state");
-
-        let mut keys = Map::new();
-        while keys.len() < 2 {
-            let (head, body) = receiver.answer();
-            let key = head.lines().find_map(|line| line.strip_prefix("webhook-id: ")).expect("it has a key");
-            keys.insert(body["id"].as_str().expect("it has an id").to_owned(), key.into());
-        }
-        assert_eq!(Value::Object(keys), expected["openEffectKeys"]);
-
-        // The effects end, and the users leave. Balances and timers stay.
-        let mut wanted = expected["state"].clone();
-        for room in wanted.as_object_mut().expect("it has rooms").values_mut() {
-            let open = room["outbox"].as_object().expect("it is an object").len();
-            room["results"].as_array_mut().expect("it is a list").extend(vec![json!({"result": 7}); open]);
-            (room["outbox"], room["here"]) = (json!({}), json!([]));
-        }
-        within(|| match node.ask(&["state"]).ended_with(0).answers().remove(0) {
-            answer if answer["state"] == wanted => Ok(()),
-            answer => Err(answer),
-        });
-        node.ask(&["perform", "note", "\"new\"", "--room", "alpha"]).ended_with(0);
-    }
-
-    #[test]
-    fn recovered_directory_continues_its_open_work() {
-        let data = directories("released-bank-recovered");
-        assert_continues(&data, &recover(&released("-2.js"), &data, "a", &["--moved", "--yes"]).ended_with(0));
-    }
-
-    #[test]
-    fn restored_backup_continues_its_open_work() {
-        let place = TestDir::new("released-bank-backup");
-        let restored = conflux(&["restore", &released(".backup"), "--id", "a", "--data", &place.path("a")], "");
-        assert_continues(&place, &restored.ended_with(0));
-    }
-
-    #[test]
-    fn incident_replays_to_its_state() {
-        let ran = conflux(&["replay", &released(".incident"), "--state"], "");
-        assert_eq!(ran.ended_with(0).answers(), [last_state()]);
     }
 }

@@ -1,0 +1,186 @@
+//! Runs each command on two clusters with the same rooms. In one of them, the rooms sleep. The results must be the same.
+
+use std::fs;
+use std::path::Path;
+
+use serde_json::{Value, json};
+
+use crate::common::{Node, Ran, TestDir, conflux, within};
+use crate::released::recover;
+
+const APP: &str = "export const rooms = true
+export const initialState = { notes: [], due: null }
+export const methods = {
+  note: (context, text) => ({ text }),
+  remind: ({ time }) => ({ due: time > 0 ? 4e12 : null }),
+}
+export const internal = { ring: () => ({ due: null }) }
+export const views = { first: ({ state }) => state.notes.length }
+export const wake = ({ due }) => (due === null ? null : { time: due, method: 'ring' })
+export function reduce(state, { text, due }) {
+  if (text !== undefined) state.notes.push(text)
+  if (due !== undefined) state.due = due
+}
+";
+
+const ROOMS: usize = 12;
+
+/// Returns the paths of the files in or below `directory` that contain `text`.
+pub(crate) fn files_with(directory: &Path, text: &str) -> Vec<String> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+        found.extend(files_with(&entry.path(), text));
+        if fs::read(entry.path()).is_ok_and(|bytes| String::from_utf8_lossy(&bytes).contains(text)) {
+            found.push(entry.path().display().to_string());
+        }
+    }
+    found
+}
+
+/// Returns a command's output as one value, or null. `state` prints a line for each room while rooms sleep.
+pub(crate) fn document(ran: &Ran) -> Value {
+    serde_json::from_str(&ran.stdout).unwrap_or_default()
+}
+
+/// A cluster of one node.
+struct Side {
+    place: TestDir,
+    rooms_awake: &'static str,
+    node: Option<Node>,
+}
+
+impl Side {
+    /// Fills the rooms. Only `r0`, which sleeps first, has a timer and a second note.
+    fn new(name: &str, rooms_awake: &'static str) -> Side {
+        let mut side = Side { place: TestDir::new(&format!("sleep-{name}-{rooms_awake}")), rooms_awake, node: None };
+        side.start(APP, "a");
+        side.run(&["perform", "remind", "--room", "r0", "--timeout", "60s"]);
+        side.run(&["perform", "note", "\"odd\"", "--room", "r0"]);
+        for room in 0..ROOMS {
+            side.run(&["perform", "note", &format!("\"secret {room}\""), "--room", &format!("r{room}")]);
+        }
+        if rooms_awake == "1" {
+            within(|| {
+                side.node().ask(&["status"]).stdout.contains("of which 11 sleep").then_some(()).ok_or("rooms are awake")
+            });
+        }
+        side
+    }
+
+    fn start(&mut self, script: &str, data: &str) {
+        self.node = None;
+        let flags = ["--data", &self.place.path(data), "--rooms-awake", self.rooms_awake, "--history", "100MB"];
+        self.node = Some(Node::start(&self.place.write("app.js", script), &flags));
+    }
+
+    fn node(&self) -> &Node {
+        self.node.as_ref().expect("the node runs")
+    }
+
+    #[track_caller]
+    fn run(&self, arguments: &[&str]) -> Ran {
+        self.node().ask(arguments).ended_with(0)
+    }
+
+    /// Returns the names and states of all rooms. A call first shows that the node has caught up.
+    fn contents(&self) -> Value {
+        self.run(&["perform", "remind", "--room", "last", "--timeout", "60s"]);
+        json!({"names": self.run(&["rooms"]).stdout, "state": document(&self.run(&["state"]))["state"]})
+    }
+
+    /// Returns the exit status of an upgrade, and whether it names the room `r0`.
+    fn upgrade(&self, script: &str, flags: &[&str]) -> Value {
+        let ran = self.node().ask(&[&["upgrade", &self.place.write("next.js", script)], flags].concat());
+        json!([ran.status, (ran.stdout + &ran.stderr).contains("r0")])
+    }
+}
+
+/// Returns the result that both clusters give.
+#[track_caller]
+fn compare(name: &str, command: impl Fn(&mut Side) -> Value) -> Value {
+    let [asleep, awake] = ["1", "1000"].map(|rooms_awake| command(&mut Side::new(name, rooms_awake)));
+    assert_eq!(asleep, awake);
+    awake
+}
+
+/// Returns a second version, whose `migrate` has this body.
+fn migrating(body: &str) -> String {
+    format!("{APP}export const version = 2\nexport function migrate(state) {{ {body} }}\n")
+}
+
+const ERASE: &str = "return { ...state, notes: state.notes.map(() => 'erased') }";
+
+#[test]
+fn a_dry_run_finds_a_fault_in_one_room() {
+    let scripts = [
+        APP.replace("(due === null ? null : { time: due, method: 'ring' })", "null"),
+        APP.replace("state.notes.length", "(state.notes.length > 1 ? null.x : 1)"),
+        format!("{APP}export const invariant = (state) => state.notes.length < 2\n"),
+        migrating("return state.notes.length > 1 ? null.x : state"),
+    ];
+    let results = compare("dry-run", |side| {
+        let dry_runs = scripts.iter().map(|script| side.upgrade(script, &["--dry-run"]));
+        dry_runs.chain([side.upgrade(&scripts[3], &[])]).collect()
+    });
+    assert_eq!(results, json!([[1, false], [1, true], [1, true], [1, true], [1, true]]));
+}
+
+#[test]
+fn a_purge_directly_after_an_upgrade_erases_what_the_migration_removed() {
+    let left = compare("purge", |side| {
+        assert_ne!(files_with(&side.place.0.join("a"), "secret"), [""; 0]);
+        assert_eq!(side.upgrade(&migrating(ERASE), &[])[0], 0);
+        side.run(&["purge"]);
+        json!([files_with(&side.place.0.join("a"), "secret"), side.contents()])
+    });
+    assert_eq!((&left[0], &left[1]["state"]["r3"]["notes"]), (&json!([]), &json!(["erased"])));
+}
+
+#[test]
+fn a_backup_directly_after_an_upgrade_restores_migrated_rooms() {
+    let restored = compare("restore", |side| {
+        let (script, backup) = (migrating(ERASE), side.place.path("backup"));
+        assert_eq!(side.upgrade(&script, &[])[0], 0);
+        side.run(&["backup", &backup]);
+        conflux(&["restore", &backup, "--id", "a", "--data", &side.place.path("b")], "").ended_with(0);
+        side.start(&script, "b");
+        side.contents()
+    });
+    assert_eq!(restored["state"]["r0"]["notes"], json!(["erased", "erased"]));
+}
+
+#[test]
+fn recovery_directly_after_an_upgrade_keeps_all_rooms() {
+    let recovered = compare("recover", |side| {
+        let script = migrating(ERASE);
+        assert_eq!(side.upgrade(&script, &[])[0], 0);
+        side.node = None;
+        recover(&side.place.path("next.js"), &side.place, "a", &["--yes"]).ended_with(0);
+        side.start(&script, "a");
+        side.contents()
+    });
+    assert_eq!(recovered["state"]["r5"]["notes"], json!(["erased"]));
+}
+
+#[test]
+fn recovery_with_a_corrected_reducer_corrects_all_rooms() {
+    let recovered = compare("changed", |side| {
+        let script = APP.replace("push(text)", "push(text.toUpperCase())");
+        side.node = None;
+        recover(&side.place.write("next.js", &script), &side.place, "a", &["--changed", "--yes"]).ended_with(0);
+        side.start(&script, "a");
+        side.contents()
+    });
+    assert_eq!(recovered["state"]["r5"]["notes"], json!(["SECRET 5"]));
+}
+
+#[test]
+fn a_new_key_reaches_all_rooms() {
+    let upgraded = compare("key", |side| {
+        let script = migrating("return { ...state, likes: 0 }")
+            .replace("due: null }\nexport const m", "due: null, likes: 0 }\nexport const m");
+        assert_eq!(side.upgrade(&script, &[])[0], 0);
+        side.contents()
+    });
+    assert_eq!(upgraded["state"]["r0"]["likes"], 0);
+}
