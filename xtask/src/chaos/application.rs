@@ -15,6 +15,7 @@ pub(crate) enum Application {
     /// Made for this test: its state is its log, so every answer can be checked.
     Ledger,
     Cards,
+    Chat,
     Jobs,
     Users,
     Rooms,
@@ -22,13 +23,14 @@ pub(crate) enum Application {
 }
 
 impl Application {
-    pub(super) const ALL: [Application; 6] = [
+    pub(super) const ALL: [Application; 7] = [
         Application::Ledger,
         Application::Effects,
         Application::Jobs,
         Application::Users,
         Application::Rooms,
         Application::Cards,
+        Application::Chat,
     ];
 
     pub(super) fn parse(word: &str) -> Result<Application, String> {
@@ -41,6 +43,7 @@ impl Application {
         match self {
             Application::Ledger => "ledger",
             Application::Cards => "cards",
+            Application::Chat => "chat",
             Application::Jobs => "jobs",
             Application::Users => "users",
             Application::Rooms => "rooms",
@@ -59,7 +62,12 @@ impl Application {
     }
 
     pub(super) fn has_rooms(self) -> bool {
-        matches!(self, Application::Rooms | Application::Cards)
+        matches!(self, Application::Rooms | Application::Cards | Application::Chat)
+    }
+
+    /// Returns a valid name of a room.
+    pub(super) fn some_room(self) -> &'static str {
+        if self == Application::Chat { "auth" } else { "lobby" }
     }
 
     /// Returns the kind of its webhook, if it has one.
@@ -67,20 +75,21 @@ impl Application {
         match self {
             Application::Cards => Some("result"),
             Application::Jobs | Application::Effects => Some("mail"),
-            Application::Ledger | Application::Users | Application::Rooms => None,
+            Application::Ledger | Application::Users | Application::Rooms | Application::Chat => None,
         }
     }
 
-    /// Returns the script. Without `users`, the ledger lacks the part that needs format level 3. An earlier release gets the card
-    /// game without kinds of room.
-    pub(super) fn source(self, root: &Path, users: bool, is_released: bool) -> Result<String, Failure> {
+    /// Returns the script. Without `users`, the ledger lacks the part that needs format level 3. Without `kinds`, the card game
+    /// has no kinds of room.
+    pub(super) fn source(self, root: &Path, users: bool, kinds: bool) -> Result<String, Failure> {
         match self {
             Application::Ledger if users => Ok(LEDGER.to_owned()),
             Application::Ledger => {
                 Ok(LEDGER.split_once("// For users.").expect("the ledger has this comment").0.into())
             }
-            Application::Cards if is_released => bundled(root, "examples/cards/test/version-1/app.ts"),
+            Application::Cards if !kinds => bundled(root, "examples/cards/test/version-1/app.ts"),
             Application::Cards => bundled(root, "examples/cards/app.ts"),
+            Application::Chat => bundled(root, "examples/workspace/app.ts"),
             Application::Jobs => read(&root.join("examples/jobs/queue.js")),
             Application::Users | Application::Rooms | Application::Effects => {
                 let page = format!("docs/guide/{}.md", self.word());
@@ -93,6 +102,14 @@ impl Application {
     /// Returns the script for upgrade number `upgrades`, given the original.
     pub(super) fn upgraded(self, source: &str, upgrades: u64) -> String {
         let version = format!("export const version = {upgrades} + 1");
+        if self == Application::Chat {
+            return format!(
+                "{source}
+const migrate = (state) => ({{ ...state, edition: {upgrades} }})
+rooms.workspace = {{ ...rooms.workspace, version: {upgrades} + 1, migrate, initialState: migrate(rooms.workspace.initialState) }}
+"
+            );
+        }
         // Each kind has its own `migrate`, and the bundle has their variable `version`, which is 2.
         if source.contains("sortRoom") {
             return format!("{source}\nconst upgraded = {upgrades} + 2\nexport {{ upgraded as version }}\n");

@@ -39,6 +39,8 @@ const LEADER_PATIENCE: Duration = Duration::from_secs(3);
 pub(super) struct Cluster {
     pub(super) world: Arc<World>,
     pub(super) directory: PathBuf,
+    /// The npm package's bundler, beside which a node finds the runner of server functions.
+    bundler: PathBuf,
     pub(super) application: Application,
     /// The script that founded the cluster.
     pub(super) source: String,
@@ -89,6 +91,7 @@ struct Server {
 impl Cluster {
     /// Prepares the directory, and ports for the founders, the learners and one spare node.
     pub(super) fn new(
+        root: &Path,
         directory: &Path,
         programs: Programs,
         source: String,
@@ -121,6 +124,7 @@ impl Cluster {
         Ok(Cluster {
             world: Arc::new(World::new(options.seed, options.weather, slots, interrupted)),
             directory: directory.to_owned(),
+            bundler: root.join("packages/conflux/bin/bundle.js"),
             application,
             source,
             receiver_port: ports.next()?,
@@ -228,6 +232,11 @@ impl Cluster {
         command.args(["--cluster-size", &self.founders.to_string()]);
         command.args(["--http", &format!("127.0.0.1:{}", node.http_port)]);
         command.args(self.application_flags(node));
+        if self.application == Application::Chat {
+            command.args(users::issuer_flags()).arg("--server=players/chat-server.mjs");
+            command.env("CONFLUX_NODE", "node").env("CONFLUX_BUNDLER", &self.bundler);
+            command.env("RECEIVER", format!("http://127.0.0.1:{}", self.receiver_port));
+        }
         command.args(self.is_learner(at).then_some("--learner"));
         command.args(self.rooms_awake.map(|rooms| format!("--rooms-awake={rooms}")));
         match self.medium {

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::callers::Caller;
 use super::cluster::{Cluster, Sending};
+use super::damage;
 use super::kind::Kind;
 use super::plan::{Fault, Step, Way, Who};
 use super::proxy::{Counts, Mode};
@@ -190,6 +191,7 @@ impl Faults<'_> {
             Fault::Purge { overlaps } => self.purge(overlaps)?,
             Fault::Upgrade => self.upgrade()?,
             Fault::Restore => self.restore()?,
+            Fault::Damage { spared } => self.damage(spared)?,
             Fault::Server { .. } => {
                 let killed = self.cluster.kill_server()?;
                 self.hit(kind, killed);
@@ -229,7 +231,8 @@ impl Faults<'_> {
             | Fault::Transfer
             | Fault::Purge { .. }
             | Fault::Upgrade
-            | Fault::Restore => {}
+            | Fault::Restore
+            | Fault::Damage { .. } => {}
         }
         Ok(())
     }
@@ -347,6 +350,34 @@ impl Faults<'_> {
         Ok(())
     }
 
+    /// Damages the files of all nodes but one at once, and waits until none of the damage is left.
+    fn damage(&mut self, spared: Who) -> Result<(), Halt> {
+        // A purge writes the file, and it cannot copy a damaged row.
+        self.settle()?;
+        self.purge(false)?;
+        let spared = self.cluster.find(spared);
+        let hit = Vec::from_iter(self.cluster.world.members().into_iter().filter(|at| !spared.contains(at)));
+        let files =
+            Vec::from_iter(hit.iter().map(|at| self.cluster.directory.join(self.cluster.name(*at)).join("rooms")));
+        let mut flipped = 0;
+        for (at, file) in hit.iter().zip(&files) {
+            self.cluster.kill(*at)?;
+            flipped += damage::flip(file, *at)?;
+        }
+        let deadline = Instant::now() + 2 * MEMBER_PATIENCE;
+        while let Some(file) = files.iter().find(|file| damage::remains(file)) {
+            if Instant::now() > deadline {
+                return Err(Halt::Failed(format!("{} was not repaired, although another is whole", file.display())));
+            }
+            self.settle()?;
+            self.pause(Duration::from_secs(2))?;
+            self.purge(true)?;
+        }
+        self.tally.count(Kind::Damage, "bits flipped", flipped);
+        self.hit(Kind::Damage, flipped > 0);
+        Ok(())
+    }
+
     /// Restarts the members one after another.
     fn restart_each(&mut self) -> Result<(), Halt> {
         for at in self.cluster.world.members() {
@@ -362,7 +393,7 @@ impl Faults<'_> {
         self.settle()?;
         self.restart_each()?;
         let client = &self.cluster.world.slots[self.cluster.world.members()[0]].client;
-        if client.status().is_some_and(|status| status["format_level"] == 3) {
+        if client.status().is_some_and(|status| status["format_level"] == 5) {
             return Err(Halt::Failed("the format level rose without a request, which prevents a rollback".into()));
         }
         self.ask_members("/format-level", &json!({}), "raising the format level").map(drop)
@@ -528,8 +559,9 @@ impl Faults<'_> {
     /// Returns whether a node answers a linearizable read in time.
     fn reads(&mut self, at: usize, patience: Duration) -> Result<bool, Halt> {
         let deadline = Instant::now() + patience;
-        // One room is quicker to read than all. This name is valid with kinds of room, too.
-        let room = if self.cluster.application.has_rooms() { "&room=lobby" } else { "" };
+        // One room is quicker to read than all.
+        let application = self.cluster.application;
+        let room = if application.has_rooms() { format!("&room={}", application.some_room()) } else { String::new() };
         while Instant::now() < deadline {
             let reply = self.cluster.world.slots[at].client.get(&format!("/state?linearizable=true{room}"), patience);
             if reply.is_ok_and(|reply| reply.status == 200) {

@@ -16,6 +16,7 @@ pub(crate) enum Kind {
     Purge,
     Upgrade,
     Restore,
+    Damage,
     Server,
 }
 
@@ -46,12 +47,13 @@ impl Kind {
             Kind::Purge => "purge",
             Kind::Upgrade => "upgrade",
             Kind::Restore => "restore",
+            Kind::Damage => "damage",
             Kind::Server => "server",
         }
     }
 }
 
-const KINDS: [Kind; 12] = [
+const KINDS: [Kind; 13] = [
     Kind::Kill,
     Kind::End,
     Kind::Pause,
@@ -63,5 +65,6 @@ const KINDS: [Kind; 12] = [
     Kind::Purge,
     Kind::Upgrade,
     Kind::Restore,
+    Kind::Damage,
     Kind::Server,
 ];

@@ -10,6 +10,7 @@ mod callers;
 mod check;
 mod client;
 mod cluster;
+mod damage;
 mod faults;
 mod javascript;
 mod kind;
@@ -85,7 +86,7 @@ fn one(root: &Path, options: &Options, interrupted: &Arc<AtomicBool>) -> Result<
         return Err("--channel redis needs redis-server: `sudo apt-get install redis-server`".to_owned());
     }
     let released = options.release.map(|release| release.program(root)).transpose()?;
-    let source = application.source(root, options.has_level_3(), released.is_some())?;
+    let source = application.source(root, options.has_level_3(), options.has_level_4())?;
     println!(
         "\n     {}, seed {seed}: {nodes} nodes over {}, weather {}, faults for at least {}",
         application.word(),
@@ -96,7 +97,7 @@ fn one(root: &Path, options: &Options, interrupted: &Arc<AtomicBool>) -> Result<
     let directory = directory(root, options)?;
     javascript::install(root, &directory)?;
     let programs = Programs::new(&program, released, options.seed);
-    let cluster = Cluster::new(&directory, programs, source, options, interrupted.clone())?;
+    let cluster = Cluster::new(root, &directory, programs, source, options, interrupted.clone())?;
     let result = match application {
         Application::Ledger => Run::new(&directory, cluster, options).finish(),
         _ => play::play(&directory, cluster, options),

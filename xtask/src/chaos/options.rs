@@ -20,6 +20,8 @@ for one application after another:
   users     the container of docs/guide/users.md: its 100 seats are booked
   rooms     the container of docs/guide/rooms.md: the number of rooms grows
   cards     examples/cards: the number of tables grows, while people and bots play games
+  chat      examples/workspace, with sleeping rooms, server functions and signals: the number of workspaces grows, while the
+            bot's model is down and a guest floods the cluster. Then the accounts are erased, and no file may keep their texts
 
 All but the ledger run with --history and --audit. Their faults continue until the collections have grown, drained to empty
 and grown again.
@@ -27,15 +29,15 @@ and grown again.
 Usage: cargo xtask chaos [--apps NAME,...] [--size N] [--minutes N] [--seed N] [--nodes N] [--callers N]
                          [--channel tcp|redis|relay] [--weather calm|far|slow|one-way] [--faults KIND,...]
                          [--learners N] [--rooms-awake N]
-                         [--old | --older | --oldest] [--program FILE] [--keep] [--plan]
+                         [--old | --third | --older | --oldest] [--program FILE] [--keep] [--plan]
 
   --apps NAME,... run only these applications [all to which the other options apply]
   --size N        how far the collections grow [2000]
   --minutes N     the least time for which each application gets faults; 0.5 is half a minute [1]
   --seed N        determines the fault plan, but not timing or scheduling [a new seed, which is printed]
   --nodes N       the nodes that found the cluster, 3 to 7; one more is added and removed [3]
-  --learners N    more nodes, which serve clients without a vote; at most 7 nodes in all. Not with a release [0]
-  --rooms-awake N let the other rooms sleep. For rooms and cards only, and not with a release
+  --learners N    more nodes, which serve clients without a vote; at most 7 nodes in all [0]
+  --rooms-awake N let the other rooms sleep. For rooms, cards and chat only [16 for chat]
   --callers N     the number of the ledger's clients that make calls, at most 64 [4]
   --channel C     the transport: tcp, or a redis-server or `conflux relay` that is started for the run [tcp]
   --weather W     the network conditions for the whole run [calm]. In any other weather, the leader is killed before each
@@ -45,7 +47,7 @@ Usage: cargo xtask chaos [--apps NAME,...] [--size N] [--minutes N] [--seed N] [
                   one-way    the leader is not killed: it can send but not receive until the fault is over.
                              With --channel tcp only
   --faults KIND,...
-                  inject only these faults [for the ledger, all that apply; for the others, kill, pause, purge, upgrade, restore]:
+                  inject only these faults [for the ledger, all that apply; for the others, kill, pause, purge, upgrade, restore, damage]:
                   kill       SIGKILL, for one, several or all nodes at once
                   end        SIGTERM
                   pause      SIGSTOP, and SIGCONT a while later
@@ -54,15 +56,18 @@ Usage: cargo xtask chaos [--apps NAME,...] [--size N] [--minutes N] [--seed N] [
                   wipe       a node is killed, and starts again without its data
                   members    a node is added, and one is removed. For the ledger only, without learners
                   transfer   leadership is handed over
-                  purge      all members forget the past, also during other faults. Not with a release
+                  purge      all members forget the past, also during other faults
                   upgrade    the cluster upgrades to another script. Not with --older or --oldest
                   restore    a backup is taken, all nodes lose their data, the backup is restored, and its effects are
                              released. Not for the ledger, and not with a release
+                  damage     bits flip in the file of sleeping rooms of all nodes but one. For rooms and chat only, with
+                             rooms that sleep, and not with a release
                   server     the redis-server or the relay is killed
-  --old           found the cluster with the last release (fa43cd8), and restart nodes with that release or the current
-                  build. --size is at most 12, because that release aborts on a large object that was emptied.
-                  A release is built from the git history, and needs --channel tcp
-  --older         like --old, but with b5819b3, and for the ledger only, without users. Then restart all nodes with the
+  --old           found the cluster with the last release (7f9c41f), and restart nodes with that release or the current
+                  build. A release is built from the git history, and needs --channel tcp
+  --third         like --old, but with fa43cd8, and without learners, sleeping rooms or purges. --size is at most 12, because
+                  that release aborts on a large object that was emptied
+  --older         like --third, but with b5819b3, and for the ledger only, without users. Then restart all nodes with the
                   current build, raise the format level, and repeat the faults
   --oldest        like --older, but with the first release, and without raising the level
   --program FILE  test this program instead of target/debug/conflux
@@ -101,11 +106,14 @@ const MINUTES_MAX: f64 = 24.0 * 60.0;
 const SIZE: usize = 2_000;
 const SIZE_MAX: usize = 50_000;
 
-/// The last release aborts when an object that had 17 keys is emptied and gets a new key.
+/// The third release aborts when an object that had 17 keys is emptied and gets a new key.
 const RELEASED_SIZE_MAX: usize = 12;
 
+const CHAT_ROOMS_AWAKE: usize = 16;
+
 /// The default faults of all applications but the ledger.
-const APPLICATION_FAULTS: [Kind; 5] = [Kind::Kill, Kind::Pause, Kind::Purge, Kind::Upgrade, Kind::Restore];
+const APPLICATION_FAULTS: [Kind; 6] =
+    [Kind::Kill, Kind::Pause, Kind::Purge, Kind::Upgrade, Kind::Restore, Kind::Damage];
 
 impl Options {
     /// Returns the default options for the ledger, with the given length and seed.
@@ -179,10 +187,11 @@ impl Options {
                 options.members()
             ));
         }
-        if let Some(release) = options.release.filter(|_| options.learners > 0 || options.rooms_awake.is_some()) {
+        let needs_level_4 = options.learners > 0 || options.rooms_awake.is_some();
+        if let Some(release) = options.release.filter(|_| needs_level_4 && !options.has_level_4()) {
             return Err(format!("the release of {} has neither --learners nor --rooms-awake", release.flag()));
         }
-        let size_max = if options.release.is_some() { RELEASED_SIZE_MAX } else { SIZE_MAX };
+        let size_max = if options.has_level_4() { SIZE_MAX } else { RELEASED_SIZE_MAX };
         options.size = size.map_or(Ok(SIZE.min(size_max)), |size| count("--size", size, 4, size_max))?;
         let faults = faults.map(|words| words.split(',').map(|word| Kind::parse(word, options.medium)).collect());
         let faults: Option<Vec<Kind>> = faults.transpose()?;
@@ -194,8 +203,9 @@ impl Options {
         let mut runs = Vec::new();
         for &application in named.as_deref().unwrap_or(&Application::ALL) {
             let mut run = Options { application, ..self.clone() };
+            run.rooms_awake = run.rooms_awake.or((application == Application::Chat).then_some(CHAT_ROOMS_AWAKE));
             run.faults = run.applicable(faults);
-            let can_sleep = run.rooms_awake.is_none() || application.has_rooms();
+            let can_sleep = run.rooms_awake.is_none() || (application.has_rooms() && run.has_level_4());
             if !run.faults.is_empty() && can_sleep && (application == Application::Ledger || run.has_level_3()) {
                 runs.push(run);
             } else if named.is_some() {
@@ -225,8 +235,11 @@ impl Options {
             Kind::Upgrade => self.has_level_3(),
             // The ledger's checks need one history. A restored cluster has the current build's format level.
             Kind::Restore => !is_ledger && self.release.is_none(),
-            // A release ignores a purge, and its remembered outcomes would differ.
-            Kind::Purge => self.release.is_none(),
+            Kind::Purge => self.has_level_4(),
+            Kind::Damage => {
+                let has_key = matches!(self.application, Application::Rooms | Application::Chat);
+                has_key && self.rooms_awake.is_some() && self.release.is_none()
+            }
             _ => true,
         };
         Kind::of(self.medium).into_iter().filter(is_wanted).filter(applies).collect()
@@ -239,6 +252,11 @@ impl Options {
 
     /// Returns whether the cluster starts at format level 3, which sockets, users and rooms need.
     pub(super) fn has_level_3(&self) -> bool {
+        self.has_level_4() || self.release == Some(Release::Third)
+    }
+
+    /// Returns whether all nodes support format level 4, and the features that were released with it.
+    pub(super) fn has_level_4(&self) -> bool {
         matches!(self.release, None | Some(Release::Last))
     }
 }
@@ -282,8 +300,9 @@ mod tests {
             runs.into_iter().map(|run| (run.application.word(), run.faults)).collect()
         };
         let all = runs(&[]);
-        assert_eq!((all.len(), all[0].1.len()), (6, 10));
-        assert!(all[1..].iter().all(|(_, faults)| *faults == APPLICATION_FAULTS), "{all:?}");
+        assert_eq!((all.len(), all[0].1.len()), (7, 10));
+        assert!(all[1..6].iter().all(|(_, faults)| *faults == APPLICATION_FAULTS[..5]), "{all:?}");
+        assert_eq!(all[6], ("chat", APPLICATION_FAULTS.into()));
         let some = runs(&["--apps", "ledger,cards", "--faults", "members,restore"]);
         assert_eq!(some, [("ledger", vec![Kind::Members]), ("cards", vec![Kind::Restore])]);
         assert_eq!(runs(&["--older", "--faults", "kill"]), [("ledger", vec![Kind::Kill])]);
@@ -305,7 +324,7 @@ mod tests {
         assert!(error(&["--apps", "ledger", "--faults", "kill,restore"]).contains("--faults restore does not apply"));
         assert!(error(&["--apps", "cards", "--oldest"]).contains("--apps cards cannot run"));
         assert!(error(&["--older", "--faults", "upgrade"]).contains("--faults upgrade does not apply"));
-        assert!(error(&["--size", "100", "--old"]).contains("from 4 to 12"));
+        assert!(error(&["--size", "100", "--third"]).contains("from 4 to 12"));
         assert_eq!(error(&["--keep=1"]), "unknown option \"--keep=1\"");
     }
 }

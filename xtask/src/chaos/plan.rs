@@ -52,6 +52,8 @@ pub(super) enum Fault {
     Upgrade,
     /// A backup is taken. Then all nodes lose their data, the backup is restored, and its effects are released.
     Restore,
+    /// Bits flip in the file of sleeping rooms of all nodes but one.
+    Damage { spared: Who },
     /// SIGKILL to the redis-server or the relay.
     Server { hold_ms: u64 },
 }
@@ -70,6 +72,7 @@ impl Fault {
             Fault::Purge { .. } => Kind::Purge,
             Fault::Upgrade => Kind::Upgrade,
             Fault::Restore => Kind::Restore,
+            Fault::Damage { .. } => Kind::Damage,
             Fault::Server { .. } => Kind::Server,
         }
     }
@@ -88,7 +91,8 @@ impl Fault {
             | Fault::Transfer
             | Fault::Purge { .. }
             | Fault::Upgrade
-            | Fault::Restore => None,
+            | Fault::Restore
+            | Fault::Damage { .. } => None,
         }
     }
 }
@@ -169,6 +173,7 @@ impl Plan {
             Kind::Purge => Fault::Purge { overlaps: false },
             Kind::Upgrade => Fault::Upgrade,
             Kind::Restore => Fault::Restore,
+            Kind::Damage => Fault::Damage { spared: self.one() },
             Kind::Server => Fault::Server { hold_ms: self.random.below(2_000) },
         }
     }
@@ -220,6 +225,7 @@ impl fmt::Display for Fault {
             Fault::Wipe { who, rough } | Fault::Members { who, rough } => {
                 write!(f, ": {who}{}", if *rough { ", and the leader is killed meanwhile" } else { "" })?;
             }
+            Fault::Damage { spared } => write!(f, ": all but {spared}")?,
             Fault::Transfer | Fault::Purge { .. } | Fault::Upgrade | Fault::Restore | Fault::Server { .. } => {}
         }
         self.hold_ms().map_or(Ok(()), |hold_ms| write!(f, ", for {hold_ms} ms"))

@@ -14,7 +14,7 @@ use super::kind::Kind;
 use super::options::Options;
 use super::plan::Plan;
 use super::record::{Record, seconds};
-use super::{check, readers, report};
+use super::{check, readers, report, users};
 use crate::steps::Failure;
 
 /// The time between two faults, in which pages reconnect and play. A fault that took long means a slow machine, so the
@@ -80,7 +80,10 @@ pub(super) fn play(directory: &Path, mut cluster: Cluster, options: &Options) ->
         cluster.end(&world.members())?;
     }
     cluster.stop();
-    record.divergences = watched.divergences;
+    // A node counts a repair by a whole copy as a divergence. The players compare the states in any case.
+    if !options.faults.contains(&Kind::Damage) {
+        record.divergences = watched.divergences;
+    }
     cluster.record_failures(&mut record);
 
     let mut wrong: Vec<String> = result.err().map(|halt| halt.failure("the plan was aborted")).into_iter().collect();
@@ -104,15 +107,18 @@ pub(super) fn play(directory: &Path, mut cluster: Cluster, options: &Options) ->
 fn settings(cluster: &Cluster, options: &Options) -> Value {
     let operators: Vec<&str> =
         cluster.world.slots.iter().take(options.members()).map(|it| it.client.address()).collect();
-    let users =
+    let ports =
         cluster.users_ports().into_iter().take(options.members()).map(|port| format!("http://127.0.0.1:{port}"));
     json!({
         "application": options.application.word(),
         "size": options.size,
         "purges": options.faults.contains(&Kind::Purge),
         "sleeps": options.rooms_awake.is_some(),
+        "someRoom": options.application.some_room(),
+        "directories": Vec::from_iter((0..options.members()).map(|at| cluster.name(at))),
         "operators": operators,
-        "users": users.collect::<Vec<_>>(),
+        "users": ports.collect::<Vec<_>>(),
+        "issuer": users::issuer(),
         "receiver": cluster.receiver_port,
     })
 }

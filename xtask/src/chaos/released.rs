@@ -10,8 +10,10 @@ use crate::steps::{Failure, run};
 /// A release whose nodes can serve among those of the current build.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Release {
-    /// It has format level 3, users, rooms and effects.
+    /// It has format level 4, kinds of room, purges, learners and sleeping rooms.
     Last,
+    /// It has format level 3, users, rooms and effects.
+    Third,
     /// It has format level 2, and no sockets.
     Second,
     /// It also lacks `/follow`.
@@ -19,12 +21,13 @@ pub(crate) enum Release {
 }
 
 impl Release {
-    pub(super) const ALL: [Release; 3] = [Release::Last, Release::Second, Release::First];
+    pub(super) const ALL: [Release; 4] = [Release::Last, Release::Third, Release::Second, Release::First];
 
     /// Returns the option that selects this release.
     pub(super) fn flag(self) -> &'static str {
         match self {
             Release::Last => "--old",
+            Release::Third => "--third",
             Release::Second => "--older",
             Release::First => "--oldest",
         }
@@ -32,7 +35,8 @@ impl Release {
 
     fn commit(self) -> &'static str {
         match self {
-            Release::Last => "fa43cd8956e7847d4772c67a3d6db720640b2ddd",
+            Release::Last => "7f9c41fec14896552fdaf883afdc99a11ce8bd64",
+            Release::Third => "fa43cd8956e7847d4772c67a3d6db720640b2ddd",
             Release::Second => "b5819b3fb102959f2bfc487065734a9be70b0d89",
             Release::First => "d724e57d594006e521a7da01641f633ee0bb0aa0",
         }
@@ -73,8 +77,6 @@ impl Release {
 /// Builds the last release with the dependencies that the workspace has already compiled.
 ///
 /// `--workspace` and a benchmark give the dependencies the same features as the workspace's tests do. Cargo identifies a
-/// member by its version and relative path, so it could confuse the release's crates with the current ones. Another
-/// profile for the two members at the bottom keeps them apart, and with them all crates that depend on them.
+/// member by its version and relative path. One member has the same version in both, so another profile keeps it apart.
 const SHARED_BUILD: &str = "cargo build --locked --workspace --bin conflux --bench hot_paths \
-    --config profile.dev.package.conflux-core.codegen-units=255 \
     --config profile.dev.package.base2histogram.codegen-units=255";

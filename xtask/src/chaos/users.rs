@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::javascript::Script;
 use super::record::{PAGES, PageCall, PageOutcome, Record, State, Tag};
@@ -15,17 +15,21 @@ pub(super) const KEY: &str = "the-secret-of-all-tokens-of-this-chaos-run\n";
 const ISSUER: &str = "https://chaos.invalid";
 const AUDIENCE: &str = "ledger";
 
-/// Returns the flags that make a node serve users.
-pub(super) fn flags(port: u16) -> [String; 6] {
-    [
-        format!("--users=127.0.0.1:{port}"),
-        format!("--issuer=chaos={ISSUER}"),
-        format!("--audience={AUDIENCE}"),
-        format!("--issuer-key={KEY_FILE}"),
-        // Each call of the internal method counts as 100 messages, and all pages have one address.
-        "--user-rate=10000".to_owned(),
-        "--address-rate=10000".to_owned(),
-    ]
+/// Returns the flags that make a node accept tokens.
+pub(super) fn issuer_flags() -> [String; 3] {
+    [format!("--issuer=chaos={ISSUER}"), format!("--audience={AUDIENCE}"), format!("--issuer-key={KEY_FILE}")]
+}
+
+/// Returns what a player needs to sign tokens.
+pub(super) fn issuer() -> Value {
+    json!({"iss": ISSUER, "aud": AUDIENCE, "key": KEY.trim()})
+}
+
+/// Returns the flags that make a node serve the ledger's users.
+pub(super) fn flags(port: u16) -> impl Iterator<Item = String> {
+    // Each call of the internal method counts as 100 messages, and all pages have one address.
+    let rates = ["--user-rate=10000", "--address-rate=10000"].map(str::to_owned);
+    [format!("--users=127.0.0.1:{port}")].into_iter().chain(issuer_flags()).chain(rates)
 }
 
 /// Starts the pages. `ports` are the users' ports of all nodes.

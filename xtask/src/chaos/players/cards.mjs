@@ -16,7 +16,7 @@ const IDLE_MS = 540_000
 const MOVES_MAX = 60
 
 const receiver = await receive(() => 204)
-const pages = await Promise.all(range(6).map(openPage))
+const pages = await Promise.all(range(6).map(() => openPage()))
 pages[0].client.view('lobby', [], { room: LOBBY })
 let seats = new Outcomes()
 let [number, begun] = [0, performance.now()]

@@ -1,5 +1,5 @@
 // The cluster as its clients see it: users' pages, an operator, and reads that no restore can undo.
-import { randomUUID } from 'node:crypto'
+import { createHmac, randomUUID } from 'node:crypto'
 import { existsSync, readFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { isDeepStrictEqual } from 'node:util'
@@ -9,7 +9,10 @@ import { count, fail, shown } from './report.mjs'
 /** No fault lasts nearly as long, so a wait without progress for this time is a violation. */
 const PATIENCE_MS = 120_000
 
-/** @type {{ application: string, size: number, purges: boolean, sleeps: boolean, operators: string[], users: string[], receiver: number }} */
+/**
+ * @type {{ application: string, size: number, purges: boolean, sleeps: boolean, someRoom: string, directories: string[],
+ *   operators: string[], users: string[], receiver: number, issuer: { iss: string, aud: string, key: string } }}
+ */
 export const settings = JSON.parse(process.argv[2])
 
 /** `faults.rs` raises the epoch before a backup, and again when the cluster that served after it is dead. */
@@ -90,7 +93,7 @@ export async function roomsAt(node, index, rooms) {
 
 /** Reads all rooms one by one, because some sleep. Returns `null` if the node fails. @param {string} node */
 async function readRooms(node) {
-  if ((await request(node, '/state?linearizable=true&room=lobby')).status !== 200) return null
+  if ((await request(node, `/state?linearizable=true&room=${settings.someRoom}`)).status !== 200) return null
   const { status, body: list } = await request(node, '/rooms?limit=10000')
   if (status !== 200) return null
   if (list.count !== list.rooms.length) fail(`${node} lists ${list.rooms.length} of ${list.count} rooms`)
@@ -137,11 +140,19 @@ export async function operate(method, args, room) {
   return counted(status === 200 ? 'kept' : 'refused', isDurable)
 }
 
-/** Opens a page of a new guest. Pages prefer different nodes. */
-export async function openPage() {
+/** @param {string} user */
+function tokenOf(user) {
+  const { key, ...issuer } = settings.issuer
+  const claims = { ...issuer, sub: user, name: user, email: `${user}@example.com`, exp: Date.now() / 1000 + 3600 }
+  const signed = [{ alg: 'HS256', typ: 'JWT' }, claims].map((part) => Buffer.from(JSON.stringify(part)).toString('base64url')).join('.')
+  return `${signed}.${createHmac('sha256', key).update(signed).digest('base64url')}`
+}
+
+/** Opens a page of a user, or else of a new guest. Pages prefer different nodes. @param {string} [user] */
+export async function openPage(user) {
   const first = turn++ % settings.users.length
   const client = connect([...settings.users.slice(first), ...settings.users.slice(0, first)], {
-    guest: randomUUID(),
+    ...user === undefined ? { guest: randomUUID() } : { token: () => tokenOf(user) },
     timeout: PATIENCE_MS,
     onError: (/** @type {any} */ error) => error.code === 'unreachable' || fail(`a page reported ${error}`),
   })

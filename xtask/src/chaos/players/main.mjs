@@ -10,6 +10,7 @@
 //   drain(state)        takes a step towards an empty collection
 //   drained(state)      checks the empty state, and prepares the next growth
 //   healed()            optional: checks that need a cluster without faults, while the collection is not empty
+//   ended()             optional: the last checks, which may purge the history
 import { ask, read, request, roomsAt, settings, until } from './cluster.mjs'
 import { count, counts, expectEqual, fail, report, shown } from './report.mjs'
 
@@ -84,6 +85,7 @@ await until('all nodes have a past state in their history', async () => await co
 const { body: log } = await ask(`/inspect/log?method=${application.method}&limit=1`)
 if (!(log.calls?.[0]?.index >= before) || log.calls[0].args === null) fail(`the audit log lacks the last ${application.method}: ${shown(log)}`)
 if (settings.sleeps && !counts['reads while rooms slept']) fail('no room has slept: pass a smaller --rooms-awake')
+await application.ended?.()
 report({ counts })
 // A closing socket would wait for its node.
 process.exit()

@@ -9,7 +9,7 @@ const HALL = 'hall'
 /** The container keeps this many messages of a room. */
 const MESSAGES_MAX = 100
 
-const pages = await Promise.all(range(6).map(openPage))
+const pages = await Promise.all(range(6).map(() => openPage()))
 for (const { client } of pages) client.view('chat', [], { room: HALL })
 let messages = new Outcomes()
 let number = 0

@@ -4,7 +4,7 @@ import { durability, expectView, forEach, openPage, operate, range } from './clu
 import { Outcomes } from './outcomes.mjs'
 import { fail } from './report.mjs'
 
-const pages = await Promise.all(range(6).map(openPage))
+const pages = await Promise.all(range(6).map(() => openPage()))
 const mine = pages.map(({ client }) => client.view('mine'))
 for (const { client } of pages) client.view('taken')
 let bookings = new Outcomes()
