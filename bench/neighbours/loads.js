@@ -8,7 +8,9 @@ import { startRooms } from './rooms.js'
 
 /**
  * @typedef {object} Load
- * @property {'methods' | 'views' | 'effects'} section
+ * @property {'methods' | 'views' | 'effects' | 'payers'} section
+ * @property {string[]} [flags] more flags for the nodes
+ * @property {import('./rooms.js').Quiet} [quiet]
  * @property {(scale: number) => string} title
  * @property {string} unit the busy room's work, which `count` counts
  * @property {(rooms: Rooms, scale: number, count: () => void) => Promise<Start>} prepare
@@ -16,15 +18,15 @@ import { startRooms } from './rooms.js'
 
 /** @typedef {() => Promise<() => Promise<unknown>>} Start starts the load, and returns a function that ends it and waits until it has ended */
 
-const METHOD_MS = 10
+export const METHOD_MS = 10
 
 /** The number of calls that a page may have in flight. */
-const WINDOW = 16
+export const WINDOW = 16
 
 const [PAGES, HTTP_CALLERS, VIEWERS, MESSAGES, EFFECTS] = [30, 64, 300, 10_000, 5000]
 
 /** Repeats each of `calls`, one at a time. @param {(() => Promise<unknown>)[]} calls @returns {Start} */
-const repeating = (calls) => async () => {
+export const repeating = (calls) => async () => {
   const stopped = new AbortController()
   const done = Promise.all(calls.map(async (call) => {
     // A saturated cluster may refuse the busy room's calls or let them time out. That only lowers its throughput.
@@ -37,7 +39,7 @@ const repeating = (calls) => async () => {
 }
 
 /** Returns the number of steps for which the method `work` takes `METHOD_MS` of the leader's CPU. @param {Rooms} rooms */
-async function calibrate({ roles, perform }) {
+export async function calibrate({ roles, perform }) {
   const { leader } = await roles()
   /** Returns the leader's CPU for one call, in milliseconds. @param {number} steps */
   async function msOf(steps) {
@@ -51,10 +53,10 @@ async function calibrate({ roles, perform }) {
   return steps
 }
 
-/** @param {Rooms} rooms @param {number} count */
-async function openPages({ open }, count) {
+/** @param {Rooms} rooms @param {number} count @param {string} [address] */
+async function openPages({ open }, count, address) {
   const pages = []
-  while (pages.length < count) pages.push(await open('busy'))
+  while (pages.length < count) pages.push(await open('busy', undefined, address))
   return pages
 }
 
@@ -81,6 +83,23 @@ const failingEffects = (answer) => async ({ receiver, fill, perform }, scale, co
     await perform('cancel', [])
     receiver.answer = (response) => response.end()
     for (const response of unanswered) response.end()
+  }
+}
+
+/** @param {number} viewers @param {string} [address] @returns {Load['prepare']} */
+export const viewing = (viewers, address) => async (rooms, scale, count) => {
+  await rooms.fill(scaled(MESSAGES, scale), 'say')
+  const views = (await openPages(rooms, scaled(viewers, scale), address)).map((page) => page.view('unread', []))
+  await Promise.all(views.map((view) => view.ready()))
+  for (const view of views) view.subscribe(count)
+  const start = repeating([() => rooms.perform('say', [1]).then(() => sleep(100))])
+  return async () => {
+    const stop = await start()
+    return async () => {
+      await stop()
+      const { state } = await rooms.ask('/state?linearizable=true&room=busy')
+      await until('all viewers to see the last message', () => views.every((view) => view.get() === state.messages.length))
+    }
   }
 }
 
@@ -111,21 +130,7 @@ export const LOADS = [
     section: 'views',
     title: (scale) => `${scaled(VIEWERS, scale)} users view a count over ${scaled(MESSAGES, scale)} messages`,
     unit: 'updates',
-    async prepare(rooms, scale, count) {
-      await rooms.fill(scaled(MESSAGES, scale), 'say')
-      const views = (await openPages(rooms, scaled(VIEWERS, scale))).map((page) => page.view('unread', []))
-      await Promise.all(views.map((view) => view.ready()))
-      for (const view of views) view.subscribe(count)
-      const start = repeating([() => rooms.perform('say', [1]).then(() => sleep(100))])
-      return async () => {
-        const stop = await start()
-        return async () => {
-          await stop()
-          const { state } = await rooms.ask('/state?linearizable=true&room=busy')
-          await until('all viewers to see the last message', () => views.every((view) => view.get() === state.messages.length))
-        }
-      }
-    },
+    prepare: viewing(VIEWERS),
   },
   {
     section: 'effects',
@@ -147,10 +152,10 @@ export const LOADS = [
  * @param {import('../tables/options.js').Run} run @param {Load} load
  */
 export async function measureLoad({ conflux, rounds, scale }, load) {
-  const rooms = await startRooms(conflux)
+  const rooms = await startRooms(conflux, load.flags)
   try {
     let work = 0
-    const [measure, start] = [await rooms.openQuietRoom(), await load.prepare(rooms, scale, () => { work += 1 })]
+    const [measure, start] = [await rooms.openQuietRoom(rooms.nodes, load.quiet), await load.prepare(rooms, scale, () => { work += 1 })]
     /** @type {import('./report.js').Round[]} */
     const results = []
     while (results.length < rounds) {

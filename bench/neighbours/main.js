@@ -3,12 +3,12 @@ import { parseRun } from '../tables/options.js'
 import { table } from '../tables/report.js'
 import { BACKLOG_HEAD, LEGEND, LOAD_HEAD, backlogRows, loadRow } from './report.js'
 
-const SECTIONS = /** @type {const} */ (['methods', 'views', 'effects', 'backlog'])
+const SECTIONS = /** @type {const} */ (['methods', 'views', 'effects', 'payers', 'backlog'])
 
 const { chosen, ...run } = parseRun('neighbours', SECTIONS)
 
 // `--check` runs before the dependencies of these modules are installed.
-const [{ drainBacklog }, { LOADS, measureLoad }] = await Promise.all([import('./backlog.js'), import('./loads.js')])
+const [{ drainBacklog }, { LOADS, measureLoad }, { PAYER_LOADS }] = await Promise.all([import('./backlog.js'), import('./loads.js'), import('./payers.js')])
 
 /** @type {Record<'loads' | 'backlog', string[][]>} */
 const rows = { loads: [], backlog: [] }
@@ -22,7 +22,7 @@ async function attempt(title, measure) {
   })
 }
 
-for (const load of LOADS.filter(({ section }) => chosen.includes(section))) {
+for (const load of [...LOADS, ...PAYER_LOADS].filter(({ section }) => chosen.includes(section))) {
   const title = `${load.section}: ${load.title(run.scale)}`
   await attempt(title, async () => rows.loads.push(loadRow(title, load.unit, await measureLoad(run, load))))
 }

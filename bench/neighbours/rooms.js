@@ -10,6 +10,8 @@ import { EFFECT_WAIT_MS } from './report.js'
 
 /** @typedef {(response: import('node:http').ServerResponse, key: string) => void} Answer */
 
+/** @typedef {{ address?: string, homes?: number }} Quiet the address of the quiet pages, and the number of rooms that they call in turn */
+
 /** The quiet room calls at this pace, whether or not its earlier calls are answered. Otherwise a stall would count only once. */
 const CALL_EVERY_MS = 10
 
@@ -21,8 +23,8 @@ const ITEMS_PER_ACTION = 500
 
 let started = 0
 
-/** @param {string} conflux */
-export async function startRooms(conflux) {
+/** @param {string} conflux @param {string[]} [moreFlags] */
+export async function startRooms(conflux, moreFlags = []) {
   /** Notifies the quiet room of the first attempt of an effect, by its address. @type {Map<string, () => void>} */
   const awaited = new Map()
   /** `answer` handles the webhooks of the busy room. @type {{ answer: Answer }} */
@@ -30,22 +32,25 @@ export async function startRooms(conflux) {
   const server = createServer(async (request, response) => {
     // A leader that is killed may leave a request incomplete.
     const body = /** @type {{ room: string, data: { to: string } } | undefined} */ (await json(request).catch(() => {}))
-    if (body?.room === 'busy') return receiver.answer(response, String(request.headers['webhook-id']))
+    if (body?.room.startsWith('busy')) return receiver.answer(response, String(request.headers['webhook-id']))
     if (body) awaited.get(body.data.to)?.()
     response.end()
   })
-  const flags = ['--effect', `mail=http://127.0.0.1:${await listen(server)}/hook`, '--room-bytes-max', `${2 ** 31}`]
+  const flags = ['--effect', `mail=http://127.0.0.1:${await listen(server)}/hook`, '--room-bytes-max', `${2 ** 31}`, ...moreFlags]
   const prefix = `c${started++}`
   const cluster = await startCluster({ subject: 'script', conflux, server: '' }, 'neighbours.js', flags, ['a', 'b', 'c'].map((id) => prefix + id))
   /** @type {Awaited<ReturnType<typeof cluster.signIn>>[]} */
   const clients = []
 
-  /** Opens a page in a room. @param {'busy' | 'quiet'} room @param {typeof cluster.nodes[0]} [node] */
-  async function open(room, node) {
-    const client = await cluster.signIn(node)
+  /** Signs in a guest until `closePages`. @param {typeof cluster.nodes[0]} [node] @param {string} [address] @param {() => void} [onError] */
+  async function guest(node, address, onError) {
+    const client = await cluster.signIn(node, address, onError)
     clients.push(client)
-    return client.room(room)
+    return client
   }
+
+  /** Opens a page in a room. @param {'busy' | 'quiet'} room @param {typeof cluster.nodes[0]} [node] @param {string} [address] */
+  const open = async (room, node, address) => (await guest(node, address)).room(room)
 
   /** Calls a method of the busy room over HTTP. @param {string} method @param {unknown[]} args @param {typeof cluster.nodes[0]} [node] */
   const perform = (method, args, node) => cluster.ask('/perform', { room: 'busy', method, args }, node)
@@ -68,9 +73,15 @@ export async function startRooms(conflux) {
     return /** @type {number} */ (ms)
   }
 
-  /** Opens a page of the quiet room at each of `nodes`. Returns a function that measures them until `ended` settles. */
-  async function openQuietRoom(nodes = cluster.nodes) {
-    const pages = await Promise.all(nodes.map((node) => open('quiet', node)))
+  /**
+   * Opens a page of the quiet room at each of `nodes`. Returns a function that measures them until `ended` settles.
+   *
+   * @param {Quiet} [quiet]
+   */
+  async function openQuietRoom(nodes = cluster.nodes, { address, homes } = {}) {
+    const guests = await Promise.all(nodes.map((node) => guest(node, address)))
+    const pages = guests.map((client) => client.room('quiet'))
+    let visits = 0
     await pages[0].perform('count', [])
     await Promise.all(pages.map((page) => page.view('counter', []).ready()))
 
@@ -81,7 +92,8 @@ export async function startRooms(conflux) {
       const timer = setInterval(() => {
         const [page, begun] = [pages[calls.length % pages.length], performance.now()]
         if (calls.length % CALLS_PER_EFFECT === 0) starts.push(timeEffect(page))
-        calls.push(page.perform('count', []).catch(() => failures++).then(() => performance.now() - begun))
+        const room = homes ? guests[calls.length % pages.length].room(`home-${visits++ % homes}`) : page
+        calls.push(room.perform('count', []).catch(() => failures++).then(() => performance.now() - begun))
       }, CALL_EVERY_MS)
       await Promise.all([ended, sleep(2 * CALL_EVERY_MS)]).finally(() => clearInterval(timer))
       return { calls: await Promise.all(calls), starts: await Promise.all(starts), failures }
@@ -98,7 +110,7 @@ export async function startRooms(conflux) {
     server.close().closeAllConnections()
   }
 
-  return { ...cluster, receiver, open, perform, fill, openQuietRoom, closePages, stop }
+  return { ...cluster, receiver, guest, open, perform, fill, openQuietRoom, closePages, stop }
 }
 
 /** @typedef {Awaited<ReturnType<typeof startRooms>>} Rooms */

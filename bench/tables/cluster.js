@@ -9,7 +9,7 @@ import { fail, freePorts, start, until } from './processes.js'
 let sockets = 0
 
 /** Ends the measurement. The client would catch an error that is thrown directly. @param {Error} error */
-const onError = (error) => queueMicrotask(() => fail(error))
+const failLater = (error) => queueMicrotask(() => fail(error))
 
 /** Connects from a loopback address of its own, because nodes limit each address. */
 class SpreadWebSocket extends WebSocket {
@@ -17,6 +17,14 @@ class SpreadWebSocket extends WebSocket {
   constructor(url) {
     const nth = sockets++
     super(url, { localAddress: `127.1.${Math.floor(nth / 250) % 250}.${nth % 250 + 1}` })
+  }
+}
+
+/** Returns a class of sockets that all connect from one address. @param {string} localAddress */
+const socketsFrom = (localAddress) => class extends WebSocket {
+  /** @param {string} url */
+  constructor(url) {
+    super(url, { localAddress })
   }
 }
 
@@ -65,9 +73,9 @@ export async function startCluster({ subject, conflux, server }, script, flags =
 
   let users = 0
 
-  /** Signs in a new guest. By default, guests are spread evenly over the nodes. @param {{ users: string }} [node] */
-  async function signIn(node = nodes[users++ % nodes.length]) {
-    const client = connect(`http://${node.users}`, { WebSocket: SpreadWebSocket, guest: randomBytes(16).toString('hex'), onError })
+  /** Signs in a new guest. By default, guests are spread evenly over the nodes. @param {{ users: string }} [node] @param {string} [address] */
+  async function signIn(node = nodes[users++ % nodes.length], address, onError = failLater) {
+    const client = connect(`http://${node.users}`, { WebSocket: address ? socketsFrom(address) : SpreadWebSocket, guest: randomBytes(16).toString('hex'), onError })
     await client.ready()
     return client
   }

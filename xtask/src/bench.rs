@@ -16,7 +16,7 @@ Commands:
   users     10,000 users' sockets, and transfers over sockets against PostgreSQL; writes bench/USERS.md
   tables    a card game in many rooms, against Colyseus and plain ws, and the limits of rooms; writes bench/TABLES.md
   neighbours
-            how much one room that saturates methods, views or effects delays another, and a backlog of effects; prints tables
+            how much a busy room, a greedy stranger or a backlog of effects delays a quiet user; prints tables
   large     a post among 300 viewers, in a room with 200,000 messages and in one with 200; prints a table
   sleep     two million rooms of 2 KB on nodes with 512 MB; prints a table. It needs root, and 30 GB of disk
   scale     3, 6 and 9 nodes with 0.15 cores each, with one log and with three; prints tables. It needs root
@@ -45,7 +45,7 @@ Options:
   --callers N,...        the numbers of concurrent callers, one row each (default: 1,16,64,256,1024,4096; transfer: 1,16,64,256)
   --accounts N           the number of accounts (default: 100000)
   --only SECTION         users: sockets or transfers; tables: any of load, quiet, cost, size, failover, timers and webhooks;
-                         neighbours: any of methods, views, effects and backlog; devtools: any of load, audit, history, past and large;
+                         neighbours: any of methods, views, effects, payers and backlog; devtools: any of load, audit, history, past and large;
                          server: any of signals, routes and effects; scale: any of tables and calls;
                          sleep: any of calls, restart, away, repair and upgrade, or small for ten million small rooms
   --subjects NAME,...    users: rust, script, postgres; tables: ws, colyseus, rust, script, single. A partial run writes no page
@@ -122,15 +122,15 @@ pub(crate) fn bench(root: &Path, words: &[&str]) -> Result<(), Failure> {
     if let ["tables", rest @ ..] = words {
         return tables(root, rest);
     }
-    if let [name @ ("neighbours" | "large" | "sleep"), rest @ ..] = words {
+    if let [name @ ("large" | "sleep"), rest @ ..] = words {
         return of_scripts(root, name, rest, || Ok(()));
     }
     if let ["scale", rest @ ..] = words {
         let why = "it forwards sockets: `sudo apt-get install nginx`";
         return of_scripts(root, "scale", rest, || package(root, "nginx", on_path("nginx"), why));
     }
-    if let ["server", rest @ ..] = words {
-        return of_scripts(root, "server", rest, || install_package(root));
+    if let [name @ ("neighbours" | "server"), rest @ ..] = words {
+        return of_scripts(root, name, rest, || install_package(root));
     }
     if let ["devtools", rest @ ..] = words {
         return of_scripts(root, "devtools", rest, || install_browser(root));

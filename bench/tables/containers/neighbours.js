@@ -1,7 +1,7 @@
 // The container of bench/neighbours: a counter, a slow method, a chat with a slow view, and the outbox of the effects guide.
 export const rooms = true
 
-export const initialState = { counter: 0, messages: [], outbox: {}, welcomed: [] }
+export const initialState = { counter: 0, messages: [], outbox: {}, welcomed: [], due: null }
 
 export const methods = {
   count: () => ({ type: 'COUNTED' }),
@@ -13,19 +13,29 @@ export const methods = {
   say: ({ caller }, count) => ({ type: 'SAID', from: caller, count }),
   signUp: ({ elapsed }, address, count) => ({ type: 'SIGNED_UP', address, count, until: elapsed + 86_400_000 }),
   cancel: () => ({ type: 'CANCELLED' }),
+  remind: (context, due) => ({ type: 'REMINDED', due }),
+  refuse: (context, steps) => context.reject(String(methods.work(context, steps).sum)),
 }
 
-export const internal = { sent: (context, id) => ({ type: 'SENT', id }) }
+export const internal = {
+  sent: (context, id) => ({ type: 'SENT', id }),
+  nightly: (context) => ({ ...methods.signUp(context, 'nobody@example.com', 1), due: null }),
+}
 
 export const views = {
   counter: ({ state }) => state.counter,
   unread: ({ state, caller }) => state.messages.filter(({ from }) => from !== caller).length,
+  without: ({ state }, sender) => state.messages.filter(({ from }) => from !== sender).length,
   welcomed: ({ state }) => state.welcomed.length,
 }
 
+export const signals = { cursor: (context, value) => value }
+export const audience = () => true
+export const wake = ({ due }) => (due === null ? null : { time: due, method: 'nightly' })
 export const effects = ({ outbox }) => outbox
 
-export function reduce(state, { type, from, count, address, until, id }, { uuid }) {
+export function reduce(state, { type, from, count, address, until, id, due }, { uuid }) {
+  if (due !== undefined) state.due = due
   if (type === 'COUNTED') state.counter += 1
   if (type === 'SAID') for (let nth = 0; nth < count; nth++) state.messages.push({ from, text: 'See you at the table at eight.' })
   if (type === 'SIGNED_UP') for (let nth = 0; nth < count; nth++) state.outbox[uuid()] = { run: 'mail', args: { to: address }, method: 'sent', until }
