@@ -13,8 +13,8 @@ const EVERY: usize = 5;
 pub(super) fn flip(file: &Path, offset: usize) -> Result<u64, String> {
     // The file exists only once a room has slept.
     let Ok(mut bytes) = fs::read(file) else { return Ok(0) };
-    let places = (0..bytes.len()).filter(|at| bytes[*at..].starts_with(KEY.0));
-    let places = Vec::from_iter(places.skip(offset % EVERY).step_by(EVERY));
+    let places = Vec::from_iter((0..bytes.len()).filter(|at| bytes[*at..].starts_with(KEY.0)));
+    let places = Vec::from_iter(places.iter().copied().skip(offset % places.len().clamp(1, EVERY)).step_by(EVERY));
     for at in &places {
         bytes[*at..][..KEY.1.len()].copy_from_slice(KEY.1);
     }
@@ -22,7 +22,16 @@ pub(super) fn flip(file: &Path, offset: usize) -> Result<u64, String> {
     Ok(places.len() as u64)
 }
 
+fn contains(file: &Path, key: &[u8]) -> bool {
+    fs::read(file).is_ok_and(|bytes| bytes.windows(key.len()).any(|window| window == key))
+}
+
+/// Returns whether a file has a place that [`flip`] would damage.
+pub(super) fn has_target(file: &Path) -> bool {
+    contains(file, KEY.0)
+}
+
 /// Returns whether a file has damage that [`flip`] has caused.
 pub(super) fn remains(file: &Path) -> bool {
-    fs::read(file).is_ok_and(|bytes| bytes.windows(KEY.1.len()).any(|window| window == KEY.1))
+    contains(file, KEY.1)
 }

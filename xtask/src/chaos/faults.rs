@@ -1,6 +1,6 @@
 //! Injects the planned faults and counts their actual effects.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
@@ -37,6 +37,8 @@ const EPOCH_FILE: &str = "epoch";
 pub(super) struct Tally {
     /// For each loss of the leader, the time until all other nodes served again.
     pub(super) leader_lost: Vec<Duration>,
+    /// The names of the nodes whose files were damaged.
+    pub(super) damaged: BTreeSet<String>,
     planned: BTreeMap<Kind, u64>,
     /// How often each kind had an effect.
     done: BTreeMap<Kind, u64>,
@@ -352,19 +354,26 @@ impl Faults<'_> {
 
     /// Damages the files of all nodes but one at once, and waits until none of the damage is left.
     fn damage(&mut self, spared: Who) -> Result<(), Halt> {
-        // A purge writes the file, and it cannot copy a damaged row.
         self.settle()?;
-        self.purge(false)?;
         let spared = self.cluster.find(spared);
         let hit = Vec::from_iter(self.cluster.world.members().into_iter().filter(|at| !spared.contains(at)));
         let files =
             Vec::from_iter(hit.iter().map(|at| self.cluster.directory.join(self.cluster.name(*at)).join("rooms")));
+        // A purge writes the file. It has no rooms while the players have drained the state, so repeat until it has some.
+        let deadline = Instant::now() + 2 * MEMBER_PATIENCE;
+        self.purge(false)?;
+        while !files.iter().any(|file| damage::has_target(file)) && Instant::now() < deadline {
+            self.pause(Duration::from_millis(500))?;
+            self.purge(false)?;
+        }
         let mut flipped = 0;
         for (at, file) in hit.iter().zip(&files) {
             self.cluster.kill(*at)?;
             flipped += damage::flip(file, *at)?;
+            self.tally.damaged.insert(self.cluster.name(*at).to_owned());
         }
         let deadline = Instant::now() + 2 * MEMBER_PATIENCE;
+        // A purge cannot copy a damaged row, so it makes the node find the damage.
         while let Some(file) = files.iter().find(|file| damage::remains(file)) {
             if Instant::now() > deadline {
                 return Err(Halt::Failed(format!("{} was not repaired, although another is whole", file.display())));

@@ -80,10 +80,9 @@ pub(super) fn play(directory: &Path, mut cluster: Cluster, options: &Options) ->
         cluster.end(&world.members())?;
     }
     cluster.stop();
-    // A node counts a repair by a whole copy as a divergence. The players compare the states in any case.
-    if !options.faults.contains(&Kind::Damage) {
-        record.divergences = watched.divergences;
-    }
+    // A node counts the repair of its file as a divergence.
+    record.divergences = watched.divergences;
+    record.divergences.retain(|node, _| !tally.damaged.contains(node));
     cluster.record_failures(&mut record);
 
     let mut wrong: Vec<String> = result.err().map(|halt| halt.failure("the plan was aborted")).into_iter().collect();
