@@ -1,7 +1,8 @@
 //! The answers to a page's calls, and how much of a failure each kind of page learns.
 
+use conflux_core::reason::Reason;
 use conflux_core::room_kind::NO_KIND;
-use conflux_core::{CallError, Failure, ViewError, reason};
+use conflux_core::{CallError, Failure, ViewError};
 use serde_json::{Value, json};
 
 use crate::api::json::JsonOutcome;
@@ -16,14 +17,14 @@ pub(super) enum Audience {
         reveals_errors: bool,
         /// The reason for any failure of a call whose room is missing or superfluous. It must not depend on the method,
         /// or it would show which internal methods exist.
-        misplaced: Option<&'static str>,
+        misplaced: Option<Reason>,
     },
 }
 
 /// Adds to `fields` what a user learns of a failure.
-pub(super) fn explained(mut fields: Value, reason: Option<&str>, revealed: Option<&Failure>) -> Value {
+pub(super) fn explained(mut fields: Value, reason: Option<Reason>, revealed: Option<&Failure>) -> Value {
     if let Some(reason) = reason {
-        fields["reason"] = reason.into();
+        fields["reason"] = json!(reason);
     }
     if let Some(Failure { message, at }) = revealed {
         (fields["message"], fields["at"]) = (json!(message), json!(at));
@@ -42,7 +43,7 @@ pub(super) fn refusal(error: ViewError, reveals_errors: bool) -> Value {
             error
         }
         ViewError::Failed(failure) => {
-            explained(json!({"code": "failed"}), reason::of(&failure.message), reveals_errors.then_some(&failure))
+            explained(json!({"code": "failed"}), Reason::of(&failure.message), reveals_errors.then_some(&failure))
         }
         _ => json!({"code": "failed"}),
     }
@@ -58,7 +59,7 @@ pub(super) fn invalid_call(number: u64, is_repeat: bool, error: &CallError, audi
     if let Audience::User { reveals_errors, misplaced } = audience {
         // Wrong arguments have the same reason, because only a method that exists can have them.
         let has_no_kind = matches!(error, CallError::Arguments { message, .. } if message.starts_with(NO_KIND));
-        let reason = misplaced.or(Some(if has_no_kind { reason::UNKNOWN_KIND } else { reason::UNKNOWN_METHOD }));
+        let reason = misplaced.or(Some(if has_no_kind { Reason::UnknownKind } else { Reason::UnknownMethod }));
         let failure = Failure { message: error.to_string(), at: None };
         return explained(json!({"number": number, "outcome": outcome}), reason, reveals_errors.then_some(&failure))
             .to_string();
@@ -96,7 +97,7 @@ pub(super) fn answer_of(number: u64, outcome: JsonOutcome, audience: Audience) -
         JsonOutcome::Failed(failure) => match audience {
             Audience::Operator => explained(json!({"outcome": "failed"}), None, Some(&failure)),
             Audience::User { reveals_errors, misplaced } => {
-                let reason = misplaced.or_else(|| reason::of(&failure.message));
+                let reason = misplaced.or_else(|| Reason::of(&failure.message));
                 explained(json!({"outcome": "failed"}), reason, reveals_errors.then_some(&failure))
             }
         },

@@ -20,9 +20,9 @@ use std::time::Duration;
 
 use conflux_core::bugs::{self, Bug};
 use conflux_core::ids::PageCall;
-use conflux_core::room_access::{HAS_NO_ROOMS, NEEDS_ROOM};
+use conflux_core::reason::Reason;
 use conflux_core::runtime::ViewValue;
-use conflux_core::{Caller, RoomName, ViewError, reason};
+use conflux_core::{Caller, RoomName, ViewError};
 use futures_util::FutureExt;
 use serde_json::Value;
 use tokio::sync::mpsc::UnboundedSender;
@@ -286,8 +286,9 @@ impl Page {
         if self.principal.is_operator() {
             return Audience::Operator;
         }
-        let problem = (has_room != self.has_rooms).then_some(if has_room { HAS_NO_ROOMS } else { NEEDS_ROOM });
-        Audience::User { reveals_errors: self.link.account.reveals_errors(), misplaced: problem.and_then(reason::of) }
+        let misplaced = if has_room { Reason::NoRooms } else { Reason::RoomRequired };
+        let misplaced = (has_room != self.has_rooms).then_some(misplaced);
+        Audience::User { reveals_errors: self.link.account.reveals_errors(), misplaced }
     }
 
     /// Counts time that the transport has spent on an update as time for views.

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use conflux_core::reason::Reason;
 use conflux_core::runtime::{Liveness, Reader};
-use conflux_core::{Caller, Failure, RoomName, ViewError, reason};
+use conflux_core::{Caller, Failure, RoomName, ViewError};
 use serde_json::{Value, json};
 
 use crate::api::json::JsonViews;
@@ -34,7 +35,7 @@ impl Signal {
     pub(super) fn over_limit(&self, message: String, account: &dyn Account) -> String {
         account.log("user_signal", &message);
         let revealed = account.reveals_errors().then_some(Failure { message, at: None });
-        self.refused(explained(json!({"code": "failed"}), Some(reason::LIMIT), revealed.as_ref()))
+        self.refused(explained(json!({"code": "failed"}), Some(Reason::Limit), revealed.as_ref()))
     }
 }
 

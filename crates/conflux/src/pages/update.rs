@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conflux_core::bugs::{self, Bug};
+use conflux_core::reason::Reason;
 use conflux_core::runtime::{Liveness, Reader, Trace, ViewValue};
-use conflux_core::{Failure, Index, RoomName, VIEW_BYTES_MAX, ViewError, reason};
+use conflux_core::{Failure, Index, RoomName, VIEW_BYTES_MAX, ViewError};
 use serde_json::{Value, json};
 use smol_str::SmolStr;
 
@@ -218,7 +219,7 @@ pub(super) struct Round<'a> {
     pub(super) shared_time: Duration,
 }
 
-fn failed(reason: Option<&str>, revealed: Option<&Failure>) -> Content {
+fn failed(reason: Option<Reason>, revealed: Option<&Failure>) -> Content {
     Content::Error(explained(json!({"code": "failed"}), reason, revealed).to_string())
 }
 
@@ -269,7 +270,7 @@ impl<'a> Round<'a> {
                 let message = "the views of one page exceed the limit for their size, arguments or time";
                 account.log("user_view", message);
                 let revealed = account.reveals_errors().then(|| Failure { message: message.into(), at: None });
-                view.sent.insert(Rendered::own(failed(Some(reason::LIMIT), revealed.as_ref()))).clone()
+                view.sent.insert(Rendered::own(failed(Some(Reason::Limit), revealed.as_ref()))).clone()
             });
             view.is_stale = false;
             view.is_late = now.is_failed() && (begun.used() > LATE || self.state.is_unreadable(view.room()));

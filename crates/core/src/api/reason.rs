@@ -1,7 +1,7 @@
 //! The kinds of failure that a user may learn.
 //!
-//! The log stores only a failure's text, and older leaders write no more than that. The kind is therefore read from the
-//! text, and the code that writes such a text uses the constants of this module.
+//! [`Failure`](crate::Failure) and the public enums that contain it are exhaustive, so they cannot gain a field for the
+//! [`Reason`]. [`Reason::of`] reads it from the text, and the code that writes such a text uses the constants of this module.
 
 use crate::api::room_access::{HAS_NO_ROOMS, NEEDS_ROOM};
 use crate::api::room_kind::NO_KIND;
@@ -20,27 +20,47 @@ pub(crate) const NO_VIEW: &str = "there is no view";
 pub(crate) const NO_SIGNAL: &str = "there is no signal";
 const NO_METHOD: &str = "there is no method \"";
 
-/// The reason for a method that does not exist. An internal one must look the same.
-pub const UNKNOWN_METHOD: &str = "unknown_method";
-/// The reason for a room whose name has no kind.
-pub const UNKNOWN_KIND: &str = "unknown_kind";
-/// The reason for any limit of time, memory or size.
-pub const LIMIT: &str = "limit";
+/// The kind of a failure. It is serialized as the `reason` that pages and server functions get.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Reason {
+    /// The container has rooms, and the call names none.
+    RoomRequired,
+    /// The call names a room, and the container has none.
+    NoRooms,
+    /// The method does not exist. An internal one must look the same.
+    UnknownMethod,
+    /// The room's name has no kind.
+    UnknownKind,
+    /// The view does not exist.
+    UnknownView,
+    /// The signal does not exist.
+    UnknownSignal,
+    /// The call would create one room too many.
+    TooManyRooms,
+    /// The room is too large.
+    RoomFull,
+    /// A limit of time, memory or size was exceeded.
+    Limit,
+}
 
-/// Returns the `reason` that a page gets for a failure with this text, or `None` for a bug in the container.
-#[must_use]
-pub fn of(message: &str) -> Option<&'static str> {
-    Some(match message {
-        NEEDS_ROOM => "room_required",
-        HAS_NO_ROOMS => "no_rooms",
-        INTERNAL => UNKNOWN_METHOD,
-        _ if message.starts_with(NO_METHOD) => UNKNOWN_METHOD,
-        _ if message.starts_with(NO_KIND) => UNKNOWN_KIND,
-        _ if message.starts_with(NO_VIEW) => "unknown_view",
-        _ if message.starts_with(NO_SIGNAL) => "unknown_signal",
-        _ if message.starts_with(TOO_MANY_ROOMS) => "too_many_rooms",
-        _ if message.ends_with(ROOM_FULL) => "room_full",
-        _ if [STOPPED, ACTION_TOO_LARGE, VIEW_TOO_LARGE].iter().any(|part| message.contains(part)) => LIMIT,
-        _ => return None,
-    })
+impl Reason {
+    /// Returns the kind of the failure with this text, or `None` for a bug in the container.
+    #[must_use]
+    pub fn of(message: &str) -> Option<Reason> {
+        let is_limit = || [STOPPED, ACTION_TOO_LARGE, VIEW_TOO_LARGE].iter().any(|part| message.contains(part));
+        Some(match message {
+            NEEDS_ROOM => Reason::RoomRequired,
+            HAS_NO_ROOMS => Reason::NoRooms,
+            INTERNAL => Reason::UnknownMethod,
+            _ if message.starts_with(NO_METHOD) => Reason::UnknownMethod,
+            _ if message.starts_with(NO_KIND) => Reason::UnknownKind,
+            _ if message.starts_with(NO_VIEW) => Reason::UnknownView,
+            _ if message.starts_with(NO_SIGNAL) => Reason::UnknownSignal,
+            _ if message.starts_with(TOO_MANY_ROOMS) => Reason::TooManyRooms,
+            _ if message.ends_with(ROOM_FULL) => Reason::RoomFull,
+            _ if is_limit() => Reason::Limit,
+            _ => return None,
+        })
+    }
 }

@@ -287,7 +287,7 @@ fn answer_of_query(result: Result<ViewValue, ViewError>) -> String {
 
 fn failed(error: &conflux::Failure) -> String {
     let mut answer = json!({"code": "failed", "message": error.to_string()});
-    conflux::reason::of(&error.message).into_iter().for_each(|reason| answer["reason"] = reason.into());
+    conflux::reason::Reason::of(&error.message).into_iter().for_each(|reason| answer["reason"] = json!(reason));
     answer.to_string()
 }
 
