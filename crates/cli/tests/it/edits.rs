@@ -115,6 +115,24 @@ fn an_edit_that_sleeping_rooms_would_miss_is_refused() {
 }
 
 #[test]
+fn an_edit_is_refused_for_a_kind_whose_rooms_all_sleep() {
+    let script = |initial: &str| {
+        let kinds = "export const rooms = { awake: { initialState, methods, reduce }, asleep: { initialState: other, methods, reduce } }";
+        format!("{}const other = {initial}\n{kinds}", BEFORE.replace("export ", ""))
+    };
+    let mut dev = Dev::of(&script("{ words: [] }"), "watched-kind-sleeps", &["--nodes", "1", "--rooms-awake", "1"]);
+    for room in ["asleep/1", "awake/1", "awake/2"] {
+        dev.ask(&format!(":room {room}"));
+        dev.ask("append \"foo\"");
+    }
+    dev.place.write("app.js", script("{ words: [] } // A comment."));
+    dev.wait_for("was edited and reloaded");
+    dev.place.write("app.js", script("{ words: [], tags: [] }"));
+    assert!(dev.wait_for("the code from before").contains("rooms sleep"));
+    dev.end();
+}
+
+#[test]
 fn the_state_survives_a_code_edit() {
     let mut dev = Dev::start("watched", &[]);
     assert_eq!(dev.ask("append \"foo\"")["index"], 1);

@@ -133,6 +133,10 @@ impl<C: Container> DiskImage<C> {
                 if let Some(rows) = rows {
                     image.store.set_sleeping(rows.sleeping()?);
                 }
+                if image.written_by.is_some() {
+                    let (checked, index) = (image.store.all_rooms().check_sleeping_kinds(), image.store.index());
+                    checked.map_err(|error| Unfit::Code { index, what: error.to_string() })?;
+                }
                 DiskImage { last: meta.last_log_id, ..image }
             }
             None => {

@@ -14,6 +14,7 @@ use crate::base::transition::Transition;
 use crate::base::{on_copy, panics};
 use crate::state::rows::{RoomError, RowChange, after};
 use crate::state::sleeping::Sleeping;
+use crate::value::payload::Payload;
 
 /// A pass over all sleeping rooms takes this many at a time, or this many bytes. A container inside Node runs no call while
 /// it works on them.
@@ -47,6 +48,10 @@ pub fn has_same_versions<C: Container>(before: &C, next: &C) -> bool {
 pub const NEEDS_VERSION: &str =
     "`migrate` changes rooms, but runs for those that sleep only with a new `version`: raise it";
 
+/// The error for changed code that would have to convert sleeping rooms without an upgrade.
+pub(crate) const ROOMS_SLEEP: &str =
+    "rooms sleep, and only an upgrade converts them: continue with the code that wrote the data, and then upgrade";
+
 /// Returns whether sleeping rooms must be converted for an upgrade: a version, the kinds or an initial state changes.
 pub fn converts<C: Container>(before: &C, next: &C) -> bool {
     let initial = |container: &C| {
@@ -54,7 +59,7 @@ pub fn converts<C: Container>(before: &C, next: &C) -> bool {
         let save = |room: RoomName| Some((room.clone(), rooms.save_room(&empty, &room).ok()?.into()));
         let saved: Option<Vec<_>> = room_kind::one_of_each(rooms.kinds(), "any").into_iter().map(save).collect();
         // Unlike the bytes, the digest does not depend on the order of a `HashMap`.
-        crate::value::payload::Payload::digest(&rooms.state_of(&empty, &saved?).ok()?).ok()
+        Payload::digest(&rooms.state_of(&empty, &saved?).ok()?).ok()
     };
     !has_same_versions(before, next)
         || !panics::caught("writing it", || initial(before).is_some_and(|it| Some(it) == initial(next)))
@@ -250,6 +255,26 @@ impl<C: Container> AllRooms<C> {
         };
         let converted = earlier.map(convert).transpose().map_err(|failure: Failure| unreadable(room, failure))?;
         Ok(Transition::Load { converted: converted.filter(|(_, bytes)| *bytes != row.bytes), row })
+    }
+
+    /// Checks, for data that other code has written, that the running code needs no conversion of the sleeping rooms.
+    /// Loading a snapshot tests that on the rooms that are awake, so this tries one room of each kind that has none.
+    pub fn check_sleeping_kinds(&self) -> Result<(), RoomError> {
+        let Some(rooms) = self.container.rooms().filter(|_| self.sleeping.count() > 0) else { return Ok(()) };
+        let awake = rooms.names(&self.state);
+        for kind in rooms.kinds().iter().filter(|kind| awake.iter().all(|room| room.kind() != kind.name)) {
+            // Damage is reported by the pass that reads every row.
+            let prefix = format!("{}/", kind.name);
+            let first = self.sleeping_names(&prefix, prefix.clone(), 1).unwrap_or_default().pop();
+            let Some(room) = first.or_else(|| RoomName::new(&kind.name).ok()) else { continue };
+            let Ok(state) = self.state_with(Some(&room)) else { continue };
+            let mut migrated = C::State::clone(&state);
+            let result = panics::caught("migrate", || self.container.migrate(self.container.version(), &mut migrated));
+            if result.is_ok() && Payload::digest(&migrated).ok() != Payload::digest(&*state).ok() {
+                return Err(RoomError(ROOMS_SLEEP.into()));
+            }
+        }
+        Ok(())
     }
 
     /// Returns the first `limit` names that start with `prefix` and follow `last`, or `None` if the container has no rooms.

@@ -32,12 +32,12 @@ use crate::log::batch::BatchError;
 use crate::log::edition::Editions;
 use crate::log::level::{FORMAT_LEVEL_MIN, OWNERS_LEVEL, SLEEP_LEVEL, SettledFiles, read_level};
 use crate::log::roster::Roster;
-use crate::state::all_rooms::{Sweep, converts};
+use crate::state::all_rooms::{ROOMS_SLEEP, Sweep, converts};
 use crate::state::rows::Stream;
 use crate::state::session::Sessions;
 use crate::state::sleeping::Sleeping;
 use crate::state::snapshot_rows::{BEGIN_BYTES, RowsHead, WITH_CODE_AND_ROWS, WITH_ROWS};
-use crate::state::store::{Code, GENERATION_MAX, Halt, ROOMS_SLEEP, Store};
+use crate::state::store::{Code, GENERATION_MAX, Halt, Store};
 use crate::value::message_pack::Outline;
 use crate::value::payload::Payload;
 

@@ -32,10 +32,6 @@ pub const GENERATION_MAX: u64 = (1 << 53) - 1;
 /// to expose nondeterministic reducers: see [`Store::apply_made`].
 const REDUCED_AGAIN: u64 = 16;
 
-/// The error for data with sleeping rooms that other code is to continue with.
-pub(crate) const ROOMS_SLEEP: &str =
-    "rooms sleep, and only an upgrade converts them: continue with the code that wrote the data, and then upgrade";
-
 /// Specifies which code may have produced the batches and snapshots that a store accepts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Code {
