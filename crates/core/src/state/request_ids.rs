@@ -215,7 +215,8 @@ impl<C: Container> ChosenIds<C> {
         let owned = owned.map_while(|(stored, entry)| Some((stored.strip_prefix(&start)?, entry)));
         let mut owned = owned.filter(|(owner, _)| !owner.contains(OWNER_MARK)).map(|(_, entry)| entry.outcome.clone());
         let first = self.find(id).map(|(_, outcome)| outcome);
-        first.or_else(|| owned.next().map(|outcome| if owned.next().is_some() { outcome.erased() } else { outcome }))
+        first
+            .or_else(|| owned.next().map(|outcome| if owned.next().is_some() { Outcome::forgotten() } else { outcome }))
     }
 
     /// Returns whether an id was stored before ids had owners.

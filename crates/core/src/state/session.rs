@@ -234,7 +234,7 @@ impl<C: Container> Sessions<C> {
 
     /// Looks up a call by its chosen request id. Returns `None` if the id is not yet known or has expired. The outcome
     /// may be [forgotten](Outcome::is_forgotten). If several callers have used the id, it is that of an operator's call, or
-    /// else of the latest one.
+    /// else it is forgotten.
     #[must_use]
     pub fn find_chosen(&self, id: &str) -> Option<Outcome<C>> {
         self.chosen.find_of_any_owner(id)
