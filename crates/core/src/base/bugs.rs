@@ -115,11 +115,13 @@ pub enum Bug {
     LogIsNeverCompacted,
     /// A node never repairs its damaged cold store.
     DamageStays,
+    /// The leader charges a slow call to its room only, so its address can go on in other rooms.
+    AddressNeverPays,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 51] = [
+    pub const ALL: [Bug; 52] = [
         Bug::NoChainCheck,
         Bug::SessionsLostInSnapshot,
         Bug::SessionsExpireByLocalClock,
@@ -171,6 +173,7 @@ impl Bug {
         Bug::TrialKeepsAction,
         Bug::LogIsNeverCompacted,
         Bug::DamageStays,
+        Bug::AddressNeverPays,
     ];
 }
 

@@ -57,17 +57,18 @@ impl<C: Container> Sleep<C> {
             .push(task.map(|done| done.flatten().unwrap_or_else(|error| failed(RoomError(error.to_string())))).boxed());
     }
 
-    /// Starts to read as many of `names` as the free threads take. They must not be in the state.
-    fn read(&mut self, is_called: bool, names: &[RoomName], store: &Store<C>, rooms: &mut Rooms, now: Now) {
+    /// Starts to read as many of `names` as the free threads take, and returns their number. They must not be in the state.
+    fn read(&mut self, is_called: bool, names: &[RoomName], store: &Store<C>, rooms: &mut Rooms, now: Now) -> usize {
         let threads = if is_called { THREADS } else { UNCALLED_THREADS };
         let share = names.len().div_ceil(threads).clamp(1, THREAD_ROOMS);
-        let mut names = names.iter();
+        let (mut names, mut begun) = (names.iter(), 0);
         while self.room_reads[usize::from(is_called)] < threads {
             let begin = |room: &RoomName| Some((rooms.begin_read(room, now.instant)?, room.clone()));
             let part = Vec::from_iter(names.by_ref().filter_map(begin).take(share));
             if part.is_empty() {
-                return;
+                break;
             }
+            begun += part.len();
             let (all, copy, unmeasured_max) = (store.all_rooms(), part.clone(), rooms.unmeasured_max());
             let read =
                 move |(ticket, room)| (ticket, look_up(&all, &room, unmeasured_max).unwrap_or_else(Found::Unreadable));
@@ -78,6 +79,7 @@ impl<C: Container> Sleep<C> {
             self.room_reads[usize::from(is_called)] += 1;
             self.spawn(move || Read::Rooms(is_called, part.into_iter().map(read).collect()), failed);
         }
+        begun
     }
 
     /// Starts to read the rooms that calls wait for. The scheduler names the others again.
@@ -90,17 +92,22 @@ impl<C: Container> Sleep<C> {
         if scheduler.is_paused(now.instant) || is_disk_full(store) {
             return;
         }
-        let (rooms, has_sleepers) = (&mut scheduler.rooms, store.sleeping().count() > 0);
+        let (Scheduler { rooms, pace, .. }, has_sleepers) = (scheduler, store.sleeping().count() > 0);
         for cause in Cause::ALL {
             let awake_max = if cause == Cause::Visit || !has_sleepers { usize::MAX } else { self.uncalled_max(store) };
             while self.room_reads[0] < UNCALLED_THREADS {
                 let may_sleep = |room: &RoomName| {
                     has_sleepers && store.container().rooms().is_some_and(|it| !it.contains(store.state(), room))
                 };
-                let unread = rooms.unread(cause, awake_max).take(UNCALLED_THREADS * THREAD_ROOMS).cloned();
+                let is_paced = cause != Cause::Visit && has_sleepers;
+                let most = if is_paced { pace.allowance(now.instant) } else { usize::MAX };
+                let unread = rooms.unread(cause, awake_max).take(most.min(UNCALLED_THREADS * THREAD_ROOMS)).cloned();
                 let (names, others): (Vec<_>, Vec<_>) = unread.partition(may_sleep);
                 others.iter().for_each(|room| rooms.dismiss(room));
-                self.read(false, &names, store, rooms, now);
+                let begun = self.read(false, &names, store, rooms, now);
+                if is_paced {
+                    pace.charge_reads(begun, now.instant);
+                }
                 if others.is_empty() {
                     break;
                 }

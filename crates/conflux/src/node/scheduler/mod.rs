@@ -4,6 +4,7 @@
 //! reports what has happened, and asks which rooms to read, to measure and to put to sleep.
 //! `docs/internals/limits.md` lists the limits with their reasons.
 
+mod pace;
 mod payers;
 mod rooms;
 mod sizes;
@@ -18,8 +19,9 @@ use conflux_core::bugs::{self, Bug};
 use conflux_core::{Failure, RoomName, SessionKey};
 use tokio::time::Instant;
 
-use self::payers::Payers;
+use self::pace::Pace;
 pub(crate) use self::payers::{Maker, Payer};
+use self::payers::{Payers, TURN_BYTES};
 use self::rooms::Lookup;
 pub(crate) use self::rooms::{Cause, Found, Rooms, Sleeper, Unloaded};
 pub(crate) use self::turns::BATCH_TIME_MAX;
@@ -31,9 +33,6 @@ pub(crate) const READ_GRACE: Duration = Duration::from_millis(2);
 
 /// A read that takes this long counts as failed.
 const READ_TIME_MAX: Duration = Duration::from_secs(10);
-
-/// The number of one payer's calls for which rooms are read at a time.
-const PAYER_READS_MAX: usize = 16;
 
 /// The rows of a batch's sleeping rooms are parsed on the leader's task. No further one is added beyond this size.
 const TRIAL_BYTES_MAX: usize = 1 << 20;
@@ -152,12 +151,14 @@ struct Pass<'a> {
     /// The sleeping rooms whose calls are ready, the size of their rows, and whether others were left for the next batch.
     tried: BTreeSet<&'a RoomName>,
     tried_bytes: usize,
+    tried_by_payer: BTreeMap<Option<Payer>, usize>,
     has_more: bool,
 }
 
 /// Lasts for one term as the leader.
 pub(crate) struct Scheduler {
     pub(crate) rooms: Rooms,
+    pub(crate) pace: Pace,
     payers: Payers,
     turns: Turns,
     rooms_max: usize,
@@ -169,7 +170,7 @@ pub(crate) struct Scheduler {
 impl Scheduler {
     pub(crate) fn new(rooms_max: usize, room_bytes_max: usize) -> Scheduler {
         let (rooms, payers, turns) = (Rooms::new(room_bytes_max), Payers::default(), Turns::default());
-        Scheduler { rooms, payers, turns, rooms_max, fail_at: None, paused_until: None }
+        Scheduler { rooms, pace: Pace::default(), payers, turns, rooms_max, fail_at: None, paused_until: None }
     }
 
     /// Returns whether any `calls` calls of operators and users may run, so that [`schedule`](Self::schedule) can be skipped.
@@ -191,6 +192,10 @@ impl Scheduler {
     /// Answers for each call. At most `most` of them run.
     pub(crate) fn schedule(&mut self, asks: &[Ask<'_>], most: usize, facts: Facts, now: Instant) -> Schedule {
         let mut pass = Pass::default();
+        // Timers cause `room` effects themselves.
+        if asks.iter().any(|ask| !matches!(ask.maker, Maker::RoomEffect(_))) {
+            self.pace.note_call(now);
+        }
         self.charge_reads(asks, now);
         let mut findings = Vec::from_iter(asks.iter().map(|ask| self.examine(ask, &mut pass, facts, now)));
         self.take_turns(asks, &mut findings, now);
@@ -198,7 +203,8 @@ impl Scheduler {
         pass.reads.sort_by_key(|(nth, _)| *nth);
         let reads = pass.reads.into_iter().map(|(_, room)| room.clone()).collect();
         let mut schedule = Schedule { reads, ..place(asks, findings, most, facts, now) };
-        schedule.has_more |= pass.has_more;
+        // The leader takes no new calls while it has more, so this must not last for a whole read.
+        schedule.has_more |= pass.has_more && schedule.verdicts.contains(&Verdict::Run);
         for (ask, verdict) in asks.iter().zip(&schedule.verdicts) {
             if let (Maker::RoomEffect(bytes), Some((room, _)), Verdict::Run) = (ask.maker, ask.room, verdict) {
                 self.rooms.receive(room, bytes);
@@ -286,7 +292,8 @@ impl Scheduler {
         Err(match self.rooms.lookup(room) {
             None if ask.payer.is_some_and(|payer| self.payers.owes_bytes(payer, now)) => Finding::Delayed(Delay::Payer),
             None => {
-                pass.reads.extend((ask.payer.is_none() || *nth < PAYER_READS_MAX).then_some((*nth, room)));
+                let may_read = ask.payer.is_none_or(|payer| *nth < self.payers.reads_max(payer));
+                pass.reads.extend(may_read.then_some((*nth, room)));
                 Finding::Delayed(if now - ask.since < READ_TIME_MAX { Delay::Read } else { Delay::Disk })
             }
             Some(Lookup { found: None, .. }) if bugs::is(Bug::UnreadMeansMissing) => return Ok(None),
@@ -295,13 +302,16 @@ impl Scheduler {
             }
             Some(Lookup { found: Some(Found::Missing), .. }) => return Ok(None),
             Some(Lookup { found: Some(Found::Sleeper(sleeper)), .. }) => {
-                if pass.tried_bytes < TRIAL_BYTES_MAX && pass.tried.insert(room) {
+                let own_bytes = pass.tried_by_payer.entry(ask.payer).or_default();
+                let has_turn = ask.payer.is_none() || *own_bytes < TURN_BYTES;
+                if has_turn && pass.tried_bytes < TRIAL_BYTES_MAX && pass.tried.insert(room) {
                     pass.tried_bytes += sleeper.bytes();
+                    *own_bytes += sleeper.bytes();
                 }
                 if pass.tried.contains(room) {
                     return Ok(Some(sleeper));
                 }
-                pass.has_more = true;
+                pass.has_more |= has_turn;
                 Finding::Delayed(Delay::Read)
             }
             Some(Lookup { found: Some(Found::Unreadable(unloaded)), .. }) => {
@@ -371,7 +381,10 @@ impl Scheduler {
     /// Records that a sleeping room was loaded. `is_called` is whether a call needs it.
     pub(crate) fn enter(&mut self, room: &RoomName, is_called: bool, now: Instant) {
         let json_bytes = self.rooms.sleeper(room).and_then(|sleeper| sleeper.json_bytes);
-        self.rooms.enter(room, is_called);
+        let bytes = self.rooms.sleeper(room).map_or(0, Sleeper::bytes);
+        if self.rooms.enter(room, is_called).is_some() {
+            self.pace.charge_load(bytes, now);
+        }
         json_bytes.into_iter().for_each(|bytes| self.rooms.set_size(room, bytes, now));
     }
 

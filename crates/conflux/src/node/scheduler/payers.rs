@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use conflux_core::bugs::{self, Bug};
 use tokio::time::Instant;
 
 use super::turns::{MEMORY, calls_in, predict};
@@ -18,10 +19,16 @@ const FREE_TIME: Duration = Duration::from_micros(500);
 const SLOW_CALL: Duration = Duration::from_millis(250);
 
 /// A payer may have this many bytes of sleeping rooms read in a second, after a burst of `BYTES_BURST` at that rate. A
-/// loaded room counts `WRITE_FACTOR` times, because every node writes it to the log twice and to its file once.
+/// loaded room counts `LOAD_FACTOR` times more, because every node parses it, and writes it to the log, a snapshot and its file.
 const BYTES_PER_SECOND: u32 = 16 << 20;
 const BYTES_BURST: Duration = Duration::from_secs(2);
-const WRITE_FACTOR: u32 = 3;
+const LOAD_FACTOR: u32 = 7;
+
+/// The number of one payer's calls for which rooms are read at a time.
+pub(super) const READS_MAX: usize = 16;
+
+/// A batch takes no further sleeping room of a payer after this many bytes. Parsing and loading them takes about one turn.
+pub(super) const TURN_BYTES: usize = 64 << 10;
 
 /// The kind of party that made a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,6 +54,8 @@ struct Account {
     time_paid_at: Instant,
     bytes_paid_at: Instant,
     per_call: Duration,
+    /// The size of the last row that was read for the payer.
+    row_bytes: usize,
     /// When each of the payer's users last made a costly call.
     users: BTreeMap<u64, Instant>,
 }
@@ -85,6 +94,14 @@ impl Payers {
         self.accounts.get(&payer).is_some_and(|account| account.bytes_paid_at > now + BYTES_BURST)
     }
 
+    /// Returns how many of a payer's calls may have their rooms read at a time. A row is charged only after its read, so many
+    /// large ones at once would arrive as a burst.
+    pub(super) fn reads_max(&self, payer: Payer) -> usize {
+        self.accounts
+            .get(&payer)
+            .map_or(READS_MAX, |account| (TURN_BYTES / account.row_bytes.max(1)).clamp(1, READS_MAX))
+    }
+
     /// Selects the `calls` of a payer that fit into a turn, and returns the others. The user who has waited longest goes
     /// first.
     pub(super) fn select(
@@ -103,8 +120,13 @@ impl Payers {
     }
 
     fn account(&mut self, payer: Payer, now: Instant) -> &mut Account {
-        let new =
-            || Account { time_paid_at: now, bytes_paid_at: now, per_call: Duration::ZERO, users: BTreeMap::new() };
+        let new = || Account {
+            time_paid_at: now,
+            bytes_paid_at: now,
+            per_call: Duration::ZERO,
+            row_bytes: 0,
+            users: BTreeMap::new(),
+        };
         self.accounts.entry(payer).or_insert_with(new)
     }
 
@@ -118,7 +140,7 @@ impl Payers {
         if self.last.replace(payer).is_some_and(|last| last != payer) {
             self.shared_at = Some(now);
         }
-        let Some(payer) = payer else { return };
+        let Some(payer) = payer.filter(|_| !bugs::is(Bug::AddressNeverPays)) else { return };
         let is_shared = self.shared_at.is_some_and(|at| now - at < MEMORY);
         if time < if is_shared { FREE_TIME } else { SLOW_CALL } {
             // A few quick calls must not hide the slow ones among them.
@@ -133,9 +155,15 @@ impl Payers {
         }
     }
 
-    pub(super) fn charge_bytes(&mut self, payer: Payer, bytes: usize, is_written: bool, now: Instant) {
-        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).saturating_mul(if is_written { WRITE_FACTOR } else { 1 });
+    pub(super) fn charge_bytes(&mut self, payer: Payer, bytes: usize, is_loaded: bool, now: Instant) {
         let account = self.account(payer, now);
-        account.bytes_paid_at = account.bytes_paid_at.max(now) + Duration::from_secs(bytes.into()) / BYTES_PER_SECOND;
+        account.row_bytes = bytes;
+        account.bytes_paid_at = account.bytes_paid_at.max(now) + time_for(bytes, is_loaded);
     }
+}
+
+/// Returns the time in which a payer pays for reading or for loading a row.
+pub(super) fn time_for(bytes: usize, is_loaded: bool) -> Duration {
+    let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).saturating_mul(if is_loaded { LOAD_FACTOR } else { 1 });
+    Duration::from_secs(bytes.into()) / BYTES_PER_SECOND
 }

@@ -326,12 +326,14 @@ impl Rooms {
         self.tidy(room);
     }
 
-    /// Records that a sleeping room was loaded. `is_called` is whether a call needs it.
-    pub(super) fn enter(&mut self, room: &RoomName, is_called: bool) {
+    /// Records that a sleeping room was loaded. `is_called` is whether a call needs it. Returns the cause against which the
+    /// room counts.
+    pub(super) fn enter(&mut self, room: &RoomName, is_called: bool) -> Option<Cause> {
         let cause = self.unwant(room).filter(|cause| !is_called && *cause != Cause::Visit);
         self.set_loaded_for(room, cause);
         self.touch(room, cause.is_none());
         self.drop_lookup(room);
+        cause
     }
 }
 

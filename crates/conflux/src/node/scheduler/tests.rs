@@ -67,7 +67,9 @@ fn one_payers_reads_do_not_precede_anothers() {
     let rooms = Vec::from_iter((0..200).map(|nth| name(&format!("r{nth}"))));
     let asks = Vec::from_iter(rooms.iter().enumerate().map(|(nth, room)| ask(room, false, (nth as u64 / 199, 1), now)));
     let reads = scheduler.schedule(&asks, usize::MAX, SLEEPERS, now).reads;
-    assert_eq!((reads.len(), &reads[1]), (PAYER_READS_MAX + 1, &rooms[199]));
+    assert_eq!((reads.len(), &reads[1]), (payers::READS_MAX + 1, &rooms[199]));
+    scheduler.charge_load(Payer::Address(0), 100_000, now);
+    assert_eq!(scheduler.schedule(&asks, usize::MAX, SLEEPERS, now).reads, [rooms[0].clone(), rooms[199].clone()]);
 }
 
 #[test]
@@ -124,7 +126,7 @@ fn the_only_caller_is_not_limited() {
 #[test]
 fn an_address_that_loads_much_waits_only_for_sleeping_rooms() {
     let (mut scheduler, now, room) = (Scheduler::new(1000, 1000), Instant::now(), name("large"));
-    scheduler.charge_load(Payer::Address(1), 16 << 20, now);
+    scheduler.charge_load(Payer::Address(1), 6 << 20, now);
     let cold = scheduler.schedule(&[ask(&room, false, (1, 1), now)], 1, SLEEPERS, now);
     assert_eq!((cold.reads, cold.delays), (Vec::new(), vec![(0, Delay::Payer)]));
     assert_eq!(verdicts(&mut scheduler, &[ask(&room, true, (1, 1), now)], now), [RUN]);
@@ -145,19 +147,62 @@ fn a_read_outlives_the_record_of_a_load_that_was_never_committed() {
     assert!(scheduler.rooms.sleeper(&room).is_some() && scheduler.rooms.oldest(1, now).is_empty());
 }
 
+fn read_row(scheduler: &mut Scheduler, room: &RoomName, bytes: usize, now: Instant) {
+    let row = Row { bytes: vec![0; bytes].into(), alarms: Alarms { timer: None, tracks_presence: false } };
+    let found = Sleeper { load: Transition::Load { row, converted: None }, json_bytes: None, is_unswept: false };
+    let ticket = scheduler.rooms.begin_read(room, now).unwrap();
+    scheduler.rooms.end_read(ticket, Found::Sleeper(found), now);
+}
+
 #[test]
 fn large_rows_are_charged_once_and_tried_one_at_a_time() {
     let (mut scheduler, now, rooms) = (Scheduler::new(100, 1 << 30), Instant::now(), ["a", "b", "c"].map(name));
-    for room in &rooms[..2] {
-        let row = Row { bytes: vec![0; 20 << 20].into(), alarms: Alarms { timer: None, tracks_presence: false } };
-        let found = Sleeper { load: Transition::Load { row, converted: None }, json_bytes: None, is_unswept: false };
-        let ticket = scheduler.rooms.begin_read(room, now).unwrap();
-        scheduler.rooms.end_read(ticket, Found::Sleeper(found), now);
-    }
+    rooms[..2].iter().for_each(|room| read_row(&mut scheduler, room, 20 << 20, now));
     let asks = rooms.each_ref().map(|room| ask(room, false, (1, 1), now));
     let schedule = scheduler.schedule(&asks, usize::MAX, SLEEPERS, now);
-    assert_eq!((schedule.verdicts, schedule.has_more, schedule.reads), (vec![RUN, STAYS, STAYS], true, Vec::new()));
-    assert_eq!(scheduler.schedule(&asks, usize::MAX, SLEEPERS, now + 600 * MS).reads, rooms[2..]);
+    assert_eq!((schedule.verdicts, schedule.reads), (vec![RUN, STAYS, STAYS], Vec::new()));
+    scheduler.schedule(&asks, usize::MAX, SLEEPERS, now);
+    rooms[..2].iter().for_each(|room| scheduler.rooms.release(room));
+    assert_eq!(scheduler.schedule(&asks[2..], usize::MAX, SLEEPERS, now + 400 * MS).reads, []);
+    assert_eq!(scheduler.schedule(&asks[2..], usize::MAX, SLEEPERS, now + 600 * MS).reads, rooms[2..]);
+}
+
+#[test]
+fn one_payers_rows_keep_neither_other_rows_nor_new_calls_out() {
+    let (mut scheduler, now, rooms) = (Scheduler::new(100, 1 << 30), Instant::now(), ["a", "b", "c"].map(name));
+    rooms.iter().for_each(|room| read_row(&mut scheduler, room, 100_000, now));
+    let asks = [(0, 1), (1, 1), (2, 2)].map(|(nth, address)| ask(&rooms[nth], false, (address, 1), now - READ_GRACE));
+    let schedule = scheduler.schedule(&asks, usize::MAX, SLEEPERS, now);
+    assert_eq!((schedule.verdicts, schedule.has_more), (vec![RUN, AT_NODE, RUN], false));
+}
+
+#[test]
+fn the_leader_takes_new_calls_while_large_rows_wait_behind_a_read() {
+    let (mut scheduler, now, rooms) = (Scheduler::new(100, 1 << 30), Instant::now(), ["a", "b", "c"].map(name));
+    rooms[1..].iter().for_each(|room| read_row(&mut scheduler, room, 2 << 20, now));
+    let asks = rooms.each_ref().map(|room| Ask { payer: None, may_wait: false, ..ask(room, false, (1, 1), now) });
+    let schedule = scheduler.schedule(&asks, usize::MAX, SLEEPERS, now);
+    assert_eq!((schedule.verdicts, schedule.has_more), (vec![STAYS; 3], false));
+}
+
+#[test]
+fn timers_load_a_thousand_rooms_a_second_while_calls_arrive() {
+    for step in [1, 3, 20] {
+        let (mut scheduler, begun, room) = (Scheduler::new(100, 1000), Instant::now(), name("awake"));
+        assert_eq!(scheduler.pace.allowance(begun), usize::MAX);
+        let mut rooms = 0;
+        for now in (0..10_000).step_by(step).map(|ms| begun + ms * MS) {
+            verdicts(&mut scheduler, &[ask(&room, true, (1, 1), now)], now);
+            let allowance = scheduler.pace.allowance(now);
+            assert_eq!(allowance == 0, scheduler.pace.until_due(now).is_some());
+            scheduler.pace.charge_reads(allowance, now);
+            rooms += allowance;
+        }
+        assert!((9_900..10_100).contains(&rooms), "{rooms} rooms in steps of {step} ms");
+        scheduler.pace.charge_load(1 << 20, begun + 10_000 * MS);
+        let allowances = [10_400, 10_500, 11_000].map(|ms| scheduler.pace.allowance(begun + ms * MS));
+        assert!(matches!(allowances, [0, 8..=64, usize::MAX]), "{allowances:?}");
+    }
 }
 
 /// Checks the order of verdicts for any calls: a session's calls leave the leader in order, an ordered call is never passed,
