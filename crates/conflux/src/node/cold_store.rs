@@ -17,12 +17,17 @@ use tokio::time::{sleep, timeout};
 
 use crate::base::process;
 use crate::disk::ColdStore;
+use crate::member::Member;
 use crate::node::handle::Handle;
 use crate::raft::{UNFLUSHED_BYTES_MAX, View, off_task};
 use crate::wire::{Arrival, kind};
 
 /// A node that waits for a whole state continues without it after this many checks have found no voter that has one.
 const CHECKS_MAX: u32 = 3;
+
+/// It also continues if no such voter has become the leader after this many. That voter may be too far behind to catch up
+/// from the log, and the damaged nodes cannot send it a snapshot.
+const UNLED_CHECKS_MAX: u32 = 12;
 
 /// The time in which a member must answer a request for rows.
 const ANSWER_TIME: Duration = Duration::from_secs(5);
@@ -94,7 +99,9 @@ fn rows_in(sleeping: &Sleeping, request: &[u8], index: Index) -> Result<Vec<u8>,
     let (mut answer, mut from) = (vec![MORE], from.to_owned());
     while answer.len() < STEP.1 && answer[0] == MORE {
         // One row at a time, so that damage here withholds only the rows that it affects.
-        match sleeping.rows_from(&from, (1, 0)).map(|mut rows| rows.pop()) {
+        let read = || sleeping.rows_from(&from, (1, 0));
+        // Another thread's failure can fail this read, too.
+        match read().or_else(|_| read()).or_else(|_| read()).map(|mut rows| rows.pop()) {
             Ok(Some((room, row))) if end.is_empty() || *room < *end => {
                 row.write_entry(&room, &mut answer);
                 from = after(&room);
@@ -189,15 +196,21 @@ async fn patch_file(node: &Handle, cold: &ColdStore, gaps: &mut Option<Vec<Gap>>
 /// Runs until the cold store is no longer damaged.
 async fn repair(node: &Handle, cold: &ColdStore) {
     let interval = node.options.timing.election_timeout_max;
-    // The number of checks without a whole file, if this task has made the node wait for a state.
-    let (mut waiting, mut gaps, mut pause) = (None, None, interval);
+    // The number of checks without a leader whose file is whole, if this task has made the node wait for a state.
+    let (mut waiting, mut gaps, mut pause, mut has_waited_in_vain) = (None, None, interval, false);
     while cold.damage.get().is_some() {
-        let voters = node.engine.view().voters;
-        let asked = voters.iter().filter(|voter| *voter != node.me()).map(|voter| node.engine.has_whole_rooms(voter));
-        let has_whole = join_all(asked).await.contains(&true);
-        waiting = waiting.filter(|_| node.engine.is_diverged()).map(|checks| if has_whole { 0 } else { checks + 1 });
+        let View { voters, leader, .. } = node.engine.view();
+        let others = voters.iter().filter(|voter| *voter != node.me());
+        let asked = others.map(|voter| async move { node.engine.has_whole_rooms(voter).await.then_some(voter) });
+        let whole = Vec::from_iter(join_all(asked).await.into_iter().flatten());
+        let is_led = leader.as_ref().is_some_and(|leader| whole.contains(&leader));
+        let can_lead =
+            |voter: &&Member| !has_waited_in_vain || node.engine.progress(voter).is_some_and(|it| it.caught_up);
+        let has_whole = is_led || whole.iter().any(can_lead);
+        waiting = waiting.filter(|_| node.engine.is_diverged()).map(|checks| if is_led { 0 } else { checks + 1 });
         let mut result = Ok(());
-        if waiting >= Some(CHECKS_MAX) {
+        if waiting >= Some(if has_whole { UNLED_CHECKS_MAX } else { CHECKS_MAX }) {
+            has_waited_in_vain |= has_whole;
             result = node.engine.resume().await;
         } else if has_whole && !node.engine.is_diverged() {
             waiting = node.engine.diverge(|| cold.damage.get().is_some()).then_some(0);

@@ -323,6 +323,25 @@ async fn files_that_are_damaged_in_different_rooms_repair_each_other() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn damaged_nodes_do_not_wait_for_a_whole_one_that_cannot_catch_up() {
+    let place = Place::new();
+    let nodes = [place.open(0).await, place.open(1).await, place.open(2).await];
+    fill_pages(&nodes).await;
+    nodes[2].close().await;
+    perform(&nodes[0], "y", say("later")).await.unwrap();
+    // This empties the logs, so the third node needs a snapshot.
+    nodes[0].purge().await.unwrap();
+    close(&nodes[..2]).await;
+    place.files.iter().zip(["r15", "r35"]).for_each(|(files, name)| damage(files, name));
+    let nodes = [place.open(0).await, place.open(1).await, place.open(2).await];
+    let is_whole = |node: &Tables| !node.metrics().are_rooms_damaged && node.list_rooms("", "", 99).is_ok();
+    eventually("all files are whole", || nodes.iter().all(is_whole)).await;
+    serving(&nodes).await;
+    assert!(nodes.iter().all(|node| words(node, "y").contains(&"later".into())));
+    close(&nodes).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn rooms_that_no_node_can_read_fail_alone_and_can_be_left_behind() {
     let place = Place::new();
     let nodes = [place.open(0).await, place.open(1).await, place.open(2).await];
