@@ -19,9 +19,9 @@ fn lacking(offers: &Offers, level: u8) -> String {
     Vec::from_iter(lacking.map(|(member, _)| &*member.name)).join(", ")
 }
 
-/// Returns whether a member has answered, and runs an earlier release.
-fn has_earlier(offers: &Offers) -> bool {
-    offers.iter().filter_map(|(_, offer)| offer.as_ref()).any(|offer| offer.level < FORMAT_LEVEL)
+/// Returns whether a member has answered, and does not support a level.
+fn has_earlier(offers: &Offers, level: u8) -> bool {
+    offers.iter().filter_map(|(_, offer)| offer.as_ref()).any(|offer| offer.level < level)
 }
 
 /// Returns the level to which a request raises a cluster that has `level`. Level 4 is left out, because it only serves
@@ -51,8 +51,8 @@ impl Upgrades {
             if level > FORMAT_LEVEL_MIN {
                 return level;
             }
-            if has_earlier(&offers) || patience * 2 > self.node.options.timing.election_timeout_max {
-                self.is_level_overdue.store(!has_earlier(&offers), Ordering::Relaxed);
+            if has_earlier(&offers, USERS_LEVEL) || patience * 2 > self.node.options.timing.election_timeout_max {
+                self.is_level_overdue.store(!has_earlier(&offers, FORMAT_LEVEL), Ordering::Relaxed);
                 // Every release that can run rooms has level 3, so an unreachable founder need not keep users out.
                 return if self.node.published.news_now().rooms.is_some() { USERS_LEVEL } else { FORMAT_LEVEL_MIN };
             }
@@ -76,7 +76,7 @@ impl Upgrades {
         let behind = lacking(&offers, FORMAT_LEVEL);
         if !behind.is_empty() {
             way_back.one_is_silent(Instant::now());
-            if has_earlier(&offers) {
+            if has_earlier(&offers, FORMAT_LEVEL) {
                 self.is_level_overdue.store(false, Ordering::Relaxed);
             }
             return sleep.or(Some(format!("{open} (down, or not on this release: {behind})")));
