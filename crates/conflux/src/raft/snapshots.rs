@@ -143,7 +143,13 @@ impl Engine {
         let Some(upto) = self.log.snapshot_id().and_then(|built| self.log.last_batch(built, is_old)) else {
             return Ok(());
         };
-        while !self.purge_upto(upto).await? {}
+        while !self.purge_upto(upto).await? {
+            // The engine ignores a repeated request. If it has delayed the first one as the leader, and no longer leads, only
+            // a newer snapshot makes it try again.
+            if self.leading().is_none() {
+                self.snapshot_now().await?;
+            }
+        }
         Ok(())
     }
 
