@@ -170,7 +170,9 @@ pub(crate) fn answer<C: Container>(outcome: Outcome<C>, request_id: impl FnOnce(
         Outcome::Nothing { index } => Ok(Done { index, action: None }),
         Outcome::Rejected { index, rejection } => Err(PerformError::Rejected { rejection, index }),
         Outcome::Failed { index, failure } => Err(PerformError::Failed { failure, index }),
-        Outcome::Void => Err(PerformError::NeverProposed { reason: "it was abandoned before it was decided".into() }),
+        Outcome::Void => Err(PerformError::NeverProposed {
+            reason: "it was abandoned, or the leader could not take it: see `conflux status`".into(),
+        }),
         Outcome::Conflict => Err(PerformError::Conflict { request_id: request_id() }),
     }
 }

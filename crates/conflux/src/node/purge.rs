@@ -41,7 +41,7 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 const SWEEP_WAIT_MAX: Duration = Duration::from_secs(30);
 
 const UNSWEPT: &str = "sleeping rooms still have their state from before the last upgrade. Purge again once \
-    `conflux status` no longer shows that they are being adapted";
+    `conflux status` no longer mentions that upgrade";
 
 /// The result of [`Node::purge`](crate::Node::purge).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
