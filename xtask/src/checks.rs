@@ -36,7 +36,7 @@ pub(crate) fn check(root: &Path, keep_going: bool) -> bool {
     // These tests can use all processors until the end, so they have the lowest priority.
     let (mut simulation, mut lints) = (None, None);
     steps.step("simulation: start", |root| {
-        let line = format!("cargo nextest run {WORKSPACE} --profile simulation");
+        let line = format!("env SIM_SEEDS={} cargo nextest run {WORKSPACE} --profile simulation", seeds(root));
         simulation = Some(Background::start(root, "simulation", 19, &line)?);
         Ok(())
     });
@@ -108,13 +108,17 @@ pub(crate) fn bless(root: &Path) -> bool {
 /// The number of fresh simulation seeds to run for each commit.
 const SEEDS: u64 = 2;
 
-/// Runs the tests, with simulation seeds derived from the commit. Each commit thus tests new seeds, reproducibly.
-fn tests(root: &Path) -> Result<(), Failure> {
+/// Returns the value of `SIM_SEEDS`, which is derived from the commit. Each commit thus tests new seeds, reproducibly.
+fn seeds(root: &Path) -> String {
     let from = commit_number(root).unwrap_or_default();
+    format!("{from}..{}", from + SEEDS)
+}
+
+fn tests(root: &Path) -> Result<(), Failure> {
     // Most tests wait more than they compute.
     let threads = 2 * std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let line = format!("cargo nextest run {WORKSPACE} --tests --test-threads {threads}");
-    run(root, &line, &[("SIM_SEEDS", &format!("{from}..{}", from + SEEDS))])
+    run(root, &line, &[("SIM_SEEDS", &seeds(root))])
 }
 
 /// Returns the first digits of the commit's hash, or `None` outside a git repository.

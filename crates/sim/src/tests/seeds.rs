@@ -32,15 +32,16 @@ const THAT_FAILED: [u64; 39] = [
     5000011, 5000270, 6001214, 6007188, 6008570, 940295115,
 ];
 
-// Two tests share these seeds, so that two cores run them.
+/// Runs a fifth of the seeds, which the start of `SIM_SEEDS` selects. Without optimization, all take a quarter of an hour.
 #[test]
-fn regression_seeds_pass_first_half() {
-    assert_pass(&THAT_FAILED[..THAT_FAILED.len() / 2]);
+fn some_regression_seeds_pass() {
+    let first = (seeds_of_the_environment().start % 5) as usize;
+    assert_pass(&Vec::from_iter(THAT_FAILED.into_iter().skip(first).step_by(5)));
 }
 
 #[test]
-fn regression_seeds_pass_second_half() {
-    assert_pass(&THAT_FAILED[THAT_FAILED.len() / 2..]);
+fn all_regression_seeds_pass() {
+    assert_pass(&THAT_FAILED);
 }
 
 fn assert_pass(seeds: &[u64]) {
