@@ -53,6 +53,8 @@ pub enum Promise {
     Erasure,
     /// A room that sleeps behaves as if it had stayed awake.
     Sleep,
+    /// An address gets no more than its share of the leader's time.
+    Shares,
 }
 
 impl fmt::Display for Promise {
@@ -99,6 +101,7 @@ impl fmt::Display for Promise {
             Promise::SignalEnd => "the rule that the latest signal arrives, and ends with its page",
             Promise::Erasure => "the rule that a purge leaves nothing of the past",
             Promise::Sleep => "the rule that sleeping does not change a room",
+            Promise::Shares => "the rule that an address gets a quarter of the leader's time",
         })
     }
 }

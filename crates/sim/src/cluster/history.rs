@@ -17,8 +17,8 @@ use conflux::{
 use crate::base::display;
 use crate::base::violation::{Checked, Promise, Wrong, hold};
 use crate::check::{
-    CallOutcomes, Editions, ExactlyOnce, Judged, PageOrder, RoomDigests, comes_to_the_same, is_public, is_same_room,
-    judged_on, one_by_one, ran_for, stays_over, unreadable, what_was_asked,
+    CallOutcomes, Editions, ExactlyOnce, Judged, PageOrder, RoomDigests, Shares, comes_to_the_same, is_public,
+    is_same_room, judged_on, one_by_one, ran_for, stays_over, unreadable, what_was_asked,
 };
 use crate::cluster::agendas::Agendas;
 use crate::record::disk_logs::{Line, Voters};
@@ -81,6 +81,7 @@ pub(crate) struct History<C: Container> {
     /// The user behind each call that has one.
     callers: BTreeMap<u64, Caller>,
     pub(crate) page_order: PageOrder,
+    shares: Shares,
     /// Whether several cold stores were damaged at once, so that views and calls may fail until they are repaired.
     pub(crate) had_damage: bool,
     pub(crate) agendas: Agendas,
@@ -130,6 +131,7 @@ impl<C: Container> History<C> {
             rules,
             callers: BTreeMap::new(),
             page_order: PageOrder::default(),
+            shares: Shares::default(),
             had_damage: false,
             agendas: Agendas::default(),
             changed: Vec::new(),
@@ -447,6 +449,9 @@ impl<C: Container> History<C> {
                 is_public(self.words(method.tag), self.rules.allows(&method.value).is_ok())?;
             }
             self.page_order.decided(method.tag)?;
+            if let Some(run) = self.container.decided.cost(method.tag, batch.header.seed) {
+                self.shares.ran(method.tag, id, run)?;
+            }
             let origin = Origin { session: session.clone(), number: *number };
             calls.push(Submission { method, origin, requester });
             judged.push(Judged { session, number: *number, verdict });

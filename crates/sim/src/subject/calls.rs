@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use conflux::runtime::Submission;
 use conflux::{CallNumber, Container, Requester, RoomName, SessionId, Wake};
+use tokio::time::Instant;
 
 use crate::subject::tagged::{Tagged, fnv, mix};
 
@@ -66,13 +67,16 @@ pub(crate) struct Calls<C: Container>(Mutex<Tables<C::Method>>);
 struct Tables<M> {
     /// The calls that any leader has decided, kept so that their methods can be run again.
     decided: BTreeMap<(SessionId, CallNumber), (Tagged<M>, Requester)>,
+    /// When each call of a page has run and the time that it has reported, by its tag and the seed of its batch.
+    costs: BTreeMap<(u64, u64), (Instant, Duration)>,
     prepared: BTreeMap<u64, Tagged<M>>,
     purposes: BTreeMap<u64, Purpose>,
 }
 
 impl<C: Container> Default for Calls<C> {
     fn default() -> Self {
-        Calls(Mutex::new(Tables { decided: BTreeMap::new(), prepared: BTreeMap::new(), purposes: BTreeMap::new() }))
+        let (decided, costs, prepared, purposes) = Default::default();
+        Calls(Mutex::new(Tables { decided, costs, prepared, purposes }))
     }
 }
 
@@ -87,6 +91,17 @@ impl<C: Container> Calls<C> {
 
     pub(crate) fn get(&self, session: &SessionId, number: CallNumber) -> Option<(Tagged<C::Method>, Requester)> {
         self.lock().decided.get(&(session.clone(), number)).cloned()
+    }
+
+    pub(crate) fn record_cost(&self, tag: u64, seed: u64, cost: Duration) {
+        if page_and_number(tag).is_some() {
+            self.lock().costs.insert((tag, seed), (Instant::now(), cost));
+        }
+    }
+
+    /// Returns when a page's call has run in the batch with this seed, and its cost. Returns `None` in a run without costs.
+    pub(crate) fn cost(&self, tag: u64, seed: u64) -> Option<(Instant, Duration)> {
+        self.lock().costs.get(&(tag, seed)).copied()
     }
 
     /// Stores a call for a page, which can only send a name and JSON.

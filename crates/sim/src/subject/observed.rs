@@ -15,7 +15,7 @@ use conflux::{
 };
 use serde_json::{Value, json};
 
-use crate::subject::calls::{Calls, Purpose};
+use crate::subject::calls::{Calls, Purpose, page_and_number};
 use crate::subject::program::{BROKEN, Program};
 use crate::subject::tagged::{Marked, Tagged, Trail, fnv, marked, mix};
 
@@ -38,6 +38,12 @@ pub(crate) fn is_in_audience(index: u64, user: &conflux::Caller) -> bool {
 fn cost(seed: u64, nth: u64) -> Duration {
     let drawn = mix(seed ^ mix(nth));
     Duration::from_micros(if drawn.is_multiple_of(3) { 2_000 + drawn % 13_000 } else { drawn % 400 })
+}
+
+/// Returns the time that the call `tag` reports. In a quarter of the runs, every second page makes only very slow calls.
+fn call_cost(seed: u64, tag: u64) -> Duration {
+    let is_greedy = seed.is_multiple_of(4) && page_and_number(tag).is_some_and(|(page, _)| page.is_multiple_of(2));
+    cost(seed, tag) + if is_greedy { Duration::from_millis(300) } else { Duration::ZERO }
 }
 
 /// A simulated container ends its batch after this time, as a real one does.
@@ -245,7 +251,8 @@ impl<C: Container> Runtime<Self> for Observed<C> {
         if let Some(seed) = self.costs.filter(|_| laps::is_timed()) {
             let (mut sum, mut nth) = (Duration::ZERO, 0);
             while let Some(call) = calls.get(nth).filter(|_| sum <= BATCH_TIME_MAX) {
-                let time = cost(seed, call.method.tag);
+                let time = call_cost(seed, call.method.tag);
+                self.decided.record_cost(call.method.tag, batch.seed, time);
                 laps::record(Lap::Call(nth), time);
                 (sum, nth) = (sum + time, nth + 1);
             }

@@ -28,7 +28,7 @@ fn tables(leaks: bool) -> Simulation<Rooms<Table>> {
 }
 
 /// Each bug, the fault that exposes it, the seed at which the search starts, and the promises that may be broken.
-const FOUND: [(Bug, FaultKind, u64, &[Promise]); 11] = [
+const FOUND: [(Bug, FaultKind, u64, &[Promise]); 12] = [
     (Bug::LeaderAdmitsInternal, FaultKind::Delay, 0, &[Promise::Callers]),
     (Bug::PageCallsOutOfOrder, FaultKind::LeaderAlone, 1, &[Promise::PageOrder]),
     (Bug::PageWithoutCatchUp, FaultKind::Partition, 1, &[Promise::Views]),
@@ -38,8 +38,9 @@ const FOUND: [(Bug, FaultKind, u64, &[Promise]); 11] = [
     (Bug::ClosedEffectRecorded, FaultKind::Delay, 0, &[Promise::Effects]),
     (Bug::IdleRoomsForgotten, FaultKind::Transfer, 2, &[Promise::Timers, Promise::Effects, Promise::Rooms]),
     (Bug::RoomEndsWithEffects, FaultKind::Delay, 0, &[Promise::Rooms]),
-    (Bug::PresenceGapIgnored, FaultKind::Loss, 3, &[Promise::Presence]),
+    (Bug::PresenceGapIgnored, FaultKind::Loss, 4, &[Promise::Presence]),
     (Bug::PresenceWithoutGrace, FaultKind::Transfer, 0, &[Promise::Presence]),
+    (Bug::AddressNeverPays, FaultKind::Delay, 8, &[Promise::Shares]),
 ];
 
 /// The number of seeds that are tried for each bug.
@@ -74,6 +75,15 @@ fn nothing_is_found_without_a_planted_bug() {
 #[test]
 fn a_room_that_is_created_again_gets_no_earlier_users() {
     assert_eq!(tables(false).run_one(7376, &Kept::default(), Looked::default()).expect("it can be run").wrong, None);
+}
+
+/// In this run a leader delays the purge of its log for a paused follower, and then loses its leadership.
+#[test]
+fn a_former_leader_completes_its_purge() {
+    assert_eq!(
+        tables(false).run_one(7_000_628, &Kept::default(), Looked::default()).expect("it can be run").wrong,
+        None
+    );
 }
 
 #[test]

@@ -458,14 +458,18 @@ async fn damage_rooms<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> boo
     let slots = world.known().slots.len();
     let mut voters = Vec::from_iter((0..slots).filter(is_voter));
     let random = &mut Random::new(fault.seed);
-    if !voters.is_empty() {
-        voters.remove(random.below(voters.len() as u64) as usize);
-    }
+    let spared = (!voters.is_empty()).then(|| voters.remove(random.below(voters.len() as u64) as usize));
+    let log_of = |node: usize| world.node(node).map(|(node, _)| node.metrics().log);
     let mut damaged = Vec::new();
     for node in voters {
         let Medium::Files(files, _) = world.known().slots[node].disk.medium.clone() else { continue };
         let rooms = || files_of(&files).into_iter().find(|(file, _)| file.ends_with("rooms"));
-        let Some(life) = rooms().and_then(|_| seize(world, node)) else { continue };
+        // A room that has gone to sleep after the spared node's last entry might have no other copy.
+        let has_copy =
+            spared.and_then(log_of).zip(log_of(node)).is_some_and(|(spared, own)| spared.applied >= own.snapshot);
+        let Some(life) = rooms().filter(|_| has_copy || damaged.is_empty()).and_then(|_| seize(world, node)) else {
+            continue;
+        };
         kill(world, node, &life, Keep::Everything);
         if let Some((file, mut content)) = rooms() {
             // Most pages are unused, so a single bit would rarely matter.

@@ -28,6 +28,8 @@ struct View {
     held: Option<Result<Value, Value>>,
     /// The index of the state on which the view ran last.
     index: u64,
+    /// Whether it has failed only because its room could not be read.
+    is_unreadable: bool,
 }
 
 impl View {
@@ -77,7 +79,7 @@ impl Views {
     }
 
     pub(super) fn open(&mut self, page: &mut Page, room: Option<RoomName>, name: String, arguments: Vec<Value>) {
-        let view = View { room, name, arguments, held: None, index: 0 };
+        let view = View { room, name, arguments, held: None, index: 0, is_unreadable: false };
         view.open(self.next_id, page);
         self.open.insert(self.next_id, view);
         self.next_id += 2;
@@ -124,12 +126,13 @@ impl Views {
         let (Some(state), Ok(user)) = (history.state_at(index), user.clone().with_claims(&self.claims)) else {
             return Ok(());
         };
-        for view in self.open.values() {
+        for view in self.open.values_mut() {
             let Some(held) = &view.held else { continue };
             let run = history.rules.run_in(view.room.as_ref(), &view.name, state, &user, &view.arguments);
             let expected = as_sent(run.value);
-            let is_unreadable = history.had_damage && held.as_ref().is_err_and(|error| error["code"] == "failed");
-            if *held != expected && !is_unreadable {
+            let has_failed = held.as_ref().is_err_and(|error| error["code"] == "failed");
+            view.is_unreadable = history.had_damage && has_failed && *held != expected;
+            if *held != expected && !view.is_unreadable {
                 let [held, expected] =
                     [held, &expected].map(|(Ok(json) | Err(json))| cut(&json.to_string(), VIEW_CHARS));
                 let what = format!("{} is {held}, but on the state at {index} it is {expected}", view.describe());
@@ -155,7 +158,10 @@ impl Views {
     /// Returns whether all views have run with the user's present claims, and include all actions up to `index`.
     pub(super) fn are_current<C: Container>(&self, user: &Caller, index: u64, history: &History<C>) -> bool {
         self.open.values().all(|view| {
-            view.held.is_some() && self.claims == *user.claims() && !history.has_changed(&view.room, view.index, index)
+            // A view that has failed for damage must run again after the repair.
+            let has_result =
+                view.held.is_some() && !(view.is_unreadable && view.held.as_ref().is_some_and(Result::is_err));
+            has_result && self.claims == *user.claims() && !history.has_changed(&view.room, view.index, index)
         })
     }
 }
