@@ -16,23 +16,30 @@ struct Bank {
     flags: &'static [&'static str],
     /// The room of the call whose request id is remembered.
     remembered_in: &'static str,
+    /// The fields of the stored answers that depend on the node that gave them.
+    local: &'static [&'static str],
 }
 
-const AWAKE: Bank = Bank { commit: "fa43cd89", flags: &["--history", "500MB", "--audit"], remembered_in: "beta" };
+const AWAKE: Bank =
+    Bank { commit: "fa43cd89", flags: &["--history", "500MB", "--audit"], remembered_in: "beta", local: &["history"] };
 
 /// Most of its rooms sleep, and the sweep of its upgrade is unfinished.
 const ASLEEP: Bank = Bank {
     commit: "7f9c41fe",
     flags: &["--history", "500MB", "--audit", "--rooms-awake", "8"],
     remembered_in: "account/beta",
+    local: &["history", "duration_us", "console"],
 };
 
-/// Compares the fields that the release had. Later releases may add some, and three depend on the node.
+/// Compares the fields that the release had, except for those in `skipped`. Later releases may add some.
 #[track_caller]
-fn assert_includes(got: &Value, wanted: &Value, context: &str) {
+fn assert_includes(got: &Value, wanted: &Value, skipped: &[&str], context: &str) {
     for (name, value) in wanted.as_object().expect("an answer is an object") {
-        let is_local = ["history", "duration_us", "console"].contains(&name.as_str());
-        assert!(is_local || got[name] == *value, "{context}: {name} is {}, not {value}", got[name]);
+        assert!(
+            skipped.contains(&name.as_str()) || got[name] == *value,
+            "{context}: {name} is {}, not {value}",
+            got[name]
+        );
     }
 }
 
@@ -81,7 +88,7 @@ impl Bank {
         let once = ["perform", "note", "\"once\"", "--request-id", "order-17", "--timeout", "60s"];
         let caller = ["--room", self.remembered_in, "--as", "anna", "--claims", r#"{"role":"admin"}"#];
         let repeated = node.ask(&[&once[..], &caller].concat());
-        assert_includes(&repeated.ended_with(0).answers()[0], &expected["once"], "a repeated call");
+        assert_includes(&repeated.ended_with(0).answers()[0], &expected["once"], &[], "a repeated call");
 
         let mut keys = Map::new();
         while keys.len() < expected["openEffectKeys"].as_object().expect("it is an object").len() {
@@ -111,7 +118,7 @@ impl Bank {
                 let (got, context) = (node.ask(&arguments).ended_with(0).answers(), format!("{id}: {arguments:?}"));
                 let wanted = answer["lines"].as_array().expect("it is a list");
                 assert_eq!(got.len(), wanted.len(), "{context}");
-                got.iter().zip(wanted).for_each(|(got, wanted)| assert_includes(got, wanted, &context));
+                got.iter().zip(wanted).for_each(|(got, wanted)| assert_includes(got, wanted, self.local, &context));
             }
             if let Some(erased) = expected["erased"].as_str() {
                 assert_eq!(files_with(&data.0.join(id), erased), [""; 0]);
@@ -131,7 +138,12 @@ mod awake {
     fn assert_continues(prepared: &(TestDir, Ran)) {
         let (node, expected) = (AWAKE.resume(prepared), AWAKE.expected());
         let first = node.ask(&["state", "--index", &expected["index"].to_string()]).ended_with(0);
-        assert_eq!(first.answers()[0]["state"], expected["state"]);
+        assert_includes(
+            &first.answers()[0],
+            &json!({"index": expected["index"], "state": expected["state"]}),
+            &[],
+            "at first",
+        );
 
         // The effects end, and the users leave. Balances and timers stay.
         let mut wanted = expected["state"].clone();

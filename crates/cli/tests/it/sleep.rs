@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use crate::common::{Node, Ran, TestDir, conflux, within};
 use crate::released::recover;
+use crate::rooms::{Receiver, SECRET};
 
 const APP: &str = "export const rooms = true
 export const initialState = { notes: [], due: null }
@@ -17,6 +18,7 @@ export const methods = {
 export const internal = { ring: () => ({ due: null }) }
 export const views = { first: ({ state }) => state.notes.length }
 export const wake = ({ due }) => (due === null ? null : { time: due, method: 'ring' })
+export const effects = ({ isHeld }) => (isHeld ? { mail: { run: 'mail', args: {}, method: 'ring' } } : {})
 export function reduce(state, { text, due }) {
   if (text !== undefined) state.notes.push(text)
   if (due !== undefined) state.due = due
@@ -46,13 +48,16 @@ pub(crate) fn document(ran: &Ran) -> Value {
 struct Side {
     place: TestDir,
     rooms_awake: &'static str,
+    /// It never answers, so a room with an effect stays awake.
+    receiver: Receiver,
     node: Option<Node>,
 }
 
 impl Side {
     /// Fills the rooms. Only `r0`, which sleeps first, has a timer and a second note.
     fn new(name: &str, rooms_awake: &'static str) -> Side {
-        let mut side = Side { place: TestDir::new(&format!("sleep-{name}-{rooms_awake}")), rooms_awake, node: None };
+        let place = TestDir::new(&format!("sleep-{name}-{rooms_awake}"));
+        let mut side = Side { place, rooms_awake, receiver: Receiver::of("mail"), node: None };
         side.start(APP, "a");
         side.run(&["perform", "remind", "--room", "r0", "--timeout", "60s"]);
         side.run(&["perform", "note", "\"odd\"", "--room", "r0"]);
@@ -60,9 +65,7 @@ impl Side {
             side.run(&["perform", "note", &format!("\"secret {room}\""), "--room", &format!("r{room}")]);
         }
         if rooms_awake == "1" {
-            within(|| {
-                side.node().ask(&["status"]).stdout.contains("of which 11 sleep").then_some(()).ok_or("rooms are awake")
-            });
+            side.await_status("of which 11 sleep");
         }
         side
     }
@@ -70,7 +73,8 @@ impl Side {
     fn start(&mut self, script: &str, data: &str) {
         self.node = None;
         let flags = ["--data", &self.place.path(data), "--rooms-awake", self.rooms_awake, "--history", "100MB"];
-        self.node = Some(Node::start(&self.place.write("app.js", script), &flags));
+        let mail = ["--effect", &self.receiver.effect, "--effect-secret-file", &self.place.write("hook.key", SECRET)];
+        self.node = Some(Node::start(&self.place.write("app.js", script), &[&flags[..], &mail].concat()));
     }
 
     fn node(&self) -> &Node {
@@ -80,6 +84,14 @@ impl Side {
     #[track_caller]
     fn run(&self, arguments: &[&str]) -> Ran {
         self.node().ask(arguments).ended_with(0)
+    }
+
+    /// Waits until the status contains `text`, and returns it.
+    fn await_status(&self, text: &str) -> String {
+        within(|| match self.node().ask(&["status"]).stdout {
+            status if status.contains(text) => Ok(status),
+            status => Err(status),
+        })
     }
 
     /// Returns the names and states of all rooms. A call first shows that the node has caught up.
@@ -183,4 +195,51 @@ fn a_new_key_reaches_all_rooms() {
         side.contents()
     });
     assert_eq!(upgraded["state"]["r0"]["likes"], 0);
+}
+
+#[test]
+fn a_restart_does_not_deploy_a_script_that_drops_a_timer() {
+    let refused = compare("restart", |side| {
+        side.start(&APP.replace("(due === null ? null : { time: due, method: 'ring' })", "null"), "a");
+        json!([side.await_status("does not upgrade by itself").contains("timer"), side.contents()])
+    });
+    assert_eq!(refused[0], true);
+}
+
+/// The migration opens an effect in each room. The sweep then halts at 128 rooms, and `r99` is among those that it has not reached.
+#[test]
+fn commands_during_a_halted_sweep_see_all_rooms_or_say_that_they_cannot() {
+    let script = migrating("return { ...state, isHeld: true, notes: state.notes.map(() => 'erased') }");
+    let results = compare("halted", |side| {
+        let sleeps = side.rooms_awake == "1";
+        for room in (ROOMS..150).chain([99, 99]) {
+            side.run(&["perform", "note", "\"secret\"", "--room", &format!("r{room}")]);
+        }
+        side.run(&["perform", "remind", "--room", "last"]);
+        assert_eq!(side.upgrade(&script, &[])[0], 0);
+        let await_halt = |side: &Side| sleeps.then(|| side.await_status("sweep must wait"));
+        await_halt(side);
+        let mut results = vec![side.contents()];
+
+        let broken = format!("{script}export const invariant = (state) => state.notes.length < 3\n");
+        let dry_run = side.node().ask(&["upgrade", &side.place.write("broken.js", broken), "--dry-run"]);
+        results.push(json!([dry_run.status, (dry_run.stdout + &dry_run.stderr).contains("r99")]));
+
+        let purge = side.node().ask(&["purge"]).ended_with(i32::from(sleeps));
+        assert_eq!((purge.stdout + &purge.stderr).contains("sleeping rooms"), sleeps);
+        assert_eq!(files_with(&side.place.0.join("a"), "secret").is_empty(), !sleeps);
+
+        let backup = side.place.path("backup");
+        side.run(&["backup", &backup]);
+        side.node = None;
+        conflux(&["restore", &backup, "--id", "a", "--data", &side.place.path("b")], "").ended_with(0);
+        recover(&side.place.path("next.js"), &side.place, "a", &["--yes"]).ended_with(0);
+        for data in ["a", "b"] {
+            side.start(&script, data);
+            results.push(side.contents());
+        }
+        results.into()
+    });
+    assert_eq!(results[0]["state"]["r99"]["notes"], json!(["erased", "erased", "erased"]));
+    assert_eq!([&results[1], &results[2], &results[3]], [&json!([1, true]), &results[0], &results[0]]);
 }

@@ -50,8 +50,8 @@ async fn a_retry_finds_its_call_from_before_the_level_rose() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_room_effect_whose_outcome_was_displaced_does_not_run_again() {
-    for level in [3, 5] {
+async fn a_room_effect_whose_outcome_was_displaced_or_purged_does_not_run_again() {
+    for (level, purges) in [(3, false), (5, false), (3, true), (5, true)] {
         let channel = MemoryChannel::new();
         let nodes = three(&channel, |builder| builder.first_format_level(level)).await;
         // The sender rejects the effect's result until it is no longer stubborn.
@@ -59,7 +59,10 @@ async fn a_room_effect_whose_outcome_was_displaced_does_not_run_again() {
         let credit = json!({"room": "to", "method": "say", "args": ["c".repeat(200)]});
         perform(&nodes[0], "from", Method::Send("room".into(), credit, None)).await.unwrap();
         until(&nodes[0], |rooms| rooms.get("to").is_some()).await;
-        for nth in 0..9 {
+        if purges {
+            nodes[0].purge().await.unwrap();
+        }
+        for nth in 0..if purges { 0 } else { 9 } {
             let large = InRoom::new(&room("other"), Method::Alarm(Duration::from_secs(1 << 20), "x".repeat(4_000_000)));
             nodes[0].perform(large).request_id(format!("large {nth}")).await.unwrap();
         }
