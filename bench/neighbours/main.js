@@ -24,7 +24,11 @@ async function attempt(title, measure) {
 
 for (const load of [...LOADS, ...PAYER_LOADS].filter(({ section }) => chosen.includes(section))) {
   const title = `${load.section}: ${load.title(run.scale)}`
-  await attempt(title, async () => rows.loads.push(loadRow(title, load.unit, await measureLoad(run, load))))
+  await attempt(title, async () => {
+    const row = loadRow(title, load.unit, await measureLoad(run, load))
+    rows.loads.push(row)
+    console.log(`  ${row.slice(1).join(' | ')}`)
+  })
 }
 if (chosen.includes('backlog')) {
   await attempt('backlog', async () => {

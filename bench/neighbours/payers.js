@@ -79,8 +79,9 @@ const loads = [
         response.end()
       }
       // A room with a timer in the next minute stays awake.
-      const due = Date.now() + 70_000
+      const due = Date.now() + 85_000
       await inEach(rooms, total, 'remind', [due])
+      if (due - Date.now() < 61_000) throw new Error('the timers were set too slowly for their rooms to sleep: lower --scale')
       await sleep(due - Date.now() - 1000)
       return () => until('all mails', () => keys.size >= total, 300)
     },

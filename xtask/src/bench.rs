@@ -4,6 +4,7 @@
 use std::path::Path;
 
 use crate::npm;
+use crate::packing::build_javascript;
 use crate::steps::{Failure, run};
 use crate::tools::{on_path, package};
 
@@ -130,7 +131,7 @@ pub(crate) fn bench(root: &Path, words: &[&str]) -> Result<(), Failure> {
         return of_scripts(root, "scale", rest, || package(root, "nginx", on_path("nginx"), why));
     }
     if let [name @ ("neighbours" | "server"), rest @ ..] = words {
-        return of_scripts(root, name, rest, || install_package(root));
+        return of_scripts(root, name, rest, || build_javascript(root));
     }
     if let ["devtools", rest @ ..] = words {
         return of_scripts(root, "devtools", rest, || install_browser(root));
@@ -212,15 +213,7 @@ fn of_scripts(
 fn install_browser(root: &Path) -> Result<(), Failure> {
     let chromium = std::env::var_os("CONFLUX_CHROMIUM").is_some() || on_path("chromium");
     package(root, "chromium", chromium, "the page runs in it: `sudo apt-get install chromium`")?;
-    install_package(root)
-}
-
-/// Installs the dependencies of the npm package.
-fn install_package(root: &Path) -> Result<(), Failure> {
-    if !root.join("packages/conflux/node_modules/puppeteer-core").exists() {
-        run(&root.join("packages/conflux"), "npm ci --no-audit --no-fund", &[])?;
-    }
-    Ok(())
+    build_javascript(root)
 }
 
 /// Benchmarks the npm package against conflux 1.
