@@ -130,10 +130,11 @@ impl<C: Container> DiskImage<C> {
                     rows.as_ref().map_or_else(|| snapshot_rows::stream(&kept.bytes, 0), SnapshotRows::without_rows);
                 content.reader.read_to_end(&mut bytes).map_err(|error| snapshot_rows::read_error(&error))?;
                 let mut image = DiskImage::restored(container, &bytes, code)?;
-                if let Some(rows) = rows {
+                if let Some(rows) = &rows {
                     image.store.set_sleeping(rows.sleeping()?);
                 }
-                if image.written_by.is_some() {
+                // With the earlier code, loading the snapshot has compared the initial states of all kinds.
+                if image.written_by.is_some() && rows.is_none_or(|rows| !rows.carries_code()) {
                     let (checked, index) = (image.store.all_rooms().check_sleeping_kinds(), image.store.index());
                     checked.map_err(|error| Unfit::Code { index, what: error.to_string() })?;
                 }

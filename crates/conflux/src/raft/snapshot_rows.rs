@@ -81,6 +81,10 @@ impl SnapshotRows {
         Ok(head.map(|head| SnapshotRows { bytes: bytes.clone(), head, cold }))
     }
 
+    pub(super) fn carries_code(&self) -> bool {
+        self.head.carries_code()
+    }
+
     /// Returns the snapshot without its rows, which may not fit into memory.
     pub(super) fn without_rows(&self) -> Stream {
         self.head.without_rows(stream(&self.bytes, self.head.end()))

@@ -267,7 +267,9 @@ impl<C: Container> AllRooms<C> {
             let prefix = format!("{}/", kind.name);
             let first = self.sleeping_names(&prefix, prefix.clone(), 1).unwrap_or_default().pop();
             let Some(room) = first.or_else(|| RoomName::new(&kind.name).ok()) else { continue };
-            let Ok(state) = self.state_with(Some(&room)) else { continue };
+            let Some(state) = self.state_with(Some(&room)).ok().filter(|it| rooms.contains(it, &room)) else {
+                continue;
+            };
             let mut migrated = C::State::clone(&state);
             let result = panics::caught("migrate", || self.container.migrate(self.container.version(), &mut migrated));
             if result.is_ok() && Payload::digest(&migrated).ok() != Payload::digest(&*state).ok() {

@@ -59,6 +59,12 @@ impl RowsHead {
         bytes
     }
 
+    /// Returns whether the snapshot has the code that wrote it.
+    #[must_use]
+    pub fn carries_code(&self) -> bool {
+        self.begin[0] == WITH_CODE_AND_ROWS
+    }
+
     /// Returns the offset of the part that follows the rows.
     #[must_use]
     pub fn end(&self) -> u64 {
