@@ -89,24 +89,31 @@ impl<C: Container> Sleep<C> {
 
     /// Starts to read the due timers, and the rooms that are to be loaded without a call.
     pub(super) fn read_uncalled(&mut self, store: &Store<C>, scheduler: &mut Scheduler, now: Now) {
+        scheduler.pace.resume_at = None;
         if scheduler.is_paused(now.instant) || is_disk_full(store) {
             return;
         }
         let (Scheduler { rooms, pace, .. }, has_sleepers) = (scheduler, store.sleeping().count() > 0);
-        for cause in Cause::ALL {
+        for cause in pace.causes() {
             let awake_max = if cause == Cause::Visit || !has_sleepers { usize::MAX } else { self.uncalled_max(store) };
             while self.room_reads[0] < UNCALLED_THREADS {
                 let may_sleep = |room: &RoomName| {
                     has_sleepers && store.container().rooms().is_some_and(|it| !it.contains(store.state(), room))
                 };
                 let is_paced = cause != Cause::Visit && has_sleepers;
-                let most = if is_paced { pace.allowance(now.instant) } else { usize::MAX };
+                let most = match if is_paced { pace.allowance(now.instant) } else { Ok(usize::MAX) } {
+                    Ok(most) => most,
+                    Err(until) => {
+                        pace.resume_at = rooms.unread(cause, awake_max).next().map(|_| until).or(pace.resume_at);
+                        break;
+                    }
+                };
                 let unread = rooms.unread(cause, awake_max).take(most.min(UNCALLED_THREADS * THREAD_ROOMS)).cloned();
                 let (names, others): (Vec<_>, Vec<_>) = unread.partition(may_sleep);
                 others.iter().for_each(|room| rooms.dismiss(room));
                 let begun = self.read(false, &names, store, rooms, now);
                 if is_paced {
-                    pace.charge_reads(begun, now.instant);
+                    pace.charge_reads(cause, begun, now.instant);
                 }
                 if others.is_empty() {
                     break;

@@ -149,8 +149,7 @@ impl<C: Container> Sleep<C> {
         let timers = timers.map(|(due, _)| Duration::from_millis(until_load(*due, now.stamps))).min();
         let loads = rooms.loadable().next().map(|_| Duration::ZERO);
         let pause = scheduler.paused_until.map(|until| until.saturating_duration_since(now.instant));
-        let is_wanted = rooms.is_wanted(Cause::Timer) || rooms.is_wanted(Cause::Sweep);
-        let reads = scheduler.pace.until_due(now.instant).filter(|_| is_wanted);
+        let reads = scheduler.pace.resume_at.map(|at| at.saturating_duration_since(now.instant));
         let until = [sleeps, retry, timers, loads, reads].into_iter().flatten().min();
         until.map(|until| until.max(pause.unwrap_or_default())).or(pause.filter(|pause| !pause.is_zero()))
     }

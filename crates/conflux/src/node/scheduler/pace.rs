@@ -5,6 +5,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::payers::time_for;
+use super::rooms::Cause;
 
 /// The pace applies for this long after a call.
 const CALL_MEMORY: Duration = Duration::from_secs(1);
@@ -12,15 +13,24 @@ const CALL_MEMORY: Duration = Duration::from_secs(1);
 /// Each room takes this long at least. A large one takes as long as its load would take to pay for.
 const ROOM_TIME: Duration = Duration::from_millis(1);
 
-/// Rooms are read once this many are due, so that they share their batches. A busy leader catches up by at most `ROOMS_MAX`.
-const ROOMS_MIN: u32 = 8;
-const ROOMS_MAX: u32 = 64;
+/// Rooms are read once this much time is unused, so that they share their batches. A busy leader catches up by at most
+/// `UNUSED_MAX`.
+const UNUSED_MIN: Duration = Duration::from_millis(8);
+const UNUSED_MAX: Duration = Duration::from_millis(64);
+
+/// A row's size is known only after its read, so several large ones may arrive at once. They delay others by at most this.
+const DEBT_MAX: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub(crate) struct Pace {
     called_at: Option<Instant>,
     /// The time up to which the rooms so far have used up the pace.
     used_until: Option<Instant>,
+    /// The time that the last loaded row took, which predicts that of the next ones.
+    row_time: Duration,
+    is_sweep_first: bool,
+    /// When to read the rooms that the pace has held back.
+    pub(crate) resume_at: Option<Instant>,
 }
 
 impl Pace {
@@ -28,35 +38,46 @@ impl Pace {
         self.called_at = Some(now);
     }
 
-    /// Returns the start of the time that no room has used, or `None` if the pace does not apply.
-    fn unused_since(&self, now: Instant) -> Option<Instant> {
-        self.called_at.filter(|at| now - *at < CALL_MEMORY)?;
-        let earliest = now.checked_sub(ROOM_TIME * ROOMS_MAX).unwrap_or(now);
-        Some(self.used_until.map_or(earliest, |until| until.max(earliest)))
-    }
-
-    /// Returns how long until rooms may be read again, if they must wait.
-    pub(crate) fn until_due(&self, now: Instant) -> Option<Duration> {
-        let due = (self.unused_since(now)? + ROOM_TIME * ROOMS_MIN).min(self.called_at? + CALL_MEMORY);
-        (now < due).then(|| due - now)
-    }
-
-    /// Returns the number of rooms that may be read now.
-    pub(crate) fn allowance(&self, now: Instant) -> usize {
-        match self.unused_since(now) {
-            None => usize::MAX,
-            Some(_) if self.until_due(now).is_some() => 0,
-            Some(since) => (now - since).div_duration_f64(ROOM_TIME) as usize,
+    /// Returns the causes in the order in which their rooms are read. Timers and the sweep take turns.
+    pub(crate) fn causes(&self) -> [Cause; 3] {
+        if self.is_sweep_first {
+            [Cause::Visit, Cause::Sweep, Cause::Timer]
+        } else {
+            [Cause::Visit, Cause::Timer, Cause::Sweep]
         }
     }
 
+    /// Returns the start of the time that no room has used, or `None` if the pace does not apply.
+    fn unused_since(&self, now: Instant) -> Option<Instant> {
+        self.called_at.filter(|at| now - *at < CALL_MEMORY)?;
+        let earliest = now.checked_sub(UNUSED_MAX).unwrap_or(now);
+        Some(self.used_until.map_or(earliest, |until| until.max(earliest)))
+    }
+
+    /// Returns the number of rooms that may be read now, or else the time until which they must wait.
+    pub(crate) fn allowance(&self, now: Instant) -> Result<usize, Instant> {
+        let Some((since, called_at)) = self.unused_since(now).zip(self.called_at) else { return Ok(usize::MAX) };
+        if now < since + UNUSED_MIN {
+            return Err((since + UNUSED_MIN).min(called_at + CALL_MEMORY));
+        }
+        Ok(((now - since).div_duration_f64(self.row_time.max(ROOM_TIME)) as usize).max(1))
+    }
+
     /// Records that the reads of this many rooms have begun.
-    pub(crate) fn charge_reads(&mut self, rooms: usize, now: Instant) {
-        self.used_until = self.unused_since(now).map(|since| since + ROOM_TIME * rooms as u32);
+    pub(crate) fn charge_reads(&mut self, cause: Cause, rooms: usize, now: Instant) {
+        if rooms > 0 {
+            self.is_sweep_first = cause == Cause::Timer;
+            self.charge(ROOM_TIME * rooms as u32, now);
+        }
     }
 
     /// Records that a row of this size was loaded.
     pub(super) fn charge_load(&mut self, bytes: usize, now: Instant) {
-        self.used_until = self.unused_since(now).map(|since| since + time_for(bytes, true).saturating_sub(ROOM_TIME));
+        self.row_time = time_for(bytes, true);
+        self.charge(self.row_time.saturating_sub(ROOM_TIME), now);
+    }
+
+    fn charge(&mut self, time: Duration, now: Instant) {
+        self.used_until = self.unused_since(now).map(|since| (since + time).min(now + DEBT_MAX));
     }
 }

@@ -28,8 +28,8 @@ pub(crate) enum Cause {
 }
 
 impl Cause {
-    /// Lists the causes with the most urgent first.
-    pub(crate) const ALL: [Cause; 3] = [Cause::Visit, Cause::Timer, Cause::Sweep];
+    #[cfg(test)]
+    pub(super) const ALL: [Cause; 3] = [Cause::Visit, Cause::Timer, Cause::Sweep];
 }
 
 /// The result of reading a room that is not in the state.

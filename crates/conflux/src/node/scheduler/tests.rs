@@ -186,22 +186,26 @@ fn the_leader_takes_new_calls_while_large_rows_wait_behind_a_read() {
 }
 
 #[test]
-fn timers_load_a_thousand_rooms_a_second_while_calls_arrive() {
-    for step in [1, 3, 20] {
+fn timers_and_a_sweep_share_a_pace_while_calls_arrive() {
+    // The size of the rows, the time between two passes, and the number of rooms that each cause loads in 20 s.
+    for (bytes, step, expected) in [(100, 1, 10_000), (100, 3, 10_000), (100, 20, 10_000), (100_000, 1, 240)] {
         let (mut scheduler, begun, room) = (Scheduler::new(100, 1000), Instant::now(), name("awake"));
-        assert_eq!(scheduler.pace.allowance(begun), usize::MAX);
-        let mut rooms = 0;
-        for now in (0..10_000).step_by(step).map(|ms| begun + ms * MS) {
+        assert_eq!(scheduler.pace.allowance(begun), Ok(usize::MAX));
+        let mut loaded = [0_usize; 3];
+        for now in (0..20_000).step_by(step).map(|ms| begun + ms * MS) {
             verdicts(&mut scheduler, &[ask(&room, true, (1, 1), now)], now);
-            let allowance = scheduler.pace.allowance(now);
-            assert_eq!(allowance == 0, scheduler.pace.until_due(now).is_some());
-            scheduler.pace.charge_reads(allowance, now);
-            rooms += allowance;
+            let cause = scheduler.pace.causes()[1];
+            let rooms = scheduler.pace.allowance(now).inspect_err(|until| assert!(*until > now)).unwrap_or(0);
+            assert!(now == begun || rooms * bytes <= 100_000, "{rooms} rooms at once");
+            scheduler.pace.charge_reads(cause, rooms, now);
+            (0..rooms).for_each(|_| scheduler.pace.charge_load(bytes, now));
+            loaded[cause as usize] += rooms;
         }
-        assert!((9_900..10_100).contains(&rooms), "{rooms} rooms in steps of {step} ms");
-        scheduler.pace.charge_load(1 << 20, begun + 10_000 * MS);
-        let allowances = [10_400, 10_500, 11_000].map(|ms| scheduler.pace.allowance(begun + ms * MS));
-        assert!(matches!(allowances, [0, 8..=64, usize::MAX]), "{allowances:?}");
+        assert!(
+            loaded[1..].iter().all(|count| count.abs_diff(expected) < 100),
+            "{loaded:?} for {bytes} bytes and {step} ms"
+        );
+        assert_eq!(scheduler.pace.allowance(begun + 21_000 * MS), Ok(usize::MAX));
     }
 }
 
