@@ -203,8 +203,7 @@ impl OpenNode {
                     why = node.stopped() => return Err(why),
                     idle = node.advance_clock(ms) => idle,
                 };
-                let idle = idle.ok_or("the node is closed")?;
-                json(&(idle.running_effects, idle.next.map(|next| next.as_secs_f64() * 1000.0)))
+                json(&idle.ok_or("the node is closed")?)
             }
             Question::AddMember(name) => done(node.add_member(&name).await),
             Question::DemoteMember(name) => done(node.demote_member(&name).await),

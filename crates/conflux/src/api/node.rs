@@ -18,7 +18,7 @@ use crate::api::snapshot::{Snapshot, StateWatch};
 use crate::api::thread_handle::ThreadHandles;
 use crate::archive::backup::{Backup, BackupReader};
 use crate::archive::incident::{Incident, RecordError};
-use crate::base::test_clock::Idle;
+use crate::base::test_clock::{Idle, Settled};
 use crate::calls::cluster_time::ClusterTime;
 use crate::calls::outcome::{Performed, answer};
 use crate::node::core::Core;
@@ -332,11 +332,20 @@ impl<C: Container> Node<C> {
     /// Moves a [test's clock](crate::NodeBuilder::test_clock), and waits until the node has done what is due. Returns
     /// `None` without such a clock.
     #[doc(hidden)]
-    pub async fn advance_clock(&self, by_ms: u64) -> Option<Idle> {
+    pub async fn advance_clock(&self, by_ms: u64) -> Option<Settled> {
         let node = &self.core().node;
         let idle = node.options.test_clock.as_ref()?.advance(by_ms);
         node.wake.notify_one();
-        idle.await.ok()
+        let Idle { running_effects, next } = idle.await.ok()?;
+        let rooms = self.list_rooms("", "", u32::MAX as usize).ok().flatten();
+        let violation = conflux_core::container::holds(&*self.container(), &self.state()).err();
+        Some(Settled {
+            running_effects,
+            next_ms: next.map(|next| next.as_secs_f64() * 1000.0),
+            rooms: rooms.map(|page| page.rooms.iter().map(ToString::to_string).collect()),
+            violation,
+            failure: self.core().failing_own_call(),
+        })
     }
 
     /// Records everything that this node holds: its last snapshot, its log and its status. Contacts no other node, and

@@ -6,12 +6,14 @@ use std::time::Duration;
 
 use conflux_core::Stamps;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
-/// The cluster's clocks of a single node. They stand still unless they are moved. Timeouts and the pauses between retries
-/// count both the moves and the real time.
+/// The cluster's clocks of a single node. They stand still unless they are moved, and so does the time of effects.
+/// The leader's turns count both the moves and the real time.
 #[derive(Debug)]
 pub struct TestClock {
     start_ms: u64,
+    created: Instant,
     moved_ms: AtomicU64,
     waiting: Mutex<Vec<oneshot::Sender<Idle>>>,
 }
@@ -25,15 +27,35 @@ pub struct Idle {
     pub next: Option<Duration>,
 }
 
+/// The report of an idle node to a test.
+#[derive(Clone, Debug, serde::Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Settled {
+    /// The number of attempts of effects that wait for their function.
+    pub running_effects: usize,
+    /// The milliseconds until the leader may have work again.
+    pub next_ms: Option<f64>,
+    /// The names of the rooms, or `None` if the container has no rooms.
+    pub rooms: Option<Vec<String>>,
+    /// The invariant's message, if the state violates it.
+    pub violation: Option<String>,
+    /// The reason why a timer, the recording of presence or the removal of a room fails.
+    pub failure: Option<String>,
+}
+
 impl TestClock {
     /// Creates a clock at `start_ms` milliseconds since 1970.
     #[must_use]
     pub fn new(start_ms: u64) -> TestClock {
-        TestClock { start_ms, moved_ms: AtomicU64::new(0), waiting: Mutex::default() }
+        TestClock { start_ms, created: Instant::now(), moved_ms: AtomicU64::new(0), waiting: Mutex::default() }
     }
 
     pub(crate) fn moved(&self) -> Duration {
         Duration::from_millis(self.moved_ms.load(Ordering::Relaxed))
+    }
+
+    pub(crate) fn instant(&self) -> Instant {
+        self.created + self.moved()
     }
 
     pub(crate) fn stamps(&self) -> Stamps {

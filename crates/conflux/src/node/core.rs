@@ -1,6 +1,6 @@
 //! Assembles the components of a node.
 
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use conflux_core::Random;
@@ -55,6 +55,13 @@ pub(crate) struct Core {
 }
 
 impl Core {
+    /// Returns why a call that the leader makes by itself fails, such as a timer.
+    pub(crate) fn failing_own_call(&self) -> Option<String> {
+        let Proposer { is_wake_failing, is_presence_failing, waking_notice, .. } = &*self.proposer;
+        let is_failing = is_wake_failing.load(Ordering::Relaxed) || is_presence_failing.load(Ordering::Relaxed);
+        waking_notice.get().filter(|_| is_failing)
+    }
+
     pub(super) fn new(node: Handle, founding: (Founders, Random), shapes: Shapes) -> Core {
         let node = Arc::new(node);
         let health = Arc::new(Health::new(node.clone()));

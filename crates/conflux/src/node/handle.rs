@@ -103,7 +103,7 @@ impl Handle {
         self.cluster.load(Ordering::Relaxed)
     }
 
-    /// Returns the time by which timers and effects are scheduled. It is ahead of the runtime's by the moves of a test's
+    /// Returns the time by which the leader schedules its work. It is ahead of the runtime's by the moves of a test's
     /// clock.
     pub(crate) fn now(&self) -> Instant {
         Instant::now() + self.options.test_clock.as_ref().map_or(Duration::ZERO, |clock| clock.moved())

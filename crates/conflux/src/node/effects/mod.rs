@@ -26,7 +26,9 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use crate::base::notice::Notice;
 use crate::base::process;
 use crate::base::test_clock::Idle;
-use crate::node::effect_call::{EFFECT_ATTEMPT_MAX, EffectCall, EffectError, EffectMetrics, ROOM_EFFECT, Runner};
+use crate::node::effect_call::{
+    EFFECT_ATTEMPT_MAX, EFFECT_TIMEOUT_MAX, EffectCall, EffectError, EffectMetrics, ROOM_EFFECT, Runner,
+};
 use crate::node::effects::queue::{Queue, StartedAttempt};
 use crate::node::handle::Handle;
 use crate::signals::Publisher;
@@ -119,6 +121,11 @@ impl EffectRunner {
         }
     }
 
+    /// Returns the time by which effects are retried and given up. In a test, only the test moves it.
+    fn now(&self) -> Instant {
+        self.node.options.test_clock.as_ref().map_or_else(Instant::now, |clock| clock.instant())
+    }
+
     fn lock(&self) -> MutexGuard<'_, Queue> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -139,7 +146,7 @@ impl EffectRunner {
 
     /// Describes the queue for a test's clock, or returns `None` while it has work at the present time.
     pub(crate) fn idle(&self) -> Option<Idle> {
-        let (queue, now) = (self.lock(), self.node.now());
+        let (queue, now) = (self.lock(), self.now());
         let next = *self.next_work.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(next) = next.filter(|next| next.is_none_or(|at| at > now)) else {
             self.changed.notify_one();
@@ -154,7 +161,9 @@ impl EffectRunner {
 
     fn timeout_of(&self, kind: &str) -> Duration {
         let declared = self.declared_timeouts.lock().unwrap_or_else(PoisonError::into_inner);
-        *self.node.options.effect_timeouts.get(kind).or(declared.get(kind)).unwrap_or(&EFFECT_ATTEMPT_MAX)
+        // An attempt waits for a test for as long as that takes.
+        let default = if self.node.options.test_clock.is_some() { EFFECT_TIMEOUT_MAX } else { EFFECT_ATTEMPT_MAX };
+        *self.node.options.effect_timeouts.get(kind).or(declared.get(kind)).unwrap_or(&default)
     }
 
     pub(crate) fn register(&self, kind: &str, runner: Runner) {
@@ -174,8 +183,8 @@ impl EffectRunner {
         });
     }
 
-    /// Runs an effect until it has an outcome, or until it is cancelled.
-    pub(crate) fn add(&self, call: EffectCall, until: Option<Instant>) -> Ticket {
+    /// Runs an effect until it has an outcome, until it is cancelled, or for the time `left`.
+    pub(crate) fn add(&self, call: EffectCall, left: Option<Duration>) -> Ticket {
         let options = &self.node.options;
         if let Some(runner) = &options.other_effects
             && *call.kind != *ROOM_EFFECT
@@ -183,13 +192,13 @@ impl EffectRunner {
         {
             self.register(&call.kind, runner.clone());
         }
-        self.change(|queue| queue.add(call, until, self.node.now()))
+        self.change(|queue| queue.add(call, left.map(|left| self.now() + left), self.now()))
     }
 
     /// Reports an effect as stuck for the reason `why`, until it is cancelled. It gets no attempts. `known` is its
     /// ticket, if it was reported before.
     pub(crate) fn block(&self, known: Option<Ticket>, call: EffectCall, why: String) -> Ticket {
-        self.change(|queue| queue.block(known, call, why, self.node.now()))
+        self.change(|queue| queue.block(known, call, why, self.now()))
     }
 
     pub(crate) fn cancel(&self, ticket: Ticket) {
@@ -205,7 +214,7 @@ impl EffectRunner {
     }
 
     pub(crate) fn metrics(&self) -> Vec<EffectMetrics> {
-        self.lock().metrics(self.node.now())
+        self.lock().metrics(self.now())
     }
 
     /// The task that makes the attempts.
@@ -218,7 +227,7 @@ impl EffectRunner {
                     call.publisher = Some(Arc::new(Publisher::new(self.node.signals.clone(), None)));
                     attempts.push(Attempt::begin(begun, call, runner, self.clone()));
                 };
-                let now = self.node.now();
+                let now = self.now();
                 let again = queue.advance(now, begin);
                 // A test must not be left with the attempt of an effect that is over.
                 if self.is_reset.swap(false, Ordering::Relaxed) || self.node.options.test_clock.is_some() {
@@ -253,7 +262,7 @@ impl EffectRunner {
                     let others = std::iter::from_fn(|| attempts.next().now_or_never().flatten());
                     let mut queue = self.lock();
                     for (begun, result) in std::iter::once(first).chain(others) {
-                        queue.end(begun, result, self.node.now());
+                        queue.end(begun, result, self.now());
                     }
                     self.set_next_work(None);
                 }

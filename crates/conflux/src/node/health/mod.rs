@@ -96,6 +96,7 @@ impl Health {
             .set_running(is_served && self.node.published.news_now().level.is_some(), Instant::now());
         self.node.published.watchdog.check(node, timing, || self.node.published.index());
         let ahead = self.node.published.news_now().time_ms.saturating_sub(self.node.options.wall_clock.now_ms());
+        let ahead = if self.node.options.test_clock.is_some() { 0 } else { ahead };
         clock::check_skew(&self.clock_notice, node, Duration::from_millis(ahead), self.node.engine.leading().is_some());
     }
 

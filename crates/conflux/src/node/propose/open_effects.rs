@@ -200,11 +200,11 @@ impl<M> OpenEffects<M> {
     }
 
     /// Runs an effect whose listing is committed. If it has changed since then, it waits for a later commit.
-    pub(super) fn start(&mut self, (call, until): NewEffect, elapsed: Duration, now: Instant) {
+    pub(super) fn start(&mut self, (call, until): NewEffect, elapsed: Duration) {
         if let Some(OpenEffect { valid: Some((effect, stage @ Stage::Uncommitted)), .. }) = self.open.get_mut(&call.id)
             && (&effect.kind, &*effect.arguments, effect.until) == (&call.kind, &*call.arguments, until)
         {
-            *stage = Stage::Running(self.runner.add(call, until.map(|until| now + until.saturating_sub(elapsed))));
+            *stage = Stage::Running(self.runner.add(call, until.map(|until| until.saturating_sub(elapsed))));
         }
     }
 

@@ -314,7 +314,7 @@ impl<M: Payload + Clone> Planner<M> {
         let is_committed = |(batches, _): &mut (u64, _)| *batches <= applied || bugs::is(Bug::EffectBeforeCommit);
         while let Some((_, new)) = self.uncommitted.pop_front_if(is_committed) {
             if let Some(plan) = self.plans.get_mut(&new.0.room) {
-                plan.effects.start(new, now.stamps.elapsed, now.instant);
+                plan.effects.start(new, now.stamps.elapsed);
             }
         }
     }
