@@ -9,19 +9,19 @@ use std::time::Duration;
 use axum::body::{Body, HttpBody};
 use axum::extract::Request;
 use axum::http::uri::Authority;
-use axum::http::{HeaderName, HeaderValue, StatusCode, header, request};
+use axum::http::{HeaderName, HeaderValue, Method, StatusCode, header, request};
 use axum::response::Response;
 use bytes::Bytes;
 use conflux::Caller;
+use futures_util::future::OptionFuture;
 use futures_util::{StreamExt, stream};
 use serde::Deserialize;
 use serde_json::json;
 use tokio::sync::Semaphore;
-use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::frame::Kind;
-use super::link::{Channel, Link, WINDOW_BYTES};
+use super::link::{Channel, Link, Registration, WINDOW_BYTES};
 use crate::protocol::response::Refused;
 
 /// The maximum number of requests and attempts at a time.
@@ -41,6 +41,8 @@ pub(crate) struct Origin<'a> {
     pub(crate) caller: Option<&'a Caller>,
     pub(crate) address: IpAddr,
     pub(crate) is_https: bool,
+    /// Counts the request against the limits of its address while its body arrives.
+    pub(crate) budget: Arc<dyn Send + Sync>,
 }
 
 #[derive(Deserialize)]
@@ -85,22 +87,30 @@ pub(super) async fn run(
     // A `Request` of these methods cannot have a body.
     let has_body = !body.is_end_stream() && !matches!(parts.method.as_str(), "GET" | "HEAD");
     let credit = has_body.then(|| Arc::new(Semaphore::new(WINDOW_BYTES)));
-    let mut channel = link.open(Kind::Head, describe(&parts, &origin, has_body)?, credit.clone());
-    // The set ends its task when the response has ended.
-    let mut upload =
-        JoinSet::from_iter(credit.map(|credit| send_body(channel.link.clone(), channel.id, body, credit, bytes_max)));
+    let mut channel = link.open(Kind::Head, describe(&parts, &origin, has_body)?, credit);
+    // The task continues after the response, so that the connection can serve the next request.
+    let mut upload = has_body.then(|| {
+        let (registration, budget) = (channel.registration.clone(), origin.budget);
+        tokio::spawn(async move {
+            let _budget = budget;
+            send_body(&registration, body, bytes_max).await
+        })
+    });
     let frame = loop {
         tokio::select! {
             biased;
-            Some(Ok(sent)) = upload.join_next(), if !upload.is_empty() => sent?,
+            Some(sent) = OptionFuture::from(upload.as_mut()) => {
+                upload = None;
+                sent.unwrap_or(Ok(()))?;
+            }
             frame = channel.frames.recv() => break frame,
-            () = sleep(ANSWER_TIME), if upload.is_empty() => return Err(too_slow()),
+            () = sleep(ANSWER_TIME), if upload.is_none() => return Err(too_slow()),
         }
     };
     let head = frame.and_then(|frame| conflux::plain_json::from_slice(&frame.payload).ok());
     let failed =
         || Refused::new(StatusCode::BAD_GATEWAY, "server_failed", "the server function ended without an answer");
-    head.and_then(|head| respond(head, channel, upload)).ok_or_else(failed)
+    head.and_then(|head| respond(head, channel, parts.method == Method::HEAD)).ok_or_else(failed)
 }
 
 /// Returns the JSON of a request's head.
@@ -124,13 +134,9 @@ fn describe(parts: &request::Parts, origin: &Origin<'_>, has_body: bool) -> Resu
     Ok(serde_json::to_string(&(head, user)).expect("JSON can be written to memory"))
 }
 
-async fn send_body(
-    link: Arc<Link>,
-    id: u32,
-    body: Body,
-    credit: Arc<Semaphore>,
-    bytes_max: u64,
-) -> Result<(), Refused> {
+/// Passes a request's body on. Once JavaScript declines it, the rest is read and dropped.
+async fn send_body(registration: &Registration, body: Body, bytes_max: u64) -> Result<(), Refused> {
+    let Some(credit) = &registration.credit else { return Ok(()) };
     let (mut parts, mut bytes) = (body.into_data_stream(), 0);
     let send = async {
         let stalled = |_| Refused::new(StatusCode::REQUEST_TIMEOUT, "timeout", "the body stopped arriving");
@@ -143,33 +149,35 @@ async fn send_body(
             while !part.is_empty() {
                 let piece = part.split_to(part.len().min(WINDOW_BYTES / 4));
                 let granted = timeout(ANSWER_TIME, credit.acquire_many(piece.len() as u32)).await;
-                granted.ok().and_then(Result::ok).ok_or_else(too_slow)?.forget();
-                link.send(Kind::Data, id, piece);
+                let Ok(granted) = granted.map_err(|_| too_slow())? else { break };
+                granted.forget();
+                registration.send(Kind::Data, piece);
             }
         }
         Ok(())
     };
     // A body that is cut off must not look complete.
     let sent = send.await;
-    link.send(if sent.is_ok() { Kind::End } else { Kind::Cancel }, id, Bytes::new());
+    registration.send(if sent.is_ok() { Kind::End } else { Kind::Cancel }, Bytes::new());
     sent
 }
 
 /// Returns `None` if the head is invalid.
-fn respond(head: ResponseHead, mut channel: Channel, upload: JoinSet<Result<(), Refused>>) -> Option<Response> {
+fn respond(head: ResponseHead, mut channel: Channel, is_head: bool) -> Option<Response> {
     let mut taken = 0;
-    channel.is_complete = !head.has_body;
+    let length = head.headers.iter().find(|(name, _)| name == "content-length");
+    // The server drops a body as soon as it has sent this many bytes, and does not wait for its end.
+    let mut missing = length.and_then(|(_, length)| length.parse::<usize>().ok());
+    channel.is_complete = !head.has_body || missing == Some(0);
     let parts = stream::poll_fn(move |context| {
-        let (_upload, channel) = (&upload, &mut channel);
+        let channel = &mut channel;
         Poll::Ready(match ready!(channel.frames.poll_recv(context)) {
             Some(frame) if frame.kind == Kind::Data => {
+                missing = missing.map(|missing| missing.saturating_sub(frame.payload.len()));
+                channel.is_complete = missing == Some(0);
                 taken += frame.payload.len();
                 if taken >= WINDOW_BYTES / 2 {
-                    channel.link.send(
-                        Kind::Credit,
-                        channel.id,
-                        (std::mem::take(&mut taken) as u32).to_le_bytes().to_vec(),
-                    );
+                    channel.registration.send(Kind::Credit, (std::mem::take(&mut taken) as u32).to_le_bytes().to_vec());
                 }
                 Some(Ok(frame.payload))
             }
@@ -180,7 +188,12 @@ fn respond(head: ResponseHead, mut channel: Channel, upload: JoinSet<Result<(), 
             _ => Some(Err(io::Error::other("the server function's response broke off"))),
         })
     });
-    let mut response = Response::new(if head.has_body { Body::from_stream(parts) } else { Body::empty() });
+    let mut response = Response::new(match head.has_body {
+        true => Body::from_stream(parts),
+        // These describe a body that they do not have. The router would claim a length of 0 for an empty one.
+        false if is_head || matches!(head.status, 204 | 304) => Body::from_stream(stream::empty::<io::Result<Bytes>>()),
+        false => Body::empty(),
+    });
     *response.status_mut() = StatusCode::from_u16(head.status).ok()?;
     for (name, value) in head.headers.iter().filter(|(name, _)| !OF_CONNECTION.contains(&&**name)) {
         let value = value.chars().map(|character| u8::try_from(character).ok()).collect::<Option<Vec<u8>>>()?;

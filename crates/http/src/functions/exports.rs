@@ -10,7 +10,9 @@ use serde::Deserialize;
 pub struct Exports {
     /// The kinds of effects.
     pub effects: Vec<String>,
-    /// Their time limits, in milliseconds.
+    /// Whether JavaScript also takes the attempts of all other kinds, as a test does.
+    pub(super) takes_all_effects: bool,
+    /// The time limits of the kinds, in milliseconds.
     pub(super) effect_timeouts: BTreeMap<String, u64>,
     /// The maximum size of a request's body, by the prefixes of the paths that `fetch` serves.
     pub routes: BTreeMap<String, u64>,
@@ -19,8 +21,8 @@ pub struct Exports {
 }
 
 impl Exports {
-    /// Returns the limit of the longest prefix of `path`, or `None` if `fetch` does not serve it.
-    pub(super) fn body_bytes_max(&self, path: &str) -> Option<u64> {
-        self.routes.iter().rfind(|(prefix, _)| path.starts_with(*prefix)).map(|(_, bytes)| *bytes)
+    /// Returns the longest prefix of `path` and its limit, or `None` if `fetch` does not serve the path.
+    pub(super) fn route_of(&self, path: &str) -> Option<(&str, u64)> {
+        self.routes.iter().rfind(|(prefix, _)| path.starts_with(*prefix)).map(|(prefix, bytes)| (&**prefix, *bytes))
     }
 }

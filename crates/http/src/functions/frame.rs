@@ -25,7 +25,7 @@ pub(super) enum Kind {
     End,
     /// Abandons a request, a response or an attempt.
     Cancel,
-    /// Permits as many more bytes of a body as its `u32` says.
+    /// Permits as many more bytes of a body as its `u32` says. With 0, JavaScript declines the rest of the body.
     Credit,
     /// The JSON of an attempt, or from JavaScript, of its result.
     Effect,

@@ -31,6 +31,9 @@ const PING_PAUSE: Duration = Duration::from_secs(1);
 const SILENT_PINGS_MAX: u32 = 10;
 const LOADING_PINGS_MAX: u32 = 60;
 
+/// The reason for the end of a connection that JavaScript has closed.
+pub const CLOSED: &str = "it closed its connection";
+
 type Waiting = (UnboundedSender<Frame>, Option<Arc<Semaphore>>);
 
 pub(super) struct Link {
@@ -41,19 +44,39 @@ pub(super) struct Link {
     waiting: Mutex<Option<HashMap<u32, Waiting>>>,
 }
 
-/// The frames of one request or attempt. Dropping it before the last one cancels the work in JavaScript.
+/// The id of one request or attempt. Frames for it are delivered until this is dropped.
+pub(super) struct Registration {
+    link: Arc<Link>,
+    id: u32,
+    /// The number of bytes of the request's body that JavaScript accepts. It is closed if JavaScript wants no more.
+    pub(super) credit: Option<Arc<Semaphore>>,
+}
+
+impl Registration {
+    pub(super) fn send(&self, kind: Kind, payload: impl Into<Bytes>) {
+        self.link.send(kind, self.id, payload);
+    }
+}
+
+impl Drop for Registration {
+    fn drop(&mut self) {
+        self.link.waiting().as_mut().map(|waiting| waiting.remove(&self.id));
+    }
+}
+
+/// The frames of one response or attempt. Dropping it before the last one cancels the work in JavaScript.
 pub(super) struct Channel {
-    pub(super) link: Arc<Link>,
-    pub(super) id: u32,
+    /// A request's body shares it, because that may outlast the response.
+    pub(super) registration: Arc<Registration>,
     pub(super) frames: UnboundedReceiver<Frame>,
     pub(super) is_complete: bool,
 }
 
 impl Drop for Channel {
     fn drop(&mut self) {
-        self.link.waiting().as_mut().map(|waiting| waiting.remove(&self.id));
         if !self.is_complete {
-            self.link.send(Kind::Cancel, self.id, Bytes::new());
+            self.registration.credit.as_deref().map(Semaphore::close);
+            self.registration.send(Kind::Cancel, Bytes::new());
         }
     }
 }
@@ -76,9 +99,9 @@ impl Link {
     /// Opens a channel with its first frame. The grants for its body are added to `credit`.
     pub(super) fn open(self: Arc<Self>, kind: Kind, payload: String, credit: Option<Arc<Semaphore>>) -> Channel {
         let (id, (sender, frames)) = (self.last_id.fetch_add(1, Ordering::Relaxed), unbounded_channel());
-        self.waiting().as_mut().map(|waiting| waiting.insert(id, (sender, credit)));
+        self.waiting().as_mut().map(|waiting| waiting.insert(id, (sender, credit.clone())));
         self.send(kind, id, payload);
-        Channel { link: self, id, frames, is_complete: false }
+        Channel { registration: Arc::new(Registration { link: self, id, credit }), frames, is_complete: false }
     }
 
     /// Returns the JSON of an attempt's result, or `None` if the connection fails.
@@ -91,6 +114,7 @@ impl Link {
 
     fn deliver(&self, frame: Frame) {
         match (self.waiting().as_ref().and_then(|waiting| waiting.get(&frame.id)), frame.payload.first_chunk()) {
+            (Some((_, Some(credit))), Some([0, 0, 0, 0])) if frame.kind == Kind::Credit => credit.close(),
             (Some((_, Some(credit))), Some(bytes)) if frame.kind == Kind::Credit => {
                 credit.add_permits((u32::from_le_bytes(*bytes) as usize).min(WINDOW_BYTES));
             }
@@ -125,7 +149,7 @@ pub(super) async fn serve(
     tokio::select! {
         biased;
         Err(why) = read(input, &link, operations, &pings_left, adopt) => why,
-        () = write(writer, frames) => "it closed its connection".into(),
+        () = write(writer, frames) => CLOSED.into(),
         () = watch, if is_supervised => "it stopped answering; a function may be in an endless loop".into(),
     }
 }
@@ -142,7 +166,7 @@ async fn read(
     loop {
         bytes.reserve(64 << 10);
         if !input.read_buf(&mut bytes).await.is_ok_and(|count| count > 0) {
-            return Err("it closed its connection".into());
+            return Err(CLOSED.into());
         }
         while running.try_join_next().is_some() {}
         while let Some(frame) = Frame::take(&mut bytes)? {

@@ -28,12 +28,21 @@ use crate::protocol::response::Refused;
 pub(crate) use exchange::Origin;
 pub use exports::Exports;
 pub use frame::fuzz_frames;
+pub use link::CLOSED;
 pub(crate) use operations::Payers;
 pub use operations::{Operations, result_of_attempt};
 pub use private_socket::{Connection, PrivateSocket};
 
 /// A request waits this long for functions that are starting.
 const START_WAIT: Duration = Duration::from_secs(5);
+
+/// The kind of prefix by which `fetch` serves a path.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Route {
+    /// The prefix `/`, which leaves the site's files to the node.
+    CatchAll,
+    Named,
+}
 
 #[derive(Clone, Default)]
 struct Current {
@@ -110,7 +119,7 @@ impl Functions {
         if exports.is_broken {
             return Err(EffectError::retry("the server functions cannot be loaded"));
         }
-        if exports.effects.iter().all(|kind| kind != call.kind()) {
+        if !exports.takes_all_effects && exports.effects.iter().all(|kind| kind != call.kind()) {
             return Err(EffectError::retry("the server functions have none for this kind: add it to their `effects`"));
         }
         let attempt = self.operations.begin(call, Some(link.node.clone()));
@@ -126,11 +135,13 @@ impl Functions {
         self.current.borrow().has_loaded
     }
 
-    /// Returns whether `fetch` serves a path.
-    pub(crate) async fn serves(&self, path: &str) -> bool {
+    /// Returns whether `fetch` serves a path, and by which kind of prefix.
+    pub(crate) async fn route_of(&self, path: &str) -> Option<Route> {
         match timeout(START_WAIT, self.wait_for(|it| it.exports.is_some())).await {
-            Ok(Current { exports: Some(exports), .. }) => exports.body_bytes_max(path).is_some(),
-            _ => path.starts_with("/api/"),
+            Ok(Current { exports: Some(exports), .. }) => {
+                exports.route_of(path).map(|(prefix, _)| if prefix == "/" { Route::CatchAll } else { Route::Named })
+            }
+            _ => path.starts_with("/api/").then_some(Route::Named),
         }
     }
 
@@ -140,8 +151,8 @@ impl Functions {
         let (begun, line) = (Instant::now(), format!("{} {}", request.method(), request.uri().path()));
         let response = match timeout(START_WAIT, self.wait_for(|it| it.link.is_some())).await {
             Ok(Current { link: Some(link), exports: Some(exports), .. }) => {
-                match exports.body_bytes_max(request.uri().path()) {
-                    Some(bytes_max) => exchange::run(link, request, origin, bytes_max).await,
+                match exports.route_of(request.uri().path()) {
+                    Some((_, bytes_max)) => exchange::run(link, request, origin, bytes_max).await,
                     None => Err(Refused::new(StatusCode::NOT_FOUND, "no_such_path", "no such path")),
                 }
             }

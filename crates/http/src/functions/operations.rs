@@ -33,7 +33,7 @@ struct Operation {
     /// `None` is the operator.
     user: Option<User>,
     request_id: Option<String>,
-    /// The timeout of a call, or the life of a signal, in milliseconds.
+    /// The timeout of a call, the life of a signal, or the move of a clock, in milliseconds.
     ms: Option<u64>,
     /// The attempt that sends a signal.
     attempt: Option<u64>,
@@ -49,6 +49,8 @@ enum Verb {
     Audience,
     State,
     Publish,
+    /// Moves the clock of a test.
+    Advance,
 }
 
 #[derive(Deserialize)]
@@ -103,7 +105,11 @@ pub struct Operations {
     payers: Mutex<Option<Weak<dyn Payers>>>,
     /// The pages of the running queries, if the node has no users' port.
     own_pages: Mutex<Weak<Pages>>,
+    advance: OnceLock<Advance>,
 }
+
+/// Moves the clock of a test by a number of milliseconds. Resolves with a report, or with why the node has stopped.
+type Advance = Box<dyn Fn(u64) -> BoxFuture<'static, Result<Value, String>> + Send + Sync>;
 
 /// An attempt whose function may publish signals. Dropping it records the attempt for the devtools.
 pub struct Attempt<'a> {
@@ -169,6 +175,11 @@ impl Operations {
         *self.payers.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::downgrade(payers) as Weak<dyn Payers>);
     }
 
+    /// Sets the function that moves the clock of a test. Later calls have no effect.
+    pub fn set_test_clock(&self, advance: Advance) {
+        self.advance.get_or_init(|| advance);
+    }
+
     /// Returns the pages of `node`: those of the users' port, if it has one.
     fn pages(&self, node: &Arc<dyn JsonNode>, payers: Option<&dyn Payers>) -> Arc<Pages> {
         let mut own = self.own_pages.lock().unwrap_or_else(PoisonError::into_inner);
@@ -207,7 +218,7 @@ impl Operations {
             user.map(|user| Caller::new(&user.caller)?.with_claims(&user.claims)).transpose().map_err(invalid)?;
         let scoped = match &room {
             Some(room) => node.in_room(room).ok_or_else(|| invalid(HAS_NO_ROOMS))?,
-            None if users.has_rooms() => return Err(invalid(NEEDS_ROOM)),
+            None if users.has_rooms() && !matches!(verb, Verb::Advance) => return Err(invalid(NEEDS_ROOM)),
             None => node.clone(),
         };
         match verb {
@@ -247,6 +258,11 @@ impl Operations {
                 node.writable_state(false).1.write(&mut json);
                 value(&String::from_utf8_lossy(&json))
             })),
+            Verb::Advance => {
+                let advance = self.advance.get().ok_or_else(|| invalid("this node has the real clock"))?;
+                let report = advance(ms.unwrap_or_default());
+                Ok(report.map(|it| it.map_or_else(|why| failure("closed", &why), |it| value(&it.to_string()))).boxed())
+            }
             Verb::Publish => {
                 let signal = args.first().unwrap_or(&Value::Null);
                 let published = match attempt.map(|attempt| self.attempts().get(&attempt).cloned()) {

@@ -1,6 +1,7 @@
 //! A standalone server with connection limits and graceful shutdown.
 
 pub(crate) mod header_timeout;
+pub(crate) mod lingering;
 pub(crate) mod peers;
 #[doc(hidden)]
 pub mod resources;
@@ -12,6 +13,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::Router;
@@ -19,7 +21,7 @@ use axum::body::Body;
 use axum::extract::ConnectInfo;
 use axum::http::{Request, header};
 use axum::response::IntoResponse;
-use hyper::body::Incoming;
+use hyper::body::{Body as _, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
@@ -34,6 +36,7 @@ use crate::config::proxies::Proxies;
 use crate::protocol::refusals;
 use crate::protocol::response::Refused;
 use crate::server::header_timeout::HeadTimer;
+use crate::server::lingering::Lingering;
 use crate::server::peers::Peers;
 use crate::server::resources::{Counted, connections_allowed, public_connections_allowed};
 use crate::server::write_timeout::Stalling;
@@ -253,7 +256,10 @@ async fn requests(
     mut ending: Ending,
 ) {
     let shutdown = ending.clone();
+    let may_upload = Arc::new(AtomicBool::new(false));
+    let (has_body, lingering) = (may_upload.clone(), Lingering::new(may_upload.clone()));
     let service = service_fn(move |mut request: Request<Incoming>| {
+        has_body.store(!request.body().is_end_stream(), Ordering::Relaxed);
         request.extensions_mut().insert(shutdown.clone());
         // Provide the peer address to the application's handlers, as axum's own server does.
         request.extensions_mut().insert(ConnectInfo(peer));
@@ -267,12 +273,14 @@ async fn requests(
         .header_read_timeout(limits.head_time)
         .max_headers(HEADERS_MAX)
         .max_buf_size(HEAD_BYTES_MAX);
-    let stream = TokioIo::new(Stalling::new(stream, limits.stall_time, heads));
+    let stream = TokioIo::new(Stalling::new(stream, limits.stall_time, heads, lingering));
     let mut served = pin!(builder.serve_connection(stream, service).with_upgrades());
     let done = tokio::select! {
         biased;
         done = served.as_mut() => done,
         () = ending.begins() => {
+            // An idle client may not notice the end, and must not delay it.
+            may_upload.store(false, Ordering::Relaxed);
             served.as_mut().graceful_shutdown();
             served.await
         }

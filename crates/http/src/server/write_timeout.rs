@@ -9,6 +9,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep};
 
 use crate::server::header_timeout::HeadTimer;
+use crate::server::lingering::Lingering;
 
 /// A stream wrapper that fails a write that makes no progress for `patience`. Otherwise a stalled client would hold its
 /// connection forever.
@@ -19,11 +20,12 @@ pub(crate) struct Stalling<S> {
     waiting: Option<Pin<Box<Sleep>>>,
     /// The timer for request heads. It is notified of every read, so that it knows when a request has begun.
     heads: HeadTimer,
+    lingering: Lingering,
 }
 
 impl<S> Stalling<S> {
-    pub(crate) fn new(stream: S, patience: Duration, heads: HeadTimer) -> Self {
-        Stalling { stream, patience, waiting: None, heads }
+    pub(crate) fn new(stream: S, patience: Duration, heads: HeadTimer, lingering: Lingering) -> Self {
+        Stalling { stream, patience, waiting: None, heads, lingering }
     }
 
     fn judge<T>(&mut self, written: Poll<io::Result<T>>, context: &mut Context<'_>) -> Poll<io::Result<T>> {
@@ -54,7 +56,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Stalling<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Stalling<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Stalling<S> {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let written = Pin::new(&mut self.stream).poll_write(context, bytes);
         self.judge(written, context)
@@ -82,7 +84,11 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Stalling<S> {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let closed = Pin::new(&mut self.stream).poll_shutdown(context);
-        self.judge(closed, context)
+        if !self.lingering.has_begun() {
+            let closed = Pin::new(&mut self.stream).poll_shutdown(context);
+            ready!(self.judge(closed, context))?;
+        }
+        let Stalling { stream, lingering, .. } = &mut *self;
+        lingering.poll(stream, context).map(Ok)
     }
 }

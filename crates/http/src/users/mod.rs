@@ -38,6 +38,7 @@ use serde_json::json;
 use tokio::net::TcpListener;
 
 use crate::config::options::{Access, Options};
+use crate::functions::Route;
 use crate::handlers::read::READY_WITHIN;
 use crate::protocol::assets::USERS_JS;
 use crate::protocol::refusals;
@@ -96,8 +97,13 @@ async fn client(headers: HeaderMap) -> impl IntoResponse {
 async fn other(State(port): State<Arc<Port>>, request: Request) -> Response {
     if let Some(functions) =
         port.options.functions.as_ref().filter(|_| !matches!(request.uri().path(), "/healthz" | "/readyz"))
-        && functions.serves(request.uri().path()).await
+        && let Some(route) = functions.route_of(request.uri().path()).await
     {
+        if let (Route::CatchAll, Some(site), &Method::GET | &Method::HEAD) = (route, &port.site, request.method())
+            && let Some(file) = site.file(request.uri().path()).await
+        {
+            return file.respond(request.headers());
+        }
         return cors::allowing(&port.options.origins, request, |request| routes::fetch(&port, functions, request))
             .await;
     }
@@ -119,7 +125,10 @@ async fn other(State(port): State<Arc<Port>>, request: Request) -> Response {
         (_, Some(site)) => site.respond(&uri, &headers, true).await,
         (_, None) => None,
     };
-    let missing = || (Extension(NoSuchPath), Refused::new(StatusCode::NOT_FOUND, "no_such_path", "no such path"));
+    // By this header, a development server in front of the node knows that the 404 is not that of a route.
+    let no_route = [("conflux-route", "none")];
+    let missing =
+        || (Extension(NoSuchPath), no_route, Refused::new(StatusCode::NOT_FOUND, "no_such_path", "no such path"));
     response.unwrap_or_else(|| missing().into_response())
 }
 

@@ -52,11 +52,23 @@ impl Site {
         spawn_blocking(move || (local.get(&name), reader)).await.ok()?.0
     }
 
+    /// Returns the file with exactly this path. A folder has none.
+    pub(crate) async fn file(&self, path: &str) -> Option<Arc<Asset>> {
+        let path = percent_decode_str(path).decode_utf8().ok()?;
+        let name = parts_of(&path).join("/");
+        if path.ends_with('/') || !is_visible(name.as_ref()) {
+            return None;
+        }
+        match self.own(name.clone()).await {
+            None if is_shared(&name) => self.borrowed.as_ref()?.get(&name).await,
+            own => own,
+        }
+    }
+
     /// Answers a `GET` or `HEAD`. With `has_deep_links`, a path of the application's own router gets `index.html`.
     pub(crate) async fn respond(&self, uri: &Uri, headers: &HeaderMap, has_deep_links: bool) -> Option<Response> {
         let path = percent_decode_str(uri.path()).decode_utf8().ok()?;
-        // One spelling for each file, so that the cache has one entry for it.
-        let mut parts = Vec::from_iter(path.split('/').filter(|part| !matches!(*part, "" | ".")));
+        let mut parts = parts_of(&path);
         let (is_folder, has_extension) = (path.ends_with('/'), parts.last().is_some_and(|last| last.contains('.')));
         parts.extend(is_folder.then_some(INDEX));
         let name = parts.join("/");
@@ -83,6 +95,11 @@ impl Site {
         }
         Some(index_response(&*self.own(INDEX.into()).await?, headers))
     }
+}
+
+/// Splits a path. Each file gets one spelling, so that the cache has one entry for it.
+fn parts_of(path: &str) -> Vec<&str> {
+    path.split('/').filter(|part| !matches!(*part, "" | ".")).collect()
 }
 
 fn index_response(index: &Asset, headers: &HeaderMap) -> Response {
