@@ -42,6 +42,8 @@ pub struct ScriptContainer {
     initial: ScriptState,
     code: Digest,
     earlier_codes: Vec<Digest>,
+    /// The script that an earlier release made of the same source files, if that is another one.
+    former: Option<Arc<Sources>>,
     /// The directory prefixed to file names in messages.
     shown: PathBuf,
     check: Option<Check>,
@@ -67,7 +69,12 @@ impl ScriptContainer {
     /// # Errors
     /// Same as [`load`](Self::load).
     pub fn load_with(path: impl AsRef<Path>, options: Options) -> Result<ScriptContainer, ScriptError> {
-        let path = path.as_ref();
+        Self::load_quietly(path.as_ref(), options).inspect(Self::warn)
+    }
+
+    /// Like [`load_with`](Self::load_with), but leaves the warnings to [`warn`](Self::warn).
+    #[doc(hidden)]
+    pub fn load_quietly(path: &Path, options: Options) -> Result<ScriptContainer, ScriptError> {
         let unreadable = |message| ScriptError::Unreadable { path: path.into(), message };
         let sources = Sources::on_disk(path).map_err(unreadable)?;
         if let Err(why) = supported(sources.entry()) {
@@ -87,19 +94,61 @@ impl ScriptContainer {
     }
 
     fn of_files(sources: Sources, path: &Path, options: Options) -> Result<ScriptContainer, ScriptError> {
-        let script = Self::new(Arc::new(sources), options, path.parent().unwrap_or(Path::new("")).into())?;
-        if let Some((place, name)) = script.sources.missing_class() {
-            let advice = crate::base::error_hints::explain(&format!("{name} is not defined"));
-            tracing::warn!("{}: in a script, {advice}", script.shown.join(place).display());
+        Self::new(Arc::new(sources), options, path.parent().unwrap_or(Path::new("")).into())
+    }
+
+    /// Logs the uses of what a script lacks, or computes differently on different machines.
+    #[doc(hidden)]
+    pub fn warn(&self) {
+        for (place, missing) in self.sources.missing_features() {
+            tracing::warn!("{}: in a script, {}", self.shown.join(place).display(), missing.advice());
         }
-        if let Some(place) = script.sources.power_of_a_fraction() {
+        if let Some(place) = self.sources.power_of_a_fraction() {
             tracing::warn!(
                 "{}: with fractional operands, the result of `**` can differ between machines in the last digit; in a \
                  reducer, write Math.pow(a, b)",
-                script.shown.join(place).display()
+                self.shown.join(place).display()
             );
         }
-        Ok(script)
+    }
+
+    /// Returns whether the script uses a standard feature that only the npm package's bundler adds.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn needs_bundle(&self) -> bool {
+        self.sources.missing_features().iter().any(|(_, missing)| missing.is_in_bundles())
+    }
+
+    /// Declares that an earlier release ran the same source files as the script `former`. Data from that script still
+    /// opens, and is reduced by it until the next upgrade.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn formerly(self, former: &ScriptContainer) -> ScriptContainer {
+        self.with_former(former.sources.clone())
+    }
+
+    /// Like [`formerly`](Self::formerly), for the text of an earlier bundle.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn formerly_bundled_as(self, text: &str) -> ScriptContainer {
+        let name = self.sources.entry();
+        let former = Sources::in_memory(name, [(name.to_owned(), Arc::from(text))]);
+        former.set_has_rooms(self.engine.script.has_rooms);
+        self.with_former(Arc::new(former))
+    }
+
+    fn with_former(mut self, former: Arc<Sources>) -> ScriptContainer {
+        self.earlier_codes = [self.sources.earlier_digests(), former.earlier_digests(), vec![former.digest()]].concat();
+        ScriptContainer { former: Some(former), ..self }
+    }
+
+    /// Loads sources for the data of an earlier release.
+    fn earlier(&self, sources: Sources) -> ScriptContainer {
+        let earlier = Self::new(Arc::new(sources), self.options.clone(), self.shown.clone());
+        // Falling back to `self` would reduce the log by other rules. The files have loaded before, so this needs a lack of memory.
+        let earlier = earlier.unwrap_or_else(|error| panic!("the script cannot be loaded a second time: {error}"));
+        let edition = self.edition.as_ref().map(|_| earlier.sources.to_edition().into());
+        ScriptContainer { edition, ..earlier }
     }
 
     /// Creates a container from source text. `name` is the file name used in errors.
@@ -130,7 +179,8 @@ impl ScriptContainer {
     /// them.
     pub fn another(&self) -> Result<ScriptContainer, ScriptError> {
         let again = Self::new(Arc::new(self.sources.copy()), self.options.clone(), self.shown.clone())?;
-        Ok(ScriptContainer { edition: self.edition.clone(), ..again })
+        let (earlier_codes, former) = (self.earlier_codes.clone(), self.former.clone());
+        Ok(ScriptContainer { edition: self.edition.clone(), earlier_codes, former, ..again })
     }
 
     fn new(sources: Arc<Sources>, options: Options, shown: PathBuf) -> Result<ScriptContainer, ScriptError> {
@@ -153,6 +203,7 @@ impl ScriptContainer {
             initial,
             code,
             earlier_codes,
+            former: None,
             shown,
             check,
             edition: None,
@@ -274,15 +325,14 @@ impl Runtime<Self> for ScriptContainer {
     }
 
     fn for_history(&self, version: u32, code: Digest) -> Option<ScriptContainer> {
-        if version != self.version() || !self.earlier_codes.contains(&code) || self.sources.rules() == RULES {
+        if version != self.version() || !self.earlier_codes.contains(&code) {
             return None;
         }
-        let earlier =
-            Self::new(Arc::new(self.sources.with_earlier_rules(code)), self.options.clone(), self.shown.clone());
-        // Falling back to `self` would reduce the log by other rules. The files have loaded before, so this needs a lack of memory.
-        let earlier = earlier.unwrap_or_else(|error| panic!("the script cannot be loaded a second time: {error}"));
-        let edition = self.edition.as_ref().map(|_| earlier.sources.to_edition().into());
-        Some(ScriptContainer { edition, ..earlier })
+        match self.former.as_ref().filter(|_| !self.sources.earlier_digests().contains(&code)) {
+            Some(former) if former.digest() == code => Some(self.earlier(former.copy())),
+            Some(former) => Some(self.earlier(former.with_earlier_rules(code))),
+            None => (self.sources.rules() != RULES).then(|| self.earlier(self.sources.with_earlier_rules(code))),
+        }
     }
 
     fn ignored_version(&self) -> Option<u32> {

@@ -13,6 +13,8 @@ use crate::ui::exit::Refusal;
 pub(crate) struct Bundle {
     pub(crate) name: String,
     pub(crate) text: String,
+    /// The script that release 0.1.11 made of the same files, if that differs from `text`.
+    pub(crate) former: Option<String>,
     /// The source files.
     pub(crate) files: Vec<PathBuf>,
 }

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use conflux_core::{Container, Digest};
-use conflux_script::{Options, ScriptContainer, ScriptError};
+use conflux_script::{Options, ScriptContainer};
 
 use crate::container::bundle::Bundle;
 use crate::container::factory::{Factory, Instances, view_names};
@@ -45,19 +45,26 @@ impl ScriptFactory {
                 relative to it";
             return Err(Refusal::new(format!("{}: {message}", path.display())));
         }
-        let (first, files) = match ScriptContainer::load_with(path, options.clone()) {
-            Ok(first) => {
-                let directory = path.parent().unwrap_or(Path::new(""));
-                let files = first.files().iter().map(|file| directory.join(file)).collect();
-                (first, files)
-            }
-            // Bundle only as a fallback, so that a script that runs unmodified keeps its digest.
-            Err(error @ ScriptError::Unsupported { .. }) => {
-                let Bundle { name, text, files } = Bundle::of(path).unwrap_or_else(|| Err(Refusal::new(error)))?;
-                (ScriptContainer::of_bundle(path, &name, &text, options).map_err(Refusal::new)?, files)
+        let of_bundle = |Bundle { name, text, former, files }| {
+            let script = ScriptContainer::of_bundle(path, &name, &text, options.clone()).map_err(Refusal::new)?;
+            Ok((former.into_iter().fold(script, |script, text| script.formerly_bundled_as(&text)), files))
+        };
+        // Bundle only as a fallback, so that a script that runs unmodified keeps its digest.
+        let (first, files) = match ScriptContainer::load_quietly(path, options.clone()) {
+            Ok(plain) => match plain.needs_bundle().then(|| Bundle::of(path)?.and_then(of_bundle).ok()).flatten() {
+                Some((bundled, files)) => (bundled.formerly(&plain), files),
+                None => {
+                    let directory = path.parent().unwrap_or(Path::new(""));
+                    let files = plain.files().iter().map(|file| directory.join(file)).collect();
+                    (plain, files)
+                }
+            },
+            Err(error) if error.is_solved_by_bundle() => {
+                of_bundle(Bundle::of(path).unwrap_or_else(|| Err(Refusal::new(error)))?)?
             }
             Err(error) => return Err(Refusal::new(error)),
         };
+        first.warn();
         Ok(ScriptFactory {
             first,
             name: path.display().to_string(),

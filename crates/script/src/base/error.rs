@@ -55,3 +55,16 @@ pub enum ScriptError {
         message: String,
     },
 }
+
+impl ScriptError {
+    /// Returns whether the script may load once the npm package has bundled it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_solved_by_bundle(&self) -> bool {
+        match self {
+            ScriptError::Unsupported { .. } => true,
+            ScriptError::Threw { message, .. } => message.contains(super::error_hints::BUNDLED),
+            _ => false,
+        }
+    }
+}

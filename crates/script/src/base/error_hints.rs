@@ -11,13 +11,10 @@ const ABSENT: &[(&str, &str)] = &[
     ("FinalizationRegistry", COLLECTED),
     ("Intl", "its data would differ between nodes; store the plain value, and format it in the page"),
     ("SharedArrayBuffer", "nothing runs beside a container"),
-    ("TextDecoder", ENCODING),
-    ("TextEncoder", ENCODING),
-    ("URL", "run `npm install core-js-pure`, and add `import URL from 'core-js-pure/actual/url'`"),
-    (
-        "URLSearchParams",
-        "run `npm install core-js-pure`, and add `import URLSearchParams from 'core-js-pure/actual/url-search-params'`",
-    ),
+    ("TextDecoder", BUNDLED),
+    ("TextEncoder", BUNDLED),
+    ("URL", BUNDLED),
+    ("URLSearchParams", BUNDLED),
     ("WeakRef", COLLECTED),
     ("WebSocket", FETCH),
     ("Worker", "nothing runs beside a container"),
@@ -26,7 +23,7 @@ const ABSENT: &[(&str, &str)] = &[
     ("__filename", FILES),
     ("clearInterval", ASYNC),
     ("clearTimeout", ASYNC),
-    ("crypto", "it would differ between nodes; the context has `random`"),
+    ("crypto", "it would differ between nodes; the context has `random` and `uuid`"),
     ("document", "a container runs inside a node, not in a browser"),
     ("exports", COMMONJS),
     ("fetch", FETCH),
@@ -46,8 +43,7 @@ const ABSENT: &[(&str, &str)] = &[
 const ASYNC: &str = "methods and reducers are synchronous, nothing runs after they return; let a program that watches the \
                      state perform the next method when it is time";
 const FETCH: &str = "methods and reducers cannot ask the outside world: fetch first, then perform with the result";
-const ENCODING: &str = "run `npm install @exodus/bytes`, and add `import { TextDecoder, TextEncoder } from \
-                        '@exodus/bytes/encoding-lite.js'`";
+pub(crate) const BUNDLED: &str = "the npm package adds it to a script that uses it: run `npx conflux`";
 const COLLECTED: &str = "when it lets go of a value differs between nodes; hold the value itself";
 const COMMONJS: &str = "this file is an ES module: use import and export";
 const FILES: &str = "a container cannot read files; pass what is needed as arguments of the method";

@@ -202,7 +202,10 @@ impl Check {
         let fresh = self.fresh()?;
         if is_primed {
             let backwards: Vec<_> = calls.iter().rev().take(PRIMING).cloned().collect();
-            fresh.decide(&mut before.clone(), batch, at, &backwards, clock.whole());
+            // A stopped call may leave a package half initialized.
+            if fresh.decide(&mut before.clone(), batch, at, &backwards, clock.whole()).cut {
+                return self.give_up();
+            }
         }
         let (again, is_cut) = steps(&fresh, before, batch, at, calls, clock.whole());
         if is_cut { self.give_up() } else { find_divergence(done, &again) }

@@ -1,7 +1,7 @@
 //! Resolves and reads a script's files. Each is read once and cached, so that other heaps load identical sources.
 
 pub(crate) mod getter_scan;
-mod globals_lint;
+pub(crate) mod globals_lint;
 mod newer_features;
 pub(crate) mod pow_lint;
 pub(crate) mod semantics_version;
@@ -243,7 +243,7 @@ impl Sources {
 
     /// Resolves an import in the file `base` to a file name.
     pub(crate) fn resolve(&self, base: &str, specifier: &str) -> Result<String, String> {
-        if specifier == "conflux" || specifier.starts_with("conflux/") {
+        if specifier == "conflux" || (specifier.starts_with("conflux/") && specifier != "conflux/checked") {
             return Err(format!(
                 "{base} imports the package conflux: it opens nodes itself, so run it with node. To run its \
                  container here, put initialState, methods and reduce into a file of their own, and export them"
@@ -316,15 +316,13 @@ impl Sources {
         Some(self.unbundled(&place).unwrap_or(place))
     }
 
-    /// Returns the `file:line` and the name of a class that the script uses and lacks. Packages do not count, because
-    /// they often have a fallback.
-    pub(crate) fn missing_class(&self) -> Option<(String, &'static str)> {
+    /// Returns the `file:line` of the first use of each feature that the script lacks.
+    pub(crate) fn missing_features(&self) -> Vec<(String, &'static globals_lint::Missing)> {
         let texts = self.texts().clone();
         let all = texts.iter().flat_map(|(file, text)| {
-            globals_lint::uses(&text.runs).into_iter().map(move |(line, name)| (format!("{file}:{line}"), name))
+            globals_lint::uses(&text.runs).into_iter().map(move |(line, missing)| (format!("{file}:{line}"), missing))
         });
-        let mut all = all.map(|(place, name)| (self.unbundled(&place).unwrap_or(place), name));
-        all.find(|(place, _)| !place.contains("node_modules/"))
+        all.map(|(place, missing)| (self.unbundled(&place).unwrap_or(place), missing)).collect()
     }
 
     /// Returns the command that bundles `file` with its imports.
