@@ -17,6 +17,7 @@ use crate::commands::remote::RemoteCommand;
 use crate::commands::remote::upgrade::{OWN_UPGRADE_HELP, UPGRADE_EXAMPLES, UpgradeFlags, UpgradeOptions};
 #[cfg(feature = "sim")]
 use crate::commands::sim::{OWN_SIM_HELP, SIM_HELP, SimOptions};
+use crate::commands::test_node::TestNodeOptions;
 use crate::incident::args::ReplayOptions;
 
 /// The command line of the `conflux` program.
@@ -113,6 +114,9 @@ pub(crate) enum ProgramCommand {
     /// Create a starter application
     #[command(after_help = INIT_HELP)]
     Init(InitOptions),
+    /// Run a script for the module `conflux/testing` of the npm package
+    #[command(hide = true)]
+    TestNode(TestNodeOptions),
     #[cfg(feature = "tls-init")]
     /// Create the certificates that nodes authenticate each other with
     Tls {

@@ -99,6 +99,9 @@ pub fn program() -> ExitCode {
         ProgramCommand::Check { app, options } => commands::check::run(&ScriptFactory::advising(&app)?, &options.files),
         ProgramCommand::Remote(command) => commands::remote::run(&name, command),
         ProgramCommand::Init(options) => commands::init::run(&options),
+        ProgramCommand::TestNode(options) => {
+            block_on(None, commands::test_node::run(ScriptFactory::load(&options.app, true)?, &options))
+        }
         #[cfg(feature = "tls-init")]
         ProgramCommand::Tls { command: TlsCommand::Init { directory, names, days } } => {
             commands::tls::init(&directory, &names, days)

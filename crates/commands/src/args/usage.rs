@@ -16,7 +16,11 @@ pub(crate) fn format_error<P: CommandFactory>(error: &clap::Error, name: &str, a
         && error.get(ContextKind::SuggestedSubcommand).is_none()
     {
         // clap suggests names with a similar start, but swapped letters are the more common typo.
-        let names = top.get_subcommands().map(|known| known.get_name().to_owned()).collect();
+        let names = top
+            .get_subcommands()
+            .filter(|known| !known.is_hide_set())
+            .map(|known| known.get_name().to_owned())
+            .collect();
         if let CallError::UnknownMethod { near, .. } = CallError::unknown_method(wrong, names)
             && let Some(near) = near.first()
         {

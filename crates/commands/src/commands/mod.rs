@@ -12,5 +12,6 @@ pub(crate) mod relay;
 pub(crate) mod remote;
 #[cfg(feature = "sim")]
 pub(crate) mod sim;
+pub(crate) mod test_node;
 #[cfg(feature = "tls-init")]
 pub(crate) mod tls;

@@ -11,7 +11,7 @@ use std::time::Duration;
 use conflux::JsonNode;
 use conflux::activity::{Activity, EventKind};
 use conflux::text::one_line;
-use conflux_http::functions::{Exports, Functions, PrivateSocket};
+use conflux_http::functions::{CLOSED, Exports, Functions, PrivateSocket};
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
 use tokio::process::Command;
 use tokio::task::JoinSet;
@@ -63,7 +63,7 @@ pub(crate) struct ServerProgram {
 pub(crate) struct ServerProcess(#[expect(dead_code, reason = "it aborts its task")] JoinSet<()>);
 
 impl ServerProgram {
-    /// Checks that the file can be bundled. None of its code runs.
+    /// Checks the syntax and the imports of the file. None of its code runs.
     pub(crate) fn load(file: &Path, memory_mb: u32) -> Result<ServerProgram, Refusal> {
         let refused = |why: &str| Refusal::new(format!("--server {}: {why}", file.display()));
         let Some((node, bundler)) = env::var_os("CONFLUX_NODE").zip(env::var_os("CONFLUX_BUNDLER")) else {
@@ -131,6 +131,8 @@ impl ServerProgram {
         has_port: bool,
     ) -> std::io::Result<Option<String>> {
         let (socket, mut command) = (PrivateSocket::bind()?, Command::new(&self.node));
+        // Otherwise V8 lets garbage grow by the size of the machine. The rest is for Node itself, and for buffers.
+        command.arg(format!("--max-old-space-size={}", self.memory_mb - self.memory_mb / 4));
         command.arg("--enable-source-maps").arg(&self.runner).arg(if self.watches { "watch" } else { "run" });
         command.arg(&self.file).arg(self.memory_mb.to_string()).env("CONFLUX_SERVER", socket.invitation());
         let mut child =
@@ -152,13 +154,21 @@ impl ServerProgram {
         let ended = tokio::select! {
             biased;
             status = child.wait() => Ok(status?),
-            why = serve => timeout(EXIT_TIME, child.wait()).await.ok().and_then(Result::ok).ok_or(why),
+            // The process exits with 0 when its connection ends, which is not the reason.
+            why = serve => {
+                let status = timeout(EXIT_TIME, child.wait()).await.ok().and_then(Result::ok);
+                status.filter(|status| !status.success() || why == CLOSED).ok_or(why)
+            }
         };
         child.kill().await?;
         // A process that the child has started may keep the streams open.
         let _ = timeout(EXIT_TIME, output.join_all()).await;
         Ok(match ended {
             Ok(status) if self.watches && status.code() == Some(EDITED) => None,
+            Ok(status) if status.to_string().contains("SIGABRT") => Some(format!(
+                "it ended with {status}. If its heap was full, raise --server-memory, which is {}",
+                self.memory_mb
+            )),
             Ok(status) => Some(format!("it ended with {status}")),
             Err(why) => Some(why),
         })

@@ -1,9 +1,14 @@
 //! Signals for a standalone node: shut down, or reload the certificates.
 
 use std::io;
+use std::time::{Duration, Instant};
 
 use crate::process::{signals, terminal};
 use crate::ui::exit::Exit;
+
+/// The npm package passes each signal on. One that was sent to all processes, as by systemd, therefore arrives again
+/// within this time.
+const ECHO_TIME: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NodeSignal {
@@ -38,6 +43,8 @@ impl HangUp {
 pub(crate) struct Signals {
     incoming: signals::Signals,
     hang_up: HangUp,
+    /// The time of the first signal to end, if the npm package may repeat that signal.
+    echoed: Option<Instant>,
 }
 
 impl Signals {
@@ -45,18 +52,25 @@ impl Signals {
     pub(crate) fn listen(reloads: bool) -> io::Result<Signals> {
         // Check this before installing any handler.
         let (is_ignored, had_terminal) = (terminal::hang_up_is_ignored(), terminal::is_there());
-        Ok(Signals { incoming: signals::Signals::listen(true)?, hang_up: HangUp { reloads, is_ignored, had_terminal } })
+        let hang_up = HangUp { reloads, is_ignored, had_terminal };
+        Ok(Signals { incoming: signals::Signals::listen(true)?, hang_up, echoed: None })
     }
 
     pub(crate) async fn next(&mut self) -> NodeSignal {
         loop {
-            match self.incoming.next().await {
-                Exit::HungUp => {
-                    if let Some(signal) = self.hang_up.to_signal(terminal::is_there()) {
-                        return signal;
-                    }
+            let exit = self.incoming.next().await;
+            let signal =
+                if exit == Exit::HungUp { self.hang_up.to_signal(terminal::is_there()) } else { Some(NodeSignal::End) };
+            match signal {
+                Some(NodeSignal::End) if self.echoed.is_some_and(|first| first.elapsed() < ECHO_TIME) => {}
+                Some(NodeSignal::End) => {
+                    // The package does not pass on the Ctrl-C of a terminal.
+                    let is_typed = exit == Exit::Interrupted && self.hang_up.had_terminal;
+                    self.echoed = (!is_typed && std::env::var_os("CONFLUX_NODE").is_some()).then(Instant::now);
+                    return NodeSignal::End;
                 }
-                _ => return NodeSignal::End,
+                Some(NodeSignal::Reload) => return NodeSignal::Reload,
+                None => {}
             }
         }
     }
