@@ -6,7 +6,7 @@ const { spawn, spawnSync } = require('node:child_process')
 const fs = require('node:fs')
 const path = require('node:path')
 const { isatty } = require('node:tty')
-const { built, oldLibc } = require('../lib/native')
+const { built, oldLibc, programEnvironment } = require('../lib/native')
 
 /** Returns the .tgz from which the nearest project installed this package, if it did. `init` refers to the same file. */
 function installedFile() {
@@ -22,7 +22,7 @@ function installedFile() {
 
 /** @param {string} file @param {string[]} args */
 function run(file, args) {
-  const env = { ...process.env, CONFLUX_NODE: process.execPath, CONFLUX_BUNDLER: path.join(__dirname, 'bundle.js'), CONFLUX_TGZ: installedFile() }
+  const env = { ...programEnvironment(), CONFLUX_TGZ: installedFile() }
   const program = spawn(file, args, { stdio: 'inherit', env })
   if (process.platform === 'win32') {
     // The console sends its events to both processes, and `kill` would end the program at once.

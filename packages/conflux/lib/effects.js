@@ -1,12 +1,16 @@
 'use strict'
 // Checks and runs the application's effect functions, in a node's process or in that of its server functions.
 
-const { Unfit, copied } = require('../cjs/values')
+const { DEPTH_MAX, Unfit, classOf, copied, tooDeep } = require('../cjs/values')
+const { newContext } = require('./async-context')
 const { LENGTH_MAX, isError, shown, textOf, thrownText, wrong } = require('./error')
 
 /** @typedef {(args: any, context: object) => unknown} EffectFunction */
 
 const TIMEOUT_MS_MAX = 86_400_000
+
+/** An error's message is shortened to this many characters. */
+const MESSAGE_LENGTH_MAX = 4096
 
 /** @param {any} value */
 const isTable = (value) => typeof value === 'object' && value !== null && !(Symbol.iterator in value)
@@ -29,13 +33,28 @@ function checkEffects(name, effects, timeouts) {
   }
 }
 
+/**
+ * Converts a value as JSON does, as far as that loses nothing unnoticed. A `Date` becomes its text, and a row of a database a plain object.
+ * Half a character is replaced. A `Map` or a `Response` remains, so that it is refused.
+ *
+ * @param {any} given @param {number} [depth] @returns {unknown}
+ */
+function asJson(given, depth = 0) {
+  const value = typeof given?.toJSON === 'function' ? given.toJSON() : given
+  if (typeof value === 'string') return value.toWellFormed()
+  if (typeof value !== 'object' || value === null) return value
+  if (depth >= DEPTH_MAX) tooDeep('the value')
+  if (Array.isArray(value)) return Array.from(value, (item) => asJson(item, depth + 1))
+  return classOf(value) === 'Object' ? Object.fromEntries(Object.entries(value).map(([key, item]) => [key, asJson(item, depth + 1)])) : value
+}
+
 /** The functions that have returned an unusable result. @type {WeakSet<EffectFunction>} */
 const warned = new WeakSet()
 
 /** Returns the JSON of a successful attempt. The effect has happened, so an unusable result becomes null. @param {EffectFunction} run @param {unknown} result */
 function succeeded(run, result) {
   try {
-    const text = JSON.stringify({ result: copied(result ?? null, 'result') })
+    const text = JSON.stringify({ result: copied(asJson(result) ?? null, 'result') })
     if (text.length > LENGTH_MAX) throw new Unfit(`${text.length} characters of JSON; at most ${LENGTH_MAX} are allowed`)
     return text
   } catch (error) {
@@ -46,7 +65,7 @@ function succeeded(run, result) {
 }
 
 /** @param {unknown} error */
-const messageOf = (error) => ((isError(error) && textOf(error, 'message')) || thrownText(error)).toWellFormed()
+const messageOf = (error) => ((isError(error) && textOf(error, 'message')) || thrownText(error)).slice(0, MESSAGE_LENGTH_MAX).toWellFormed()
 
 /** Returns the JSON of a failed attempt. @param {unknown} error */
 function threw(error) {
@@ -57,7 +76,7 @@ function threw(error) {
 
 /** The attempts in progress on this thread. */
 class Attempts {
-  /** By the numbers that Rust gives them. @type {Map<number, AbortController>} */
+  /** The functions that abort them, by the numbers that Rust gives them. @type {Map<number, () => void>} */
   #running = new Map()
 
   /**
@@ -67,23 +86,23 @@ class Attempts {
    * @param {InstanceType<typeof import('./server-context').Operator>} operator
    */
   run(number, run, args, context, operator) {
-    const controller = new AbortController()
+    const [controller, own] = [new AbortController(), newContext()]
     const { signal } = controller
-    this.#running.set(number, controller)
+    this.#running.set(number, () => own.runInAsyncScope(() => controller.abort()))
     // Leave the job first: it may run in the middle of the application's call of `getProvisionalState`.
     const attempt = Promise.resolve().then(() => {
       if (!this.#running.has(number)) throw new Error('the attempt was aborted before it started')
-      return run(args, { ...context, signal, publish: operator.publisherOf(number, context.room), asOperator: operator.handle })
+      return own.runInAsyncScope(run, undefined, args, { ...context, signal, publish: operator.publisherOf(number, context.room), asOperator: operator.handle })
     })
     return attempt.then((result) => succeeded(run, result), threw).finally(() => this.#running.delete(number))
   }
 
   /** Aborts the `signal` of an attempt whose result is no longer needed. @param {number} number */
   abort(number) {
-    const controller = this.#running.get(number)
+    const abort = this.#running.get(number)
     this.#running.delete(number)
-    Promise.resolve().then(() => controller?.abort())
+    Promise.resolve().then(abort)
   }
 }
 
-module.exports = { Attempts, checkEffects, isTable }
+module.exports = { Attempts, asJson, checkEffects, isTable }

@@ -52,18 +52,19 @@ function built(name) {
       + 'externals for webpack, ssr.external for Vite. In Next.js, import it from server components and route handlers only.',
     )
   }
-  throw new Error(`conflux: ${whyMissing()}`)
+  throw new Error(`conflux: ${whyMissing(name)}`)
 }
 
-/** Explains why this machine has no native part, and how to get one. */
-function whyMissing() {
+/** Explains why this machine has no native part, and how to get one. @param {string} file */
+function whyMissing(file) {
   const { version, optionalDependencies = {} } = JSON.parse(fs.readFileSync(path.join(__dirname, '..', 'package.json'), 'utf8'))
   const offered = Object.keys(optionalDependencies).map((name) => name.replace('conflux-', ''))
+  const folder = path.join(__dirname, '..', 'native')
+  if (fs.existsSync(path.join(folder, target))) return `the file ${path.join(folder, target, file)} is missing. Install the package again, and copy all of its files.`
   if (offered.includes(target)) {
     return `the package conflux-${target}@${version} is missing. It is an optional dependency: run \`npm install --include=optional\` on this `
       + 'machine. If that does not help, remove node_modules and package-lock.json first.'
   }
-  const folder = path.join(__dirname, '..', 'native')
   const others = [...offered, ...(fs.existsSync(folder) ? fs.readdirSync(folder) : [])]
   return `this package was not built for ${target}${others.length > 0 ? `, only for ${others.join(', ')}` : ''}. ${REBUILD}`
 }
@@ -88,4 +89,7 @@ function load() {
   }
 }
 
-module.exports = { built, load, oldLibc }
+/** Returns the environment in which the program finds Node and the package's bundler. */
+const programEnvironment = () => ({ ...process.env, CONFLUX_NODE: process.execPath, CONFLUX_BUNDLER: path.join(__dirname, '..', 'bin', 'bundle.js') })
+
+module.exports = { built, load, oldLibc, programEnvironment }

@@ -74,7 +74,7 @@ class ConfluxNode {
   /** Runs the operations of server functions. */
   operator = new Operator((operation) => this.#ask({ operation }))
 
-  /** @param {any} given @param {{ time: number, seed: number, effectFunction: (kind: string) => import('./effects').EffectFunction }} [test] for `conflux/testing` */
+  /** @param {any} given @param {import('./testing').Settings} [test] for `conflux/testing` */
   constructor(given, test) {
     const options = checked(given)
     this.#server = options.server
@@ -89,7 +89,7 @@ class ConfluxNode {
     checkUsed(options, editions)
     const file = this.#divergenceFile = typeof options.disk === 'string' ? path.resolve(options.disk, 'diverged') : undefined
     this.#replica = new Replica(editions, {
-      id: this.id, checks: this.#checks, audits: options.audit === true, onFailure: (why) => this.#broke(why), onDivergence: (why, index) => this.#diverged(why, index),
+      id: this.id, checks: this.#checks, audits: options.audit === true, hasTestClock: test !== undefined, onFailure: (why) => this.#broke(why), onDivergence: (why, index) => this.#diverged(why, index),
       divergedAt: file !== undefined && fs.existsSync(file) ? Number(fs.readFileSync(file, 'utf8')) || 0 : 0,
     })
     this.#number = realm.open(this, this.#replica, { ...describeOptions(options, editions.describe()), test: test && { time: test.time, seed: test.seed } })
@@ -416,7 +416,7 @@ class ConfluxNode {
     return (room === undefined ? handle : handle.room(room)).publish(name, value, options)
   }
 
-  /** Moves the clock of a test. Resolves with the number of running effects, and the time until more is due. @param {number} ms @returns {Promise<[number, number | null]>} */
+  /** Moves the clock of a test. Resolves once the node is idle. @param {number} ms @returns {Promise<import('./testing').Report>} */
   advanceClock(ms) {
     return this.#ask({ advanceClock: ms })
   }
@@ -490,7 +490,7 @@ class ConfluxNode {
     const nth = authenticate === undefined ? undefined : this.#authenticators.push(authenticate) - 1
     const server = this.#server
     const hasFetch = server?.fetch !== undefined
-    if (hasFetch) await (this.#fetching ??= this.#ask('serveFetch').then((invitation) => connectToNode(invitation, () => {})({ ...server, effects: {}, effectTimeouts: {} })))
+    if (hasFetch) await (this.#fetching ??= this.#ask('serveFetch').then((invitation) => connectToNode(invitation, () => {}).serve({ ...server, effects: {}, effectTimeouts: {} })))
     return this.#ask({ listenForUsers: { host, port, www, hasFetch, private: this.#privateFiles, options: { ...rules, authenticate: nth } } }, readAddress)
   }
 

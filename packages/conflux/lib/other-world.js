@@ -108,6 +108,13 @@ function replacing(replacements, work) {
 /** Runs with another clock and other random numbers. @template R @param {() => R} work */
 const atAnotherTime = (work) => replacing(CLOCK, work)
 
+/** Runs with a clock that stands at `time`. @template R @param {number} time @param {() => R} work */
+const atTime = (time, work) => replacing([[globalThis, 'Date', new Proxy(NativeDate, {
+  apply: () => String(new NativeDate(time)),
+  construct: (target, parts, derived) => Reflect.construct(target, parts.length === 0 ? [time] : parts, derived),
+  get: (target, name) => (name === 'now' ? () => time : Reflect.get(target, name)),
+})]], work)
+
 /** Runs a view, for which the clock and random numbers throw. @template R @param {() => R} work */
 const withoutClock = (work) => replacing(NO_CLOCK, work)
 
@@ -125,4 +132,4 @@ function inOtherPlaces(work) {
   return null
 }
 
-module.exports = { atAnotherTime, inOtherPlaces, withoutClock }
+module.exports = { atAnotherTime, atTime, inOtherPlaces, withoutClock }

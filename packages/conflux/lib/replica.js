@@ -10,7 +10,7 @@ const { withConsole } = require('./console')
 const { Broken, failed } = require('./container')
 const { Kinds } = require('./kinds')
 const { WAY_FORWARD, warnOnce } = require('./options')
-const { withoutClock } = require('./other-world')
+const { atTime, withoutClock } = require('./other-world')
 const { RoomMap } = require('./room-map')
 const { fromPlain, mapStates, roomMismatch, plain, stateIn, withState } = require('./rooms')
 
@@ -51,6 +51,7 @@ const { fromPlain, mapStates, roomMismatch, plain, stateIn, withState } = requir
  * @property {string} id
  * @property {boolean} checks whether the development check runs
  * @property {boolean} [audits] whether the lines that calls log are kept
+ * @property {boolean} [hasTestClock] whether the time of calls is that of a test
  * @property {boolean} [isChanged] whether actions are meant to make other changes than they made
  * @property {(why: string) => void} onFailure the log cannot be continued
  * @property {(why: string, index: number) => void} [onDivergence] a new action made another change here than on the leader
@@ -323,7 +324,9 @@ class Replica {
     const own = edition.in(call.room)
     const { container } = own
     const state = own.completed(stateIn(whole, call.room, own.initial))
-    const decision = container.judge(state, call, index, batch, nth)
+    const judge = () => container.judge(state, call, index, batch, nth)
+    // In production, the host's clock is that of the call.
+    const decision = this.#options.hasTestClock ? atTime(batch.time, judge) : judge()
     if (decision.isSilent) check?.method(call.name, state, () => container.stateAfterMethod(state, call, index, batch, nth))
     return decision
   }

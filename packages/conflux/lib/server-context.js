@@ -2,6 +2,7 @@
 // The handles through which server functions and tests reach their node. `operations.rs` runs their operations.
 
 const { Unfit, copied } = require('../cjs/values')
+const { asJson } = require('./effects')
 const { checkNames, failure, wrong } = require('./error')
 
 /** @typedef {(operation: string) => Promise<any>} Ask sends the JSON of an operation, and resolves with the parsed answer */
@@ -29,6 +30,8 @@ const checkedRoom = (name) => (typeof name === 'string' ? name : wrong('room', `
 
 class Operator {
   #ask
+  /** Gets each value that is published, for a test. @type {((room: string | null, name: string, value: unknown) => void) | undefined} */
+  onPublish
 
   /** @param {Ask} ask */
   constructor(ask) {
@@ -75,7 +78,9 @@ class Operator {
       state: () => this.run({ verb: 'state', room }),
       publish: async (/** @type {string} */ name, /** @type {unknown} */ value, /** @type {{ ttl?: number }} */ options = {}) => {
         checkNames('publish', options, ['ttl'])
-        await this.run({ verb: 'publish', room, name, args: checkedArguments(name, [value ?? null]), ms: checkedTime('ttl', options.ttl) })
+        const args = checkedArguments(name, [value ?? null])
+        await this.run({ verb: 'publish', room, name, args, ms: checkedTime('ttl', options.ttl) })
+        this.onPublish?.(room ?? null, name, args[0])
       },
     })
   }
@@ -89,18 +94,26 @@ class Operator {
     /** @type {Map<string, unknown[]>} */
     const waiting = new Map()
     let [isSending, hasWarned] = [false, false]
+    const warn = (/** @type {any} */ error) => {
+      if (!hasWarned && error?.code === 'invalid') console.error('conflux: publish has failed: %s', error.message)
+      hasWarned = true
+    }
     const send = async () => {
       for (const [name, args] of waiting) {
         waiting.delete(name)
-        await this.run({ verb: 'publish', attempt, room, name, args }).catch((error) => {
-          if (!hasWarned && error.code === 'invalid') console.error(`conflux: publish has failed: ${error.message}`)
-          hasWarned = true
-        })
+        await this.run({ verb: 'publish', attempt, room, name, args }).catch(warn)
       }
       isSending = false
     }
     return (/** @type {string} */ name, /** @type {unknown} */ value) => {
-      waiting.set(name, checkedArguments(name, [value ?? null]))
+      try {
+        const args = checkedArguments(name, [asJson(value) ?? null])
+        waiting.set(name, args)
+        this.onPublish?.(room, name, args[0])
+      } catch (error) {
+        // A signal is not worth failing the attempt for.
+        return warn(error)
+      }
       if (isSending) return
       isSending = true
       void send()

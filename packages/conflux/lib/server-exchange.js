@@ -1,13 +1,19 @@
 'use strict'
-// One request to `fetch`, and its response. `exchange.rs` is the other side.
+// One HTTP request to `fetch`, and its response. Both bodies stream, each as fast as its receiver reads it.
 
-const { FRAME } = require('./server-link')
-
-/** Each side may send this many bytes of a body before the other has granted more. */
-const WINDOW_BYTES = 256 << 10
+const { setTimeout } = require('node:timers')
+const { newContext } = require('./async-context')
+const { FRAME, WINDOW_BYTES } = require('./server-link')
+const { bytesOf, checkedResponse, headOf, isEncoded } = require('./server-response')
+const { Upload } = require('./server-upload')
 
 /** A larger part of a body is split. */
 const PART_BYTES = WINDOW_BYTES / 4
+
+/** A body is cancelled once its pending read has ended, or after this time. Node's own streams throw if they end just after they were cancelled. */
+const READ_MS_MAX = 100
+
+const SERVER_ERROR = { status: 500, headers: [['content-type', 'text/plain;charset=UTF-8']] }
 
 /** A GET whose `signal` is created on first use, and so is not that of its copies. Passing one to the constructor takes longer than most functions. */
 class LazyRequest extends Request {
@@ -24,66 +30,77 @@ class LazyRequest extends Request {
   }
 }
 
-/** @param {any} response @returns {Response} */
-function checkedResponse(response) {
-  if (typeof response?.headers?.get !== 'function' || !(response.status >= 200)) {
-    throw new TypeError(`fetch must return a Response, such as Response.json(value), not ${response === undefined ? response : `a value of the type ${typeof response}`}`)
-  }
-  if (response.bodyUsed || response.body?.locked) throw new TypeError('fetch returned a Response whose body was read already')
-  return response
-}
-
 class Exchange {
   #link
   #id
+  #onEnd
+  /** All code of the application runs in it, also its listeners. */
+  #context = newContext()
   /** @type {AbortController | undefined} */
   #controller
   #isCancelled = false
-  /** The body of the request, until it has ended. @type {ReadableStreamDefaultController<Uint8Array> | undefined} */
+  /** Whether the node has the whole response. */
+  #isAnswered = false
+  /** @type {InstanceType<typeof Upload> | undefined} */
   #upload
-  /** The bytes of the request's body that were received, and those for which the node has been granted new ones. */
-  #received = 0
-  #granted = 0
-  /** @type {ReadableStreamDefaultReader<Uint8Array> | undefined} */
+  /** @type {ReadableStreamDefaultReader<unknown> | undefined} */
   #download
+  /** The head of the response until it is sent. A body that ends at once can still give it a length, and one that fails at once a status. @type {import('./server-response').Head | undefined} */
+  #head
+  /** The first part of the body, which waits with the head. @type {Uint8Array | undefined} */
+  #first
+  #hasBegun = false
   #credit = WINDOW_BYTES
   /** @type {((value: void) => void) | undefined} */
   #onCredit
 
-  /** @param {InstanceType<typeof import('./server-link').Link>} link @param {number} id */
-  constructor(link, id) {
+  /** @param {InstanceType<typeof import('./server-link').Link>} link @param {number} id @param {() => void} onEnd is called once both bodies have ended */
+  constructor(link, id, onEnd) {
     this.#link = link
     this.#id = id
+    this.#onEnd = onEnd
   }
 
-  /** Calls `fetch`, and sends its response. It never rejects. @param {any[]} head as `describe` writes it @param {(request: Request) => unknown} fetch */
-  async run([method, url, headers, hasBody], fetch) {
+  /** Calls `fetch`, and sends its response. @param {any[]} head as `describe` writes it @param {(request: Request) => unknown} fetch */
+  start(head, fetch) {
+    void this.#context.runInAsyncScope(this.#run, this, head, fetch)
+  }
+
+  /** It never rejects. @param {any[]} head @param {(request: Request) => unknown} fetch */
+  async #run([method, url, headers, hasBody], fetch) {
+    if (hasBody) this.#upload = new Upload(this.#link, this.#id)
     let request
     try {
       request = method === 'GET' ? new LazyRequest(url, { headers }, () => this.#signal())
-        : new Request(url, /** @type {RequestInit} */ ({ method, headers, body: hasBody ? this.#uploadStream() : null, duplex: 'half', signal: this.#signal() }))
+        : new Request(url, /** @type {RequestInit} */ ({ method, headers, body: this.#upload?.stream ?? null, duplex: 'half', signal: this.#signal() }))
     } catch {
-      return this.#respond(new Response('Bad Request', { status: 400 }))
+      // `Request` refuses some methods, such as TRACE.
     }
-    let response
     try {
-      response = checkedResponse(await fetch(request))
+      await this.#respond(request === undefined ? new Response('Bad Request', { status: 400 }) : checkedResponse(await fetch(request)), method === 'HEAD')
     } catch (error) {
-      this.#report(request, error)
-      response = new Response('Internal Server Error', { status: 500 })
+      this.#fail(`${method} ${url.replace(/^\w+:\/\/[^/]*|\?.*/g, '')} failed:`, error)
     }
-    await this.#respond(response).catch((error) => {
-      this.#report(request, error)
-      this.#link.send(FRAME.cancel, this.#id)
-      this.cancel()
-    })
-    this.#endUpload(() => new Error('the response has ended before the request'))
+    // The body may not have been read to its end.
+    this.#download?.cancel().catch(() => {})
+    this.#download = undefined
+    if (this.#upload === undefined) this.#onEnd()
+    else this.#upload.finish(this.#onEnd)
   }
 
-  /** @param {Request} request @param {unknown} error */
-  #report({ method, url }, error) {
-    // The query may hold a secret.
-    if (!this.#isCancelled) console.error('%s', `${method} ${new URL(url).pathname} failed:`, error)
+  /** Logs an error, and ends the response so that it does not look complete. @param {string} line lacks the query, which may hold a secret @param {unknown} error */
+  #fail(line, error) {
+    if (this.#isCancelled) return
+    try {
+      console.error('%s', line, error)
+    } catch {
+      console.error('%s', line, 'the error cannot be printed')
+    }
+    if (this.#isAnswered) return
+    if (this.#hasBegun) return this.cancel()
+    this.#head = { ...SERVER_ERROR, length: undefined }
+    this.#first = Buffer.from('Internal Server Error')
+    this.#end()
   }
 
   #signal() {
@@ -92,67 +109,103 @@ class Exchange {
     return this.#controller.signal
   }
 
-  /** @returns {ReadableStream<Uint8Array>} */
-  #uploadStream() {
-    const pull = (/** @type {ReadableStreamDefaultController} */ { desiredSize }) => {
-      const taken = this.#received - (WINDOW_BYTES - (desiredSize ?? 0)) - this.#granted
-      if (taken < WINDOW_BYTES / 2) return
-      this.#granted += taken
-      this.#link.send(FRAME.credit, this.#id, new Uint8Array(Uint32Array.of(taken).buffer))
+  /** @param {Response} response @param {boolean} isHead */
+  async #respond(response, isHead) {
+    const reader = this.#download = response.body?.getReader()
+    // Even a body that is not wanted is read once. A file's stream would otherwise stay open, or fail without a listener.
+    let reading = reader?.read()
+    reading?.catch(() => {})
+    const head = this.#head = headOf(response)
+    if (reader === undefined || reading === undefined || isHead || this.#isCancelled) {
+      if (!isHead && head.length && head.status !== 204 && head.status !== 304) throw new TypeError(`the Response has no body, and a Content-Length of ${head.length}`)
+      this.#begin(false)
+      this.#isAnswered = true
+      if (reading !== undefined) await this.#stopReading(reading)
+      return
     }
-    const source = { start: (/** @type {any} */ controller) => void (this.#upload = controller), pull, cancel: () => void (this.#upload = undefined) }
-    return new ReadableStream(source, { highWaterMark: WINDOW_BYTES, size: (part) => part.length })
+    const encoding = response.headers.get('content-encoding')
+    if (encoding !== null) {
+      const { done, value } = await reading
+      // `fetch` decodes the body of a response, and keeps its headers.
+      if (!done && !isEncoded(bytesOf(value), encoding)) Object.assign(head, headOf(response, ['content-encoding', 'content-length']))
+    }
+    this.#link.beforeWrite(() => this.#begin(true))
+    let sent = 0
+    for (let read = await reading; !read.done && !this.#isCancelled; read = await (reading = reader.read())) {
+      const part = bytesOf(read.value)
+      sent += part.length
+      if (head.length !== undefined && sent > head.length) throw new RangeError(`the body has more than the ${head.length} bytes of its Content-Length`)
+      if (this.#head !== undefined && this.#first === undefined && part.length <= WINDOW_BYTES) this.#first = part
+      else await this.#send(part)
+      // The client may now leave, although the stream has not ended yet.
+      this.#isAnswered ||= this.#hasBegun && sent === head.length
+    }
+    if (this.#isCancelled) return
+    if (head.length !== undefined && sent < head.length) throw new RangeError(`the body has ${sent} bytes, and a Content-Length of ${head.length}`)
+    this.#download = undefined
+    this.#end()
   }
 
-  /** @param {() => Error} reason */
-  #endUpload(reason) {
-    this.#upload?.error(reason())
-    this.#upload = undefined
+  /** Sends the head and the part that waits with it, unless that has happened. @param {boolean} hasBody */
+  #begin(hasBody) {
+    const [head, first] = [this.#head, this.#first]
+    if (head === undefined) return
+    this.#head = this.#first = undefined
+    this.#hasBegun = true
+    this.#link.send(FRAME.head, this.#id, JSON.stringify({ status: head.status, headers: head.headers, hasBody }))
+    if (first === undefined) return
+    this.#credit -= first.length
+    this.#link.send(FRAME.data, this.#id, first)
   }
 
-  /** @param {Response} response */
-  async #respond({ status, headers, body }) {
-    if (this.#isCancelled) return body?.cancel()
-    this.#link.send(FRAME.head, this.#id, JSON.stringify({ status, headers: [...headers], hasBody: body !== null }))
-    if (body === null) return undefined
-    const reader = this.#download = body.getReader()
-    for (let read = await reader.read(); !read.done; read = await reader.read()) {
-      const part = read.value
-      if (!ArrayBuffer.isView(part)) throw new TypeError(`the body of a Response must consist of Uint8Arrays, not of a ${typeof part}`)
-      for (let at = 0; at < part.length && !this.#isCancelled; at += PART_BYTES) {
-        if (this.#credit <= 0) await new Promise((resolve) => { this.#onCredit = resolve })
-        const piece = part.length <= PART_BYTES ? part : part.subarray(at, at + PART_BYTES)
-        this.#credit -= piece.length
-        this.#link.send(FRAME.data, this.#id, piece)
-      }
+  /** @param {Uint8Array} part */
+  async #send(part) {
+    this.#begin(true)
+    for (let at = 0; at < part.length && !this.#isCancelled; at += PART_BYTES) {
+      if (this.#credit <= 0) await new Promise((resolve) => { this.#onCredit = resolve })
+      const piece = part.subarray(at, at + PART_BYTES)
+      this.#credit -= piece.length
+      this.#link.send(FRAME.data, this.#id, piece)
     }
-    // A body that is cut off must not look complete.
-    return this.#link.send(this.#isCancelled ? FRAME.cancel : FRAME.end, this.#id)
+  }
+
+  #end() {
+    const head = this.#head
+    if (head !== undefined && head.length === undefined) head.headers = [...head.headers, ['content-length', String(this.#first?.length ?? 0)]]
+    this.#begin(true)
+    this.#link.send(FRAME.end, this.#id)
+    this.#isAnswered = true
+  }
+
+  /** @param {Promise<unknown>} reading */
+  #stopReading(reading) {
+    return new Promise((resolve) => {
+      reading.then(resolve, resolve)
+      setTimeout(resolve, READ_MS_MAX)
+    })
   }
 
   /** Handles a later frame of the request. @param {number} kind @param {Buffer} payload */
   receive(kind, payload) {
-    if (kind === FRAME.data) {
-      this.#received += payload.length
-      // A copy, so that the function cannot reach other requests' bytes through the buffer.
-      this.#upload?.enqueue(new Uint8Array(payload))
-    } else if (kind === FRAME.end) {
-      this.#upload?.close()
-      this.#upload = undefined
-    } else if (kind === FRAME.credit) {
-      this.#credit += payload.readUInt32LE(0)
-      this.#onCredit?.()
-    }
+    if (kind !== FRAME.credit) return void this.#context.runInAsyncScope(() => (kind === FRAME.data ? this.#upload?.add(payload) : this.#upload?.close()))
+    this.#credit += payload.readUInt32LE(0)
+    this.#onCredit?.()
   }
 
-  /** Ends the exchange, because the client has left or has broken a limit. */
+  /** Ends the exchange, because the client has left or has broken a limit, or the response has failed. */
   cancel() {
+    // A body that is cut off must not look complete.
+    if (!this.#isCancelled && !this.#isAnswered) this.#link.send(FRAME.cancel, this.#id)
     this.#isCancelled = true
-    this.#endUpload(() => new DOMException('the request was aborted, or its body exceeds the limit', 'AbortError'))
-    this.#controller?.abort()
-    this.#download?.cancel().catch(() => {})
-    this.#onCredit?.()
+    this.#head = undefined
+    this.#context.runInAsyncScope(() => {
+      this.#upload?.fail(new DOMException('the request was aborted, or its body exceeds the limit', 'AbortError'))
+      this.#controller?.abort()
+      this.#onCredit?.()
+      // This ends a read that waits for an idle stream.
+      setTimeout(() => this.#download?.cancel().catch(() => {}), READ_MS_MAX)
+    })
   }
 }
 
-module.exports = { Exchange, checkedResponse }
+module.exports = { Exchange }

@@ -6,6 +6,9 @@ const { setImmediate } = require('node:timers')
 
 const FRAME = Object.freeze({ ready: 0, ping: 1, head: 2, data: 3, end: 4, cancel: 5, credit: 6, effect: 7, operation: 8 })
 
+/** Each side may send this many bytes of a body before the other has granted more. */
+const WINDOW_BYTES = 256 << 10
+
 const HEAD_BYTES = 9
 const SECRET_LENGTH = 32
 
@@ -13,6 +16,9 @@ class Link {
   #socket
   /** The heads and payloads of the frames that are written together, at the end of this turn of the event loop. @type {Uint8Array[]} */
   #unsent = []
+  /** The functions that add frames just before that. @type {(() => void)[]} */
+  #last = []
+  #willWrite = false
 
   /**
    * @param {string} invitation as `PrivateSocket` writes it
@@ -52,8 +58,25 @@ class Link {
     frame.writeUInt32LE(id, 5)
     if (typeof payload === 'string') frame.write(payload, HEAD_BYTES)
     else frame.set(payload, HEAD_BYTES)
-    if (this.#unsent.push(frame) === 1) setImmediate(() => this.#socket.write(Buffer.concat(this.#unsent.splice(0))))
+    this.#unsent.push(frame)
+    this.#writeSoon()
+  }
+
+  /** Calls a function at the end of this turn of the event loop. Its frames are written with the others. @param {() => void} send */
+  beforeWrite(send) {
+    this.#last.push(send)
+    this.#writeSoon()
+  }
+
+  #writeSoon() {
+    if (this.#willWrite) return
+    this.#willWrite = true
+    setImmediate(() => {
+      for (const send of this.#last.splice(0)) send()
+      this.#willWrite = false
+      this.#socket.write(Buffer.concat(this.#unsent.splice(0)))
+    })
   }
 }
 
-module.exports = { FRAME, Link }
+module.exports = { FRAME, Link, WINDOW_BYTES }

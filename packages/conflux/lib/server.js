@@ -18,6 +18,7 @@ const BODY_BYTES = 1 << 20
  * @property {((request: Request, context: object) => unknown) | undefined} fetch
  * @property {Record<string, number>} routes the limit of a body, by the prefixes of the paths that `fetch` serves
  * @property {boolean} [isBroken]
+ * @property {(kind: string) => import('./effects').EffectFunction} [effectFunction] for a test, which takes the effects of all kinds
  */
 
 const closed = () => failure('closed', 'the node is closed')
@@ -55,13 +56,13 @@ function checkedServer(module) {
 }
 
 /**
- * Connects to a node. Returns the function that passes the server functions, once they are loaded.
+ * Connects to a node. Returns its operator, and the function that passes the server functions once they are loaded.
  *
- * @param {string} invitation @param {() => void} onClose @returns {(server: Server) => void}
+ * @param {string} invitation @param {() => void} onClose
  */
 function connectToNode(invitation, onClose) {
-  // This loads Node's classes of `fetch`, which takes time.
-  const { Exchange } = require('./server-exchange')
+  // This loads Node's classes of `fetch`, which takes time. A test's environment may lack them, and it gets no requests.
+  const { Exchange } = typeof Request === 'function' ? require('./server-exchange') : /** @type {never} */ ({})
   /** @type {Map<number, InstanceType<typeof Exchange>>} */
   const exchanges = new Map()
   /** The numbers of the running attempts, by the ids of their frames. @type {Map<number, number>} */
@@ -81,22 +82,21 @@ function connectToNode(invitation, onClose) {
   }))
 
   /** @param {number} id @param {any[]} description */
-  async function serve(id, [head, user]) {
-    const exchange = new Exchange(link, id)
+  function answer(id, [head, user]) {
+    const exchange = new Exchange(link, id, () => exchanges.delete(id))
     exchanges.set(id, exchange)
-    await exchange.run(head, (request) => server.fetch?.(request, operator.contextOf(user, head[4])))
-    exchanges.delete(id)
+    exchange.start(head, (request) => server.fetch?.(request, operator.contextOf(user, head[4])))
   }
 
   /** @param {number} id @param {any[]} description */
   async function attempt(id, [number, kind, args, context]) {
     numbers.set(id, number)
-    link.send(FRAME.effect, id, await attempts.run(number, server.effects[kind], args, context, operator))
+    link.send(FRAME.effect, id, await attempts.run(number, server.effectFunction?.(kind) ?? server.effects[kind], args, context, operator))
     numbers.delete(id)
   }
 
   const link = new Link(invitation, (kind, id, payload) => {
-    if (kind === FRAME.head) void serve(id, JSON.parse(payload.toString()))
+    if (kind === FRAME.head) answer(id, JSON.parse(payload.toString()))
     else if (kind === FRAME.effect) void attempt(id, JSON.parse(payload.toString()))
     else if (kind === FRAME.ping) link.send(FRAME.ping, id)
     else if (kind === FRAME.operation) {
@@ -112,11 +112,15 @@ function connectToNode(invitation, onClose) {
     onClose()
   })
 
-  return (loaded) => {
+  /** @param {Server} loaded */
+  function serve(loaded) {
     server = loaded
     const effectTimeouts = Object.fromEntries(Object.entries(server.effectTimeouts).map(([kind, ms]) => [kind, Math.ceil(ms)]))
-    link.send(FRAME.ready, 0, JSON.stringify({ effects: Object.keys(server.effects), effectTimeouts, routes: server.routes, isBroken: server.isBroken }))
+    const { effects, routes, isBroken, effectFunction } = server
+    link.send(FRAME.ready, 0, JSON.stringify({ effects: Object.keys(effects), takesAllEffects: effectFunction !== undefined, effectTimeouts, routes, isBroken }))
   }
+
+  return { operator, serve }
 }
 
 module.exports = { checkedServer, connectToNode }

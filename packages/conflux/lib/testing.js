@@ -1,14 +1,18 @@
 'use strict'
-// `conflux/testing`: one real node in this process, without ports or files, whose clock and effects a test controls.
+// `conflux/testing`: one real node, without ports or files, whose clock and effects a test controls.
 
-const { setTimeout } = require('node:timers')
+const { clearTimeout, setTimeout } = require('node:timers')
+const { fileURLToPath } = require('node:url')
 const { checkNames, failure, wrong } = require('./error')
-const { ConfluxNode } = require('./node')
-const { OF_CONTAINER } = require('./options')
 const { checkedServer } = require('./server')
 const { checkedArguments, userOf } = require('./server-context')
+const { checkedResponse } = require('./server-response')
+const { openScript } = require('./test-script')
 
 /** @typedef {import('./server-context').User} User */
+/** @typedef {{ time: number, seed: number, effectFunction: (kind: string) => import('./effects').EffectFunction }} Settings */
+/** @typedef {{ runningEffects: number, nextMs: number | null, rooms: string[] | null, violation: string | null, failure: string | null, findings?: string[] }} Report as `Settled` in Rust */
+/** @typedef {{ operator: InstanceType<typeof import('./server-context').Operator>, advanceClock: (ms: number) => Promise<Report>, close: () => Promise<void> }} TestNode */
 
 /** The default start of the clock: 2030-01-01 at 00:00 UTC. */
 const START = Date.UTC(2030, 0, 1)
@@ -16,65 +20,95 @@ const START = Date.UTC(2030, 0, 1)
 /** A node waits for some of these times before it founds its cluster. */
 const TIMING = { heartbeatInterval: 10, electionTimeout: { min: 40, max: 80 } }
 
+/** The time limit of an attempt whose kind has none in `effectTimeouts`. */
+const ATTEMPT_MS = 30_000
+
 let started = 0
 
 /** Runs an application, and resolves with the handle of its operator. @param {any} app @param {any} [options] see `Options` in testing.d.ts */
-async function start(app, options = {}) {
-  const test = new Test(app, options)
-  await test.ready()
-  return test.handle
+function start(app, options = {}) {
+  return new Test().open(app, options)
+}
+
+/** Opens a node in this process, for a container that runs inside Node. @param {any} app @param {Settings} settings @returns {Promise<TestNode>} */
+async function openInNode(app, settings) {
+  const [{ ConfluxNode }, { OF_CONTAINER }] = [require('./node'), require('./options')]
+  const source = app?.methods === undefined && app?.rooms === undefined ? app?.default ?? {} : app
+  // A module may export helpers, too.
+  const container = Object.fromEntries(OF_CONTAINER.filter((name) => name in source).map((name) => [name, source[name]]))
+  const channel = { name: 'memory', channelName: `conflux/testing ${process.pid} ${started++} ${Math.random()}` }
+  const node = new ConfluxNode({ ...container, id: 'test', clusterSize: 1, channel, check: true, ...TIMING }, settings)
+  await node.ready()
+  return /** @type {TestNode} */ (node)
 }
 
 class Test {
-  #node
+  #node = /** @type {TestNode} */ (/** @type {unknown} */ (undefined))
+  /** @type {import('./server').Server | undefined} */
   #server
-  #now
+  #now = 0
   /** The attempts that wait for the test. @type {Set<{ kind: string }>} */
   #held = new Set()
   /** The attempts that server functions are running. @type {Set<Promise<unknown>>} */
   #running = new Set()
   /** The test's last call. @type {Promise<unknown>} */
   #lastCall = Promise.resolve()
+  /** The node's last report. @type {Report | undefined} */
+  #report
+  /** @type {{ room: string | null, name: string, value: unknown }[]} */
+  #published = []
 
   /** @param {any} app @param {any} options */
-  constructor(app, options) {
+  async open(app, options) {
     checkNames('start', options, ['time', 'seed', 'server'])
     const { time = START, seed = 1, server } = options
     this.#now = new Date(time).getTime()
     if (!(this.#now >= 0)) wrong('time', `must be a date from 1970 on, not ${String(time)}`)
     if (!(Number.isSafeInteger(seed) && seed >= 0)) wrong('seed', `must be a whole number, not ${String(seed)}`)
     this.#server = server === undefined ? undefined : checkedServer(server)
-    const source = app?.methods === undefined && app?.rooms === undefined ? app?.default ?? {} : app
-    // A module may export helpers, too.
-    const container = Object.fromEntries(OF_CONTAINER.filter((name) => name in source).map((name) => [name, source[name]]))
-    const channel = { name: 'memory', channelName: `conflux/testing ${process.pid} ${started++} ${Math.random()}` }
     const effectFunction = (/** @type {string} */ kind) => (/** @type {any} */ args, /** @type {any} */ context) => this.#attempt(kind, args, context)
-    this.#node = new ConfluxNode({ ...container, id: 'test', clusterSize: 1, channel, check: true, ...TIMING }, { time: this.#now, seed, effectFunction })
-    this.handle = {
+    const settings = { time: this.#now, seed, effectFunction }
+    const file = typeof app === 'string' ? app : typeof app?.href === 'string' ? app.href : undefined
+    const node = this.#node = await (file === undefined ? openInNode(app, settings) : openScript(file.startsWith('file:') ? fileURLToPath(file) : file, settings))
+    node.operator.onPublish = (room, name, value) => this.#published.push({ room, name, value })
+    await this.#settle(0).catch((error) => node.close().then(() => Promise.reject(error)))
+    return {
       ...this.#operatorIn(undefined),
       now: () => this.#now,
       advance: (/** @type {number} */ ms) => this.#advance(ms),
       effects: (/** @type {string | undefined} */ kind) => [...this.#held].filter((held) => kind === undefined || held.kind === kind),
-      rooms: () => this.#node.rooms(),
-      close: () => this.#node.close(),
-      [Symbol.asyncDispose ?? Symbol.for('Symbol.asyncDispose')]: () => this.#node.close(),
+      rooms: () => this.#rooms(),
+      close: () => node.close(),
+      [Symbol.asyncDispose ?? Symbol.for('Symbol.asyncDispose')]: () => node.close(),
     }
   }
 
-  async ready() {
-    await this.#node.ready()
-    await this.#settle(0)
+  #rooms() {
+    if (!this.#report?.rooms) throw failure('invalid', 'the container has no rooms: export rooms = true')
+    return [...this.#report.rooms]
+  }
+
+  /** Calls a server function. It does real work, so its time limit is real, too. @param {string} kind @param {any} args @param {any} context */
+  #runOnServer(kind, args, context) {
+    const { effects, effectTimeouts } = /** @type {import('./server').Server} */ (this.#server)
+    const [controller, ms] = [new AbortController(), Object.hasOwn(effectTimeouts, kind) ? effectTimeouts[kind] : ATTEMPT_MS]
+    const timer = setTimeout(() => controller.abort(new Error(`no answer within ${ms} ms`)), ms).unref()
+    context.signal.addEventListener('abort', () => controller.abort(context.signal.reason))
+    const running = new Promise((resolve, reject) => {
+      controller.signal.addEventListener('abort', () => reject(controller.signal.reason))
+      Promise.resolve().then(() => effects[kind](args, { ...context, signal: controller.signal })).then(resolve, reject)
+    }).finally(() => {
+      clearTimeout(timer)
+      this.#running.delete(running)
+    })
+    this.#running.add(running)
+    if (context.attempt === 1) running.catch((error) => context.signal.aborted || console.error(`conflux: the first attempt of the effect ${kind} failed:`, error))
+    return running
   }
 
   /** @param {string} kind @param {any} args @param {any} context */
   #attempt(kind, args, context) {
-    const run = this.#server && Object.hasOwn(this.#server.effects, kind) ? this.#server.effects[kind] : undefined
-    if (run !== undefined) {
-      const running = Promise.resolve().then(() => run(args, context)).finally(() => this.#running.delete(running))
-      this.#running.add(running)
-      if (context.attempt === 1) running.catch((error) => console.error(`conflux: the first attempt of the effect ${kind} failed:`, error))
-      return running
-    }
+    if (this.#server !== undefined && Object.hasOwn(this.#server.effects, kind)) return this.#runOnServer(kind, args, context)
     return new Promise((resolve, reject) => {
       const end = async (/** @type {() => void} */ finish) => {
         if (!this.#held.delete(held)) throw failure('invalid', `this attempt of ${kind} has ended already: take the current one from effects()`)
@@ -100,12 +134,23 @@ class Test {
   async #settle(ms) {
     this.#now += ms
     for (let step = ms; ; step = 0) {
-      const [attempts, next] = await this.#node.advanceClock(step)
+      const report = await this.#node.advanceClock(step)
+      this.#check(report)
       if (this.#running.size > 0) await Promise.allSettled(this.#running)
-      else if (attempts === this.#held.size) return next ?? Infinity
+      else if (report.runningEffects === this.#held.size) return report.nextMs ?? Infinity
       // An attempt is on its way between Rust and JavaScript.
       else await new Promise((resolve) => { setTimeout(resolve, 1) })
     }
+  }
+
+  /** Throws the problems that are new in a report. @param {Report} report */
+  #check(report) {
+    const [before, { violation, failure: failing, findings = [] }] = [this.#report, this.#report = report]
+    const problems = [...findings]
+    // A finding also names the action.
+    if (violation !== null && violation !== before?.violation && findings.length === 0) problems.push(`the state violates the invariant: ${violation}`)
+    if (failing !== null && failing !== before?.failure) problems.push(failing)
+    if (problems.length > 0) throw failure('failed', problems.join('\n'))
   }
 
   /** Stops at each timer on the way, so that it sees its own time. @param {number} ms */
@@ -136,7 +181,7 @@ class Test {
       if (server?.fetch === undefined) throw failure('invalid', 'there is no function "fetch": pass the server functions, as in start(app, { server })')
       const isServed = Object.keys(server.routes).some((prefix) => new URL(request.url).pathname.startsWith(prefix))
       if (!isServed) return new Response('no such path', { status: 404 })
-      return require('./server-exchange').checkedResponse(await server.fetch(request, this.#node.operator.contextOf(user, '127.0.0.1')))
+      return checkedResponse(await server.fetch(request, this.#node.operator.contextOf(user, '127.0.0.1')))
     })
   }
 
@@ -150,6 +195,7 @@ class Test {
       as: (/** @type {string} */ caller, claims = {}) => this.#userIn(userOf(caller, claims), room),
       perform: this.#performer(perform),
       state,
+      published: (/** @type {string} */ name) => this.#published.filter((it) => it.name === name && it.room === (room ?? null)).map(({ value }) => value),
       fetch: this.#fetcher(null),
     }
   }

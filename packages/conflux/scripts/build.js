@@ -1,9 +1,12 @@
 'use strict'
-// Converts the browser modules to CommonJS, for `require`, and copies the rules for a container's exports, which scripts also use.
+// Converts the browser modules to CommonJS, for `require`, copies the rules for a container's exports, which scripts also use, and builds the
+// additions to bundles.
 
 const fs = require('node:fs')
 const path = require('node:path')
-const { transformSync } = require('esbuild')
+const vm = require('node:vm')
+const { buildSync, transformSync } = require('esbuild')
+const { GLOBALS } = require('../bin/additions')
 
 /** esbuild exports by getters, which are slow in the path of each action. */
 const PLAIN_EXPORTS = 'module.exports = Object.defineProperty({ ...module.exports }, "__esModule", { value: true });\n'
@@ -19,3 +22,34 @@ for (const found of fs.readdirSync('browser', { encoding: 'utf8', recursive: tru
   fs.writeFileSync(`cjs/${name.replace(/js$/, 'd.ts')}`, `export * from '${path.posix.relative(folder, `browser/${name}`)}'\n`)
 }
 fs.copyFileSync('../../crates/script/src/exports.js', 'cjs/exports.js')
+
+/** Returns the licenses of the packages that some files belong to, as comments. @param {string[]} files */
+function licensesOf(files) {
+  const packages = new Set(files.flatMap((file) => /^.*node_modules\/(?:@[^/]+\/)?[^/]+/.exec(file)?.[0] ?? []))
+  return [...packages].toSorted().map((folder) => {
+    const license = fs.readFileSync(path.join(folder, String(fs.readdirSync(folder).find((name) => /^licen[sc]e/i.test(name)))), 'utf8')
+    return `// ${folder.replace(/^.*node_modules\//, '')}: ${license.trim().replace(/\s+/g, ' ')}\n`
+  }).join('')
+}
+
+const STANDARD = [...Object.getOwnPropertyNames(vm.runInNewContext('globalThis')), ...GLOBALS.encoding].filter((name) => /^[A-Z]|^console$/.test(name) && !/^(?:NaN|Infinity)$/.test(name)).toSorted()
+
+/** whatwg-url reads these getters while it loads, and scripts lack their class. */
+const NO_SHARED_BUFFERS = 'class SharedArrayBuffer{get byteLength(){throw new TypeError("not shared")}get growable(){return false}}'
+
+fs.mkdirSync('cjs/additions', { recursive: true })
+for (const [name, added = []] of Object.entries({ ...GLOBALS, collation: ['localeCompare'], packages: undefined })) {
+  const { outputFiles = [], metafile } = buildSync({
+    entryPoints: [`additions/${name}.js`], bundle: true, format: 'iife', platform: 'neutral', mainFields: ['module', 'main'], target: 'es2023', charset: 'utf8',
+    minifyWhitespace: true, minifySyntax: true, legalComments: 'none', write: false, metafile: true,
+    // URLs do not need the large tables of Asian encodings.
+    alias: { '@exodus/bytes/encoding.js': '@exodus/bytes/encoding-lite.js' },
+  })
+  // `globals_lint.rs` looks for these lines.
+  const notes = added.map((feature) => `// conflux adds ${feature}, which scripts lack.\n`).join('')
+  const { text } = outputFiles[0]
+  // A variable of the bundle may hide a global, as `Set` does in lodash.
+  const used = STANDARD.filter((global) => new RegExp(`\\b${global}\\b`).test(text))
+  const code = `(({ ${used.join(', ')} }) => { (() => { "use strict"; ${name === 'url' ? NO_SHARED_BUFFERS : ''} ${text.trim()} })() })(globalThis);\n`
+  fs.writeFileSync(`cjs/additions/${name}.js`, notes + licensesOf(Object.keys(metafile?.inputs ?? {})) + code)
+}

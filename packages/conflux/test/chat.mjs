@@ -43,9 +43,10 @@ export const audience = ({ state, caller }) => caller in state.members
 `
 
 export const SERVER = `
+import { AsyncLocalStorage } from 'node:async_hooks'
 import { createHash } from 'node:crypto'
 import fs from 'node:fs'
-const aborted = []
+const aborted = [], storage = new AsyncLocalStorage()
 export const routes = { '/api/big': { bodyBytes: 30_000_000 }, '/p/': {} }
 export const effectTimeouts = { slow: 300 }
 export const effects = {
@@ -55,9 +56,15 @@ export const effects = {
     return { room, pid: process.pid }
   },
   slow: (_, { attempt, signal }) => attempt > 1 ? aborted : new Promise(() => { signal.onabort = () => aborted.push('effect') }),
+  row(_, { publish }) {
+    for (const value of ['\\ud83c', new Map()]) publish('progress', value)
+    return new class Row { at = new Date(0); text = '\\ud83c'; store = storage.getStore() ?? null }()
+  },
+  long() { throw Object.assign(new Error('x'.repeat(9_000_000)), { permanent: true }) },
   refuse() { throw Object.assign(new Error('no credit'), { permanent: true }) },
 }
 export async function fetch(request, { caller, claims, asUser, asOperator }) {
+  storage.enterWith(caller)
   const url = new URL(request.url), room = asOperator.room('r')
   const attempt = (run) => run().then((value) => Response.json({ value }), ({ code, message, data }) => Response.json({ code, message, data }))
   switch (url.pathname) {

@@ -10,6 +10,7 @@ const OFFERED = JSON.stringify({ version: '9.0.0', optionalDependencies: { 'conf
 for (const [title, platform, files, message] of [
   ['an unsupported platform', 'freebsd', { 'package.json': OFFERED }, /not built for freebsd-arm64, only for darwin-arm64\. .*cargo xtask npm/],
   ['an omitted optional dependency', 'darwin', { 'package.json': OFFERED }, /conflux-darwin-arm64@9\.0\.0 is missing.*--include=optional/],
+  ['a missing file', 'darwin', { 'package.json': '{}', 'native/darwin-arm64/conflux.node': '' }, /the file .*darwin-arm64.conflux is missing/],
   ["another platform's file", 'darwin', { 'package.json': '{}', 'native/win32-x64/conflux.exe': '' }, /not built for darwin-arm64, only for win32-x64/],
 ]) {
   test(`${title} is explained in one line`, (t) => {

@@ -6,10 +6,14 @@ import fs from 'node:fs'
 import os from 'node:os'
 import path from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { fileURLToPath } from 'node:url'
 import { connect } from 'conflux/users'
 import { WebSocket } from 'ws'
-import { built } from '../lib/native.js'
+import { built, programEnvironment } from '../lib/native.js'
 import { freePort } from './port.js'
+
+/** The variables with which the package starts the program. */
+export const BY_NODE = (({ CONFLUX_NODE, CONFLUX_BUNDLER }) => ({ CONFLUX_NODE, CONFLUX_BUNDLER }))(programEnvironment())
 
 export class Programs {
   directory = fs.mkdtempSync(path.join(os.tmpdir(), 'conflux-programs-'))
@@ -29,6 +33,23 @@ export class Programs {
       fs.mkdirSync(path.dirname(path.join(this.directory, name)), { recursive: true })
       fs.writeFileSync(path.join(this.directory, name), text, { mode: 0o600 })
     }
+  }
+
+  /** Makes this package, or those that it has installed, importable from the directory. */
+  link(...names) {
+    for (const name of names) {
+      const to = path.join(this.directory, 'node_modules', name)
+      fs.mkdirSync(path.dirname(to), { recursive: true })
+      fs.symlinkSync(fileURLToPath(new URL(name === 'conflux' ? '..' : `../node_modules/${name}`, import.meta.url)), to)
+    }
+  }
+
+  /** Starts nginx at the port `front` with the recipe of the manual. `placed` puts the nodes' addresses into it. It needs the certificate of shop.example. */
+  nginx(front, placed) {
+    const site = placed(blockOf(manualPage('guide/users.md'), 'nginx')).replace('listen 443', `listen 127.0.0.1:${front}`).replaceAll('/etc/nginx', this.directory)
+    const paths = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map((name) => `${name}_temp_path ${name};`).join(' ')
+    this.write({ [`nginx-${front}.conf`]: `daemon off; master_process off; pid nginx-${front}.pid; events {} http { access_log off; ${paths}\n${site}}` })
+    return this.start(['-p', this.directory, '-c', `nginx-${front}.conf`, '-e', 'stderr'], { program: 'nginx' })
   }
 
   read = (name) => fs.readFileSync(path.join(this.directory, name))

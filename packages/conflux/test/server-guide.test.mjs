@@ -2,16 +2,10 @@
 import assert from 'node:assert/strict'
 import { createHmac } from 'node:crypto'
 import { once } from 'node:events'
-import fs from 'node:fs'
 import http from 'node:http'
-import path from 'node:path'
 import { text } from 'node:stream/consumers'
 import { test } from 'node:test'
-import { fileURLToPath } from 'node:url'
-import { Programs, blockOf, manualPage } from './programs.mjs'
-
-const PACKAGE = fileURLToPath(new URL('..', import.meta.url))
-const BY_NODE = { CONFLUX_NODE: process.execPath, CONFLUX_BUNDLER: path.join(PACKAGE, 'bin/bundle.js') }
+import { BY_NODE, Programs, blockOf, manualPage } from './programs.mjs'
 
 test('a repeated payment counts once, and 40 translations arrive', async (t) => {
   const page = manualPage('guide/server.md')
@@ -48,8 +42,7 @@ test('a user with a seat sees where a page looks', async (t) => {
 test('the unit test of the guide passes', async (t) => {
   const files = { 'app.js': blockOf(manualPage('guide/effects.md'), 'js'), 'app.test.js': blockOf(manualPage('guide/testing.md'), 'js'), 'package.json': '{"type":"module"}' }
   const programs = new Programs(t, files)
-  fs.mkdirSync(path.join(programs.directory, 'node_modules'))
-  fs.symlinkSync(PACKAGE, path.join(programs.directory, 'node_modules/conflux'))
+  programs.link('conflux')
   const child = programs.start(['app.test.js'], { program: process.execPath, env: { NODE_TEST_CONTEXT: undefined } })
   assert.deepEqual(await once(child, 'close'), [0, null], child.log)
   assert.match(child.log, /pass 1/)

@@ -7,14 +7,12 @@ import net from 'node:net'
 import path from 'node:path'
 import { describe, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { fileURLToPath } from 'node:url'
 import conflux from 'conflux'
 import { APP, SERVER, load } from './chat.mjs'
 import { freePort } from './port.js'
-import { Programs } from './programs.mjs'
+import { BY_NODE, Programs } from './programs.mjs'
 import { LOGIN, claimsOf, tokenOf } from './token.js'
 
-const BY_NODE = { CONFLUX_NODE: process.execPath, CONFLUX_BUNDLER: fileURLToPath(new URL('../bin/bundle.js', import.meta.url)) }
 const FILES = { 'app.js': APP, 'server.js': SERVER, key: LOGIN.secret }
 const PAGE = 'https://app.example'
 const SIGN_IN = ['--guests', '--issuer', `t=${LOGIN.url}`, '--audience', LOGIN.audience, '--issuer-key', 'key']
@@ -95,6 +93,25 @@ for (const [host, start] of Object.entries(HOSTS)) test(`server functions and si
     assert.equal(dots.resume().statusCode, 400)
   })
 
+  await t.test('client.fetch goes out as the user of the page, whatever the token function returns', async () => {
+    let token = tokenOf(claimsOf('anna'))
+    const client = programs.connect(users, { token: () => token })
+    await client.ready()
+    for (token of [null, tokenOf(claimsOf('ben'))]) assert.equal((await jsonOf(client.fetch('/api/me'))).caller, 't:anna')
+    client.reconnect()
+    assert.equal((await jsonOf(client.fetch('/api/me'))).caller, 't:ben')
+  })
+
+  await t.test('an odd value fails neither its attempt nor the process', async () => {
+    t.mock.method(console, 'error', () => {})
+    const carl = programs.connect(users, { token: tokenOf(claimsOf('carl')) }).room('odd')
+    const results = carl.view('results')
+    for (const kind of ['row', 'long']) await carl.perform('ask', [kind, null])
+    await programs.until(() => results.get()?.length === 2)
+    assert.deepEqual(results.get().find(({ result }) => result), { result: { at: '1970-01-01T00:00:00.000Z', text: '\ufffd', store: null } })
+    assert.match(results.get().find(({ error }) => error).error, /^x{100,4096}/)
+  })
+
   await t.test('asUser has the rights of the user, and asOperator runs a request id once', async () => {
     assert.deepEqual(await jsonOf(anna.client.fetch('/api/note', { method: 'POST', body: 'héllo' })), { value: 'héllo' })
     const stranger = programs.connect(users, { token: tokenOf(claimsOf('eve')) })
@@ -123,8 +140,7 @@ for (const [host, start] of Object.entries(HOSTS)) test(`server functions and si
 
   await t.test('an error reaches neither the client nor other requests', async () => {
     t.mock.method(console, 'error', () => {})
-    for (const to of ['/api/throw', '/api/nothing']) assert.deepEqual(await fetch(users + to).then(async (it) => [it.status, await it.text()]), [500, 'Internal Server Error'])
-    await assert.rejects(fetch(`${users}/api/broken`).then((it) => it.arrayBuffer()))
+    for (const to of ['/api/throw', '/api/nothing', '/api/broken']) assert.deepEqual(await fetch(users + to).then(async (it) => [it.status, await it.text()]), [500, 'Internal Server Error'])
   })
 
   await t.test('effects publish, end, and are aborted at their timeout', async () => {
@@ -233,6 +249,31 @@ describe('the process of --server', { concurrency: true }, () => {
     const first = await programs.until(async () => /^\d+ file:.*\/sub\/place.ts$/.exec(await ask())?.[0])
     process.kill(Number.parseInt(first), 'SIGTERM')
     assert.equal(await ask(), first)
+  })
+
+  test('files of --www precede the prefix /, and V8 knows --server-memory', async (t) => {
+    const server = "import v8 from 'node:v8'\nexport const routes = { '/': {} }, fetch = () => Response.json(v8.getHeapStatistics().heap_size_limit >> 20)"
+    const programs = new Programs(t, { ...FILES, 'server.js': server, 'www/index.html': 'index', 'www/assets/a.js': 'script', 'www/api/a.js': 'hidden' })
+    const { users } = await programs.node(['--server', 'server.js', '--server-memory', '400', '--www', 'www', '--guests'], BY_NODE)
+    await programs.until(async () => (await fetch(`${users}/readyz`)).ok)
+    const [script, ...limits] = await Promise.all(['/assets/a.js', '/', '/assets', '/assets/b.js', '/api/a.js'].map(async (to) => (await fetch(users + to)).text()))
+    assert.equal(script, 'script')
+    for (const limit of limits) assert.ok(limit >= 300 && limit < 500, limit)
+  })
+
+  test('a signal that reaches the program twice through the package is no impatience', async (t) => {
+    const programs = new Programs(t, FILES)
+    const child = await programs.node(['--guests'], BY_NODE)
+    // A request that is under way delays the end.
+    const socket = net.connect(new URL(child.users).port, '127.0.0.1').on('error', () => {})
+    await new Promise((resolve) => { socket.write('GET /healthz HTTP/1.1\r\n', resolve) })
+    await programs.connect(child.users).room('r').perform('join')
+    child.kill('SIGTERM')
+    await programs.until(() => fetch(`${child.users}/healthz`).then(() => false, () => true))
+    child.kill('SIGTERM')
+    socket.destroy()
+    await programs.until(() => child.log.includes('a: exiting'))
+    assert.doesNotMatch(child.log, /exiting immediately/)
   })
 
   test('a node is not ready until its server has loaded', async (t) => {

@@ -14,12 +14,7 @@ const IDS = ['a', 'b', 'c']
 
 /** Each starts a proxy at the port `front`. `placed` puts the nodes' addresses into a recipe. */
 const PROXIES = {
-  nginx(programs, front, placed) {
-    const site = placed(blockOf(PAGE, 'nginx')).replace('listen 443', `listen 127.0.0.1:${front}`).replaceAll('/etc/nginx', programs.directory)
-    const paths = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map((name) => `${name}_temp_path ${name};`).join(' ')
-    programs.write({ 'nginx.conf': `daemon off; master_process off; pid nginx.pid; events {} http { access_log off; ${paths}\n${site}}` })
-    return programs.start(['-p', programs.directory, '-c', 'nginx.conf', '-e', 'stderr'], { program: 'nginx' })
-  },
+  nginx: (programs, front, placed) => programs.nginx(front, placed),
   caddy(programs, front, placed) {
     const site = placed(blockOf(manualPage('operating/production.md'), 'caddyfile'))
       .replace('shop.example {', `https://:${front} {\nbind 127.0.0.1\ntls shop.example.pem shop.example-key.pem`)

@@ -6,7 +6,7 @@ export interface Options {
   time?: Date | string | number
   /** The seed of `random()` and `uuid()`. Default: 1. */
   seed?: number
-  /** Server functions. Their effects run at once, without `effectTimeouts`, and the others wait in `effects()`. */
+  /** Server functions. Their effects run at once, within `effectTimeouts` of real time, and the others wait in `effects()`. */
   server?: Server
 }
 
@@ -27,6 +27,8 @@ export interface TestUser<App = any, In extends string = string> extends Pick<As
 export interface TestOperator<App = any, In extends string = string> extends Pick<AsOperator<App, In>, 'perform' | 'state'> {
   room: <Name extends string>(name: RoomName<App, Name>) => TestOperator<App, Name>
   as: (caller: string, claims?: Record<string, unknown>) => TestUser<App, In>
+  /** Returns the values that server functions have published under this name in the room, oldest first. */
+  published: <Name extends SignalName<ContainerOf<App, In>>>(name: Name) => (SignalValue<ContainerOf<App, In>, Name> | null)[]
   /** Makes a request without a caller. */
   fetch: Fetch
 }
@@ -47,7 +49,10 @@ export interface Attempt {
   retry: (message?: string) => Promise<void>
 }
 
-/** A running application. Each `perform` resolves once the timers and `room` effects that it causes have run, too. */
+/**
+ * A running application. Each `perform` resolves once the timers and `room` effects that it causes have run, too. A step rejects with the
+ * code `failed` if it leaves the invariant violated, or a timer failing.
+ */
 export interface Test<App = any> extends TestOperator<App> {
   /** Returns the time of the clock, in milliseconds since 1970. */
   now: () => number
@@ -60,5 +65,11 @@ export interface Test<App = any> extends TestOperator<App> {
   close: () => Promise<void>
 }
 
-/** Runs a container, or an application with kinds, in one real node without ports or files. Its clock stands still until `advance`. */
+/**
+ * Runs the container in a file as the program does: bundled, as a script, and with its limits. A path is relative to the working directory.
+ * The clock stands still until `advance`. For the types, write `start<typeof app>(file)`.
+ */
+export function start<App = any>(file: string | { readonly href: string }, options?: Options): Promise<Test<App>>
+
+/** Runs a container, or an application with kinds, inside Node. Use this form only if it runs there in production, too. */
 export function start<App extends object>(app: App, options?: Options): Promise<Test<App>>

@@ -116,10 +116,19 @@ export class Session {
     if (request.predict !== null) this.#show()
   }
 
-  /** Returns the URL of the current socket, and the header `Authorization` that proves the user. */
+  /** Returns the URL of the current socket, and the header `Authorization` that proves the user whom a call would now belong to. */
   async authorization() {
-    const { token, guest } = this.#identity.credentials(await this.#identity.ask())
-    return { url: this.#connection.url, header: token === undefined ? `Guest ${guest}` : `Bearer ${token}` }
+    const identity = this.#identity
+    const owner = identity.user
+    let token = await identity.ask()
+    // After `reconnect`, the token may be the next user's.
+    if (owner.token === undefined && owner !== identity.user) throw new ConfluxError('the request was not sent, because the user has changed', 'unauthorized')
+    // The page changes its user only when a node has welcomed the next one. Until then, the last token proves the current one.
+    const isCurrent = owner.caller !== null && this.status !== 'refused'
+    if (isCurrent && compare(owner.token, token) !== 'same') token = owner.token ?? null
+    else if (token === null && !owner.mayBeGuest) throw new ConfluxError('the request was not sent, because the token function returned no token for a signed-in user', 'unauthorized')
+    const { guest } = identity.credentials(token)
+    return { url: this.#connection.url, header: token === null ? `Guest ${guest}` : `Bearer ${token}` }
   }
 
   /** Resolves once all calls that are unanswered now have ended. */

@@ -49,6 +49,14 @@ exports.defineCases = ({ conflux, connect, start, test, expect, afterEach, timer
       await expect(app.perform('add', [{ id: 1 }])).rejects.toMatchObject({ code: 'rejected', data: { id: 1 } })
     })
 
+    test(`conflux/testing runs a script with ${kind} timers`, async () => {
+      useTimers()
+      const app = await start('runners/script.js', { time: 0 })
+      opened.push(app)
+      await app.advance(5000)
+      expect(await app.state()).toEqual([5000])
+    })
+
     const testWithFetch = typeof fetch === 'function' ? test : test.skip
     testWithFetch(`a store performs and follows with ${kind} timers`, async () => {
       const [node] = openNodes(['a'])

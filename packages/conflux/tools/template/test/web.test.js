@@ -13,6 +13,19 @@ import { create, dev, edit, freePorts, killDev, noProcessIsLeft, printed, projec
 let browser, anna, ben, port
 const pageErrors = []
 
+const MORE_ROUTES = `.text().then((text) => new Response(text, { status: request.url.endsWith('/gone') ? 404 : 200, headers: { secret: String((globalThis as any).process.env.SECRET) } }))
+export const routes = { '/p/': {} }`
+
+/** Checks that routes have the address of the page, their prefixes and their secrets, and that other paths get the page. */
+async function checkRoutes(site) {
+  await until('the server', async () => (await fetch(new URL('/api/', site))).ok)
+  for (const [to, status] of [['/api/hello?a=1', 200], ['/p/1', 200], ['/p/gone', 404]]) {
+    const response = await fetch(new URL(to, site), { headers: { accept: 'text/html' } })
+    assert.deepEqual([response.status, await response.text(), response.headers.get('secret')], [status, `You asked for ${new URL(to, site)}`, 'k7$Qm'])
+  }
+  assert.match(await (await fetch(new URL('/other/1', site), { headers: { accept: 'text/html' } })).text(), /<title>Planning poker/)
+}
+
 async function open(url, context = browser) {
   const page = await openWindow(context, url)
   page.setDefaultTimeout(90_000)
@@ -47,7 +60,8 @@ async function deploy() {
 before(async () => {
   create('my-app')
   const example = /^ {4}(export const fetch = .*)$/m.exec(fs.readFileSync(path.join(project, 'README.md'), 'utf8'))[1]
-  fs.writeFileSync(path.join(project, 'src/server.ts'), example)
+  fs.writeFileSync(path.join(project, 'src/server.ts'), example + MORE_ROUTES)
+  fs.writeFileSync(path.join(project, '.env'), "SECRET='k7$Qm'\n")
   const url = await startDev()
   browser = await launch()
   anna = await open(url)
@@ -59,10 +73,7 @@ after(async () => {
   await browser?.close()
 })
 
-test('the server of the README answers at the address of the page', async () => {
-  const url = new URL('/api/hello', anna.url())
-  await until('the server', async () => /^You asked for .*\/api\/hello$/.test(await (await fetch(url)).text()))
-})
+test('the server of the README answers at the address of the page', () => checkRoutes(anna.url()))
 
 test('two players join a room, and see only their own cards', async () => {
   await join(anna, 'Anna')
@@ -114,6 +125,7 @@ test('npm start serves the game, and neither the state nor the code', async () =
   port = await freePorts()
   edit('conflux.toml', { '0.0.0.0': '127.0.0.1', ':7001': `:${port + 1}`, ':8001': `:${port + 2}` })
   await deploy()
+  await checkRoutes(`http://127.0.0.1:${port}`)
   anna = await open(`http://127.0.0.1:${port}`)
   await join(anna, 'Anna')
   await shows(anna, 'Anna you')

@@ -1,0 +1,92 @@
+'use strict'
+// Finds what a bundle needs in order to behave in a script as it does in Node.
+//
+// The script runtime never changes its results, because stored scripts must replay. Whatever it lacks therefore becomes part of the bundle.
+
+const fs = require('node:fs')
+const path = require('node:path')
+const { walk } = require('./names')
+
+/** @typedef {import('./names').Insertion} Insertion */
+
+/** The globals that each file of `additions/` defines. `globals_lint.rs` has the same names. */
+const GLOBALS = { encoding: ['TextEncoder', 'TextDecoder'], url: ['URL', 'URLSearchParams'] }
+
+const GLOBAL_OBJECT = /^(?:globalThis|global|self|window)$/
+
+/** Returns the text of an addition, as `scripts/build.js` has built it. @param {string} name */
+const addition = (name) => fs.readFileSync(path.join(__dirname, '..', 'cjs', 'additions', `${name}.js`), 'utf8')
+
+/** Returns the keys of `GLOBALS` whose globals a bundle uses. esbuild lets no variable share the name of a global that is used. @param {any} tree */
+function usedGlobals(tree) {
+  const [used, declared, properties] = [new Set(), new Set(), new Set()]
+  const names = new Set(Object.values(GLOBALS).flat())
+  walk(tree, (node, parent) => {
+    if (node.type !== 'Identifier' || !names.has(node.name)) return
+    if (parent.property === node && !parent.computed) {
+      if (GLOBAL_OBJECT.test(parent.object.name)) properties.add(node.name)
+    } else if (parent.id === node || parent.params?.includes(node)) declared.add(node.name)
+    else if (parent.key !== node || parent.shorthand) used.add(node.name)
+  })
+  const isUsed = (/** @type {string} */ name) => properties.has(name) || (used.has(name) && !declared.has(name))
+  const needsUrl = GLOBALS.url.some(isUsed)
+  // The parser of URLs encodes text.
+  return [...(needsUrl || GLOBALS.encoding.some(isUsed) ? ['encoding'] : []), ...(needsUrl ? ['url'] : [])]
+}
+
+/** @param {any} node */
+const isPlain = ({ type, object }) => type === 'Identifier' || (type === 'MemberExpression' && object.type === 'Identifier')
+
+/** Returns the calls in a statement that only configure something, as `dayjs.extend(utc)` does: they get plain values, and their result is unused. @param {any} statement @returns {any[]} */
+function plainCalls(statement) {
+  if (statement.type === 'BlockStatement' || statement.type.startsWith('For')) return [statement.body].flat().flatMap(plainCalls)
+  const call = statement.expression
+  return call?.type === 'CallExpression' && call.arguments.every(isPlain) ? [call] : []
+}
+
+/**
+ * Returns the insertions that mark the code with which packages load, or none if no package needs that. See `additions/packages.js`.
+ *
+ * @param {any} tree @param {string} code @param {(node: any) => boolean} isOfPackage
+ */
+function packageMarks(tree, code, isOfPackage) {
+  /** @type {any[]} */
+  const statements = tree.body.filter((/** @type {any} */ statement) => !/^(?:Export|Import)/.test(statement.type))
+  const ofPackages = new Set(statements.filter(isOfPackage))
+  /** @type {Insertion[]} */
+  const marks = []
+  let isNeeded = false
+  for (const [nth, statement] of statements.entries()) {
+    if (!ofPackages.has(statement)) continue
+    isNeeded ||= /\bglobalThis\b|\bDate\d*\.now\b|\bnew Date\d*\(\)/.test(code.slice(statement.start, statement.end))
+    if (!ofPackages.has(statements[nth - 1])) marks.push([statement.start, '__conflux_packages.enter(); '])
+    if (!ofPackages.has(statements[nth + 1])) marks.push([statement.end, ' __conflux_packages.leave();'])
+    // A file that is required loads later, when this function is called.
+    const wrapper = statement.declarations?.[0].init
+    if (/^__(?:commonJS|esm)$/.test(wrapper?.callee?.name)) marks.push([wrapper.start, '__conflux_packages.loading('], [wrapper.end, ')'])
+    walk(statement, ({ id, init }) => {
+      // lodash times its own calls, also in `curry` and `partial`, only to decide whether its functions get a readable `toString`.
+      if (/^nativeNow\d*$/.test(id?.name) && init?.property?.name === 'now') marks.push([init.start, '(() => 0) ?? '])
+    })
+  }
+  const theirs = new Set([...ofPackages].flatMap((statement) => statement.declarations ?? statement).map(({ id }) => id?.name))
+  for (const call of statements.filter((statement) => !ofPackages.has(statement)).flatMap(plainCalls)) {
+    let root = call.callee
+    while (root.type === 'MemberExpression') root = root.object
+    if (root.type === 'Identifier' && (theirs.has(root.name) || root.name.startsWith('import_'))) marks.push([call.start, '__conflux_packages.loading(() => '], [call.end, ')()'])
+  }
+  return isNeeded ? marks : []
+}
+
+/**
+ * Returns the text that goes in front of a bundle, and the insertions into it.
+ *
+ * @param {any} tree @param {string} code @param {(node: any) => boolean} isOfPackage
+ */
+function additionsTo(tree, code, isOfPackage) {
+  const insertions = packageMarks(tree, code, isOfPackage)
+  const names = [...usedGlobals(tree), ...(/\.localeCompare\b/.test(code) ? ['collation'] : []), ...(insertions.length > 0 ? ['packages'] : [])]
+  return { front: names.map(addition).join(''), insertions }
+}
+
+module.exports = { GLOBALS, additionsTo }

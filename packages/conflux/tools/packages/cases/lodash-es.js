@@ -1,0 +1,4 @@
+import { camelCase, chunk, cloneDeep, curry, groupBy, isEqual, merge, orderBy, sortBy, sumBy, uniqBy } from 'lodash-es'
+import { callsOf } from './rows.js'
+
+export default callsOf({ camelCase, chunk, cloneDeep, curry, groupBy, isEqual, merge, orderBy, sortBy, sumBy, uniqBy })
