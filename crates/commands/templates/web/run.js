@@ -2,20 +2,26 @@
 import { spawn } from 'node:child_process'
 import { existsSync, readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
-import { build, createServer, loadEnv } from 'vite'
+import { parseEnv } from 'node:util'
+import { build, createServer } from 'vite'
+import { forwardTo } from './forward.js'
 
 const [command, ...more] = process.argv.slice(2)
-const env = loadEnv(command === 'dev' ? 'development' : 'production', '.', '')
+const mode = command === 'dev' ? 'development' : 'production'
+const { env } = process
+
+// These are the files that Vite reads. It would take a `$` in a secret for the start of a variable.
+for (const file of [`.env.${mode}.local`, `.env.${mode}`, '.env.local', '.env'].filter((name) => existsSync(name))) {
+  for (const [name, value] of Object.entries(parseEnv(readFileSync(file, 'utf8').trimStart()))) env[name] ??= value
+}
 
 /** @returns {Promise<string[]>} the arguments for conflux */
 async function dev() {
   const port = Number(env.NODES_PORT ?? 4701)
-  process.env.VITE_NODES = [port, port + 1, port + 2].map((each) => `http://127.0.0.1:${each}`).join(',')
-  const vite = await createServer({ clearScreen: false, server: { proxy: { '/api/': `http://127.0.0.1:${port}` } } })
+  const vite = await createServer({ clearScreen: false, server: { cors: false }, plugins: [forwardTo([port, port + 1, port + 2])] })
   await vite.listen()
-  const page = new URL(vite.resolvedUrls?.local[0] ?? '')
-  console.log(`the page: ${page}`)
-  return ['dev', 'src/app.ts', '--watch', '--guests', '--users', `127.0.0.1:${port}`, '--origin', `${page.origin},http://127.0.0.1:${page.port}`]
+  console.log(`the page: ${vite.resolvedUrls?.local[0]}`)
+  return ['dev', 'src/app.ts', '--watch', '--guests', '--users', `127.0.0.1:${port}`]
 }
 
 /** @returns {Promise<string[]>} the arguments for conflux */
@@ -33,7 +39,7 @@ const signIn = env.VITE_ISSUER ? ['--issuer', `login=${env.VITE_ISSUER} aud=${en
 const server = existsSync('src/server.ts') ? ['--server', 'src/server.ts'] : []
 const conflux = fileURLToPath(new URL('bin/conflux.js', import.meta.resolve('conflux/package.json')))
 const args = command === 'dev' ? await dev() : await start()
-const nodes = spawn(process.execPath, [conflux, ...args, ...signIn, ...server, ...more], { stdio: 'inherit', env: { ...env, ...process.env } })
+const nodes = spawn(process.execPath, [conflux, ...args, ...signIn, ...server, ...more], { stdio: 'inherit' })
 
 // A terminal sends Ctrl+C to the nodes, too.
 process.on('SIGINT', () => process.stdin.isTTY || nodes.kill('SIGINT'))

@@ -1,12 +1,12 @@
-// Runs the container on a real node inside this process. Its clock moves only when a test moves it.
+// Runs the container as production does, on one real node. Its clock moves only when a test moves it.
 import { type Test, start } from 'conflux/testing'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import * as app from './app.ts'
+import type * as app from './app.ts'
 
 const MINUTE = 60_000
 
 let site: Test<typeof app>
-beforeEach(async () => { site = await start(app) })
+beforeEach(async () => { site = await start<typeof app>(new URL('app.ts', import.meta.url)) })
 afterEach(() => site.close())
 
 const as = (user: string) => site.room('planning').as(user)

@@ -1,5 +1,7 @@
 // The container: the whole backend, written for one room. It runs on the nodes. The page imports only its types.
 import type { Context, ViewContext, World } from 'conflux'
+import { checked } from 'conflux/checked'
+import * as v from 'valibot'
 
 type Player = { id: string, name: string, card: string | null }
 type State = { players: Player[], isRevealed: boolean, online: string[], openedAt: number | null, closesAt: number | null, isClosed: boolean }
@@ -14,6 +16,15 @@ const PLAYERS_MAX = 24
 const EMPTY_ROOM_MS = 10 * 60_000
 const ROOM_AGE_MAX_MS = 12 * 3_600_000
 
+// A schema then stops at its first finding, so a huge wrong argument costs little time.
+v.setGlobalConfig({ abortEarly: true })
+
+const Name = v.pipe(
+  v.string(),
+  v.transform((text) => text.replace(/\p{C}/gu, '').trim()),
+  v.regex(/^.{1,20}$/u, 'A name has 1 to 20 characters.'),
+)
+
 export const rooms = true
 export const initialState: State = { players: [], isRevealed: false, online: [], openedAt: null, closesAt: null, isClosed: false }
 
@@ -21,25 +32,22 @@ function requirePlayer({ state, caller, reject }: Context<State>): Player {
   return state.players.find(({ id }) => id === caller) ?? reject('Join the table first.')
 }
 
-// Any visitor can call these, with any arguments, whatever their types say. Only `caller` and `claims` are verified.
+// Any visitor can call these, with any arguments, so `checked` gives each one a schema. The nodes have verified `caller` and `claims`.
 export const methods = {
-  join({ state, caller, claims, reject }: Context<State>, text: string): Action {
+  join: checked([Name], ({ state, caller, claims, reject }: Context<State>, name): Action => {
     if (caller === null) return reject('Only a user can join.')
-    const name = typeof text === 'string' ? text.replace(/\p{C}/gu, '').trim() : ''
-    if (name === '' || name.length > 20) reject('A name has 1 to 20 characters.')
     if (state.players.some(({ id }) => id === caller)) reject('You have already joined.')
     // A guest who has signed in replaces their earlier self. At a full table, a newcomer replaces a player who is away.
     let replaces = state.players.find(({ id }) => id === claims?.conflux_guest)?.id ?? null
     if (state.players.length >= PLAYERS_MAX) replaces ??= state.players.find(({ id }) => !state.online.includes(id))?.id ?? reject('The table is full.')
     if (state.players.some((player) => player.name === name && player.id !== replaces)) reject('That name is taken.')
     return { type: 'JOINED', id: caller, name, replaces }
-  },
-  vote(context: Context<State>, card: string): Action {
+  }),
+  vote: checked([v.picklist(CARDS, 'There is no such card.')], (context: Context<State>, card): Action => {
     const { id } = requirePlayer(context)
-    if (!CARDS.includes(card)) context.reject('There is no such card.')
     if (context.state.isRevealed) context.reject('This round is over.')
     return { type: 'VOTED', id, card }
-  },
+  }),
   reveal(context: Context<State>): Action {
     requirePlayer(context)
     return { type: 'REVEALED' }

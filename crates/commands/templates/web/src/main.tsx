@@ -20,7 +20,7 @@ const auth = import.meta.env.VITE_ISSUER ? await import('./sign-in.ts') : null
 const room = /^\/rooms\/([\w-]{1,64})/.exec(location.pathname)?.[1] ?? randomId(10)
 history.replaceState(null, '', `/rooms/${room}`)
 
-const client = connect<typeof app>(import.meta.env.VITE_NODES?.split(','), {
+const client = connect<typeof app>(location.origin, {
   token: auth?.token,
   // A browser is one guest. In development each tab is one, so that you can play against yourself.
   guest: import.meta.env.DEV ? (sessionStorage.guest ??= randomId(16)) : undefined,
