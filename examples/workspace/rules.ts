@@ -6,7 +6,10 @@ export const TEXT_MAX = 4000
 export const IMAGE_BYTES_MAX = 50_000_000
 export const IMAGE_TYPES = ['image/png', 'image/jpeg', 'image/gif', 'image/webp']
 export const WORKSPACES_MAX = 100
+export const POSTS_A_MINUTE = 30
+/** The limit of each workspace. The free one also binds each account, in all its free workspaces together. */
 export const QUESTIONS_A_DAY = { free: 10, pro: 500 }
+export const PRO_PRICE = { currency: 'usd', cents: 1200 }
 
 /** The channel that a workspace can show on its public page. */
 export const PUBLIC_CHANNEL = '#announcements'
@@ -21,3 +24,6 @@ export const workspaceRoom = (slug: string) => `workspace/${slug}` as const
 
 export const isSlug = (text: unknown): text is string => typeof text === 'string' && /^[a-z0-9][a-z0-9-]{1,29}$/.test(text)
 export const slugOf = (name: string) => name.toLowerCase().replace(/[^a-z0-9]+/g, '-').slice(0, 30).replace(/^-|-$/g, '')
+
+/** Removes control characters other than tabs and line breaks. Each takes six characters in JSON, so a page of them would exceed the limit of a view. */
+export const printable = (text: string) => text.replace(/[^\P{Cc}\t\n]/gu, '')

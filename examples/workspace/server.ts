@@ -6,10 +6,11 @@ import { HTTPException } from 'hono/http-exception'
 import OpenAI from 'openai'
 import { Stripe } from 'stripe'
 import type * as app from './app.ts'
-import { IMAGE_BYTES_MAX, IMAGE_TYPES, SERVER, TEXT_MAX, callerOf, workspaceRoom } from './rules.ts'
+import { IMAGE_BYTES_MAX, IMAGE_TYPES, PRO_PRICE, SERVER, TEXT_MAX, callerOf, workspaceRoom } from './rules.ts'
 import { authOf } from './server/auth.ts'
 import { env } from './server/env.ts'
 import { openStore } from './server/files.ts'
+import { sendMail } from './server/mail.ts'
 import { publicPage } from './server/public-page.ts'
 
 const site = env('SITE')
@@ -19,7 +20,6 @@ const openai = new OpenAI({ apiKey: env('OPENAI_API_KEY'), maxRetries: 0 })
 const stripeApi = new URL(env('STRIPE_URL', 'https://api.stripe.com'))
 const stripe = new Stripe(env('STRIPE_KEY'), { host: stripeApi.hostname, port: stripeApi.port || 443, protocol: stripeApi.protocol === 'http:' ? 'http' : 'https' })
 const stripeSecret = env('STRIPE_WEBHOOK_SECRET')
-const mail = { url: env('RESEND_URL', 'https://api.resend.com'), key: env('RESEND_KEY'), from: env('MAIL_FROM') }
 
 export const effectTimeouts = { reply: 120_000 }
 
@@ -32,20 +32,15 @@ export const effects: Effects<typeof app> = {
     let text = ''
     for await (const { choices } of stream) {
       text += choices[0]?.delta.content ?? ''
-      publish('reply', { id, text: text.toWellFormed() })
-      if (text.length >= TEXT_MAX) break
+      publish('reply', { id, text })
+      if (choices[0]?.finish_reason || text.length >= TEXT_MAX) return text
     }
-    return text.toWellFormed()
+    throw new Error('the reply of the model broke off')
   },
 
-  async digest({ to, workspace, slug, channels }: { to: string, workspace: string, slug: string, channels: { channel: string, unread: number }[] }, { key, signal }) {
+  digest({ to, workspace, slug, channels }: { to: string, workspace: string, slug: string, channels: { channel: string, unread: number }[] }, { key, signal }) {
     const text = [...channels.map(({ channel, unread }) => `${channel}: ${unread} unread`), '', `${site}/#/${slug}`].join('\n')
-    const response = await fetch(`${mail.url}/emails`, {
-      method: 'POST', signal, body: JSON.stringify({ from: mail.from, to, subject: `New messages in ${workspace}`, text }),
-      headers: { authorization: `Bearer ${mail.key}`, 'content-type': 'application/json', 'idempotency-key': key },
-    })
-    await response.body?.cancel()
-    if (!response.ok) throw new Error(`the mail service answered with ${response.status}`)
+    return sendMail({ to, subject: `New messages in ${workspace}`, text }, key, signal)
   },
 
   /** Unlike the effect `room`, this also reaches a room that is full, and is retried until it succeeds. */
@@ -104,11 +99,13 @@ api.get('/api/files/:slug/:id', async (c) => {
 
 api.post('/api/checkout/:slug', async (c) => {
   const slug = c.req.param('slug')
-  const { name, role } = await (c.env.asUser ?? refuse(401, 'Sign in first.')).room(workspaceRoom(slug)).query('summary')
+  const { id, name, role } = await (c.env.asUser ?? refuse(401, 'Sign in first.')).room(workspaceRoom(slug)).query('summary')
   if (role !== 'owner') refuse(403, 'Only an owner may pay.')
   const { url } = await stripe.checkout.sessions.create({
-    mode: 'payment', client_reference_id: slug, success_url: `${site}/#/${slug}/~settings`, cancel_url: `${site}/#/${slug}/~settings`,
-    line_items: [{ quantity: 1, price_data: { currency: 'usd', unit_amount: 1200, product_data: { name: `30 days of Pro for ${name}` } } }],
+    // Only this server can set the metadata. A buyer can choose the `client_reference_id` of any Payment Link.
+    metadata: { product: 'pro', slug, workspace: id },
+    mode: 'payment', success_url: `${site}/#/${slug}/~settings`, cancel_url: `${site}/#/${slug}/~settings`,
+    line_items: [{ quantity: 1, price_data: { currency: PRO_PRICE.currency, unit_amount: PRO_PRICE.cents, product_data: { name: `30 days of Pro for ${name}` } } }],
   })
   return c.json({ url })
 })
@@ -118,8 +115,15 @@ api.post('/api/stripe', async (c) => {
   const event = await stripe.webhooks.constructEventAsync(await c.req.text(), c.req.header('stripe-signature') ?? '', stripeSecret)
     .catch(() => refuse(400, 'The signature is wrong.'))
   if (event.type === 'checkout.session.completed' || event.type === 'checkout.session.async_payment_succeeded') {
-    const { id, client_reference_id: slug, payment_status: status } = event.data.object
-    if (slug && status === 'paid') await c.env.asOperator.room(workspaceRoom(slug)).perform('paid', [id])
+    // The account may sell other things, too.
+    const { id, metadata, payment_status: status } = event.data.object
+    if (metadata?.product === 'pro' && status === 'paid') {
+      // Stripe leaves out an empty value, such as the id of a workspace from before ids.
+      await c.env.asOperator.room(workspaceRoom(metadata.slug)).perform('paid', [id, metadata.workspace ?? '']).catch((error) => {
+        if (error.code !== 'rejected') throw error
+        console.error(`refund the payment ${id}: its workspace is closed`)
+      })
+    }
   }
   return c.body(null, 204)
 })

@@ -7,8 +7,11 @@ import { fileURLToPath } from 'node:url'
 import { startStandIns } from './stand-ins.ts'
 
 if (existsSync('.env')) process.loadEnvFile()
-const address = `127.0.0.1:${process.env.PORT ?? 3000}`
+const port = Number(process.env.PORT ?? 3000)
+const address = `127.0.0.1:${port}`
 const site = `http://${address}`
+/** Each of the three nodes serves the page, under both names of this machine. */
+const sites = [0, 1, 2].flatMap((nth) => [`http://127.0.0.1:${port + nth}`, `http://localhost:${port + nth}`])
 
 const page = await context({ entryPoints: ['src/main.tsx', 'src/index.html'], loader: { '.html': 'copy' }, bundle: true, sourcemap: true, outdir: 'dist' })
 await page.rebuild()
@@ -20,7 +23,7 @@ const standIns = await startStandIns({
 })
 // A provider whose key is set is the real one.
 const missing = standIns.settings.filter((group) => !process.env[Object.keys(group)[0]])
-const defaults = { SITE: site, BETTER_AUTH_SECRET: 'for development only: 8f1c2b7e6d0a49358c', FILES_DIRECTORY: process.env.S3_BUCKET_URL ? '' : 'files' }
+const defaults = { SITE: site, OTHER_SITES: sites.join(), BETTER_AUTH_SECRET: 'for development only: 8f1c2b7e6d0a49358c', FILES_DIRECTORY: process.env.S3_BUCKET_URL ? '' : 'files' }
 
 const nodes = spawn(process.execPath, [
   fileURLToPath(new URL('bin/conflux.js', import.meta.resolve('conflux/package.json'))),

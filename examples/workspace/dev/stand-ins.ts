@@ -34,6 +34,7 @@ export async function startStandIns({ webhook, onMail, beforeWord = () => setTim
         await beforeWord(position)
         await stream.writeSSE({ data: JSON.stringify({ object: 'chat.completion.chunk', choices: [{ index: 0, delta: { content } }] }) })
       }
+      await stream.writeSSE({ data: JSON.stringify({ object: 'chat.completion.chunk', choices: [{ index: 0, delta: {}, finish_reason: 'stop' }] }) })
       await stream.writeSSE({ data: '[DONE]' })
     })
   })
@@ -59,7 +60,8 @@ export async function startStandIns({ webhook, onMail, beforeWord = () => setTim
   api.post('/pay/:id', (c) => {
     const [id, checkout] = [c.req.param('id'), checkouts.get(c.req.param('id'))]
     if (!checkout) return c.notFound()
-    const object = { id, client_reference_id: checkout.client_reference_id, payment_status: 'paid' }
+    const metadata = Object.fromEntries(['product', 'slug', 'workspace'].map((name) => [name, checkout[`metadata[${name}]`]]))
+    const object = { id, metadata, payment_status: 'paid' }
     void deliver(JSON.stringify({ id: `evt_${id}`, object: 'event', type: 'checkout.session.completed', data: { object } }, null, 2))
     return c.redirect(checkout.success_url, 303)
   })

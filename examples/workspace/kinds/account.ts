@@ -1,7 +1,7 @@
-// The room `account/CALLER` lists a user's workspaces, and erases the user from all of them when the account is deleted.
+// The room `account/CALLER` lists a user's workspaces, counts their free questions to the bot, and erases the user from all of them when the account is deleted.
 
 import type { Context, Effect, ViewContext } from 'conflux'
-import { DAY, WORKSPACES_MAX, accountRoom, workspaceRoom } from '../rules.ts'
+import { DAY, QUESTIONS_A_DAY, WORKSPACES_MAX, accountRoom, workspaceRoom } from '../rules.ts'
 
 /** `index` is that of the workspace's action. */
 export type Listing = { slug: string, isMember: boolean, index: number }
@@ -11,11 +11,12 @@ export type State = {
   workspaces: Listing[]
   /** A token stays valid after its account is deleted. Until this time, the room refuses the workspaces that such a token joins. */
   closedUntil: number | null
+  questions: { day: number, count: number }
   outbox: Record<string, Effect>
 }
-type Action = { type: 'LISTED', listing: Listing } | { type: 'CLOSED', user: string } | { type: 'FORGOTTEN' } | { type: 'SENT', id: string }
+type Action = { type: 'LISTED', listing: Listing } | { type: 'ASKED', day: number, count: number } | { type: 'CLOSED', user: string } | { type: 'FORGOTTEN' } | { type: 'SENT', id: string }
 
-export const initialState: State = { workspaces: [], closedUntil: null, outbox: {} }
+export const initialState: State = { workspaces: [], closedUntil: null, questions: { day: 0, count: 0 }, outbox: {} }
 
 export const methods = {}
 
@@ -27,6 +28,12 @@ export const internal = {
     if (!known && state.workspaces.length >= WORKSPACES_MAX) return reject('The account has too many workspaces.')
     // Effects can repeat and overtake each other.
     return known && known.index >= listing.index ? null : { type: 'LISTED', listing }
+  },
+  /** A free workspace asks the bot only if this succeeds. Its own count would start over in each new workspace. */
+  ask({ state, time, reject }: Context<State>): Action {
+    const day = Math.floor(time / DAY)
+    const count = state.questions.day === day ? state.questions.count + 1 : 1
+    return count <= QUESTIONS_A_DAY.free ? { type: 'ASKED', day, count } : reject(`On the free plan, I answer ${QUESTIONS_A_DAY.free} of your questions a day.`)
   },
   close: ({ room }: Context<State>): Action => ({ type: 'CLOSED', user: room!.slice(accountRoom('').length) }),
   forget: (): Action => ({ type: 'FORGOTTEN' }),
@@ -46,6 +53,7 @@ export const ended = (state: State) => state.workspaces.length === 0 && state.cl
 
 export function reduce(state: State, action: Action, { time, uuid }: Pick<Context<State>, 'time' | 'uuid'>) {
   if (action.type === 'LISTED') state.workspaces = [...state.workspaces.filter(({ slug }) => slug !== action.listing.slug), action.listing]
+  if (action.type === 'ASKED') state.questions = { day: action.day, count: action.count }
   if (action.type === 'CLOSED') {
     for (const { slug } of state.workspaces.splice(0)) {
       state.outbox[uuid()] = { run: 'operate', args: { room: workspaceRoom(slug), method: 'erase', args: [action.user] }, method: 'sent' }

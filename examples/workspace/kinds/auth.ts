@@ -10,9 +10,9 @@ export type Condition = { field: string, operator: string, value: Value | Value[
 
 /**
  * better-auth removes an `expiring` row only when its browser returns. It writes a user and their password separately, so a crash
- * can leave an `unfinished` user, who could neither sign in nor sign up again.
+ * can leave an `unfinished` user, who could neither sign in nor sign up again. An `unverified` user may have taken another person's address.
  */
-const CHECK_TIMES = { expiring: 8 * DAY, unfinished: 60_000 }
+const CHECK_TIMES = { expiring: 8 * DAY, unfinished: 60_000, unverified: DAY }
 type Check = keyof typeof CHECK_TIMES
 
 export type State = {
@@ -37,9 +37,21 @@ const INDEXES: Record<string, Record<string, string | null>> = {
 
 const ROW_MAX = 8192
 
-export const initialState: State = { rows: {}, index: {}, checks: { expiring: [], unfinished: [] }, outbox: {} }
+export const initialState: State = { rows: {}, index: {}, checks: { expiring: [], unfinished: [], unverified: [] }, outbox: {} }
 
-const entryOf = (model: string, field: string, value: unknown) => `${model} ${field} ${String(value).toLowerCase()}`
+export const version = 2
+
+export function migrate(state: State) {
+  state.checks.unverified ??= []
+}
+
+/** Names that differ only in their accents count as the same. */
+const withoutAccents = (name: unknown) => String(name).normalize('NFD').replace(/[\u0300-\u036f]/g, '')
+
+/** Other alphabets have letters that look the same, and loose accents could be piled up. */
+const isName = (name: string) => /^(?!bot$)[a-z0-9_ßæøœðþłđ]{2,20}$/i.test(withoutAccents(name)) && !/\p{M}/u.test(name.normalize())
+
+const entryOf = (model: string, field: string, value: unknown) => `${model} ${field} ${(field === 'name' ? withoutAccents(value) : String(value)).toLowerCase()}`
 const entriesOf = (model: string, row: Row) => (model in INDEXES ? Object.keys(INDEXES[model]).map((field) => entryOf(model, field, row[field])) : [model])
 
 function holds(row: Row, { field, operator, value }: Condition): boolean {
@@ -64,8 +76,7 @@ function select({ rows, index }: State, model: string, where: Condition[]): Row[
 /** Methods run one at a time, so of two users who take a name together, exactly one gets it. */
 function write({ state, reject }: Context<State>, model: string, row: Row): Action {
   if (JSON.stringify(row).length > ROW_MAX) return reject('That is too much text.')
-  // Other alphabets have letters that look the same.
-  if (model === 'user' && !/^(?!bot$)[a-z0-9_]{2,20}$/i.test(String(row.name))) return reject('A name has 2 to 20 letters, digits or underscores, and is not “bot”.')
+  if (model === 'user' && !isName(String(row.name))) return reject('A name has 2 to 20 Latin letters, digits or underscores, and is not “bot”.')
   for (const [field, error] of Object.entries(INDEXES[model] ?? {})) {
     if (error && state.index[entryOf(model, field, row[field])]?.some((id) => id !== row.id)) return reject(error)
   }
@@ -90,7 +101,9 @@ export const internal = {
   },
   check({ state, time }: Context<State>, check: Check, model: string, id: string): Action {
     const row = state.rows[`${model} ${id}`]
-    const isOver = row && (check === 'expiring' ? Date.parse(String(row.expiresAt)) <= time : !state.index[entryOf('account', 'userId', id)])
+    const isOver = row && {
+      expiring: Date.parse(String(row.expiresAt)) <= time, unfinished: !state.index[entryOf('account', 'userId', id)], unverified: !row.emailVerified,
+    }[check]
     return { type: 'CHECKED', check, writes: isOver ? removal(state, model, id) : [] }
   },
   sent: (_: Context<State>, id: string): Action => ({ type: 'SENT', id }),
@@ -102,9 +115,9 @@ export const views = {
 
 export const effects = (state: State) => state.outbox
 
-export function wake({ checks: { expiring, unfinished } }: State) {
-  const check = (unfinished[0]?.time ?? Infinity) < (expiring[0]?.time ?? Infinity) ? 'unfinished' : 'expiring'
-  const first = { expiring, unfinished }[check].at(0)
+export function wake({ checks }: State) {
+  const [check] = (Object.keys(CHECK_TIMES) as Check[]).filter((name) => checks[name].length > 0).toSorted((a, b) => checks[a][0].time - checks[b][0].time)
+  const first = check && checks[check][0]
   return first ? { time: first.time, method: 'check', args: [check, first.model, first.id] } : null
 }
 
@@ -122,7 +135,7 @@ export function reduce(state: State, action: Action, { time, uuid }: Pick<Contex
     if (row) rows[`${model} ${id}`] = row
     else delete rows[`${model} ${id}`]
     if (!old && row?.expiresAt) schedule('expiring', model, id)
-    if (!old && model === 'user') schedule('unfinished', model, id)
+    if (!old && model === 'user') for (const check of ['unfinished', 'unverified'] as const) schedule(check, model, id)
     // One action removes the user and starts the erasure, so a crash cannot come between them.
     if (model === 'user' && !row) state.outbox[uuid()] = { run: 'operate', args: { room: accountRoom(callerOf(id)), method: 'close', args: [] }, method: 'sent' }
   }

@@ -19,7 +19,12 @@ export type Message = {
 export type File = { user: string, type: string, bytes: number }
 export type Invitation = { code: string, role: Role, until: number }
 
+/** `id` is that of the message that gets the reply. */
+type Question = { id: number, question: string }
+
 export type State = {
+  /** Tells this workspace from an earlier or later one with the same slug. */
+  id: string
   slug: string, name: string, isPublic: boolean
   members: Record<string, Member>
   invitations: Invitation[]
@@ -40,12 +45,12 @@ export type State = {
   payments: string[]
   proUntil: number
   digestAt: number | null
-  /** `user` names the user whose erasure cancels the effect. */
-  outbox: Record<string, Effect & { user?: string }>
+  /** `user` names the user whose erasure cancels the effect. `question` waits for the answer of that user's account. */
+  outbox: Record<string, Effect & { user?: string, question?: Question }>
 }
 
 export type Action =
-  | { type: 'JOINED', user: string, name: string, email: string, role: Role, code?: string, workspace?: { slug: string, name: string } }
+  | { type: 'JOINED', user: string, name: string, email: string, role: Role, code?: string, workspace?: { id: string, slug: string, name: string } }
   | { type: 'LEFT', user: string }
   | { type: 'INVITED', invitation: Invitation }
   | { type: 'REVOKED', code: string }
@@ -56,6 +61,7 @@ export type Action =
   | { type: 'READ', user: string, channel: string, count: number }
   | { type: 'UPLOADED', id: string, file: File }
   | { type: 'UPLOAD_EXPIRED' }
+  | { type: 'ADMITTED', effect: string }
   | { type: 'REPLIED', effect: string, text: string }
   | { type: 'PAID', payment: string }
   | { type: 'DIGESTED' }
@@ -72,7 +78,7 @@ const DIGEST_TIME = 8 * 3_600_000
 const ERASED_AT_ONCE = 200
 
 export const initialState: State = {
-  slug: '', name: '', isPublic: false, members: {}, invitations: [], here: [], messages: [], channels: { '#general': [], [PUBLIC_CHANNEL]: [] }, posts: {},
+  id: '', slug: '', name: '', isPublic: false, members: {}, invitations: [], here: [], messages: [], channels: { '#general': [], [PUBLIC_CHANNEL]: [] }, posts: {},
   files: {}, fileBytes: 0, uploads: [], erasing: [], questions: { day: 0, count: 0 }, payments: [], proUntil: 0, digestAt: null, outbox: {},
 }
 
@@ -114,7 +120,12 @@ function removeMember(state: State, user: string) {
   else if (!others.some(({ role }) => role === 'owner')) (others.find(({ role }) => role === 'admin') ?? others[0]).role = 'owner'
 }
 
-function post(state: State, { user, channel, text, image, asksBot }: Action & { type: 'POSTED' }, { time, elapsed, uuid }: World) {
+function askBot(state: State, user: string, question: Question, { elapsed, uuid }: World) {
+  state.outbox[uuid()] = { run: 'reply', args: question, method: 'replied', until: elapsed + 300_000, user }
+}
+
+function post(state: State, { user, channel, text, image, asksBot }: Action & { type: 'POSTED' }, world: World) {
+  const { time, uuid } = world
   const member = state.members[user]
   append(state, user, { channel, time, kind: 'user', name: member.name, text, image })
   if (image) state.uploads = state.uploads.filter(({ id }) => id !== image)
@@ -122,7 +133,8 @@ function post(state: State, { user, channel, text, image, asksBot }: Action & { 
     const day = Math.floor(time / DAY)
     state.questions = { day, count: state.questions.day === day ? state.questions.count + 1 : 1 }
     const id = append(state, user, { channel, time, kind: 'pending', name: 'bot', text: '', image: null })
-    state.outbox[uuid()] = { run: 'reply', args: { id, question: text }, method: 'replied', until: elapsed + 300_000, user }
+    if (time < state.proUntil) askBot(state, user, { id, question: text }, world)
+    else state.outbox[uuid()] = { run: 'room', args: { room: accountRoom(user), method: 'ask', args: [] }, method: 'admitted', user, question: { id, question: text } }
   }
   member.read[channel] = state.channels[channel].length
   state.digestAt ??= (Math.floor((time - DIGEST_TIME) / DAY) + 1) * DAY + DIGEST_TIME
@@ -196,8 +208,15 @@ export function reduce(state: State, action: Action, world: World): void {
       return
     case 'UPLOAD_EXPIRED':
       return removeFile(state, state.uploads[0].id, world)
+    case 'ADMITTED': {
+      const { user, question } = state.outbox[action.effect]
+      askBot(state, user!, { ...question! }, world)
+      delete state.outbox[action.effect]
+      return
+    }
     case 'REPLIED': {
-      const message = state.messages[(state.outbox[action.effect].args as { id: number }).id]
+      const { question, args } = state.outbox[action.effect]
+      const message = state.messages[(question ?? args as Question).id]
       if (message.kind === 'pending') Object.assign(message, { kind: 'bot', text: action.text })
       delete state.outbox[action.effect]
       return

@@ -1,7 +1,9 @@
 // The room `workspace/SLUG`: who may do and see what.
 
 import type { Context, EffectOutcome, ViewContext } from 'conflux'
-import { DAY, PAGE_SIZE, PUBLIC_CHANNEL, QUESTIONS_A_DAY, SERVER, TEXT_MAX, isSlug, workspaceRoom } from '../rules.ts'
+import { checked } from 'conflux/checked'
+import * as v from 'valibot'
+import { DAY, PAGE_SIZE, POSTS_A_MINUTE, PUBLIC_CHANNEL, QUESTIONS_A_DAY, SERVER, TEXT_MAX, isSlug, printable, workspaceRoom } from '../rules.ts'
 import { type Action, type File, type Member, type Message, RANKS, type Role, type State, unreadOf } from './workspace-state.ts'
 
 export { initialState, reduce } from './workspace-state.ts'
@@ -15,6 +17,16 @@ const FILE_BYTES_MAX = { free: 500_000_000, pro: 50_000_000_000 }
 /** One query searches this many messages. The page continues from `next`. */
 const SEARCHED_AT_ONCE = 2000
 
+// A schema then stops at its first finding, so a huge wrong argument costs little time.
+v.setGlobalConfig({ abortEarly: true })
+
+const WRONG_NAME = 'A name has up to 40 characters, with at least two of a to z or 0 to 9.'
+
+const Count = v.pipe(v.number(), v.integer(), v.minValue(0))
+const Name = v.pipe(v.string(), v.maxLength(40, WRONG_NAME), v.transform(printable), v.trim(), v.nonEmpty(WRONG_NAME))
+const Slug = v.pipe(v.string(), v.check((text): boolean => isSlug(text), 'A channel’s name has 2 to 30 letters, digits or hyphens.'))
+const Text = v.pipe(v.string(), v.maxLength(TEXT_MAX, `A message has up to ${TEXT_MAX} characters.`), v.transform(printable), v.trim())
+
 const planOf = ({ state, time }: Call) => (time < state.proUntil ? 'pro' : 'free')
 
 /** Returns the caller's membership, and rejects a caller below `role`. */
@@ -25,7 +37,7 @@ function allow({ state, caller, reject }: Pick<Call, 'state' | 'caller' | 'rejec
 }
 
 function checkedChannel({ state, reject }: Call | Viewer, channel: string): number[] {
-  return typeof channel === 'string' && Object.hasOwn(state.channels, channel) ? state.channels[channel] : reject('There is no such channel.')
+  return Object.hasOwn(state.channels, channel) ? state.channels[channel] : reject('There is no such channel.')
 }
 
 /** The name and the address come from the token, which better-auth has signed. */
@@ -35,64 +47,64 @@ function joining({ caller, claims, reject }: Call, role: Role): Action & { type:
 }
 
 export const methods = {
-  create(call: Call, name: string): Action {
+  create: checked([Name], (call: Call, name): Action => {
     const slug = call.room!.slice(workspaceRoom('').length)
-    if (!isSlug(slug) || typeof name !== 'string' || !name.trim() || name.length > 40) return call.reject('A name has up to 40 characters, with at least two of a to z or 0 to 9.')
+    if (!isSlug(slug)) return call.reject(WRONG_NAME)
     if (call.state.slug) return call.reject('A workspace with that name exists.')
-    return { ...joining(call, 'owner'), workspace: { slug, name: name.trim() } }
-  },
-  invite(call: Call, role: Role): Action {
+    return { ...joining(call, 'owner'), workspace: { id: call.uuid(), slug, name } }
+  }),
+  invite: checked([v.picklist(['member', 'admin'])], (call: Call, role): Action => {
     allow(call, role === 'member' ? 'admin' : 'owner')
-    if (role !== 'member' && role !== 'admin') return call.reject('Invite a member or an admin.')
     return { type: 'INVITED', invitation: { code: call.uuid(), role, until: call.time + 7 * DAY } }
-  },
-  revoke(call: Call, code: string): Action | null {
+  }),
+  revoke: checked([v.string()], (call: Call, code): Action | null => {
     allow(call, 'admin')
     return call.state.invitations.some((open) => open.code === code) ? { type: 'REVOKED', code } : null
-  },
-  join(call: Call, code: string): Action | null {
+  }),
+  join: checked([v.string()], (call: Call, code): Action | null => {
     const { state, caller, time, reject } = call
     if (caller && caller in state.members) return null
     const invitation = state.invitations.find((open) => open.code === code && time < open.until)
     if (!invitation) return reject('This invitation has expired or has been used. Ask for a new one.')
     if (Object.keys(state.members).length >= MEMBERS_MAX) return reject('This workspace is full.')
     return { ...joining(call, invitation.role), code }
-  },
-  setRole(call: Call, user: string, role: Role): Action {
-    if (allow(call, 'owner').user === user || typeof user !== 'string' || !Object.hasOwn(call.state.members, user)) return call.reject('Choose another member.')
-    return typeof role === 'string' && Object.hasOwn(RANKS, role) ? { type: 'ROLE_SET', user, role } : call.reject('There is no such role.')
-  },
+  }),
+  setRole: checked([v.string(), v.picklist(['member', 'admin', 'owner'])], (call: Call, user, role): Action => {
+    if (allow(call, 'owner').user === user || !Object.hasOwn(call.state.members, user)) return call.reject('Choose another member.')
+    return { type: 'ROLE_SET', user, role }
+  }),
   /** Members can remove themselves, and those of a lower rank. */
-  remove(call: Call, user: string): Action {
+  remove: checked([v.string()], (call: Call, user): Action => {
     const own = allow(call)
-    if (typeof user !== 'string' || !Object.hasOwn(call.state.members, user)) return call.reject('There is no such member.')
+    if (!Object.hasOwn(call.state.members, user)) return call.reject('There is no such member.')
     return user === own.user || RANKS[own.role] > RANKS[call.state.members[user].role] ? { type: 'LEFT', user } : call.reject('You may not remove that member.')
-  },
-  setPublic(call: Call, isPublic: boolean): Action {
+  }),
+  setPublic: checked([v.boolean()], (call: Call, isPublic): Action => {
     allow(call, 'owner')
-    return { type: 'PUBLISHED', isPublic: isPublic === true }
-  },
-  addChannel(call: Call, slug: string): Action {
+    return { type: 'PUBLISHED', isPublic }
+  }),
+  addChannel: checked([Slug], (call: Call, slug): Action => {
     allow(call, 'admin')
-    if (!isSlug(slug)) return call.reject('A channel’s name has 2 to 30 letters, digits or hyphens.')
     if (`#${slug}` in call.state.channels) return call.reject('That channel exists.')
     return Object.keys(call.state.channels).length < CHANNELS_MAX ? { type: 'CHANNEL_ADDED', channel: `#${slug}` } : call.reject(`A workspace has up to ${CHANNELS_MAX} channels.`)
-  },
-  post(call: Call, channel: string, text: string, image: string | null = null): Action {
+  }),
+  post: checked([v.string(), Text, v.nullish(v.string(), null)], (call: Call, channel, text, image): Action => {
     const { state, time, reject } = call
     const { user } = allow(call, channel === PUBLIC_CHANNEL ? 'admin' : 'member')
     checkedChannel(call, channel)
-    if (typeof text !== 'string' || text.length > TEXT_MAX || !(text.trim() || image)) return reject(`A message has 1 to ${TEXT_MAX} characters.`)
+    if (!text && !image) return reject('Write a message first.')
     if (image !== null && !state.uploads.some(({ id }) => id === image && state.files[id].user === user)) return reject('Upload the image again.')
+    // The bot's replies count for the user who asked.
+    const earlier = state.posts[user]?.at(-POSTS_A_MINUTE)
+    if (earlier !== undefined && state.messages[earlier].time > time - 60_000) return reject(`You can post ${POSTS_A_MINUTE} messages a minute. Wait a moment.`)
     const [asksBot, limit] = [/(^|\s)@bot\b/i.test(text), QUESTIONS_A_DAY[planOf(call)]]
     if (asksBot && state.questions.day === Math.floor(time / DAY) && state.questions.count >= limit) return reject(`On this plan, the bot answers ${limit} questions a day.`)
-    return { type: 'POSTED', user, channel, text: text.trim(), image, asksBot }
-  },
-  markRead(call: Call, channel: string, count: number): Action | null {
+    return { type: 'POSTED', user, channel, text, image, asksBot }
+  }),
+  markRead: checked([v.string(), Count], (call: Call, channel, count): Action | null => {
     const { user, read } = allow(call)
-    const isNew = Number.isInteger(count) && count <= checkedChannel(call, channel).length && count > (read[channel] ?? 0)
-    return isNew ? { type: 'READ', user, channel, count } : null
-  },
+    return count <= checkedChannel(call, channel).length && count > (read[channel] ?? 0) ? { type: 'READ', user, channel, count } : null
+  }),
 }
 
 export const internal = {
@@ -103,11 +115,15 @@ export const internal = {
     return call.state.fileBytes + file.bytes <= FILE_BYTES_MAX[planOf(call)] ? { type: 'UPLOADED', id, file } : call.reject('The storage of this plan is full.')
   },
   /** Stripe repeats an event for days, which is longer than the cluster remembers a request id. */
-  paid({ state, reject }: Call, payment: string): Action | null {
-    if (Object.keys(state.members).length === 0) return reject('The workspace is closed.')
+  paid({ state, reject }: Call, payment: string, workspace: string): Action | null {
+    // A stranger may have taken the slug since the payment began.
+    if (state.id !== workspace || Object.keys(state.members).length === 0) return reject('The workspace is closed.')
     return state.payments.includes(payment) ? null : { type: 'PAID', payment }
   },
-  replied: (_: Call, effect: string, { result }: EffectOutcome<string>): Action => ({ type: 'REPLIED', effect, text: result || 'I could not answer that. Please ask again.' }),
+  admitted: (_: Call, effect: string, { error }: EffectOutcome): Action => (error ? { type: 'REPLIED', effect, text: error } : { type: 'ADMITTED', effect }),
+  replied: (_: Call, effect: string, { result }: EffectOutcome<string>): Action => (
+    { type: 'REPLIED', effect, text: printable(result ?? '').slice(0, TEXT_MAX).toWellFormed() || 'I could not answer that. Please ask again.' }
+  ),
   listed: ({ state }: Call, effect: string, { error }: EffectOutcome): Action => (error ? { type: 'ERASING', user: state.outbox[effect].user! } : { type: 'SENT', effect }),
   sent: (_: Call, effect: string): Action => ({ type: 'SENT', effect }),
   erase: (_: Call, user: string): Action => ({ type: 'ERASING', user }),
@@ -121,7 +137,7 @@ export const views = {
   summary(viewer: Viewer) {
     const { state } = viewer
     const member = allow(viewer)
-    return { name: state.name, role: member.role, channels: unreadOf(state, member) }
+    return { id: state.id, name: state.name, role: member.role, channels: unreadOf(state, member) }
   },
   members(viewer: Viewer) {
     allow(viewer)
@@ -135,26 +151,25 @@ export const views = {
     return { isPublic, proUntil, invitations: invitations.filter((open) => RANKS[role] > RANKS[open.role]) }
   },
   /** Pages count from a channel's first message, so new messages do not move them. */
-  page(viewer: Viewer, channel: string, page: number): Message[] {
+  page: checked([v.string(), Count], (viewer: Viewer, channel, page): Message[] => {
     allow(viewer)
     return checkedChannel(viewer, channel).slice(page * PAGE_SIZE, (page + 1) * PAGE_SIZE).map((id) => viewer.state.messages[id])
-  },
+  }),
   /** Returns the newest matches before the id `before`. */
-  search(viewer: Viewer, text: string, before: number | null = null) {
+  search: checked([v.string(), v.nullish(Count)], (viewer: Viewer, text, before) => {
     allow(viewer)
     const { messages } = viewer.state
-    if (typeof text !== 'string' || !(before === null || Number.isInteger(before))) return viewer.reject('Search for a text.')
     const [wanted, found] = [text.toLowerCase(), [] as Message[]]
     let id = Math.min(before ?? Infinity, messages.length)
     for (const end = Math.max(0, id - SEARCHED_AT_ONCE); id > end && found.length < 20;) {
       if (messages[--id].text.toLowerCase().includes(wanted)) found.push(messages[id])
     }
     return { found, next: id > 0 ? id : null }
-  },
-  file(viewer: Viewer, id: string): File {
+  }),
+  file: checked([v.string()], (viewer: Viewer, id): File => {
     allow(viewer)
     return Object.hasOwn(viewer.state.files, id) ? viewer.state.files[id] : viewer.reject('There is no such file.')
-  },
+  }),
   publicPage({ state, caller, reject }: Viewer) {
     if (caller !== SERVER || !state.isPublic) return reject('This workspace has no public page.')
     const messages = state.channels[PUBLIC_CHANNEL].slice(-20).map((id) => state.messages[id]).filter(({ text }) => text)
@@ -164,10 +179,10 @@ export const views = {
 
 /** Signals are never stored. */
 export const signals = {
-  typing(viewer: Viewer, channel: string | null) {
+  typing: checked([v.nullable(v.string())], (viewer: Viewer, channel) => {
     const { name } = allow(viewer)
     return channel !== null && checkedChannel(viewer, channel) ? { name, channel } : null
-  },
+  }),
   /** The effect `reply` publishes the text that it has so far. */
   reply: ({ reject }: Viewer): { id: number, text: string } => reject('Only the bot replies.'),
 }

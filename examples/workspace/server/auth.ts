@@ -8,6 +8,7 @@ import type * as app from '../app.ts'
 import type { Condition, Row } from '../kinds/auth.ts'
 import { SERVER } from '../rules.ts'
 import { env } from './env.ts'
+import { sendMail } from './mail.ts'
 
 type Operator = AsOperator<typeof app>
 
@@ -52,9 +53,23 @@ function roomAdapter(operator: Operator) {
   })
 }
 
+/** The response does not wait for the mail, because its delay would reveal that an address has an account. */
+const mailer = (subject: string, request: string) => async ({ user, url }: { user: { email: string }, url: string }) => {
+  const text = `${request}:\n\n${url}\n\nThe link works for an hour. If you did not ask for it, do not open it.`
+  sendMail({ to: user.email, subject, text }).catch((error) => console.error('a mail was not sent:', error))
+}
+
 const create = (operator: Operator) => betterAuth({
   baseURL, secret, database: roomAdapter(operator),
-  emailAndPassword: { enabled: true },
+  // A request's own origin must not count: a link for a new password could then lead to any site.
+  trustedOrigins: env('OTHER_SITES', '').split(',').filter(Boolean),
+  // On the internet, this limits the guesses of passwords, and the mails that a stranger can cause.
+  rateLimit: { enabled: baseURL.startsWith('https:') || process.env.NODE_ENV === 'production' },
+  emailAndPassword: {
+    enabled: true, requireEmailVerification: true, revokeSessionsOnPasswordReset: true,
+    sendResetPassword: mailer('Choose a new password', 'Open this link to choose a new password'),
+  },
+  emailVerification: { sendOnSignUp: true, sendOnSignIn: true, sendVerificationEmail: mailer('Confirm your address', 'Open this link to confirm your address, and then sign in') },
   // better-auth would remove the password first, and a crash would then leave an account that its user cannot delete.
   user: { deleteUser: { enabled: true, beforeDelete: ({ id }) => operator.room('auth').perform('change', ['user', [{ field: 'id', operator: 'eq', value: id }], null]) } },
   // Workspaces keep a copy of each member's name.

@@ -1,4 +1,4 @@
-// Tests the kinds and server.ts in one real node, whose clock and effects the tests control.
+// Tests the kinds and server.ts on one real node, whose clock and effects the tests control.
 
 import { start } from 'conflux/testing'
 import assert from 'node:assert/strict'
@@ -6,10 +6,13 @@ import { mkdtempSync, readdirSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { after, test } from 'node:test'
+import { Stripe } from 'stripe'
 import * as app from '../app.ts'
 import { startStandIns } from '../dev/stand-ins.ts'
-import { DAY, SERVER, accountRoom, callerOf } from '../rules.ts'
+import { DAY, POSTS_A_MINUTE, SERVER, accountRoom, callerOf } from '../rules.ts'
+import { until } from './cluster.js'
 
+const APP = new URL('../app.ts', import.meta.url)
 const HOUR = 3_600_000
 const mails = []
 const standIns = await startStandIns({ webhook: () => '', onMail: (mail) => mails.push(mail), beforeWord: async () => {} })
@@ -23,7 +26,7 @@ const server = await import('../server.ts')
 
 /** Starts the workspace `acme`, which Anna owns and Ben is a member of. */
 async function acme(t, options) {
-  const cluster = await start(app, options)
+  const cluster = await start(APP, options)
   t.after(cluster.close)
   const room = cluster.room('workspace/acme')
   const [anna, ben, eve] = ['anna', 'ben', 'eve'].map((name) => room.as(callerOf(name), { name, email: `${name}@example.com` }))
@@ -33,13 +36,25 @@ async function acme(t, options) {
   return { cluster, room, anna, ben, eve, invite, close: (name) => cluster.room(accountRoom(callerOf(name))).perform('close') }
 }
 
+const payment = (cluster, object) => {
+  const body = JSON.stringify({ object: 'event', type: 'checkout.session.completed', data: { object: { id: 'cs_1', payment_status: 'paid', ...object } } })
+  const signature = Stripe.webhooks.generateTestHeaderString({ payload: body, secret: process.env.STRIPE_WEBHOOK_SECRET })
+  return cluster.fetch('/api/stripe', { method: 'POST', body, headers: { 'stripe-signature': signature } })
+}
+
 const upload = (user, type = 'image/png') => user.fetch('/api/files/acme', { method: 'POST', body: 'pixels', headers: { 'content-type': type, 'content-length': '6' } })
 
 test('a stranger sees nothing and can do nothing', async (t) => {
   const { cluster, anna, eve } = await acme(t, { server })
   await anna.perform('setPublic', [true])
-  for (const view of Object.keys(app.rooms.workspace.views)) await assert.rejects(eve.query(view), { code: 'rejected' }, view)
-  for (const method of Object.keys(app.rooms.workspace.methods)) await assert.rejects(eve.perform(method, ['#general', 'text']), { code: 'rejected' }, method)
+  // The arguments are valid, so that the rights decide.
+  const args = {
+    page: ['#general', 0], search: ['a'], file: ['a'], create: ['Acme'], invite: ['member'], revoke: ['a'], join: ['a'], setRole: [callerOf('ben'), 'owner'],
+    remove: [callerOf('ben')], setPublic: [false], addChannel: ['news'], post: ['#general', 'text'], markRead: ['#general', 1],
+  }
+  const refused = { code: 'rejected', message: /not a member|no public page|exists|expired/ }
+  for (const view of Object.keys(app.rooms.workspace.views)) await assert.rejects(eve.query(view, args[view]), refused, view)
+  for (const method of Object.keys(app.rooms.workspace.methods)) await assert.rejects(eve.perform(method, args[method]), refused, method)
   await assert.rejects(eve.signal('typing', ['#general']), { code: 'rejected' })
   await assert.rejects(anna.signal('reply'), { code: 'rejected' })
   await assert.rejects(eve.room('auth').query('rows', ['user', []]), { code: 'rejected' })
@@ -89,15 +104,50 @@ test('the bot has a daily limit, which a payment raises for 30 days', async (t) 
   assert.deepEqual((await ben.query('page', ['#general', 0])).slice(1, 6).map(({ kind, text }) => `${kind} ${text.slice(0, 11)}`), [
     'bot Because.', 'user @bot why?', 'bot I could not', 'user @bot why?', 'pending ',
   ])
-  for (const _ of ['delivered', 'repeated']) await room.perform('paid', ['cs_1'])
+  for (const _ of ['delivered', 'repeated']) await room.perform('paid', ['cs_1', (await ben.query('summary')).id])
   await ask()
   assert.equal((await ben.query('settings')).proUntil, cluster.now() + 30 * DAY)
+})
+
+test('a new workspace gives an account no more free questions', async (t) => {
+  const { cluster, anna } = await acme(t)
+  for (let n = 0; n < 10; n++) await anna.perform('post', ['#general', '@bot why?'])
+  const other = anna.room('workspace/other')
+  await other.perform('create', ['Other'])
+  await other.perform('post', ['#general', '@bot why?'])
+  assert.equal(cluster.effects('reply').length, 10)
+  assert.match((await other.query('page', ['#general', 0]))[1].text, /^On the free plan, I answer 10/)
+})
+
+test('only a payment for this workspace buys Pro', async (t) => {
+  t.mock.method(console, 'error', () => {})
+  const { cluster, anna } = await acme(t, { server })
+  const metadata = { product: 'pro', slug: 'acme', workspace: (await anna.query('summary')).id }
+  for (const other of [{ client_reference_id: 'acme', metadata: {} }, { metadata: { ...metadata, workspace: 'an earlier one' } }, { metadata, payment_status: 'unpaid' }]) {
+    assert.equal((await payment(cluster, other)).status, 204)
+  }
+  assert.equal((await anna.query('settings')).proUntil, 0)
+  await payment(cluster, { metadata })
+  assert.equal((await anna.query('settings')).proUntil, cluster.now() + 30 * DAY)
+})
+
+test('a member can flood no channel', async (t) => {
+  const { cluster, anna, ben } = await acme(t)
+  for (let n = 0; n < POSTS_A_MINUTE; n++) await ben.perform('post', ['#general', `a${'\u0001'.repeat(3999)}`])
+  await assert.rejects(ben.perform('post', ['#general', 'more']), /30 messages a minute/)
+  await anna.perform('post', ['#general', 'stop that'])
+  await cluster.advance(60_000)
+  await ben.perform('post', ['#general', 'sorry'])
+  assert.equal((await anna.query('page', ['#general', 0]))[0].text, 'a')
 })
 
 test('a long history can be paged, searched and erased', async (t) => {
   const { cluster, room, anna, ben, close } = await acme(t, { server })
   await anna.perform('post', ['#general', 'the needle'])
-  await Promise.all(Array.from({ length: 450 }, (_, n) => ben.perform('post', ['#general', `secret ${n}`])))
+  for (let first = 0; first < 450; first += POSTS_A_MINUTE) {
+    await Promise.all(Array.from({ length: POSTS_A_MINUTE }, (_, n) => ben.perform('post', ['#general', `secret ${first + n}`])))
+    await cluster.advance(60_000)
+  }
   assert.deepEqual((await anna.query('summary')).channels[0], { channel: '#general', count: 451, unread: 450 })
   assert.deepEqual((await anna.query('page', ['#general', 9])).map(({ text }) => text), ['secret 449'])
   const { found, next } = await anna.query('search', ['SECRET'])
@@ -138,27 +188,39 @@ test('an image is removed if it is not sent, or with its account', async (t) => 
 
 test('better-auth keeps unique names and sessions in a room, and deletes all of an account', async (t) => {
   // better-auth reads the real clock.
-  const cluster = await start(app, { server, time: Date.now() })
+  const cluster = await start(APP, { server, time: Date.now() })
   t.after(cluster.close)
   const post = (route, body, cookie = '') => cluster.fetch(`/api/auth/${route}`, {
     method: 'POST', body: JSON.stringify({ password: 'correct horse', ...body }), headers: { 'content-type': 'application/json', origin: 'http://localhost', cookie },
   })
   const rows = (model) => cluster.room('auth').as(SERVER).query('rows', [model, []])
-  const rivals = await Promise.all(['anna', 'Anna', 'bot'].map((name, n) => post('sign-up/email', { name, email: `${n}@example.com` })))
+  const rivals = await Promise.all(['José', 'jose', 'bót'].map((name, n) => post('sign-up/email', { name, email: `${n}@example.com` })))
   assert.deepEqual(rivals.map(({ status }) => status).toSorted(), [200, 400, 400])
   const [{ email }] = await rows('user')
+  const linkIn = async (subject) => (await until(subject, () => mails.find((mail) => mail.to === email && mail.subject === subject))).text.match(/^http.*/m)[0]
+  assert.equal((await post('sign-in/email', { email })).status, 403)
+  await cluster.fetch(await linkIn('Confirm your address'))
+  assert.equal((await post('sign-in/email', { email })).status, 200)
   assert.equal((await rows('session')).length, 1)
+  assert.equal((await post('sign-up/email', { name: 'Zoë', email: 'unconfirmed@example.com' })).status, 200)
   assert.equal((await post('sign-up/email', { name: 'big', email: 'big@example.com', image: 'x'.repeat(10_000) })).status, 400)
   // A sign-up that crashed before it stored the password frees its name.
   await cluster.room('auth').perform('insert', ['user', { id: 'half', name: 'half', email: 'half@example.com' }])
   await cluster.advance(60_000)
-  assert.equal((await rows('user')).length, 1)
+  assert.equal((await rows('user')).length, 2)
   await cluster.advance(9 * DAY)
+  assert.deepEqual([await rows('session'), (await rows('user')).length], [[], 1])
+
+  await post('sign-in/email', { email })
+  assert.equal((await post('request-password-reset', { email, redirectTo: 'https://other.example' })).status, 403)
+  await post('request-password-reset', { email, redirectTo: 'http://localhost/' })
+  const token = new URL((await cluster.fetch(await linkIn('Choose a new password'))).headers.get('location')).searchParams.get('token')
+  for (const status of [200, 400]) assert.equal((await post('reset-password', { token, newPassword: 'another horse' })).status, status)
   assert.deepEqual(await rows('session'), [])
 
-  assert.equal((await post('sign-in/email', { email, password: 'wrong horse' })).status, 401)
-  const cookie = (await post('sign-in/email', { email })).headers.getSetCookie()[0].split(';')[0]
-  assert.equal((await post('delete-user', {}, cookie)).status, 200)
+  assert.equal((await post('sign-in/email', { email })).status, 401)
+  const cookie = (await post('sign-in/email', { email, password: 'another horse' })).headers.getSetCookie()[0].split(';')[0]
+  assert.equal((await post('delete-user', { password: 'another horse' }, cookie)).status, 200)
   await cluster.advance(9 * DAY)
   assert.deepEqual(await cluster.room('auth').state(), app.rooms.auth.initialState)
 })

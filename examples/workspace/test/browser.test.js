@@ -20,9 +20,21 @@ const click = async (page, label) => (await page.waitForSelector(`:is(button, a)
 const fill = async (page, selector, text) => (await page.waitForSelector(selector)).type(text)
 const go = (page, hash) => page.evaluate((to) => { location.hash = to }, hash)
 
+const mails = []
+
+async function submit(page, fields, label) {
+  await page.waitForSelector(`button.primary::-p-text(${label})`)
+  for (const [field, value] of Object.entries(fields)) await page.locator(`[name=${field}]`).fill(value)
+  await click(page, label)
+}
+
+const openMail = async (page, to, subject) => page.goto((await until(subject, () => mails.find((mail) => mail.to === to && mail.subject === subject))).text.match(/^http.*/m)[0])
+
 async function signUp(page, name, email) {
-  for (const [field, value] of Object.entries({ name, email, password: PASSWORD })) await page.locator(`[name=${field}]`).fill(value)
-  await click(page, 'Create account')
+  await submit(page, { name, email, password: PASSWORD }, 'Create account')
+  await openMail(page, email, 'Confirm your address')
+  await shows(page, 'Your address is confirmed.')
+  await submit(page, { email, password: PASSWORD }, 'Sign in')
 }
 
 async function say(page, text) {
@@ -69,7 +81,7 @@ test('a team works through two killed leaders, and a deleted account leaves no t
   const proxy = createServer(async (request, response) => events.push({ body: Buffer.concat(await request.toArray()), headers: request.headers, response }))
   await once(proxy.listen(0, '127.0.0.1'), 'listening')
   t.after(() => proxy.close().closeAllConnections())
-  const standIns = await startStandIns({ webhook: () => `http://127.0.0.1:${proxy.address().port}`, onMail() {}, beforeWord: async (position) => position === 4 && pause })
+  const standIns = await startStandIns({ webhook: () => `http://127.0.0.1:${proxy.address().port}`, onMail: (mail) => mails.push(mail), beforeWord: async (position) => position === 4 && pause })
   t.after(standIns.close)
 
   const cluster = await createCluster(Object.assign({}, ...standIns.settings))
@@ -113,7 +125,7 @@ test('a team works through two killed leaders, and a deleted account leaves no t
       await until('a link', async () => (await anna.$$('.invitation')).length === count)
     }
     const links = await anna.$$eval('.invitation', (inputs) => inputs.map((input) => new URL(input.value).hash))
-    await signUp(ben, 'ANNA', 'ben@example.com')
+    await submit(ben, { name: 'ÁNNA', email: 'ben@example.com', password: PASSWORD }, 'Create account')
     await shows(ben, 'That name is taken.')
     await Promise.all([[ben, 'ben', 'ben@example.com'], [cleo, 'cleopatra', 'queen@nile.example']].map(async ([page, name, email], i) => {
       await go(page, links[i])
@@ -122,6 +134,23 @@ test('a team works through two killed leaders, and a deleted account leaves no t
       await shows(page, 'This is the start of #general')
     }))
     await until('all to be online', async () => (await anna.$$('.here')).length === 3)
+  })
+
+  await step('a forgotten password is replaced', async () => {
+    const page = await (await browser.createBrowserContext()).newPage()
+    await page.goto(a.site)
+    await signUp(page, 'José', 'jose@example.com')
+    await page.waitForSelector('main [name=name][maxlength]')
+    await go(page, '/~account')
+    for (const label of ['Sign out', 'I have an account', 'I forgot my password']) await click(page, label)
+    await submit(page, { email: 'jose@example.com' }, 'Send me a link')
+    await shows(page, 'a link for a new password')
+    await picture(page, 'forgot')
+    await openMail(page, 'jose@example.com', 'Choose a new password')
+    await submit(page, { password: 'another horse' }, 'Set the password')
+    await submit(page, { email: 'jose@example.com', password: 'another horse' }, 'Sign in')
+    await shows(page, 'Signed in as José')
+    await page.close()
   })
 
   await step('typing, unread counts and search', async () => {
@@ -228,7 +257,8 @@ test('npm run dev serves the page and signs up a user, without any keys', async 
   await dev.until('the server', () => isUp(`${site}/api/auth/ok`))
   assert.match(await (await fetch(site)).text(), /<title>Workspace/)
   const response = await fetch(`${site}/api/auth/sign-up/email`, {
-    method: 'POST', headers: { 'content-type': 'application/json', origin: site }, body: JSON.stringify({ name: 'anna', email: 'anna@example.com', password: PASSWORD }),
+    method: 'POST', headers: { 'content-type': 'application/json', origin: `http://localhost:${port + 1}` }, body: JSON.stringify({ name: 'anna', email: 'anna@example.com', password: PASSWORD }),
   })
   assert.equal(response.status, 200, dev.log)
+  await dev.until('the link', () => dev.log.includes('/api/auth/verify-email'))
 })

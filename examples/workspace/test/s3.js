@@ -42,7 +42,8 @@ test('an image passes through a bucket from one node to another, and is removed 
   await assert.rejects(store.write('broken', broken, 200_000))
   assert.equal(await store.read('broken'), null)
 
-  const standIns = await startStandIns({ webhook: () => '', onMail() {} })
+  let mail
+  const standIns = await startStandIns({ webhook: () => '', onMail: (sent) => { mail = sent } })
   t.after(standIns.close)
   const cluster = await createCluster(Object.assign({ FILES_DIRECTORY: '', S3_BUCKET_URL: bucket, S3_KEY_ID: KEYS.accessKeyId, S3_SECRET: KEYS.secretAccessKey }, ...standIns.settings))
   t.after(cluster.stop)
@@ -51,7 +52,9 @@ test('an image passes through a bucket from one node to another, and is removed 
   const post = (route, cookie = '') => fetch(`${a.site}/api/auth/${route}`, {
     method: 'POST', headers: { 'content-type': 'application/json', origin: a.site, cookie }, body: JSON.stringify({ name: 'anna', email: 'anna@example.com', password: 'correct horse' }),
   })
-  const cookie = (await post('sign-up/email')).headers.getSetCookie()[0].split(';')[0]
+  await post('sign-up/email')
+  await fetch((await until('the mail', () => mail)).text.match(/^http.*/m)[0])
+  const cookie = (await post('sign-in/email')).headers.getSetCookie()[0].split(';')[0]
   const { token } = await (await fetch(`${a.site}/api/auth/token`, { headers: { cookie } })).json()
   const client = connect(a.site, { token, WebSocket })
   t.after(() => client.close())
