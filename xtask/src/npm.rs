@@ -6,7 +6,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use crate::examples::{read, target};
-use crate::packing::{PACKAGE, VERSION, build_javascript, copy_binaries, machine, pack_at, write, write_licenses};
+use crate::packing::{
+    PACKAGE, VERSION, build_javascript, copy_binaries, create_directory, machine, pack_at, write, write_licenses,
+};
 use crate::steps::{Failure, feed, run};
 
 /// How long an example may take.
@@ -50,16 +52,24 @@ pub(crate) fn check(root: &Path) -> Result<(), Failure> {
     run(&package, "npm run --silent check", &[])?;
     run(&package, "npm run --silent test", &[])?;
     with_package(root, |elsewhere, file| {
-        // Run these first: the examples install the package in `elsewhere`, where these projects would find it too.
+        installed(root, &elsewhere.join("whole"))?;
         for project in ["quick", "template"] {
             test_project(&package.join("tools").join(project), elsewhere, file)?;
         }
-        installed(root, elsewhere, file)
+        for directory in EXAMPLES {
+            for entry in fs::read_dir(root.join(directory)).map_err(|error| format!("{directory}: {error}"))? {
+                let from = entry.map_err(|error| format!("{directory}: {error}"))?.path();
+                if from.join("package.json").exists() {
+                    test_project(&from, elsewhere, file)?;
+                }
+            }
+        }
+        Ok(())
     })
 }
 
-/// Runs the slow tests of the package: generated programs from `first_seed` on, real sign-in providers, and tools
-/// that take long to build.
+/// Runs the slow tests of the package: generated programs and requests from `first_seed` on, real sign-in providers,
+/// the usual packages in a script, and tools that take long to build.
 pub(crate) fn soak(root: &Path, first_seed: u32) -> Result<(), Failure> {
     let package = root.join(PACKAGE);
     place_built(root, "debug")?;
@@ -71,8 +81,9 @@ pub(crate) fn soak(root: &Path, first_seed: u32) -> Result<(), Failure> {
     )?;
     let seeds = format!("{first_seed}..{}", u64::from(first_seed) + 1000);
     run(&package, "node --test --test-name-pattern=generated test/users-model.test.mjs", &[("USERS_SEEDS", &seeds)])?;
+    run(&package, "node --test test/routes.test.mjs", &[("ROUTE_SEEDS", &seeds)])?;
     with_package(root, |elsewhere, file| {
-        for project in ["sign-in", "slow"] {
+        for project in ["sign-in", "packages", "framework", "slow"] {
             test_project(&package.join("tools").join(project), elsewhere, file)?;
         }
         Ok(())
@@ -91,13 +102,22 @@ pub(crate) fn soak_files(root: &Path) -> Result<(), Failure> {
 }
 
 /// Calls `check` with a temporary directory and the package's file in it.
+///
+/// As in a release, that file lacks the binaries, which take long to unpack. The projects in the directory share them
+/// as the package of the platform.
 fn with_package(root: &Path, check: impl FnOnce(&Path, &Path) -> Result<(), Failure>) -> Result<(), Failure> {
     let elsewhere = std::env::temp_dir().join(format!("conflux-npm-{}", std::process::id()));
-    fs::create_dir_all(&elsewhere).map_err(|error| format!("cannot create {}: {error}", elsewhere.display()))?;
-    // Symbols are a third of an unoptimized package, which is installed a dozen times.
-    let native = root.join(PACKAGE).join("native").join(machine()?);
-    run(&native, "strip conflux conflux.node", &[])?;
-    let checked = packed(root, &elsewhere).and_then(|file| check(&elsewhere, &file));
+    let (package, platform, shared) = (root.join(PACKAGE), machine()?, elsewhere.join("node_modules"));
+    create_directory(&shared)?;
+    let prepare = || {
+        run(&shared, &format!("cp -r {} conflux-{platform}", package.join("native").join(&platform).display()), &[])?;
+        let (native, aside) = (package.join("native"), target(root).join("native-aside"));
+        let _ = fs::remove_dir_all(&aside);
+        run(root, &format!("mv {} {}", native.display(), aside.display()), &[])?;
+        let file = packed(root, &elsewhere);
+        run(root, &format!("mv {} {}", aside.display(), native.display()), &[]).and(file)
+    };
+    let checked = prepare().and_then(|file| check(&elsewhere, &file));
     let _ = fs::remove_dir_all(&elsewhere);
     checked
 }
@@ -109,7 +129,12 @@ const PAGES: [&str; 4] =
 /// The directories of example applications, each with a `package.json`.
 const EXAMPLES: [&str; 2] = ["examples", "examples/node"];
 
-fn installed(root: &Path, elsewhere: &Path, file: &Path) -> Result<(), Failure> {
+/// Installs the whole package in a new directory, and runs the examples of the documentation there.
+fn installed(root: &Path, elsewhere: &Path) -> Result<(), Failure> {
+    create_directory(elsewhere)?;
+    // Symbols are a third of an unoptimized package.
+    run(&root.join(PACKAGE).join("native").join(machine()?), "strip conflux conflux.node", &[])?;
+    let file = packed(root, elsewhere)?;
     run(elsewhere, "npm init -y --silent", &[])?;
     // Some examples need Redux Toolkit.
     run(elsewhere, &format!("npm install --no-audit --no-fund {} @reduxjs/toolkit", file.display()), &[])?;
@@ -122,14 +147,6 @@ fn installed(root: &Path, elsewhere: &Path, file: &Path) -> Result<(), Failure> 
             run_example(elsewhere, example).map_err(|why| format!("example {} of {page} {why}", place + 1))?;
         }
         println!("     {page}: {} examples print the documented output", examples.len());
-    }
-    for directory in EXAMPLES {
-        for entry in fs::read_dir(root.join(directory)).map_err(|error| format!("{directory}: {error}"))? {
-            let from = entry.map_err(|error| format!("{directory}: {error}"))?.path();
-            if from.join("package.json").exists() {
-                test_project(&from, elsewhere, file)?;
-            }
-        }
     }
     Ok(())
 }

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::record::UPGRADER;
 use crate::examples::read;
-use crate::steps::{Failure, run, typed};
+use crate::steps::{Failure, typed};
 
 const LEDGER: &str = include_str!("ledger.js");
 
@@ -89,7 +89,9 @@ impl Application {
             }
             Application::Cards if !kinds => bundled(root, "examples/cards/test/version-1/app.ts"),
             Application::Cards => bundled(root, "examples/cards/app.ts"),
-            Application::Chat => bundled(root, "examples/workspace/app.ts"),
+            // The quiet user posts more often than a person may.
+            Application::Chat => bundled(root, "examples/workspace/app.ts")
+                .map(|script| script.replace("POSTS_A_MINUTE = 30;", "POSTS_A_MINUTE = 1e6;")),
             Application::Jobs => read(&root.join("examples/jobs/queue.js")),
             Application::Users | Application::Rooms | Application::Effects => {
                 let page = format!("docs/guide/{}.md", self.word());
@@ -139,10 +141,12 @@ fn container_in(page: &str) -> Option<&str> {
 /// Bundles TypeScript with the bundler that the npm package's `conflux` uses.
 fn bundled(root: &Path, file: &str) -> Result<String, Failure> {
     let package = root.join("packages/conflux");
-    if !package.join("node_modules/esbuild").exists() {
-        run(&package, "npm ci --no-audit --no-fund", &[])?;
+    if !package.join("cjs/additions").exists() {
+        crate::packing::build_javascript(root)?;
     }
-    let output = typed(root, &format!("node packages/conflux/bin/bundle.js {file}")).output();
+    // The examples are not installed, and the package's tests have the same dependencies.
+    let mut bundler = typed(root, &format!("node packages/conflux/bin/bundle.js {file}"));
+    let output = bundler.env("NODE_PATH", package.join("node_modules")).output();
     let output = output.map_err(|error| format!("cannot run node: {error}"))?;
     let bundle: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
     let text = bundle["text"].as_str().map(str::to_owned);
