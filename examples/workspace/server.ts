@@ -79,7 +79,8 @@ api.post('/api/files/:slug', async (c) => {
   if (!IMAGE_TYPES.includes(type)) refuse(415, 'Choose a PNG, JPEG, GIF or WebP image.')
   if (!(bytes > 0)) refuse(411, 'The image is empty.')
   await asOperator.room(room).perform('upload', [id, { user: caller, type, bytes }])
-  await store.write(id, c.req.raw.body!, bytes)
+  // An upload that breaks off must not keep its share of the storage.
+  await store.write(id, c.req.raw.body!, bytes).catch((error) => asOperator.room(room).perform('expireUpload', [id]).then(() => Promise.reject(error)))
   // The account may have been deleted during the upload.
   await asUser.room(room).query('file', [id]).catch((error) => store.remove(id).then(() => Promise.reject(error)))
   return c.json({ id })
@@ -123,7 +124,7 @@ api.post('/api/stripe', async (c) => {
         if (error.code !== 'rejected') throw error
         console.error(`refund the payment ${id}: its workspace is closed`)
       })
-    }
+    } else if (status === 'paid') console.log(`the payment ${id} is not for Pro`)
   }
   return c.body(null, 204)
 })

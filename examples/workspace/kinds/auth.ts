@@ -32,10 +32,11 @@ const INDEXES: Record<string, Record<string, string | null>> = {
   user: { email: 'That address already has an account.', name: 'That name is taken.' },
   session: { token: 'That token exists.', userId: null },
   account: { accountId: null, userId: null },
-  verification: { identifier: null },
+  verification: { identifier: null, value: null },
 }
 
 const ROW_MAX = 8192
+const WRONG_NAME = 'A name has 2 to 20 Latin letters, digits or underscores, and is not “bot”.'
 
 export const initialState: State = { rows: {}, index: {}, checks: { expiring: [], unfinished: [], unverified: [] }, outbox: {} }
 
@@ -76,7 +77,7 @@ function select({ rows, index }: State, model: string, where: Condition[]): Row[
 /** Methods run one at a time, so of two users who take a name together, exactly one gets it. */
 function write({ state, reject }: Context<State>, model: string, row: Row): Action {
   if (JSON.stringify(row).length > ROW_MAX) return reject('That is too much text.')
-  if (model === 'user' && !isName(String(row.name))) return reject('A name has 2 to 20 Latin letters, digits or underscores, and is not “bot”.')
+  if (model === 'user' && !isName(String(row.name))) return reject(WRONG_NAME)
   for (const [field, error] of Object.entries(INDEXES[model] ?? {})) {
     if (error && state.index[entryOf(model, field, row[field])]?.some((id) => id !== row.id)) return reject(error)
   }
@@ -85,7 +86,8 @@ function write({ state, reject }: Context<State>, model: string, row: Row): Acti
 
 /** Removes a row, and those that belong to a user. */
 function removal(state: State, model: string, id: string): Write[] {
-  const owned = (model === 'user' ? ['session', 'account'] : []).flatMap((its) => select(state, its, [{ field: 'userId', operator: 'eq', value: id }]).flatMap((row) => removal(state, its, row.id)))
+  const fields = model === 'user' ? Object.entries({ session: 'userId', account: 'userId', verification: 'value' }) : []
+  const owned = fields.flatMap(([its, field]) => select(state, its, [{ field, operator: 'eq', value: id }]).flatMap((row) => removal(state, its, row.id)))
   return [{ model, id, row: null }, ...owned]
 }
 
@@ -93,6 +95,8 @@ export const methods = {}
 
 export const internal = {
   insert: write,
+  /** Rejects a name that a new user could not take. */
+  checkName: ({ state, reject }: Context<State>, name: string) => (!isName(name) ? reject(WRONG_NAME) : state.index[entryOf('user', 'name', name)] ? reject(INDEXES.user.name!) : null),
   /** Changes or removes the first row that matches. It rejects with the data `missing` if another call was faster. */
   change(context: Context<State>, model: string, where: Condition[], patch: Record<string, Value> | null): Action {
     const [row] = select(context.state, model, where)

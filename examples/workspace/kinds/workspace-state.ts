@@ -60,7 +60,7 @@ export type Action =
   | { type: 'POSTED', user: string, channel: string, text: string, image: string | null, asksBot: boolean }
   | { type: 'READ', user: string, channel: string, count: number }
   | { type: 'UPLOADED', id: string, file: File }
-  | { type: 'UPLOAD_EXPIRED' }
+  | { type: 'UPLOAD_EXPIRED', id: string }
   | { type: 'ADMITTED', effect: string }
   | { type: 'REPLIED', effect: string, text: string }
   | { type: 'PAID', payment: string }
@@ -150,9 +150,13 @@ function sendDigests(state: State, { elapsed, uuid }: World) {
   }
 }
 
+function dropUploads(state: State, user: string, world: World) {
+  for (const { id } of state.uploads.filter((upload) => state.files[upload.id].user === user)) removeFile(state, id, world)
+}
+
 function beginErasure(state: State, user: string, world: World) {
   for (const [id, effect] of Object.entries(state.outbox)) if (effect.user === user) delete state.outbox[id]
-  for (const { id } of state.uploads.filter((upload) => state.files[upload.id].user === user)) removeFile(state, id, world)
+  dropUploads(state, user, world)
   if (user in state.members) removeMember(state, user)
   if (user in state.posts && !state.erasing.includes(user)) state.erasing.push(user)
 }
@@ -181,6 +185,7 @@ export function reduce(state: State, action: Action, world: World): void {
     }
     case 'LEFT':
       removeMember(state, action.user)
+      dropUploads(state, action.user, world)
       return notifyAccount(state, action.user, false, world)
     case 'INVITED':
       state.invitations = [...state.invitations.slice(-49), action.invitation]
@@ -207,7 +212,7 @@ export function reduce(state: State, action: Action, world: World): void {
       state.uploads.push({ id: action.id, until: world.time + DAY })
       return
     case 'UPLOAD_EXPIRED':
-      return removeFile(state, state.uploads[0].id, world)
+      return removeFile(state, action.id, world)
     case 'ADMITTED': {
       const { user, question } = state.outbox[action.effect]
       askBot(state, user!, { ...question! }, world)
@@ -217,6 +222,8 @@ export function reduce(state: State, action: Action, world: World): void {
     case 'REPLIED': {
       const { question, args } = state.outbox[action.effect]
       const message = state.messages[(question ?? args as Question).id]
+      // A question that the account has refused does not count for the workspace.
+      if (question && state.questions.day === Math.floor(message.time / DAY)) state.questions.count -= 1
       if (message.kind === 'pending') Object.assign(message, { kind: 'bot', text: action.text })
       delete state.outbox[action.effect]
       return

@@ -23,7 +23,7 @@ v.setGlobalConfig({ abortEarly: true })
 const WRONG_NAME = 'A name has up to 40 characters, with at least two of a to z or 0 to 9.'
 
 const Count = v.pipe(v.number(), v.integer(), v.minValue(0))
-const Name = v.pipe(v.string(), v.maxLength(40, WRONG_NAME), v.transform(printable), v.trim(), v.nonEmpty(WRONG_NAME))
+const Name = v.pipe(v.string(), v.maxLength(40, WRONG_NAME), v.transform((text) => printable(text).replace(/\s+/g, ' ')), v.trim(), v.nonEmpty(WRONG_NAME))
 const Slug = v.pipe(v.string(), v.check((text): boolean => isSlug(text), 'A channel’s name has 2 to 30 letters, digits or hyphens.'))
 const Text = v.pipe(v.string(), v.maxLength(TEXT_MAX, `A message has up to ${TEXT_MAX} characters.`), v.transform(printable), v.trim())
 
@@ -128,7 +128,7 @@ export const internal = {
   sent: (_: Call, effect: string): Action => ({ type: 'SENT', effect }),
   erase: (_: Call, user: string): Action => ({ type: 'ERASING', user }),
   eraseSome: (): Action => ({ type: 'ERASED_SOME' }),
-  expireUpload: (): Action => ({ type: 'UPLOAD_EXPIRED' }),
+  expireUpload: ({ state }: Call, id: string): Action | null => (state.uploads.some((upload) => upload.id === id) ? { type: 'UPLOAD_EXPIRED', id } : null),
   digest: (): Action => ({ type: 'DIGESTED' }),
   presence: (_: Call, arrived: string[], left: string[]): Action => ({ type: 'MOVED', arrived, left }),
 }

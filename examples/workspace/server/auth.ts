@@ -2,6 +2,7 @@
 
 import { APIError, betterAuth } from 'better-auth'
 import { type CleanedWhere, createAdapterFactory } from 'better-auth/adapters'
+import { createAuthMiddleware } from 'better-auth/api'
 import { jwt } from 'better-auth/plugins/jwt'
 import type { AsOperator } from 'conflux/server'
 import type * as app from '../app.ts'
@@ -53,10 +54,21 @@ function roomAdapter(operator: Operator) {
   })
 }
 
-/** The response does not wait for the mail, because its delay would reveal that an address has an account. */
-const mailer = (subject: string, request: string) => async ({ user, url }: { user: { email: string }, url: string }) => {
-  const text = `${request}:\n\n${url}\n\nThe link works for an hour. If you did not ask for it, do not open it.`
-  sendMail({ to: user.email, subject, text }).catch((error) => console.error('a mail was not sent:', error))
+/** An address gets at most this many links in the hour for which they work. */
+const LINKS_MAX = 3
+
+const equal = (field: string, value: string): Condition[] => [{ field, operator: 'eq', value }]
+
+const linksOf = (operator: Operator, userId: string) => operator.room('auth').as(SERVER).query('rows', ['verification', equal('value', userId)])
+
+const removeLink = (operator: Operator, identifier: unknown) => operator.room('auth').perform('change', ['verification', equal('identifier', String(identifier)), null])
+  .catch((error) => (error.data === 'missing' ? undefined : Promise.reject(error)))
+
+async function sendLink(operator: Operator, { user, url, token }: { user: { id: string, name: string, email: string }, url: string, token: string }) {
+  const open = (await linksOf(operator, user.id)).filter(({ expiresAt }) => Date.parse(String(expiresAt)) > Date.now())
+  if (open.findIndex(({ identifier }) => String(identifier).endsWith(token)) >= LINKS_MAX) return removeLink(operator, `reset-password:${token}`)
+  const text = `Open this link to choose the password of the account ${user.name}:\n\n${url}\n\nIt works for an hour. If you did not ask for it, ignore this mail.`
+  return sendMail({ to: user.email, subject: 'Choose your password', text })
 }
 
 const create = (operator: Operator) => betterAuth({
@@ -65,15 +77,29 @@ const create = (operator: Operator) => betterAuth({
   trustedOrigins: env('OTHER_SITES', '').split(',').filter(Boolean),
   // On the internet, this limits the guesses of passwords, and the mails that a stranger can cause.
   rateLimit: { enabled: baseURL.startsWith('https:') || process.env.NODE_ENV === 'production' },
+  // Only the link for a new password confirms an address. A stranger who has signed up with it first then keeps no password.
   emailAndPassword: {
     enabled: true, requireEmailVerification: true, revokeSessionsOnPasswordReset: true,
-    sendResetPassword: mailer('Choose a new password', 'Open this link to choose a new password'),
+    // The response does not wait for the mail, because its delay would reveal that an address has an account.
+    sendResetPassword: async (link) => void sendLink(operator, link).catch((error) => console.error('a mail was not sent:', error)),
+    async onPasswordReset({ user: { id } }) {
+      await operator.room('auth').perform('change', ['user', equal('id', id), { emailVerified: true }])
+      for (const { identifier } of await linksOf(operator, id)) await removeLink(operator, identifier)
+    },
   },
-  emailVerification: { sendOnSignUp: true, sendOnSignIn: true, sendVerificationEmail: mailer('Confirm your address', 'Open this link to confirm your address, and then sign in') },
+  hooks: {
+    before: createAuthMiddleware(async ({ path, body }) => {
+      if (path === '/delete-user' && !body?.password) throw new APIError('BAD_REQUEST', { message: 'Enter your password.' })
+      if (path !== '/sign-up/email') return
+      if (body?.image || String(body?.email).length > 254) throw new APIError('BAD_REQUEST', { message: 'An account has no image, and an address has up to 254 characters.' })
+      // This precedes the search for the address, so that the answer does not reveal whether that has an account.
+      await operator.room('auth').perform('checkName', [String(body?.name).toWellFormed()]).catch(explain)
+    }),
+  },
   // better-auth would remove the password first, and a crash would then leave an account that its user cannot delete.
-  user: { deleteUser: { enabled: true, beforeDelete: ({ id }) => operator.room('auth').perform('change', ['user', [{ field: 'id', operator: 'eq', value: id }], null]) } },
-  // Workspaces keep a copy of each member's name.
-  disabledPaths: ['/update-user'],
+  user: { deleteUser: { enabled: true, beforeDelete: ({ id }) => operator.room('auth').perform('change', ['user', equal('id', id), null]) } },
+  // Workspaces keep a copy of each member's name, and a link is the one way to a password.
+  disabledPaths: ['/update-user', '/change-password', '/verify-email', '/send-verification-email'],
   plugins: [jwt({ disableSettingJwtHeader: true, jwt: { issuer: 'workspace', audience: 'workspace', definePayload: ({ user: { name, email } }) => ({ name, email }) } })],
 })
 

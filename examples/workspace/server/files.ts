@@ -19,7 +19,8 @@ export function directoryStore(directory: string): Store {
   return {
     async write(id, body) {
       await mkdir(directory, { recursive: true })
-      await writeFile(partial(id), Readable.fromWeb(body as any), { flush: true })
+      // `Readable.fromWeb` would end the process if the client left before the file was open.
+      await writeFile(partial(id), body as any, { flush: true })
         .catch((error) => rm(partial(id), { force: true }).then(() => Promise.reject(error)))
       await rename(partial(id), whole(id))
     },

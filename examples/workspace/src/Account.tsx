@@ -7,34 +7,29 @@ type Step = 'signUp' | 'signIn' | 'forgot' | 'reset'
 const LABELS: Record<Step, string> = { signUp: 'Create account', signIn: 'Sign in', forgot: 'Send me a link', reset: 'Set the password' }
 
 /** The links of mails return to this page. It keeps its hash, which may be an invitation. */
-const returnTo = (query: string) => `${location.origin}/${query}${location.hash}`
+const returnTo = () => `${location.origin}/${location.hash}`
 
 /** Returns the step and the note with which the page begins. better-auth adds `token` or `error` to the address of a link. */
 function firstStep(query: URLSearchParams): [Step, string] {
   if (query.has('error')) return ['signIn', 'That link has expired, or has been used. Sign in, or ask for a new password.']
-  if (query.has('token')) return ['reset', 'Choose a new password.']
-  return query.has('confirmed') ? ['signIn', 'Your address is confirmed. Sign in to continue.'] : ['signUp', '']
+  return query.has('token') ? ['reset', 'Choose your password.'] : ['signUp', '']
 }
 
 export function SignIn() {
   const [query] = useState(() => new URLSearchParams(location.search))
   const [[step, note], setStep] = useState(() => firstStep(query))
-  useEffect(() => history.replaceState(null, '', returnTo('')), [])
+  useEffect(() => history.replaceState(null, '', returnTo()), [])
 
   async function submit({ name, email, password }: Record<string, string>) {
-    const callbackURL = returnTo('?confirmed')
-    if (step === 'signUp') {
-      await checked(auth.signUp.email({ name, email, password, callbackURL }))
-      setStep(['signIn', `If ${email} is new here, it has got a link. Open that, and then sign in.`])
-    } else if (step === 'signIn') {
-      await checked(auth.signIn.email({ email, password }))
-    } else if (step === 'forgot') {
-      await checked(auth.requestPasswordReset({ email, redirectTo: returnTo('') }))
-      setStep(['signIn', `If ${email} has an account, it has got a link for a new password.`])
-    } else {
+    if (step === 'signIn') return checked(auth.signIn.email({ email, password }))
+    if (step === 'reset') {
       await checked(auth.resetPassword({ newPassword: password, token: query.get('token') ?? '' }))
-      setStep(['signIn', 'Your password is changed. Sign in with it.'])
+      return setStep(['signIn', 'Your password is set. Sign in with it.'])
     }
+    // A new user chooses a password only after the link has confirmed their address.
+    if (step === 'signUp') await checked(auth.signUp.email({ name, email, password: crypto.randomUUID() }))
+    await checked(auth.requestPasswordReset({ email, redirectTo: returnTo() }))
+    return setStep(['signIn', `${step === 'signUp' ? email : `If ${email} has an account, it`} has got a link. Open that to choose your password.`])
   }
 
   return (
@@ -44,7 +39,7 @@ export function SignIn() {
       <Form key={step} submit={LABELS[step]} onSubmit={submit}>
         {step === 'signUp' && <label>Name <input name="name" required pattern="[\p{L}\p{M}\d_]{2,40}" title="2 to 20 letters, digits or underscores" autoComplete="nickname" /></label>}
         {step !== 'reset' && <label>Email <input name="email" type="email" required autoComplete="email" /></label>}
-        {step !== 'forgot' && <label>Password <input name="password" type="password" required minLength={8} autoComplete={step === 'signIn' ? 'current-password' : 'new-password'} /></label>}
+        {(step === 'signIn' || step === 'reset') && <label>Password <input name="password" type="password" required minLength={8} autoComplete={step === 'signIn' ? 'current-password' : 'new-password'} /></label>}
       </Form>
       <button className="link" onClick={() => setStep([step === 'signIn' ? 'signUp' : 'signIn', ''])}>{step === 'signIn' ? 'I am new here' : 'I have an account'}</button>
       {step === 'signIn' && <button className="link" onClick={() => setStep(['forgot', ''])}>I forgot my password</button>}

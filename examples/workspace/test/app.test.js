@@ -117,10 +117,11 @@ test('a new workspace gives an account no more free questions', async (t) => {
   await other.perform('post', ['#general', '@bot why?'])
   assert.equal(cluster.effects('reply').length, 10)
   assert.match((await other.query('page', ['#general', 0]))[1].text, /^On the free plan, I answer 10/)
+  assert.equal((await cluster.room('workspace/other').state()).questions.count, 0)
 })
 
 test('only a payment for this workspace buys Pro', async (t) => {
-  t.mock.method(console, 'error', () => {})
+  for (const level of ['error', 'log']) t.mock.method(console, level, () => {})
   const { cluster, anna } = await acme(t, { server })
   const metadata = { product: 'pro', slug: 'acme', workspace: (await anna.query('summary')).id }
   for (const other of [{ client_reference_id: 'acme', metadata: {} }, { metadata: { ...metadata, workspace: 'an earlier one' } }, { metadata, payment_status: 'unpaid' }]) {
@@ -177,6 +178,10 @@ test('an image is removed if it is not sent, or with its account', async (t) => 
   await assert.rejects(anna.perform('post', ['#general', '', sent]), /Upload the image again/)
   await ben.perform('post', ['#general', '', sent])
   assert.equal(readdirSync(files).length, 2)
+  t.mock.method(console, 'error', () => {})
+  const body = new ReadableStream({ pull: (controller) => new Promise(setImmediate).then(() => controller.error(new Error('the client has left'))) })
+  await assert.rejects(ben.fetch('/api/files/acme', { method: 'POST', body, duplex: 'half', headers: { 'content-type': 'image/png', 'content-length': '5000' } }))
+  assert.equal((await cluster.room('workspace/acme').state()).fileBytes, 12)
   await cluster.advance(DAY)
   assert.deepEqual(readdirSync(files), [sent])
   assert.equal(await (await anna.fetch(`/api/files/acme/${sent}`)).text(), 'pixels')
@@ -197,11 +202,21 @@ test('better-auth keeps unique names and sessions in a room, and deletes all of 
   const rivals = await Promise.all(['José', 'jose', 'bót'].map((name, n) => post('sign-up/email', { name, email: `${n}@example.com` })))
   assert.deepEqual(rivals.map(({ status }) => status).toSorted(), [200, 400, 400])
   const [{ email }] = await rows('user')
-  const linkIn = async (subject) => (await until(subject, () => mails.find((mail) => mail.to === email && mail.subject === subject))).text.match(/^http.*/m)[0]
+  const linksTo = () => mails.filter(({ to }) => to === email).map(({ text }) => text.match(/^http.*/m)[0])
+  const choose = async (link, newPassword) => {
+    const token = new URL((await cluster.fetch(link)).headers.get('location')).searchParams.get('token')
+    return (await post('reset-password', { token: token ?? '', newPassword })).status
+  }
+  // The password of the sign-up never works, because a stranger may have chosen it.
   assert.equal((await post('sign-in/email', { email })).status, 403)
-  await cluster.fetch(await linkIn('Confirm your address'))
-  assert.equal((await post('sign-in/email', { email })).status, 200)
+  assert.equal((await post('request-password-reset', { email, redirectTo: 'https://other.example' })).status, 403)
+  for (let n = 0; n < 5; n++) await post('request-password-reset', { email, redirectTo: 'http://localhost/' })
+  await until('three links', async () => linksTo().length === 3 && (await rows('verification')).length === 3)
+  assert.deepEqual([await choose(linksTo()[1], 'first horse'), await choose(linksTo()[0], 'stale horse')], [200, 400])
+  assert.equal((await post('sign-in/email', { email })).status, 401)
+  assert.equal((await post('sign-in/email', { email, password: 'first horse' })).status, 200)
   assert.equal((await rows('session')).length, 1)
+  for (const address of [email, 'new@example.com']) assert.equal((await post('sign-up/email', { name: 'bot', email: address })).status, 400)
   assert.equal((await post('sign-up/email', { name: 'Zoë', email: 'unconfirmed@example.com' })).status, 200)
   assert.equal((await post('sign-up/email', { name: 'big', email: 'big@example.com', image: 'x'.repeat(10_000) })).status, 400)
   // A sign-up that crashed before it stored the password frees its name.
@@ -211,15 +226,14 @@ test('better-auth keeps unique names and sessions in a room, and deletes all of 
   await cluster.advance(9 * DAY)
   assert.deepEqual([await rows('session'), (await rows('user')).length], [[], 1])
 
-  await post('sign-in/email', { email })
-  assert.equal((await post('request-password-reset', { email, redirectTo: 'https://other.example' })).status, 403)
+  await post('sign-in/email', { email, password: 'first horse' })
   await post('request-password-reset', { email, redirectTo: 'http://localhost/' })
-  const token = new URL((await cluster.fetch(await linkIn('Choose a new password'))).headers.get('location')).searchParams.get('token')
-  for (const status of [200, 400]) assert.equal((await post('reset-password', { token, newPassword: 'another horse' })).status, status)
+  assert.equal(await choose(await until('a link', () => linksTo()[3]), 'another horse'), 200)
   assert.deepEqual(await rows('session'), [])
 
   assert.equal((await post('sign-in/email', { email })).status, 401)
   const cookie = (await post('sign-in/email', { email, password: 'another horse' })).headers.getSetCookie()[0].split(';')[0]
+  assert.equal((await post('delete-user', { password: undefined }, cookie)).status, 400)
   assert.equal((await post('delete-user', { password: 'another horse' }, cookie)).status, 200)
   await cluster.advance(9 * DAY)
   assert.deepEqual(await cluster.room('auth').state(), app.rooms.auth.initialState)

@@ -28,13 +28,18 @@ async function submit(page, fields, label) {
   await click(page, label)
 }
 
-const openMail = async (page, to, subject) => page.goto((await until(subject, () => mails.find((mail) => mail.to === to && mail.subject === subject))).text.match(/^http.*/m)[0])
+/** Opens the link of a new mail, chooses a password, and signs in. */
+async function choosePassword(page, email, password) {
+  const mail = await until('a mail', () => mails.find(({ to }) => to === email))
+  mails.splice(mails.indexOf(mail), 1)
+  await page.goto(mail.text.match(/^http.*/m)[0])
+  await submit(page, { password }, 'Set the password')
+  await submit(page, { email, password }, 'Sign in')
+}
 
 async function signUp(page, name, email) {
-  await submit(page, { name, email, password: PASSWORD }, 'Create account')
-  await openMail(page, email, 'Confirm your address')
-  await shows(page, 'Your address is confirmed.')
-  await submit(page, { email, password: PASSWORD }, 'Sign in')
+  await submit(page, { name, email }, 'Create account')
+  await choosePassword(page, email, PASSWORD)
 }
 
 async function say(page, text) {
@@ -125,7 +130,7 @@ test('a team works through two killed leaders, and a deleted account leaves no t
       await until('a link', async () => (await anna.$$('.invitation')).length === count)
     }
     const links = await anna.$$eval('.invitation', (inputs) => inputs.map((input) => new URL(input.value).hash))
-    await submit(ben, { name: 'ÁNNA', email: 'ben@example.com', password: PASSWORD }, 'Create account')
+    await submit(ben, { name: 'ÁNNA', email: 'ben@example.com' }, 'Create account')
     await shows(ben, 'That name is taken.')
     await Promise.all([[ben, 'ben', 'ben@example.com'], [cleo, 'cleopatra', 'queen@nile.example']].map(async ([page, name, email], i) => {
       await go(page, links[i])
@@ -144,11 +149,9 @@ test('a team works through two killed leaders, and a deleted account leaves no t
     await go(page, '/~account')
     for (const label of ['Sign out', 'I have an account', 'I forgot my password']) await click(page, label)
     await submit(page, { email: 'jose@example.com' }, 'Send me a link')
-    await shows(page, 'a link for a new password')
+    await shows(page, 'has got a link')
     await picture(page, 'forgot')
-    await openMail(page, 'jose@example.com', 'Choose a new password')
-    await submit(page, { password: 'another horse' }, 'Set the password')
-    await submit(page, { email: 'jose@example.com', password: 'another horse' }, 'Sign in')
+    await choosePassword(page, 'jose@example.com', 'another horse')
     await shows(page, 'Signed in as José')
     await page.close()
   })
@@ -260,5 +263,4 @@ test('npm run dev serves the page and signs up a user, without any keys', async 
     method: 'POST', headers: { 'content-type': 'application/json', origin: `http://localhost:${port + 1}` }, body: JSON.stringify({ name: 'anna', email: 'anna@example.com', password: PASSWORD }),
   })
   assert.equal(response.status, 200, dev.log)
-  await dev.until('the link', () => dev.log.includes('/api/auth/verify-email'))
 })

@@ -49,11 +49,12 @@ test('an image passes through a bucket from one node to another, and is removed 
   t.after(cluster.stop)
   await Promise.all(cluster.nodes.map((node) => node.start()))
   const [a, b] = cluster.nodes
-  const post = (route, cookie = '') => fetch(`${a.site}/api/auth/${route}`, {
-    method: 'POST', headers: { 'content-type': 'application/json', origin: a.site, cookie }, body: JSON.stringify({ name: 'anna', email: 'anna@example.com', password: 'correct horse' }),
+  const post = (route, cookie = '', more = {}) => fetch(`${a.site}/api/auth/${route}`, {
+    method: 'POST', headers: { 'content-type': 'application/json', origin: a.site, cookie }, body: JSON.stringify({ name: 'anna', email: 'anna@example.com', password: 'correct horse', ...more }),
   })
   await post('sign-up/email')
-  await fetch((await until('the mail', () => mail)).text.match(/^http.*/m)[0])
+  await post('request-password-reset')
+  await post('reset-password', '', { token: (await until('the mail', () => mail)).text.match(/reset-password\/(\w+)/)[1], newPassword: 'correct horse' })
   const cookie = (await post('sign-in/email')).headers.getSetCookie()[0].split(';')[0]
   const { token } = await (await fetch(`${a.site}/api/auth/token`, { headers: { cookie } })).json()
   const client = connect(a.site, { token, WebSocket })
