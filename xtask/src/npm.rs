@@ -111,11 +111,15 @@ fn with_package(root: &Path, check: impl FnOnce(&Path, &Path) -> Result<(), Fail
     create_directory(&shared)?;
     let prepare = || {
         run(&shared, &format!("cp -r {} conflux-{platform}", package.join("native").join(&platform).display()), &[])?;
-        let (native, aside) = (package.join("native"), target(root).join("native-aside"));
-        let _ = fs::remove_dir_all(&aside);
-        run(root, &format!("mv {} {}", native.display(), aside.display()), &[])?;
-        let file = packed(root, &elsewhere);
-        run(root, &format!("mv {} {}", aside.display(), native.display()), &[]).and(file)
+        write_licenses(root, None, &package)?;
+        let copy = elsewhere.join("package");
+        create_directory(&copy)?;
+        for entry in fs::read_dir(&package).map_err(|error| format!("{PACKAGE}: {error}"))?.flatten() {
+            if !["native", "node_modules"].iter().any(|name| entry.file_name() == *name) {
+                run(&copy, &format!("cp -r {} .", entry.path().display()), &[])?;
+            }
+        }
+        pack_at(&copy, &elsewhere)
     };
     let checked = prepare().and_then(|file| check(&elsewhere, &file));
     let _ = fs::remove_dir_all(&elsewhere);

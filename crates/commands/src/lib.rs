@@ -100,7 +100,7 @@ pub fn program() -> ExitCode {
         ProgramCommand::Remote(command) => commands::remote::run(&name, command),
         ProgramCommand::Init(options) => commands::init::run(&options),
         ProgramCommand::TestNode(options) => {
-            block_on(None, commands::test_node::run(ScriptFactory::load(&options.app, true)?, &options))
+            block_on(None, commands::test_node::run(ScriptFactory::load(&options.app, false)?, &options))
         }
         #[cfg(feature = "tls-init")]
         ProgramCommand::Tls { command: TlsCommand::Init { directory, names, days } } => {

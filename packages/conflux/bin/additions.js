@@ -5,7 +5,7 @@
 
 const fs = require('node:fs')
 const path = require('node:path')
-const { walk } = require('./names')
+const { around, declaredBy, walk } = require('./names')
 
 /** @typedef {import('./names').Insertion} Insertion */
 
@@ -21,11 +21,15 @@ const addition = (name) => fs.readFileSync(path.join(__dirname, '..', 'cjs', 'ad
 function usedGlobals(tree) {
   const [used, declared, properties] = [new Set(), new Set(), new Set()]
   const names = new Set(Object.values(GLOBALS).flat())
+  /** The properties of patterns that take the global object apart. */
+  const isFromGlobal = new Set()
   walk(tree, (node, parent) => {
+    if (GLOBAL_OBJECT.test(node.init?.name)) node.id.properties?.forEach((/** @type {any} */ property) => isFromGlobal.add(property))
     if (node.type !== 'Identifier' || !names.has(node.name)) return
     if (parent.property === node && !parent.computed) {
       if (GLOBAL_OBJECT.test(parent.object.name)) properties.add(node.name)
-    } else if (parent.id === node || parent.params?.includes(node)) declared.add(node.name)
+    } else if (parent.key === node && isFromGlobal.has(parent)) properties.add(node.name)
+    else if (parent.id === node || parent.params?.includes(node)) declared.add(node.name)
     else if (parent.key !== node || parent.shorthand) used.add(node.name)
   })
   const isUsed = (/** @type {string} */ name) => properties.has(name) || (used.has(name) && !declared.has(name))
@@ -34,14 +38,17 @@ function usedGlobals(tree) {
   return [...(needsUrl || GLOBALS.encoding.some(isUsed) ? ['encoding'] : []), ...(needsUrl ? ['url'] : [])]
 }
 
-/** @param {any} node */
-const isPlain = ({ type, object }) => type === 'Identifier' || (type === 'MemberExpression' && object.type === 'Identifier')
+/** @param {any} node @returns {boolean} */
+const isPlain = ({ type, object, computed }) => type === 'Identifier' || (type === 'MemberExpression' && !computed && isPlain(object))
+
+/** Returns the variable at the start of `a.b.c`. @param {any} node @returns {string} */
+const rootOf = (node) => (node.type === 'Identifier' ? node.name : rootOf(node.object))
 
 /** Returns the calls in a statement that only configure something, as `dayjs.extend(utc)` does: they get plain values, and their result is unused. @param {any} statement @returns {any[]} */
 function plainCalls(statement) {
   if (statement.type === 'BlockStatement' || statement.type.startsWith('For')) return [statement.body].flat().flatMap(plainCalls)
   const call = statement.expression
-  return call?.type === 'CallExpression' && call.arguments.every(isPlain) ? [call] : []
+  return call?.type === 'CallExpression' && [call.callee, ...call.arguments].every(isPlain) ? [call] : []
 }
 
 /**
@@ -59,21 +66,24 @@ function packageMarks(tree, code, isOfPackage) {
   for (const [nth, statement] of statements.entries()) {
     if (!ofPackages.has(statement)) continue
     isNeeded ||= /\bglobalThis\b|\bDate\d*\.now\b|\bnew Date\d*\(\)/.test(code.slice(statement.start, statement.end))
-    if (!ofPackages.has(statements[nth - 1])) marks.push([statement.start, '__conflux_packages.enter(); '])
-    if (!ofPackages.has(statements[nth + 1])) marks.push([statement.end, ' __conflux_packages.leave();'])
+    if (!ofPackages.has(statements[nth - 1])) marks.push(around(statement, '__conflux_packages.enter(); '))
+    if (!ofPackages.has(statements[nth + 1])) marks.push(around(statement, '', ' __conflux_packages.leave();'))
     // A file that is required loads later, when this function is called.
     const wrapper = statement.declarations?.[0].init
-    if (/^__(?:commonJS|esm)$/.test(wrapper?.callee?.name)) marks.push([wrapper.start, '__conflux_packages.loading('], [wrapper.end, ')'])
+    if (/^__(?:commonJS|esm)$/.test(wrapper?.callee?.name)) marks.push(around(wrapper, '__conflux_packages.loading(', ')'))
     walk(statement, ({ id, init }) => {
       // lodash times its own calls, also in `curry` and `partial`, only to decide whether its functions get a readable `toString`.
-      if (/^nativeNow\d*$/.test(id?.name) && init?.property?.name === 'now') marks.push([init.start, '(() => 0) ?? '])
+      if (/^nativeNow\d*$/.test(id?.name) && init?.property?.name === 'now') marks.push(around(init, '(() => 0) ?? '))
     })
   }
-  const theirs = new Set([...ofPackages].flatMap((statement) => statement.declarations ?? statement).map(({ id }) => id?.name))
-  for (const call of statements.filter((statement) => !ofPackages.has(statement)).flatMap(plainCalls)) {
-    let root = call.callee
-    while (root.type === 'MemberExpression') root = root.object
-    if (root.type === 'Identifier' && (theirs.has(root.name) || root.name.startsWith('import_'))) marks.push([call.start, '__conflux_packages.loading(() => '], [call.end, ')()'])
+  const ownStatements = statements.filter((statement) => !ofPackages.has(statement))
+  // esbuild declares what CommonJS exports in the file that imports it.
+  const own = new Set(ownStatements.flatMap(declaredBy).filter((name) => !name.startsWith('import_')))
+  const theirs = new Set(statements.flatMap(declaredBy).filter((name) => !own.has(name)))
+  for (const call of ownStatements.flatMap(plainCalls)) {
+    // An argument of the application's own could be a function that reads the clock.
+    const isTheirs = theirs.has(rootOf(call.callee)) && call.arguments.every((/** @type {any} */ argument) => !own.has(rootOf(argument)))
+    if (isTheirs) marks.push(around(call, '__conflux_packages.loading(() => ', ')()'))
   }
   return isNeeded ? marks : []
 }
@@ -85,7 +95,7 @@ function packageMarks(tree, code, isOfPackage) {
  */
 function additionsTo(tree, code, isOfPackage) {
   const insertions = packageMarks(tree, code, isOfPackage)
-  const names = [...usedGlobals(tree), ...(/\.localeCompare\b/.test(code) ? ['collation'] : []), ...(insertions.length > 0 ? ['packages'] : [])]
+  const names = [...usedGlobals(tree), ...(/[."]localeCompare\b/.test(code) ? ['collation'] : []), ...(insertions.length > 0 ? ['packages'] : [])]
   return { front: names.map(addition).join(''), insertions }
 }
 

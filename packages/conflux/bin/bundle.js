@@ -90,7 +90,8 @@ async function bundle(file) {
   // A directive must stay the first statement.
   const front = added.front && (tree.body[0]?.directive === 'use strict' ? '"use strict";\n' : '') + added.front
   const addedPlaces = front.split('\n').slice(1).map((_, i) => ({ file: 'node_modules/conflux/additions', line: i + 1 }))
-  const text = withLineTable(front + withInsertions(code, [...added.insertions, ...namesOf(tree, sourceMap)]), [...addedPlaces, ...places])
+  const changed = withInsertions(code, [...added.insertions, ...namesOf(tree, sourceMap)])
+  const text = withLineTable(front === '' ? changed : front + changed.replace(/^#!/, '//'), [...addedPlaces, ...places])
   // Release 2.1.0 added nothing.
   const former = withLineTable(code, places)
   return {

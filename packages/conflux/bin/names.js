@@ -7,7 +7,10 @@
 const { SourceMap } = require('node:module')
 const { parse } = require('acorn')
 
-/** @typedef {[position: number, text: string]} Insertion It has no line break, so the source map keeps its lines. */
+/** @typedef {{ start: number, end: number, before: string, after: string }} Insertion Text around a range. It has no line break, so the source map keeps its lines. */
+
+/** @param {{ start: number, end: number }} range @param {string} before @param {string} [after] @returns {Insertion} */
+const around = ({ start, end }, before, after = '') => ({ start, end, before, after })
 
 /** Parses the output of esbuild. @param {string} code @param {'esm' | 'cjs'} format @returns {any} */
 const parsed = (code, format) => parse(code, { ecmaVersion: 'latest', sourceType: format === 'esm' ? 'module' : 'commonjs', locations: true })
@@ -25,10 +28,21 @@ function walk(tree, visit) {
   }
 }
 
+/** Returns the names that a statement or a pattern declares. @param {any} node @returns {string[]} */
+function declaredBy(node) {
+  if (node?.type === 'Identifier') return [node.name]
+  if (!/Declarat|Pattern|Import.*Specifier|^Property$|^RestElement$/.test(node?.type)) return []
+  const parts = node.id ?? node.declaration ?? node.declarations ?? node.specifiers ?? node.local ?? node.properties ?? node.elements ?? node.left ?? node.value ?? node.argument
+  return [parts].flat().flatMap(declaredBy)
+}
+
 /** @param {string} code @param {Insertion[]} insertions */
 function withInsertions(code, insertions) {
-  const sorted = insertions.toSorted(([a], [b]) => a - b)
-  return sorted.map(([position, text], nth) => code.slice(sorted[nth - 1]?.[0] ?? 0, position) + text).join('') + code.slice(sorted.at(-1)?.[0] ?? 0)
+  // At one position, inner ranges end first, and then outer ones begin first.
+  const outerFirst = insertions.toSorted((a, b) => (b.end - b.start) - (a.end - a.start))
+  const texts = [...outerFirst.toReversed().map(({ end, after }) => ({ at: end, text: after })), ...outerFirst.map(({ start, before }) => ({ at: start, text: before }))]
+    .toSorted((a, b) => a.at - b.at)
+  return texts.map(({ at, text }, nth) => code.slice(texts[nth - 1]?.at ?? 0, at) + text).join('') + code.slice(texts.at(-1)?.at ?? 0)
 }
 
 /** Returns the function that finds the name which an identifier has in the source, if that is another one. @param {any} map a source map with contents */
@@ -63,20 +77,21 @@ function namesOf(tree, map) {
     const name = originalOf(node.id ?? node.left)
     if (name === undefined) return
     if (isAssignment) {
-      insertions.push([value.start, `({ [${JSON.stringify(name)}]: `], [value.end, ` })[${JSON.stringify(name)}]`])
+      insertions.push(around(value, `({ [${JSON.stringify(name)}]: `, ` })[${JSON.stringify(name)}]`))
     } else if (node.type.startsWith('Class')) {
-      const hasOwnName = node.body.body.some((/** @type {any} */ member) => member.static && member.key?.name === 'name')
-      if (!hasOwnName) insertions.push([node.body.start + 1, ` static { ${naming('this', name)}; }`])
+      const hasOwnName = node.body.body.some((/** @type {any} */ member) => member.static && (member.key?.name ?? member.key?.value) === 'name')
+      if (!hasOwnName) insertions.push(around({ start: node.body.start + 1, end: node.body.end }, ` static { ${naming('this', name)}; }`))
     } else if (node.type === 'FunctionExpression') {
       const [before, after] = naming('\0', name).split('\0')
-      insertions.push([node.start, `(0, ${before}`], [node.end, `${after})`])
+      insertions.push(around(node, `(0, ${before}`, `${after})`))
     } else {
       // A declaration is hoisted, and so it may be used above.
       const statements = /** @type {any[]} */ (parent.type.startsWith('Export') ? tree.body : parent.consequent ?? parent.body)
-      if (Array.isArray(statements)) insertions.push([statements.find(({ directive }) => directive === undefined).start, `${naming(node.id.name, name)}; `])
+      if (!Array.isArray(statements)) return
+      insertions.push(around({ start: statements.find(({ directive }) => directive === undefined).start, end: tree.end }, `${naming(node.id.name, name)}; `))
     }
   })
   return insertions
 }
 
-module.exports = { namesOf, parsed, walk, withInsertions }
+module.exports = { around, declaredBy, namesOf, parsed, walk, withInsertions }

@@ -12,7 +12,9 @@ const { pathToFileURL } = require('node:url')
  * @property {'module' | 'commonjs'} format
  * @property {Record<string, string>} imports the paths of the application's own files, by the specifiers with which this file names them
  * @property {string} [source] the text to load instead of the file's
- * @property {string[]} [names] for CommonJS, the exports that other files may import by name
+ * @property {string[]} [names] its exports, if it is translated. For CommonJS, those that other files may import by name
+ * @property {boolean} [isConverted] whether it is an ES module that runs as CommonJS, because a file requires it
+ * @property {boolean} [hasDefault] for CommonJS, whether its importers follow the convention `__esModule`
  */
 
 /** @typedef {Map<string, ServerFile>} ServerFiles by their paths */
@@ -22,13 +24,16 @@ const CODE = /\.[cm]?[jt]sx?$/
 /** Node cannot load these files, or not without an attribute. */
 const FOREIGN = /\.(?:[cm]?ts|[jt]sx|json|txt)$/
 
-/** The syntax that Node may lack: decorators and `using`. */
-const NEW_SYNTAX = /(?:^|[{;]|export)\s*@[\w$(]|\busing [\w$]+ ?=|^\s*(?:static )?accessor \S/m
+/** The syntax that Node may lack: decorators, `using`, and the `assert` of imports. */
+const NEW_SYNTAX = /(?:^|[{;]|export)\s*@[\w$(]|\busing [\w$]+ ?=|\baccessor [\w$#]+ ?[=;]|["']\s*assert\s*\{/m
 
 /** The variables of CommonJS, which a server's ES modules may use, too. */
 const OF_COMMONJS = { require: '__conflux_require(import.meta.url)', __filename: '__conflux_path(import.meta.url)', __dirname: '__conflux_directory(import.meta.url)' }
 const THEIR_IMPORTS = "import { createRequire as __conflux_require } from 'node:module'; import { fileURLToPath as __conflux_path } from 'node:url'; "
   + "import { dirname as __conflux_dirname } from 'node:path'; const __conflux_directory = (url) => __conflux_dirname(__conflux_path(url)); "
+
+/** The `import.meta` of an ES module that runs as CommonJS. */
+const META = "var __conflux_meta = { url: require('node:url').pathToFileURL(__filename).href, filename: __filename, dirname: __dirname }; "
 
 /** @type {import('esbuild').BuildOptions} */
 const OPTIONS = { platform: 'node', target: `node${process.versions.node}`, write: false, metafile: true, logLevel: 'silent', charset: 'utf8' }
@@ -42,18 +47,30 @@ function* found(entry) {
   /** @type {import('esbuild').BuildResult<{ metafile: true }>} */
   const { metafile } = yield { ...OPTIONS, entryPoints: [entry], absWorkingDir: directory, outdir: 'out', format: 'esm', bundle: true, packages: 'external', external: ['*.node'], conditions: [] }
   const inputs = Object.entries(metafile.inputs).filter(([name]) => fs.existsSync(pathOf(name)))
-  return new Map(inputs.map(([name, { format, imports }]) => [pathOf(name), {
-    format: /\.c[jt]s$/.test(name) || format === 'cjs' ? 'commonjs' : 'module',
+  /** @type {ServerFiles} */
+  const files = new Map(inputs.map(([name, { format, imports }]) => [pathOf(name), {
+    format: format === 'cjs' || (format === undefined && /\.c[jt]s$/.test(name)) ? 'commonjs' : 'module',
     imports: Object.fromEntries(imports.flatMap(({ external, original, path: to }) => (external || !original || !fs.existsSync(pathOf(to)) ? [] : [[original, pathOf(to)]]))),
   }]))
+  // A required file and all that it imports must be CommonJS. Otherwise each would be loaded twice.
+  const required = new Set(inputs.flatMap(([, { imports }]) => imports.filter(({ kind, external }) => kind === 'require-call' && !external).map(({ path: to }) => pathOf(to))))
+  for (const file of required) {
+    const its = files.get(file)
+    if (its?.format !== 'module' || !CODE.test(file)) continue
+    Object.assign(its, { format: 'commonjs', isConverted: true, hasDefault: true })
+    for (const imported of Object.values(its.imports)) required.add(imported)
+  }
+  return files
 }
 
-/** Returns the translations of files, with source maps. @param {string[]} files @param {'esm' | 'cjs'} format @returns {Builds<string[]>} */
+/** Returns the translations of files, with source maps. @param {string[]} files @param {'esm' | 'cjs'} format @returns {Builds<{ source: string, names: string[] }[]>} */
 function* translated(files, format) {
   if (files.length === 0) return []
   const entryPoints = files.map((file, nth) => ({ in: file, out: String(nth) }))
-  /** @type {import('esbuild').BuildResult<{ write: false }>} */
-  const { outputFiles } = yield { ...OPTIONS, entryPoints, absWorkingDir: path.dirname(files[0]), outdir: 'out', format, sourcemap: 'external', metafile: false }
+  /** @type {import('esbuild').BuildResult<{ write: false, metafile: true }>} */
+  const { outputFiles, metafile } = yield {
+    ...OPTIONS, entryPoints, absWorkingDir: path.dirname(files[0]), outdir: 'out', format, sourcemap: 'external', define: format === 'cjs' ? { 'import.meta': '__conflux_meta' } : {},
+  }
   const outputs = new Map(outputFiles.map((output) => [path.basename(output.path), output.text]))
   return files.map((file, nth) => {
     let code = outputs.get(`${nth}.js`) ?? ''
@@ -62,27 +79,65 @@ function* translated(files, format) {
       const { namesOf, parsed, withInsertions } = require('./names')
       code = withInsertions(code, namesOf(parsed(code, format), map))
     }
+    if (format === 'cjs' && code.includes('__conflux_meta')) code = code.replace(/^(?:#!.*\n)?(?:"use strict";)?/, (first) => first + META)
     const inline = JSON.stringify({ ...map, sources: [pathToFileURL(file).href], sourcesContent: undefined })
-    return `${code}//# sourceMappingURL=data:application/json;base64,${Buffer.from(inline).toString('base64')}\n`
+    return { source: `${code}//# sourceMappingURL=data:application/json;base64,${Buffer.from(inline).toString('base64')}\n`, names: metafile.outputs[`out/${nth}.js`].exports }
   })
 }
 
 /** Defines the variables of CommonJS that an ES module uses, without moving its lines. @param {string} source */
 function withVariables(source) {
-  const isMissing = (/** @type {string} */ name) => new RegExp(`(?<![\\w$.])${name}${name === 'require' ? '\\s*[(.]' : '\\b'}`).test(source)
-    && !new RegExp(`(?:const|let|var|function|as|import)\\s+${name}\\b|[{,]\\s*${name}\\s*=[^=]|\\{[^{}]*\\b${name}\\b[^{}]*\\}\\s*(?:=[^=>]|from)`).test(source)
-  const variables = Object.entries(OF_COMMONJS).filter(([name]) => source.includes(name) && isMissing(name)).map(([name, value]) => `var ${name} = ${value}; `)
+  if (!/\b(?:require|__filename|__dirname)\b/.test(source)) return source
+  const { declaredBy, parsed, walk } = require('./names')
+  const [tree, used] = [parsed(source, 'esm'), new Set()]
+  // A file that only asks whether it is CommonJS gets the answer of Node.
+  walk(tree, (node, parent) => node.type === 'Identifier' && parent.operator !== 'typeof' && parent.property !== node && used.add(node.name))
+  for (const name of tree.body.flatMap(declaredBy)) used.delete(name)
+  const variables = Object.entries(OF_COMMONJS).filter(([name]) => used.has(name)).map(([name, value]) => `var ${name} = ${value}; `)
   return variables.length === 0 ? source : source.replace(/^(?:#!.*\n)?/, (first) => first + THEIR_IMPORTS + variables.join(''))
 }
 
-/** @param {string} text */
-const wordsOf = (text) => text.match(/[\p{ID_Start}$_][\p{ID_Continue}$]*/gu) ?? []
+/** Returns the specifier and the name of each import by name. @param {string} source */
+function namedImports(source) {
+  const clauses = [...source.matchAll(/\{([^{}]*)\}\s*from\s*["']([^"']+)/g)]
+  return clauses.flatMap(([, list, specifier]) => list.split(',').flatMap((item) => /^\s*([\p{ID_Continue}$]+)/u.exec(item)?.[1] ?? []).map((name) => ({ specifier, name })))
+}
 
-/** Returns the names that an ES module may import from others. @param {string} source */
-function importedNames(source) {
-  const lists = [...source.matchAll(/\{([^{}]*)\}\s*from\s*["']/g)].flatMap(([, list]) => list.split(',').flatMap((item) => wordsOf(item)[0] ?? []))
-  const members = [...source.matchAll(/import\s*\*\s*as (\w+) from\s*["']\./g)].flatMap(([, name]) => source.match(new RegExp(`(?<=\\b${name}\\.)\\w+`, 'g')) ?? [])
-  return [...lists, ...members]
+/** Returns whether a file may export a name as a value. @param {ServerFiles} files @param {string} file @param {string} name @param {Set<string>} [seen] @returns {boolean} */
+function mayExport(files, file, name, seen = new Set()) {
+  const its = files.get(file)
+  if (its?.names === undefined || its.format === 'commonjs' || its.names.includes(name)) return true
+  if (seen.has(file) || name === 'default') return false
+  return [...String(its.source).matchAll(/^export \* from "(.*)";/gm)].some(([, specifier]) => mayExport(files, its.imports[specifier], name, seen.add(file)))
+}
+
+/** Returns whether Node's rules, and not those of compilers, say what a file gets as the default export of CommonJS. @param {string} file @returns {boolean} */
+function isOfModulePackage(file) {
+  const manifest = path.join(path.dirname(file), 'package.json')
+  if (/\.m[jt]s$/.test(file)) return true
+  return fs.existsSync(manifest) ? /"type"\s*:\s*"module"/.test(fs.readFileSync(manifest, 'utf8')) : path.dirname(file) !== file && isOfModulePackage(path.dirname(file))
+}
+
+/** Adds the exports that a bundle would have provided, and that Node would miss. @param {ServerFiles} files @param {(file: string) => string} sourceOf */
+function completeExports(files, sourceOf) {
+  const modules = [...files].filter(([file, { format }]) => format === 'module' && CODE.test(file))
+  const commonJs = [...files].filter(([, { format }]) => format === 'commonjs')
+  const words = new Set(commonJs.length === 0 ? [] : modules.flatMap(([file]) => sourceOf(file).match(/[\w$]+/g) ?? []))
+  for (const [file, its] of commonJs) {
+    // Node finds only some exports of CommonJS. These are the keys that an ES module mentions.
+    const keys = sourceOf(file).match(/(?<=[{,]\s{0,40}(?:async )?)[a-z_$][\w$]*(?=\s*[:(,}])|(?<=\bexports\.)[\w$]+/gi) ?? []
+    its.names = keys.filter((key) => words.has(key))
+    its.hasDefault ??= modules.some(([importer, { imports }]) => Object.values(imports).includes(file) && !isOfModulePackage(importer))
+  }
+  for (const [file, { imports }] of modules) {
+    for (const { specifier, name } of namedImports(sourceOf(file))) {
+      const target = Object.hasOwn(imports, specifier) ? files.get(imports[specifier]) : undefined
+      if (target === undefined || (target.format === 'module' && mayExport(files, imports[specifier], name))) continue
+      // The translation of one file cannot know that a name which it passes on is only a type.
+      if (target.format === 'module') target.source += `\nlet __conflux_${name}; export { __conflux_${name} as ${name} }`
+      target.names?.push(name)
+    }
+  }
 }
 
 /** Returns an entry and the files that it reaches, ready to be loaded. @param {string} entry @returns {Builds<ServerFiles>} */
@@ -90,25 +145,17 @@ function* prepared(entry) {
   const files = yield* found(entry)
   const texts = new Map([...files.keys()].filter((file) => CODE.test(file)).map((file) => [file, fs.readFileSync(file, 'utf8')]))
   for (const format of /** @type {const} */ (['module', 'commonjs'])) {
-    const foreign = [...files].filter(([file, its]) => its.format === format && (FOREIGN.test(file) || NEW_SYNTAX.test(texts.get(file) ?? '')))
-    const sources = yield* translated(foreign.map(([file]) => file), format === 'module' ? 'esm' : 'cjs')
-    foreign.forEach(([, its], nth) => { its.source = sources[nth] })
+    const foreign = [...files].filter(([file, its]) => its.format === format && (its.isConverted || FOREIGN.test(file) || NEW_SYNTAX.test(texts.get(file) ?? '')))
+    const translations = yield* translated(foreign.map(([file]) => file), format === 'module' ? 'esm' : 'cjs')
+    foreign.forEach(([, its], nth) => Object.assign(its, translations[nth]))
   }
-  const imported = new Set([...files].flatMap(([file, { source = texts.get(file) ?? '' }]) => importedNames(source)))
-  imported.delete('default')
+  const sourceOf = (/** @type {string} */ file) => files.get(file)?.source ?? texts.get(file) ?? ''
   for (const [file, its] of files) {
-    const text = texts.get(file)
-    // Such a file is a style sheet.
-    if (text === undefined) its.source ??= ''
-    // Node finds only some of the exports of CommonJS.
-    else if (its.format === 'commonjs') its.names = [...new Set(wordsOf(text))].filter((word) => imported.has(word))
-    else {
-      // The translation of another file cannot know that a name which it passes on is only a type.
-      const types = new Set(text.match(/(?<=^export (?:declare )?(?:type|interface) )[\w$]+/gm))
-      const passedOn = [...types].filter((name) => imported.has(name) && !new RegExp(`\\b${name}\\b`).test(its.source ?? text))
-      its.source = withVariables(its.source ?? text) + passedOn.map((name) => `\nexport let ${name}`).join('')
-    }
+    // A file that is neither code nor translated is a style sheet. Only the names of its classes are used.
+    if (!CODE.test(file)) its.source ??= `export default new Proxy({}, { get: (_, name) => ${JSON.stringify(path.basename(file).split('.')[0])} + '_' + String(name) })`
+    else if (its.format === 'module') its.source = withVariables(sourceOf(file))
   }
+  completeExports(files, sourceOf)
   return files
 }
 

@@ -62,13 +62,14 @@ function load(url, context, next) {
   const file = url.startsWith('file:') && !isRequired(context) ? fileAt(fileURLToPath(url)) : undefined
   if (file === undefined) return next(url, context)
   if (file.format === 'module') return { format: 'module', source: file.source, shortCircuit: true }
+  if (url.endsWith(UNNAMED) || (file.source === undefined && file.names?.length === 0 && !file.hasDefault)) return next(url, { ...context, format: 'commonjs' })
+  const [name, names] = [JSON.stringify(url.replace(/[?#].*/, '')), [...new Set(file.names)].filter((its) => its !== 'default')]
   // Node cannot look for the exports of a file that needs a translation.
-  if (url.endsWith(UNNAMED) || (file.source === undefined && file.names?.length === 0)) return next(url, { ...context, format: 'commonjs' })
-  const [name, names] = [JSON.stringify(url.replace(/[?#].*/, '')), file.names ?? []]
   const lines = file.source === undefined
     ? [`import exports from ${name.slice(0, -1)}${UNNAMED}"`, `export * from ${name.slice(0, -1)}${UNNAMED}"`]
     : ["import { createRequire } from 'node:module'", `const exports = createRequire(${name})(${JSON.stringify(fileURLToPath(url))})`]
-  lines.push('export default exports', ...names.map((its, nth) => `const name${nth} = exports?.${its}; export { name${nth} as ${its} }`))
+  lines.push(`export default ${file.hasDefault ? 'exports?.__esModule ? exports.default : ' : ''}exports`)
+  lines.push(...names.map((its, nth) => `const name${nth} = exports?.${its}; export { name${nth} as ${its} }`))
   return { format: 'module', source: lines.join('\n'), shortCircuit: true }
 }
 
@@ -92,7 +93,7 @@ function hookRequire() {
     const file = fileAt(name)
     if (file === undefined) return loadJavaScript(module, name)
     // Node would take a `.js` file in a package of ES modules for one of those.
-    const source = file.format === 'commonjs' ? file.source ?? fs.readFileSync(name, 'utf8') : builtAtOnce(translated([name], 'cjs'))[0]
+    const source = file.format === 'commonjs' ? file.source ?? fs.readFileSync(name, 'utf8') : builtAtOnce(translated([name], 'cjs'))[0].source
     return module['_compile'](source, name, 'commonjs')
   }
 }

@@ -87,14 +87,18 @@ class Attempts {
    */
   run(number, run, args, context, operator) {
     const [controller, own] = [new AbortController(), newContext()]
-    const { signal } = controller
+    const [{ signal }, { publish, sent }] = [controller, operator.publisherOf(number, context.room)]
     this.#running.set(number, () => own.runInAsyncScope(() => controller.abort()))
     // Leave the job first: it may run in the middle of the application's call of `getProvisionalState`.
     const attempt = Promise.resolve().then(() => {
       if (!this.#running.has(number)) throw new Error('the attempt was aborted before it started')
-      return own.runInAsyncScope(run, undefined, args, { ...context, signal, publish: operator.publisherOf(number, context.room), asOperator: operator.handle })
+      return own.runInAsyncScope(run, undefined, args, { ...context, signal, publish, asOperator: operator.handle })
     })
-    return attempt.then((result) => succeeded(run, result), threw).finally(() => this.#running.delete(number))
+    return attempt.then((result) => succeeded(run, result), threw).finally(() => {
+      this.#running.delete(number)
+      // The node ignores the values of an attempt that has ended.
+      return sent()
+    })
   }
 
   /** Aborts the `signal` of an attempt whose result is no longer needed. @param {number} number */

@@ -86,14 +86,17 @@ class Operator {
   }
 
   /**
-   * Returns the function `publish` of an attempt. While one value is on its way, later ones of the same name replace each other.
+   * Returns the function `publish` of an attempt, and `sent`, which resolves once the node has its last values.
+   * While one value is on its way, later ones of the same name replace each other.
    *
    * @param {number} attempt @param {string | null} room
    */
   publisherOf(attempt, room) {
     /** @type {Map<string, unknown[]>} */
     const waiting = new Map()
-    let [isSending, hasWarned] = [false, false]
+    let hasWarned = false
+    /** @type {Promise<void> | undefined} */
+    let sending
     const warn = (/** @type {any} */ error) => {
       if (!hasWarned && error?.code === 'invalid') console.error('conflux: publish has failed: %s', error.message)
       hasWarned = true
@@ -103,9 +106,9 @@ class Operator {
         waiting.delete(name)
         await this.run({ verb: 'publish', attempt, room, name, args }).catch(warn)
       }
-      isSending = false
+      sending = undefined
     }
-    return (/** @type {string} */ name, /** @type {unknown} */ value) => {
+    const publish = (/** @type {string} */ name, /** @type {unknown} */ value) => {
       try {
         const args = checkedArguments(name, [asJson(value) ?? null])
         waiting.set(name, args)
@@ -114,10 +117,9 @@ class Operator {
         // A signal is not worth failing the attempt for.
         return warn(error)
       }
-      if (isSending) return
-      isSending = true
-      void send()
+      sending ??= send()
     }
+    return { publish, sent: () => sending }
   }
 
   /** Returns the second argument of `fetch`. @param {User | null} user @param {string} address */

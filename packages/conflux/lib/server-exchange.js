@@ -1,7 +1,7 @@
 'use strict'
 // One HTTP request to `fetch`, and its response. Both bodies stream, each as fast as its receiver reads it.
 
-const { setTimeout } = require('node:timers')
+const { clearTimeout, setTimeout } = require('node:timers')
 const { newContext } = require('./async-context')
 const { FRAME, WINDOW_BYTES } = require('./server-link')
 const { bytesOf, checkedResponse, headOf, isEncoded } = require('./server-response')
@@ -12,6 +12,9 @@ const PART_BYTES = WINDOW_BYTES / 4
 
 /** A body is cancelled once its pending read has ended, or after this time. Node's own streams throw if they end just after they were cancelled. */
 const READ_MS_MAX = 100
+
+/** A body that has given all bytes of its Content-Length is cancelled unless it ends within this time. */
+const END_MS_MAX = 10_000
 
 const SERVER_ERROR = { status: 500, headers: [['content-type', 'text/plain;charset=UTF-8']] }
 
@@ -50,6 +53,8 @@ class Exchange {
   /** The first part of the body, which waits with the head. @type {Uint8Array | undefined} */
   #first
   #hasBegun = false
+  /** @type {NodeJS.Timeout | undefined} */
+  #lateEnd
   #credit = WINDOW_BYTES
   /** @type {((value: void) => void) | undefined} */
   #onCredit
@@ -81,9 +86,8 @@ class Exchange {
     } catch (error) {
       this.#fail(`${method} ${url.replace(/^\w+:\/\/[^/]*|\?.*/g, '')} failed:`, error)
     }
-    // The body may not have been read to its end.
-    this.#download?.cancel().catch(() => {})
-    this.#download = undefined
+    clearTimeout(this.#lateEnd)
+    void this.#cancelDownload()
     if (this.#upload === undefined) this.#onEnd()
     else this.#upload.finish(this.#onEnd)
   }
@@ -135,10 +139,12 @@ class Exchange {
       const part = bytesOf(read.value)
       sent += part.length
       if (head.length !== undefined && sent > head.length) throw new RangeError(`the body has more than the ${head.length} bytes of its Content-Length`)
-      if (this.#head !== undefined && this.#first === undefined && part.length <= WINDOW_BYTES) this.#first = part
+      if (this.#head !== undefined && this.#first === undefined && part.length <= WINDOW_BYTES) this.#first = Buffer.from(part)
       else await this.#send(part)
+      if (sent !== head.length) continue
       // The client may now leave, although the stream has not ended yet.
-      this.#isAnswered ||= this.#hasBegun && sent === head.length
+      this.#isAnswered = this.#hasBegun
+      this.#lateEnd ??= setTimeout(() => this.#cancelDownload(), END_MS_MAX)
     }
     if (this.#isCancelled) return
     if (head.length !== undefined && sent < head.length) throw new RangeError(`the body has ${sent} bytes, and a Content-Length of ${head.length}`)
@@ -177,6 +183,17 @@ class Exchange {
     this.#isAnswered = true
   }
 
+  /** Cancels the body of the response, unless that was read to its end. */
+  async #cancelDownload() {
+    const reader = this.#download
+    this.#download = undefined
+    try {
+      await reader?.cancel()
+    } catch {
+      // The response has ended, so the body's error has no receiver.
+    }
+  }
+
   /** @param {Promise<unknown>} reading */
   #stopReading(reading) {
     return new Promise((resolve) => {
@@ -203,7 +220,7 @@ class Exchange {
       this.#controller?.abort()
       this.#onCredit?.()
       // This ends a read that waits for an idle stream.
-      setTimeout(() => this.#download?.cancel().catch(() => {}), READ_MS_MAX)
+      setTimeout(() => this.#cancelDownload(), READ_MS_MAX)
     })
   }
 }

@@ -37,6 +37,7 @@ function checkedRoutes(routes) {
 
 /** Checks the exports of a module with server functions. A default export may hold them, as that of a Hono application does. @param {any} module @returns {Server} */
 function checkedServer(module) {
+  if (typeof module === 'string' || module instanceof URL) wrong('server', `must be a module, not the name of a file: write server: await import(${JSON.stringify(module)})`)
   const ownerOf = (/** @type {string} */ name) => (module[name] === undefined ? module.default ?? {} : module)
   const [effects = {}, effectTimeouts = {}, fetch] = ['effects', 'effectTimeouts', 'fetch'].map((name) => ownerOf(name)[name])
   // Hono has `routes` of its own.

@@ -11,7 +11,7 @@ const { openScript } = require('./test-script')
 
 /** @typedef {import('./server-context').User} User */
 /** @typedef {{ time: number, seed: number, effectFunction: (kind: string) => import('./effects').EffectFunction }} Settings */
-/** @typedef {{ runningEffects: number, nextMs: number | null, rooms: string[] | null, violation: string | null, failure: string | null, findings?: string[] }} Report as `Settled` in Rust */
+/** @typedef {{ runningEffects: number, nextMs: number | null, rooms: string[] | null, violation: string | null, failure: string | null }} Report as `Settled` in Rust */
 /** @typedef {{ operator: InstanceType<typeof import('./server-context').Operator>, advanceClock: (ms: number) => Promise<Report>, close: () => Promise<void> }} TestNode */
 
 /** The default start of the clock: 2030-01-01 at 00:00 UTC. */
@@ -145,10 +145,9 @@ class Test {
 
   /** Throws the problems that are new in a report. @param {Report} report */
   #check(report) {
-    const [before, { violation, failure: failing, findings = [] }] = [this.#report, this.#report = report]
-    const problems = [...findings]
-    // A finding also names the action.
-    if (violation !== null && violation !== before?.violation && findings.length === 0) problems.push(`the state violates the invariant: ${violation}`)
+    const [before, { violation, failure: failing }] = [this.#report, report]
+    this.#report = report
+    const problems = violation !== null && violation !== before?.violation ? [`the state violates the invariant: ${violation}`] : []
     if (failing !== null && failing !== before?.failure) problems.push(failing)
     if (problems.length > 0) throw failure('failed', problems.join('\n'))
   }

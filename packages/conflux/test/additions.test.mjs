@@ -28,17 +28,18 @@ test('a script has the results of Node for URLs, text, names and the habits of p
       globalThis.registry = { count: 0 }
       exports.register = () => { globalThis.registry.last = typeof loaded }
       exports.isUrl = (text) => { try { return Boolean(new URL(text)) } catch { return false } }`,
-    'other.js': 'export function step() {}\nexport const arrow = () => {}\nexport class Invoice {}\nexport default function () {}',
-    'app.js': `import { isUrl, register } from 'valid'
+    'other.js': 'export function step() {}\nexport const arrow = () => {}\nexport class Invoice {}\nexport const wrap = 1\nexport default function () {}',
+    'app.js': `#!/usr/bin/env node
+      import { isUrl, register } from 'valid'
       import unnamed, * as other from './other.js'
       const early = step.name, Map = null
       function step() {}
-      const arrow = () => {}
+      const arrow = () => {}, wrap = () => function wrap() {}
       class Invoice { static empty() { return new Invoice() } }
       export const results = () => [
         register() ?? registry.last, isUrl('https://example.com'), isUrl('example'), new URL('https://Bücher.example/a/../b?q=é').href, new URLSearchParams('a=b+c').get('a'),
         [...new TextEncoder().encode('é😀')], new TextDecoder().decode(new Uint8Array([195, 169, 255])), ['b', 'A', 'é', 'f'].sort((a, b) => a.localeCompare(b)),
-        early, [step, arrow, Invoice, other.step, other.arrow, other.Invoice, unnamed].map(({ name }) => name), new Date(5) instanceof Date, Map,
+        early, [step, arrow, wrap, wrap(), Invoice, other.step, other.arrow, other.Invoice, unnamed].map(({ name }) => name), new Date(5) instanceof Date, Map, other.wrap,
       ]
       export const initialState = null, methods = { go: results }, reduce = (_, action) => action`,
   })

@@ -49,11 +49,12 @@ describe('the files of a server', { concurrency: 2 }, () => {
       ...manifest,
       'app.js': APP,
       'tsconfig.json': '{ "compilerOptions": { "paths": { "@/*": ["./lib/*"] }, "experimentalDecorators": true } } // A comment',
-      'lib/index.ts': "export { Shape, sides } from './shapes.js'\nexport const enum Color { Red = 5 }",
-      'lib/shapes.ts': 'export interface Shape {}\nexport const sides: number = 4',
+      'lib/index.ts': "export { Shape, Size, sides } from './shapes.js'\nexport const enum Color { Red = 5 }",
+      'lib/shapes.ts': "export interface Shape {}\ntype Size = 1\nexport type { Size }\nexport const sides: number = 'Shape'.length - 1",
       'lib/late.ts': "import { sides } from '@/index'\nexport default sides + 1",
       'lib/plain.cjs': "module.exports = { six: 6, seven() { return require('./seven').seven } }",
-      'lib/seven.ts': 'export const seven: number = 7',
+      'lib/seven.ts': "export const seven: number = import.meta.url.endsWith('seven.ts') ? 7 : 0, loads = globalThis.loads = (globalThis.loads ?? 0) + 1",
+      'lib/compiled.cjs': 'exports.__esModule = true; exports.default = 11',
       'lib/eight.cts': 'const eight: number = 8\nmodule.exports = { eight }',
       'strict/tsconfig.json': '{ "compilerOptions": { "verbatimModuleSyntax": true } }',
       'strict/types.ts': "import { type Fetch } from 'conflux/server'\nexport const isTyped = true",
@@ -67,7 +68,7 @@ describe('the files of a server', { concurrency: 2 }, () => {
         import data, { ten } from './data.json'
         import { eight } from './lib/eight.cts'
         import { seven, six } from './lib/plain.cjs'
-        import note from './note.txt'
+        import note from './note.txt'; import { loads } from './lib/seven'; import compiled from './lib/compiled.cjs'
         import { isTyped } from './strict/types'
         const marks: string[] = []
         const mark = (_: object, key: string) => void marks.push(key)
@@ -75,13 +76,15 @@ describe('the files of a server', { concurrency: 2 }, () => {
         const inner = () => { const mark = () => {}; function inner() {} return [mark.name, inner.name] }
         const late = (await import(String('./lib/late'))).default
         const own = [require('node:path').basename(__filename), __dirname === import.meta.dirname, new Error().stack.match(/server\\.ts:\\d+/)[0]]
-        export const fetch = () => Response.json([sides, Color.Red, late, six, seven(), eight, nine, ten, data, note, isTyped, marks, Invoice.name, inner(), own, String(mark)])`,
+        const more = [loads + globalThis.loads, typeof compiled, { ...require('./data.json') }]
+        export const fetch = () => Response.json([sides, Color.Red, late, six, seven(), eight, nine, ten, data, note, isTyped, marks, Invoice.name, inner(), own, String(mark), more])`,
     })
     programs.link('conflux')
     fs.symlinkSync('../linked', path.join(programs.directory, 'node_modules/linked'))
     const ask = await answerOf(programs, 'server.ts', ['--watch'])
     assert.deepEqual(await ask(), [
       4, 5, 5, 6, 7, 8, 9, 10, { ten: 10 }, 'a note', true, ['total'], 'Invoice', ['mark', 'inner'], ['server.ts', true, 'server.ts:13'], '(_, key) => void marks.push(key)',
+      [2, manifest === MODULE ? 'object' : 'number', { ten: 10 }],
     ])
     // These files are found only while the server loads.
     const [file, position] = manifest === MODULE ? ['linked/src/nine.ts', 6] : ['lib/late.ts', 2]

@@ -287,11 +287,11 @@ describe('the process of --server', { concurrency: true }, () => {
   })
 
   test('dev --watch loads each edit, and shows an error until the next one', async (t) => {
-    const programs = new Programs(t, { ...FILES, ...answering("'one'"), 'server.ts': "import { text } from './text.ts'\nexport default { fetch: () => new Response(text) }" })
+    const programs = new Programs(t, { ...FILES, ...answering("'one'"), 'server.ts': "import { text } from './text.ts'\nexport default { routes: { '/p/': {} }, fetch: () => new Response(text) }" })
     const { users } = await programs.serving(['dev', 'app.js', '--nodes', '1', '--watch', '--server', 'server.ts', '--devtools', 'off', '--users', '127.0.0.1:0'], BY_NODE)
     for (const [text, shown] of [["'one'", /^one$/], ["'two", /cannot be loaded: text.ts:1/], ['missing', /missing is not defined/], ["'three'", /^three$/]]) {
       programs.write(answering(text))
-      await programs.until(async () => shown.test(await (await fetch(`${users}/api/`)).text()))
+      await programs.until(async () => shown.test(await (await fetch(`${users}/p/`)).text()))
     }
   })
 })

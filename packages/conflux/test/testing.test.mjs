@@ -127,5 +127,6 @@ test('a script has its limits, and an error in it is explained', async (t) => {
   await assert.rejects(site.state(), { code: 'closed' })
   await assert.rejects(start(fileOf(t, `${FRAGILE}\nsetTimeout()`)), /app\.js:8: .*setTimeout is not defined/)
   await assert.rejects(start('missing.ts'), /missing\.ts: there is no such file/)
+  await assert.rejects(start('app.ts', { server: 'server.ts' }), /must be a module/)
   await assert.rejects(start({}), /"methods" is required/)
 })

@@ -37,7 +37,7 @@ pub(crate) struct TestNodeOptions {
 pub(crate) async fn run<F: Factory>(factory: F, options: &TestNodeOptions) -> Result<Exit, Refusal> {
     // The test throws these problems.
     crate::ui::log::suppress_status_events();
-    let (factory, functions) = (Arc::new(factory), Arc::new(Functions::default()));
+    let functions = Arc::new(Functions::default());
     let effects = functions.clone();
     let builder = Node::builder(factory.make()?, "test")
         .cluster_size(1)
@@ -53,16 +53,14 @@ pub(crate) async fn run<F: Factory>(factory: F, options: &TestNodeOptions) -> Re
     let node = builder.open().await.map_err(Refusal::new)?;
     let tested = node.clone();
     functions.operations.set_test_clock(Box::new(move |ms| {
-        let (node, factory) = (tested.clone(), factory.clone());
+        let node = tested.clone();
         Box::pin(async move {
             let settled = tokio::select! {
                 biased;
                 why = node.stopped() => return Err(why),
                 settled = node.advance_clock(ms) => settled.ok_or("the node is closed")?,
             };
-            let mut report = json!(settled);
-            report["findings"] = json!(factory.findings());
-            Ok(report)
+            Ok(json!(settled))
         })
     }));
     let socket = PrivateSocket::bind().map_err(Refusal::new)?;

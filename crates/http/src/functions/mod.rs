@@ -77,7 +77,11 @@ impl Functions {
             }
         }
         let _unlink = Unlink(self);
-        let adopt = |link: Arc<Link>, exports: Exports| {
+        let adopt = |link: Arc<Link>, mut exports: Exports| {
+            // A file that cannot be loaded reports its error at the paths that it served before.
+            if let Some(before) = self.current.borrow().exports.as_ref().filter(|_| exports.is_broken) {
+                exports.routes.extend(before.routes.clone());
+            }
             if let Some(users) = node.users().filter(|_| is_supervised) {
                 let timeouts =
                     exports.effect_timeouts.iter().map(|(kind, ms)| (kind.clone(), Duration::from_millis(*ms)));

@@ -125,7 +125,8 @@ export class Session {
     if (owner.token === undefined && owner !== identity.user) throw new ConfluxError('the request was not sent, because the user has changed', 'unauthorized')
     // The page changes its user only when a node has welcomed the next one. Until then, the last token proves the current one.
     const isCurrent = owner.caller !== null && this.status !== 'refused'
-    if (isCurrent && compare(owner.token, token) !== 'same') token = owner.token ?? null
+    // Without a connection, that token may have expired, so one that only a node can read counts as its successor.
+    if (isCurrent && (this.status === 'ready' ? compare(owner.token, token) !== 'same' : !mayOwn(owner, token))) token = owner.token ?? null
     else if (token === null && !owner.mayBeGuest) throw new ConfluxError('the request was not sent, because the token function returned no token for a signed-in user', 'unauthorized')
     const { guest } = identity.credentials(token)
     return { url: this.#connection.url, header: token === null ? `Guest ${guest}` : `Bearer ${token}` }
