@@ -5,7 +5,7 @@
 // sent elsewhere as text. Here only the renamed ones change.
 
 const { SourceMap } = require('node:module')
-const { parse } = require('acorn')
+const { parse } = require('../cjs/acorn')
 
 /** @typedef {{ start: number, end: number, before: string, after: string }} Insertion Text around a range. It has no line break, so the source map keeps its lines. */
 

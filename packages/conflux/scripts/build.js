@@ -1,12 +1,11 @@
 'use strict'
 // Converts the browser modules to CommonJS, for `require`, copies the rules for a container's exports, which scripts also use, and builds the
-// additions to bundles.
+// parser and the additions for bundles.
 
 const fs = require('node:fs')
 const path = require('node:path')
 const vm = require('node:vm')
 const { buildSync, transformSync } = require('esbuild')
-const { GLOBALS } = require('../bin/additions')
 
 /** esbuild exports by getters, which are slow in the path of each action. */
 const PLAIN_EXPORTS = 'module.exports = Object.defineProperty({ ...module.exports }, "__esModule", { value: true });\n'
@@ -31,6 +30,11 @@ function licensesOf(files) {
     return `// ${folder.replace(/^.*node_modules\//, '')}: ${license.trim().replace(/\s+/g, ' ')}\n`
   }).join('')
 }
+
+// The parser is part of the package, so that each installation bundles alike.
+fs.writeFileSync('cjs/acorn.js', licensesOf(['node_modules/acorn']) + fs.readFileSync('node_modules/acorn/dist/acorn.js', 'utf8'))
+fs.writeFileSync('cjs/acorn.d.ts', "export * from 'acorn'\n")
+const { GLOBALS } = require('../bin/additions')
 
 const STANDARD = [...Object.getOwnPropertyNames(vm.runInNewContext('globalThis')), ...GLOBALS.encoding].filter((name) => /^[A-Z]|^console$/.test(name) && !/^(?:NaN|Infinity)$/.test(name)).toSorted()
 

@@ -3,12 +3,17 @@ import { once } from 'node:events'
 import { request } from 'node:http'
 import { connect } from 'node:net'
 import { pipeline } from 'node:stream'
+import { setTimeout as sleep } from 'node:timers/promises'
 
-/** Resolves with a connection to the first node that runs, or with `null`. @param {number[]} ports @returns {Promise<import('node:net').Socket | null>} */
-async function connectToAny([port, ...others]) {
-  if (port === undefined) return null
-  const socket = connect({ port, host: '127.0.0.1', noDelay: true })
-  return once(socket, 'connect').then(() => socket, () => connectToAny(others))
+/** Resolves with a connection to the first node that runs. It waits for nodes that are starting. @param {number[]} ports */
+async function connectToAny(ports) {
+  for (const end = Date.now() + 30_000; Date.now() < end; await sleep(100)) {
+    for (const port of ports) {
+      const socket = connect({ port, host: '127.0.0.1', noDelay: true })
+      if (await once(socket, 'connect').then(() => true, () => false)) return socket
+    }
+  }
+  throw new Error(`no node runs at the ports ${ports.join(', ')}`)
 }
 
 /** @param {number[]} ports those of the nodes @returns {import('vite').Plugin} */
@@ -20,7 +25,6 @@ export function forwardTo(ports) {
    */
   async function route(incoming, outgoing, next) {
     const socket = await connectToAny(ports)
-    if (socket === null) return next()
     const { method, originalUrl: path, rawHeaders: headers } = incoming
     const forwarded = request({ method, path, headers, createConnection: () => socket }, (answer) => {
       if (answer.headers['conflux-route'] === 'none') return next()
@@ -29,7 +33,7 @@ export function forwardTo(ports) {
     })
     forwarded.on('error', (error) => outgoing.headersSent || next(error))
     outgoing.on('close', () => socket.destroy())
-    return incoming.pipe(forwarded)
+    incoming.pipe(forwarded)
   }
 
   /** @param {import('node:http').IncomingMessage} incoming @param {import('node:stream').Duplex} page @param {Buffer} rest */
@@ -38,7 +42,6 @@ export function forwardTo(ports) {
     if (url?.split('?')[0] !== '/socket') return
     page.on('error', () => {})
     const socket = await connectToAny(ports)
-    if (socket === null) return void page.destroy()
     socket.write(`GET ${url} HTTP/1.1\r\n${Object.entries(headers).map(([name, value]) => `${name}: ${value}\r\n`).join('')}\r\n`)
     socket.write(rest)
     pipeline(page, socket, page, () => page.destroy())
@@ -48,7 +51,7 @@ export function forwardTo(ports) {
     name: 'conflux',
     // The returned function runs after Vite has added its files, and before it adds index.html for all other paths.
     configureServer: ({ httpServer, middlewares }) => () => {
-      httpServer?.on('upgrade', upgrade)
+      httpServer?.on('upgrade', (incoming, page, rest) => upgrade(incoming, page, rest).catch(() => page.destroy()))
       middlewares.use((incoming, outgoing, next) => route(incoming, outgoing, next).catch(next))
     },
   }
