@@ -29,7 +29,7 @@ export function SignIn() {
     // A new user chooses a password only after the link has confirmed their address.
     if (step === 'signUp') await checked(auth.signUp.email({ name, email, password: crypto.randomUUID() }))
     await checked(auth.requestPasswordReset({ email, redirectTo: returnTo() }))
-    return setStep(['signIn', `${step === 'signUp' ? email : `If ${email} has an account, it`} has got a link. Open that to choose your password.`])
+    return setStep(['signIn', `${step === 'signUp' ? 'We have' : 'If it has an account, we have'} sent a link to ${email}. Open it to choose your password.`])
   }
 
   return (

@@ -149,7 +149,7 @@ test('a team works through two killed leaders, and a deleted account leaves no t
     await go(page, '/~account')
     for (const label of ['Sign out', 'I have an account', 'I forgot my password']) await click(page, label)
     await submit(page, { email: 'jose@example.com' }, 'Send me a link')
-    await shows(page, 'has got a link')
+    await shows(page, 'sent a link')
     await picture(page, 'forgot')
     await choosePassword(page, 'jose@example.com', 'another horse')
     await shows(page, 'Signed in as José')

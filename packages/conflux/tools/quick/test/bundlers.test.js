@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import fs from 'node:fs'
 import { createRequire } from 'node:module'
+import os from 'node:os'
 import path from 'node:path'
 import { after, test } from 'node:test'
 import { promisify } from 'node:util'
@@ -58,8 +59,12 @@ for (const [name, bundle] of Object.entries(SERVER_BUNDLERS)) {
     assert.deepEqual(run(process.execPath, [await bundle(`${name}-external.cjs`, ['conflux'])]), { status: 0, output: 'sum: 2\n' })
   })
 
-  test(`a server bundled whole by ${name} says to keep conflux external`, async () => {
-    const result = run(process.execPath, [await bundle(`${name}-whole.cjs`, [])])
+  test(`a server bundled whole by ${name} says to keep conflux external`, async (t) => {
+    // Inside the project, the bundle would still find the package of the platform.
+    const deployed = path.join(os.tmpdir(), `conflux-${process.pid}-${name}.cjs`)
+    fs.copyFileSync(await bundle(`${name}-whole.cjs`, []), deployed)
+    t.after(() => fs.rmSync(deployed))
+    const result = run(process.execPath, [deployed])
     assert.equal(result.status, 1)
     assert.match(result.output, /^Error: conflux: .*Keep conflux external/m)
   })
