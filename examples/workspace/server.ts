@@ -91,7 +91,7 @@ api.get('/api/files/:slug/:id', async (c) => {
   // An <img> sends the session's cookie, but no token.
   const session = await authOf(c.env.asOperator).api.getSession({ headers: c.req.raw.headers })
   const caller = c.env.caller ?? callerOf(session?.user.id ?? refuse(401, 'Sign in first.'))
-  const { type, bytes } = await c.env.asOperator.as(caller).room(workspaceRoom(slug)).query('file', [id])
+  const { type, bytes } = await c.env.as(caller).room(workspaceRoom(slug)).query('file', [id])
   return c.body(await store.read(id) ?? refuse(404, 'The upload has not finished.'), 200, {
     'content-type': type, 'content-length': String(bytes), 'cache-control': 'private, max-age=300',
     'x-content-type-options': 'nosniff', 'content-security-policy': 'sandbox',
@@ -130,7 +130,7 @@ api.post('/api/stripe', async (c) => {
 })
 
 api.get('/w/:slug{[a-z0-9-]{2,30}}', async (c) => {
-  const workspace = await c.env.asOperator.as(SERVER).room(workspaceRoom(c.req.param('slug'))).query('publicPage')
+  const workspace = await c.env.as(SERVER).room(workspaceRoom(c.req.param('slug'))).query('publicPage')
     .catch((error) => (error.code === 'rejected' ? refuse(404, error.message) : Promise.reject(error)))
   return c.html(publicPage(workspace))
 })

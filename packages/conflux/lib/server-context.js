@@ -124,7 +124,8 @@ class Operator {
 
   /** Returns the second argument of `fetch`. @param {User | null} user @param {string} address */
   contextOf(user, address) {
-    return { caller: user?.caller ?? null, claims: user?.claims ?? null, address, asUser: user && this.userIn({ ...user, address }), asOperator: this.handle }
+    const as = (/** @type {string} */ caller, claims = {}) => this.userIn({ ...userOf(caller, claims), address })
+    return { caller: user?.caller ?? null, claims: user?.claims ?? null, address, as, asUser: user && this.userIn({ ...user, address }), asOperator: this.handle }
   }
 }
 

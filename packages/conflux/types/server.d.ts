@@ -56,6 +56,8 @@ export interface AsOperator<App = any, In extends string = string> {
 export type Context<App extends Application = any> = {
   /** The client's IP address, as the trusted proxies report it. */
   address: string
+  /** Acts as any user, such as that of a cookie. The request's address pays, as for `asUser`. */
+  as: (caller: string, claims?: Record<string, unknown>) => AsUser<App>
   asOperator: AsOperator<App>
 } & ({ caller: string, claims: Record<string, any>, asUser: AsUser<App> } | { caller: null, claims: null, asUser: null })
 
