@@ -122,6 +122,7 @@ test('routes behave as under a plain Node server', async (t) => {
         const ask = () => peer.run(plan.reads === 'all' || !plan.upload ? plan : { ...plan, upload: Math.min(plan.upload, 1000) })
         let expected = await ask()
         for (let tries = 0; tries < 10 && !plan.failure && (expected.client === 'failed' || expected.client?.status === 502); tries++) expected = await ask()
+        assert.equal(expected.client === 'failed', plan.failure !== null, `the peer, with seed ${seed}`)
         // Its context lasts for a whole connection, and its signal may also abort just after a whole response.
         expected.handler.signal &&= plan.abort !== null
         expected.handler.store = null

@@ -1,9 +1,7 @@
 // Runs one container and one list of calls in all subjects, and compares outcomes and states after each call.
 import assert from 'node:assert/strict'
 import fs from 'node:fs'
-import os from 'node:os'
-import path from 'node:path'
-import { PACKAGE, SUBJECTS, containerOf, productAt } from './subjects.mjs'
+import { PACKAGE, SUBJECTS, containerOf, productAt, projectWith } from './subjects.mjs'
 
 /** Marks a case whose effect the store cannot know before the leader has answered. */
 export const UNPREDICTABLE = '/* unpredictable */'
@@ -45,10 +43,7 @@ export const outcomeOf = (performed) => performed.then(
  * `describe` names a call in errors, and `more` has further subjects.
  */
 export async function conform({ source, name = 'app.mjs', calls, describe = JSON.stringify, more = {} }, product = productAt(PACKAGE)) {
-  const directory = fs.mkdtempSync(path.join(os.tmpdir(), 'conflux-conformance-'))
-  const file = path.join(directory, name)
-  fs.symlinkSync(path.join(PACKAGE, 'node_modules'), path.join(directory, 'node_modules'))
-  fs.writeFileSync(file, source)
+  const { directory, file } = projectWith(name, source)
   const names = Object.keys({ ...SUBJECTS, ...more })
   const opened = await Promise.allSettled(Object.values({ ...SUBJECTS, ...more }).map((open) => open(product, file)))
   try {

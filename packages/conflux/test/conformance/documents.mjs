@@ -1,9 +1,8 @@
 // Finds the containers that users copy: those in the documents, and those that `conflux init` writes.
 import fs from 'node:fs'
-import os from 'node:os'
 import path from 'node:path'
 import { UNPREDICTABLE, outcomeOf } from './conform.mjs'
-import { EXPORTS, PACKAGE, containerOf, productAt, timeout } from './subjects.mjs'
+import { EXPORTS, PACKAGE, containerOf, productAt, projectWith, timeout } from './subjects.mjs'
 
 export const read = (file) => fs.readFileSync(path.join(PACKAGE, '../..', file), 'utf8')
 
@@ -39,7 +38,7 @@ function* containersOf(page) {
 }
 
 /** Each method gets each of these, whether it expects them or not. No lease among them ends during a test. */
-const ARGUMENTS = [['foo'], ['A1'], [2], [1], ['anna', 'ben', 5], ['anna', 3_600_000], ['ben', 3_600_000], ['anna'], ['Zoë 名'.repeat(20)], [{ a: [null] }], []]
+const ARGUMENTS = [['foo'], ['A1'], [2], [1], ['anna', 'ben', 5], ['anna', 3_600_000], ['ben', 3_600_000], ['anna'], ['Zoë 名'.repeat(20)], [{ a: [null], title: 'tea' }], []]
 
 /** The calls of internal methods, which a store cannot predict. */
 const internalCalls = new WeakSet()
@@ -91,10 +90,7 @@ async function outcomesWith(word, file) {
 
 /** Returns the inherited keys that have another kind of outcome than an ordinary word, each with the first such method or view. */
 export async function misreadKeys({ name, source }) {
-  const directory = fs.mkdtempSync(path.join(os.tmpdir(), 'conflux-keys-'))
-  const file = path.join(directory, name)
-  fs.symlinkSync(path.join(PACKAGE, 'node_modules'), path.join(directory, 'node_modules'))
-  fs.writeFileSync(file, source)
+  const { directory, file } = projectWith(name, source)
   try {
     return (await Promise.all(INHERITED.map(async ([key, word]) => {
       const [found, wanted] = await Promise.all([outcomesWith(key, file), outcomesWith(word, file)])

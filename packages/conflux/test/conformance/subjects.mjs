@@ -4,6 +4,7 @@ import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import fs from 'node:fs'
 import { createRequire } from 'node:module'
+import os from 'node:os'
 import path from 'node:path'
 import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
@@ -186,4 +187,15 @@ export const SUBJECTS = {
   async 'an outdated store'(product, file) {
     return Object.assign(await store(product, await nodeCluster(product, file), outdated(file)), { predictsWrongly: true })
   },
+}
+
+/** Writes a file into a new directory, from which it can import this package and those that it has installed. */
+export function projectWith(name, source) {
+  const directory = fs.mkdtempSync(path.join(os.tmpdir(), 'conflux-conformance-'))
+  fs.mkdirSync(path.join(directory, 'app/node_modules'), { recursive: true })
+  fs.symlinkSync(path.join(PACKAGE, 'node_modules'), path.join(directory, 'node_modules'))
+  fs.symlinkSync(PACKAGE, path.join(directory, 'app/node_modules/conflux'))
+  const file = path.join(directory, 'app', name)
+  fs.writeFileSync(file, source)
+  return { directory, file }
 }

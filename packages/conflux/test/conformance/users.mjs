@@ -1,7 +1,6 @@
 // Runs calls and views of users and operators in a script and inside Node. Compares outcomes, views, states and effects after each step.
 import assert from 'node:assert/strict'
 import fs from 'node:fs'
-import os from 'node:os'
 import path from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { connect } from 'conflux/users'
@@ -9,7 +8,7 @@ import { WebSocket } from 'ws'
 import { LOGIN, claimsOf, tokenOf } from '../token.js'
 import { assertSame, outcomeOf } from './conform.mjs'
 import { Receiver, SECRET } from './receiver.mjs'
-import { PACKAGE, containerOf, nodeCluster, productAt, script, timeout } from './subjects.mjs'
+import { PACKAGE, containerOf, nodeCluster, productAt, projectWith, script, timeout } from './subjects.mjs'
 
 const issuer = `login=${LOGIN.url}`
 
@@ -142,9 +141,8 @@ async function resultOf({ title, subject, receiver }, step, hasRooms) {
  * Returns the reference's results. A view's value is in the outcome's `action`.
  */
 export async function conformUsers({ source, name = 'app.mjs', stepsOf, titles = IN.all, kinds = [], program, common = (result) => result }) {
-  const directory = fs.mkdtempSync(path.join(os.tmpdir(), 'conflux-conformance-'))
-  const [file, key, secret] = [name, 'key', 'secret'].map((part) => path.join(directory, part))
-  fs.writeFileSync(file, source)
+  const { directory, file } = projectWith(name, source)
+  const [key, secret] = ['key', 'secret'].map((part) => path.join(directory, part))
   fs.writeFileSync(key, LOGIN.secret, { mode: 0o600 })
   fs.writeFileSync(secret, SECRET, { mode: 0o600 })
   const setting = { file, key, secret, kinds, program, earlierWarnings: warnings.length, hasUsers: titles.includes("Node's port") }

@@ -4,6 +4,9 @@ import { createHash } from 'node:crypto'
 import fs from 'node:fs'
 import { Readable } from 'node:stream'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { built } from '../../lib/native.js'
+
+const LARGE_FILE = built('conflux')
 
 export const routes = { '/api/': { bodyBytes: 20_000_000 } }
 
@@ -29,8 +32,8 @@ export const BODIES = {
   stream: ({ size }) => streamOf(partsOf(size, 20_000)),
   late: ({ size }) => streamOf(partsOf(size, 300_000), (controller) => sleep(10).then(() => controller.close())),
   strings: ({ size }) => streamOf(partsOf(size, 50_000).map((part) => 'y'.repeat(part.length))),
-  file: ({ size }) => fs.createReadStream(process.execPath, { start: 1, end: size || 1 }),
-  toWeb: ({ size }) => Readable.toWeb(fs.createReadStream(process.execPath, { start: 1, end: size || 1 })),
+  file: ({ size }) => fs.createReadStream(LARGE_FILE, { start: 1, end: size || 1 }),
+  toWeb: ({ size }) => Readable.toWeb(fs.createReadStream(LARGE_FILE, { start: 1, end: size || 1 })),
 }
 
 export const FAILURES = {
