@@ -94,11 +94,12 @@ class Attempts {
       if (!this.#running.has(number)) throw new Error('the attempt was aborted before it started')
       return own.runInAsyncScope(run, undefined, args, { ...context, signal, publish, asOperator: operator.handle })
     })
-    return attempt.then((result) => succeeded(run, result), threw).finally(() => {
+    const end = (/** @type {string} */ json) => {
       this.#running.delete(number)
       // The node ignores the values of an attempt that has ended.
-      return sent()
-    })
+      return sent()?.then(() => json) ?? json
+    }
+    return attempt.then((result) => end(succeeded(run, result)), (error) => end(threw(error)))
   }
 
   /** Aborts the `signal` of an attempt whose result is no longer needed. @param {number} number */
