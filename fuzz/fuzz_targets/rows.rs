@@ -1,10 +1,10 @@
-//! Feeds bytes to the readers of sleeping rooms. Nothing may panic, and what is read must be written and read again.
+//! Feeds bytes to the readers of sleeping rooms and of actions in rooms. Nothing may panic, and what is read must be written and read again.
 #![no_main]
 
 use std::io::Read;
 
 use conflux_core::sleep::{RowChange, RowsHead, Sleeping, Transition};
-use conflux_core::{Index, RoomError};
+use conflux_core::{InRoom, Index, Payload, RoomError};
 use libfuzzer_sys::fuzz_target;
 
 fn all_rows(sleeping: &Sleeping) -> Result<Vec<(conflux_core::RoomName, RowChange)>, RoomError> {
@@ -17,6 +17,11 @@ fuzz_target!(|bytes: &[u8]| {
         let mut again = Vec::new();
         transition.encode(&room, &mut again);
         assert_eq!(Transition::decode(&again).expect("it was just written"), Some((room, transition)));
+    }
+    if let Ok(action) = InRoom::<u64>::decode(bytes) {
+        let mut again = Vec::new();
+        action.encode(&mut again).expect("it was just read");
+        assert_eq!(InRoom::<u64>::decode(&again).expect("it was just written").to_json().ok(), action.to_json().ok());
     }
     if let Ok(sleeping) = Sleeping::read(Index(0), Default::default(), &mut &*bytes, bytes.len() as u64) {
         let (mut export, mut again) = (sleeping.export(Index(0)).expect("all rows are in memory").1, Vec::new());

@@ -34,7 +34,37 @@ type PartOf<Kind, Part extends string> = Kind extends Record<Part, infer Table e
 
 type RoomOf<Kind> = Kind extends unknown ? conflux.Room<StateOf<Kind>, PartOf<Kind, 'methods'> & PartOf<Kind, 'internal'>, PartOf<Kind, 'views'>> : never
 
+/** The kinds of room that the application has registered, or its only container. */
+type Registered = conflux.Register extends { rooms: infer All } ? All : any
+
+/** The container of the room `Name`, as the application has registered it. */
+type Target<Name extends string> = 0 extends 1 & Registered ? any : Registered extends { initialState: unknown } ? Registered : KindOf<Registered, Name>
+
+/** The names that `read` and `also` accept. A plain `string` is checked only by the node. */
+type Reachable<Name extends string> = [Target<Name>] extends [never] ? `${keyof Registered & string}/${string}` : Name
+
+type MethodsOf<Kind> = 0 extends 1 & Kind ? Record<string, (...args: any[]) => unknown> : Kind extends unknown ? PartOf<Kind, 'methods'> & PartOf<Kind, 'internal'> : never
+
+type MethodName<Kind> = Kind extends unknown ? keyof MethodsOf<Kind> & string : never
+
+type ArgumentsOf<Kind, Method> = Kind extends unknown ? (MethodsOf<Kind> extends Record<Method & string, (...args: infer Args) => unknown> ? Args : never) : never
+
 declare namespace conflux {
+  /**
+   * Gives `read` and `also` the types of the application's rooms:
+   *
+   *     declare module 'conflux' { interface Register { rooms: typeof rooms } }
+   *
+   * With `rooms = true`, give the type of the container's module.
+   */
+  interface Register {}
+
+  /** The access of methods and views to other rooms. One call or view may reach 16 rooms, including its own. */
+  interface Reading {
+    /** Returns a room's state, or its initial state if the room does not exist. No permission is checked, so build the name from the state. */
+    read<Name extends string>(room: Reachable<Name>): 0 extends 1 & Registered ? any : Readonly<StateOf<Target<Name>>>
+  }
+
   /** A JSON value. */
   type Json = null | boolean | number | string | readonly Json[] | { readonly [name: string]: Json | undefined }
 
@@ -55,7 +85,7 @@ declare namespace conflux {
   }
 
   /** The first argument of methods, if `initialState` is given. */
-  interface Context<State> extends World {
+  interface Context<State> extends World, Reading {
     /** The provisional state, against which the call is validated. */
     readonly state: Readonly<State>
     /** The id of the user who calls, or `null` for an operator or the application itself. */
@@ -64,6 +94,14 @@ declare namespace conflux {
     readonly room: string | null
     /** The user's claims, or `null` if there is no user. */
     readonly claims: Claims | null
+    /**
+     * Queues a method of another room, which runs after this one, for the same caller and on the state before the call. All actions are
+     * then applied together. If one method rejects or fails, so does the call. A call runs at most one method in each room.
+     */
+    also<Name extends string, Method extends MethodName<Target<Name>>>(
+      room: Reachable<Name>, method: Method,
+      ...more: [] extends ArgumentsOf<Target<Name>, Method> ? [args?: ArgumentsOf<Target<Name>, Method>] : [args: ArgumentsOf<Target<Name>, Method>]
+    ): void
     /** Rejects the call. */
     reject(message?: string, data?: Json): never
   }
@@ -72,7 +110,7 @@ declare namespace conflux {
   type Claims = { readonly [name: string]: Json | undefined }
 
   /** The first argument of views. A run that reads neither `caller` nor `claims` is shared by all users. */
-  interface ViewContext<State> {
+  interface ViewContext<State> extends Reading {
     /** The committed state. */
     readonly state: Readonly<State>
     /** The room that is viewed, or `null` if the container has no rooms. */
@@ -295,7 +333,9 @@ declare namespace conflux {
     /** Generates a call for `conflux sim`. A node does not use it. */
     sample?: (context: { random(): number }) => readonly unknown[] | null
     /** Changes all that a user must not know, for the leak check of `conflux sim`. A node does not use it. */
-    disguise?: (state: State, caller: string, random: () => number, claims: Claims) => State | void
+    disguise?: (state: State, caller: string, random: () => number, claims: Claims, real: Reading & { room: string | null }) => State | void
+    /** Like `invariant`, for all rooms by name. Only `conflux sim` and `conflux check` call it. */
+    invariantOfAll?: (rooms: Readonly<Record<string, State>>) => boolean | string | Error | null | undefined | void
     /** The methods that the leak check skips. A node does not use it. */
     revealing?: readonly string[]
   }
@@ -315,6 +355,7 @@ declare namespace conflux {
     rooms: All
     /** In an upgrade from `rooms: true`, returns a room's new name, or `null` to drop the room. */
     sortRoom?: (name: string, state: any) => string | null
+    invariantOfAll?: Hooks<any>['invariantOfAll']
   }
 
   /** A container, a node's id and its directory. The other options of a node are accepted, too. */
@@ -376,15 +417,15 @@ declare namespace conflux {
 
   /** A change in a container with rooms. `state` has all rooms, and reading it takes time in proportion to their number. */
   type RoomChange<State, Action> = { index: number, readonly state: Record<string, State> } & (
-    /** `roomState` is the state of this room after the action. */
-    | { room: string, action: Action, roomState: State, removed?: undefined, reset?: undefined }
-    | { room: string, action?: undefined, roomState?: undefined, removed: true, reset?: undefined }
+    /** `roomState` is the state of this room after the action. If the call has changed other rooms, `parts` has all, and `action` may be `null`. */
+    | { room: string, action: Action, roomState: State, parts?: { room: string, action: Action, roomState: State }[], removed?: undefined, reset?: undefined }
+    | { room: string, action?: undefined, roomState?: undefined, parts?: undefined, removed: true, reset?: undefined }
     /** Actions were missed: continue from this state. */
-    | { room?: undefined, action?: undefined, roomState?: undefined, removed?: undefined, reset: true }
+    | { room?: undefined, action?: undefined, roomState?: undefined, parts?: undefined, removed?: undefined, reset: true }
   )
 
   /** With `roomsAwake`, a room has left `state` to sleep, or has returned to it. Its own state is unchanged. */
-  type SleepChange<State> = { index: number, readonly state: Record<string, State>, room: string, action?: undefined, removed?: undefined, reset?: undefined } & (
+  type SleepChange<State> = { index: number, readonly state: Record<string, State>, room: string, action?: undefined, parts?: undefined, removed?: undefined, reset?: undefined } & (
     | { asleep: true, loaded?: undefined, roomState?: undefined }
     | { asleep?: undefined, loaded: true, roomState: State }
   )

@@ -43,6 +43,8 @@ struct BankState {
 enum BankCall {
     Transfer(usize, usize, i64),
     Announce(u64),
+    /// Announces a number, and in another bank the sum of that bank's notice and this one's. Only the conformance suite does that.
+    Relay(u64, String),
 }
 
 impl Container for Bank {
@@ -55,9 +57,14 @@ impl Container for Bank {
         BankState { balances: (0..self.0).map(|_| 1_000_000).collect(), notice: 0 }
     }
 
-    fn decide(&self, state: &BankState, call: BankCall, _: &Context<'_>) -> Result<Option<BankCall>, Reject> {
+    fn decide(&self, state: &BankState, call: BankCall, context: &Context<'_>) -> Result<Option<BankCall>, Reject> {
         match call {
             BankCall::Transfer(from, _, amount) if state.balances[from] < amount => Err("the balance is short".into()),
+            BankCall::Announce(13) => Err("an unlucky number".into()),
+            BankCall::Relay(notice, ref room) => {
+                context.also(room, &BankCall::Announce(state.notice + context.read::<BankState>(room).notice));
+                Ok(Some(BankCall::Announce(notice)))
+            }
             call => Ok(Some(call)),
         }
     }
@@ -68,12 +75,14 @@ impl Container for Bank {
                 state.balances[from] -= amount;
                 state.balances[to] += amount;
             }
-            BankCall::Announce(notice) => state.notice = notice,
+            BankCall::Announce(notice) | BankCall::Relay(notice, _) => state.notice = notice,
         }
     }
 
     fn users(&self) -> Users<BankState, BankCall> {
-        Users::<BankState, BankCall>::new(|_| true).view("notice", |state, _, (): ()| Ok(state.notice))
+        Users::<BankState, BankCall>::new(|_| true)
+            .view("notice", |state, _, (): ()| Ok(state.notice))
+            .view("other", |_, viewer, (room,): (String,)| Ok(viewer.read::<BankState>(&room).notice))
     }
 }
 

@@ -35,6 +35,10 @@ export interface MethodContext<State> extends Context {
   readonly claims: Claims | null
   /** The room's name, or null in a container without rooms. */
   readonly room: string | null
+  /** With rooms: returns the state of another room, or its initial state. No permission is checked. */
+  read(room: string): any
+  /** With rooms: runs a method of another room after this one. All rooms change together, or none does. */
+  also(room: string, method: string, args?: readonly unknown[]): void
   /** Rejects the call. The caller gets the message and `data`. */
   reject(message: string, data?: Json): never
 }
@@ -45,7 +49,7 @@ export type Method<State, Action> = (context: MethodContext<State>, ...args: any
 /** The methods by their names. */
 export type Methods<State, Action> = { readonly [name: string]: Method<State, Action> }
 
-/** The export `internal`: methods that operators and timers may call, and users may not. It requires `views` or `effects`. */
+/** The export `internal`: methods that operators and timers may call, and users may not. It requires `views`, `effects` or `rooms`. */
 export type Internal<State, Action> = Methods<State, Action>
 
 /** The first argument of every view. */
@@ -58,6 +62,8 @@ export interface ViewContext<State> {
   readonly claims: Claims
   /** The room's name, or null in a container without rooms. */
   readonly room: string | null
+  /** With rooms: returns the state of another room. The view runs again when that room changes. */
+  read(room: string): any
   /** Refuses the view. The user gets the message and `data`. */
   reject(message: string, data?: Json): never
 }
@@ -72,7 +78,9 @@ export type Views<State> = { readonly [name: string]: View<State> }
  * Changes at random everything that the user must not know, in a copy of the state or in a new state that it returns.
  * `conflux sim` reports a leak if the user's views or rejections differ between the two states.
  */
-export type Disguise<State> = (state: State, caller: string, random: () => number, claims: Claims) => State | Frozen<State> | void
+export type Disguise<State> = (
+  state: State, caller: string, random: () => number, claims: Claims, real: Pick<ViewContext<State>, 'room' | 'read'>,
+) => State | Frozen<State> | void
 
 /** The names of the methods whose rejections reveal a secret on purpose. The leak check skips them. */
 export type Revealing = readonly string[]

@@ -694,7 +694,7 @@ mod tests {
                         requester: conflux_core::Caller::new("u1").ok().into(),
                         oldest_open: Some(7),
                         source: conflux_core::CallSource::Address(9),
-                        refusal: None,
+                        ..UserCall::default()
                     })),
                 },
             ],

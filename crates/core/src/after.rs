@@ -257,6 +257,13 @@ impl<Old: Clone, New: fmt::Debug> fmt::Debug for Converted<Old, New> {
 }
 
 impl<Old: Payload + Clone, New: Payload> Payload for Converted<Old, New> {
+    fn readable(&self) -> &dyn std::any::Any {
+        match &self.0 {
+            Versioned::Old { state, .. } => state.readable(),
+            Versioned::New(state) => state.readable(),
+        }
+    }
+
     fn encode(&self, bytes: &mut Vec<u8>) -> Result<(), PayloadError> {
         match &self.0 {
             Versioned::Old { state, .. } => state.encode(bytes),
@@ -561,7 +568,7 @@ impl<Old: Container, New: Container> Container for After<Old, New> {
         if !self.runs_old {
             return self.new.users().wrapped(
                 |state: &Self::State, _| state.of_new(),
-                |state, disguise| Ok(Converted(Versioned::New(disguise(state.of_new()?)?))),
+                |state, disguise| Ok(Converted(Versioned::New(disguise(state.of_new()?, None)?))),
                 |method: &New::Method| Some(method.clone()),
             );
         }
@@ -569,7 +576,11 @@ impl<Old: Container, New: Container> Container for After<Old, New> {
         self.old.users().wrapped(
             |state: &Self::State, _| state.of_old(),
             move |state, disguise| {
-                Ok(Converted(Versioned::Old { state: disguise(state.of_old()?)?, convert, seen: OnceLock::new() }))
+                Ok(Converted(Versioned::Old {
+                    state: disguise(state.of_old()?, None)?,
+                    convert,
+                    seen: OnceLock::new(),
+                }))
             },
             |method: &New::Method| kept(method, "method").ok(),
         )

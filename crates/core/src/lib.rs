@@ -72,6 +72,8 @@ pub use base::on_copy;
 pub use base::panics;
 pub use base::plain_json;
 pub use base::text;
+#[doc(hidden)]
+pub use base::{parts, reach};
 pub use leader::fork;
 #[doc(hidden)]
 pub use log::audit;
@@ -104,7 +106,7 @@ pub mod held {
 pub mod sleep {
     pub use crate::base::digest::Digester;
     pub use crate::base::transition::{Alarms, Clock, Due, Row, Transition};
-    pub use crate::leader::transitions::{TrialState, Tried};
+    pub use crate::leader::trial::{Ran, TrialState, Tried};
     pub use crate::state::all_rooms::{
         AllRooms, COUNTED_MAX, NEEDS_VERSION, Part, STEP, Saved, Sweep, converted, converts, has_same_versions,
         save_room, state_of, unreadable,
@@ -126,7 +128,8 @@ pub use api::effects::{EffectOutcome, Effects};
 pub use api::reject::{Never, Reject};
 pub use api::room_access::RoomAccess;
 pub use api::room_kind::RoomKind;
-pub use api::users::{Users, VIEW_BYTES_MAX, ViewError, ViewRun, Viewer};
+pub use api::users::{Users, VIEW_BYTES_MAX, ViewError, ViewRun};
+pub use api::viewer::Viewer;
 pub use api::wake::Wake;
 #[doc(hidden)]
 pub use base::caller::{CallSource, Refusal, Requester, UserCall};

@@ -56,7 +56,7 @@ function editor(call) {
   function setOpen(isOpen) {
     editing.hidden = !isOpen
     opener.ariaExpanded = String(isOpen)
-    text.value = pretty(edit()?.action ?? call.action)
+    text.value = pretty(edit()?.action ?? (call.parts ? { parts: call.parts } : call.action))
     fill(problem)
     ;(isOpen ? text : opener).focus()
   }
@@ -99,7 +99,7 @@ export function mountDetails(root, close) {
   let noted = null
 
   const title = h('h2', { class: 'row grow' })
-  const [errors, top, run, diff, rest] = [h('div'), h('div', { class: 'stack' }), h('div'), h('div'), h('div', { class: 'stack' })]
+  const [errors, top, run, diff, rest] = [h('div'), h('div', { class: 'stack' }), h('div'), h('div', { class: 'stack' }), h('div', { class: 'stack' })]
   const trees = ['State before', 'State after'].map((label) => createTree(label, () => refresh()))
   const states = h('div', { class: 'stack' }, part('State before', trees[0].element), part('State after', trees[1].element))
   root.append(
@@ -117,6 +117,7 @@ export function mountDetails(root, close) {
       facts([
         ['Time', dateTime(call.time_ms)],
         ['Room', call.room],
+        ['Called in', call.from ?? null],
         ['Caller', callerOf(call) || null],
         [call.outcome === 'upgrade' ? 'By' : 'Node', call.node],
         ['Ran on', !advances(call) && link(`the state at index ${call.index}`, () => travel(call.index))],
@@ -124,7 +125,7 @@ export function mountDetails(root, close) {
       call.reason ? notice(call.outcome === 'failed' ? 'bad' : call.outcome === 'rejected' ? 'warn' : 'info', clip(call.reason, 20_000)) : null,
       call.outcome === 'nothing' && muted('The method accepted the call, and returned no action. The state did not change.'))
     fill(rest,
-      call.outcome === 'action' && part('Action', jsonBlock(call.action)),
+      call.parts ? call.parts.map(({ room, action }) => part(`Action in room ${room}`, jsonBlock(action))) : call.outcome === 'action' && part('Action', jsonBlock(call.action)),
       typeof call.rejection === 'object' && call.rejection !== null && part('Rejection', jsonBlock(call.rejection)),
       argumentsOf(call),
       claimsText(call.claims) !== '' && part('Claims', jsonBlock(call.claims)))
@@ -150,9 +151,10 @@ export function mountDetails(root, close) {
       fill(diff)
       states.hidden = true
       compared = ''
-      const answer = await api.post('/inspect/diff', { from, to })
+      const rooms = call.parts?.map(({ room }) => room) ?? [to.room]
+      const answers = await Promise.all(rooms.map((room) => api.post('/inspect/diff', { from: { ...from, room }, to: { ...to, room } })))
       if (shown !== call) return
-      fill(diff, part(to.room === null ? 'Difference' : `Difference in the state of room ${to.room}`, differences(answer.differences, answer.more)))
+      fill(diff, answers.map((answer, nth) => part(rooms[nth] === null ? 'Difference' : `Difference in the state of room ${rooms[nth]}`, differences(answer.differences, answer.more))))
       compared = stamp
     }
     await trees[0].load(api, from)

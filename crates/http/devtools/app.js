@@ -24,7 +24,7 @@
  * @typedef {{id: string, index: number, time_ms: number, node: string, room: string | null, source: string | null,
  *   method: string | null, args: unknown[] | null, caller: string | null, claims: unknown,
  *   outcome: 'action' | 'nothing' | 'rejected' | 'failed' | 'upgrade', action: unknown, reason: string | null, rejection: unknown,
- *   duration_us?: number, console?: string[]}} Call
+ *   duration_us?: number, console?: string[], from?: string, parts?: {room: string, action: unknown}[]}} Call
  */
 
 /**

@@ -127,7 +127,7 @@ export const draftLine = (draft, length = 200) =>
 const isPredicted = ({ stages }, kind, action) => kind === 'committed' && stages.length === 3 && oneLine(stages[1].value) === oneLine(action)
 
 /** Unwraps the action of a room, as the log and dry runs do. @param {Perform} call @param {any} value */
-const withoutRoom = ({ draft }, value) => (draft.room !== null && value?.room === draft.room ? (value.action ?? value) : value)
+const withoutRoom = ({ draft }, value) => (draft.room !== null && value?.room === draft.room ? (value.action ?? (value.parts ? { parts: value.parts } : value)) : value)
 
 /** Shows the stages that a call has passed. @param {Perform} call */
 export const stageList = (call) =>

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use conflux::laps::{self, Lap};
-use conflux::{Agenda, Decision, Failure, Listing, Payload, Reject, RoomName, Wake};
+use conflux::{Agenda, Decision, Failure, Listing, Payload, PayloadError, Reject, RoomName, Wake};
 use conflux_script::agenda::{EffectReader, presence};
 use conflux_script::{Action, Method};
 
@@ -21,6 +21,10 @@ pub(crate) fn decision(line: &str, room: Option<&RoomName>) -> Decision<Action, 
             Ok(action) => Decision::Action(room.into_iter().fold(action, Action::in_room)),
             Err(error) => failed(format!("the action cannot be read back as it was written: {error}")),
         },
+        ("P", Some(room)) => match parts(json) {
+            Ok(parts) => Decision::Action(Action::of_parts(room, parts)),
+            Err(error) => failed(format!("the action cannot be read back as it was written: {error}")),
+        },
         ("X", Some(room)) => Decision::Action(Action::removal(room)),
         ("N", _) => Decision::Nothing,
         ("R", _) => match serde_json::from_str(json) {
@@ -30,6 +34,14 @@ pub(crate) fn decision(line: &str, room: Option<&RoomName>) -> Decision<Action, 
         ("F", _) => Decision::Failed(failure(json)),
         _ => failed(format!("no decision begins like {:?}", line.get(..20).unwrap_or(line))),
     }
+}
+
+/// Parses the parts of an action: an array of pairs, each a room and the text of its action.
+fn parts(json: &str) -> Result<Vec<Action>, PayloadError> {
+    let part = |(room, text): (String, String)| {
+        Ok(Action::decode(text.as_bytes())?.in_room(&RoomName::new(&room).map_err(PayloadError::new)?))
+    };
+    serde_json::from_str::<Vec<_>>(json).map_err(PayloadError::new)?.into_iter().map(part).collect()
 }
 
 /// Reports the times of `laps`, which JavaScript writes as microseconds, separated by spaces.

@@ -1,5 +1,6 @@
 //! The `Container` implementation, which runs each function as a job on the JavaScript thread.
 
+use std::borrow::Cow;
 use std::fmt::Write as _;
 use std::io::Read;
 use std::sync::Arc;
@@ -7,6 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use conflux::laps::Lap;
+use conflux::reach::{self, MethodSeed};
 use conflux::runtime::{Derived, Judgement, Reader, Runtime, RuntimeRef, Submission, ViewValue};
 use conflux::sleep::{Saved, Transition};
 use conflux::{
@@ -113,7 +115,7 @@ impl JsContainer {
     }
 
     /// Runs a view, a signal or the audience. The answer has the microseconds that it ran and a space, then 1 or 0 for whether it read the user,
-    /// one letter for the kind, and JSON.
+    /// one letter for the kind, and JSON. The other rooms that it has read follow, each on a line of its own.
     fn view(
         &self,
         (reader, name): (Reader, &str),
@@ -133,6 +135,9 @@ impl JsContainer {
         if let Ok(micros) = micros.parse() {
             conflux::long::waited(begun.elapsed().saturating_sub(Duration::from_micros(micros)));
         }
+        let mut lines = answer.split('\n');
+        let answer = lines.next().unwrap_or_default();
+        viewer.record_rooms(lines.filter_map(|room| RoomName::new(room).ok()).collect());
         if !answer.starts_with('0') {
             let _ = viewer.caller();
         }
@@ -185,38 +190,68 @@ pub(crate) fn action_json(action: &Action) -> &str {
     if action.json().is_empty() { "null" } else { action.json() }
 }
 
-/// Returns the number that stands in place of a change hash for an action without one, as `replica.js` reads it.
-pub(crate) fn kind_number(action: &Action) -> i32 {
-    action.transition().map_or(-1, |transition| if transition.loaded().is_some() { -3 } else { -2 })
-}
-
-/// Formats a batch's timestamps, followed by its source of randomness: a seed in decimal, or a key as 64 hex digits.
-fn clocks(batch: &BatchContext) -> String {
-    let (time, elapsed) = (batch.stamps.time_ms, batch.stamps.elapsed.as_millis());
-    match RandomKey::in_scope(batch.seed) {
-        Some(RandomKey(key)) => {
-            let [first, second] =
-                [&key[..16], &key[16..]].map(|half| u128::from_be_bytes(half.try_into().expect("16 bytes")));
-            format!("{time},{elapsed},\"{first:032x}{second:032x}\"")
-        }
-        None => format!("{time},{elapsed},\"{}\"", batch.seed),
+/// Like [`action_json`], but returns the parts of an action that has some: an array with the change hash, the room and the
+/// action of each.
+pub(crate) fn event_json(action: &Action) -> Cow<'_, str> {
+    let part = |part: &Action| {
+        let (json, change_hash) = split_hash(part);
+        format!("[{change_hash},{},{json}]", room_json(part.room()))
+    };
+    match action.parts() {
+        [] => split_hash(action).0.into(),
+        parts => format!("[{}]", Vec::from_iter(parts.iter().map(part)).join(",")).into(),
     }
 }
 
+/// Returns the number that stands in place of a change hash for an action without one, as `replica.js` reads it.
+pub(crate) fn kind_number(action: &Action) -> i32 {
+    match action.transition() {
+        Some(transition) if transition.loaded().is_some() => -3,
+        Some(_) => -2,
+        None if action.parts().is_empty() => -1,
+        None => -4,
+    }
+}
+
+/// Returns an action's JSON, and the hash of its state change on the leader or else its [`kind_number`].
+fn split_hash(action: &Action) -> (&str, i32) {
+    let json = action_json(action).trim_end();
+    let bits = &action_json(action).as_bytes()[json.len()..];
+    match bits.len() {
+        CHANGE_HASH_BITS if action.parts().is_empty() => {
+            (json, bits.iter().fold(0, |change_hash, bit| change_hash << 1 | i32::from(*bit == b'\t')))
+        }
+        _ => (json, kind_number(action)),
+    }
+}
+
+/// Formats a source of randomness as a JSON string: a seed in decimal, or a key as 64 hex digits.
+fn seed_json(seed: u64, key: Option<RandomKey>) -> String {
+    let Some(RandomKey(key)) = key else { return format!("\"{seed}\"") };
+    let [first, second] = [&key[..16], &key[16..]].map(|half| u128::from_be_bytes(half.try_into().expect("16 bytes")));
+    format!("\"{first:032x}{second:032x}\"")
+}
+
+/// Formats a batch's timestamps, followed by its source of randomness.
+fn clocks(batch: &BatchContext) -> String {
+    let (time, elapsed) = (batch.stamps.time_ms, batch.stamps.elapsed.as_millis());
+    format!("{time},{elapsed},{}", seed_json(batch.seed, RandomKey::in_scope(batch.seed)))
+}
+
+/// Returns the entries of a JSON object with the seed and the position of each call that keeps those of an earlier run.
+fn kept_seeds_json() -> String {
+    let entry = |(at, MethodSeed { seed, key, nth })| format!("\"{at}\":[{},{nth}]", seed_json(seed, key));
+    Vec::from_iter(reach::kept_seeds().into_iter().map(entry)).join(",")
+}
+
 /// Appends six JSON array items for each action: its index, its position in the batch, the calling node, the hash of
-/// its state change on the leader (or its [`kind_number`]), its room, and the action itself. For a load, that is
+/// its state change on the leader (or its [`kind_number`]), its room, and its [`event_json`]. For a load, that is
 /// the text of the room's state.
 fn write_actions(jobs: &mut String, actions: &[Reduction<'_, Action>]) {
     for (place, Reduction { action, index, nth, session, .. }) in actions.iter().enumerate() {
-        let json = action_json(action).trim_end();
-        let bits = &action_json(action).as_bytes()[json.len()..];
-        let change_hash = match bits.len() {
-            CHANGE_HASH_BITS => bits.iter().fold(0, |change_hash, bit| change_hash << 1 | i32::from(*bit == b'\t')),
-            _ => kind_number(action),
-        };
         let loaded =
             action.transition().and_then(Transition::loaded).map(|bytes| quoted(&String::from_utf8_lossy(bytes)));
-        let json = loaded.as_deref().unwrap_or(json);
+        let (json, change_hash) = (loaded.map_or_else(|| event_json(action), Cow::Owned), split_hash(action).1);
         let comma = if place == 0 { "" } else { "," };
         let (origin, room) = (quoted(&session.node), room_json(action.room()));
         let _ = write!(jobs, "{comma}{index},{nth},{origin},{change_hash},{room},{json}");
@@ -250,6 +285,10 @@ impl RoomAccess<JsState, Method, Action> for JsContainer {
         action.room()
     }
 
+    fn rooms_of_parts<'a>(&self, action: &'a Action) -> Vec<&'a RoomName> {
+        action.parts().iter().filter_map(Action::room).collect()
+    }
+
     fn in_room(&self, room: &RoomName, method: Method) -> Method {
         method.in_room(room)
     }
@@ -274,6 +313,10 @@ impl RoomAccess<JsState, Method, Action> for JsContainer {
         None
     }
 
+    fn invariant_of_all(&self, _: &JsState) -> Result<(), String> {
+        Ok(())
+    }
+
     fn levels_in(&self, _: &JsState, _: &RoomName, _: usize) -> Option<usize> {
         None
     }
@@ -295,6 +338,10 @@ impl RoomAccess<JsState, Method, Action> for JsContainer {
         conflux::room_access::mark_saved(&mut bytes, true)?;
         bytes.extend(format!("{{{}}}", Vec::from_iter(entries).join(",")).into_bytes());
         self.restore(&mut &*bytes)
+    }
+
+    fn merged(&self, state: &JsState, more: &JsState) -> JsState {
+        state.merged(more)
     }
 
     fn transition(&self, room: &RoomName, transition: Transition) -> Action {
@@ -339,8 +386,9 @@ impl Runtime<Self> for JsContainer {
         let (from, to, base) = (state.number(), next.number(), batch.base.0);
         let requesters = calls.iter().map(|call| requester_json(&call.requester)).collect::<Vec<_>>().join(",");
         let (clocks, written, is_copy) = (clocks(batch), calls_json(&calls), on_copy::is_active());
-        let reply =
-            self.ask("decide", format_args!("{from},{to},{base},{clocks},[{written}],[{requesters}],{is_copy}"));
+        let kept = kept_seeds_json();
+        let arguments = format_args!("{from},{to},{base},{clocks},{{{kept}}},[{written}],[{requesters}],{is_copy}");
+        let reply = self.ask("decide", arguments);
         let Ok(reply) = reply else {
             // Decide nothing: any decision would be committed as if the application's functions had made it.
             long::goes_on();
@@ -349,11 +397,16 @@ impl Runtime<Self> for JsContainer {
         };
         barrier::trigger("deciding");
         let (mut decided, mut lines) = (Decided::with_capacity(calls.len()), reply.lines());
-        // The first line is `whole`, followed by the time of each call, a tab, and the lines that they have logged.
+        // The first line is `whole`, followed by the time of each call. After one tab each, it has the lines that they have
+        // logged, and the rooms that they have reached.
         let times = lines.next().and_then(|line| line.strip_prefix("whole"));
         decided.damaged = times.is_none();
         let (times, logged) = times.and_then(|rest| rest.split_once('\t')).unwrap_or_default();
+        let (logged, reached) = logged.split_once('\t').unwrap_or_default();
         record_laps((0..).map(Lap::Call), times);
+        for (nth, room) in serde_json::from_str::<Vec<(usize, String)>>(reached).unwrap_or_default() {
+            RoomName::new(&room).iter().for_each(|room| reach::note(nth, room));
+        }
         for (nth, line) in serde_json::from_str::<Vec<(usize, String)>>(logged).unwrap_or_default() {
             conflux::laps::log(Some(nth), &line);
         }

@@ -17,7 +17,7 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, spawn_blocking};
 
-use crate::container::{JsContainer, action_json, kind_number};
+use crate::container::{JsContainer, event_json, kind_number};
 use crate::notifier::Notifier;
 use crate::recovery::write_backup;
 use crate::state::{JsState, room_json};
@@ -273,11 +273,11 @@ impl OpenNode {
                 Event::Change(change) => (
                     change.index,
                     change.action.room(),
-                    action_json(&change.action),
+                    event_json(&change.action),
                     &change.state,
                     kind_number(&change.action),
                 ),
-                Event::Reset { state, index } => (*index, None, "null", state, -1),
+                Event::Reset { state, index } => (*index, None, "null".into(), state, -1),
             };
             let _ = write!(reply, "{comma}{index},{},{action},{},{kind}", room_json(room), state.number());
             states.push((**state).clone());

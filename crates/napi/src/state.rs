@@ -82,15 +82,26 @@ impl JsState {
         self.rooms.as_ref()
     }
 
-    /// Records the room that an action on the way to this state creates, removes, puts to sleep or loads.
+    /// Records the rooms that an action on the way to this state creates, removes, puts to sleep or loads.
     pub(crate) fn note(&mut self, action: &Action) {
-        let Some((rooms, room)) = self.rooms.as_mut().zip(action.room()) else { return };
-        if action.is_removal() || action.transition().is_some_and(|it| it.loaded().is_none()) {
-            rooms.remove(room);
-        } else if !rooms.contains(room) {
-            // Inserting copies shared nodes even if the name is there.
-            rooms.insert(room.clone());
+        let Some(rooms) = &mut self.rooms else { return };
+        for (action, room) in action.in_each_room().iter().filter_map(|part| Some((part, part.room()?))) {
+            if action.is_removal() || action.transition().is_some_and(|it| it.loaded().is_none()) {
+                rooms.remove(room);
+            } else if !rooms.contains(room) {
+                // Inserting copies shared nodes even if the name is there.
+                rooms.insert(room.clone());
+            }
         }
+    }
+
+    /// Returns a copy of this state that also has the rooms of `more`.
+    pub(crate) fn merged(&self, more: &JsState) -> JsState {
+        let mut merged = self.successor();
+        merged.rooms.iter_mut().for_each(|rooms| rooms.extend(more.rooms.iter().flatten().cloned()));
+        let job = format!("[\"merge\",{},{},{}]", self.number(), more.number(), merged.number());
+        self.handle.queue.post(|jobs| jobs.push_str(&job));
+        merged
     }
 
     /// Returns the JSON text of the state, or of one room. With `is_shown`, a state of an earlier code version is

@@ -142,7 +142,7 @@ function partsOf(source, host) {
     ? obstacleToInternal(source.internal === undefined ? {} : source.internal, methods, host)
     : '"views" is not an object with at least one function'
   const effects = hook('effects', source.internal === undefined ? 'it needs "internal", with the methods that record the outcomes' : obstacleToInternal(source.internal, methods, host))
-  const hasInternal = obstacle === undefined || effects !== undefined
+  const hasInternal = obstacle === undefined || effects !== undefined || (host.hasRooms && obstacleToInternal(source.internal, methods, host) === undefined)
   if (obstacle !== undefined && (views !== undefined || (source.internal !== undefined && !hasInternal))) {
     host.warn(`the container admits no users, and its "views" ${hasInternal ? '' : 'and "internal" '}are ignored: ${obstacle}`)
   }
@@ -150,7 +150,7 @@ function partsOf(source, host) {
   const hooks = {
     wake: hook('wake', undefined),
     effects,
-    present: hook('present', hasOwn(internal, 'presence') ? undefined : 'it needs "views" and the method "internal.presence"'),
+    present: hook('present', hasOwn(internal, 'presence') && (obstacle === undefined || effects !== undefined) ? undefined : 'it needs "views" and the method "internal.presence"'),
     ended: hook('ended', host.hasRooms ? undefined : 'it needs "rooms" to be true'),
   }
   const ofSignals = signalsOf(source, obstacle, host)

@@ -15,7 +15,7 @@ use crate::runtime::exports::went_over_a_limit;
 use crate::runtime::rooms::read_room;
 use crate::runtime::shared_heap::Engine;
 use crate::state::ScriptState;
-use crate::tree::Builder;
+use crate::tree::{Builder, Name};
 
 impl RoomAccess<ScriptState, Method, Action> for Engine {
     fn kinds(&self) -> &[RoomKind] {
@@ -33,6 +33,10 @@ impl RoomAccess<ScriptState, Method, Action> for Engine {
 
     fn room_of_action<'a>(&self, action: &'a Action) -> Option<&'a RoomName> {
         action.room()
+    }
+
+    fn rooms_of_parts<'a>(&self, action: &'a Action) -> Vec<&'a RoomName> {
+        action.parts().iter().filter_map(Action::room).collect()
     }
 
     fn in_room(&self, room: &RoomName, method: Method) -> Method {
@@ -59,6 +63,10 @@ impl RoomAccess<ScriptState, Method, Action> for Engine {
         None
     }
 
+    fn invariant_of_all(&self, state: &ScriptState) -> Result<(), String> {
+        self.holds_for_all(state.tree())
+    }
+
     fn levels_in(&self, _: &ScriptState, _: &RoomName, _: usize) -> Option<usize> {
         None
     }
@@ -80,6 +88,12 @@ impl RoomAccess<ScriptState, Method, Action> for Engine {
             state.add(room.as_bytes(), read_room(bytes).map_err(PayloadError::new)?);
         }
         Ok(ScriptState::new(state.build()))
+    }
+
+    fn merged(&self, state: &ScriptState, more: &ScriptState) -> ScriptState {
+        let mut merged = state.tree().clone();
+        more.tree().each_property(|room, own| merged.put(Name::new(room.text()), own.clone()));
+        ScriptState::new(merged)
     }
 
     fn transition(&self, room: &RoomName, transition: Transition) -> Action {

@@ -33,6 +33,7 @@ struct Run {
     /// Identifies the script. After an upgrade, every view runs again.
     heap: Weak<ViewHeap>,
     reads: ReadSet,
+    other_reads: Vec<(RoomName, ReadSet)>,
     /// Only the development check keeps this.
     repeat: Option<Box<Repeat>>,
 }
@@ -76,7 +77,7 @@ fn of_kind(kind: &Kind, heap: &Arc<ViewHeap>) -> Users<ScriptState, Method> {
     }
     if kind.has_disguise {
         let (heap, nth) = (heap.clone(), kind.nth);
-        users = users.try_disguise(move |state, caller, random| heap.disguise(nth, state, caller, random));
+        users = users.try_disguise(move |states, viewer, random| heap.disguise(nth, states, viewer.peek(), random));
     }
     let heap = heap.clone();
     users.skipping(move |state, room, reads| heap.is_unchanged(state, room, reads))
@@ -99,6 +100,10 @@ impl ViewHeap {
         let run = reads.downcast_ref::<Run>().filter(|run| run.heap.as_ptr() == Arc::as_ptr(self));
         let Some((run, engine)) = run.zip(self.engine.get()) else { return false };
         run.reads.holds_for(engine.script.state_of(state.tree(), room))
+            && run
+                .other_reads
+                .iter()
+                .all(|(room, reads)| reads.holds_for(engine.script.state_of(state.tree(), Some(room))))
             && run.repeat.as_ref().is_none_or(|repeat| self.has_same_result(engine, state, room, repeat))
     }
 
@@ -144,8 +149,7 @@ impl ViewHeap {
         argument::check(name, arguments).map_err(|error| ViewError::failed(error.to_string()))?;
         let text =
             (!arguments.is_empty()).then(|| serde_json::to_string(arguments).expect("JSON can be written to memory"));
-        let result =
-            engine.enter().view((kind, nth), engine.script.state_of(state.tree(), room), viewer, text.as_deref());
+        let result = engine.enter().view((kind, nth), state.tree(), viewer, text.as_deref());
         // A view that was stopped may have read the user, too.
         if !matches!(result, Ok(Viewed { was_user_read: false, .. })) {
             let _ = viewer.caller();
@@ -162,7 +166,7 @@ impl ViewHeap {
                 let result = value.clone().map(ViewValue::into_json);
                 Box::new(Repeat { nth, caller: viewer.peek().clone(), arguments: arguments.into(), result })
             });
-            viewer.record(Arc::new(Run { heap: Arc::downgrade(self), reads, repeat }));
+            viewer.record(Arc::new(Run { heap: Arc::downgrade(self), reads, other_reads: viewed.other_reads, repeat }));
         }
         value
     }
@@ -171,7 +175,7 @@ impl ViewHeap {
     fn disguise(
         &self,
         nth: Option<usize>,
-        state: &ScriptState,
+        [state, real]: [&ScriptState; 2],
         caller: &Caller,
         random: &mut Random,
     ) -> Result<ScriptState, Failure> {
@@ -183,7 +187,9 @@ impl ViewHeap {
             }
             let mut heap = engine.enter();
             heap.randomness.set(Streams::One(Random::new(random.next_u64())));
-            let text = heap.disguise(kind, &String::from_utf8_lossy(&own.to_json()), caller);
+            let room = room.and_then(|room| RoomName::new(room).ok());
+            let text =
+                heap.disguise((kind, room.as_ref()), (&String::from_utf8_lossy(&own.to_json()), real.tree()), caller);
             let text = text.map_err(|cut| cut.into_failure("disguise", &self.options))?;
             let json = text.strip_prefix('S').ok_or_else(|| failure(&text))?;
             tree::read(json).map_err(|error| Failure { message: error.to_string(), at: None })

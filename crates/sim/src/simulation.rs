@@ -246,6 +246,13 @@ impl<C: Container> Simulation<C> {
         self
     }
 
+    /// Lets rooms above this size refuse users.
+    #[cfg(test)]
+    pub(crate) fn room_bytes_max(mut self, bytes: usize) -> Self {
+        self.subject.room_bytes_max = Some(bytes);
+        self
+    }
+
     /// Enables upgrades during the runs.
     #[cfg(test)]
     pub(crate) fn with_upgrades(mut self) -> Self {

@@ -455,8 +455,12 @@ function refuseCall() {
   throw new Error('refused')
 }
 
-/** With rooms, the cluster's actions are `{ room, action }` or `{ room, removed }`. @param {string | undefined} room @param {any} action */
-const actionIn = (room, action) => (room !== undefined && action?.room === room && 'action' in action ? action.action : action)
+/** With rooms, the cluster's actions are `{ room, action }`, `{ room, parts }` or `{ room, removed }`. @param {string | undefined} room @param {any} action @returns {any} */
+function actionIn(room, action) {
+  if (room === undefined || action?.room !== room) return action
+  if ('parts' in action) return actionIn(room, action.parts.find((/** @type {any} */ part) => part.room === room) ?? null)
+  return 'action' in action ? action.action : action
+}
 
 /** @param {string} name @param {any[]} args @param {number | CallOptions | null} given @returns {CallOptions} */
 function checkedCall(name, args, given) {

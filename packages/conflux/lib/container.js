@@ -24,6 +24,8 @@ const DRAFT_OPTIONS = { produce, onChange: noteChange }
 
 /** @typedef {(state: any, action: any, context: any) => any} Reducer */
 
+/** @typedef {{ read: (room: unknown) => any, also: (room: unknown, name: unknown, args?: unknown) => void }} Reach */
+
 /** @typedef {{ caller: string, claims: Record<string, any> }} User */
 
 /**
@@ -33,6 +35,7 @@ const DRAFT_OPTIONS = { produce, onChange: noteChange }
  * @property {string} name
  * @property {any[]} args
  * @property {User | null} user `null` for an operator
+ * @property {Reach} reach
  */
 
 /** @typedef {{ line: string, action?: any, isSilent?: boolean }} Decision `line` is a letter and JSON, as `answers.rs` reads it */
@@ -61,10 +64,10 @@ function reject(message, data) {
 /** A mistake in the program, and no refusal. @param {unknown} error */
 const isBug = (error) => !isError(error) || /^(?:Type|Reference|Range|Syntax|URI|Eval)Error$/.test(textOf(error, 'name'))
 
-/** The file and line that threw, but for those of Immer and of drafts. @param {unknown} error */
+/** The file and line that threw, but for those of Immer, of drafts and of `reach.js`. @param {unknown} error */
 function placeOf(error) {
   const lines = textOf(error, 'stack').split('\n')
-  const own = lines.find((line) => /^\s+at /.test(line) && !/[\\/](?:node_modules[\\/]immer[\\/]|cjs[\\/]draft\.js)|<anonymous>\)$/.test(line))
+  const own = lines.find((line) => /^\s+at /.test(line) && !/[\\/](?:node_modules[\\/]immer[\\/]|cjs[\\/]draft\.js|conflux[\\/]lib[\\/]reach\.js)|<anonymous>\)$/.test(line))
   return /\(?((?:file:\/\/)?[^()\s]+:\d+):\d+\)?$/.exec(own ?? '')?.[1]
 }
 
@@ -171,7 +174,9 @@ class Container {
     this.initial = settled(initialState === undefined ? this.#askForInitial() : initialState, undefined, 'initialState')
     this.legacyCode = String(code ?? Object.entries(methods).map(([name, method]) => `${name}: ${method}`).concat(String(reduce)).join('\n'))
     // Internal methods count like public ones. Views and the hooks of the agenda do not count: they do not affect what the log means.
-    const more = Object.entries(code === undefined || code === null ? internal : {}).map(([name, method]) => `internal ${name}: ${method}`)
+    // Version 2.1.0 ignored internal methods without views or effects, and the code of its data must stay the same.
+    const hasCounted = obstacle === undefined || hooks.effects !== undefined
+    const more = Object.entries((code === undefined || code === null) && hasCounted ? internal : {}).map(([name, method]) => `internal ${name}: ${method}`)
     this.code = `${this.hasRooms ? 'rooms, ' : ''}drafts, version ${version}\n${[this.legacyCode, ...more].join('\n').replace(/\s*\n\s*/g, '\n')}`
   }
 
@@ -250,12 +255,12 @@ class Container {
    *
    * @param {Function} method @param {any} state @param {Call} call @param {number} index @param {Batch} batch @param {number} nth
    */
-  #call(method, state, { origin, room, args, user }, index, { time, elapsed, seed }, nth) {
+  #call(method, state, { origin, room, args, user, reach: { read, also } }, index, { time, elapsed, seed }, nth) {
     const { random, uuid } = randomOf(seed, nth, DECIDE)
     if (this.#withContext) {
       const caller = user === null ? null : user.caller
       const claims = user === null ? null : freezeAll(user.claims)
-      return method({ state, time, elapsed, index, origin, room, caller, claims, random, uuid, reject }, ...args)
+      return method({ state, time, elapsed, index, origin, room, caller, claims, random, uuid, reject, read, also }, ...args)
     }
     const getState = () => state
     return method.apply({ getProvisionalState: getState, getState, time, elapsed, index, origin, room, random, uuid, reject }, args)
@@ -281,15 +286,15 @@ class Container {
   /**
    * Runs a function of `#views`. Returns 1 or 0 for whether it read the user, then V and the value's JSON, or a rejection or a failure.
    *
-   * @param {any} state @param {string | null} room @param {string} name @param {any[]} args @param {User} user
+   * @param {any} state @param {string | null} room @param {string} name @param {any[]} args @param {User} user @param {Reach} reach
    */
-  view(state, room, name, args, user) {
+  view(state, room, name, args, user, reach) {
     let wasRead = false
     const read = () => {
       wasRead = true
       return user
     }
-    const context = Object.freeze({ state, room, get caller() { return read().caller }, get claims() { return freezeAll(read().claims) }, reject })
+    const context = Object.freeze({ state, room, get caller() { return read().caller }, get claims() { return freezeAll(read().claims) }, reject, read: reach.read })
     const view = /** @type {Function} */ (this.#views.get(name))
     let line
     try {

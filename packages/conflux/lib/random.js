@@ -18,6 +18,9 @@ function step(seed) {
 const DECIDE = 0
 const REDUCE = 1
 
+/** Returns the position from which one of the methods or parts of the `nth` call draws. @param {number} nth @param {number} part */
+const positionOf = (nth, part) => nth + part * 2 ** 20
+
 /** The words on which the quarter rounds of ChaCha work: first the columns, then the diagonals. */
 const QUARTERS = [[0, 4, 8, 12], [1, 5, 9, 13], [2, 6, 10, 14], [3, 7, 11, 15], [0, 5, 10, 15], [1, 6, 11, 12], [2, 7, 8, 13], [3, 4, 9, 14]]
 
@@ -80,4 +83,4 @@ function randomOf(seed, nth, stream) {
   return { random, uuid: () => uuidOf(random) }
 }
 
-module.exports = { DECIDE, REDUCE, randomOf }
+module.exports = { DECIDE, REDUCE, positionOf, randomOf }

@@ -14,6 +14,7 @@ const { plain, stateIn } = require('./rooms')
 /** @typedef {InstanceType<typeof import('./node').ConfluxNode>} ConfluxNode */
 /** @typedef {InstanceType<typeof import('./replica').Replica>} Replica */
 /** @typedef {import('./replica').Moment} Moment */
+/** @typedef {import('./replica').KeptSeeds} KeptSeeds */
 /** @typedef {import('./container').User} User */
 /** @typedef {import('./rooms').Room} Room */
 
@@ -234,10 +235,10 @@ class Realm {
 
     /**
      * @param {number} node @param {number} edition @param {number} ticket @param {number} from @param {number} to @param {number} base
-     * @param {number} time @param {number} elapsed @param {string} seed @param {any[]} calls as `calls_json` writes them
+     * @param {number} time @param {number} elapsed @param {string} seed @param {KeptSeeds} kept @param {any[]} calls as `calls_json` writes them
      * @param {(User | string | null)[]} requesters @param {boolean} isCopy
      */
-    decide: (node, edition, ticket, from, to, base, time, elapsed, seed, calls, requesters, isCopy) => {
+    decide: (node, edition, ticket, from, to, base, time, elapsed, seed, kept, calls, requesters, isCopy) => {
       // It is answered whatever happens: the leader waits.
       let answer = 'damaged'
       const moment = this.#moment(from)
@@ -245,9 +246,9 @@ class Realm {
       try {
         if (moment.fault !== undefined) answer += `\n${failed(moment.fault).line}`
         if (moment.isBroken) return
-        const judged = this.#replica(node).judge(edition, moment, base, { time, elapsed, seed }, calls, requesters, isCopy)
+        const judged = this.#replica(node).judge(edition, moment, base, { time, elapsed, seed }, kept, calls, requesters, isCopy)
         this.#moments.set(to, judged.moment)
-        answer = `whole ${judged.micros.join(' ')}\t${JSON.stringify(judged.logged)}\n${judged.lines.join('\n')}`
+        answer = `whole ${judged.micros.join(' ')}\t${JSON.stringify(judged.logged)}\t${JSON.stringify(judged.reached)}\n${judged.lines.join('\n')}`
       } finally {
         this.native.answer(ticket, answer)
       }
@@ -295,6 +296,13 @@ class Realm {
      */
     migrate: (node, edition, ticket, from, to, earlier, version, isTrial) => this.#attempt(ticket, to, () =>
       this.#replica(node).migrate(edition, this.#moment(from), earlier, version, isTrial)),
+
+    /** Adds the rooms of one state to a copy of another. @param {number} from @param {number} more @param {number} to */
+    merge: (from, more, to) => {
+      const [moment, added] = [this.#moment(from), this.#moment(more)]
+      const merged = () => added.state.names().reduce((/** @type {any} */ whole, /** @type {string} */ room) => whole.with(room, added.state.get(room)), moment.state)
+      this.#moments.set(to, [moment, added].find(({ isBroken }) => isBroken) ?? { ...moment, state: merged(), shown: undefined, step: null })
+    },
 
     /** @param {number} ticket @param {number} number */
     rooms: (ticket, number) => this.#write(ticket, [number], ({ state }) => JSON.stringify(state.names())),

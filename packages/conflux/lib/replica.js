@@ -8,17 +8,31 @@ const { changeHashOf, changeHashText, patchBetween } = require('./changes')
 const { Check } = require('./check')
 const { withConsole } = require('./console')
 const { Broken, failed } = require('./container')
+const { LENGTH_MAX } = require('./error')
 const { Kinds } = require('./kinds')
 const { WAY_FORWARD, warnOnce } = require('./options')
 const { atTime, withoutClock } = require('./other-world')
+const { positionOf } = require('./random')
+const { Reach } = require('./reach')
 const { RoomMap } = require('./room-map')
-const { fromPlain, mapStates, roomMismatch, plain, stateIn, withState } = require('./rooms')
+const { fromPlain, inRoom, mapStates, roomMismatch, plain, stateIn, withState } = require('./rooms')
 
 /** @typedef {import('./container').Batch} Batch */
+/** @typedef {import('./container').Call} Call */
 /** @typedef {import('./container').Decision} Decision */
 /** @typedef {import('./container').User} User */
 /** @typedef {import('./rooms').Room} Room */
 /** @typedef {InstanceType<typeof import('./editions').Editions>['all'][number]} Edition */
+
+/** @typedef {Record<number, [seed: string, nth: number]>} KeptSeeds by position: the calls whose methods draw what they drew in an earlier run */
+
+/** @typedef {[changeHash: number, room: Room, action: any]} Part */
+
+/**
+ * @typedef {object} Judged what is known about the calls of a batch, apart from their decisions
+ * @property {number[]} micros the time of each call
+ * @property {[number, string][]} reached the other rooms that they have reached, each with the position of its call
+ */
 
 /**
  * @typedef {object} Moment a state that Rust knows by a number
@@ -37,12 +51,12 @@ const { fromPlain, mapStates, roomMismatch, plain, stateIn, withState } = requir
  * @typedef {object} Step an action of which subscribers may still have to be notified
  * @property {any} state the whole state after it; `undefined` if it is reduced again for them
  * @property {Room} room
- * @property {any} action `null` removes the room. For a load, it is the text of the room's state
+ * @property {any} action `null` removes the room. For a load, it is the text of the room's state, and with `PARTS` an array of them
  * @property {string} origin
  * @property {number} index
  * @property {Batch} batch
  * @property {number} nth
- * @property {number} changeHash its recorded change hash, -1, `SLEEP` or `LOAD`
+ * @property {number} changeHash its recorded change hash, -1, `SLEEP`, `LOAD` or `PARTS`
  * @property {Step | null} previous
  */
 
@@ -58,9 +72,10 @@ const { fromPlain, mapStates, roomMismatch, plain, stateIn, withState } = requir
  * @property {number} [divergedAt] the last index for which an earlier run reported that
  */
 
-/** These stand in place of the change hash of an action that puts a room to sleep, or loads it. */
+/** These stand in place of the change hash of an action that puts a room to sleep, loads it, or changes several rooms. */
 const SLEEP = -2
 const LOAD = -3
+const PARTS = -4
 
 /** A batch takes about so many milliseconds; the calls behind it come with the next. */
 const BATCH_MS = 5
@@ -89,8 +104,21 @@ function loaded(text) {
   }
 }
 
-/** Returns the whole state after a committed action. Throws `Broken` if there is none. @param {Edition} edition @param {any} whole @param {Step} step */
-function applied(edition, whole, { room, action, origin, index, batch, nth, changeHash }) {
+/** Returns what an action does in each of its rooms. @param {Pick<Step, 'room' | 'action' | 'changeHash'>} step @returns {Part[]} */
+const partsOf = ({ room, action, changeHash }) => (changeHash === PARTS ? action : [[changeHash, room, action]])
+
+/** Returns the change hash of one room between two whole states. @param {Edition} edition @param {Room} room @param {any} before @param {any} after */
+const changeHashIn = (edition, room, before, after) => changeHashOf(stateIn(before, room, edition.in(room).initial), stateIn(after, room))
+
+/** Adds its room to the line of a queued method's failure. @param {string} room @param {string} line */
+const failedIn = (room, line) => line.replace(/^F\{"message":"/, (start) => start + JSON.stringify(`room ${JSON.stringify(room)}: `).slice(1, -1))
+
+/** Returns the whole state after a committed action. Throws `Broken` if there is none. @param {Edition} edition @param {any} whole @param {Step} step @returns {any} */
+function applied(edition, whole, step) {
+  const { room, action, origin, index, batch, nth, changeHash } = step
+  if (changeHash === PARTS) {
+    return partsOf(step).reduce((state, [hash, its, part], at) => applied(edition, state, { ...step, changeHash: hash, room: its, action: part, nth: positionOf(nth, at) }), whole)
+  }
   if (edition.container.hasRooms !== (room !== null)) throw new Broken('only one of the action and the container has rooms')
   if (room !== null && action === null) return withState(whole, room, undefined)
   if (changeHash === LOAD) return withState(whole, room, loaded(action))
@@ -230,60 +258,68 @@ class Replica {
   /**
    * Decides calls, and returns the decisions and their times as `container.rs` reads them.
    *
-   * @param {number} which the edition @param {Moment} moment @param {number} base @param {Batch} batch
+   * @param {number} which the edition @param {Moment} moment @param {number} base @param {Batch} batch @param {KeptSeeds} kept
    * @param {any[]} calls origin, room, name and arguments, one after the other. The name `null` removes the room
    * @param {(User | string | null)[]} requesters for each call its user, or the id of the effect that it completes; none if all are operators
    * @param {boolean} [isCopy] whether it is a dry run, of which the development check must report nothing
    */
-  judge(which, moment, base, batch, calls, requesters, isCopy = false) {
-    /** @type {number[]} */
-    const micros = []
-    const judge = () => this.#judge(which, moment, base, batch, calls, requesters, isCopy, micros)
-    const [judged, logged] = this.#options.audits && !isCopy ? withConsole(judge, () => micros.length) : [judge(), []]
-    return { moment: judged.moment, lines: judged.lines, micros, logged }
+  judge(which, moment, base, batch, kept, calls, requesters, isCopy = false) {
+    /** @type {Judged} */
+    const known = { micros: [], reached: [] }
+    const judge = () => this.#judge(which, moment, base, batch, kept, calls, requesters, isCopy, known)
+    const [judged, logged] = this.#options.audits && !isCopy ? withConsole(judge, () => known.micros.length) : [judge(), []]
+    return { moment: judged.moment, lines: judged.lines, ...known, logged }
   }
 
   /**
-   * @param {number} which @param {Moment} moment @param {number} base @param {import('./container').Batch} batch @param {any[]} calls
-   * @param {(User | string | null)[]} requesters @param {boolean} isCopy @param {number[]} micros gets the time of each call
+   * @param {number} which @param {Moment} moment @param {number} base @param {Batch} batch @param {KeptSeeds} kept @param {any[]} calls
+   * @param {(User | string | null)[]} requesters @param {boolean} isCopy @param {Judged} known is filled
    */
-  #judge(which, moment, base, batch, calls, requesters, isCopy, micros) {
+  #judge(which, moment, base, batch, kept, calls, requesters, isCopy, { micros, reached }) {
     const edition = this.editions.all[which]
     const check = isCopy ? null : this.#check
     /** @type {string[]} */
     const lines = []
     let [length, last] = [0, performance.now()]
     const until = last + BATCH_MS
+    const withoutRooms = new Reach(edition, null, null)
     this.judged = () => plain(moment.state, (state, room) => edition.in(room).completed(state))
     for (let nth = 0, index = base + 1; 4 * nth < calls.length; nth++) {
       const [origin, room, name, args] = [calls[4 * nth], calls[4 * nth + 1], calls[4 * nth + 2], calls[4 * nth + 3]]
       const requester = requesters[nth] ?? null
-      const call = { origin, room, name, args, user: typeof requester === 'string' ? null : requester }
+      const reach = room === null ? withoutRooms : new Reach(edition, moment.state, room)
+      const call = { origin, room, name, args, user: typeof requester === 'string' ? null : requester, reach }
+      const [drawn, position] = kept[nth] === undefined ? [batch, nth] : [{ ...batch, seed: kept[nth][0] }, kept[nth][1]]
       let line
       try {
-        const decision = this.#withoutMethod(edition, moment.state, room, name, requester) ?? this.#decided(check, edition, moment.state, call, index, batch, nth)
-        const { action } = decision
+        let decision = this.#withoutMethod(edition, moment.state, room, name, requester) ?? this.#decided(check, edition, moment.state, call, index, drawn, position)
+        /** @type {[Room, Decision][] | undefined} */
+        let parts
+        if (reach.queue.length > 0) [decision, parts] = this.#withQueued(check, edition, moment.state, call, reach, decision, index, drawn, position)
+        reach.end()
         line = decision.line
-        if (action !== undefined) {
-          const own = edition.in(room)
-          const before = stateIn(moment.state, room, own.initial)
+        if (parts !== undefined || decision.action !== undefined) {
+          /** @type {Step} */
+          const step = { state: moment.state, room, action: decision.action, origin, index, batch, nth, changeHash: PARTS, previous: moment.step }
           copies.slots = 0
-          let [next, changeHash] = [undefined, -1]
-          if (action !== null) {
-            next = check === null
-              ? own.next(before, action, origin, index, batch, nth)
-              : check.reducer(own, before, () => own.next(before, action, origin, index, batch, nth), `after an action${describeAction(action, room)}`)
-            if (!edition.isLegacy) changeHash = changeHashOf(before, next)
+          if (parts === undefined) {
+            step.changeHash = this.#reduceNew(check, edition, step, room, step.action, nth)
+            if (step.changeHash >= 0) line += changeHashText(step.changeHash)
+          } else {
+            step.action = parts.map(([its, { action }], at) => {
+              const reduce = () => this.#reduceNew(check, edition, step, its, action, positionOf(nth, at))
+              return [its === room ? reduce() : inRoom(/** @type {string} */ (its), reduce), its, action]
+            })
+            line = `P${JSON.stringify(parts.map(([its, part], at) => [its, part.line.slice(1) + changeHashText(step.action[at][0])]))}`
           }
-          if (changeHash >= 0) line += changeHashText(changeHash)
-          const state = withState(moment.state, room, next)
-          moment = this.#after(moment, edition, { state, room, action, origin, index, batch, nth, changeHash, previous: moment.step })
+          moment = this.#after(moment, edition, step)
           index += 1
         }
       } catch (error) {
         if (!(error instanceof Broken)) throw error
         line = failed(error.message).line
       }
+      for (const other of reach.rooms) reached.push([nth, other])
       lines.push(line)
       length += line.length
       const begun = last
@@ -293,6 +329,44 @@ class Replica {
     }
     this.judged = undefined
     return { moment, lines }
+  }
+
+  /**
+   * Applies an action that a method has just returned to `step.state`, and returns its change hash, or -1. Throws `Broken` if that fails.
+   *
+   * @param {InstanceType<typeof Check> | null} check @param {Edition} edition @param {Step} step @param {Room} room @param {any} action @param {number} nth
+   */
+  #reduceNew(check, edition, step, room, action, nth) {
+    const own = edition.in(room)
+    const before = stateIn(step.state, room, own.initial)
+    const reduce = () => own.next(before, action, step.origin, step.index, step.batch, nth)
+    const next = action === null ? undefined : check === null ? reduce() : check.reducer(own, before, reduce, `after an action${describeAction(action, room)}`)
+    step.state = withState(step.state, room, next)
+    return action === null || edition.isLegacy ? -1 : changeHashOf(before, next)
+  }
+
+  /**
+   * Runs the methods that `also` has queued. Returns the call's decision and, if it changes other rooms, the decision in each room.
+   *
+   * @param {InstanceType<typeof Check> | null} check @param {Edition} edition @param {any} whole @param {Call} call
+   * @param {InstanceType<typeof Reach>} reach @param {Decision} own that of the call's own method @param {number} index @param {Batch} batch @param {number} nth
+   * @returns {[Decision, [Room, Decision][]?]}
+   */
+  #withQueued(check, edition, whole, call, { queue }, own, index, batch, nth) {
+    if (/^[RF]/.test(own.line)) return [own]
+    /** @type {[Room, Decision][]} */
+    const parts = []
+    // The methods can extend the queue.
+    for (const [at, queued] of queue.entries()) {
+      const decision = this.#withoutMethod(edition, whole, queued.room, queued.name, null)
+        ?? this.#decided(check, edition, whole, { ...call, ...queued }, index, batch, positionOf(nth, at + 1))
+      if (/^[RF]/.test(decision.line)) return [{ line: failedIn(queued.room, decision.line) }]
+      if (decision.action !== undefined) parts.push([queued.room, decision])
+    }
+    if (parts.length === 0) return [own]
+    if (own.action !== undefined) parts.unshift([call.room, own])
+    const length = parts.reduce((sum, [, { line }]) => sum + line.length - 1, 0)
+    return length <= LENGTH_MAX ? [own, parts] : [failed(`the methods of ${call.name} returned actions of ${length} characters of JSON; at most ${LENGTH_MAX} are allowed`)]
   }
 
   /**
@@ -318,7 +392,7 @@ class Replica {
    * Runs a method. Throws `Broken` if it fails the development check.
    *
    * @param {InstanceType<typeof Check> | null} check
-   * @param {Edition} edition @param {any} whole @param {import('./container').Call} call @param {number} index @param {Batch} batch @param {number} nth
+   * @param {Edition} edition @param {any} whole @param {Call} call @param {number} index @param {Batch} batch @param {number} nth
    */
   #decided(check, edition, whole, call, index, batch, nth) {
     const own = edition.in(call.room)
@@ -327,7 +401,8 @@ class Replica {
     const judge = () => container.judge(state, call, index, batch, nth)
     // In production, the host's clock is that of the call.
     const decision = this.#options.hasTestClock ? atTime(batch.time, judge) : judge()
-    if (decision.isSilent) check?.method(call.name, state, () => container.stateAfterMethod(state, call, index, batch, nth))
+    const again = () => container.stateAfterMethod(state, { ...call, reach: new Reach(edition, whole, call.room) }, index, batch, nth)
+    if (decision.isSilent) check?.method(call.name, state, again)
     return decision
   }
 
@@ -341,8 +416,11 @@ class Replica {
     const why = roomMismatch(edition.container, room)
     if (why !== undefined) return `0${failed(why).line}`
     const own = edition.in(room)
-    const run = () => own.container.view(own.completed(stateIn(state, room, own.initial)), room, name, args, user)
-    return this.#check === null ? run() : withoutClock(run)
+    const reach = new Reach(edition, state, room)
+    const run = () => own.container.view(own.completed(stateIn(state, room, own.initial)), room, name, args, user, reach)
+    const answer = this.#check === null ? run() : withoutClock(run)
+    reach.end()
+    return [answer, ...reach.rooms].join('\n')
   }
 
   /** Returns the agendas of rooms, as `answers.rs` reads them. @param {number} which the edition @param {Moment} moment @param {Room[]} rooms @param {boolean} isWhole */
@@ -380,8 +458,9 @@ class Replica {
         if (!(error instanceof Broken)) throw error
         throw new Broken(`the reducer fails on the committed action${describeAction(action, room)} at index ${index} (${error.message}). ${CAUSES}`)
       }
-      if (changeHash >= 0 && !this.#options.isChanged) this.#verify(moment, changeHashOf(stateIn(moment.state, room, edition.in(room).initial), stateIn(step.state, room)), step)
-      else if (edition.isLegacy && this.#storedTypes?.get(typeOf(action)) !== true) this.#storedTypes?.set(typeOf(action), step.state !== moment.state)
+      if ((changeHash >= 0 || changeHash === PARTS) && !this.#options.isChanged) {
+        for (const part of partsOf(step)) if (part[0] >= 0) this.#verify(moment, changeHashIn(edition, part[1], moment.state, step.state), part, step)
+      } else if (edition.isLegacy && this.#storedTypes?.get(typeOf(action)) !== true) this.#storedTypes?.set(typeOf(action), step.state !== moment.state)
       moment = this.#after(moment, edition, step)
     }
     return moment
@@ -412,9 +491,11 @@ class Replica {
       const parts = actions.slice(i, i + 6)
       const [index, , , changeHash, room, action] = parts
       try {
-        const before = stateIn(moment.state, room, edition.in(room).initial)
+        const before = moment.state
         moment = this.tried(which, moment, batch, parts)
-        if (changeHash >= 0 && changeHash !== changeHashOf(before, stateIn(moment.state, room))) throw new Broken('it has a different effect than it had')
+        for (const [recorded, its] of partsOf({ room, action, changeHash })) {
+          if (recorded >= 0 && recorded !== changeHashIn(edition, its, before, moment.state)) throw new Broken('it has a different effect than it had')
+        }
       } catch (error) {
         if (!(error instanceof Broken)) throw error
         const fault = `the action${describeAction(action, room)} at index ${index} cannot be reduced again (${error.message}): reduce may depend on its arguments only`
@@ -428,9 +509,9 @@ class Replica {
    * Refuses other code: it changes the result of a stored action, or ignores a new one. Any other difference may be the leader's fault,
    * and is left to the comparison of states.
    *
-   * @param {Moment} before @param {number} changeHash @param {Step} step
+   * @param {Moment} before @param {number} changeHash @param {Part} part @param {Step} step
    */
-  #verify({ line }, changeHash, { changeHash: recorded, room, action, index, batch }) {
+  #verify({ line }, changeHash, [recorded, room, action], { index, batch }) {
     if (changeHash === recorded) return
     const how = changeHash === 0 ? 'has no effect with this code, but had one' : 'has a different effect with this code than it had'
     const why = `the action${describeAction(action, room)} at index ${index} ${how} when it was committed. ${CAUSES}`
@@ -491,7 +572,7 @@ class Replica {
    *
    * @param {Moment} moment @param {number} index @param {Room} room
    * @param {any} action `null` if the room was removed or, without a room, if the state was replaced
-   * @param {number} [kind] `SLEEP`, `LOAD`, or any other number
+   * @param {number} [kind] `SLEEP`, `LOAD`, `PARTS`, or any other number
    */
   event(moment, index, room, action, kind) {
     if (!this.editions.hasRooms) return action === null ? { index, state: this.shown(moment), reset: true } : { index, action, state: this.shown(moment) }
@@ -499,6 +580,11 @@ class Replica {
     if (room === null) return { index, get state() { return shown() }, reset: true }
     if (kind === SLEEP) return { index, room, get state() { return shown() }, asleep: true }
     if (kind === LOAD) return { index, room, get state() { return shown() }, loaded: true, roomState: this.shownIn(moment, room) }
+    if (kind === PARTS) {
+      const parts = partsOf({ room, action, changeHash: kind }).map(([, its, part]) => ({ room: its, action: part, roomState: this.shownIn(moment, its) }))
+      const own = parts.find((part) => part.room === room)?.action ?? null
+      return { index, room, action: own, get state() { return shown() }, roomState: this.shownIn(moment, room), parts }
+    }
     if (action === null) return { index, room, get state() { return shown() }, removed: true }
     return { index, room, action, get state() { return shown() }, roomState: this.shownIn(moment, room) }
   }

@@ -56,7 +56,8 @@ const inCamelCase = (object) =>
 /** Returns the value of an answer, or throws its error. @param {{ value?: any, error?: any }} answer */
 function valueOf({ value, error }) {
   if (error !== undefined) throw failure(error.code, withoutFlags(error.message), error.history && { history: inCamelCase(error.history) })
-  return { ...value, ...(value.calls && { calls: value.calls.map(inCamelCase) }), history: inCamelCase(value.history) }
+  const { changed_rooms: changedRooms, ...rest } = value
+  return { ...rest, ...(changedRooms && { changedRooms }), ...(value.calls && { calls: value.calls.map(inCamelCase) }), history: inCamelCase(value.history) }
 }
 
 module.exports = { checkOptions, logQuery, momentsOf, valueOf }

@@ -4,6 +4,7 @@ import fs from 'node:fs'
 import os from 'node:os'
 import path from 'node:path'
 import { describe, test } from 'node:test'
+import { ACROSS_SCENARIOS } from './conformance/across.mjs'
 import { FAILING, METHODS, SUCCEEDING, TOOLKIT, TOOLKIT_IMPORTS, USER_METHODS, VIEWS } from './conformance/cases.mjs'
 import { assertSame, conform } from './conformance/conform.mjs'
 import { documents } from './conformance/documents.mjs'
@@ -70,7 +71,7 @@ test("users' methods and views agree on every host", async () => {
 
 // These mostly wait, for elections and retries.
 describe('rooms, effects and presence', { concurrency: 3 }, () => {
-  for (const [title, scenario] of Object.entries({ ...SCENARIOS, ...GUIDES })) test(title, () => conformScenario(scenario))
+  for (const [title, scenario] of Object.entries({ ...SCENARIOS, ...ACROSS_SCENARIOS, ...GUIDES })) test(title, () => conformScenario(scenario))
   for (const [title, session] of Object.entries(SESSIONS)) test(title, session)
 })
 

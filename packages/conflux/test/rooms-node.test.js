@@ -166,7 +166,7 @@ test('the outcome of a closed effect runs no method', () => {
   const calls = ['x', 'x', 'y'].map((room) => ['a', room, 'sent', ['one', { result: 1 }]])
   const kinds = []
   for (let last = moment; kinds.length < calls.length;) {
-    const judged = replica.judge(0, last, kinds.length, { time: 0, elapsed: 0, seed: '1' }, calls.slice(kinds.length).flat(), calls.map(() => 'one'))
+    const judged = replica.judge(0, last, kinds.length, { time: 0, elapsed: 0, seed: '1' }, {}, calls.slice(kinds.length).flat(), calls.map(() => 'one'))
     kinds.push(...judged.lines.map(([kind]) => kind))
     last = judged.moment
   }

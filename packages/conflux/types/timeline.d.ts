@@ -70,6 +70,10 @@ export interface LoggedCall<Action = any> extends CallResult<Action> {
   /** The node on which the call was made. */
   node: string
   room: string | null
+  /** In the log of one room: the room of the call, if that is another one. */
+  from?: string
+  /** The parts of an action that has changed several rooms. In the log of one of them, `action` is its part. */
+  parts?: { room: string, action: any }[]
   source: 'operator' | 'user' | 'leader' | null
   /** `null` if the leader did not have the audit option. */
   method: string | null
@@ -124,7 +128,9 @@ export interface StateDiff {
 export interface DryRun<Action = any> extends CallResult<Action> {
   /** The index of the state that the method ran on. */
   index: number
-  /** The first 100 changes that the action would make. */
+  /** The first 100 changes that the action would make. With `changedRooms`, each path begins with its room. */
   differences: PathChange[]
+  /** The rooms of the action's parts, if it would change another room than that of the call. */
+  changedRooms?: string[]
   history: History
 }

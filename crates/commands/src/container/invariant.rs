@@ -5,9 +5,8 @@ use std::io::Read;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use conflux_core::container::holds;
-use conflux_core::{
-    BatchContext, Container, Failure, Index, NodeName, Payload, PayloadError, Reduction, RoomName, on_copy,
-};
+use conflux_core::room_access::changed_rooms;
+use conflux_core::{BatchContext, Container, Failure, Index, NodeName, Payload, PayloadError, Reduction, on_copy};
 
 use crate::container::factory::{Factory, Instances};
 use crate::ui::exit::Refusal;
@@ -107,9 +106,12 @@ impl<C: Container> Guarded<C> {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the invariant's error. If possible, checks only the room that has `changed`.
-    fn violation(&self, state: &C::State, changed: Option<&RoomName>) -> Option<String> {
-        let in_room = self.container.rooms().zip(changed).and_then(|(rooms, room)| rooms.invariant_in(state, room));
+    /// Returns the invariant's error. If possible, checks only the rooms that `action` changes.
+    fn violation(&self, state: &C::State, action: Option<&C::Action>) -> Option<String> {
+        let in_room = self.container.rooms().zip(action).and_then(|(rooms, action)| {
+            let results = changed_rooms(rooms, action).map(|room| rooms.invariant_in(state, room));
+            Some(results.collect::<Option<Vec<_>>>()?.into_iter().collect::<Result<(), _>>())
+        });
         in_room.unwrap_or_else(|| holds(&self.container, state)).err()
     }
 
@@ -151,12 +153,11 @@ impl<C: Container> Container for Guarded<C> {
             return self.container.reduce_batch(state, batch, actions);
         }
         for reduction in actions {
-            let room = self.container.rooms().and_then(|rooms| rooms.room_of_action(reduction.action));
             // Until the first violation, every state is known to satisfy the invariant.
             let is_sound = self.seen().reported.is_empty();
-            let before = if is_sound { None } else { self.violation(state, room) };
+            let before = if is_sound { None } else { self.violation(state, Some(reduction.action)) };
             self.container.reduce_batch(state, batch, std::slice::from_ref(reduction))?;
-            let after = self.violation(state, room);
+            let after = self.violation(state, Some(reduction.action));
             let Some(message) = after.filter(|message| before.as_ref() != Some(message)) else { continue };
             let by = By::Action {
                 index: reduction.index,

@@ -387,7 +387,9 @@ impl<F: Factory, W: Write> Walk<'_, F, W> {
         }
         for action in actions.iter().filter(|action| action.index.0 > self.options.from.unwrap_or(0)) {
             let mut value = change_value(&JsonChange::of(action));
-            if self.options.room.as_deref().is_some_and(|room| value["action"]["room"] != room) {
+            let is_in =
+                |room| value["action"]["room"] == room || conflux::parts::part_in(&value["action"], room).is_some();
+            if !self.options.room.as_deref().is_none_or(is_in) {
                 continue;
             }
             if !is_committed {

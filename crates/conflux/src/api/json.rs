@@ -233,13 +233,14 @@ pub trait JsonViews: Send {
 
     /// Runs a view. It may block for as long as the container allows.
     fn run(&self, room: Option<&RoomName>, name: &str, caller: &Caller, arguments: &[Value]) -> ViewRun {
-        self.run_live(room, (Reader::View, name), caller, arguments, Liveness::Once).into()
+        self.run_live((room, None), (Reader::View, name), caller, arguments, Liveness::Once).into()
     }
 
-    /// Like [`run`](Self::run), for any reader, which may stay open.
+    /// Like [`run`](Self::run), for any reader, which may stay open. `rooms` has its room, and the other rooms that have been
+    /// [read ahead](Self::read_ahead). If those are given, the run is only a trial in case it needs a further one from the disk.
     fn run_live(
         &self,
-        room: Option<&RoomName>,
+        rooms: (Option<&RoomName>, Option<&[RoomName]>),
         reader: (Reader, &str),
         caller: &Caller,
         arguments: &[Value],
@@ -247,7 +248,13 @@ pub trait JsonViews: Send {
     ) -> LiveRun;
 
     /// Returns whether the run of `reader` that left `trace` would have the same result on this state.
-    fn is_current(&self, room: Option<&RoomName>, reader: (Reader, &str), caller: &Caller, trace: &Trace) -> bool;
+    fn is_current(
+        &self,
+        rooms: (Option<&RoomName>, &[RoomName]),
+        reader: (Reader, &str),
+        caller: &Caller,
+        trace: &Trace,
+    ) -> bool;
 
     /// Returns whether a room exists. The single state of a container without rooms always does.
     fn contains(&self, room: Option<&RoomName>) -> bool;

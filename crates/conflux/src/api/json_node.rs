@@ -10,7 +10,7 @@ use conflux_core::level::USERS_LEVEL;
 use conflux_core::sleep::AllRooms;
 use conflux_core::{
     CallError, CallSource, Caller, Committed, Container, Digest, Edition, Index, NodeName, Payload, RequestId,
-    RoomError, RoomName, RoomPage, UserCall,
+    RoomError, RoomName, RoomPage, UserCall, parts,
 };
 use futures_core::future::BoxFuture;
 use futures_core::stream::BoxStream;
@@ -37,7 +37,7 @@ use crate::node::membership::reconfigure::MemberStatus;
 use crate::node::purge::Purge;
 use crate::node::read::ReadError;
 use crate::node::upgrade::UpgradeError;
-use crate::replica::rooms::{method_in, room_text, rooms_sleep};
+use crate::replica::rooms::{changes_room, method_in, room_text, rooms_sleep};
 use crate::replica::subscription::Next;
 use crate::timeline::Timeline;
 use crate::timeline::sleepers::room_at;
@@ -161,15 +161,20 @@ impl<C: Container> Node<C> {
         (all.index, all.state_with(room).map_or_else(unprintable, |state| comparable(&*all.container, state, room)))
     }
 
-    /// Returns a filter for the actions of the room to which this handle is restricted.
-    fn shows_action(&self) -> impl Fn(&Committed<C>) -> bool + use<C> {
+    /// Returns a function that converts an action, unless this handle is restricted to a room that it does not change.
+    fn shown_action(&self) -> impl Fn(&Committed<C>) -> Option<JsonChange> + use<C> {
         let scope = self.room.clone().map(|room| (self.container(), room));
         move |committed| {
-            let Some((container, room)) = &scope else { return true };
-            let action = &committed.action;
-            container
-                .rooms()
-                .is_some_and(|it| it.room_of_action(action) == Some(room) && it.transition_of(action).is_none())
+            let Some((container, room)) = &scope else { return Some(JsonChange::of(committed)) };
+            let mut change = changes_room(&**container, &committed.action, room).then(|| JsonChange::of(committed))?;
+            if let Some(part) = parts::part_in(&change.action, room) {
+                let mut own = serde_json::json!({"room": &**room, "action": part});
+                if change.action["room"] != **room {
+                    own["from"] = change.action["room"].take();
+                }
+                change.action = own;
+            }
+            Some(change)
         }
     }
 }
@@ -364,19 +369,20 @@ impl<C: Container> JsonNode for Node<C> {
     }
 
     fn log(&self, count: usize) -> Vec<JsonChange> {
-        let mut actions = Node::log(self, if self.room.is_some() { usize::MAX } else { count });
-        actions.retain(self.shows_action());
-        actions[actions.len().saturating_sub(count)..].iter().map(JsonChange::of).collect()
+        let actions = Node::log(self, if self.room.is_some() { usize::MAX } else { count });
+        let mut shown = Vec::from_iter(actions.iter().rev().filter_map(self.shown_action()).take(count));
+        shown.reverse();
+        shown
     }
 
     fn subscribe(&self, last: Option<Index>) -> BoxStream<'static, JsonNews> {
         // Stream actions without states: the events omit them, and each subscriber would have to reduce every action.
         let mut actions = self.actions(last);
         let actions = futures_util::stream::poll_fn(move |context| actions.poll_next(context));
-        let is_shown = self.shows_action();
+        let shown = self.shown_action();
         let news = actions.filter_map(move |next| {
             std::future::ready(match next {
-                Next::Action(action) => is_shown(&action).then(|| JsonNews::Change(JsonChange::of(&action))),
+                Next::Action(action) => shown(&action).map(JsonNews::Change),
                 Next::Reset { index, .. } => Some(JsonNews::Reset(index)),
             })
         });

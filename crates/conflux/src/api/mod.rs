@@ -5,6 +5,7 @@ mod incident;
 pub mod json;
 pub(crate) mod json_node;
 mod json_users;
+mod json_views;
 pub(crate) mod node;
 pub(crate) mod perform;
 pub mod regression;

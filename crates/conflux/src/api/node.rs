@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use conflux_core::runtime::{Liveness, Reader};
 use conflux_core::sleep::AllRooms;
 use conflux_core::{
     CallSource, Caller, Committed, Container, Digest, Found, Index, NodeName, Payload, RequestId, RoomError, RoomName,
@@ -31,8 +32,8 @@ use crate::node::membership::reconfigure::MemberStatus;
 use crate::node::purge::Purge;
 use crate::node::read::ReadError;
 use crate::replica::local::Local;
-use crate::replica::rooms::check_room;
 use crate::replica::subscription::{Actions, Event, Guard, Subscription};
+use crate::replica::viewing::Viewing;
 use crate::signals::Publisher;
 use crate::timeline::Timeline;
 
@@ -170,10 +171,10 @@ impl<C: Container> Node<C> {
         caller: &Caller,
         arguments: &[Value],
     ) -> Result<Value, ViewError> {
-        let all = self.all_rooms();
-        check_room(&*all.container, room).map_err(ViewError::failed)?;
-        let state = all.state_with(room).map_err(|error| ViewError::failed(error.to_string()))?;
-        let json = all.container.users().run_in(room, name, &state, caller, arguments).value?;
+        let rooms = Viewing::new(self.all_rooms());
+        let users = rooms.all.container.users();
+        let run = |state: &_| users.run_live(room, (Reader::View, name), state, caller, arguments, Liveness::Once);
+        let json = rooms.run((room, None), run).value?.into_json();
         conflux_core::plain_json::from_str(&json)
             .map_err(|error| ViewError::failed(format!("the view cannot be read: {error}")))
     }

@@ -1,8 +1,8 @@
 //! The task that computes the updates of all pages.
 //!
 //! The task works in short rounds. A round reads one committed state, and builds updates for pages that are behind and
-//! whose previous update has been sent. Rooms take turns by the time that their pages use. Only the views of changed
-//! rooms are considered, so idle pages cost nothing. Of those, a view runs unless its runtime knows that it is current.
+//! whose previous update has been sent. Rooms take turns by the time that their pages use. Only the views that have
+//! read a changed room are considered, so idle pages cost nothing. Of those, a view runs unless its runtime knows that it is current.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,7 +26,7 @@ use crate::base::process;
 use crate::base::usage::Stopwatch;
 use crate::pages::backlog::{Backlog, Lane, PageId, Reason};
 use crate::pages::sent_signals::{SentSignals, Signal};
-use crate::pages::tab::{Link, OpenQuery, Pool, Tab};
+use crate::pages::tab::{Link, OpenQuery, Pool, Query, Tab};
 use crate::pages::update::{self, Caches, OpenView, Round, ViewKey, Watch};
 
 pub(super) const NO_LEADER: &str = "this node has no leader";
@@ -124,7 +124,7 @@ pub(super) struct Hub {
     reads: FuturesUnordered<BoxFuture<'static, PageId>>,
     readers: Arc<Semaphore>,
     tabs: BTreeMap<PageId, Tab>,
-    /// The open views of each room that are not stale.
+    /// The open views that have read each room since it last changed.
     by_room: Lookup<RoomName, BTreeSet<(PageId, u32)>>,
     /// The subscriptions to signals in each room.
     subscriptions: BTreeSet<(Option<RoomName>, PageId, u32)>,
@@ -132,6 +132,8 @@ pub(super) struct Hub {
     signalling: Vec<PageId>,
     signals_at: Instant,
     backlog: Backlog,
+    /// The pages that need another turn, because their present one has found that a room must be read first.
+    unfinished: Vec<PageId>,
     caches: Caches,
     /// The number of pages that the last round served.
     served: usize,
@@ -159,6 +161,7 @@ impl Hub {
             signalling: Vec::new(),
             signals_at: Instant::now(),
             backlog: Backlog::default(),
+            unfinished: Vec::new(),
             caches: Caches::default(),
             served: 0,
             postponed: BTreeSet::new(),
@@ -256,14 +259,14 @@ impl Hub {
     fn enqueue(&mut self, id: PageId) {
         let Some(tab) = self.tabs.get_mut(&id).filter(|tab| !tab.is_postponed) else { return };
         if let Some(query) = &tab.query {
-            return self.backlog.join((query.0.room.clone(), Reason::Query), id, &mut tab.lanes);
+            return self.backlog.join((query.query.room.clone(), Reason::Query), id, &mut tab.lanes);
         }
         if !tab.answers.is_empty() {
             return self.backlog.join((tab.answers_room.clone(), Reason::Answer), id, &mut tab.lanes);
         }
         for view in tab.views.values().filter(|view| view.is_stale) {
             let reason = if view.watch == Watch::Signals { Reason::Signal } else { Reason::View };
-            self.backlog.join((view.room().cloned(), reason), id, &mut tab.lanes);
+            self.backlog.join((view.cause.as_ref().or(view.room()).cloned(), reason), id, &mut tab.lanes);
         }
         if let Some(signal) = tab.signals.as_ref().and_then(|signals| signals.waiting.first()) {
             self.backlog.join((signal.room.clone(), Reason::Signal), id, &mut tab.lanes);
@@ -274,7 +277,7 @@ impl Hub {
         match command {
             Command::Open { id, link, principal } => drop(self.tabs.insert(id, Tab::new(link, principal))),
             Command::Query { id, link, query } => {
-                let principal = Principal::User(query.0.caller.clone());
+                let principal = Principal::User(query.query.caller.clone());
                 self.tabs.insert(id, Tab { query: Some(query), ..Tab::new(link, principal) });
                 self.enqueue(id);
             }
@@ -341,12 +344,7 @@ impl Hub {
             users.signals().watch(open.room().cloned(), false);
             self.subscriptions.remove(&(open.room().cloned(), id, view));
         }
-        if let Some((room, views)) = open.room().and_then(|room| Some((room, self.by_room.get_mut(room)?))) {
-            views.remove(&(id, view));
-            if views.is_empty() {
-                self.by_room.remove(room);
-            }
-        }
+        open.room().into_iter().chain(&open.reads).for_each(|room| unlink(&mut self.by_room, room, (id, view)));
         trim(&mut self.by_room);
     }
 
@@ -383,6 +381,9 @@ impl Hub {
             for (id, view) in self.by_room.remove(room).unwrap_or_default() {
                 let Some(tab) = self.tabs.get_mut(&id) else { continue };
                 let Some(view) = tab.views.get_mut(&view) else { continue };
+                if !view.is_stale {
+                    view.cause = Some(room.clone()).filter(|room| Some(room) != view.room());
+                }
                 view.invalidate();
                 if !tab.is_postponed {
                     self.backlog.join((Some(room.clone()), Reason::View), id, &mut tab.lanes);
@@ -453,6 +454,7 @@ impl Hub {
                 break;
             }
         }
+        std::mem::take(&mut self.unfinished).into_iter().for_each(|id| self.enqueue(id));
         self.caches = round.into_caches(|room| self.backlog.has_room(room));
     }
 
@@ -474,15 +476,23 @@ impl Hub {
         }
         let Some(pool) = self.admit(*id, round) else { return begun };
         let tab = self.tabs.get_mut(id).expect("the page was admitted");
-        if let Some((query, result)) = tab.query.take().map(|query| *query) {
-            let (room, reader) = (query.room.as_ref(), (query.reader, &*query.name));
-            if !result.is_closed() {
-                let _ =
-                    result.send(round.state.run_live(room, reader, &query.caller, &query.args, Liveness::Once).value);
-            }
-            let ended = Stopwatch::start();
+        if let Some(mut open) = tab.query.take() {
+            let Query { room, reader, name, caller, args } = &open.query;
+            let rooms = (room.as_ref(), Some(&*open.reads));
+            let run = || round.state.run_live(rooms, (*reader, name), caller, args, Liveness::Once);
+            let (run, ended) = ((!open.result.is_closed()).then(run), Stopwatch::start());
             tab.charge(pool, begun.until(ended));
-            self.tabs.remove(id);
+            match run {
+                Some(run) if run.is_trial => {
+                    open.reads = run.rooms;
+                    tab.query = Some(open);
+                    self.unfinished.push(*id);
+                }
+                run => {
+                    let _ = run.map(|run| open.result.send(run.value));
+                    self.tabs.remove(id);
+                }
+            }
             return ended;
         }
         if let Some((signals, caller)) = tab.signals.as_mut().zip(tab.principal.user()) {
@@ -509,7 +519,8 @@ impl Hub {
             self.postponed.insert((*until, id));
         });
         let has_read = pool.is_err() || std::mem::take(&mut tab.has_read);
-        let reads = Vec::from_iter(tab.rooms().filter(|_| !has_read).filter_map(|room| round.state.read_ahead(room)));
+        let reads = tab.rooms().filter(|_| !has_read).filter_map(|room| Some((room, round.state.read_ahead(room)?)));
+        let reads = Vec::from_iter(BTreeMap::from_iter(reads).into_values());
         tab.is_postponed = pool.is_err() || !reads.is_empty();
         if !reads.is_empty() {
             let readers = self.readers.clone();
@@ -539,12 +550,24 @@ impl Hub {
             view.room().map(|room| self.by_room.entry(room.clone()).or_default().insert((id, *number)));
         }
         let has_views = tab.views.values().any(|view| view.is_stale);
-        let items = round.changes(&tab.principal, &mut tab.views, &*tab.link.account, begun);
+        let is_whole = round.changes(&tab.principal, &mut tab.views, &*tab.link.account, begun);
+        for (number, earlier) in round.relinks.drain(..) {
+            let view = &tab.views[&number];
+            let dropped = earlier.iter().filter(|room| !view.reads.contains(room));
+            dropped.for_each(|room| unlink(&mut self.by_room, room, (id, number)));
+            for room in view.reads.iter().filter(|_| !bugs::is(Bug::ViewIgnoresReads)) {
+                self.by_room.entry(room.clone()).or_default().insert((id, number));
+            }
+        }
         let ended = Stopwatch::start();
         let now = ended.at;
         tab.charge(pool, begun.until(ended));
         if has_views {
             tab.served = Some((begun.at, begun.until(ended)));
+        }
+        if !is_whole {
+            self.unfinished.push(id);
+            return ended;
         }
         if !tab.views.values().any(|view| view.is_late) {
             tab.retry = None;
@@ -553,13 +576,19 @@ impl Hub {
             tab.retry = Some((now + pause, pause));
             self.retries.insert((now + pause, id));
         }
-        if !items.is_empty() || !tab.answers.is_empty() {
+        if !round.items.is_empty() || !tab.answers.is_empty() {
             let last = last.filter(|last| *last > tab.last);
             tab.last = last.unwrap_or(tab.last);
             let index = self.version.filter(|_| tab.principal.is_operator()).map(|(index, _)| index);
-            tab.link.deliver(update::message(items, &std::mem::take(&mut tab.answers), last, index));
+            tab.link.deliver(update::message(&round.items, &std::mem::take(&mut tab.answers), last, index));
         }
         ended
+    }
+}
+
+fn unlink(by_room: &mut Lookup<RoomName, BTreeSet<(PageId, u32)>>, room: &RoomName, view: (PageId, u32)) {
+    if by_room.get_mut(room).is_some_and(|views| views.remove(&view) && views.is_empty()) {
+        by_room.remove(room);
     }
 }
 

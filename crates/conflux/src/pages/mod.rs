@@ -33,7 +33,7 @@ use crate::api::json::{JsonNode, PageOrder};
 use crate::calls::cluster_time::ClusterTime;
 use crate::pages::answer::{Audience, answer, invalid_call};
 use crate::pages::hub::{Answer, Command, Hub};
-use crate::pages::tab::Link;
+use crate::pages::tab::{Link, OpenQuery};
 use crate::pages::update::ViewKey;
 
 pub use crate::api::json::Principal;
@@ -143,7 +143,11 @@ impl Pages {
         let (id, link) = (self.last_id.fetch_add(1, Ordering::Relaxed), Arc::new(Link::new(0, 0, 0, account)));
         let ((sender, result), hub) = (oneshot::channel(), self.hub());
         // A task that has ended drops the sender.
-        let _ = hub.send(Command::Query { id, link: link.clone(), query: Box::new((query, sender)) });
+        let _ = hub.send(Command::Query {
+            id,
+            link: link.clone(),
+            query: Box::new(OpenQuery { query, result: sender, reads: Vec::new() }),
+        });
         result.await.map_err(|_| link.lock().end.unwrap_or(hub::NO_LEADER).into())
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conflux_core::reason::Reason;
-use conflux_core::runtime::{Liveness, Reader};
+use conflux_core::runtime::{LiveRun, Liveness, Reader};
 use conflux_core::{Caller, Failure, RoomName, ViewError};
 use serde_json::{Value, json};
 
@@ -43,11 +43,14 @@ pub(super) struct SentSignals {
     publisher: Publisher,
     /// The latest signal of each room and name that is not checked yet.
     pub(super) waiting: Vec<Signal>,
+    /// The other rooms that the last check has read.
+    pub(super) reads: Vec<RoomName>,
 }
 
 impl SentSignals {
     pub(super) fn new(board: Arc<Board>, caller: &Caller, source: u64) -> SentSignals {
-        SentSignals { publisher: Publisher::new(board, Some(caller.id())).at_address(source), waiting: Vec::new() }
+        let publisher = Publisher::new(board, Some(caller.id())).at_address(source);
+        SentSignals { publisher, waiting: Vec::new(), reads: Vec::new() }
     }
 
     /// Queues a signal, or returns the answer that refuses it.
@@ -62,16 +65,20 @@ impl SentSignals {
         None
     }
 
-    /// Checks the oldest waiting signal, and publishes its value. Returns the answer if it was refused.
+    /// Checks the oldest waiting signal, and publishes its value. Returns the answer if it was refused. The signal
+    /// continues to wait if it needs a room from the disk.
     pub(super) fn check_one(
         &mut self,
         state: &dyn JsonViews,
         caller: &Caller,
         account: &dyn Account,
     ) -> Option<String> {
-        let signal = (!self.waiting.is_empty()).then(|| self.waiting.remove(0))?;
+        let Signal { room, name, args, .. } = self.waiting.first()?;
+        let LiveRun { value, rooms, is_trial, .. } =
+            state.run_live((room.as_ref(), Some(&self.reads)), (Reader::Signal, name), caller, args, Liveness::Once);
+        self.reads = rooms;
+        let signal = (!is_trial).then(|| self.waiting.remove(0))?;
         let (room, name) = (signal.room.as_ref(), &*signal.name);
-        let value = state.run_live(room, (Reader::Signal, name), caller, &signal.args, Liveness::Once).value;
         // A refusal withdraws the previous value, because its sender may no longer be allowed to send it.
         let sent = self.publisher.send(room, name, &value.as_ref().map_or("null".into(), |it| it.json()), signal.ttl);
         match (value, sent) {

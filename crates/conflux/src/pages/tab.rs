@@ -31,8 +31,13 @@ pub struct Query {
     pub args: Vec<Value>,
 }
 
-/// A query, and the sender of its result.
-pub(super) type OpenQuery = (Query, oneshot::Sender<Result<ViewValue, ViewError>>);
+/// A query that waits for its turn.
+pub(super) struct OpenQuery {
+    pub(super) query: Query,
+    pub(super) result: oneshot::Sender<Result<ViewValue, ViewError>>,
+    /// The other rooms that its last trial has read.
+    pub(super) reads: Vec<RoomName>,
+}
 
 /// The part of an account from which a page's work is paid.
 #[derive(Clone, Copy)]
@@ -177,8 +182,10 @@ impl Tab {
 
     /// Returns the rooms that the page's next turn reads.
     pub(super) fn rooms(&self) -> impl Iterator<Item = &RoomName> {
-        let views = self.views.values().filter(|view| view.is_stale).filter_map(OpenView::room);
-        let signal = self.signals.as_ref().and_then(|signals| signals.waiting.first()?.room.as_ref());
-        views.chain(signal).chain(self.query.as_ref().and_then(|query| query.0.room.as_ref()))
+        let views = self.views.values().filter(|view| view.is_stale);
+        let views = views.flat_map(|view| view.room().into_iter().chain(&view.reads));
+        let signal = self.signals.iter().filter_map(|it| Some(it.waiting.first()?.room.iter().chain(&it.reads)));
+        let query = self.query.iter().flat_map(|open| open.query.room.iter().chain(&open.reads));
+        views.chain(signal.flatten()).chain(query)
     }
 }

@@ -1,13 +1,13 @@
 //! Computes a page's views of one state, and builds the message with their changes and the answers to its calls.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use conflux_core::bugs::{self, Bug};
 use conflux_core::reason::Reason;
-use conflux_core::runtime::{Liveness, Reader, Trace, ViewValue};
+use conflux_core::runtime::{LiveRun, Liveness, Reader, Trace, ViewValue};
 use conflux_core::{Failure, Index, RoomName, VIEW_BYTES_MAX, ViewError};
 use serde_json::{Value, json};
 use smol_str::SmolStr;
@@ -67,7 +67,15 @@ struct Rendered {
     /// Whether the result is the same for all users.
     is_shared: bool,
     trace: Option<Trace>,
+    /// The other rooms that the view has read.
+    reads: Box<[RoomName]>,
 }
+
+/// The rooms that a view has read in a run that is void, because one of them must first be read from the disk.
+struct Trial(Box<[RoomName]>);
+
+/// A view's number, and the other rooms that its previous run had read.
+pub(super) type Relink = (u32, Box<[RoomName]>);
 
 enum Content {
     /// The value of a user's view.
@@ -80,7 +88,11 @@ enum Content {
 
 impl Rendered {
     fn own(content: Content) -> Arc<Rendered> {
-        Arc::new(Rendered { content, is_shared: false, trace: None })
+        Arc::new(Rendered::of(content, false))
+    }
+
+    fn of(content: Content, is_shared: bool) -> Rendered {
+        Rendered { content, is_shared, trace: None, reads: Box::default() }
     }
 
     fn value(&self) -> Option<&ViewValue> {
@@ -119,6 +131,10 @@ pub(super) struct OpenView {
     sent: Option<Arc<Rendered>>,
     /// Whether the view's room, or its signal, has changed since the view was last brought up to date.
     pub(super) is_stale: bool,
+    /// The other rooms that the last run has read. The view depends on them, even if it has no value.
+    pub(super) reads: Box<[RoomName]>,
+    /// The room whose change has made the view stale, if that is not its own.
+    pub(super) cause: Option<RoomName>,
     /// For a signal: the last result of the audience, and whether the room has changed since.
     audience: Option<Arc<Rendered>>,
     is_audience_stale: bool,
@@ -136,6 +152,8 @@ impl OpenView {
             watch,
             sent: None,
             is_stale,
+            reads: Box::default(),
+            cause: None,
             audience: None,
             is_audience_stale,
             is_granted: false,
@@ -173,6 +191,8 @@ struct Cache {
     /// The change from an old result to a new shared one, keyed by their pointers. The entry holds the old result, so
     /// that its pointer is not reused.
     changes: BTreeMap<(usize, usize), CachedChange>,
+    /// The other rooms that those results depend on.
+    reads: BTreeSet<RoomName>,
     /// The approximate size of the results that the cache keeps alive.
     bytes: usize,
 }
@@ -186,7 +206,10 @@ impl Caches {
     pub(super) fn forget(&mut self, changed: Option<&[RoomName]>) {
         match changed {
             Some([]) => {}
-            Some(changed) => self.0.retain(|room, _| room.as_ref().is_some_and(|room| !changed.contains(room))),
+            Some(changed) => self.0.retain(|room, Cache { reads, .. }| {
+                let is_changed = |it: &RoomName| Some(it) == room.as_ref() || reads.contains(it);
+                room.is_some() && !changed.iter().any(is_changed)
+            }),
             None => self.0.clear(),
         }
     }
@@ -210,7 +233,11 @@ pub(super) struct Round<'a> {
     users: &'a dyn JsonUsers,
     caches: Caches,
     /// The changes of the current page. All pages use one buffer.
-    items: String,
+    pub(super) items: String,
+    /// The views of the current page that have read other rooms, now or in their previous run.
+    pub(super) relinks: Vec<Relink>,
+    /// The views of the current page that have run, each with the result that it had before.
+    replaced: Vec<(u32, Option<Arc<Rendered>>)>,
     /// The room of the previous view, and whether it exists. The pages of a room follow each other.
     last_room: Option<(Option<RoomName>, bool)>,
     /// The time that the current page has spent on computing shared results.
@@ -226,7 +253,18 @@ fn failed(reason: Option<Reason>, revealed: Option<&Failure>) -> Content {
 impl<'a> Round<'a> {
     pub(super) fn new(state: Box<dyn JsonViews>, users: &'a dyn JsonUsers, caches: Caches) -> Round<'a> {
         let (items, time) = (String::with_capacity(SHORT_VALUE), Duration::ZERO);
-        Round { state, users, caches, items, last_room: None, page_shared_time: time, shared_time: time }
+        let (relinks, replaced) = Default::default();
+        Round {
+            state,
+            users,
+            caches,
+            items,
+            relinks,
+            replaced,
+            last_room: None,
+            page_shared_time: time,
+            shared_time: time,
+        }
     }
 
     fn has_room(&mut self, room: Option<&RoomName>) -> bool {
@@ -240,31 +278,57 @@ impl<'a> Round<'a> {
         self.caches
     }
 
-    /// Runs the stale views, stores their results, and returns the JSON items for those that changed.
+    /// Runs the stale views, stores their results, and writes the JSON `items` for those that changed. Returns `false` if a view
+    /// needs a room from the disk. All of them then stay stale, because an update shows one state.
     pub(super) fn changes(
         &mut self,
         principal: &Principal,
         views: &mut BTreeMap<u32, OpenView>,
         account: &dyn Account,
         begun: Stopwatch,
-    ) -> &str {
+    ) -> bool {
         self.items.clear();
+        self.relinks.clear();
+        let is_whole = self.run_stale(principal, views, account, begun);
+        self.shared_time = self.shared_time.max(std::mem::take(&mut self.page_shared_time));
+        for (id, before) in self.replaced.drain(..).filter(|_| !is_whole) {
+            views.entry(id).and_modify(|view| (view.sent, view.is_stale) = (before, true));
+        }
+        views.retain(|_, view| view.watch != Watch::Once || !is_whole);
+        is_whole
+    }
+
+    /// Returns whether no run was a trial.
+    fn run_stale(
+        &mut self,
+        principal: &Principal,
+        views: &mut BTreeMap<u32, OpenView>,
+        account: &dyn Account,
+        begun: Stopwatch,
+    ) -> bool {
+        let mut is_whole = true;
         let mut bytes: usize = views.values().filter(|view| !view.is_stale).map(OpenView::bytes).sum();
         for (nth, (id, view)) in views.iter_mut().filter(|(_, view)| view.is_stale).enumerate() {
             let is_over = bytes > PAGE_BYTES_MAX || (nth > 0 && begun.used() > PAGE_TIME_MAX);
-            let before = view.sent.take();
-            let key = view.key.as_ref().filter(|_| !is_over);
-            view.sent = key.map(|key| {
-                if view.watch != Watch::Signals {
-                    return self.result(key, view.watch, before.as_ref(), principal, account);
+            let result = if is_over { Ok(None) } else { self.next_result(view, principal, account) };
+            let (result, reads) = match result {
+                Ok(result) => {
+                    let reads = view.audience.as_ref().or(result.as_ref()).map(|it| it.reads.clone());
+                    (Some(result), reads.unwrap_or_default())
                 }
-                let audience = match (view.audience.take(), std::mem::take(&mut view.is_audience_stale)) {
-                    (Some(audience), false) => audience,
-                    (before, _) => self.result(key, view.watch, before.as_ref(), principal, account),
-                };
-                let audience = view.audience.insert(audience);
-                if audience.value().is_some() { self.signal_values(key) } else { audience.clone() }
-            });
+                Err(Trial(reads)) => (None, reads),
+            };
+            let earlier = std::mem::replace(&mut view.reads, reads);
+            if view.watch != Watch::Once && earlier.len() + view.reads.len() > 0 {
+                self.relinks.push((*id, earlier));
+            }
+            let Some(result) = result else {
+                // The other views run, too, so that all their rooms are read together.
+                is_whole = false;
+                continue;
+            };
+            let before = std::mem::replace(&mut view.sent, result);
+            self.replaced.push((*id, before.clone()));
             bytes += view.bytes();
             let now = view.sent.clone().filter(|_| bytes <= PAGE_BYTES_MAX).unwrap_or_else(|| {
                 let message = "the views of one page exceed the limit for their size, arguments or time";
@@ -272,8 +336,10 @@ impl<'a> Round<'a> {
                 let revealed = account.reveals_errors().then(|| Failure { message: message.into(), at: None });
                 view.sent.insert(Rendered::own(failed(Some(Reason::Limit), revealed.as_ref()))).clone()
             });
-            view.is_stale = false;
-            view.is_late = now.is_failed() && (begun.used() > LATE || self.state.is_unreadable(view.room()));
+            (view.is_stale, view.cause) = (false, None);
+            let is_unreadable =
+                || view.room().into_iter().chain(&view.reads).any(|it| self.state.is_unreadable(Some(it)));
+            view.is_late = now.is_failed() && (begun.used() > LATE || is_unreadable());
             let is_granted = view.watch == Watch::Present && now.value().is_some() && self.has_room(view.room());
             if let Some(caller) = principal.user().filter(|_| is_granted != view.is_granted) {
                 view.is_granted = is_granted;
@@ -310,71 +376,97 @@ impl<'a> Round<'a> {
                 ]);
             }
         }
-        views.retain(|_, view| view.watch != Watch::Once);
-        self.shared_time = self.shared_time.max(std::mem::take(&mut self.page_shared_time));
-        &self.items
+        is_whole
+    }
+
+    /// Returns the result to send for a view, or `None` if its arguments were too large.
+    fn next_result(
+        &mut self,
+        view: &mut OpenView,
+        principal: &Principal,
+        account: &dyn Account,
+    ) -> Result<Option<Arc<Rendered>>, Trial> {
+        let Some(key) = &view.key else { return Ok(None) };
+        if view.watch != Watch::Signals {
+            return self.result((key, view), view.sent.as_ref(), principal, account).map(Some);
+        }
+        if view.audience.is_none() || view.is_audience_stale {
+            view.audience = Some(self.result((key, view), view.audience.as_ref(), principal, account)?);
+            view.is_audience_stale = false;
+        }
+        let is_included = view.audience.as_ref().is_some_and(|audience| audience.value().is_some());
+        Ok(if is_included { Some(self.signal_values(key)) } else { view.audience.clone() })
     }
 
     fn signal_values(&mut self, key: &ViewKey) -> Arc<Rendered> {
         let (room, name, ..) = &*key.0;
-        let values = || {
-            let content = Content::Value(self.users.signals().values(room, name));
-            Arc::new(Rendered { content, is_shared: true, trace: None })
-        };
+        let values = || Arc::new(Rendered::of(Content::Value(self.users.signals().values(room, name)), true));
         self.caches.of(room.as_ref()).signals.entry(name.clone()).or_insert_with(values).clone()
     }
 
     /// Returns a view's result: that of another page, the one from `before` if it is still current, or a new one.
     fn result(
         &mut self,
-        key: &ViewKey,
-        watch: Watch,
+        (key, view): (&ViewKey, &OpenView),
         before: Option<&Arc<Rendered>>,
         principal: &Principal,
         account: &dyn Account,
-    ) -> Arc<Rendered> {
+    ) -> Result<Arc<Rendered>, Trial> {
         let ((room, name, _, reader), audience) = (&*key.0, usize::from(principal.is_operator()));
         if let Some(shared) = self.caches.0.get(room).and_then(|cache| cache.shared[audience].get(key)) {
-            return shared.clone();
+            return Ok(shared.clone());
         }
         let begun = Stopwatch::start();
         let is_current = |before: &&Arc<Rendered>| {
-            let inputs = principal.user().zip(before.trace.as_ref());
-            inputs.is_some_and(|(caller, trace)| self.state.is_current(room.as_ref(), (*reader, name), caller, trace))
+            // After a trial, the rooms of the earlier run have not been read ahead.
+            let inputs = principal.user().zip(before.trace.as_ref()).filter(|_| before.reads == view.reads);
+            let rooms = (room.as_ref(), &*before.reads);
+            inputs.is_some_and(|(caller, trace)| self.state.is_current(rooms, (*reader, name), caller, trace))
         };
-        let rendered = before.filter(is_current).cloned().unwrap_or_else(|| {
-            let liveness =
-                if watch == Watch::Once { Liveness::Once } else { Liveness::Live(before.and_then(|it| it.value())) };
-            let mut rendered = self.run(key, liveness, principal, account);
-            // Each page must see for itself that a view ran out of time, so that it runs the view again.
-            rendered.is_shared &= !(rendered.is_failed() && begun.used() > LATE);
-            Arc::new(rendered)
-        });
+        let rendered = match before.filter(is_current) {
+            Some(before) => before.clone(),
+            None => {
+                let earlier = before.and_then(|it| it.value());
+                let liveness = if view.watch == Watch::Once { Liveness::Once } else { Liveness::Live(earlier) };
+                let mut rendered = self.run((key, &view.reads), liveness, principal, account)?;
+                // Each page must see for itself that a view ran out of time, so that it runs the view again.
+                rendered.is_shared &= !(rendered.is_failed() && begun.used() > LATE);
+                Arc::new(rendered)
+            }
+        };
         if rendered.is_shared {
             let cache = self.caches.of(room.as_ref());
             cache.bytes += key.bytes() + rendered.cost();
             cache.shared[audience].insert(key.clone(), rendered.clone());
+            cache.reads.extend(rendered.reads.iter().filter(|_| !bugs::is(Bug::CacheIgnoresReads)).cloned());
             self.page_shared_time += begun.used();
         }
-        rendered
+        Ok(rendered)
     }
 
-    fn run(&self, key: &ViewKey, liveness: Liveness<'_>, principal: &Principal, account: &dyn Account) -> Rendered {
+    /// Runs a view whose rooms `ahead` have been read from the disk.
+    fn run(
+        &self,
+        (key, ahead): (&ViewKey, &[RoomName]),
+        liveness: Liveness<'_>,
+        principal: &Principal,
+        account: &dyn Account,
+    ) -> Result<Rendered, Trial> {
         let (room, name, arguments, reader) = &*key.0;
-        match (principal, conflux_core::plain_json::from_str::<Vec<Value>>(arguments)) {
+        Ok(match (principal, conflux_core::plain_json::from_str::<Vec<Value>>(arguments)) {
             (Principal::User(caller), Ok(arguments)) => {
-                let run = self.state.run_live(room.as_ref(), (*reader, name), caller, &arguments, liveness);
-                Rendered {
-                    content: render((*reader, name), run.value, account),
-                    is_shared: run.is_shared,
-                    trace: run.trace,
+                let LiveRun { value, is_shared, trace, rooms, is_trial } =
+                    self.state.run_live((room.as_ref(), Some(ahead)), (*reader, name), caller, &arguments, liveness);
+                if is_trial {
+                    return Err(Trial(rooms.into()));
                 }
+                Rendered { content: render((*reader, name), value, account), is_shared, trace, reads: rooms.into() }
             }
             (Principal::Operator, _) if name == "state" && *reader == Reader::View => {
-                Rendered { content: Content::State(self.state.state(room.as_ref())), is_shared: true, trace: None }
+                Rendered::of(Content::State(self.state.state(room.as_ref())), true)
             }
-            _ => Rendered { content: failed(None, None), is_shared: false, trace: None },
-        }
+            _ => Rendered::of(failed(None, None), false),
+        })
     }
 }
 

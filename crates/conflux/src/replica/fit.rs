@@ -172,7 +172,7 @@ impl Work {
 /// The name of a feature that some nodes of format level 3 lack, too.
 pub(crate) const KINDS: &str = "kinds of room";
 
-/// Names the features that nodes of format level 2 lack, and that only the `new` container uses.
+/// Names the features that earlier releases lack, and that only the `new` container uses.
 pub(crate) fn added_features<C: Container>(running: &C, new: &C) -> Vec<&'static str> {
     let known = running.runtime().newer_features();
     let added = new.runtime().newer_features().into_iter().filter(|feature| !known.contains(feature));

@@ -12,6 +12,7 @@ use conflux_core::bugs::{self, Bug};
 use conflux_core::hints;
 use conflux_core::level::SettledFiles;
 use conflux_core::payload::digest_foreign;
+use conflux_core::room_access::changed_rooms;
 use conflux_core::sleep::{ColdRows, Sleeping};
 use conflux_core::snapshot::carries_code;
 use conflux_core::{Applied, Batch, BatchId, Code, Committed, Container, Halt, History, Index, Owed, Store};
@@ -215,8 +216,11 @@ impl<C: Container> Local<C> {
             (begins, history.tail(usize::MAX).collect::<Vec<_>>())
         });
         // Actions cannot be replayed in rooms that get other names, or whose kind is removed.
-        let room_of = |action| running.rooms().and_then(|rooms| rooms.room_of_action(action));
-        let actions = Vec::from_iter(actions.iter().filter(|it| check_room(new, room_of(&it.action)).is_ok()));
+        let fits = |action| match running.rooms() {
+            Some(rooms) => changed_rooms(rooms, action).all(|room| check_room(new, Some(room)).is_ok()),
+            None => new.rooms().is_none(),
+        };
+        let actions = Vec::from_iter(actions.iter().filter(|it| fits(&it.action)));
         let begins = begins.filter(|_| !actions.is_empty() && !sorts_rooms(running, new));
         let Some(begins) = begins else { return Ignored::default() };
         let converted = |state: &C::State| {

@@ -11,4 +11,5 @@ pub(crate) mod recorder;
 pub(crate) mod rooms;
 pub(crate) mod subscription;
 pub(crate) mod view_fit;
+pub(crate) mod viewing;
 pub(crate) mod watchdog;

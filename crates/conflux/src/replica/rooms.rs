@@ -2,6 +2,7 @@
 
 pub(crate) use conflux_core::addressing::{check_room, method_in};
 use conflux_core::reason::{ROOM_FULL, TOO_MANY_ROOMS};
+use conflux_core::room_access::changed_rooms;
 use conflux_core::{CallError, Container, Payload, PayloadError, RoomName};
 use serde_json::Value;
 
@@ -31,6 +32,12 @@ pub(crate) fn invalid_method<C: Container>(
 /// Returns whether an action only puts a room to sleep or loads it.
 pub(crate) fn is_transition<C: Container>(container: &C, action: &C::Action) -> bool {
     container.rooms().is_some_and(|rooms| rooms.transition_of(action).is_some())
+}
+
+/// Returns whether an action changes the state of `room`, or removes it.
+pub(crate) fn changes_room<C: Container>(container: &C, action: &C::Action, room: &str) -> bool {
+    let changes = |rooms| changed_rooms(rooms, action).any(|changed| **changed == *room);
+    container.rooms().is_some_and(changes) && !is_transition(container, action)
 }
 
 /// Returns the error for reading the state of all rooms at once.

@@ -90,6 +90,12 @@ pub struct LoggedCall {
     pub node: String,
     /// The room, if it is known.
     pub room: Option<String>,
+    /// In the log of one room: the room of the call, if that is another one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from: Option<String>,
+    /// The parts of an action that has changed several rooms. In the log of one of them, the result has only its part.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parts: Option<Value>,
     /// The party that made the call, if it is known.
     pub source: Option<CallSource>,
     /// The name of the method; `None` if the leader did not have the audit option.
@@ -370,8 +376,11 @@ pub struct DryRun {
     /// The result. A real call draws other random numbers.
     #[serde(flatten)]
     pub result: CallResult,
-    /// The first 100 changes that the action would make.
+    /// The first 100 changes that the action would make. If it has parts, each path begins with its room.
     pub differences: Vec<PathChange>,
+    /// The rooms of the action's parts, if it would change another room than that of the call.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub changed_rooms: Vec<String>,
     /// How far back the history reaches.
     pub history: Reach,
 }

@@ -4,13 +4,14 @@ use std::fmt;
 use std::time::Duration;
 
 use conflux_core::audit::{AuditRecord, AuditedMethod};
-use conflux_core::{Changes, Container, DecidedCall, Failure, Index, Payload, Verdict};
+use conflux_core::{Changes, Container, DecidedCall, Failure, Index, Payload, Verdict, parts};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::base::json::json;
 use crate::disk::history::segment::{BatchKey, Place};
 use crate::node::handle::OWN_SESSION;
+use crate::replica::rooms::{changes_room, is_transition};
 use crate::timeline::answer::{CallOutcome, CallResult, CallSource, LogPage, LoggedCall, TimelineError};
 use crate::timeline::outline::escaped;
 use crate::timeline::past::{Past, key_of};
@@ -72,6 +73,8 @@ impl CallResult {
         if container.rooms().is_some() {
             if let Some(inner) = action.get_mut("action") {
                 action = inner.take();
+            } else if let Some(parts) = action.get_mut("parts") {
+                action = json!({"parts": parts.take()});
             } else if let Some(key) = ["removed", "asleep", "loaded"].into_iter().find(|key| action.get(key).is_some())
             {
                 action = json!({key: true});
@@ -95,6 +98,8 @@ fn entry<C: Container>(
         time_ms: changes.batch().header.stamps.time_ms,
         node: node.into(),
         room: None,
+        from: None,
+        parts: None,
         source: None,
         method: None,
         args: None,
@@ -127,6 +132,11 @@ pub(super) fn describe<C: Container>(
         }
     };
     let mut logged = entry(changes, call.position, call.index, &call.session.node, result);
+    if let (Some(rooms), Verdict::Action(action)) = (rooms, call.verdict)
+        && !rooms.rooms_of_parts(action).is_empty()
+    {
+        logged.parts = logged.result.action.as_ref().map(|whole| whole["parts"].clone());
+    }
     // A record with a method that this program no longer has counts as missing.
     if let Some(AuditRecord { requester, method }) = call.audit.and_then(|bytes| AuditRecord::decode(bytes).ok()) {
         let user = requester.caller();
@@ -145,6 +155,16 @@ pub(super) fn describe<C: Container>(
         logged.source = Some(CallSource::Leader);
     }
     Some(LoggedCall { room: room.map(|room| room.to_string()), ..logged })
+}
+
+/// Presents a call as the log of `room` shows it, if one part of its action is in that room.
+fn narrow(room: &str, mut call: LoggedCall) -> LoggedCall {
+    let whole = call.result.action.as_ref().filter(|_| call.parts.is_some());
+    if let Some(part) = whole.and_then(|whole| parts::part_in(whole, room)).cloned() {
+        call.result.action = Some(part);
+        call.from = call.room.replace(room.into()).filter(|from| from != room);
+    }
+    call
 }
 
 /// The calls that a query has selected so far.
@@ -236,11 +256,12 @@ impl<C: Container> Past<C> {
                         let notes =
                             self.core.node.activity.notes(changes.batch().header.id, position).unwrap_or_default();
                         let duration_us = notes.took.map(|took| took.as_micros() as u64);
-                        describe(&*container, &changes, call).map(|it| LoggedCall {
-                            duration_us,
-                            console: notes.lines,
-                            ..it
-                        })
+                        let logged = describe(&*container, &changes, call);
+                        let logged = logged.map(|it| LoggedCall { duration_us, console: notes.lines, ..it });
+                        match &query.room {
+                            Some(room) => logged.map(|it| narrow(room, it)),
+                            None => logged,
+                        }
                     }
                     (None, Some(upgrade)) if !query.rejected => {
                         let result = CallResult::new(CallOutcome::Upgrade, Some(upgrade.note().to_string()));
@@ -277,7 +298,8 @@ fn is_candidate<C: Container>(container: &C, query: &LogQuery, verdict: &Verdict
     match verdict {
         Verdict::Action(_) | Verdict::Nothing if query.rejected => false,
         Verdict::Action(action) => container.rooms().zip(query.room.as_deref()).is_none_or(|(rooms, wanted)| {
-            rooms.room_of_action(action).is_some_and(|room| **room == *wanted) && rooms.transition_of(action).is_none()
+            let is_called = rooms.room_of_action(action).is_some_and(|room| **room == *wanted);
+            (is_called && !is_transition(container, action)) || changes_room(container, action, wanted)
         }),
         _ => true,
     }

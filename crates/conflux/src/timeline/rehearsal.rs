@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use conflux_core::audit::{AuditRecord, AuditedMethod};
 use conflux_core::text::one_line;
-use conflux_core::{BatchContext, Call, Changes, Container, Index, Origin, Store, Verdict};
+use conflux_core::{BatchContext, Call, Changes, Container, Index, Origin, RoomName, Store, Verdict};
 use serde_json::Value;
 use tokio::time::Instant;
 
@@ -100,12 +100,17 @@ impl Trial {
                 if let Some(AuditRecord { requester, method: AuditedMethod::Whole(method) }) = record {
                     let base = Index(call.index.0 - u64::from(action.is_some()));
                     let again = Call { method, origin: Origin { session: call.session.clone(), number: call.number } };
+                    let own = new.rooms().and_then(|rooms| rooms.room_of_method(&again.method)).cloned();
                     let run = |batch: &BatchContext| {
-                        decide((new, &state), &BatchContext { base, ..*batch }, again, requester).0
+                        decide((new, &state), &BatchContext { base, ..*batch }, again, requester)
                     };
-                    let result = changes.batch().with_context(run);
-                    self.tried += 1;
-                    if matches!(result.outcome, CallOutcome::Rejected | CallOutcome::Failed) {
+                    let ((result, _), reached) = changes.batch().with_context(run);
+                    // An action has had its rooms loaded. Any other room that is missing here may have slept.
+                    let is_missing = |room: &RoomName| new.rooms().is_some_and(|rooms| !rooms.contains(&state, room));
+                    let is_exact = !store.sleeping().may_have_slept(base)
+                        || !reached.iter().chain(own.iter().filter(|_| action.is_none())).any(is_missing);
+                    self.tried += u64::from(is_exact);
+                    if is_exact && matches!(result.outcome, CallOutcome::Rejected | CallOutcome::Failed) {
                         self.refused
                             .extend(describe(running, changes, &call).map(|call| LoggedCall { result, ..call }));
                     }

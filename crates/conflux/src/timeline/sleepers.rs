@@ -1,8 +1,11 @@
 //! Finds the state of a room that slept at some index. Retained states have only the rooms that were awake.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use conflux_core::reach::ROOMS_MAX;
+use conflux_core::room_access::changed_rooms;
 use conflux_core::sleep::{Transition, state_of, unreadable};
 use conflux_core::{Container, Index, RoomError, RoomName};
 use tokio::time::Instant;
@@ -31,28 +34,49 @@ pub(crate) fn room_at<C: Container>(
 }
 
 impl<C: Container> Past<C> {
-    /// Returns `point`, or a point with only `room` if that room slept then. Its state is in the action that next loads
-    /// it, or else in the cold store.
+    /// Calls `run`, which also returns the rooms that it has reached, and again for as long as it has missed one that slept.
+    /// Adds those rooms to `point`.
+    pub(super) fn reaching<T>(
+        &mut self,
+        point: &mut Point<C>,
+        run: impl Fn(&Point<C>) -> (T, Vec<RoomName>),
+    ) -> Result<T, TimelineError> {
+        let mut known = BTreeSet::new();
+        for _ in 0..2 * ROOMS_MAX {
+            let ((result, reached), before) = (run(point), point.state.clone());
+            for room in reached.into_iter().filter(|room| known.insert(room.clone())) {
+                *point = self.with_room(point.clone(), Some(&room))?;
+            }
+            if Arc::ptr_eq(&before, &point.state) {
+                return Ok(result);
+            }
+        }
+        Err(TimelineError::Failed("it reaches other rooms each time that it runs".into()))
+    }
+
+    /// Adds `room` to `point`, if that room slept then. Its state is in the action that next loads it, or else in the cold
+    /// store.
     pub(super) fn with_room(&mut self, point: Point<C>, room: Option<&RoomName>) -> Result<Point<C>, TimelineError> {
         let (now, container) = (self.local.store().all_rooms(), point.container.clone());
         let Some((rooms, room)) = container.rooms().zip(room) else { return Ok(point) };
         if rooms.contains(&point.state, room) || !now.sleeping.may_have_slept(point.index) {
             return Ok(point);
         }
+        let beside = |more: &C::State| Point { state: Arc::new(rooms.merged(&point.state, more)), ..point.clone() };
         let with = |bytes: &Arc<[u8]>| {
             let state = state_of(&*container, &point.state, &[(room.clone(), bytes.clone())]);
-            Ok(Point { state: Arc::new(state.map_err(|why| failed(unreadable(room, why)))?), ..point.clone() })
+            Ok(beside(&state.map_err(|why| failed(unreadable(room, why)))?))
         };
         if let Some(stored) = now.row(room).map_err(failed)?.filter(|stored| stored.index <= point.index) {
             return match (&stored.row, now.earlier(&stored)) {
                 (Some(row), earlier) if earlier.is_none_or(|(upgrade, _)| point.index < upgrade) => with(&row.bytes),
-                _ => Ok(Point { state: now.state_with(Some(room)).map_err(failed)?, ..point }),
+                _ => Ok(beside(&*now.state_with(Some(room)).map_err(failed)?)),
             };
         }
         let (editions, begun, mut at) = (self.local.published.running().editions.clone(), Instant::now(), point.index);
         while at < now.index {
             let actions = self.actions(at, now.index)?;
-            if let Some(next) = actions.iter().find(|it| rooms.room_of_action(&it.action) == Some(room)) {
+            if let Some(next) = actions.iter().find(|it| changed_rooms(rooms, &it.action).any(|it| it == room)) {
                 return match rooms.transition_of(&next.action) {
                     Some(Transition::Load { converted: Some((upgrade, bytes)), .. }) if *upgrade <= point.index => {
                         with(bytes)

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use conflux_core::runtime::Submission;
+use conflux_core::reach;
+use conflux_core::room_access::changed_rooms;
+use conflux_core::runtime::{LiveRun, Liveness, Reader, Submission};
 use conflux_core::{
     BatchContext, Call, CallNumber, Committed, Container, Decision, Index, Origin, Payload, Requester, RoomName,
     SessionId, SharedAction, ViewError, panics,
@@ -41,26 +43,35 @@ fn text_of<C: Container>(container: &C, state: &C::State, room: Option<&RoomName
         .map_err(|error| TimelineError::Failed(format!("the state cannot be written as JSON: {error}")))
 }
 
-/// Runs a method on a copy of `state`, as the leader would. Returns the result and that copy.
+/// The result of a call and, if it has an action, the state after it and the rooms of its parts.
+type Decided<S> = (CallResult, Option<(S, Vec<RoomName>)>);
+
+/// Runs a method on a copy of `state`, as the leader would. Also returns the other rooms that it has reached.
 pub(super) fn decide<C: Container>(
     (container, state): (&C, &C::State),
     context: &BatchContext,
     Call { method, origin }: Call<C::Method>,
     requester: Requester,
-) -> (CallResult, Option<C::State>) {
+) -> (Decided<C::State>, Vec<RoomName>) {
     if let Some(Err(failure)) = requester.caller().map(|_| container.users().allows(&method)) {
-        return (CallResult::failed(&failure), None);
+        return ((CallResult::failed(&failure), None), Vec::new());
     }
     let mut state = state.clone();
-    let decided = container.runtime().decide_calls(&mut state, context, vec![Submission { method, origin, requester }]);
+    let calls = vec![Submission { method, origin, requester }];
+    let (decided, reached) = reach::collect(|| container.runtime().decide_calls(&mut state, context, calls));
+    let mut after = None;
     let result = match decided.decisions.first() {
-        Some(Decision::Action(action)) => return (CallResult::of_action(container, action), Some(state)),
+        Some(Decision::Action(action)) => {
+            let parts = container.rooms().into_iter().flat_map(|rooms| rooms.rooms_of_parts(action));
+            after = Some((state, parts.cloned().collect()));
+            CallResult::of_action(container, action)
+        }
         Some(Decision::Nothing) => CallResult::new(CallOutcome::Nothing, None),
         Some(Decision::Rejected(rejection)) => CallResult::rejected(rejection),
         Some(Decision::Failed(failure)) => CallResult::failed(failure),
         None => CallResult::new(CallOutcome::Failed, Some("the container has stopped".into())),
     };
-    (result, None)
+    ((result, after), reached.into_iter().map(|(_, room)| room).collect())
 }
 
 impl<C: Container> Past<C> {
@@ -225,13 +236,17 @@ impl<C: Container> Past<C> {
 
     pub(super) fn view(&mut self, query: &ViewQuery) -> Result<Viewed, TimelineError> {
         let caller = check_caller(&query.caller, &query.claims)?;
-        let Resolved { point: Point { index, container, state, .. }, room, .. } = self.resolve(&query.at)?;
-        rooms::check_room(&*container, room.as_ref()).map_err(invalid)?;
-        let run = container.users().run_in(room.as_ref(), &query.view, &state, &caller, &query.args);
-        let (outcome, value, reason) = match run
-            .value
-            .and_then(|json| conflux_core::plain_json::from_str(&json).map_err(|it| ViewError::failed(it.to_string())))
-        {
+        let Resolved { mut point, room, .. } = self.resolve(&query.at)?;
+        rooms::check_room(&*point.container, room.as_ref()).map_err(invalid)?;
+        let (index, users, reader) = (point.index, point.container.users(), (Reader::View, &*query.view));
+        let value = self.reaching(&mut point, |point| {
+            let LiveRun { value, rooms, .. } =
+                users.run_live(room.as_ref(), reader, &point.state, &caller, &query.args, Liveness::Once);
+            (value, rooms)
+        })?;
+        let (outcome, value, reason) = match value.and_then(|it| {
+            conflux_core::plain_json::from_str(&it.json()).map_err(|it| ViewError::failed(it.to_string()))
+        }) {
             Ok(value) => ("value", value, None),
             Err(ViewError::Rejected(rejection)) => ("rejected", Value::Null, Some(rejection.to_string())),
             Err(error) => ("failed", Value::Null, Some(error.to_string())),
@@ -244,38 +259,57 @@ impl<C: Container> Past<C> {
         if caller.is_none() && !query.claims.is_empty() {
             return Err(invalid("claims belong to a user: also name the caller"));
         }
-        let Resolved { point: Point { index, container, state, stamps }, room, .. } = self.resolve(&query.at)?;
+        let Resolved { mut point, room, .. } = self.resolve(&query.at)?;
+        let (index, container, stamps) = (point.index, point.container.clone(), point.stamps);
         let method = method_in(&*container, room.as_ref(), &query.method, query.args.clone()).map_err(invalid)?;
-        let node = &self.core.node;
+        let node = self.core.node.clone();
         let session = SessionId { node: node.me().name.clone(), incarnation: node.me().incarnation, number: 0 };
         let call = Call { method, origin: Origin { session, number: CallNumber(1) } };
         let context = BatchContext { base: index, stamps, seed: stamps.elapsed.as_nanos() as u64 };
-        let text = |state| text_of(&*container, state, room.as_ref());
+        let awake = container.rooms().map_or(0, |rooms| rooms.count(&point.state));
+        let (mut result, after) = self.reaching(&mut point, |point| {
+            decide((&*container, &point.state), &context, call.clone(), caller.clone().into())
+        })?;
+        let parts = after.as_ref().map_or(&[][..], |(_, parts)| parts);
         let (rooms_max, bytes_max) = (node.options.settings.rooms_max(), node.options.settings.room_bytes_max());
-        let refusal = match container.rooms().zip(room.as_ref()).filter(|_| caller.is_some()) {
-            Some((rooms, room)) if rooms.contains(&state, room) => {
-                (text(&state)?.len() > bytes_max).then(|| room_too_large(room, bytes_max))
+        let mut count = awake.saturating_add(node.published.news_now().rooms_asleep.try_into().unwrap_or(usize::MAX));
+        let limited = room.iter().chain(parts.iter().filter(|it| Some(*it) != room.as_ref()));
+        for room in limited.filter(|_| caller.is_some()) {
+            let refusal = if container.rooms().is_some_and(|rooms| rooms.contains(&point.state, room)) {
+                (text_of(&*container, &point.state, Some(room))?.len() > bytes_max)
+                    .then(|| room_too_large(room, bytes_max))
+            } else {
+                count += 1;
+                (count > rooms_max).then(|| too_many_rooms(rooms_max))
+            };
+            if refusal.is_some() {
+                result = CallResult::new(CallOutcome::Failed, refusal);
+                break;
             }
-            Some((rooms, _)) => {
-                let asleep = usize::try_from(node.published.news_now().rooms_asleep).unwrap_or(usize::MAX);
-                (rooms.count(&state).saturating_add(asleep) >= rooms_max).then(|| too_many_rooms(rooms_max))
+        }
+        let text = |state: &C::State| {
+            let entry =
+                |room: &RoomName| Ok(format!("{}:{}", Value::from(&**room), text_of(&*container, state, Some(room))?));
+            match parts {
+                [] => text_of(&*container, state, room.as_ref()),
+                _ => Ok(format!("{{{}}}", parts.iter().map(entry).collect::<Result<Vec<_>, _>>()?.join(","))),
             }
-            None => None,
-        };
-        let (result, after) = match refusal {
-            Some(_) => (CallResult::new(CallOutcome::Failed, refusal), None),
-            None => decide((&*container, &state), &context, call, caller.into()),
         };
         let differences = match &after {
-            Some(after) => differences(&text(&state)?, &text(after)?),
-            None => Vec::new(),
+            Some((after, _)) if result.outcome == CallOutcome::Action => {
+                differences(&text(&point.state)?, &text(after)?)
+            }
+            _ => Vec::new(),
         };
-        Ok(DryRun { index, result, differences, history: self.reach() })
+        let changed_rooms = parts.iter().filter(|_| result.action.is_some()).map(ToString::to_string).collect();
+        Ok(DryRun { index, result, differences, changed_rooms, history: self.reach() })
     }
 }
 
-/// Returns whether an action belongs to another room than `room`.
+/// Returns whether an action concerns only other rooms than `room`.
 fn is_elsewhere<C: Container>(container: &C, action: &Committed<C>, room: Option<&str>) -> bool {
-    let its_room = container.rooms().and_then(|rooms| rooms.room_of_action(&action.action));
-    its_room.zip(room).is_some_and(|(its_room, room)| **its_room != *room)
+    container
+        .rooms()
+        .zip(room)
+        .is_some_and(|(rooms, room)| changed_rooms(rooms, &action.action).all(|it| **it != *room))
 }

@@ -1,5 +1,6 @@
 //! Integration tests of real nodes through the public API. They share one binary, so that common code is built once.
 
+mod across;
 mod after;
 mod backlog;
 mod batching;

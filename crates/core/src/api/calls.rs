@@ -73,7 +73,10 @@ impl BatchContext {
     /// Returns the context for deciding the `nth` call of the batch.
     #[must_use]
     pub fn deciding<'a>(&self, nth: usize, index: Index, origin: &'a Origin) -> Context<'a> {
-        Context::of(index, self.stamps, (&origin.session, origin.number), Seed::of(self.seed, nth, Stream::Decide))
+        let seed = Seed::of(self.seed, nth, Stream::Decide);
+        let mut context = Context::of(index, self.stamps, (&origin.session, origin.number), seed);
+        context.nth = nth;
+        context
     }
 
     /// Returns the context for reducing the action of the `nth` call of the batch.

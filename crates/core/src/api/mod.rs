@@ -8,6 +8,7 @@ pub mod container;
 pub(crate) mod effects;
 pub mod hints;
 pub(crate) mod live_view;
+pub(crate) mod reach;
 #[doc(hidden)]
 pub mod reason;
 pub mod reject;
@@ -18,5 +19,6 @@ pub mod runtime;
 pub mod shared;
 pub(crate) mod signals;
 pub(crate) mod users;
+pub(crate) mod viewer;
 pub mod wake;
 pub mod wrapper;

@@ -50,8 +50,8 @@ pub fn without_mark(saved: &[u8], has_rooms: bool) -> Result<&[u8], PayloadError
 /// [`Container::rooms`](crate::Container::rooms). Its methods are internal, and may change in any release.
 ///
 /// Only an action creates a room, from the initial state. The JSON of the state is an object of all rooms by name. The
-/// JSON of an action is `{"room", "action"}`, or has `"removed"`, `"asleep"` or `"loaded"` in place of `"action"`. The state holds
-/// only the rooms that are awake.
+/// JSON of an action is `{"room", "action"}`, or has `"removed"`, `"asleep"` or `"loaded"` in place of `"action"`. An action that
+/// changes several rooms has `"parts"` there, a list of ordinary actions. The state holds only the rooms that are awake.
 pub trait RoomAccess<S, M, A>: Agendas<S, M> + Send + Sync {
     /// Returns the kinds of room. Empty if all rooms have the same container.
     #[doc(hidden)]
@@ -68,9 +68,13 @@ pub trait RoomAccess<S, M, A>: Agendas<S, M> + Send + Sync {
     #[doc(hidden)]
     fn room_of_method<'a>(&self, method: &'a M) -> Option<&'a RoomName>;
 
-    /// Returns the room that an action changes.
+    /// Returns the room of the call that has made an action. See [`changed_rooms`] for the rooms that it changes.
     #[doc(hidden)]
     fn room_of_action<'a>(&self, action: &'a A) -> Option<&'a RoomName>;
+
+    /// Returns the rooms of an action's parts. It has none if it changes only the room of its call.
+    #[doc(hidden)]
+    fn rooms_of_parts<'a>(&self, action: &'a A) -> Vec<&'a RoomName>;
 
     /// Assigns a call to a room.
     #[doc(hidden)]
@@ -95,6 +99,10 @@ pub trait RoomAccess<S, M, A>: Agendas<S, M> + Send + Sync {
     /// Checks the invariant of one room. Returns `None` if it can only be checked for all rooms together.
     #[doc(hidden)]
     fn invariant_in(&self, state: &S, room: &RoomName) -> Option<Result<(), String>>;
+
+    /// Checks the application's invariant over all rooms. `state` must also have the rooms that sleep.
+    #[doc(hidden)]
+    fn invariant_of_all(&self, state: &S) -> Result<(), String>;
 
     /// Returns the nesting depth of one room, capped at `levels_max + 1`, or 0 if it does not exist. Returns `None` if only
     /// all rooms together can be measured.
@@ -122,6 +130,10 @@ pub trait RoomAccess<S, M, A>: Agendas<S, M> + Send + Sync {
     #[doc(hidden)]
     fn state_of(&self, like: &S, rooms: &[(RoomName, Arc<[u8]>)]) -> Result<S, PayloadError>;
 
+    /// Returns a copy of `state` that also has the rooms of `more`.
+    #[doc(hidden)]
+    fn merged(&self, state: &S, more: &S) -> S;
+
     /// Returns the action that puts a room to sleep or loads it.
     #[doc(hidden)]
     fn transition(&self, room: &RoomName, transition: Transition) -> A;
@@ -129,4 +141,13 @@ pub trait RoomAccess<S, M, A>: Agendas<S, M> + Send + Sync {
     /// Returns the argument of [`transition`](Self::transition), if that function made the action.
     #[doc(hidden)]
     fn transition_of<'a>(&self, action: &'a A) -> Option<&'a Transition>;
+}
+
+/// Returns the rooms that an action changes, puts to sleep or loads.
+pub fn changed_rooms<'a, S, M, A>(
+    rooms: &dyn RoomAccess<S, M, A>,
+    action: &'a A,
+) -> impl Iterator<Item = &'a RoomName> + use<'a, S, M, A> {
+    let parts = rooms.rooms_of_parts(action);
+    rooms.room_of_action(action).filter(|_| parts.is_empty()).into_iter().chain(parts)
 }

@@ -1,8 +1,6 @@
 //! Access rules for end users: the methods that they may call, and the views that they may see. A view is a function
 //! that computes the part of the state that one user may see.
 
-use std::cell::Cell;
-use std::panic::UnwindSafe;
 use std::sync::Arc;
 
 use serde::Serialize;
@@ -10,11 +8,13 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::api::live_view::{Liveness, Reads, ViewValue};
+use crate::api::reach::{Find, Others};
 use crate::api::reason::{INTERNAL, NO_SIGNAL, NO_VIEW, VIEW_TOO_LARGE};
 use crate::api::reject::Reject;
 use crate::api::room_access::NEEDS_ROOM;
 use crate::api::room_kind::{self, RoomKind};
 use crate::api::signals::{self, Reader};
+use crate::api::viewer::Viewer;
 use crate::base::caller::Caller;
 use crate::base::failure::Failure;
 use crate::base::panics;
@@ -28,7 +28,8 @@ type Predicate<M> = Arc<dyn Fn(&M) -> bool + Send + Sync>;
 type View<S> = Arc<dyn Fn(&S, &Viewer<'_>, &[Value]) -> Result<ViewValue, ViewError> + Send + Sync>;
 type Freshness<S> = Arc<dyn Fn(&S, Option<&RoomName>, &Reads) -> bool + Send + Sync>;
 type HasSignal = Arc<dyn Fn(Option<&RoomName>, &str) -> bool + Send + Sync>;
-type Disguise<S> = Arc<dyn Fn(&S, &Caller, &mut Random) -> Result<S, Failure> + Send + Sync>;
+/// Takes the state to change, and the real one. They differ once another kind of room has been disguised.
+type Disguise<S> = Arc<dyn Fn([&S; 2], &Viewer<'_>, &mut Random) -> Result<S, Failure> + Send + Sync>;
 
 /// The methods that end users may call, and the parts of the state that they may see, for a container with state `S`
 /// and methods `M`. See [`Container::users`](crate::Container::users).
@@ -61,54 +62,6 @@ impl<S, M> Clone for Users<S, M> {
             is_revealing: self.is_revealing.clone(),
             without_arguments: self.without_arguments.clone(),
         }
-    }
-}
-
-/// Gives a view function access to the user who requested it, and records whether the function used that access.
-pub struct Viewer<'a> {
-    caller: &'a Caller,
-    room: Option<&'a RoomName>,
-    was_read: Cell<bool>,
-    liveness: Liveness<'a>,
-    reads: Cell<Option<Reads>>,
-}
-
-// Released programs may rely on this. A panic cannot leave the fields half changed.
-impl UnwindSafe for Viewer<'_> {}
-
-impl<'a> Viewer<'a> {
-    /// Returns the user. A view that does not call this runs only once for all users who pass the same arguments.
-    #[must_use]
-    pub fn caller(&self) -> &'a Caller {
-        self.was_read.set(true);
-        self.caller
-    }
-
-    /// Returns the room that is viewed, or `None` outside of [`Rooms`](crate::Rooms).
-    #[must_use]
-    pub fn room(&self) -> Option<&'a RoomName> {
-        self.room
-    }
-
-    /// Returns the user without recording the access. A script runtime that uses this must call
-    /// [`caller`](Self::caller) afterwards if the view did read the user.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn peek(&self) -> &'a Caller {
-        self.caller
-    }
-
-    /// Returns whether the view stays open.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn liveness(&self) -> Liveness<'a> {
-        self.liveness
-    }
-
-    /// Records everything that this run has read of the state. See [`Users::skipping`].
-    #[doc(hidden)]
-    pub fn record(&self, reads: Reads) {
-        self.reads.set(Some(reads));
     }
 }
 
@@ -155,6 +108,16 @@ pub struct LiveRun {
     pub is_shared: bool,
     /// The inputs of the run, if the runtime records them. A failed run has none.
     pub trace: Option<Trace>,
+    /// The other rooms that the view has read, even if it then rejected or failed.
+    pub rooms: Vec<RoomName>,
+    /// Whether the result is void, because one of `rooms` must first be read from the disk.
+    pub is_trial: bool,
+}
+
+impl From<ViewError> for LiveRun {
+    fn from(error: ViewError) -> LiveRun {
+        LiveRun { value: Err(error), is_shared: false, trace: None, rooms: Vec::new(), is_trial: false }
+    }
 }
 
 /// The inputs on which the result of a view depends, apart from its arguments.
@@ -312,15 +275,23 @@ impl<S: 'static, M: 'static> Users<S, M> {
     /// the user must not know is changed at random. The user's views and rejections must be the same on both states.
     #[must_use]
     pub fn disguise(self, disguise: impl Fn(&S, &Caller, &mut Random) -> S + Send + Sync + 'static) -> Self {
-        self.try_disguise(move |state, caller, random| Ok(disguise(state, caller, random)))
+        self.disguise_in(move |state, viewer, random| disguise(state, viewer.caller(), random))
     }
 
-    /// Like [`disguise`](Self::disguise), for a runtime that reports failures without panicking.
+    /// Like [`disguise`](Self::disguise), for a room whose secrets depend on its name or on other rooms. The viewer
+    /// [reads](Viewer::read) their real states.
+    #[must_use]
+    pub fn disguise_in(self, disguise: impl Fn(&S, &Viewer<'_>, &mut Random) -> S + Send + Sync + 'static) -> Self {
+        self.try_disguise(move |[state, _], viewer, random| Ok(disguise(state, viewer, random)))
+    }
+
+    /// Like [`disguise`](Self::disguise), for a runtime that reports failures without panicking. It gets the state to
+    /// change, and the real one.
     #[doc(hidden)]
     #[must_use]
     pub fn try_disguise(
         self,
-        disguise: impl Fn(&S, &Caller, &mut Random) -> Result<S, Failure> + Send + Sync + 'static,
+        disguise: impl Fn([&S; 2], &Viewer<'_>, &mut Random) -> Result<S, Failure> + Send + Sync + 'static,
     ) -> Self {
         Users { disguise: Some(Arc::new(disguise)), ..self }
     }
@@ -414,7 +385,7 @@ impl<S: 'static, M: 'static> Users<S, M> {
         arguments: &[Value],
         liveness: Liveness<'_>,
     ) -> LiveRun {
-        let viewer = Viewer { caller, room, was_read: Cell::new(false), liveness, reads: Cell::new(None) };
+        let viewer = Viewer::new(caller, room, liveness);
         let run = |name, arguments: &[Value]| match self.find(reader, name) {
             Some(read) => panics::caught(reader.subject(), || read(state, &viewer, arguments))
                 .unwrap_or_else(|failure| Err(ViewError::Failed(failure))),
@@ -441,6 +412,8 @@ impl<S: 'static, M: 'static> Users<S, M> {
             value,
             is_shared,
             trace: reads.map(|reads| Trace { reads, caller: (!is_shared).then(|| caller.clone()) }),
+            rooms: viewer.reached.take(),
+            is_trial: false,
         }
     }
 
@@ -491,7 +464,7 @@ impl<S: 'static, M: 'static> Users<S, M> {
             is_unchanged.is_some_and(|is_unchanged| is_unchanged(state, room, reads))
         });
         users.disguise = all.rules.iter().filter_map(|rules| rules.disguise.clone()).reduce(|first, second| {
-            Arc::new(move |state, caller, random| second(&first(state, caller, random)?, caller, random))
+            Arc::new(move |states, viewer, random| second([&first(states, viewer, random)?, states[1]], viewer, random))
         });
         users
     }
@@ -501,7 +474,8 @@ impl<S: 'static, M: 'static> Users<S, M> {
     #[doc(hidden)]
     pub fn disguised(&self, state: &S, caller: &Caller, random: &mut Random) -> Option<Result<S, Failure>> {
         let disguise = self.disguise.as_ref()?;
-        Some(panics::caught("disguise", || disguise(state, caller, random)).flatten())
+        let viewer = Viewer::new(caller, None, Liveness::Once);
+        Some(panics::caught("disguise", || disguise([state, state], &viewer, random)).flatten())
     }
 
     /// Returns whether a method is exempt from the simulation's check for leaked secrets.
@@ -512,14 +486,17 @@ impl<S: 'static, M: 'static> Users<S, M> {
     }
 
     /// Converts the rules for a wrapper with other types. `state` returns the inner state that a view sees. `disguise`
-    /// applies its argument to each inner state. `method` returns `None` for a method that the inner container does not
+    /// applies its argument to each inner state, with the name of its room if the wrapper adds rooms. `method` returns `None` for a method that the inner container does not
     /// have, which is then not public.
     #[doc(hidden)]
     #[must_use]
     pub fn wrapped<T: 'static, N: 'static>(
         self,
         state: impl for<'a> Fn(&'a T, Option<&RoomName>) -> Result<&'a S, Failure> + Copy + Send + Sync + 'static,
-        disguise: impl Fn(&T, &mut dyn FnMut(&S) -> Result<S, Failure>) -> Result<T, Failure> + Send + Sync + 'static,
+        disguise: impl Fn(&T, &mut dyn FnMut(&S, Option<&RoomName>) -> Result<S, Failure>) -> Result<T, Failure>
+        + Send
+        + Sync
+        + 'static,
         method: fn(&N) -> Option<M>,
     ) -> Users<T, N> {
         let predicate =
@@ -533,7 +510,9 @@ impl<S: 'static, M: 'static> Users<S, M> {
             Arc::new(move |outer, room, reads| state(outer, room).is_ok_and(|state| inner(state, room, reads)))
         };
         let disguise = |inner: Disguise<S>| -> Disguise<T> {
-            Arc::new(move |outer, caller, random| disguise(outer, &mut |state| inner(state, caller, random)))
+            Arc::new(move |[outer, _], viewer, random| {
+                disguise(outer, &mut |state, room| inner([state, state], &viewer.in_room(room), random))
+            })
         };
         Users {
             is_public: self.is_public.map(predicate),
@@ -545,6 +524,24 @@ impl<S: 'static, M: 'static> Users<S, M> {
             is_revealing: self.is_revealing.map(predicate),
             without_arguments: self.without_arguments,
         }
+    }
+}
+
+impl<S: Sync + 'static, M: 'static> Users<S, M> {
+    /// Lets the views, the signals, the audience and `disguise` read the rooms of the state.
+    pub(crate) fn reading(mut self, find: Find<S>) -> Self {
+        for (_, _, read) in &mut self.readers {
+            let inner = read.clone();
+            *read = Arc::new(move |state, viewer, arguments| {
+                viewer.reading(&Others::new(state, find, viewer.room, None), |viewer| inner(state, viewer, arguments))
+            });
+        }
+        self.disguise = self.disguise.map(|inner| -> Disguise<S> {
+            Arc::new(move |states, viewer, random| {
+                viewer.reading(&Others::new(states[1], find, None, None), |viewer| inner(states, viewer, random))
+            })
+        });
+        self
     }
 }
 

@@ -111,6 +111,22 @@ pub enum Bug {
     ReadOutlivesSleep,
     /// The leader logs an action of a sleeping room that it has only tried, without loading the room.
     TrialKeepsAction,
+    /// A view does not run again when a room that it has read changes.
+    ViewIgnoresReads,
+    /// A shared result of a view is kept after a room that it has read has changed.
+    CacheIgnoresReads,
+    /// A view takes a sleeping room that it reads for one that does not exist.
+    ViewMissesSleepers,
+    /// The parts of one action draw the same random numbers.
+    PartsShareRandomness,
+    /// The leader keeps a run that has taken a sleeping room for one that does not exist.
+    ReachMissesSleepers,
+    /// The leader keeps a run that has reached a room whose timer was due.
+    ReachSkipsTimers,
+    /// The leader makes a call for a room after another room's call in the same batch has changed it.
+    OwnCallAfterChange,
+    /// A script keeps the first part of an action when the reducer of a later part is stopped.
+    FirstPartStays,
     /// A node never compacts its log, which therefore grows without a bound.
     LogIsNeverCompacted,
     /// A node never repairs its damaged cold store.
@@ -121,7 +137,7 @@ pub enum Bug {
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 52] = [
+    pub const ALL: [Bug; 60] = [
         Bug::NoChainCheck,
         Bug::SessionsLostInSnapshot,
         Bug::SessionsExpireByLocalClock,
@@ -171,6 +187,14 @@ impl Bug {
         Bug::UnreadMeansMissing,
         Bug::ReadOutlivesSleep,
         Bug::TrialKeepsAction,
+        Bug::ViewIgnoresReads,
+        Bug::CacheIgnoresReads,
+        Bug::ViewMissesSleepers,
+        Bug::PartsShareRandomness,
+        Bug::ReachMissesSleepers,
+        Bug::ReachSkipsTimers,
+        Bug::OwnCallAfterChange,
+        Bug::FirstPartStays,
         Bug::LogIsNeverCompacted,
         Bug::DamageStays,
         Bug::AddressNeverPays,

@@ -7,6 +7,7 @@ use serde_json::{Map, Value};
 
 use crate::base::codec::{CodecError, Reader, Writer};
 use crate::base::failure::Failure;
+use crate::base::reach::Trial;
 
 /// The maximum length of a caller's id, in bytes.
 const ID_BYTES_MAX: usize = 512;
@@ -175,6 +176,8 @@ pub struct UserCall {
     pub source: CallSource,
     /// Set by the leader, and never encoded.
     pub refusal: Option<Refusal>,
+    /// Set by the leader if it has discarded a run of the call, and never encoded.
+    pub trial: Option<Box<Trial>>,
 }
 
 impl UserCall {
@@ -216,7 +219,7 @@ impl UserCall {
             (2, None) => CallSource::RoomEffect,
             (hash, _) => CallSource::of_hash(hash),
         };
-        Ok(UserCall { requester: caller.into(), oldest_open, source, refusal: None })
+        Ok(UserCall { requester: caller.into(), oldest_open, source, ..UserCall::default() })
     }
 }
 

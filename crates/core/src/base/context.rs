@@ -1,5 +1,6 @@
 //! The deterministic inputs of methods and reducers: the action's index, the time, the calling node and randomness.
 
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::LazyLock;
 use std::time::Duration;
 
@@ -7,6 +8,7 @@ use crate::base::caller::Caller;
 use crate::base::ids::{CallNumber, Incarnation, Index, NodeName, SessionId};
 pub use crate::base::random::Random;
 use crate::base::random::Seed;
+use crate::base::reach::OtherRooms;
 use crate::base::room::RoomName;
 
 /// The two clocks of a batch, fixed before its methods run.
@@ -46,7 +48,15 @@ pub struct Context<'a> {
     seed: Seed,
     caller: Option<&'a Caller>,
     room: Option<&'a RoomName>,
+    /// The position of the call in its batch, and that of the method or the part in the call.
+    pub(crate) nth: usize,
+    pub(crate) part: usize,
+    pub(crate) others: Option<&'a dyn OtherRooms>,
 }
+
+// Released programs may rely on these. A panic fails the call, which discards everything that `others` has collected.
+impl UnwindSafe for Context<'_> {}
+impl RefUnwindSafe for Context<'_> {}
 
 impl Context<'static> {
     /// Returns a context for unit tests of a container: index 1, node `a`, and both clocks at zero.
@@ -74,7 +84,7 @@ impl<'a> Context<'a> {
     }
 
     pub(crate) fn of(index: Index, stamps: Stamps, (session, number): (&'a SessionId, CallNumber), seed: Seed) -> Self {
-        Context { index, stamps, session, number, seed, caller: None, room: None }
+        Context { index, stamps, session, number, seed, caller: None, room: None, nth: 0, part: 0, others: None }
     }
 
     /// Returns this context with a different index.
@@ -117,6 +127,11 @@ impl<'a> Context<'a> {
     #[must_use]
     pub fn with_room(self, room: impl Into<Option<&'a RoomName>>) -> Self {
         Context { room: room.into(), ..self }
+    }
+
+    /// Returns the context for one of the methods of a call in rooms.
+    pub(crate) fn of_method(self, room: &'a RoomName, part: usize, others: &'a dyn OtherRooms) -> Self {
+        Context { room: Some(room), part, others: Some(others), ..self }
     }
 
     /// Returns the room of the call. Returns `None` outside of [`Rooms`](crate::Rooms), and always in a reducer.
@@ -163,7 +178,7 @@ impl<'a> Context<'a> {
     /// cryptographic, so its values cannot be predicted from earlier ones.
     #[must_use]
     pub fn random(&self) -> Random {
-        self.seed.stream()
+        self.seed.stream().of_part(self.part)
     }
 
     /// Returns the first [UUID](Random::uuid) of this call's random stream, the same each time. For several UUIDs, call

@@ -1,10 +1,12 @@
 //! Random streams that are equal on all replicas.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::fmt;
 
 use chacha20::ChaCha20Rng;
 use chacha20::rand_core::{Rng, SeedableRng};
+
+use crate::base::bugs::{self, Bug};
 
 /// The secret from which the calls of one batch draw their random numbers.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -20,6 +22,8 @@ thread_local! {
     /// The seed and random key of the batch running on this thread. This is a thread-local because a new field would
     /// break the public `BatchContext`, which is all that wrapper containers pass on.
     static RUNNING: Cell<Option<(u64, RandomKey)>> = const { Cell::new(None) };
+    /// See [`with_kept_seeds`].
+    static KEPT: RefCell<Vec<(usize, MethodSeed)>> = const { RefCell::new(Vec::new()) };
 }
 
 impl RandomKey {
@@ -48,6 +52,45 @@ pub(crate) fn scope<R>(seed: u64, key: Option<RandomKey>, work: impl FnOnce() ->
     work()
 }
 
+/// The source of a method's random numbers: a batch, and the position of the call in it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MethodSeed {
+    /// The batch's seed.
+    pub seed: u64,
+    /// The batch's key.
+    pub key: Option<RandomKey>,
+    /// The position.
+    pub nth: usize,
+}
+
+/// Runs `work`. Meanwhile, the methods at the given positions of a batch draw from these seeds, which must be sorted by their
+/// positions. The log does not record that, because only the leader runs methods.
+pub fn with_kept_seeds<R>(seeds: Vec<(usize, MethodSeed)>, work: impl FnOnce() -> R) -> R {
+    struct Restore(Vec<(usize, MethodSeed)>);
+    impl Drop for Restore {
+        fn drop(&mut self) {
+            KEPT.set(std::mem::take(&mut self.0));
+        }
+    }
+    let _restore = Restore(KEPT.replace(seeds));
+    work()
+}
+
+/// Returns the seeds of an enclosing [`with_kept_seeds`].
+#[must_use]
+pub fn kept_seeds() -> Vec<(usize, MethodSeed)> {
+    KEPT.with_borrow(Vec::clone)
+}
+
+impl MethodSeed {
+    /// Returns the seed of the `nth` call of the batch that runs on this thread.
+    #[inline]
+    pub(crate) fn of(seed: u64, nth: usize) -> MethodSeed {
+        let kept = KEPT.with_borrow(|kept| Some(kept[kept.binary_search_by_key(&nth, |(at, _)| *at).ok()?].1));
+        kept.unwrap_or_else(|| MethodSeed { seed, key: RandomKey::in_scope(seed), nth })
+    }
+}
+
 /// The value from which one random stream is generated.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Seed {
@@ -59,9 +102,13 @@ pub(crate) enum Seed {
 impl Seed {
     /// Returns the seed of the method's or the reducer's random stream for the `nth` call of a batch.
     pub(crate) fn of(batch_seed: u64, nth: usize, stream: Stream) -> Seed {
-        match RandomKey::in_scope(batch_seed) {
+        let MethodSeed { seed, key, nth } = match stream {
+            Stream::Decide => MethodSeed::of(batch_seed, nth),
+            Stream::Reduce => MethodSeed { seed: batch_seed, key: RandomKey::in_scope(batch_seed), nth },
+        };
+        match key {
             Some(key) => Seed::Keyed(key, nth as u64 * 2 + stream as u64),
-            None => Seed::Plain(stream_seed(batch_seed, nth as u64, stream)),
+            None => Seed::Plain(stream_seed(seed, nth as u64, stream)),
         }
     }
 
@@ -105,6 +152,18 @@ impl Random {
     #[must_use]
     pub fn new(seed: u64) -> Self {
         Random(Generator::SplitMix(seed))
+    }
+
+    /// Converts the unused stream of a call to that of its `nth` method or part. `random.js` numbers them in the same way.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_part(mut self, nth: usize) -> Random {
+        match &mut self.0 {
+            _ if nth == 0 || bugs::is(Bug::PartsShareRandomness) => {}
+            Generator::SplitMix(state) => *state = stream_seed(*state, nth as u64, Stream::Decide),
+            Generator::ChaCha(generator) => generator.set_stream(generator.get_stream() + ((nth as u64) << 21)),
+        }
+        self
     }
 
     /// 64 random bits.

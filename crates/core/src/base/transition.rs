@@ -10,12 +10,14 @@ use crate::base::ids::Index;
 use crate::base::payload_error::PayloadError;
 use crate::base::room::{ROOM_MARK, RoomName};
 
-/// Starts an encoded [`Transition`]. It is the prefix of a room with an empty name, which no other action has.
-const MARK: [u8; 2] = [ROOM_MARK, 0];
+/// Starts an encoded [`Transition`], or an action with [parts](super::parts). It is the prefix of a room with an empty name,
+/// which no other action has.
+pub(super) const MARK: [u8; 2] = [ROOM_MARK, 0];
 
 const SLEEP: u8 = 0;
 const LOAD: u8 = 1;
 const LOAD_CONVERTED: u8 = 2;
+pub(super) const PARTS: u8 = 3;
 
 /// The clock by which a timer is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -10,6 +10,7 @@
 use std::collections::BTreeSet;
 
 use crate::api::container::{Container, Decision};
+use crate::api::room_access::changed_rooms;
 use crate::base::panics;
 use crate::base::room::RoomName;
 use crate::value::payload::Payload;
@@ -102,7 +103,7 @@ impl Nesting {
         for decision in decisions {
             let Decision::Action(action) = decision else { continue };
             let own = if self.are_actions_endless { extent(action, usize::MAX) } else { None };
-            self.changed.extend(container.rooms().and_then(|rooms| rooms.room_of_action(action)).cloned());
+            self.changed.extend(container.rooms().into_iter().flat_map(|rooms| changed_rooms(rooms, action)).cloned());
             self.added += LEVELS_AN_ACTION + own.map_or(0, |(levels, _)| levels);
         }
         let is_due = self.levels + self.added > LEVELS_MAX || self.values <= VALUES_ALWAYS;

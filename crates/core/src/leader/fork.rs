@@ -9,6 +9,7 @@ use crate::api::addressing::method_in;
 use crate::api::calls::Submission;
 use crate::api::container::{BatchContext, Container, Decided, Decision};
 use crate::api::hints;
+use crate::api::room_access::changed_rooms;
 use crate::api::room_kind::NO_KIND;
 use crate::api::users::Users;
 use crate::api::wake::Wake;
@@ -20,6 +21,8 @@ use crate::base::failure::Failure;
 use crate::base::ids::{
     BatchId, CallNumber, Incarnation, NODE_NAME_BYTES_MAX, NodeName, REQUEST_ID_BYTES_MAX, SessionId, SessionKey,
 };
+use crate::base::reach::{self, MethodSeed};
+use crate::base::room::RoomName;
 use crate::base::{panics, random};
 use crate::leader::depth_guard::{LEVELS_MAX, Nesting};
 use crate::log::batch::{Audit, Batch, ChosenId, ELAPSED_MAX, Header, Record, Verdict};
@@ -118,6 +121,20 @@ pub type FirstTries = BTreeMap<(SessionKey, CallNumber), Duration>;
 /// The requester of each call that is not a plain operator's call, by session and call number: see [`Fork::batch_of_users`].
 #[doc(hidden)]
 pub type UserCalls = BTreeMap<(SessionKey, CallNumber), UserCall>;
+
+/// One call of a batch in which some call has reached another room.
+#[doc(hidden)]
+#[derive(Clone, Debug)]
+pub struct Ran {
+    /// The call's session and number.
+    pub call: (SessionKey, CallNumber),
+    /// The source of its methods' random numbers.
+    pub seed: MethodSeed,
+    /// The other rooms that it has reached.
+    pub reached: Vec<RoomName>,
+    /// The rooms that its action changes.
+    pub changed: Vec<RoomName>,
+}
 
 /// Retention limits for sessions and request ids. Only the leader's limits apply, because expiry is recorded in the
 /// log.
@@ -309,12 +326,26 @@ impl<C: Container> Fork<C> {
         compare: bool,
     ) -> Result<Option<Batch<C>>, Halt> {
         let stamps = self.stamps_for_tries(stamps, users.0);
-        let sweep = self.store.sessions.sweep(stamps.elapsed, self.retention.session, self.retention.chosen_id);
-        if let Some(sweep) = &sweep {
-            // Sweep first, so that requests are checked against the swept table. Applying it again later is a no-op.
-            self.store.sessions.change(sweep, stamps.elapsed).expect("a sweep contradicts nothing");
-        }
-        let records = self.records(stamps, seed, requests, users, sweep);
+        let sweep = self.sweep(stamps);
+        let (records, _) = self.records(stamps, seed, requests, users, sweep);
+        self.finish((counter, stamps, seed), records, compare)
+    }
+
+    /// Expires the sessions and request ids that are due, and returns the record that must begin the next batch.
+    pub(crate) fn sweep(&mut self, stamps: Stamps) -> Option<Record<C>> {
+        let sweep = self.store.sessions.sweep(stamps.elapsed, self.retention.session, self.retention.chosen_id)?;
+        // Sweep first, so that requests are checked against the swept table. Applying it again later is a no-op.
+        self.store.sessions.change(&sweep, stamps.elapsed).expect("a sweep contradicts nothing");
+        Some(sweep)
+    }
+
+    /// Builds the batch of `records`, whose actions the state already has.
+    pub(crate) fn finish(
+        &mut self,
+        (counter, stamps, seed): (u64, Stamps, u64),
+        records: Vec<Record<C>>,
+        compare: bool,
+    ) -> Result<Option<Batch<C>>, Halt> {
         if records.is_empty() && !compare {
             return Ok(None);
         }
@@ -332,7 +363,8 @@ impl<C: Container> Fork<C> {
         stamps
     }
 
-    /// Decides the requests, and returns the records of their batch. Changes the state, but not the rest of the store.
+    /// Decides the requests, and returns the records of their batch. Changes the state, but not the rest of the store. If a
+    /// call has reached another room, also describes the calls.
     pub(crate) fn records(
         &mut self,
         stamps: Stamps,
@@ -340,22 +372,54 @@ impl<C: Container> Fork<C> {
         requests: Vec<Request<C>>,
         (first_tries, user_calls): (&FirstTries, &UserCalls),
         sweep: Option<Record<C>>,
-    ) -> Vec<Record<C>> {
+    ) -> (Vec<Record<C>>, Vec<Ran>) {
         assert!(!self.damaged, "a damaged fork is thrown away");
-        let Admitted { roster, opens, calls, open, mut records } = self.admit(requests, first_tries, user_calls);
-        let context = BatchContext { base: self.store.index, stamps, seed };
+        let Admitted { roster, opens, calls, seeds, open, mut records } = self.admit(requests, first_tries, user_calls);
+        let (context, mut ran) = (BatchContext { base: self.store.index, stamps, seed }, Vec::new());
         if !calls.is_empty() {
             let key = self.addendum.as_ref().map(|addendum| addendum.key);
-            let decided = random::scope(seed, key, || self.decide(&context, calls));
-            if let Some(first) = open.get(decided.decisions.len()) {
-                // The container stopped before this call.
-                records.truncate(*first);
-            }
-            decide(&mut records, &open, decided.decisions);
+            let run = || {
+                let (Decided { decisions, .. }, reached) = reach::collect(|| self.decide(&context, calls));
+                let count = decisions.len();
+                if let Some(first) = open.get(count) {
+                    // The container stopped before this call.
+                    records.truncate(*first);
+                }
+                decide(&mut records, &open, decisions);
+                if reached.is_empty() { Vec::new() } else { self.describe(seed, (&records, &open[..count]), reached) }
+            };
+            ran = random::scope(seed, key, || reach::with_kept_seeds(seeds, run));
         }
         let first = sweep.into_iter().chain(roster.map(Record::Roster)).chain(opens.into_iter().map(Record::Open));
         records.splice(0..0, first);
-        records
+        (records, ran)
+    }
+
+    /// Describes the calls whose records are at the positions `open`.
+    fn describe(
+        &self,
+        seed: u64,
+        (records, open): (&[Record<C>], &[usize]),
+        reached: Vec<(usize, RoomName)>,
+    ) -> Vec<Ran> {
+        let describe = |(nth, at): (usize, &usize)| {
+            let Record::Call { session, number, verdict, .. } = &records[*at] else {
+                unreachable!("only calls are open")
+            };
+            let changed = match (self.store.container.rooms(), verdict) {
+                (Some(rooms), Verdict::Action(action)) => changed_rooms(rooms, action).cloned().collect(),
+                _ => Vec::new(),
+            };
+            Ran { call: (*session, *number), seed: MethodSeed::of(seed, nth), reached: Vec::new(), changed }
+        };
+        let mut ran = Vec::from_iter(open.iter().enumerate().map(describe));
+        for (nth, room) in reached {
+            // A script runs a call again if a limit has stopped it after other calls.
+            if let Some(call) = ran.get_mut(nth).filter(|call| !call.reached.contains(&room)) {
+                call.reached.push(room);
+            }
+        }
+        ran
     }
 
     /// Returns the header of the next batch.
@@ -418,6 +482,7 @@ impl<C: Container> Fork<C> {
             roster: None,
             opens: Vec::new(),
             calls: Vec::with_capacity(most),
+            seeds: Vec::new(),
             open: Vec::with_capacity(most),
             // One more for the addendum.
             records: Vec::with_capacity(most + 1),
@@ -511,6 +576,8 @@ impl<C: Container> Fork<C> {
                         }
                         let requester = user.map(|user| user.requester.clone()).unwrap_or_default();
                         let origin = Origin { session: by.id().clone(), number };
+                        let trial = user.and_then(|user| user.trial.as_ref());
+                        admitted.seeds.extend(trial.map(|trial| (admitted.calls.len(), trial.seed)));
                         admitted.calls.push(Submission { method, origin, requester });
                         admitted.open.push(admitted.records.len());
                     }
@@ -567,6 +634,8 @@ struct Admitted<C: Container> {
     roster: Option<Roster>,
     opens: Vec<SessionId>,
     calls: Vec<Submission<C::Method>>,
+    /// The seeds of the calls that have had a trial, each with its position in `calls`.
+    seeds: Vec<(usize, MethodSeed)>,
     /// For each entry of `calls`, the position of its record, whose verdict is still a placeholder.
     open: Vec<usize>,
     records: Vec<Record<C>>,

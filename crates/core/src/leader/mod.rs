@@ -3,5 +3,6 @@
 pub(crate) mod depth_guard;
 pub mod fork;
 pub(crate) mod next_wake;
-pub(crate) mod transitions;
+mod transitions;
+pub(crate) mod trial;
 pub(crate) mod upgrade;

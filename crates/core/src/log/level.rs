@@ -5,7 +5,7 @@
 //! | 2 | all formats of the releases that had no numbered level |
 //! | 3 | [`RandomKey`], [`NumberedCall`](crate::base::ids::NumberedCall), [`SettledFiles`], a cap on stored outcomes, users |
 //! | 4 | rooms that sleep |
-//! | 5 | request ids that belong to their caller; a field for the time of a purge |
+//! | 5 | request ids that belong to their caller; a field for the time of a purge; actions that change several rooms |
 //!
 //! A cluster's level never decreases, and a release of conflux cannot read data above its own level. A leader therefore
 //! raises the level only if all members support the new one.
@@ -28,6 +28,10 @@ pub const USERS_LEVEL: u8 = 3;
 /// The lowest format level at which request ids belong to their callers, and a purge has a field of its own.
 pub(crate) const OWNERS_LEVEL: u8 = 5;
 
+/// The lowest format level at which one action can change several rooms.
+#[doc(hidden)]
+pub const PARTS_LEVEL: u8 = 5;
+
 /// The format level of a cluster whose level has never been raised.
 pub const FORMAT_LEVEL_MIN: u8 = 2;
 
@@ -35,6 +39,10 @@ pub const FORMAT_LEVEL_MIN: u8 = 2;
 /// nodes of an earlier release, which does not support users.
 #[doc(hidden)]
 pub const USERS_NEED_LEVEL: &str = "users need format level 3: raise it with `conflux upgrade --format-level`";
+
+/// The error message for a call that would change several rooms below [`PARTS_LEVEL`].
+#[doc(hidden)]
+pub const PARTS_NEED_LEVEL: &str = "`also` needs format level 5: raise it with `conflux upgrade --format-level`";
 
 /// The maximum number of code digests in `SettledFiles`. The oldest are forgotten first.
 const SETTLED_MAX: usize = 256;

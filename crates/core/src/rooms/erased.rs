@@ -89,6 +89,10 @@ impl fmt::Debug for KindState {
 }
 
 impl Payload for KindState {
+    fn readable(&self) -> &dyn Any {
+        &*self.value
+    }
+
     fn encode(&self, bytes: &mut Vec<u8>) -> Result<(), PayloadError> {
         self.write(bytes).map(drop)
     }
@@ -206,7 +210,7 @@ impl<C: Container> AnyContainer<C::Rejection> for C {
         self.users().wrapped(
             |state: &KindState, _| state.typed(),
             move |state, disguise| match state.kind == kind {
-                true => Ok(KindState { kind: kind.clone(), value: Box::new(disguise(state.typed()?)?) }),
+                true => Ok(KindState { kind: kind.clone(), value: Box::new(disguise(state.typed()?, None)?) }),
                 false => Ok(state.clone()),
             },
             |method: &Encoded| method.get().ok(),

@@ -21,6 +21,7 @@ use crate::api::container::{
 };
 use crate::api::effects::{Bookmark, Effects};
 use crate::api::hints;
+use crate::api::reach::Others;
 use crate::api::room_access::{NEEDS_ROOM, RoomAccess};
 use crate::api::room_kind::{self, RoomKind};
 use crate::api::users::Users;
@@ -35,7 +36,7 @@ use crate::base::room::RoomName;
 use crate::base::transition::Transition;
 use crate::reflect::call::CallError;
 use crate::reflect::shape::Shape;
-use crate::value::payload::Payload;
+use crate::value::payload::{Payload, decode_foreign};
 
 use self::by_name::ByName;
 use self::states::Initial;
@@ -50,7 +51,8 @@ pub use states::RoomStates;
 /// Mixed into the code digest, so that a container and its rooms refuse each other's nodes and data.
 const CODE_MARK: u128 = u128::from_be_bytes(*b"conflux rooms v1");
 
-/// Runs a container once for each room. Every call names its room, and sees and changes only that room's state.
+/// Runs a container once for each room. Every call names its room. It reaches other rooms only by [`Context::read`] and
+/// [`Context::also`].
 ///
 /// The first action in a room creates it from the initial state. The leader removes a room once it has
 /// [ended](Container::ended). Timers, effects, presence and views work for each room separately, and the cost of an
@@ -64,7 +66,10 @@ pub struct Rooms<C: Container> {
     /// Set if `inner` is a [`KindSet`].
     by_name: Option<AsKinds<C>>,
     initial: Arc<Initial<C::State>>,
+    invariant_of_all: Option<Invariant<C::State>>,
 }
+
+type Invariant<S> = fn(&RoomStates<S>) -> Result<(), String>;
 
 type AsKinds<C> = fn(&C) -> &dyn ByName<C>;
 
@@ -78,6 +83,13 @@ impl<C: Container> Rooms<C> {
         Rooms::with_kinds(container, None)
     }
 
+    /// Adds an invariant over all rooms, such as a constant sum. A simulation checks it after every action, on a state that
+    /// also has the sleeping rooms. A node never does.
+    #[must_use]
+    pub fn with_invariant_of_all(self, holds: fn(&RoomStates<C::State>) -> Result<(), String>) -> Rooms<C> {
+        Rooms { invariant_of_all: Some(holds), ..self }
+    }
+
     fn with_kinds(inner: C, by_name: Option<AsKinds<C>>) -> Rooms<C> {
         let initial = match by_name.map(|by_name| by_name(&inner)) {
             Some(set) => {
@@ -86,12 +98,12 @@ impl<C: Container> Rooms<C> {
             }
             None => Initial { kinds: Vec::new(), states: vec![inner.initial()] },
         };
-        Rooms { inner, by_name, initial: Arc::new(initial) }
+        Rooms { inner, by_name, initial: Arc::new(initial), invariant_of_all: None }
     }
 
     /// Wraps another version of the inner container.
     fn wrap(&self, inner: C) -> Rooms<C> {
-        Rooms::with_kinds(inner, self.by_name)
+        Rooms { invariant_of_all: self.invariant_of_all, ..Rooms::with_kinds(inner, self.by_name) }
     }
 
     fn by_name(&self) -> Option<&dyn ByName<C>> {
@@ -156,6 +168,10 @@ impl<C: Container> RoomAccess<RoomStates<C::State>, InRoom<C::Method>, InRoom<C:
         action.room()
     }
 
+    fn rooms_of_parts<'a>(&self, action: &'a InRoom<C::Action>) -> Vec<&'a RoomName> {
+        action.parts.iter().filter_map(InRoom::room).collect()
+    }
+
     fn in_room(&self, room: &RoomName, method: InRoom<C::Method>) -> InRoom<C::Method> {
         InRoom { room: Some(room.clone()), ..method }
     }
@@ -179,6 +195,11 @@ impl<C: Container> RoomAccess<RoomStates<C::State>, InRoom<C::Method>, InRoom<C:
     fn invariant_in(&self, state: &RoomStates<C::State>, room: &RoomName) -> Option<Result<(), String>> {
         let result = state.get(room).map_or(Ok(()), |state| holds(&self.inner, state));
         Some(result.map_err(|why| format!("room {room:?}: {why}")))
+    }
+
+    fn invariant_of_all(&self, state: &RoomStates<C::State>) -> Result<(), String> {
+        let holds = || self.invariant_of_all.map_or(Ok(()), |holds| holds(state));
+        panics::caught("the invariant of all rooms", holds).map_err(|failure| failure.to_string()).flatten()
     }
 
     fn levels_in(&self, state: &RoomStates<C::State>, room: &RoomName, levels_max: usize) -> Option<usize> {
@@ -215,6 +236,10 @@ impl<C: Container> RoomAccess<RoomStates<C::State>, InRoom<C::Method>, InRoom<C:
             states.insert(room, self.restore_room(room, bytes)?);
         }
         Ok(states)
+    }
+
+    fn merged(&self, state: &RoomStates<C::State>, more: &RoomStates<C::State>) -> RoomStates<C::State> {
+        state.merged(more)
     }
 
     fn transition(&self, room: &RoomName, transition: Transition) -> InRoom<C::Action> {
@@ -266,17 +291,37 @@ impl<C: Container> Runtime<Self> for Rooms<C> {
     fn judge(
         &self,
         state: &RoomStates<C::State>,
-        InRoom { room, value, transition }: InRoom<C::Method>,
+        InRoom { room, value, transition, parts }: InRoom<C::Method>,
         context: &Context<'_>,
     ) -> Judgement<Self> {
         let room = room.ok_or_else(needs_room)?;
         let (own, initial) = (state.get(&room), self.initial.of(&room).map_err(erased::failure)?);
         let Some(method) = value else {
-            return Ok(Ok(own.filter(|_| transition.is_none()).map(|_| InRoom::removal(&room))));
+            return Ok(Ok(own.filter(|_| transition.is_none() && parts.is_empty()).map(|_| InRoom::removal(&room))));
         };
-        let decided = self.inner.runtime().judge(own.unwrap_or(initial), method, &context.with_room(&room))?;
-        Ok(decided
-            .map(|action| action.map(|action| InRoom { room: Some(room), value: Some(action), transition: None })))
+        let mut others = Others::new(state, RoomStates::find, Some(&room), Some(context.nth));
+        let runtime = self.inner.runtime();
+        let action = match runtime.judge(own.unwrap_or(initial), method, &context.of_method(&room, 0, &others))? {
+            Ok(action) => action.map(|action| InRoom::new(&room, action)),
+            Err(rejection) => return Ok(Err(rejection)),
+        };
+        let (mut parts, mut methods) = (Vec::new(), 0);
+        while let Some((room, method)) = others.next_call() {
+            methods += 1;
+            let named = |it: Failure| Failure { message: format!("room {room:?}: {}", it.message), ..it };
+            let method = decode_foreign(&method)
+                .map_err(|error| named(erased::failure(format!("the method is not one of this room: {error}"))))?;
+            let own = state.get(&room).unwrap_or(self.initial.of(&room).map_err(erased::failure)?);
+            match runtime.judge(own, method, &context.of_method(&room, methods, &others)).map_err(named)? {
+                Ok(action) => parts.extend(action.map(|action| InRoom::new(&room, action))),
+                Err(rejection) => return Ok(Err(rejection)),
+            }
+        }
+        if parts.is_empty() {
+            return Ok(Ok(action));
+        }
+        parts.splice(0..0, action);
+        Ok(Ok(Some(InRoom::of_parts(Some(room), parts))))
     }
 
     fn fingerprint(&self, method: &InRoom<C::Method>) -> Result<Digest, PayloadError> {
@@ -321,6 +366,14 @@ impl<C: Container> Container for Rooms<C> {
     }
 
     fn reduce(&self, state: &mut Self::State, action: &Self::Action, context: &Context<'_>) {
+        if !action.parts.is_empty() {
+            let mut context = *context;
+            for (nth, part) in action.parts.iter().enumerate() {
+                context.part = nth;
+                self.reduce(state, part, &context);
+            }
+            return;
+        }
         let room = action.room().expect("the action has no room: it belongs to a container without rooms");
         let initial = self.initial.of(room).unwrap_or_else(|why| panic!("{why}"));
         match action.value() {
@@ -384,11 +437,14 @@ impl<C: Container> Container for Rooms<C> {
 
     fn users(&self) -> Users<Self::State, Self::Method> {
         let in_rooms = |users: Users<C::State, C::Method>| {
-            users.wrapped(
+            let users = users.wrapped(
                 |states: &Self::State, room| room.and_then(|room| states.get_or_initial(room)).ok_or_else(needs_room),
-                |states, disguise| states.try_map(disguise),
+                |states, disguise| {
+                    states.try_sort(|room, state| Ok(Some((room.clone(), disguise(state, Some(room))?))))
+                },
                 |method: &Self::Method| method.value.clone(),
-            )
+            );
+            users.reading(RoomStates::find)
         };
         match (self.by_name(), self.kinds()) {
             (None, _) => in_rooms(self.inner.users()),
@@ -443,7 +499,7 @@ impl<C: Container> Container for Rooms<C> {
     }
 
     fn method(&self, name: &str, arguments: Vec<Value>) -> Result<Self::Method, CallError> {
-        Ok(InRoom { room: None, value: Some(self.inner.method(name, arguments)?), transition: None })
+        Ok(InRoom::of(None, Some(self.inner.method(name, arguments)?)))
     }
 
     fn save(&self, state: &Self::State, output: &mut dyn Write) -> Result<Digest, PayloadError> {

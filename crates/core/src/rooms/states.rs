@@ -1,5 +1,6 @@
 //! The states of all rooms.
 
+use std::any::Any;
 use std::fmt;
 use std::io::{Read, Write};
 use std::sync::{Arc, OnceLock};
@@ -100,6 +101,12 @@ impl<S> RoomStates<S> {
         self.get(room).or_else(|| self.initial.as_ref()?.of(room).ok())
     }
 
+    pub(super) fn merged(&self, more: &Self) -> Self {
+        let mut merged = self.clone();
+        merged.rooms.extend(more.rooms.iter().map(|(name, room)| (name.clone(), room.clone())));
+        merged
+    }
+
     pub(super) fn remove(&mut self, room: &RoomName) {
         self.rooms.remove(room);
     }
@@ -170,6 +177,14 @@ impl<S> RoomStates<S> {
             states.rooms.insert(name, Room::new(state));
         }
         Ok(states)
+    }
+}
+
+impl<S: Payload> RoomStates<S> {
+    /// Returns a room's state for a method or a view of another room.
+    pub(super) fn find<'a>(&'a self, room: &str) -> Result<&'a dyn Any, String> {
+        let initial = || self.initial.as_ref().ok_or("the state was read without its container")?.of(room);
+        self.get(room).map_or_else(initial, Ok).map(S::readable)
     }
 }
 

@@ -127,6 +127,12 @@ pub trait Payload: Sized + Send + Sync + 'static {
         Shape::default()
     }
 
+    /// Returns the state that another room's method or view reads. A wrapper returns the value inside it.
+    #[doc(hidden)]
+    fn readable(&self) -> &dyn std::any::Any {
+        self
+    }
+
     /// Returns the nesting depth, capped at `levels_max + 1`, and the number of values. Returns `None` if they cannot
     /// be measured.
     #[doc(hidden)]

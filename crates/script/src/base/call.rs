@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use conflux_core::room_access::REMOVAL;
 use conflux_core::sleep::Transition;
-use conflux_core::{CallError, Digest, Payload, PayloadError, Requester, RoomName};
+use conflux_core::{CallError, Digest, Payload, PayloadError, Requester, RoomName, parts};
 use serde_json::Value;
 
 use crate::base::argument;
@@ -30,7 +30,7 @@ impl Method {
         Method::of_text(name, &Value::Array(arguments).to_string(), None)
     }
 
-    fn of_text(name: &str, arguments: &str, room: Option<RoomName>) -> Method {
+    pub(crate) fn of_text(name: &str, arguments: &str, room: Option<RoomName>) -> Method {
         Method { name: name.into(), arguments: arguments.into(), room, requester: Requester::Operator }
     }
 
@@ -174,30 +174,57 @@ impl Payload for Method {
 /// An action of a script: any JSON but `null`.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Action {
-    /// Empty for the removal of a room, and for a transition.
+    /// Empty for the removal of a room, and if there is a `special`.
     json: Arc<str>,
     room: Option<RoomName>,
-    transition: Option<Arc<Transition>>,
+    special: Option<Special>,
+}
+
+#[derive(Clone, PartialEq, Eq)]
+enum Special {
+    Transition(Arc<Transition>),
+    Parts(Arc<[Action]>),
 }
 
 impl Action {
     /// Wraps JSON that was serialized from a script's value, without validating it.
     pub(crate) fn of_trusted(json: &str, room: Option<&RoomName>) -> Action {
-        Action { json: json.into(), room: room.cloned(), transition: None }
+        Action { json: json.into(), room: room.cloned(), special: None }
+    }
+
+    /// Returns the action of a call in `room` that has changed other rooms.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_parts(room: &RoomName, parts: Vec<Action>) -> Action {
+        Action { special: Some(Special::Parts(parts.into())), ..Action::removal(room) }
+    }
+
+    /// Returns an action for each room that a call has changed, if it has changed another one by `also`. Otherwise there are
+    /// none.
+    #[must_use]
+    pub fn parts(&self) -> &[Action] {
+        if let Some(Special::Parts(parts)) = &self.special { parts } else { &[] }
+    }
+
+    /// Returns the [parts](Self::parts), or else this action.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn in_each_room(&self) -> &[Action] {
+        if let Some(Special::Parts(parts)) = &self.special { parts } else { std::slice::from_ref(self) }
     }
 
     /// Returns the action that puts a room to sleep or loads it.
     #[doc(hidden)]
     #[must_use]
     pub fn of_transition(room: &RoomName, transition: impl Into<Arc<Transition>>) -> Action {
-        Action { transition: Some(transition.into()), ..Action::removal(room) }
+        Action { special: Some(Special::Transition(transition.into())), ..Action::removal(room) }
     }
 
     /// Returns the argument of [`of_transition`](Self::of_transition), if that function made the action.
     #[doc(hidden)]
     #[must_use]
     pub fn transition(&self) -> Option<&Transition> {
-        self.transition.as_deref()
+        if let Some(Special::Transition(transition)) = &self.special { Some(transition) } else { None }
     }
 
     /// Returns the action that removes a room.
@@ -214,7 +241,7 @@ impl Action {
         Action { room: Some(room.clone()), ..self }
     }
 
-    /// Returns the room that the action changes.
+    /// Returns the room of the call that has made the action.
     #[doc(hidden)]
     #[must_use]
     pub fn room(&self) -> Option<&RoomName> {
@@ -225,19 +252,23 @@ impl Action {
     #[doc(hidden)]
     #[must_use]
     pub fn is_removal(&self) -> bool {
-        self.json.is_empty() && self.transition.is_none()
+        self.json.is_empty() && self.special.is_none()
     }
 
     /// The JSON text that the reducer gets, without the room; keys keep their order. Empty if the action removes a room,
-    /// puts it to sleep or loads it.
+    /// puts it to sleep or loads it. For an action with [parts](Self::parts), it is that of the part in the room of the call, or
+    /// empty if there is none.
     #[must_use]
     pub fn json(&self) -> &str {
-        &self.json
+        self.parts().iter().find(|part| part.room == self.room).map_or(&self.json, |own| &own.json)
     }
 }
 
 impl fmt::Debug for Action {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if !self.parts().is_empty() {
+            return self.parts().fmt(f);
+        }
         f.write_str(if self.is_removal() { "removal" } else { self.transition().map_or(self.json(), |it| it.name()) })?;
         self.room.iter().try_for_each(|room| write!(f, " in {room:?}"))
     }
@@ -246,8 +277,9 @@ impl fmt::Debug for Action {
 /// Encoded as its JSON text, after the room's prefix if there is one.
 impl Payload for Action {
     fn encode(&self, bytes: &mut Vec<u8>) -> Result<(), PayloadError> {
-        match (&self.room, &self.transition) {
-            (Some(room), Some(transition)) => transition.encode(room, bytes),
+        match (&self.room, &self.special) {
+            (Some(room), Some(Special::Transition(transition))) => transition.encode(room, bytes),
+            (Some(room), Some(Special::Parts(parts))) => parts::encode((room, parts), Self::encode, bytes)?,
             (Some(room), None) => room.encode_prefix(bytes),
             (None, _) => {}
         }
@@ -256,12 +288,15 @@ impl Payload for Action {
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, PayloadError> {
+        if let Some((room, parts)) = parts::decode(bytes, Self::decode)? {
+            return Ok(Action::of_parts(&room, parts));
+        }
         if let Some((room, transition)) = Transition::decode(bytes)? {
             return Ok(Action::of_transition(&room, transition));
         }
         let (room, bytes) = RoomName::decode_prefix(bytes)?;
         let json = if room.is_some() && bytes.is_empty() { "" } else { json::text(bytes)? };
-        Ok(Action { json: json.into(), room, transition: None })
+        Ok(Action { json: json.into(), room, special: None })
     }
 
     fn to_json(&self) -> Result<Value, PayloadError> {
@@ -270,6 +305,9 @@ impl Payload for Action {
         }
         if let Some(transition) = self.transition() {
             return Ok(transition.to_json(self.room()));
+        }
+        if !self.parts().is_empty() {
+            return Ok(parts::to_json(self.room(), self.parts().iter().map(Self::to_json).collect::<Result<_, _>>()?));
         }
         let action: Value = conflux_core::plain_json::from_str(&self.json).map_err(PayloadError::new)?;
         Ok(match self.room.as_deref() {
@@ -288,6 +326,13 @@ impl Payload for Action {
     }
 
     fn with_json(&self, json: Value) -> Result<Self, PayloadError> {
+        if let (Some(room), parts @ [_, ..]) = (&self.room, self.parts()) {
+            let edits = parts::edits(parts, Self::room, &json)?.into_iter();
+            return Ok(Action::of_parts(
+                room,
+                edits.map(|(part, json)| part.with_json(json)).collect::<Result<_, _>>()?,
+            ));
+        }
         argument::check("the action", std::slice::from_ref(&json)).map_err(PayloadError::new)?;
         Ok(Action { room: self.room.clone(), ..Action::decode(json.to_string().as_bytes())? })
     }

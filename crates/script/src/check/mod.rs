@@ -34,7 +34,7 @@ use std::time::{Duration, Instant};
 
 use conflux_core::difference::{Difference, paths_that_differ};
 use conflux_core::json_patch::Diff;
-use conflux_core::{BatchContext, Call, Decision, Failure, Index, Reduction, RoomName};
+use conflux_core::{BatchContext, Call, Decision, Failure, Index, Payload, Reduction, RoomName};
 
 use crate::base::call::{Action, Method};
 use crate::base::finding::{Finding, Report};
@@ -223,7 +223,7 @@ impl Check {
             for step in done {
                 let Decision::Action(action) = &step.decision else { continue };
                 index = index.next();
-                if action.room() == room
+                if action.in_each_room().iter().any(|part| part.room() == room)
                     && let Some(first) = self.ask(engine, kind, script.state_of(&step.after, room))
                 {
                     (what, message) = (format!("the action {action:?} at {index}"), first);
@@ -439,11 +439,11 @@ fn last_of<'a>(steps: &'a [Step], before: &'a Tree) -> &'a Tree {
 }
 
 fn changed_rooms(steps: &[Step]) -> BTreeSet<&RoomName> {
-    let rooms = steps.iter().filter_map(|step| match &step.decision {
-        Decision::Action(action) => action.room(),
-        _ => None,
+    let parts = steps.iter().flat_map(|step| match &step.decision {
+        Decision::Action(action) => action.in_each_room(),
+        _ => &[],
     });
-    rooms.collect()
+    parts.filter_map(Action::room).collect()
 }
 
 fn actions_in<'a>(decisions: impl IntoIterator<Item = &'a ScriptDecision>) -> u64 {
@@ -489,6 +489,7 @@ fn differing_states(a: &Tree, b: &Tree) -> Vec<Difference> {
 
 fn differing_decisions(a: &ScriptDecision, b: &ScriptDecision) -> Vec<Difference> {
     let shown = |decision: &ScriptDecision| match decision {
+        Decision::Action(action) if !action.parts().is_empty() => ("action", action.to_json().unwrap_or_default()),
         Decision::Action(action) => ("action", conflux_core::plain_json::from_str(action.json()).unwrap_or_default()),
         Decision::Nothing => ("outcome", "nothing".into()),
         Decision::Rejected(rejection) => ("outcome", format!("rejected: {rejection}").into()),

@@ -19,6 +19,7 @@ use crate::draft::Refused;
 use crate::draft::types::Drafts;
 use crate::runtime::exports::{Hook, Kind, Script, failure, function, placed, thrown, world};
 use crate::runtime::host::Randomness;
+use crate::runtime::reach::{Reacher, Reaching};
 use crate::runtime::rooms::{key, named, read_room};
 use crate::tree::{Builder, Tree};
 use crate::world::watchdog::Turn;
@@ -42,6 +43,8 @@ pub(crate) struct Running<'js, 'a> {
     /// The kind of the room in which a function runs.
     kind: &'a Kind,
     randomness: &'a Randomness,
+    /// The flag is set if the leader is to learn of the rooms that calls reach.
+    reaching: (&'a Reaching, bool),
     seal_text: Function<'js>,
     /// The state after the calls and actions so far. While a reducer or `migrate` runs in a room, it is that room's.
     pub(crate) state: Tree,
@@ -63,6 +66,7 @@ impl<'js, 'a> Running<'js, 'a> {
         ctx: &Ctx<'js>,
         script: &'a Script,
         (randomness, drafts): (&'a Randomness, &'a Arc<Drafts>),
+        reaching: (&'a Reaching, bool),
         is_limited: bool,
         batch: &BatchContext,
     ) -> rquickjs::Result<Self> {
@@ -76,6 +80,7 @@ impl<'js, 'a> Running<'js, 'a> {
             script,
             kind,
             randomness,
+            reaching,
             drafts,
             is_limited,
             seal_text: world.get("sealText")?,
@@ -140,7 +145,7 @@ impl<'js, 'a> Running<'js, 'a> {
         Ok(())
     }
 
-    /// Runs a method. Returns the decision and the length of its text.
+    /// Runs the methods of a call. Returns the decision and the length of its text.
     fn judge(
         &mut self,
         call: &'a Call<Method>,
@@ -148,19 +153,74 @@ impl<'js, 'a> Running<'js, 'a> {
         place: Index,
         length_max: usize,
     ) -> rquickjs::Result<(ScriptDecision, usize)> {
-        let (name, room) = (call.method.name(), call.method.room());
+        let ((reaching, is_reported), room) = (self.reaching, call.method.room());
         self.select(self.script.kind(room))?;
         if let Some(decision) = self.screen(&call.method)? {
             return Ok((decision, 0));
         }
+        reaching.begin(Reacher::Call(is_reported.then_some(nth)), &self.state, room);
+        let own = self.run_method((call, &call.method), (nth, 0), place, length_max)?;
+        let decided = self.run_queued((call, own), nth, place, length_max)?;
+        reaching.end(&self.ctx, self.drafts)?;
+        Ok(decided)
+    }
+
+    /// Runs the methods that `also` has queued, unless the call's `own` method has refused it, and joins their actions.
+    fn run_queued(
+        &mut self,
+        (call, (own, mut written)): (&'a Call<Method>, (ScriptDecision, usize)),
+        nth: usize,
+        place: Index,
+        length_max: usize,
+    ) -> rquickjs::Result<(ScriptDecision, usize)> {
+        let (mut parts, mut methods) = (Vec::new(), 0);
+        while let (Decision::Action(_) | Decision::Nothing, Some(method)) = (&own, self.reaching.0.next_call()) {
+            methods += 1;
+            self.select(self.script.kind(method.room()))?;
+            match self.run_method((call, &method), (nth, methods), place, length_max)? {
+                (Decision::Action(action), length) => {
+                    parts.push(action);
+                    written += length;
+                }
+                (Decision::Nothing, _) => {}
+                (Decision::Failed(failure), length) => {
+                    return Ok((Decision::Failed(named(method.room().map(|room| &**room), failure)), length));
+                }
+                rejected => return Ok(rejected),
+            }
+        }
+        let Some(room) = call.method.room().filter(|_| !parts.is_empty()) else { return Ok((own, written)) };
+        if let Decision::Action(own) = own {
+            parts.insert(0, own);
+        }
+        let length = || parts.iter().map(|part| part.json().encode_utf16().count()).sum::<usize>();
+        if written > length_max && length() > length_max {
+            let (name, length) = (call.method.name(), length());
+            let message = format!(
+                "the methods of {name} returned actions of {length} {ACTION_TOO_LARGE} {length_max} are allowed"
+            );
+            return Ok((Decision::Failed(Failure { message, at: None }), 0));
+        }
+        Ok((Decision::Action(Action::of_parts(room, parts)), written))
+    }
+
+    /// Runs one of the methods of a call, in the selected kind.
+    fn run_method(
+        &mut self,
+        (call, called): (&'a Call<Method>, &Method),
+        position: (usize, usize),
+        place: Index,
+        length_max: usize,
+    ) -> rquickjs::Result<(ScriptDecision, usize)> {
+        let (name, room) = (called.name(), called.room());
         let Some(method) = self.kind.methods.iter().position(|known| known == name) else {
             let known = self.kind.methods.join(", ");
             let message = format!("there is no method {}; the methods are {known}", quoted(name));
             return Ok((Decision::Failed(Failure { message, at: None }), 0));
         };
         let origin = self.name_of(call.origin.node())?;
-        self.randomness.begin(Turn::Method, nth);
-        let arguments = self.read_arguments(call.method.arguments())?;
+        self.randomness.begin_part(Turn::Method, position);
+        let arguments = self.read_arguments(called.arguments())?;
         let user = match call.method.requester().caller() {
             Some(caller) => {
                 let id = rquickjs::String::from_str(self.ctx.clone(), caller.id())?;
@@ -285,11 +345,40 @@ impl<'js, 'a> Running<'js, 'a> {
         (Decision::Failed(Failure { message, at }), written)
     }
 
-    /// Applies an action to the state, or to its room's.
+    /// Applies an action. If it has parts and one of them fails or is stopped, none is applied.
     fn reduce(
         &mut self,
         action: &Action,
         nth: usize,
+        place: Index,
+        node: &'a NodeName,
+    ) -> rquickjs::Result<Result<(), Failure>> {
+        let (parts, mut before) = (action.in_each_room(), Vec::new());
+        for (position, part) in parts.iter().enumerate() {
+            // The last part undoes itself, so its room can be changed in place.
+            let room = part.room().filter(|_| position + 1 < parts.len() && !bugs::is(Bug::FirstPartStays));
+            before.extend(room.map(|room| (room, self.state.get(key(room)).cloned())));
+            let done = self.reduce_part(part, (nth, position), place, node);
+            if matches!(done, Ok(Ok(()))) {
+                continue;
+            }
+            for (room, own) in before {
+                match own {
+                    Some(own) => self.state.put(key(room), own),
+                    None => _ = self.state.remove(key(room)),
+                }
+            }
+            let room = part.room().filter(|room| Some(*room) != action.room());
+            return done.map(|done| done.map_err(|failure| named(room.map(|room| &**room), failure)));
+        }
+        Ok(Ok(()))
+    }
+
+    /// Applies an action without parts to the state, or to its room's.
+    fn reduce_part(
+        &mut self,
+        action: &Action,
+        nth: (usize, usize),
         place: Index,
         node: &'a NodeName,
     ) -> rquickjs::Result<Result<(), Failure>> {
@@ -324,12 +413,12 @@ impl<'js, 'a> Running<'js, 'a> {
     fn run_reducer(
         &mut self,
         action: &Action,
-        nth: usize,
+        nth: (usize, usize),
         place: Index,
         node: &'a NodeName,
     ) -> rquickjs::Result<Result<(), Failure>> {
         let origin = self.name_of(node)?;
-        self.randomness.begin(Turn::Reducer, nth);
+        self.randomness.begin_part(Turn::Reducer, nth);
         let action = self.read_action(action.json())?;
         let (draft, returned) =
             self.on_draft(nth, |it, draft| it.reduce.call((draft, action.clone(), number(place.0), origin.clone())))?;
@@ -382,7 +471,7 @@ impl<'js, 'a> Running<'js, 'a> {
         let Some(version) = versions[self.kind.nth.unwrap_or(0)] else { return Ok(Ok(())) };
         let Some(migrate) = self.world.get::<_, Option<Function>>("migrate")? else { return Ok(Ok(())) };
         self.randomness.begin(Turn::Reducer, 0);
-        let (draft, returned) = self.on_draft(0, |_, draft| migrate.call((draft, version)))?;
+        let (draft, returned) = self.on_draft((0, 0), |_, draft| migrate.call((draft, version)))?;
         let next = returned.map(|returned| match returned.is_undefined() && !self.drafts.are_changed() {
             // `migrate` forgot to return the state.
             true => Err((Refused::NotJson, returned)),
@@ -395,7 +484,7 @@ impl<'js, 'a> Running<'js, 'a> {
     /// the state through Immer. Returns the draft and the result.
     fn on_draft(
         &mut self,
-        nth: usize,
+        nth: (usize, usize),
         call: impl Fn(&Self, Value<'js>) -> rquickjs::Result<Value<'js>>,
     ) -> rquickjs::Result<(Value<'js>, rquickjs::Result<Value<'js>>)> {
         let immer = &self.drafts.immer;
@@ -410,7 +499,7 @@ impl<'js, 'a> Running<'js, 'a> {
         }
         self.drafts.take_back(&self.ctx, &draft, &mut self.state);
         self.drafts.over();
-        self.randomness.begin(Turn::Reducer, nth);
+        self.randomness.begin_part(Turn::Reducer, nth);
         let draft = self.drafts.draft(&self.ctx, &mut self.state)?;
         immer.start(true);
         let returned = call(self, draft.clone());

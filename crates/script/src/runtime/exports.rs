@@ -25,6 +25,8 @@ pub(crate) struct Script {
     /// Whether the script exports `sortRoom`.
     pub(crate) has_sorter: bool,
     pub(crate) sorter_place: Option<String>,
+    /// Whether the script exports `invariantOfAll`.
+    pub(crate) has_invariant_of_all: bool,
 }
 
 /// The metadata of one kind of room, or of a script without kinds.

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use conflux_core::{BatchContext, Call, Caller, Decision, Failure, Index, Reduction, Stamps, Viewer, laps};
+use conflux_core::runtime::Liveness;
+use conflux_core::{BatchContext, Call, Caller, Decision, Failure, Index, Reduction, RoomName, Stamps, Viewer, laps};
 use rquickjs::{CatchResultExt, CaughtError, Context, Ctx, Runtime, Value};
 
 use crate::base::barrier::{self, Callback, Panic};
@@ -17,6 +18,7 @@ use crate::runtime::batch::{Outcomes, Running};
 use crate::runtime::exports::{Cut, Hook, Kind, Script, function, name};
 use crate::runtime::host::{Purpose, Randomness};
 use crate::runtime::load::{Files, caught_limit_message, load_script};
+use crate::runtime::reach::{Reacher, Reaching};
 use crate::runtime::view::{self, Viewed};
 use crate::source::Sources;
 use crate::tree::Tree;
@@ -32,6 +34,8 @@ pub(crate) struct Heap {
     pub(crate) memory: Arc<Memory>,
     pub(crate) randomness: Arc<Randomness>,
     pub(crate) drafts: Arc<Drafts>,
+    reaching: Arc<Reaching>,
+    purpose: Purpose,
     pub(crate) script: Script,
     is_limited: bool,
     /// Duration of the last `decide`, estimated from the number of interpreter steps instead of the clock.
@@ -127,7 +131,7 @@ impl Heap {
         });
         let context = context.map_err(|panic| panicked(panic.failure))?.map_err(engine)?;
         let mut quickjs = QuickJs { context: Some(context) };
-        let randomness = Arc::<Randomness>::default();
+        let (randomness, reaching) = (Arc::<Randomness>::default(), Arc::<Reaching>::default());
 
         // The file is untrusted from its first line on.
         memory.allow(options.memory_bytes);
@@ -135,7 +139,8 @@ impl Heap {
         let loaded = quickjs.with(|context| {
             context.with(|ctx| {
                 let drafts = Drafts::install(&ctx, (&memory, &watch)).map_err(engine)?;
-                let script = load_script(&ctx, options, sources, (&randomness, &watch, &drafts), (shown, purpose))?;
+                let script =
+                    load_script(&ctx, options, sources, (&randomness, &watch, &drafts, &reaching), (shown, purpose))?;
                 Ok((drafts, script))
             })
         });
@@ -153,7 +158,7 @@ impl Heap {
         quickjs.with(|context| context.runtime().set_max_stack_size(options.stack_bytes * 2)).map_err(panicked)?;
         let options = options.clone();
         let (is_limited, counted) = (false, Duration::ZERO);
-        Ok(Heap { quickjs, options, watch, memory, randomness, drafts, script, is_limited, counted })
+        Ok(Heap { quickjs, options, watch, memory, randomness, drafts, reaching, purpose, script, is_limited, counted })
     }
 
     /// Returns whether a panic has ended this heap. All work in it then fails.
@@ -246,15 +251,17 @@ impl Heap {
         is_limited: bool,
         run: impl for<'js> FnOnce(&mut Running<'js, 'a>) -> rquickjs::Result<T>,
     ) -> (Result<T, Cut>, Option<Hit>, Turn) {
-        let Heap { quickjs, watch, randomness, drafts, script, .. } = self;
+        let Heap { quickjs, watch, randomness, drafts, reaching, purpose, script, .. } = self;
+        let reaching: (&'a Reaching, bool) = (reaching, *purpose == Purpose::Node);
         let (randomness, drafts, script): (&'a Randomness, &'a Arc<Drafts>, &'a Script) = (randomness, drafts, script);
         let (done, hit) = watched(quickjs, watch, |ctx| {
-            let mut running = Running::new(ctx, script, (randomness, drafts), is_limited, batch)?;
+            let mut running = Running::new(ctx, script, (randomness, drafts), reaching, is_limited, batch)?;
             running.state = std::mem::take(state);
             let done = run(&mut running);
             *state = running.state;
             done
         });
+        reaching.0.cancel();
         let turn = randomness.turn();
         randomness.begin(Turn::Unknown, 0);
         (done, hit, turn)
@@ -264,6 +271,12 @@ impl Heap {
     pub(crate) fn holds(&mut self, kind: &Kind, state: &Tree) -> Result<String, Cut> {
         let drafts = self.drafts.clone();
         self.ask(kind, |ctx| function(ctx, "holds")?.call((drafts.lend(ctx, state)?,)))
+    }
+
+    /// Like [`holds`](Self::holds), for the invariant of all rooms.
+    pub(crate) fn holds_for_all(&mut self, kind: &Kind, rooms: &Tree) -> Result<String, Cut> {
+        let drafts = self.drafts.clone();
+        self.ask(kind, |ctx| function(ctx, "holdsForAll")?.call((drafts.lend(ctx, rooms)?,)))
     }
 
     /// Runs one step of a conversion. A time limit, one for all rooms, applies only while a caller waits
@@ -315,7 +328,7 @@ impl Heap {
         self.ask(kind, |ctx| function(ctx, "invent")?.call(()))
     }
 
-    /// Calls the script's `nth` view. `arguments` is a JSON array, or `None` if there are none.
+    /// Calls the script's `nth` view. `state` is that of all rooms. `arguments` is a JSON array, or `None` if there are none.
     pub(crate) fn view(
         &mut self,
         (kind, nth): (&Kind, usize),
@@ -323,15 +336,31 @@ impl Heap {
         viewer: &Viewer<'_>,
         arguments: Option<&str>,
     ) -> Result<Viewed, Cut> {
-        let drafts = self.drafts.clone();
+        let (drafts, reaching) = (self.drafts.clone(), self.reaching.clone());
+        let own = self.script.state_of(state, viewer.room()).clone();
         self.randomness.begin(Turn::Invariant, 0);
-        self.ask(kind, |ctx| view::run(ctx, &drafts, (nth, state), viewer, arguments))
+        reaching.begin(Reacher::View { is_live: matches!(viewer.liveness(), Liveness::Live(_)) }, state, viewer.room());
+        let viewed = self.ask(kind, |ctx| view::run(ctx, (&drafts, &reaching), (nth, &own), viewer, arguments));
+        // A view that was stopped depends on its rooms, too.
+        if let rooms @ [_, ..] = &*reaching.cancel() {
+            viewer.record_rooms(rooms.into());
+        }
+        viewed
     }
 
     /// Calls the script's `disguise`, which alters the parts of a state that `caller` must not see. Returns `S` plus
-    /// the new state as JSON, or `F` plus a failure as JSON.
-    pub(crate) fn disguise(&mut self, kind: &Kind, state: &str, caller: &Caller) -> Result<String, Cut> {
-        self.ask(kind, |ctx| function(ctx, "runDisguise")?.call((state, caller.id(), caller.claims_json())))
+    /// the new state as JSON, or `F` plus a failure as JSON. It can read the `real` state of all rooms.
+    pub(crate) fn disguise(
+        &mut self,
+        (kind, room): (&Kind, Option<&RoomName>),
+        (state, real): (&str, &Tree),
+        caller: &Caller,
+    ) -> Result<String, Cut> {
+        self.reaching.begin(Reacher::View { is_live: false }, real, room);
+        let arguments = (state, caller.id(), caller.claims_json(), room.map(|room| &**room));
+        let disguised = self.ask(kind, |ctx| function(ctx, "runDisguise")?.call(arguments));
+        self.reaching.cancel();
+        disguised
     }
 
     /// Runs script code that is not part of a call, such as the invariant, within the resource limits of a call.

@@ -5,13 +5,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use conflux_core::{BatchContext, CallNumber, Incarnation, Index, Origin, Random, SessionId};
 use rquickjs::context::EvalOptions;
 use rquickjs::function::{Opt, Rest};
-use rquickjs::{Ctx, Exception, Object, Result, Value};
+use rquickjs::{Array, Ctx, Exception, Object, Result, Value};
 
 use crate::base::barrier;
 use crate::base::error_hints::{self};
 use crate::base::json;
 use crate::base::source_location;
 use crate::draft::types::Drafts;
+use crate::runtime::reach::Reaching;
 use crate::source::Sources;
 use crate::source::spread;
 use crate::world::math;
@@ -34,8 +35,9 @@ pub(crate) struct Randomness(Mutex<Drawing>);
 struct Drawing {
     streams: Streams,
     turn: Turn,
-    /// Position of the current call or action in its batch.
+    /// Position of the current call or action in its batch, and that of the running method or the part in it.
     nth: usize,
+    part: usize,
     /// The running function's generator. It is seeded on first use, because most calls never need it.
     stream: Option<Random>,
 }
@@ -44,7 +46,7 @@ impl Default for Randomness {
     fn default() -> Self {
         // While loading, every node draws the same names for Redux's private action types.
         let streams = Streams::One(Random::new(0));
-        Randomness(Mutex::new(Drawing { streams, turn: Turn::Unknown, nth: 0, stream: None }))
+        Randomness(Mutex::new(Drawing { streams, turn: Turn::Unknown, nth: 0, part: 0, stream: None }))
     }
 }
 
@@ -55,8 +57,13 @@ impl Randomness {
 
     /// Records which kind of function runs next, for the `nth` call or action, and resets the random number generator.
     pub(crate) fn begin(&self, turn: Turn, nth: usize) {
+        self.begin_part(turn, (nth, 0));
+    }
+
+    /// Like [`begin`](Self::begin), for one of the methods of a call, or one of the parts of an action.
+    pub(crate) fn begin_part(&self, turn: Turn, (nth, part): (usize, usize)) {
         let mut drawing = self.drawing();
-        (drawing.turn, drawing.nth, drawing.stream) = (turn, nth, None);
+        (drawing.turn, drawing.nth, drawing.part, drawing.stream) = (turn, nth, part, None);
     }
 
     pub(crate) fn turn(&self) -> Turn {
@@ -64,8 +71,8 @@ impl Randomness {
     }
 
     fn draw<T>(&self, value: fn(&mut Random) -> T) -> T {
-        let Drawing { streams, turn, nth, stream } = &mut *self.drawing();
-        value(stream.get_or_insert_with(|| streams.seed(*turn, *nth)))
+        let Drawing { streams, turn, nth, part, stream } = &mut *self.drawing();
+        value(stream.get_or_insert_with(|| streams.seed(*turn, *nth).of_part(*part)))
     }
 
     fn drawing(&self) -> MutexGuard<'_, Drawing> {
@@ -89,11 +96,14 @@ impl Streams {
     }
 }
 
+/// The parts of a heap that the functions of the `host` object use.
+pub(crate) type Shared<'a> = (&'a Arc<Randomness>, &'a Arc<Watch>, &'a Arc<Drafts>, &'a Arc<Reaching>);
+
 /// Creates the `host` object, through which this crate's JavaScript calls Rust.
 pub(crate) fn object<'js>(
     ctx: &Ctx<'js>,
     sources: &Arc<Sources>,
-    (randomness, watch, drafts): (&Arc<Randomness>, &Arc<Watch>, &Arc<Drafts>),
+    (randomness, watch, drafts, reaching): Shared<'_>,
     (purpose, length_max): (Purpose, usize),
 ) -> Result<Object<'js>> {
     let host = Object::new(ctx.clone())?;
@@ -130,6 +140,11 @@ pub(crate) fn object<'js>(
     host.set("isFrozen", barrier::function(ctx, move |value: Value<'js>| known.is_frozen(&value))?)?;
     let known = drafts.clone();
     host.set("freeze", barrier::function(ctx, move |value: Value<'js>| known.freeze(&value))?)?;
+    let (known, rooms) = (drafts.clone(), reaching.clone());
+    host.set("read", barrier::function(ctx, move |room: String, lent: Array<'js>| rooms.read(&known, &room, &lent))?)?;
+    let rooms = reaching.clone();
+    let also = move |ctx: Ctx<'js>, room: String, name: String, text: String| rooms.also(&ctx, &room, &name, &text);
+    host.set("also", barrier::function(ctx, also)?)?;
     let begun = randomness.clone();
     host.set("begin", barrier::function(ctx, move |turn: u8| begun.begin(Turn::of(turn), 0))?)?;
     let running = randomness.clone();

@@ -21,22 +21,22 @@ use crate::base::source_location;
 use crate::draft::Refused;
 use crate::draft::types::Drafts;
 use crate::runtime::exports::{Kind, Script, function, name, over};
-use crate::runtime::host::{self, Purpose, Randomness};
+use crate::runtime::host::{self, Purpose, Shared};
 use crate::source::Sources;
 use crate::tree::Tree;
 use crate::world;
-use crate::world::watchdog::{Hit, Limit, Watch};
+use crate::world::watchdog::{Hit, Limit};
 
 /// Evaluates the entry file and reads its exports.
 pub(crate) fn load_script(
     ctx: &Ctx<'_>,
     options: &Options,
     sources: &Arc<Sources>,
-    (randomness, watch, drafts): (&Arc<Randomness>, &Arc<Watch>, &Arc<Drafts>),
+    (randomness, watch, drafts, reaching): Shared<'_>,
     (shown, purpose): (&dyn Fn(&str) -> String, Purpose),
 ) -> Result<Script, ScriptError> {
     let threw = |error: CaughtError<'_>| load_error(&error, sources, watch.hit(), options, shown);
-    make_world(ctx, sources, (randomness, watch, drafts), (purpose, options.action_length_max))
+    make_world(ctx, sources, (randomness, watch, drafts, reaching), (purpose, options.action_length_max))
         .catch(ctx)
         .map_err(threw)?;
     let entry = sources.entry();
@@ -77,6 +77,7 @@ pub(crate) fn load_script(
             *place = original;
         }
     }
+    reaching.set_script(&script);
     Ok(script)
 }
 
@@ -111,6 +112,7 @@ fn adopt<'js>(
         version: version.unwrap_or(1),
         has_sorter: adopted.get::<_, Option<bool>>("hasSorter")? == Some(true),
         sorter_place: adopted.get("sorterPlace")?,
+        has_invariant_of_all: adopted.get("hasInvariantOfAll")?,
     }))
 }
 
@@ -165,14 +167,14 @@ fn adopt_kind<'js>(
 fn make_world<'js>(
     ctx: &Ctx<'js>,
     sources: &Arc<Sources>,
-    (randomness, watch, drafts): (&Arc<Randomness>, &Arc<Watch>, &Arc<Drafts>),
+    (randomness, watch, drafts, reaching): Shared<'_>,
     (purpose, length_max): (Purpose, usize),
 ) -> rquickjs::Result<()> {
     let mut named = EvalOptions::default();
     named.filename = Some(source_location::WORLD.into());
     let make: Function<'js> = ctx.eval_with_options(world::TEXT, named)?;
     let world: Object<'js> =
-        make.call((host::object(ctx, sources, (randomness, watch, drafts), (purpose, length_max))?,))?;
+        make.call((host::object(ctx, sources, (randomness, watch, drafts, reaching), (purpose, length_max))?,))?;
     // This cannot fail: no user data exists yet, so none is borrowed.
     ctx.store_userdata(world).map_err(|_| rquickjs::Error::Unknown)?;
     Ok(())

@@ -7,6 +7,7 @@ pub(crate) mod heap;
 pub(crate) mod hooks;
 pub(crate) mod host;
 pub(crate) mod load;
+pub(crate) mod reach;
 pub(crate) mod rooms;
 pub(crate) mod shared_heap;
 pub(crate) mod view;

@@ -222,6 +222,18 @@ impl Engine {
         }
     }
 
+    /// Checks the script's invariant of all rooms. Succeeds if the script has none.
+    pub(crate) fn holds_for_all(&self, rooms: &Tree) -> Result<(), String> {
+        if !self.script.has_invariant_of_all {
+            return Ok(());
+        }
+        match self.enter().holds_for_all(&self.script.kinds[0], rooms) {
+            Ok(message) if message.is_empty() => Ok(()),
+            Ok(message) => Err(format!("all rooms together: {message}")),
+            Err(cut) => Err(cut.into_failure("invariantOfAll", &self.options).to_string()),
+        }
+    }
+
     pub(crate) fn convert(&self, state: &mut Tree, step: Conversion<'_>, is_limited: bool) -> Result<(), Failure> {
         let name = if matches!(step, Conversion::Sort) { "sortRoom" } else { "migrate" };
         self.enter().convert(state, step, is_limited).map_err(|cut| match cut {

@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use conflux_core::json_patch::patch_between;
 use conflux_core::runtime::{Liveness, SharedJson, ViewValue};
-use conflux_core::{VIEW_BYTES_MAX, Viewer};
+use conflux_core::{RoomName, VIEW_BYTES_MAX, Viewer};
 use rquickjs::{Ctx, Function, Value};
 
 use crate::draft::types::Drafts;
 use crate::draft::{DEPTH_MAX, Refused};
 use crate::runtime::exports::{function, thrown, world};
+use crate::runtime::reach::{Reached, Reaching};
 use crate::tree::Tree;
 use crate::tree::reads::ReadSet;
 
@@ -24,6 +25,8 @@ pub(crate) struct Viewed {
     pub(crate) was_user_read: bool,
     /// The reads of a view that stays open.
     pub(crate) reads: Option<ReadSet>,
+    /// Its reads by `read`, for each room.
+    pub(crate) other_reads: Vec<(RoomName, ReadSet)>,
 }
 
 /// A view's value. Its keys and strings are UTF-8.
@@ -55,7 +58,7 @@ impl SharedJson for SharedTree {
 /// Calls the script's `nth` view. `arguments` is a JSON array, or `None` if there are none.
 pub(super) fn run<'js>(
     ctx: &Ctx<'js>,
-    drafts: &Arc<Drafts>,
+    (drafts, reaching): (&Arc<Drafts>, &Reaching),
     (nth, state): (usize, &Tree),
     viewer: &Viewer<'_>,
     arguments: Option<&str>,
@@ -79,7 +82,9 @@ pub(super) fn run<'js>(
         Err(error) => Err(threw(error)?),
     };
     let reads = is_live.then(|| drafts.reads(&lent, state)).transpose()?;
-    Ok(Viewed { value, was_user_read: world.get("wasUserRead")?, reads })
+    let Reached { rooms, reads: other_reads } = reaching.end(ctx, drafts)?;
+    viewer.record_rooms(rooms);
+    Ok(Viewed { value, was_user_read: world.get("wasUserRead")?, reads, other_reads })
 }
 
 /// Converts a view's result. A large one stays a tree, so that the parts of the state in it are not visited again.

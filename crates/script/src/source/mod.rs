@@ -297,7 +297,7 @@ impl Sources {
         self.texts().values().any(|text| text.runs.contains("immer-state") && !text.runs.contains("modified_"))
     }
 
-    /// Names the features that the files use, and that nodes of format level 2 lack.
+    /// Names the features that the files use, and that earlier releases lack.
     pub(crate) fn newer_features(&self) -> Vec<&'static str> {
         let texts = self.texts();
         let found: std::collections::BTreeSet<_> =

@@ -1,8 +1,10 @@
-//! Finds uses of features that the releases of format level 2 lack.
+//! Finds uses of features that earlier releases lack.
 //!
-//! Those releases load such a script without complaint. A reducer that calls `uuid()` then stops them, and their leader
-//! runs no timer that has `time`. The search goes by syntax, so it can mistake an application's own names for these.
+//! Those releases load such a script without complaint. A reducer that calls `uuid()` then stops those of format level 2, and
+//! their leader runs no timer that has `time`. Each call of `also` fails below level 5. The search goes by syntax, so it can
+//! mistake an application's own names for these.
 
+use conflux_core::reach::ALSO;
 use tree_sitter::{Node, Parser};
 
 const UUID: &str = "`uuid()`";
@@ -19,7 +21,12 @@ pub(super) fn used_by(text: &str) -> Vec<&'static str> {
         let children: Vec<Node<'_>> = node.named_children(&mut cursor).collect();
         let has_key = |key: &str| children.iter().any(|it| name(it.child_by_field_name("key").unwrap_or(*it)) == key);
         let called = || node.child_by_field_name("function")?.child_by_field_name("property");
+        let is_also = || {
+            let has_two = node.child_by_field_name("arguments").is_some_and(|it| it.named_child_count() >= 2);
+            has_two && called().or_else(|| node.child_by_field_name("function")).is_some_and(|it| name(it) == "also")
+        };
         match node.kind() {
+            "call_expression" if is_also() => found.push(ALSO),
             "object_pattern" if has_key("uuid") => found.push(UUID),
             "call_expression" if called().is_some_and(|property| name(property) == "uuid") => found.push(UUID),
             "object" if has_key("time") && has_key("method") && !has_key("at") && !has_key("type") => {
@@ -46,7 +53,16 @@ mod tests {
         for text in ["(s) => ({ time: s.due, method: 'close' })", "({ time }) => ({ time, 'method': 'close' })"] {
             assert_eq!(used_by(text), [WALL_CLOCK], "{text}");
         }
-        for text in ["// uuid()", "item.uuid", "const uuid = () => 'uuid'; uuid()", "({ at: time, method: 'close' })"] {
+        for text in ["({ also }) => also('a', 'add')", "(context) => context.also(room, 'add', [1])"] {
+            assert_eq!(used_by(text), [ALSO], "{text}");
+        }
+        for text in [
+            "list.also(print)",
+            "// uuid()",
+            "item.uuid",
+            "const uuid = () => 'uuid'; uuid()",
+            "({ at: time, method: 'close' })",
+        ] {
             assert!(used_by(text).is_empty(), "{text}");
         }
     }

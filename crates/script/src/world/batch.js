@@ -1,7 +1,7 @@
 // Batches: what Rust, which goes through them (batch.rs), leaves to this side.
 
 let methods = [], names = [], places = [], lengths = [];
-let reducer = null, invariant = null, sampler = null, migrator = null;
+let reducer = null, invariant = null, invariantOfAll = null, sampler = null, migrator = null;
 let publicCount = 0; // the internal methods follow the public ones in `names`
 let plain = false; // the 2016 form: methods get their arguments only
 
@@ -14,7 +14,7 @@ const lend = (context, functions) => {
   for (const name of keys(functions)) defineProperty(context, name, { value: functions[name], enumerable: true });
   return Object.seal(context);
 };
-const methodContext = lend({ state: undefined, time: 0, elapsed: 0, origin: '', index: 0, caller: null, claims: null, room: null }, { random, uuid, reject });
+const methodContext = lend({ state: undefined, time: 0, elapsed: 0, origin: '', index: 0, caller: null, claims: null, room: null }, { random, uuid, reject, read, also });
 const reducerContext = lend({ index: 0, time: 0, elapsed: 0, origin: '' }, { random, uuid });
 const samplerContext = lend({}, { random });
 
@@ -25,7 +25,7 @@ const plainThis = freeze({
     throw new TypeError('a method cannot know the committed state; this.getProvisionalState() is what it is judged on');
   },
 });
-for (const lent of [plainThis.getProvisionalState, plainThis.getState, random, uuid, reject]) {
+for (const lent of [plainThis.getProvisionalState, plainThis.getState, random, uuid, reject, read, also]) {
   if (lent.prototype !== undefined) freeze(lent.prototype);
   freeze(lent);
 }
@@ -81,10 +81,10 @@ const changeIsLost = (name) => failed(
 );
 
 // Asks the invariant: '' where it holds; else what it says.
-function holds(state) {
+function holds(state, ask = invariant) {
   host.begin(INVARIANT);
   try {
-    const said = invariant(state);
+    const said = ask(state);
     if (said === undefined || said === null || said === true) return '';
     if (said === false) return 'it is false';
     if (typeof said === 'string') return said;
@@ -97,6 +97,8 @@ function holds(state) {
     host.begin(LOADING);
   }
 }
+
+const holdsForAll = (rooms) => holds(rooms, invariantOfAll);
 
 // An empty text would say that it holds.
 const messageOf = (error) => String(error.message) || 'it is an Error without a message';

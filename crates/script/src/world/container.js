@@ -22,12 +22,14 @@ function adopt(exports, isPlain, mayHaveAccessors, allowsRooms) {
     // Beside a default export with methods, `rooms` is the application's own name.
     if (!rules.hasKinds(source) || source.default.methods !== undefined) source = source.default;
   }
+  if (typeof source.invariantOfAll === 'function') invariantOfAll = source.invariantOfAll;
   if (allowsRooms && rules.hasKinds(source)) return adoptKinds(source);
   const described = adoptContainer(source, { isPlain, isMarked: exports.__esModule === true, how, allowsRooms });
   if (described.problem !== undefined) return described;
+  if (invariantOfAll !== null && !hasRooms) warn('"invariantOfAll" is ignored: it needs "rooms"');
   endLoading();
   const initial = initialState(source);
-  return initial.problem === undefined ? { kinds: [{ ...described, initial: initial.state }], hasRooms } : initial;
+  return initial.problem === undefined ? { kinds: [{ ...described, initial: initial.state }], hasRooms, hasInvariantOfAll: invariantOfAll !== null } : initial;
 }
 
 function endLoading() {
@@ -148,7 +150,7 @@ function takesContext(text) {
 
 // Whether these names are a context's, and one of them hardly an argument's.
 function isOfContext(names) {
-  if (hasRooms) names = names.replace(/\broom\b/g, 'state');
+  if (hasRooms) names = names.replace(/\b(?:room|read|also)\b/g, 'state');
   if (hasViews || hasRooms || hasEffects) names = names.replace(/\b(?:caller|claims|uuid)\b/g, 'state');
   return matches(/(?:^|[\s,])(?:state|elapsed|random|reject)\s*(?:[:=,]|$)/, names)
     && matches(/^\s*(?:(?:state|time|elapsed|random|reject|origin|index)\s*(?:[:=][^,]*)?(?:,\s*|$))+$/, names);

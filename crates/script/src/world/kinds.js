@@ -21,6 +21,7 @@ function adoptKinds(source) {
   for (let nth = 0; nth < listed.length; nth++) {
     [methods, names, places, lengths, viewFunctions, viewNames, viewPlaces, viewLengths] = [[], [], [], [], [], [], [], []];
     [hooks, hasHooks, hookPlaces, viewSubjects] = [[], [], [], []];
+    if (listed[nth][1].invariantOfAll !== undefined) warn('"invariantOfAll" of the kind "' + listed[nth][0] + '" is ignored: export it beside "rooms"');
     described[nth] = adoptContainer(listed[nth][1], null);
     if (described[nth].problem !== undefined) return ofKind(nth, described[nth]);
     kinds[selected = nth] = currentKind();
@@ -33,7 +34,7 @@ function adoptKinds(source) {
     if (initial.problem !== undefined) return ofKind(nth, initial);
     described[nth] = { ...described[nth], initial: initial.state, name: listed[nth][0] };
   }
-  return { kinds: described, hasRooms, version: source.version, hasSorter: sorter !== null, sorterPlace: place(sorter) };
+  return { kinds: described, hasRooms, version: source.version, hasSorter: sorter !== null, sorterPlace: place(sorter), hasInvariantOfAll: invariantOfAll !== null };
 }
 
 // Calls `sortRoom`. Returns S and the new name, '' to drop the room, or a failure.

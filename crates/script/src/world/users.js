@@ -11,7 +11,7 @@ let wasUserRead = false;
 
 function copyContext() {
   const { state, time, elapsed, origin, index, caller, claims, room } = methodContext;
-  return { state, time, elapsed, origin, index, caller, claims, room, random, uuid, reject };
+  return { state, time, elapsed, origin, index, caller, claims, room, random, uuid, reject, read, also };
 }
 
 // Adds the views, and appends the internal methods to the public ones.
@@ -58,6 +58,7 @@ function runView(nth, state, room, argumentsText, caller, claimsText) {
       return claims ??= sealText(claimsText);
     },
     reject,
+    read,
   };
   const view = viewFunctions[nth];
   wasUserRead = false;
@@ -72,12 +73,12 @@ const viewReturned = (nth, value) => failed(
 const viewThrew = (nth, error) => threw(viewSubjects[nth], error);
 
 // Returns S and the JSON of the disguised state, or a failure. `disguise` gets a copy that it may change.
-function runDisguise(stateText, caller, claimsText) {
+function runDisguise(stateText, caller, claimsText, room) {
   isViewing = false;
   host.begin(METHOD);
   try {
     const copy = JSON.parse(stateText);
-    const state = disguiser(copy, caller, random, sealText(claimsText)) ?? copy;
+    const state = disguiser(copy, caller, random, sealText(claimsText), { room: room ?? null, read }) ?? copy;
     const text = host.text(state);
     return text === undefined ? failed('disguise returned ' + complaint(state, 'state')) : 'S' + text;
   } catch (error) {

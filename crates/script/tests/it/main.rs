@@ -2,6 +2,7 @@
 //!
 //! All tests are in one binary, so that their shared code is built once.
 
+mod across;
 mod check;
 mod common;
 mod drafts;

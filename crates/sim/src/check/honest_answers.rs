@@ -9,6 +9,9 @@ use crate::record::observations::{Claim, OutcomeKind};
 /// The committed outcomes of each call with their history indexes, by the simulation's call id.
 pub(crate) type CallOutcomes = BTreeMap<u64, BTreeSet<(OutcomeKind, u64)>>;
 
+/// Stands for the ids of the calls that the leader has failed because of a limit. The container never sees them.
+pub(crate) const REFUSED: u64 = u64::MAX;
+
 /// Checks the answer `claim` to the call with id `tag` against the committed outcomes.
 pub(crate) fn answered(tag: u64, claim: &Claim, outcomes: &CallOutcomes) -> Checked {
     let known = outcomes.get(&tag);
@@ -16,7 +19,10 @@ pub(crate) fn answered(tag: u64, claim: &Claim, outcomes: &CallOutcomes) -> Chec
         Claim::Decided { fate: kind, index, tag: named } => {
             let promise = if *kind == OutcomeKind::Action { Promise::Durable } else { Promise::HonestRejections };
             let its_own = named.is_none_or(|named| named == tag);
-            (promise, its_own && known.is_some_and(|known| known.contains(&(*kind, *index))))
+            (
+                promise,
+                its_own && known.into_iter().chain(outcomes.get(&REFUSED)).any(|it| it.contains(&(*kind, *index))),
+            )
         }
         Claim::NotVisible { index, .. } => {
             (Promise::ExactlyOnce, known.is_some_and(|known| known.iter().any(|(_, place)| place == index)))

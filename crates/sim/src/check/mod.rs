@@ -42,7 +42,7 @@ pub(crate) use editions::Editions;
 pub(crate) use effects::EffectChecks;
 pub(crate) use exact_validation::{Judged, comes_to_the_same, judged_on};
 pub(crate) use exactly_once::{ExactlyOnce, denied_and_done, has_a_rival, out_of_order};
-pub(crate) use honest_answers::{CallOutcomes, answered, forgotten, stays_over, undecided};
+pub(crate) use honest_answers::{CallOutcomes, REFUSED, answered, forgotten, stays_over, undecided};
 pub(crate) use hostile_bytes::{no_panic, opening_ended, unreadable, what_was_asked};
 pub(crate) use liveness::{BACK_WITHIN, WITHIN, has_its_part, stopped, stuck};
 pub(crate) use log_size::is_compacted;

@@ -1,4 +1,4 @@
-//! An action changes only its room. A room is removed once it has ended and has no open effects, and no earlier.
+//! An action changes only the rooms that it names. A room is removed once it has ended and has no open effects, and no earlier.
 
 use std::collections::BTreeMap;
 
@@ -23,18 +23,18 @@ impl RoomDigests {
         RoomDigests(rooms.names(state).into_iter().map(digest).collect())
     }
 
-    /// Advances to `state`, and checks that the action at `index` changed no room but `room`.
+    /// Advances to `state`, and checks that the action at `index` changed only `rooms`.
     pub(crate) fn changed_only<C: Container>(
         &mut self,
         container: &C,
         state: &C::State,
-        room: &Option<RoomName>,
+        rooms: &[Option<RoomName>],
         index: u64,
     ) -> Checked {
         let before = std::mem::replace(self, RoomDigests::of(container, state)).0;
-        let mut others = before.keys().chain(self.0.keys()).filter(|name| Some(*name) != room.as_ref());
+        let mut others = before.keys().chain(self.0.keys()).filter(|name| !rooms.contains(&Some((*name).clone())));
         let changed = others.find(|name| before.get(*name) != self.0.get(*name));
-        let own = in_room(room.as_ref());
+        let own = in_room(rooms[0].as_ref());
         hold!(Rooms, changed.is_none(), "the action at {index}{own} also changed the state{}", in_room(changed))
     }
 }

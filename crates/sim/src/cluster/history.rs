@@ -6,18 +6,20 @@ use std::sync::Arc;
 
 use conflux::container::holds;
 use conflux::disk::EntryId;
-use conflux::level::SettledFiles;
-use conflux::room_kind;
+use conflux::level::{PARTS_NEED_LEVEL, SettledFiles};
+use conflux::reason::Reason;
+use conflux::room_access::changed_rooms;
 use conflux::runtime::Submission;
 use conflux::{
     Applied, Batch, CallNumber, Caller, Changes, Container, Decided, Digest, Failure, Halt, Origin, Outcome, Payload,
     Random, Record, RoomName, SessionId, SessionKey, Store, Verdict,
 };
+use conflux::{reach, room_kind};
 
 use crate::base::display;
 use crate::base::violation::{Checked, Promise, Wrong, hold};
 use crate::check::{
-    CallOutcomes, Editions, ExactlyOnce, Judged, PageOrder, RoomDigests, Shares, comes_to_the_same, is_public,
+    CallOutcomes, Editions, ExactlyOnce, Judged, PageOrder, REFUSED, RoomDigests, Shares, comes_to_the_same, is_public,
     is_same_room, judged_on, one_by_one, ran_for, stays_over, unreadable, what_was_asked,
 };
 use crate::cluster::agendas::Agendas;
@@ -85,8 +87,8 @@ pub(crate) struct History<C: Container> {
     /// Whether several cold stores were damaged at once, so that views and calls may fail until they are repaired.
     pub(crate) had_damage: bool,
     pub(crate) agendas: Agendas,
-    /// The room of each committed action, in order. `Some(None)` stands for the whole state, and `None` for a sleep, a load or a rollback.
-    changed: Vec<Option<Option<RoomName>>>,
+    /// The rooms that each committed action has changed, in order. `None` stands for the whole state.
+    changed: Vec<Vec<Option<RoomName>>>,
     /// The states after the latest batches, with their indexes and all rooms. Empty unless the container has views, or
     /// rooms sleep.
     states: VecDeque<(u64, Arc<Marked<C::State>>)>,
@@ -301,6 +303,7 @@ impl<C: Container> History<C> {
             // A retry after a purge gets a placeholder, which is no failure of the container.
             if let Outcome::Failed { failure, .. } = outcome
                 && !outcome.is_forgotten()
+                && !is_refusal(failure)
                 && let Some(tag) = self.tag_of(&sessions, *session, *number)
             {
                 self.failed(tag, failure)?;
@@ -322,6 +325,8 @@ impl<C: Container> History<C> {
             {
                 stays_over(tag, self.over.contains(&tag))?;
                 self.call_outcomes.entry(tag).or_default().insert(kind);
+            } else if matches!(outcome, Outcome::Failed { failure, .. } if is_refusal(failure)) {
+                self.call_outcomes.entry(REFUSED).or_default().extend(outcome_kind(outcome));
             }
             if let Some(method) = self.method_of(&sessions, *session, *number)
                 && let Some(Purpose::Presence { arrived, .. }) = self.container.decided.purpose(method.tag)
@@ -336,7 +341,7 @@ impl<C: Container> History<C> {
 
     fn upgraded(&mut self, by: EntryId) -> Checked {
         let trail = self.store.state().trail;
-        self.changed.push((self.trails.last() != Some(&trail)).then_some(None));
+        self.changed.push(Vec::from_iter((self.trails.last() != Some(&trail)).then_some(None)));
         self.trails.push(trail);
         self.actions.push(UPGRADE);
         self.keep_state();
@@ -404,10 +409,16 @@ impl<C: Container> History<C> {
         C::rooms(&self.container.inner).is_some_and(|rooms| rooms.transition_of(&action.value).is_some())
     }
 
-    /// Returns the room of a method if it sleeps in `state`.
-    fn sleeping_room<'a>(&self, state: &C::State, method: &'a C::Method) -> Option<&'a RoomName> {
-        let (rooms, whole) = C::rooms(&self.container.inner).zip(self.whole.as_ref())?;
-        rooms.room_of_method(method).filter(|it| rooms.contains(&whole.state, it) && !rooms.contains(state, it))
+    /// Returns whether a room exists, and is not in `state`.
+    fn sleeps(&self, state: &C::State, room: &RoomName) -> bool {
+        let rooms = C::rooms(&self.container.inner).zip(self.whole.as_ref());
+        rooms.is_some_and(|(rooms, whole)| rooms.contains(&whole.state, room) && !rooms.contains(state, room))
+    }
+
+    /// Returns the rooms that an action changes, or only `None` if the container has no rooms.
+    fn rooms_of(&self, action: &C::Action) -> Vec<Option<RoomName>> {
+        let rooms = C::rooms(&self.container.inner);
+        rooms.map_or(vec![None], |rooms| changed_rooms(rooms, action).cloned().map(Some).collect())
     }
 
     /// Checks that running a batch's methods again on the state before it gives the recorded results (promise 2).
@@ -419,11 +430,12 @@ impl<C: Container> History<C> {
     ) -> Checked {
         let id = batch.header.id;
         let mut judged = Vec::new();
-        let (mut calls, mut has_sleepers) = (Vec::new(), false);
+        let mut calls = Vec::new();
         for record in batch.records.iter() {
             let Record::Call { session, number, verdict, .. } = record else { continue };
             let is_transition = matches!(verdict, Verdict::Action(action) if self.is_transition(action));
-            if is_transition || matches!(verdict, Verdict::Repeated | Verdict::Conflict) {
+            let is_refused = matches!(verdict, Verdict::Failed(failure) if is_refusal(failure));
+            if is_transition || is_refused || matches!(verdict, Verdict::Repeated | Verdict::Conflict) {
                 continue;
             }
             let known = sessions.iter().find(|(known, _)| known == session).map(|(_, id)| id.clone());
@@ -439,10 +451,10 @@ impl<C: Container> History<C> {
             if !is_woken(method.tag) {
                 what_was_asked(method.tag, self.asked.get(&method.tag).copied(), method.value.digest().ok())?;
             }
-            if self.sleeping_room(&before.state, &method.value).is_some() {
-                let has_action = matches!(verdict, Verdict::Action(_));
-                hold!(Sleep, !has_action, "{} changes its room, which sleeps", display::call(&method.value))?;
-                has_sleepers = true;
+            if let Verdict::Action(action) = verdict {
+                let asleep =
+                    self.rooms_of(&action.value).into_iter().flatten().find(|it| self.sleeps(&before.state, it));
+                hold!(Sleep, asleep.is_none(), "{} changes {asleep:?}, which sleeps", display::call(&method.value))?;
             }
             ran_for(self.words(method.tag), self.callers.get(&method.tag), requester.caller())?;
             if requester.caller().is_some() {
@@ -459,11 +471,11 @@ impl<C: Container> History<C> {
         if calls.is_empty() {
             return Ok(());
         }
-        // A call that changes nothing may run on a room that sleeps.
-        let state = if has_sleepers { &self.whole().state } else { &before.state };
-        let mut state = Marked { state: state.clone(), trail: before.trail };
+        // Whichever rooms sleep, the calls must have the results that they have when none does.
+        let mut state = Marked { state: self.whole.as_ref().unwrap_or(before).state.clone(), trail: before.trail };
+        let decide = || batch.with_context(|context| self.container.runtime().decide_calls(&mut state, context, calls));
         let Decided { decisions, .. } =
-            batch.with_context(|context| self.container.runtime().decide_calls(&mut state, context, calls));
+            reach::with_kept_seeds(self.container.decided.kept_seeds(batch.header.seed), decide);
         comes_to_the_same::<C>(id, &judged, &decisions)
     }
 
@@ -503,7 +515,8 @@ impl<C: Container> History<C> {
             }
             self.woken += u64::from(is_woken(*tag) && matches!(purpose, None | Some(Purpose::Timer(_))));
             self.news.push(format!("{index} is call {tag}: {action}"));
-            digests.changed_only(&*inner, &state.state, &room, index.0)?;
+            let rooms = self.rooms_of(&change.action.value);
+            digests.changed_only(&*inner, &state.state, &rooms, index.0)?;
             self.agendas.allows(&room, purpose.as_ref())?;
             if let Some(room) = room.as_ref().filter(|_| purpose == Some(Purpose::Load)) {
                 self.loads += 1;
@@ -514,10 +527,19 @@ impl<C: Container> History<C> {
                     &format!("when it is loaded at {index}"),
                 )?;
             }
-            if !is_transition {
-                self.agendas.list(&*inner, &state.state, &room, (index.0, change.stamps().elapsed))?;
+            let changed = if is_transition { Vec::new() } else { rooms };
+            for room in &changed {
+                self.agendas.list(&*inner, &state.state, room, (index.0, change.stamps().elapsed))?;
             }
-            self.changed.push((!is_transition).then_some(room));
+            self.changed.push(changed);
+            let whole = &self.whole.as_deref().unwrap_or(&state).state;
+            if let Some(Err(broken)) = C::rooms(&inner).map(|rooms| rooms.invariant_of_all(whole)) {
+                let (call, after) = (self.words(*tag), display::state(whole));
+                let what = format!(
+                    "at {index}: {broken}\n  by call {tag}, {call}, whose action is {action}\n  after: {after}"
+                );
+                return Err(Wrong::new(Promise::Invariant, what));
+            }
             if let Err(broken) = holds(&*self.container.inner, &state.state) {
                 // Recompute the previous state, which is cheaper than copying every state.
                 let mut earlier = Marked::clone(before);
@@ -551,6 +573,11 @@ impl<C: Container> History<C> {
         }
         (store.index().0, store.state().trail)
     }
+}
+
+/// Returns whether the leader has failed a call because of one of its limits. That is no result of the container.
+fn is_refusal(failure: &Failure) -> bool {
+    failure.message == PARTS_NEED_LEVEL || Reason::of(&failure.message) == Some(Reason::RoomFull)
 }
 
 fn outcome_kind<C: Container>(outcome: &Outcome<C>) -> Option<(OutcomeKind, u64)> {

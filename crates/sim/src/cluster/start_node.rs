@@ -193,6 +193,9 @@ impl<C: Container> World<C> {
         if let Some(rooms) = self.subject.rooms_awake {
             builder = builder.rooms_awake(rooms).timer_near(TIMER_NEAR);
         }
+        if let Some(bytes) = self.subject.room_bytes_max {
+            builder = builder.room_bytes_max(bytes);
+        }
         if settings.short_sessions {
             let (session, chosen_id) = (SHORT_SESSION, SHORT_CHOSEN_ID);
             builder = builder.retention(Retention { session, chosen_id, ..Retention::default() });

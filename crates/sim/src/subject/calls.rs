@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use conflux::reach::{self, MethodSeed};
 use conflux::runtime::Submission;
 use conflux::{CallNumber, Container, Requester, RoomName, SessionId, Wake};
 use tokio::time::Instant;
@@ -69,21 +70,24 @@ struct Tables<M> {
     decided: BTreeMap<(SessionId, CallNumber), (Tagged<M>, Requester)>,
     /// When each call of a page has run and the time that it has reported, by its tag and the seed of its batch.
     costs: BTreeMap<(u64, u64), (Instant, Duration)>,
+    /// The seeds that the calls of a batch have kept from their trials, by the seed of that batch.
+    kept_seeds: BTreeMap<u64, Vec<(usize, MethodSeed)>>,
     prepared: BTreeMap<u64, Tagged<M>>,
     purposes: BTreeMap<u64, Purpose>,
 }
 
 impl<C: Container> Default for Calls<C> {
     fn default() -> Self {
-        let (decided, costs, prepared, purposes) = Default::default();
-        Calls(Mutex::new(Tables { decided, costs, prepared, purposes }))
+        let (decided, costs, kept_seeds, prepared, purposes) = Default::default();
+        Calls(Mutex::new(Tables { decided, costs, kept_seeds, prepared, purposes }))
     }
 }
 
 impl<C: Container> Calls<C> {
-    /// Records calls that are about to be decided. Calls beyond `requesters` are an operator's.
-    pub(crate) fn record(&self, calls: &[Submission<Tagged<C::Method>>]) {
+    /// Records calls that are about to be decided in the batch with this seed.
+    pub(crate) fn record(&self, calls: &[Submission<Tagged<C::Method>>], seed: u64) {
         let mut tables = self.lock();
+        tables.kept_seeds.extend(Some((seed, reach::kept_seeds())).filter(|(_, kept)| !kept.is_empty()));
         for Submission { method, origin, requester } in calls {
             tables.decided.insert((origin.session.clone(), origin.number), (method.clone(), requester.clone()));
         }
@@ -91,6 +95,10 @@ impl<C: Container> Calls<C> {
 
     pub(crate) fn get(&self, session: &SessionId, number: CallNumber) -> Option<(Tagged<C::Method>, Requester)> {
         self.lock().decided.get(&(session.clone(), number)).cloned()
+    }
+
+    pub(crate) fn kept_seeds(&self, seed: u64) -> Vec<(usize, MethodSeed)> {
+        self.lock().kept_seeds.get(&seed).cloned().unwrap_or_default()
     }
 
     pub(crate) fn record_cost(&self, tag: u64, seed: u64, cost: Duration) {

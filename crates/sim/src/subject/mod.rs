@@ -42,6 +42,8 @@ pub(crate) struct Subject<C: Container> {
     pub(crate) has_purges: bool,
     /// The number of rooms above which the others sleep.
     pub(crate) rooms_awake: Option<usize>,
+    /// The size above which a room refuses users, unless it is the default.
+    pub(crate) room_bytes_max: Option<usize>,
     /// Set to stop the simulation early.
     pub(crate) stopped: Arc<AtomicBool>,
 }
@@ -57,6 +59,7 @@ impl<C: Container> Clone for Subject<C> {
             has_upgrades: self.has_upgrades,
             has_purges: self.has_purges,
             rooms_awake: self.rooms_awake,
+            room_bytes_max: self.room_bytes_max,
             stopped: self.stopped.clone(),
         }
     }
@@ -74,6 +77,7 @@ impl<C: Container> Subject<C> {
             has_upgrades: false,
             has_purges: true,
             rooms_awake: None,
+            room_bytes_max: None,
             stopped: Arc::default(),
         }
     }

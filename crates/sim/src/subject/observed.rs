@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use conflux::RoomKind;
 use conflux::laps::{self, Lap};
-use conflux::runtime::{Derived, Judgement, Runtime, RuntimeRef, Submission};
+use conflux::runtime::{Derived, Judgement, Liveness, Reader, Runtime, RuntimeRef, Submission};
 use conflux::sleep::{Row, Transition};
 use conflux::{
     Agenda, Agendas, BatchContext, Bookmark, Call, CallError, Container, Context, Decided, Decision, Digest, Effect,
@@ -23,7 +23,7 @@ use crate::subject::tagged::{Marked, Tagged, Trail, fnv, marked, mix};
 pub(crate) const PREPARED_CALL: &str = "$call";
 
 /// The hidden view that reports the trail and the caller's claims. It does so in a rejection, because a granted view
-/// would make its user present.
+/// would make its user present. It takes the name and the arguments of another view, and depends on the same rooms.
 pub(crate) const POSITION_VIEW: &str = "$position";
 
 /// The name of the hidden signal, whose value is its two arguments.
@@ -166,6 +166,10 @@ impl<C: Container> RoomAccess<Marked<C::State>, Tagged<C::Method>, Tagged<C::Act
         self.inner_rooms().room_of_action(&action.value)
     }
 
+    fn rooms_of_parts<'a>(&self, action: &'a Tagged<C::Action>) -> Vec<&'a RoomName> {
+        self.inner_rooms().rooms_of_parts(&action.value)
+    }
+
     fn in_room(&self, room: &RoomName, method: Tagged<C::Method>) -> Tagged<C::Method> {
         let Tagged { tag, seen, value, padding } = method;
         Tagged { tag, seen, value: self.inner_rooms().in_room(room, value), padding }
@@ -191,6 +195,10 @@ impl<C: Container> RoomAccess<Marked<C::State>, Tagged<C::Method>, Tagged<C::Act
         None
     }
 
+    fn invariant_of_all(&self, state: &Marked<C::State>) -> Result<(), String> {
+        self.inner_rooms().invariant_of_all(&state.state)
+    }
+
     fn levels_in(&self, _: &Marked<C::State>, _: &RoomName, _: usize) -> Option<usize> {
         None
     }
@@ -212,6 +220,10 @@ impl<C: Container> RoomAccess<Marked<C::State>, Tagged<C::Method>, Tagged<C::Act
         let rooms = rooms.iter().map(|(room, bytes)| Ok((room.clone(), self.without_version(bytes)?)));
         let rooms = rooms.collect::<Result<Vec<_>, PayloadError>>()?;
         Ok(Marked { state: self.inner_rooms().state_of(&like.state, &rooms)?, trail: like.trail })
+    }
+
+    fn merged(&self, state: &Marked<C::State>, more: &Marked<C::State>) -> Marked<C::State> {
+        Marked { state: self.inner_rooms().merged(&state.state, &more.state), trail: state.trail }
     }
 
     fn transition(&self, room: &RoomName, transition: Transition) -> Tagged<C::Action> {
@@ -258,7 +270,7 @@ impl<C: Container> Runtime<Self> for Observed<C> {
             }
             calls.truncate(nth);
         }
-        self.decided.record(&calls);
+        self.decided.record(&calls, batch.seed);
         let marks: Vec<_> =
             calls.iter().map(|call| (call.method.tag, call.method.padding, call.origin.clone())).collect();
         let untagged = |Submission { method, origin, requester }: Submission<Tagged<_>>| Submission {
@@ -411,7 +423,7 @@ impl<C: Container> Container for Observed<C> {
                 costs.into_iter().for_each(|seed| conflux::long::pretend(cost(seed, outer.trail.length)));
                 Ok(&outer.state)
             },
-            |outer, disguise| Ok(Marked { state: disguise(&outer.state)?, trail: outer.trail }),
+            |outer, disguise| Ok(Marked { state: disguise(&outer.state, None)?, trail: outer.trail }),
             |method: &Self::Method| Some(method.value.clone()),
         );
         if users.views().next().is_none() {
@@ -426,9 +438,20 @@ impl<C: Container> Container for Observed<C> {
                 .audience(|outer, viewer, _| is_in_audience(outer.trail.length, viewer.caller())),
             false => users,
         };
-        users.json_view(POSITION_VIEW, |outer, viewer, _| {
+        let inner = C::users(&self.inner);
+        users.json_view(POSITION_VIEW, move |outer, viewer, arguments| {
+            let rooms = match (viewer.room(), arguments) {
+                (room @ Some(_), [Value::String(name), arguments @ ..]) => {
+                    inner
+                        .run_live(room, (Reader::View, name), &outer.state, viewer.caller(), arguments, Liveness::Once)
+                        .rooms
+                }
+                _ => Vec::new(),
+            };
+            let names = Vec::from_iter(rooms.iter().map(ToString::to_string));
+            viewer.record_rooms(rooms);
             let Trail { length, hash } = outer.trail;
-            let data = json!({"length": length, "hash": hash, "claims": viewer.caller().claims()});
+            let data = json!({"length": length, "hash": hash, "claims": viewer.caller().claims(), "reads": names});
             Err(ViewError::Rejected(Reject { message: String::new(), data: Some(data) }))
         })
     }

@@ -2,6 +2,7 @@
 //!
 //! These are unit tests because a simulated container is slow to compile, and `tests/` would compile it again.
 
+mod bank;
 mod bugs;
 mod charges;
 mod leaks;

@@ -17,7 +17,7 @@ use crate::{FaultKind, Kept, Looked, Promise, Schedule, Simulation};
 const ROOMS: u64 = 16;
 
 /// Adds frequent snapshots, because each one flushes the cold store.
-fn flush_often(schedule: &mut Schedule) {
+pub(super) fn flush_often(schedule: &mut Schedule) {
     make_cheap(schedule);
     schedule.settings.compaction.0 = schedule.settings.compaction.0.min(16 + 16 * (schedule.seed % 4) as usize);
 }

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use conflux::bugs::{Bug, plant};
-use conflux::{Caller, Encoded, InRoom, Kinds, Rooms};
+use conflux::{Caller, Container, Encoded, InRoom, Kinds, Rooms};
 
 use super::ledger::seeds_of_the_environment;
 use super::seeds::run_seeds;
@@ -152,7 +152,7 @@ fn selected_seeds_pass() {
 
 /// Runs the seeds that the environment selects.
 #[expect(clippy::disallowed_types, reason = "how long it takes here")]
-pub(super) fn run_selected_seeds(simulation: Simulation<Rooms<Table>>) {
+pub(super) fn run_selected_seeds<C: Container>(simulation: Simulation<C>) {
     if let Ok(seed) = std::env::var("SIM_SEED") {
         let kept = std::env::var("SIM_KEPT").unwrap_or_default().parse().expect("SIM_KEPT is a part of a schedule");
         let looked = Looked { messages: std::env::var("SIM_MESSAGES").is_ok(), view: false, print: true };

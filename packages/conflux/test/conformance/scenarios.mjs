@@ -255,7 +255,13 @@ const TRACKED_TABLE = `
 const TABLE_AND_BANK = `
   import * as table from './table.js'
   const bank = {
-    initialState: { notice: 0 }, methods: { announce: (_, notice) => ({ notice }) }, reduce: (_, action) => action, views: { notice: ({ state }) => state.notice },
+    initialState: { notice: 0 },
+    methods: {
+      announce: ({ reject }, notice) => (notice === 13 ? reject('an unlucky number') : { notice }),
+      relay: ({ state, read, also }, notice, room) => (also(room, 'announce', [state.notice + read(room).notice]), { notice }),
+    },
+    reduce: (_, action) => action,
+    views: { notice: ({ state }) => state.notice, other: ({ read }, room) => read(room).notice },
   }
   export const rooms = { table, bank }`
 
@@ -318,6 +324,12 @@ export const SCENARIOS = {
       { user: 'anna', view: 'table', code: 'failed' },
       { method: 'sit', args: [0], code: 'invalid', lists: ['bank', 'table/1'] },
     ])),
+    ...inRoom('bank', [
+      { user: 'anna', method: 'relay', args: [6, 'bank/2'], has: { notice: 6 }, lists: ['bank', 'bank/2', 'table/1'] },
+      { user: 'anna', method: 'relay', args: [1, 'bank/2'], code: 'rejected', has: { notice: 6 } },
+      ...['bank', 'chair/1', 'table/1'].map((other) => ({ user: 'anna', method: 'relay', args: [1, other], code: 'failed', has: { notice: 6 } })),
+      ...[['bank/2', 7], ['bank/3', 0]].map(([other, value]) => ({ user: 'ben', view: 'other', args: [other], value })),
+    ]),
   ], 'kinds'),
   'Rust: timers and effects': {
     kinds: ['hook'],

@@ -77,7 +77,7 @@ export async function script(file, flags, command, data) {
     if (error) throw { ...error, ...error.rejection }
     if (room === undefined || action === null) return action
     assert.equal(action.room, room)
-    return action.action
+    return action.parts ? action.parts.find((part) => part.room === room)?.action ?? null : action.action
   }
   return {
     perform, url, usersUrl, close,

@@ -145,7 +145,8 @@ impl<'a, F: Factory> Trial<'a, F> {
 
     /// Checks the invariant and the agendas of the state. Reports each failure once.
     fn examine_state(&mut self, line: u64, text: &str) {
-        let message = holds(&self.container, &self.state).err();
+        let of_all = || self.container.rooms().map_or(Ok(()), |rooms| rooms.invariant_of_all(&self.state));
+        let message = holds(&self.container, &self.state).and_then(|()| of_all()).err();
         if let Some(message) = message.clone().filter(|_| self.broken != message) {
             self.differ(line, text, Divergence::Broken(message));
         }

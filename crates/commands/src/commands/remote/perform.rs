@@ -147,6 +147,9 @@ impl Call {
             _ => {
                 // A real call returns the action together with its room.
                 let action = result.action.as_ref().map(|action| match &self.room {
+                    Some(room) if !run.changed_rooms.is_empty() => {
+                        json!({"room": room.to_string(), "parts": action["parts"]})
+                    }
                     Some(room) => json!({"room": room.to_string(), "action": action}),
                     None => action.clone(),
                 });

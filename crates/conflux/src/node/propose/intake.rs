@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use conflux_core::fork::UserCalls;
 use conflux_core::ids::PageCall;
+use conflux_core::reach::Trial;
 use conflux_core::{
     CallNumber, CallSource, Caller, Container, Digest, FirstTries, Payload, Refusal, Request, RoomName, SessionId,
     SessionKey, Store, UserCall, panics,
@@ -156,17 +157,33 @@ impl<C: Container> Intake<C> {
         self.user_calls.get(&key_of(request)?)
     }
 
+    pub(super) fn trial(&self, request: &Request<C>) -> Option<&Trial> {
+        self.user(request)?.trial.as_deref()
+    }
+
+    /// Gives each call that has just arrived the trial that `unpark` returns for it.
+    pub(super) fn attach_trials(
+        &mut self,
+        mut unpark: impl FnMut(&Request<C>, Option<&UserCall>) -> Option<Box<Trial>>,
+    ) {
+        for request in self.requests.iter().skip(self.waits.len()) {
+            if let Some((call, trial)) = key_of(request).zip(unpark(request, self.user(request))) {
+                self.user_calls.entry(call).or_default().trial = Some(trial);
+            }
+        }
+    }
+
     /// Returns whether any of the requests has been scheduled before.
     pub(super) fn has_waited(&self) -> bool {
         !self.waits.is_empty()
     }
 
-    /// Describes the requests for the scheduler.
-    pub(super) fn asks(&self, store: &Store<C>, now: Instant) -> Vec<Ask<'_>> {
+    /// Describes the requests for the scheduler. `absent` is empty, or has [`Ask::absent`] for each.
+    pub(super) fn asks<'a>(&'a self, store: &Store<C>, absent: &'a [Vec<RoomName>], now: Instant) -> Vec<Ask<'a>> {
         let container = &**store.container();
         let is_awake = |room| container.rooms().is_some_and(|rooms| rooms.contains(store.state(), room));
         let waits = self.waits.iter().map(|wait| wait.since).chain(std::iter::repeat(now));
-        let asks = self.requests.iter().zip(waits).map(|(request, since)| {
+        let asks = self.requests.iter().zip(waits).enumerate().map(|(nth, (request, since))| {
             let (method, chosen, user) = match request {
                 Request::Call { method, chosen, .. } => (Some(method), chosen.as_deref(), self.user(request)),
                 _ => (None, None, None),
@@ -176,6 +193,8 @@ impl<C: Container> Intake<C> {
                 session: key_of(request).map(|(session, _)| session),
                 since,
                 room: room_of(container, request).map(|room| (room, is_awake(room))),
+                absent: absent.get(nth).map_or(&[], Vec::as_slice),
+                trial: user.and_then(|user| user.trial.as_deref()),
                 maker: maker_of(user, || method.map_or(0, encoded_length)),
                 payer: user.and_then(payer_of),
                 page: page.and_then(|chosen| Some(PageCall::parse(&chosen.id)?.page)),

@@ -13,7 +13,7 @@ use conflux_core::bugs::{self, Bug};
 use conflux_core::fork::UserCalls;
 use conflux_core::laps::{self, Lap};
 use conflux_core::level::USERS_LEVEL;
-use conflux_core::sleep::{Transition, TrialState, Tried};
+use conflux_core::sleep::{Ran, Transition, TrialState, Tried};
 use conflux_core::{
     Addendum, Batch, CallNumber, Container, FirstTries, Fork, Index, RandomKey, Record, Request, Requester, RoomName,
     SessionId, SessionKey, Stamps, Store, audit,
@@ -56,6 +56,8 @@ pub(super) struct Work<'a, C: Container> {
     /// The state to decide them on, if some of their rooms sleep.
     pub(super) trial: Option<TrialState<C>>,
     pub(super) draw: &'a mut Draw,
+    /// Decides whether a run stands in which a call has reached another room. It gets the working copy before the calls.
+    pub(super) accepts: &'a mut dyn FnMut(&Store<C>, &[Ran]) -> bool,
 }
 
 /// The result of deciding calls.
@@ -211,7 +213,7 @@ impl<'a, C: Container> Leadership<'a, C> {
 
     /// Runs the methods of `work`. If that gives a batch, it must be [submitted](Self::submit) next.
     pub(super) fn decide(&mut self, work: Work<'_, C>, stamps: Stamps) -> Result<Decided<C>, Stop> {
-        let (Work { mut requests, users, is_timed, trial, draw }, proposer) = (work, self.proposer);
+        let (Work { mut requests, users, is_timed, trial, draw, accepts }, proposer) = (work, self.proposer);
         let comparison = &proposer.divergence.comparison;
         let compare = (self.compare_after == 0 || comparison.is_wanted())
             && self.compared.is_none_or(|(index, begun)| comparison.has_rested(index, begun));
@@ -224,10 +226,8 @@ impl<'a, C: Container> Leadership<'a, C> {
                 add_audit(&*container, &mut requests, users.1);
             }
             let decide = || {
-                let tried = match trial {
-                    Some(state) => self.fork.try_batch((counter, stamps, seed), requests, users, compare, state),
-                    None => self.fork.batch_of_users(counter, stamps, seed, requests, users, compare).map(Tried::Batch),
-                };
+                let accepts = |fork: &Fork<C>, ran: &[Ran]| accepts(fork.store(), ran);
+                let tried = self.fork.try_batch((counter, stamps, seed), requests, users, (compare, trial), accepts);
                 (tried, laps::take_lines())
             };
             let limit = if container.rooms().is_some() { BATCH_TIME_MAX } else { Duration::MAX };
@@ -260,7 +260,8 @@ impl<'a, C: Container> Leadership<'a, C> {
     pub(super) async fn propose_plain(&mut self, open: Option<Request<C>>, stamps: Stamps) -> Result<(), Stop> {
         let (requests, users) = (Vec::from_iter(open), (&FirstTries::new(), &UserCalls::new()));
         let calls = requests.len();
-        match self.decide(Work { requests, users, is_timed: false, trial: None, draw: &mut None }, stamps)? {
+        let work = Work { requests, users, is_timed: false, trial: None, draw: &mut None, accepts: &mut |_, _| true };
+        match self.decide(work, stamps)? {
             Decided { tried: Tried::Batch(Some(batch)), took, .. } => self.submit(batch, calls, took).await,
             _ => Ok(()),
         }

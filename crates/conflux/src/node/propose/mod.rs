@@ -17,6 +17,7 @@ mod sweep;
 mod term;
 mod timer_budget;
 mod timing;
+mod trials;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};

@@ -12,13 +12,14 @@ use tokio::time::Instant;
 use crate::base::test_clock::Idle;
 use crate::node::health::status::NOTICES;
 use crate::node::propose::Proposer;
-use crate::node::propose::intake::Selected;
+use crate::node::propose::intake::{Selected, key_of};
 use crate::node::propose::leadership::Leadership;
 use crate::node::propose::plan::{Job, Now};
 use crate::node::propose::planner::{OwnCall, Room};
-use crate::node::propose::sleep::first_timers;
-use crate::node::propose::term::{Called, Ran, Term, asked, now_of};
-use crate::node::scheduler::Cause;
+use crate::node::propose::sleep::{first_timers, is_disk_full};
+use crate::node::propose::term::{Summary, Term, asked, now_of};
+use crate::node::propose::trials::{Awaited, Called, Calls, Objection, is_awake};
+use crate::node::scheduler::{self, Cause};
 use crate::stop::Stop;
 
 /// Maximum time that due timer calls may delay other calls.
@@ -28,15 +29,18 @@ impl<C: Container> Term<C> {
     /// Builds a batch from the selected calls and submits it. Returns whether the batch ended before its last call.
     ///
     /// The calls in sleeping rooms first run as a trial. If that changes any of those rooms, they are loaded and all calls
-    /// run again.
+    /// run again. If a call reaches a room that is not ready, all calls return to the scheduler.
     pub(super) async fn propose(
         &mut self,
         leadership: &mut Leadership<'_, C>,
         selected: Selected<C>,
     ) -> Result<bool, Stop> {
         let Selected { requests, voided, mut postponed } = selected;
-        let (called, asked, calls) = (self.called(leadership, &requests), asked(&requests), requests.len());
-        let (mut needed, mut draw, mut requests) = (BTreeSet::new(), None, Some(requests));
+        let (mut called, asked, calls) = (self.called(leadership, &requests), asked(&requests), requests.len());
+        let must_copy = requests.iter().any(|request| key_of(request).is_none());
+        let (received, mut draw, mut requests) = (Vec::from_iter(called.keys().cloned()), None, Some(requests));
+        let mut needed = self.release_own_calls(leadership);
+        needed.iter().for_each(|room| _ = called.entry(room.clone()).or_default());
         while let Some(mut waiting) = requests.take().filter(|_| !leadership.fork.is_damaged()) {
             self.look_ahead(leadership);
             if !self.move_rooms(leadership, &called, &needed).await? {
@@ -44,6 +48,10 @@ impl<C: Container> Term<C> {
                 break;
             }
             let Some(stamps) = self.run_own_calls(leadership, &called, calls > 0).await? else { break };
+            if received.iter().any(|room| !self.trials.before_timer(room).is_empty()) {
+                self.intake.put_back(waiting, leadership.proposer.node.now());
+                break;
+            }
             let (loads, begun, mut trial) = (self.loads_of(&called), Instant::now(), None);
             if !loads.is_empty() {
                 if leadership.fork.is_due(stamps.elapsed) {
@@ -57,24 +65,60 @@ impl<C: Container> Term<C> {
                     (needed, requests) = (loads.into_iter().map(|(room, _)| room).collect(), Some(waiting));
                     continue;
                 }
+            }
+            if trial.is_some() || self.has_reached || must_copy {
                 let copy = waiting.clone();
                 requests = Some(std::mem::replace(&mut waiting, copy));
             }
-            let decided = self.decide(leadership, waiting, (trial, &mut draw), stamps)?;
+            let sleepers = trial.map(|state| (&*loads, state));
+            let (decided, objected) =
+                self.decide(leadership, (waiting, Calls::Received(&called)), (sleepers, &mut draw), stamps)?;
             if let Tried::Needs(rooms) = decided.tried {
                 needed.extend(rooms);
                 continue;
             }
+            let summary = Summary { calls, loaded: needed, is_own: false };
+            if !objected.is_empty() {
+                match requests {
+                    Some(requests) => {
+                        self.charge_discard(leadership, (&requests, &objected), decided.took);
+                        self.intake.put_back(requests, leadership.proposer.node.now());
+                    }
+                    None => _ = self.call_back(leadership, &asked),
+                }
+                self.submit(leadership, decided, summary).await?;
+                break;
+            }
+            self.park(leadership, requests.as_deref().unwrap_or_default());
             loads.iter().for_each(|(room, _)| self.scheduler.rooms.release(room));
             std::mem::take(&mut postponed)
                 .into_iter()
                 .for_each(|(key, numbers)| leadership.notify_postponed(key, numbers));
             leadership.pace(calls - voided, decided.took);
             let has_ended_early = self.call_back(leadership, &asked);
-            self.submit(leadership, decided, Ran { calls, loaded: needed, is_own: false }).await?;
+            self.submit(leadership, decided, summary).await?;
             return Ok(has_ended_early);
         }
         Ok(false)
+    }
+
+    /// Starts to read the rooms for which the leader's own calls wait. Returns the rooms of the calls that can run now, and
+    /// those that they reach.
+    fn release_own_calls(&mut self, leadership: &Leadership<'_, C>) -> BTreeSet<RoomName> {
+        let (store, mut released, mut unread) = (leadership.store(), BTreeSet::new(), Vec::new());
+        self.trials.awaited.retain(|own, Awaited { rooms, .. }| {
+            let (before, has_sleepers) = (unread.len(), store.sleeping().count() > 0);
+            let is_unread = |room: &&RoomName| !is_awake(store, room) && self.scheduler.rooms.found(room).is_none();
+            unread.extend(rooms.iter().filter(|room| has_sleepers && is_unread(room)).cloned());
+            if unread.len() == before {
+                released.extend(rooms.iter().chain(Some(own).filter(|own| is_awake(store, own))).cloned());
+            }
+            unread.len() > before
+        });
+        if !unread.is_empty() && !self.scheduler.is_paused(leadership.proposer.node.now()) && !is_disk_full(store) {
+            self.sleep.read_called(&unread, store, &mut self.scheduler.rooms, now_of(leadership));
+        }
+        released
     }
 
     /// Runs the due timers of the `called` rooms, so that, for example, an expired lock is not renewed. One batch of the
@@ -96,12 +140,14 @@ impl<C: Container> Term<C> {
                 return Ok(None);
             }
             self.look_ahead(leadership);
+            let first = BTreeSet::from_iter(std::mem::take(&mut self.trials.first).into_iter().map(Some));
             // This takes several passes if the container stops after a slow room.
-            while self.planner.ask_now(&rooms) {
+            while self.planner.ask_now(&rooms) | self.planner.ask_now(&first) {
                 self.look_ahead(leadership);
             }
             let now = Now { instant: leadership.proposer.node.now(), stamps };
-            let urgent = self.planner.with_due_timer(&rooms, now);
+            let mut urgent = [&first, &rooms].map(|rooms| self.planner.with_due_timer(rooms, now)).concat();
+            urgent.retain(|room| room.as_ref().is_none_or(|room| !self.trials.awaited.contains_key(room)));
             if now.instant - begun > HOLD_MAX && round > 0 {
                 self.planner.exhaust_timers(&urgent, now);
                 break;
@@ -109,12 +155,18 @@ impl<C: Container> Term<C> {
             if urgent.is_empty() && round > 0 {
                 break;
             }
-            let allowance = |room: &_| self.scheduler.allowance(room, others_wait, now.instant);
-            let calls = self.planner.take_due(leadership.store(), &urgent, now, leadership.batch_calls_max, &allowance);
+            let allowance = |room: &RoomName| {
+                (!self.trials.awaited.contains_key(room))
+                    .then(|| self.scheduler.allowance(room, others_wait, now.instant))
+            };
+            let mut calls =
+                self.planner.take_due(leadership.store(), &urgent, now, leadership.batch_calls_max, &allowance);
             if calls.is_empty() {
                 break;
             }
-            self.propose_own(leadership, calls, stamps).await?;
+            while !calls.is_empty() {
+                calls = self.propose_own(leadership, calls, stamps).await?;
+            }
         }
         Ok(Some(stamps))
     }
@@ -124,6 +176,7 @@ impl<C: Container> Term<C> {
         let (store, now) = (leadership.store(), now_of(leadership));
         self.planner.ask_some();
         self.scheduler.expire(now.instant);
+        self.trials.expire(now.instant);
         if self.measuring.until_due(&self.scheduler.rooms, now.instant) == Some(Duration::ZERO) {
             self.measuring.advance(&mut self.scheduler.rooms, store, now.instant);
         }
@@ -193,40 +246,71 @@ impl<C: Container> Term<C> {
         false
     }
 
-    /// Performs the leader's own calls in one batch.
+    /// Performs the leader's own calls in one batch. If their run is discarded, returns those that can run again at once.
     async fn propose_own(
         &mut self,
         leadership: &mut Leadership<'_, C>,
         calls: Vec<OwnCall<C::Method>>,
         stamps: Stamps,
-    ) -> Result<(), Stop> {
-        let Some((id, session)) = leadership.own_session(stamps).await? else { return Ok(()) };
+    ) -> Result<Vec<OwnCall<C::Method>>, Stop> {
+        let Some((id, session)) = leadership.own_session(stamps).await? else { return Ok(Vec::new()) };
         let floor = leadership.fork.next(session).expect("the session is open");
         let numbers = (floor.0..).map(CallNumber);
         let mut requests = Vec::with_capacity(calls.len());
-        for (number, call) in numbers.clone().zip(&calls) {
-            if let Job::Outcome(effect) = &call.job {
-                let requester = Requester::Effect(effect.clone());
-                self.intake.user_calls.insert((session, number), UserCall { requester, ..UserCall::default() });
+        for (number, OwnCall { room, job, method }) in numbers.clone().zip(&calls) {
+            let trial = room.as_ref().and_then(|room| self.trials.unpark((room, method), None));
+            let requester =
+                if let Job::Outcome(id) = job { Requester::Effect(id.clone()) } else { Requester::Operator };
+            if trial.is_some() || requester != Requester::Operator {
+                self.intake.user_calls.insert((session, number), UserCall { requester, trial, ..UserCall::default() });
             }
-            let method = call.method.clone();
-            requests.push(Request::Call { session, number, floor, chosen: None, audit: None, method });
+            requests.push(Request::Call { session, number, floor, chosen: None, audit: None, method: method.clone() });
         }
-        let decided = self.decide(leadership, requests, (None, &mut None), stamps)?;
+        let rooms = Vec::from_iter(calls.iter().map(|call| call.room.clone()));
+        let (decided, objected) = self.decide(leadership, (requests, Calls::Own(&rooms)), (None, &mut None), stamps)?;
         leadership.pace(calls.len(), decided.took);
-        self.submit(leadership, decided, Ran { calls: calls.len(), loaded: BTreeSet::new(), is_own: true }).await?;
-        for (number, OwnCall { room, job, method }) in numbers.zip(calls) {
-            self.intake.user_calls.remove(&(session, number));
-            let why = match leadership.fork.find(&id, number) {
-                Found::Decided(Outcome::Failed { failure, .. }) => format!("it failed: {failure}"),
-                Found::Decided(Outcome::Rejected { rejection, .. }) => format!("it was rejected: {rejection}"),
-                Found::Decided(_) => "the state asks for the same call again".into(),
-                // The container ended the batch before this call.
-                _ => continue,
+        self.submit(leadership, decided, Summary { calls: calls.len(), loaded: BTreeSet::new(), is_own: true }).await?;
+        let (mut again, mut objected, is_discarded) = (Vec::new(), objected.iter(), !objected.is_empty());
+        for (number, call) in numbers.zip(calls) {
+            let user = self.intake.user_calls.remove(&(session, number));
+            let why = match (leadership.fork.find(&id, number), objected.next()) {
+                (Found::Decided(Outcome::Failed { failure, .. }), _) => format!("it failed: {failure}"),
+                (Found::Decided(Outcome::Rejected { rejection, .. }), _) => format!("it was rejected: {rejection}"),
+                (Found::Decided(_), _) => "the state asks for the same call again".into(),
+                (_, Some((_, Some(Objection::Fails(message))))) => format!("it failed: {message}"),
+                // The run was discarded, or the container ended the batch before this call.
+                (_, objected) => {
+                    if let Some((room, mut user)) = call.room.as_ref().zip(user) {
+                        self.trials.park((room, &call.method), &mut user, leadership.proposer.node.now());
+                    }
+                    match objected {
+                        Some((ran, Some(Objection::Unready))) => self.await_rooms(leadership, &call, &ran.reached),
+                        Some((_, Some(_))) => {}
+                        _ => again.extend(is_discarded.then_some(call)),
+                    }
+                    continue;
+                }
             };
+            let OwnCall { room, job, method } = call;
             let describe = move || (method.to_json().unwrap_or_default(), why);
             self.planner.record_try(room, job, Box::new(describe));
         }
-        Ok(())
+        Ok(again)
+    }
+
+    /// Lets one of the leader's own calls wait until the rooms that it has `reached` are ready.
+    fn await_rooms(&mut self, leadership: &Leadership<'_, C>, call: &OwnCall<C::Method>, reached: &[RoomName]) {
+        let (awake, absent): (Vec<_>, Vec<_>) =
+            reached.iter().cloned().partition(|it| is_awake(leadership.store(), it));
+        self.trials.first.extend(awake);
+        let is_unready = |room: &RoomName| !matches!(self.scheduler.rooms.found(room), Some(scheduler::Found::Missing));
+        if let Some(room) = &call.room
+            && leadership.store().sleeping().count() > 0
+            && absent.iter().any(is_unready)
+        {
+            let awaited = self.trials.awaited.entry(room.clone()).or_default();
+            awaited.rooms.extend(absent);
+            awaited.is_timer |= matches!(call.job, Job::Timer(_));
+        }
     }
 }

@@ -365,6 +365,13 @@ impl<M: Payload + Clone> Planner<M> {
         rooms.iter().filter(is_due).cloned().collect()
     }
 
+    /// Returns whether a room's timer may run now, or the room has yet to be asked.
+    pub(super) fn may_have_due_timer(&self, room: &RoomName, now: Now) -> bool {
+        let room = Some(room.clone());
+        let is_due = self.plans.get(&room).is_some_and(|plan| plan.due_timer(now).is_some());
+        is_due || self.unplanned.contains(&room) || self.changed.contains(&room)
+    }
+
     /// Uses up the rate limit of the timers of `rooms`, because they have delayed other calls for too long.
     pub(super) fn exhaust_timers(&mut self, rooms: &[Room], now: Now) {
         for room in rooms {
@@ -374,20 +381,24 @@ impl<M: Payload + Clone> Planner<M> {
     }
 
     /// Returns up to `most` due calls for one batch, first those of the `urgent` rooms. A room makes either one call, or
-    /// several that record outcomes, so each call meets the state that asked for it. `allowance` limits those.
+    /// several that record outcomes, so each call meets the state that asked for it. `allowance` limits those. It
+    /// returns `None` for a room that must make no call yet.
     pub(super) fn take_due<C: Container<Method = M>>(
         &mut self,
         store: &Store<C>,
         urgent: &[Room],
         now: Now,
         most: usize,
-        allowance: &dyn Fn(&RoomName) -> usize,
+        allowance: &dyn Fn(&RoomName) -> Option<usize>,
     ) -> Vec<OwnCall<M>> {
         let by_instant = self.by_instant.iter().take_while(|(at, _)| *at <= now.instant).map(|(_, room)| room);
         let by_wall_clock = self.by_wall_clock.iter().take_while(|(at, _)| *at <= now.stamps.time_ms);
-        let due = by_wall_clock.map(|(_, room)| room).take(most).chain(by_instant.take(most));
+        let may_call = |room: &&Room| room.as_ref().is_none_or(|room| allowance(room).is_some());
+        let by_wall_clock = by_wall_clock.map(|(_, room)| room).filter(may_call);
+        let due = by_wall_clock.take(most).chain(by_instant.filter(may_call).take(most));
         let mut seen = BTreeSet::new();
-        let rooms: Vec<Room> = urgent.iter().chain(due).filter(|room| seen.insert(*room)).cloned().collect();
+        let rooms: Vec<Room> =
+            urgent.iter().filter(may_call).chain(due).filter(|room| seen.insert(*room)).cloned().collect();
         let (mut calls, count) = (Vec::new(), rooms.len());
         for (nth, room) in rooms.into_iter().enumerate() {
             let free = most.saturating_sub(calls.len());
@@ -395,7 +406,7 @@ impl<M: Payload + Clone> Planner<M> {
                 break;
             }
             // Leave an equal share for each of the rooms that follow.
-            let share = free.div_ceil(count - nth).min(room.as_ref().map_or(free, allowance));
+            let share = free.div_ceil(count - nth).min(room.as_ref().and_then(allowance).unwrap_or(free));
             for (job, method) in self.calls_of(store, &room, now, share) {
                 match method {
                     Ok(method) => calls.push(OwnCall { room: room.clone(), job, method }),

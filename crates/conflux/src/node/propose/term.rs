@@ -1,14 +1,15 @@
 //! Carries out the scheduler's decisions: prepares the rooms of the calls that may run, and has their batch built.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use conflux_core::bugs::{self, Bug};
-use conflux_core::sleep::{Transition, TrialState, Tried, unreadable};
-use conflux_core::{Batch, Container, Record, Request, RoomName, Stamps, Verdict};
+use conflux_core::room_access::changed_rooms;
+use conflux_core::sleep::{Ran, Transition, TrialState, Tried, unreadable};
+use conflux_core::{Batch, Container, Record, Refusal, Request, RoomName, Stamps, Store, Verdict};
 
 use crate::node::propose::Proposer;
-use crate::node::propose::intake::{CallKey, Intake, Selected, encoded_length, key_of, payer_of, room_of};
+use crate::node::propose::intake::{CallKey, Intake, Selected, encoded_length, key_of, maker_of, payer_of, room_of};
 use crate::node::propose::leadership::{Decided, Draw, Leadership, Work};
 use crate::node::propose::loads::{BATCH_BYTES, BATCH_ROOMS};
 use crate::node::propose::plan::Now;
@@ -16,7 +17,8 @@ use crate::node::propose::planner::Planner;
 use crate::node::propose::room_sizes::{Measuring, json_length};
 use crate::node::propose::sleep::{BUSY_PAUSE, Sleep, flush_pause, is_disk_full, until_load};
 use crate::node::propose::timing::{self, CallTimer};
-use crate::node::scheduler::{Facts, Maker, Payer, Scheduler, Unloaded};
+use crate::node::propose::trials::{Called, Calls, Objection, Review, Trials, is_awake, remember};
+use crate::node::scheduler::{Facts, Maker, Scheduler, Unloaded};
 use crate::stop::Stop;
 
 /// The leader receives no further calls while it keeps this many.
@@ -28,13 +30,19 @@ pub(super) struct Term<C: Container> {
     pub(super) planner: Planner<C::Method>,
     pub(super) sleep: Sleep<C>,
     pub(super) measuring: Measuring,
-    /// These two belong to the present working copy.
+    /// Whether a call has reached another room. Until then, calls are not copied for a second run.
+    pub(super) has_reached: bool,
+    /// These three belong to the present working copy.
     pub(super) intake: Intake<C>,
+    pub(super) trials: Trials,
     call_timer: CallTimer,
 }
 
-/// The rooms of a batch's calls, each with the payer of its first call.
-pub(super) type Called = BTreeMap<RoomName, Option<Payer>>;
+/// The sleeping rooms that a batch's calls see, and the copy of the state that has them.
+pub(super) type Sleepers<'a, C> = Option<(&'a [(RoomName, Transition)], TrialState<C>)>;
+
+/// The calls of a run that was discarded, each with the objection to it.
+pub(super) type Objected = Vec<(Ran, Option<Objection>)>;
 
 pub(super) fn now_of<C: Container>(leadership: &Leadership<'_, C>) -> Now {
     Now { instant: leadership.proposer.node.now(), stamps: leadership.stamps() }
@@ -49,7 +57,9 @@ impl<C: Container> Term<C> {
             planner: Planner::new(effects.clone(), attendance.clone(), node.published.news_now().generation),
             sleep: Sleep::new(settings),
             measuring: Measuring::default(),
+            has_reached: false,
             intake: Intake::default(),
+            trials: Trials::default(),
             call_timer: CallTimer::default(),
         }
     }
@@ -64,12 +74,13 @@ impl<C: Container> Term<C> {
     pub(super) fn end(&mut self, leadership: &Leadership<'_, C>) {
         self.sleep.restart(leadership.applied == leadership.handed_in);
         self.scheduler.rooms.restart();
-        self.intake = Intake::default();
+        (self.intake, self.trials) = Default::default();
     }
 
     /// Takes the waiting calls that go into the next batch, and starts to read the rooms that others wait for.
     pub(super) fn select(&mut self, leadership: &Leadership<'_, C>) -> Selected<C> {
-        let (store, node, Term { scheduler, intake, .. }) = (leadership.store(), &leadership.proposer.node, &mut *self);
+        let (store, node, Term { scheduler, intake, trials, .. }) =
+            (leadership.store(), &leadership.proposer.node, &mut *self);
         let (container, instant) = (&**store.container(), node.now());
         let mut facts = Facts {
             rooms: store.room_count().unwrap_or(0),
@@ -78,6 +89,9 @@ impl<C: Container> Term<C> {
             is_queue_full: intake.requests.len() >= WAITING_MAX,
             has_lost_rooms: false,
         };
+        if trials.has_parked() {
+            intake.attach_trials(|request, user| trials.unpark(call_of(container, request)?, user));
+        }
         let targets = intake.rooms_of_effects(container);
         let is_plain = targets.is_empty() && !intake.has_waited();
         if intake.requests.is_empty() || (is_plain && scheduler.admits_all(intake.requests.len(), facts, instant)) {
@@ -89,11 +103,24 @@ impl<C: Container> Term<C> {
             }
         }
         facts.has_lost_rooms = self.sleep.failure.is_some() && node.has_lost_rooms();
+        let absent = self.absent_rooms(store);
         let (scheduler, intake) = (&mut self.scheduler, &mut self.intake);
-        let schedule = scheduler.schedule(&intake.asks(store, instant), leadership.batch_calls_max, facts, instant);
+        let asks = intake.asks(store, &absent, instant);
+        let schedule = scheduler.schedule(&asks, leadership.batch_calls_max, facts, instant);
         self.sleep.read_called(&schedule.reads, store, &mut scheduler.rooms, now_of(leadership));
         let delays = &leadership.proposer.meters.delays;
         intake.select(schedule, instant, |delay| delays.record(&node.me().name, delay, instant))
+    }
+
+    /// Returns, for each waiting call, the other rooms that are not in the state, and that it or a timer before it needs.
+    fn absent_rooms(&self, store: &Store<C>) -> Vec<Vec<RoomName>> {
+        let absent = |request| {
+            let reached = self.intake.trial(request).map_or(&[][..], |trial| &trial.rooms);
+            let timers = room_of(&**store.container(), request).into_iter().chain(reached);
+            let needed = reached.iter().chain(timers.flat_map(|room| self.trials.before_timer(room)));
+            needed.filter(|room| !is_awake(store, room)).cloned().collect()
+        };
+        if self.has_reached { self.intake.requests.iter().map(absent).collect() } else { Vec::new() }
     }
 
     /// Returns the rooms of the calls that are to run, if anything depends on them.
@@ -101,10 +128,11 @@ impl<C: Container> Term<C> {
         let (store, mut called) = (leadership.store(), Called::new());
         if self.planner.has_plans() || store.sleeping().count() > 0 || self.sleep.limit(store).is_some() {
             for (request, user) in requests.iter().map(|request| (request, self.intake.user(request))) {
-                let room =
-                    room_of(&**store.container(), request).filter(|_| user.is_none_or(|it| it.refusal.is_none()));
-                if let Some(room) = room.filter(|room| !called.contains_key(*room)) {
-                    called.insert(room.clone(), user.and_then(payer_of));
+                let reached = user.and_then(|user| user.trial.as_ref()).map_or(&[][..], |trial| &trial.rooms);
+                for room in room_of(&**store.container(), request).into_iter().chain(reached) {
+                    if user.is_none_or(|it| it.refusal.is_none()) && !called.contains_key(room) {
+                        called.insert(room.clone(), user.and_then(payer_of));
+                    }
                 }
             }
         }
@@ -207,19 +235,70 @@ impl<C: Container> Term<C> {
         }
     }
 
-    /// Runs the methods of `requests`. See [`Work`] for the other arguments.
+    /// Runs the methods of `requests`. If the run is discarded, returns its calls, whose details then have their trials.
     pub(super) fn decide(
         &mut self,
         leadership: &mut Leadership<'_, C>,
-        requests: Vec<Request<C>>,
-        (trial, draw): (Option<TrialState<C>>, &mut Draw),
+        (requests, calls): (Vec<Request<C>>, Calls<'_>),
+        (sleepers, draw): (Sleepers<'_, C>, &mut Draw),
         stamps: Stamps,
-    ) -> Result<Decided<C>, Stop> {
-        let Intake { first_tries, user_calls, .. } = &self.intake;
+    ) -> Result<(Decided<C>, Objected), Stop> {
+        let (scheduler, planner, Intake { first_tries, user_calls, .. }) =
+            (&self.scheduler, &self.planner, &self.intake);
         let is_required =
             leadership.proposer.node.options.audit || user_calls.values().any(|it| payer_of(it).is_some());
         let is_timed = self.call_timer.begin(&**leadership.store().container(), &requests, is_required);
-        leadership.decide(Work { requests, users: (first_tries, user_calls), is_timed, trial, draw }, stamps)
+        let ((loads, trial), now) = (sleepers.unzip(), Now { instant: leadership.proposer.node.now(), stamps });
+        let review = Review { scheduler, planner, user_calls, loads: loads.unwrap_or_default(), calls, now };
+        let mut reviewed = Objected::new();
+        let accepts = &mut |store: &Store<C>, ran: &[Ran]| {
+            reviewed = ran.iter().cloned().zip(review.objections(store, ran)).collect();
+            reviewed.iter().all(|(_, objection)| objection.is_none())
+        };
+        let work = Work { requests, users: (first_tries, user_calls), is_timed, trial, draw, accepts };
+        let decided = leadership.decide(work, stamps)?;
+        self.has_reached |= !reviewed.is_empty();
+        if !matches!(decided.tried, Tried::Discarded(_)) {
+            let reached = reviewed.iter().flat_map(|(ran, _)| &ran.reached);
+            reached
+                .filter(|room| is_awake(leadership.store(), room))
+                .for_each(|room| self.scheduler.rooms.called(room));
+            return Ok((decided, Vec::new()));
+        }
+        for (ran, objection) in &reviewed {
+            remember(self.intake.user_calls.entry(ran.call).or_default(), ran, objection.as_ref());
+        }
+        Ok((decided, reviewed))
+    }
+
+    /// Charges a discarded run, which `took` this long, to the `requests` that have caused that.
+    pub(super) fn charge_discard(
+        &mut self,
+        leadership: &Leadership<'_, C>,
+        (requests, objected): (&[Request<C>], &Objected),
+        took: Duration,
+    ) {
+        let causes = BTreeSet::from_iter(objected.iter().filter(|(_, it)| it.is_some()).map(|(ran, _)| ran.call));
+        let (time, now) = (took / causes.len().max(1) as u32, leadership.proposer.node.now());
+        for request in requests.iter().filter(|request| key_of(request).is_some_and(|call| causes.contains(&call))) {
+            let user = self.intake.user(request);
+            self.scheduler.charge_call(user.and_then(payer_of), || maker_of(user, || 0), time, now);
+            if let Some(room) = room_of(&**leadership.store().container(), request) {
+                self.scheduler.charge_room(room, 1, time, now);
+            }
+        }
+    }
+
+    /// Keeps the trials of those `requests` that will be made again, because they were logged as void or not at all.
+    pub(super) fn park(&mut self, leadership: &Leadership<'_, C>, requests: &[Request<C>]) {
+        for (request, (session, number)) in requests.iter().filter_map(|it| Some((it, key_of(it)?))) {
+            if let Some(user) = self.intake.user_calls.get_mut(&(session, number)).filter(|user| user.trial.is_some())
+                && (user.refusal == Some(Refusal::Later) || leadership.fork.next(session) <= Some(number))
+                && let Some(call) = call_of(&**leadership.store().container(), request)
+            {
+                self.trials.park(call, user, leadership.proposer.node.now());
+            }
+        }
     }
 
     /// Charges the calls of a batch, notes the rooms that it has changed, and proposes it.
@@ -227,9 +306,13 @@ impl<C: Container> Term<C> {
         &mut self,
         leadership: &mut Leadership<'_, C>,
         Decided { tried, took, laps, lines }: Decided<C>,
-        Ran { calls, loaded, is_own }: Ran,
+        Summary { calls, loaded, is_own }: Summary,
     ) -> Result<(), Stop> {
-        let Tried::Batch(Some(batch)) = tried else { return Ok(()) };
+        let batch = match tried {
+            Tried::Batch(Some(batch)) => batch,
+            Tried::Discarded(Some(batch)) => return leadership.submit(batch, 0, Duration::ZERO).await,
+            _ => return Ok(()),
+        };
         let proposer = leadership.proposer;
         if self.call_timer.is_timing() {
             let (users, charged) =
@@ -249,9 +332,8 @@ impl<C: Container> Term<C> {
         let store = leadership.store();
         let Some(rooms) = store.container().rooms() else { return self.planner.touch(None) };
         for record in batch.records.iter() {
-            if let Record::Call { verdict: Verdict::Action(action), .. } = record
-                && let Some(room) = rooms.room_of_action(action)
-            {
+            let Record::Call { verdict: Verdict::Action(action), .. } = record else { continue };
+            for room in changed_rooms(rooms, action) {
                 self.planner.touch(Some(room.clone()));
                 match rooms.contains(store.state(), room) {
                     true => self.scheduler.rooms.change(room, || encoded_length(&**action)),
@@ -291,8 +373,13 @@ impl<C: Container> Term<C> {
     }
 }
 
+fn call_of<'a, C: Container>(container: &C, request: &'a Request<C>) -> Option<(&'a RoomName, &'a C::Method)> {
+    let Request::Call { method, .. } = request else { return None };
+    Some((room_of(container, request)?, method))
+}
+
 /// Describes the calls of a batch.
-pub(super) struct Ran {
+pub(super) struct Summary {
     pub(super) calls: usize,
     /// The rooms that a trial has caused to be loaded. They pay for both runs of their methods.
     pub(super) loaded: BTreeSet<RoomName>,

@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use conflux_core::bugs::{self, Bug};
+use conflux_core::reach::Trial;
 use conflux_core::{Failure, RoomName, SessionKey};
 use tokio::time::Instant;
 
@@ -49,12 +50,23 @@ pub(crate) struct Ask<'a> {
     pub(crate) since: Instant,
     /// The call's room, and whether it is in the leader's state.
     pub(crate) room: Option<(&'a RoomName, bool)>,
+    /// The other rooms that the call is known to need, and that are not in the leader's state.
+    pub(crate) absent: &'a [RoomName],
+    /// Set if a run of the call has been discarded.
+    pub(crate) trial: Option<&'a Trial>,
     pub(crate) maker: Maker,
     pub(crate) payer: Option<Payer>,
     /// The calls of a page keep their order, also across rooms.
     pub(crate) page: Option<u128>,
     /// Whether later calls of its session may pass it.
     pub(crate) may_wait: bool,
+}
+
+impl<'a> Ask<'a> {
+    /// Returns all rooms that the call needs, and that are not in the leader's state.
+    fn absent_rooms(&self) -> impl Iterator<Item = &'a RoomName> + use<'a> {
+        self.room.filter(|(_, is_awake)| !is_awake).map(|(room, _)| room).into_iter().chain(self.absent)
+    }
 }
 
 /// The facts about the leader's state and disk.
@@ -161,7 +173,7 @@ pub(crate) struct Scheduler {
     pub(crate) pace: Pace,
     payers: Payers,
     turns: Turns,
-    rooms_max: usize,
+    pub(crate) rooms_max: usize,
     fail_at: Option<Instant>,
     /// Until when no room is loaded or created, so that the flush of sleeping rooms catches up.
     pub(crate) paused_until: Option<Instant>,
@@ -215,8 +227,8 @@ impl Scheduler {
 
     /// Charges each row to the payer who has asked for it. A payer in debt must not occupy the memory for rows.
     fn charge_reads(&mut self, asks: &[Ask<'_>], now: Instant) {
-        for ask in asks {
-            let (Some(payer), Some((room, false))) = (ask.payer, ask.room) else { continue };
+        for (payer, room) in asks.iter().flat_map(|ask| ask.absent_rooms().filter_map(|room| Some((ask.payer?, room))))
+        {
             if let Some(bytes) = self.rooms.take_unpaid(room) {
                 self.payers.charge_bytes(payer, bytes, false, now);
             }
@@ -230,26 +242,16 @@ impl Scheduler {
         if ask.payer.is_some_and(|payer| self.payers.owes_time(payer, now)) {
             return Finding::Delayed(Delay::Payer);
         }
-        // A call that reaches several rooms must pass this for each of them.
-        ask.room.map_or(Finding::Ready, |room| self.examine_room(ask, room, pass, facts, now))
-    }
-
-    fn examine_room<'a>(
-        &self,
-        ask: &Ask<'a>,
-        (room, is_awake): (&'a RoomName, bool),
-        pass: &mut Pass<'a>,
-        facts: Facts,
-        now: Instant,
-    ) -> Finding {
+        if let Some(failure) = ask.trial.and_then(|trial| trial.failure.as_ref()) {
+            return Finding::Failed(failure.message.clone());
+        }
+        let Some((room, is_awake)) = ask.room else { return Finding::Ready };
+        if let Err(finding) = self.examine_absent(ask, pass, facts, now) {
+            return finding;
+        }
         // This is `None` for a room that does not exist.
-        let is_full = match is_awake {
-            true => Some(self.rooms.is_full(room)),
-            false => match self.examine_absent(ask, room, pass, facts, now) {
-                Ok(sleeper) => sleeper.map(|it| it.json_bytes.is_some_and(|bytes| bytes > self.rooms.bytes_max)),
-                Err(finding) => return finding,
-            },
-        };
+        let exists = is_awake || (facts.has_sleepers && self.rooms.sleeper(room).is_some());
+        let is_full = exists.then(|| self.rooms.is_too_large(room));
         match (ask.maker, is_full) {
             (Maker::Operator, _) => Finding::Ready,
             (_, Some(true)) => Finding::Failed(room_too_large(room, self.rooms.bytes_max)),
@@ -269,16 +271,18 @@ impl Scheduler {
         }
     }
 
-    /// Returns the row of a room that is not in the state, or `None` if the room does not exist. Running a call without
-    /// this answer could create a sleeping room again.
+    /// Checks that each of a call's rooms that is not in the state has been read, and that the batch has space for those that
+    /// sleep. Running a call without this answer could create a sleeping room again.
     fn examine_absent<'a>(
         &self,
         ask: &Ask<'a>,
-        room: &'a RoomName,
         pass: &mut Pass<'a>,
         facts: Facts,
         now: Instant,
-    ) -> Result<Option<&Sleeper>, Finding> {
+    ) -> Result<(), Finding> {
+        if ask.absent_rooms().next().is_none() {
+            return Ok(());
+        }
         if facts.is_disk_full && matches!(ask.maker, Maker::User(_)) {
             return Err(Finding::Delayed(Delay::Disk));
         }
@@ -286,34 +290,52 @@ impl Scheduler {
             return Err(Finding::Delayed(Delay::Flush));
         }
         if !facts.has_sleepers {
-            return Ok(None);
+            return Ok(());
         }
-        let nth = pass.sleepers_by_payer.entry(ask.payer).and_modify(|count| *count += 1).or_default();
+        let nth = *pass.sleepers_by_payer.entry(ask.payer).and_modify(|count| *count += 1).or_default();
+        // The rooms of one call are read together, and get their space together. Otherwise it might never have all of them.
+        let mut result = Ok(());
+        for room in ask.absent_rooms() {
+            result = result.and(self.examine_read(ask, (nth, room), pass, facts, now));
+        }
+        result?;
+        let untried = ask.absent_rooms().filter(|room| !pass.tried.contains(room));
+        let sleepers = Vec::from_iter(untried.filter_map(|room| Some((room, self.rooms.sleeper(room)?.bytes()))));
+        let own_bytes = pass.tried_by_payer.entry(ask.payer).or_default();
+        let has_turn = ask.payer.is_none() || *own_bytes < TURN_BYTES;
+        if !sleepers.is_empty() && (!has_turn || pass.tried_bytes >= TRIAL_BYTES_MAX) {
+            pass.has_more |= has_turn;
+            return Err(Finding::Delayed(Delay::Read));
+        }
+        for (room, bytes) in sleepers {
+            pass.tried.insert(room);
+            pass.tried_bytes += bytes;
+            *own_bytes += bytes;
+        }
+        Ok(())
+    }
+
+    /// Checks that a room has been read. `nth` is the position of its call among those of its payer that need reads.
+    fn examine_read<'a>(
+        &self,
+        ask: &Ask<'a>,
+        (nth, room): (usize, &'a RoomName),
+        pass: &mut Pass<'a>,
+        facts: Facts,
+        now: Instant,
+    ) -> Result<(), Finding> {
         Err(match self.rooms.lookup(room) {
             None if ask.payer.is_some_and(|payer| self.payers.owes_bytes(payer, now)) => Finding::Delayed(Delay::Payer),
             None => {
-                let may_read = ask.payer.is_none_or(|payer| *nth < self.payers.reads_max(payer));
-                pass.reads.extend(may_read.then_some((*nth, room)));
+                let may_read = ask.payer.is_none_or(|payer| nth < self.payers.reads_max(payer));
+                pass.reads.extend(may_read.then_some((nth, room)));
                 Finding::Delayed(if now - ask.since < READ_TIME_MAX { Delay::Read } else { Delay::Disk })
             }
-            Some(Lookup { found: None, .. }) if bugs::is(Bug::UnreadMeansMissing) => return Ok(None),
+            Some(Lookup { found: None, .. }) if bugs::is(Bug::UnreadMeansMissing) => return Ok(()),
             Some(Lookup { found: None, at, .. }) => {
                 Finding::Delayed(if now - *at < READ_TIME_MAX { Delay::Read } else { Delay::Disk })
             }
-            Some(Lookup { found: Some(Found::Missing), .. }) => return Ok(None),
-            Some(Lookup { found: Some(Found::Sleeper(sleeper)), .. }) => {
-                let own_bytes = pass.tried_by_payer.entry(ask.payer).or_default();
-                let has_turn = ask.payer.is_none() || *own_bytes < TURN_BYTES;
-                if has_turn && pass.tried_bytes < TRIAL_BYTES_MAX && pass.tried.insert(room) {
-                    pass.tried_bytes += sleeper.bytes();
-                    *own_bytes += sleeper.bytes();
-                }
-                if pass.tried.contains(room) {
-                    return Ok(Some(sleeper));
-                }
-                pass.has_more |= has_turn;
-                Finding::Delayed(Delay::Read)
-            }
+            Some(Lookup { found: Some(Found::Missing | Found::Sleeper(_)), .. }) => return Ok(()),
             Some(Lookup { found: Some(Found::Unreadable(unloaded)), .. }) => {
                 match unloaded.is_disk_error && !facts.has_lost_rooms {
                     true => Finding::Delayed(Delay::Disk),
@@ -445,7 +467,7 @@ fn place(asks: &[Ask<'_>], mut findings: Vec<Finding>, most: usize, facts: Facts
         }
     }
     sessions.values_mut().for_each(|passing| passing.is_blocked = false);
-    let (mut schedule, mut runs) = (Schedule::default(), 0);
+    let (mut schedule, mut runs, mut has_tried) = (Schedule::default(), 0, false);
     for (at, (ask, finding)) in asks.iter().zip(findings).enumerate() {
         let passing = sessions.get_mut(&ask.session).expect("the first loop has added it");
         if let Finding::Delayed(delay) = finding
@@ -456,7 +478,8 @@ fn place(asks: &[Ask<'_>], mut findings: Vec<Finding>, most: usize, facts: Facts
         let stays = |passer: Option<usize>| !ask.may_wait || (passer < Some(at) && !facts.is_queue_full);
         let verdict = match finding {
             _ if passing.is_blocked => Verdict::Wait(Place::Leader),
-            Finding::Ready if runs >= most => {
+            // A new call could have the batch discarded again.
+            Finding::Ready if runs >= most || (has_tried && ask.trial.is_none()) => {
                 schedule.has_more = true;
                 Verdict::Wait(Place::Leader)
             }
@@ -472,6 +495,7 @@ fn place(asks: &[Ask<'_>], mut findings: Vec<Finding>, most: usize, facts: Facts
             Finding::BehindPage => Verdict::Wait(Place::Caller),
         };
         runs += usize::from(verdict == Verdict::Run);
+        has_tried |= verdict == Verdict::Run && ask.trial.is_some();
         passing.is_blocked |= verdict == Verdict::Wait(Place::Leader);
         schedule.verdicts.push(verdict);
     }

@@ -29,6 +29,16 @@ impl Rooms {
         self.has_full() && self.records.get(room).is_some_and(|record| record.size.fill == Some(Fill::Full))
     }
 
+    /// Like [`is_full`](Self::is_full), also for a sleeping room that has been read.
+    pub(crate) fn is_too_large(&self, room: &RoomName) -> bool {
+        self.is_full(room)
+            || self.sleeper(room).and_then(|it| it.json_bytes).is_some_and(|bytes| bytes > self.bytes_max)
+    }
+
+    pub(crate) fn bytes_max(&self) -> usize {
+        self.bytes_max
+    }
+
     /// Returns the status warning about the fullest room.
     pub(crate) fn size_problem(&self) -> Option<String> {
         let (fill, room) = self.filled.first()?;

@@ -27,7 +27,7 @@ fn sleeper(version: u8) -> Found {
 /// A call of the user `user` at the address `address`, over HTTP.
 fn ask(room: &RoomName, is_awake: bool, (address, user): (u64, u64), since: Instant) -> Ask<'_> {
     let (session, room, payer) = (Some(SessionKey(1)), Some((room, is_awake)), Some(Payer::Address(address)));
-    Ask { session, since, room, maker: Maker::User(user), payer, page: None, may_wait: true }
+    Ask { session, since, room, absent: &[], trial: None, maker: Maker::User(user), payer, page: None, may_wait: true }
 }
 
 fn verdicts(scheduler: &mut Scheduler, asks: &[Ask<'_>], now: Instant) -> Vec<Verdict> {

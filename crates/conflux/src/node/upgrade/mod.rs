@@ -15,7 +15,8 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use conflux_core::level::{FORMAT_LEVEL, FORMAT_LEVEL_MIN, USERS_LEVEL};
+use conflux_core::level::{FORMAT_LEVEL, FORMAT_LEVEL_MIN, PARTS_LEVEL, USERS_LEVEL};
+use conflux_core::reach::ALSO;
 use conflux_core::{Edition, Index, NodeName, Upgrade};
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
@@ -319,7 +320,9 @@ impl Upgrades {
         }
         let behind = behind(offers).join(", ");
         let level = self.node.published.news_now().level;
-        if features.is_empty() || raises_level || level.map_or(behind.is_empty(), |level| level >= USERS_LEVEL) {
+        let has_users = raises_level || level.map_or(behind.is_empty(), |level| level >= USERS_LEVEL);
+        let lacks_parts = features.contains(&ALSO) && level.is_some_and(|level| level < PARTS_LEVEL);
+        if features.is_empty() || (has_users && !lacks_parts) {
             return Ok(());
         }
         let first = if behind.is_empty() { String::new() } else { format!("start {behind} with this release, and ") };

@@ -28,14 +28,17 @@ struct View {
     held: Option<Result<Value, Value>>,
     /// The index of the state on which the view ran last.
     index: u64,
+    /// The other rooms that it has read then.
+    reads: Vec<Option<RoomName>>,
     /// Whether it has failed only because its room could not be read.
     is_unreadable: bool,
 }
 
 impl View {
     fn open(&self, id: u32, page: &mut Page) {
+        let followed = [self.name.as_str().into()].into_iter().chain(self.arguments.iter().cloned()).collect();
         let is_new = page.open_view(id, self.room.clone(), self.name.clone(), self.arguments.clone())
-            && page.open_view(id + 1, self.room.clone(), POSITION_VIEW.into(), Vec::new());
+            && page.open_view(id + 1, self.room.clone(), POSITION_VIEW.into(), followed);
         assert!(is_new, "a page never reuses the id of a view");
     }
 
@@ -47,6 +50,11 @@ impl View {
             _ => patch::apply(self.held.as_mut()?.as_mut().ok()?, item.get("patch")?)?,
         }
         Some(())
+    }
+
+    /// Returns whether a room that the view depends on has changed since its last run, up to `index`.
+    fn is_behind<C: Container>(&self, index: u64, history: &History<C>) -> bool {
+        self.reads.iter().chain([&self.room]).any(|room| history.has_changed(room, self.index, index))
     }
 
     fn describe(&self) -> String {
@@ -79,7 +87,7 @@ impl Views {
     }
 
     pub(super) fn open(&mut self, page: &mut Page, room: Option<RoomName>, name: String, arguments: Vec<Value>) {
-        let view = View { room, name, arguments, held: None, index: 0, is_unreadable: false };
+        let view = View { room, name, arguments, held: None, index: 0, reads: Vec::new(), is_unreadable: false };
         view.open(self.next_id, page);
         self.open.insert(self.next_id, view);
         self.next_id += 2;
@@ -117,7 +125,8 @@ impl Views {
             shown("a page", index, Trail { length, hash }, &history.trails)?;
             indexes.insert(index);
             self.claims = data["claims"].as_object().cloned().unwrap_or_default();
-            self.open.entry(id - 1).and_modify(|view| view.index = index);
+            let reads = data["reads"].as_array().into_iter().flatten().map(|room| room.as_str()?.parse().ok());
+            self.open.entry(id - 1).and_modify(|view| (view.index, view.reads) = (index, reads.collect()));
         }
         hold!(Views, indexes.len() <= 1, "one update has views of the states {indexes:?}")?;
         let Some(index) = indexes.pop_first() else { return Ok(()) };
@@ -147,7 +156,7 @@ impl Views {
         self.open.values().filter(|view| view.held.is_some()).try_for_each(|view| {
             hold!(
                 ViewsBeforeAnswers,
-                !history.has_changed(&view.room, view.index, index),
+                !view.is_behind(index, history),
                 "call {number} is reported as decided at {index}, but {} is still at {}",
                 view.describe(),
                 view.index
@@ -161,7 +170,7 @@ impl Views {
             // A view that has failed for damage must run again after the repair.
             let has_result =
                 view.held.is_some() && !(view.is_unreadable && view.held.as_ref().is_some_and(Result::is_err));
-            has_result && self.claims == *user.claims() && !history.has_changed(&view.room, view.index, index)
+            has_result && self.claims == *user.claims() && !view.is_behind(index, history)
         })
     }
 }

@@ -118,6 +118,7 @@ fn cells(call: &LoggedCall) -> [String; COLUMNS] {
     };
     let (index, time) = (call.index.to_string(), timestamp_of_ms(call.time_ms));
     let room = call.room.as_deref().unwrap_or_default();
+    let request = call.from.as_ref().map_or(request.clone(), |from| format!("from {from} {request}").trim_end().into());
     // An upgrade has its author in place of a node.
     let node = if call.result.outcome == CallOutcome::Upgrade { "-" } else { call.node.as_str() };
     [index.as_str(), time.as_str(), node, room, caller, request.as_str()].map(shown)

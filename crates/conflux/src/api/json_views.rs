@@ -1,0 +1,108 @@
+//! The implementation of `JsonViews` for one committed state.
+
+use std::sync::Arc;
+
+use conflux_core::addressing::kinds;
+use conflux_core::runtime::{LiveRun, Liveness, Reader, Trace};
+use conflux_core::sleep::AllRooms;
+use conflux_core::{Caller, Container, RoomError, RoomName, Users};
+use futures_core::future::BoxFuture;
+use futures_util::FutureExt;
+use serde_json::Value;
+use smol_str::SmolStr;
+use tokio::time::Instant;
+
+use crate::api::json::{JsonState, JsonViews, StateVersion};
+use crate::api::json_node::{comparable, unprintable};
+use crate::base::process;
+use crate::base::usage::{Stopwatch, Usage};
+use crate::replica::rooms::rooms_sleep;
+use crate::replica::viewing::Viewing;
+
+pub(super) struct Views<C: Container> {
+    rooms: Viewing<C>,
+    users: Users<C::State, C::Method>,
+    version: StateVersion,
+    usage: Arc<Usage>,
+}
+
+impl<C: Container> Views<C> {
+    pub(super) fn new(all: AllRooms<C>, version: StateVersion, usage: Arc<Usage>) -> Self {
+        Views { users: all.container.users(), rooms: Viewing::new(all), version, usage }
+    }
+
+    /// Returns the name under which a view's runs are counted. Several kinds may have a view of the same name.
+    fn label(&self, room: Option<&RoomName>, name: &str) -> SmolStr {
+        match room.filter(|_| !kinds(&*self.rooms.all.container).is_empty()) {
+            Some(room) => SmolStr::from_iter([room.kind(), ".", name]),
+            None => name.into(),
+        }
+    }
+}
+
+impl<C: Container> JsonViews for Views<C> {
+    fn version(&self) -> StateVersion {
+        self.version
+    }
+
+    fn run_live(
+        &self,
+        (room, ahead): (Option<&RoomName>, Option<&[RoomName]>),
+        (reader, name): (Reader, &str),
+        caller: &Caller,
+        arguments: &[Value],
+        liveness: Liveness<'_>,
+    ) -> LiveRun {
+        self.rooms.run((room, ahead), |state| {
+            let begun = Stopwatch::start();
+            let run = self.users.run_live(room, (reader, name), state, caller, arguments, liveness);
+            // A page can send any name.
+            if reader == Reader::View && self.users.views().any(|view| view == name) {
+                let now = Stopwatch::start();
+                let took = begun.until(now);
+                self.usage.record(now.at, |period| {
+                    period.views.add_run(&self.label(room, name), took);
+                    room.into_iter().for_each(|room| period.rooms.add(room, took));
+                });
+            }
+            run
+        })
+    }
+
+    fn is_current(
+        &self,
+        (room, others): (Option<&RoomName>, &[RoomName]),
+        (reader, name): (Reader, &str),
+        caller: &Caller,
+        trace: &Trace,
+    ) -> bool {
+        let state = self.rooms.state_with(room.into_iter().chain(others));
+        let is_current = state.is_ok_and(|state| self.users.is_current(room, &state, caller, trace));
+        if is_current && reader == Reader::View {
+            self.usage.record(Instant::now(), |period| period.views.add_skip(&self.label(room, name)));
+        }
+        is_current
+    }
+
+    fn contains(&self, room: Option<&RoomName>) -> bool {
+        let rooms = self.rooms.all.container.rooms().zip(room);
+        rooms.is_none_or(|(rooms, name)| self.rooms.state_with(room).is_ok_and(|state| rooms.contains(&state, name)))
+    }
+
+    fn read_ahead(&self, room: &RoomName) -> Option<BoxFuture<'static, ()>> {
+        let (sleeping, room) = self.rooms.is_on_disk(room).then(|| (self.rooms.all.sleeping.clone(), room.clone()))?;
+        Some(process::off_task(move || drop(sleeping.get(&room))).map(drop).boxed())
+    }
+
+    fn is_unreadable(&self, room: Option<&RoomName>) -> bool {
+        room.is_some_and(|room| self.rooms.error_of(room).is_some())
+    }
+
+    fn state(&self, room: Option<&RoomName>) -> Arc<dyn JsonState> {
+        let AllRooms { container, sleeping, .. } = &self.rooms.all;
+        if let (None, count @ 1..) = (room, sleeping.count()) {
+            return unprintable(RoomError(rooms_sleep(count)));
+        }
+        self.rooms.state_with(room).map_or_else(unprintable, |state| comparable(&**container, state, room))
+    }
+}

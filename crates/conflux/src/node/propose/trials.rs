@@ -1,0 +1,227 @@
+//! Discards a run of a batch in which a call has reached another room too early, and remembers what the calls need.
+//!
+//! The calls then wait like any call whose own room sleeps, and run again with the same random numbers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use conflux_core::bugs::{self, Bug};
+use conflux_core::fork::UserCalls;
+use conflux_core::level::{PARTS_LEVEL, PARTS_NEED_LEVEL};
+use conflux_core::payload::digest_foreign;
+use conflux_core::reach::Trial;
+use conflux_core::sleep::{Ran, Transition};
+use conflux_core::{Container, Digest, Failure, Payload, RoomName, Store, UserCall};
+use tokio::time::Instant;
+
+use crate::node::propose::intake::maker_of;
+use crate::node::propose::plan::Now;
+use crate::node::propose::planner::Planner;
+use crate::node::scheduler::{Found, Maker, Payer, Scheduler};
+use crate::replica::rooms::{room_too_large, too_many_rooms};
+
+/// A call fails after this many runs that have reached a room too early. A chain of 16 rooms needs 15.
+const MISSES_MAX: u32 = 32;
+
+/// One of the leader's own calls waits this many times for the timers of other rooms. Two timers may wait for each other.
+const OWN_YIELDS_MAX: u32 = 2;
+
+/// The trial of a call that has left the leader is kept this long for its return. At most `PARKED_MAX` are.
+const PARKED_LIFE: Duration = Duration::from_secs(5);
+const PARKED_MAX: usize = 16_384;
+
+const UNSTABLE: &str = "the call reaches other rooms each time that it runs: build their names from the state, the \
+    arguments or `uuid()`, and not from the time or the index";
+
+/// The rooms of a batch's calls, each with the payer of its first call.
+pub(super) type Called = BTreeMap<RoomName, Option<Payer>>;
+
+/// The reason why the run of one call cannot stand.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Objection {
+    /// It has reached a room that may sleep, or whose timer may be due.
+    Unready,
+    Fails(String),
+    /// The leader has made the call for a state that an earlier call of the batch has changed.
+    Outdated,
+}
+
+/// The facts by which a run is reviewed.
+pub(super) struct Review<'a, M> {
+    pub(super) scheduler: &'a Scheduler,
+    pub(super) planner: &'a Planner<M>,
+    pub(super) user_calls: &'a UserCalls,
+    /// The sleeping rooms that the calls have seen.
+    pub(super) loads: &'a [(RoomName, Transition)],
+    pub(super) calls: Calls<'a>,
+    pub(super) now: Now,
+}
+
+/// The kind of a batch's calls.
+#[derive(Clone, Copy)]
+pub(super) enum Calls<'a> {
+    /// They come from nodes. The due timers of these rooms have run.
+    Received(&'a Called),
+    /// The leader has made them, in these rooms.
+    Own(&'a [Option<RoomName>]),
+}
+
+impl<M: Payload + Clone> Review<'_, M> {
+    /// Returns the objection to each call. `store` is the working copy before them.
+    pub(super) fn objections<C: Container>(&self, store: &Store<C>, ran: &[Ran]) -> Vec<Option<Objection>> {
+        let (mut created, mut changed, mut called) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+        // A call after one that was too early may have seen its void changes.
+        let (mut objections, mut is_exact) = (Vec::new(), true);
+        for (nth, call) in ran.iter().enumerate() {
+            let user = self.user_calls.get(&call.call);
+            let own = if let Calls::Own(rooms) = self.calls { rooms[nth].as_ref() } else { None };
+            let misses = user.and_then(|user| user.trial.as_ref()).map_or(0, |trial| trial.misses);
+            let has_had_timer = |room: &RoomName| match self.calls {
+                Calls::Received(called) => called.contains_key(room),
+                Calls::Own(_) => misses >= OWN_YIELDS_MAX || called.contains(room),
+            };
+            let is_outdated = own.is_some_and(|own| changed.contains(own));
+            let objection = match call.reached.iter().find_map(|room| self.examine(store, room, has_had_timer(room))) {
+                _ if is_outdated && !bugs::is(Bug::OwnCallAfterChange) => Some(Objection::Outdated),
+                Some(Objection::Unready) if misses >= MISSES_MAX => Some(Objection::Fails(UNSTABLE.into())),
+                None if is_exact => self.refusal(store, (call, user), &mut created).map(Objection::Fails),
+                found => found,
+            };
+            is_exact &= objection != Some(Objection::Unready);
+            changed.extend(call.changed.iter().filter(|room| Some(*room) != own));
+            called.extend(own);
+            objections.push(objection);
+        }
+        objections
+    }
+
+    fn examine<C: Container>(&self, store: &Store<C>, room: &RoomName, has_had_timer: bool) -> Option<Objection> {
+        let is_ready = match (self.scheduler.rooms.found(room), self.calls) {
+            _ if is_awake(store, room) => {
+                has_had_timer || !self.planner.may_have_due_timer(room, self.now) || bugs::is(Bug::ReachSkipsTimers)
+            }
+            _ if store.sleeping().count() == 0 || bugs::is(Bug::ReachMissesSleepers) => true,
+            (Some(Found::Missing), _) => true,
+            // The scheduler decides whether a received call waits for a repair. The leader repeats its own after a pause.
+            (Some(Found::Unreadable(unloaded)), Calls::Own(_)) => {
+                return Some(Objection::Fails(unloaded.error.to_string()));
+            }
+            _ => self.loads.binary_search_by_key(&room, |(room, _)| room).is_ok(),
+        };
+        (!is_ready).then_some(Objection::Unready)
+    }
+
+    /// Returns why the action of a call is not allowed. `created` has the rooms that the earlier calls create.
+    fn refusal<'a, C: Container>(
+        &self,
+        store: &Store<C>,
+        (call, user): (&'a Ran, Option<&UserCall>),
+        created: &mut BTreeSet<&'a RoomName>,
+    ) -> Option<String> {
+        let (Scheduler { rooms, rooms_max, .. }, is_limited) =
+            (self.scheduler, maker_of(user, || 0) != Maker::Operator);
+        let mut targets = call.changed.iter().filter(|room| call.reached.contains(room));
+        if targets.clone().next().is_some() && store.level() < PARTS_LEVEL {
+            return Some(PARTS_NEED_LEVEL.into());
+        }
+        if let Some(room) = targets.find(|room| is_limited && rooms.is_too_large(room)) {
+            return Some(room_too_large(room, rooms.bytes_max()));
+        }
+        let is_new =
+            |room: &&RoomName| !is_awake(store, room) && rooms.sleeper(room).is_none() && !created.contains(room);
+        let new = Vec::from_iter(call.changed.iter().filter(is_new));
+        if is_limited && !new.is_empty() && store.room_count().unwrap_or(0) + created.len() + new.len() > *rooms_max {
+            return Some(too_many_rooms(*rooms_max));
+        }
+        created.extend(new);
+        None
+    }
+}
+
+pub(super) fn is_awake<C: Container>(store: &Store<C>, room: &RoomName) -> bool {
+    store.container().rooms().is_some_and(|rooms| rooms.contains(store.state(), room))
+}
+
+/// Records a discarded run with the details of its call.
+pub(super) fn remember(user: &mut UserCall, ran: &Ran, objection: Option<&Objection>) {
+    let misses =
+        user.trial.as_ref().map_or(0, |trial| trial.misses) + u32::from(objection == Some(&Objection::Unready));
+    let failure = match objection {
+        Some(Objection::Fails(message)) => Some(Failure { message: message.clone(), at: None }),
+        _ => None,
+    };
+    user.trial = Some(Box::new(Trial { misses, rooms: ran.reached.clone(), seed: ran.seed, failure }));
+}
+
+/// The rooms for which one of the leader's own calls waits.
+#[derive(Default)]
+pub(super) struct Awaited {
+    pub(super) rooms: Vec<RoomName>,
+    /// Whether the call is a timer, which must run before the other calls of its room.
+    pub(super) is_timer: bool,
+}
+
+struct Parked {
+    maker: Maker,
+    since: Instant,
+    trial: Box<Trial>,
+}
+
+/// The state that belongs to the present working copy.
+#[derive(Default)]
+pub(super) struct Trials {
+    /// The trials of calls that were logged as void or left undecided, by room and method. Such a call returns under a new
+    /// number, and equal calls of one maker can stand for each other.
+    parked: BTreeMap<RoomName, BTreeMap<Digest, Vec<Parked>>>,
+    parked_count: usize,
+    expire_at: Option<Instant>,
+    /// The rooms whose own call waits until other rooms have been read.
+    pub(super) awaited: BTreeMap<RoomName, Awaited>,
+    /// The rooms whose due timers go first, because one of the leader's own calls has reached them.
+    pub(super) first: BTreeSet<RoomName>,
+}
+
+impl Trials {
+    pub(super) fn has_parked(&self) -> bool {
+        self.parked_count > 0
+    }
+
+    pub(super) fn park(&mut self, (room, method): (&RoomName, &impl Payload), user: &mut UserCall, since: Instant) {
+        let Some(trial) = user.trial.take().filter(|_| self.parked_count < PARKED_MAX) else { return };
+        let Ok(digest) = digest_foreign(method) else { return };
+        let parked = Parked { maker: maker_of(Some(user), || 0), since, trial };
+        self.parked.entry(room.clone()).or_default().entry(digest).or_default().push(parked);
+        self.parked_count += 1;
+    }
+
+    pub(super) fn unpark(
+        &mut self,
+        (room, method): (&RoomName, &impl Payload),
+        user: Option<&UserCall>,
+    ) -> Option<Box<Trial>> {
+        let equal = self.parked.get_mut(room)?.get_mut(&digest_foreign(method).ok()?)?;
+        let maker = maker_of(user, || 0);
+        let parked = equal.remove(equal.iter().position(|parked| parked.maker == maker)?);
+        self.parked_count -= 1;
+        Some(parked.trial)
+    }
+
+    pub(super) fn expire(&mut self, now: Instant) {
+        if self.parked.is_empty() || self.expire_at.is_some_and(|at| now < at) {
+            return;
+        }
+        self.expire_at = Some(now + PARKED_LIFE / 5);
+        self.parked.retain(|_, calls| {
+            calls.retain(|_, equal| {
+                self.parked_count -= equal.extract_if(.., |parked| now - parked.since >= PARKED_LIFE).count();
+                !equal.is_empty()
+            });
+            !calls.is_empty()
+        });
+    }
+
+    /// Returns the rooms that must be read before the timer of `room` can run.
+    pub(super) fn before_timer(&self, room: &RoomName) -> &[RoomName] {
+        self.awaited.get(room).filter(|awaited| awaited.is_timer).map_or(&[], |awaited| &awaited.rooms)
+    }
+}

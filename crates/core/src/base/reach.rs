@@ -1,0 +1,110 @@
+//! The other rooms that a call or a view *reaches*, by reading them or by calling one of their methods.
+//!
+//! A container sees only the rooms that are awake, and takes any other room for one that does not exist. It therefore
+//! reports each room that a call reaches, and the leader discards a run that has reached a room too early.
+
+use std::any::Any;
+use std::cell::RefCell;
+use std::fmt;
+
+use crate::base::failure::Failure;
+pub use crate::base::random::{MethodSeed, kept_seeds, with_kept_seeds};
+use crate::base::room::RoomName;
+
+/// The number of rooms that one call or view may reach, including its own. `reach.js` has the same limit.
+pub const ROOMS_MAX: usize = 16;
+
+/// The error message for `read` or `also` in a container without rooms.
+pub const NEEDS_ROOMS: &str = "the container has no rooms";
+
+/// The name under which a runtime reports that its code uses `also`, which needs a format level.
+pub const ALSO: &str = "`also`";
+
+/// The rooms that one call or view has reached.
+#[derive(Debug)]
+pub struct Reach {
+    own: RoomName,
+    others: Vec<RoomName>,
+    /// The other rooms in which a method has been queued.
+    called: Vec<RoomName>,
+}
+
+impl Reach {
+    /// Begins a call or a view in the room `own`.
+    #[must_use]
+    pub fn new(own: &RoomName) -> Reach {
+        Reach { own: own.clone(), others: Vec::new(), called: Vec::new() }
+    }
+
+    /// Adds a room. With `is_called`, one of its methods is to run. Returns whether the room is new.
+    ///
+    /// # Errors
+    /// Fails if there would be too many rooms, or a second method in one room.
+    pub fn add(&mut self, room: &RoomName, is_called: bool) -> Result<bool, String> {
+        let is_new = *room != self.own && !self.others.contains(room);
+        if is_new && self.others.len() + 1 >= ROOMS_MAX {
+            return Err(format!("a call or a view may reach {ROOMS_MAX} rooms, and {room:?} would be one more"));
+        }
+        if is_called && (*room == self.own || self.called.contains(room)) {
+            return Err(format!("a call runs at most one method in each room, and {room:?} has one already"));
+        }
+        self.others.extend(is_new.then(|| room.clone()));
+        self.called.extend(is_called.then(|| room.clone()));
+        Ok(is_new)
+    }
+
+    /// Takes the rooms other than the own one, in the order in which they were reached.
+    pub fn take_others(&mut self) -> Vec<RoomName> {
+        std::mem::take(&mut self.others)
+    }
+}
+
+/// Gives a Rust method or view access to other rooms.
+pub(crate) trait OtherRooms: Sync {
+    fn read(&self, room: &str) -> Result<&dyn Any, String>;
+
+    /// Queues an encoded method.
+    fn also(&self, room: &str, method: Vec<u8>) -> Result<(), String>;
+}
+
+impl fmt::Debug for dyn OtherRooms + '_ {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("..")
+    }
+}
+
+/// What the leader remembers of a call whose run it has discarded.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Trial {
+    /// The number of runs that have reached a room too early.
+    pub misses: u32,
+    /// The rooms that the last run has reached.
+    pub rooms: Vec<RoomName>,
+    /// The next run draws the same random numbers. Otherwise a random name would be a new room each time.
+    pub seed: MethodSeed,
+    /// Why the call must fail.
+    pub failure: Option<Failure>,
+}
+
+thread_local! {
+    static REACHED: RefCell<Option<Vec<(usize, RoomName)>>> = const { RefCell::new(None) };
+}
+
+/// Runs `work`, and returns the rooms that it has [noted](note) on this thread, each with the position of its call.
+pub fn collect<T>(work: impl FnOnce() -> T) -> (T, Vec<(usize, RoomName)>) {
+    struct Before(Option<Vec<(usize, RoomName)>>);
+    impl Drop for Before {
+        fn drop(&mut self) {
+            REACHED.set(self.0.take());
+        }
+    }
+    let _before = Before(REACHED.replace(Some(Vec::new())));
+    let done = work();
+    (done, REACHED.take().unwrap_or_default())
+}
+
+/// Reports that the call at position `nth` of its batch has reached another room. Report it at once, because the call may
+/// fail only for what it finds there.
+pub fn note(nth: usize, room: &RoomName) {
+    REACHED.with_borrow_mut(|reached| reached.as_mut().map(|reached| reached.push((nth, room.clone()))));
+}

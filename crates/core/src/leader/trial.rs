@@ -1,0 +1,110 @@
+//! Builds a batch whose calls may turn out to need rooms that are not ready. Their run is then only a *trial*.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crate::api::container::{BatchContext, Container};
+use crate::base::bugs::{self, Bug};
+use crate::base::context::Stamps;
+use crate::base::failure::Failure;
+use crate::base::ids::SessionId;
+use crate::base::room::RoomName;
+use crate::base::transition::Transition;
+use crate::base::{on_copy, random};
+pub use crate::leader::fork::Ran;
+use crate::leader::fork::{FirstTries, Fork, Request, UserCalls};
+use crate::log::batch::{Batch, Record, Verdict};
+use crate::state::store::Halt;
+
+/// A copy of the leader's state that also has some of the sleeping rooms. See [`Fork::try_batch`].
+#[doc(hidden)]
+pub struct TrialState<C: Container> {
+    state: Arc<C::State>,
+    sleeping: BTreeSet<RoomName>,
+}
+
+/// The result of [`Fork::try_batch`].
+#[doc(hidden)]
+pub enum Tried<C: Container> {
+    /// The calls have changed no sleeping room, so their batch stands.
+    Batch(Option<Batch<C>>),
+    /// The actions would change these sleeping rooms, or depend on them. Nothing was decided.
+    Needs(BTreeSet<RoomName>),
+    /// The run was not accepted, and nothing was decided. A batch only expires sessions and request ids, and must be proposed.
+    Discarded(Option<Batch<C>>),
+}
+
+impl<C: Container> Fork<C> {
+    /// Inserts sleeping rooms into a copy of the state. `loads` are the actions that would load them.
+    ///
+    /// # Errors
+    /// Fails if the container cannot read one of the rooms.
+    ///
+    /// # Panics
+    /// Panics if the container has no rooms.
+    #[doc(hidden)]
+    pub fn trial_state(&self, loads: &[(RoomName, Transition)]) -> Result<TrialState<C>, Failure> {
+        let session = SessionId { node: "trial".into(), incarnation: self.incarnation, number: 0 };
+        let context = BatchContext { base: self.store.index, stamps: self.store.stamps, seed: 0 };
+        let insert = || self.state_after(loads, &context, (&session, None));
+        let state = on_copy::run(|| random::scope(0, None, insert))?;
+        Ok(TrialState { state, sleeping: loads.iter().map(|(room, _)| room.clone()).collect() })
+    }
+
+    /// Like [`batch_of_users`](Self::batch_of_users), for calls that may need other rooms than the state has.
+    ///
+    /// If a call has reached another room, `accepts` gets the working copy as it was before, and all calls that have run.
+    ///
+    /// With `trial`, the calls also see its sleeping rooms. Those need not be loaded unless a call has an action, so a rejected
+    /// call does not write a room to the log. No session or request id expires then. After [`Tried::Needs`], load the rooms and
+    /// decide the same requests with the same seed and key. Otherwise a method whose outcome is random would have to succeed
+    /// twice.
+    ///
+    /// # Errors
+    /// As [`batch`](Self::batch).
+    #[doc(hidden)]
+    pub fn try_batch(
+        &mut self,
+        (counter, stamps, seed): (u64, Stamps, u64),
+        requests: Vec<Request<C>>,
+        users: (&FirstTries, &UserCalls),
+        (compare, trial): (bool, Option<TrialState<C>>),
+        accepts: impl FnOnce(&Self, &[Ran]) -> bool,
+    ) -> Result<Tried<C>, Halt> {
+        let stamps = self.stamps_for_tries(stamps, users.0);
+        let sweep = if trial.is_none() { self.sweep(stamps) } else { None };
+        let before = self.store.container.rooms().map(|_| self.store.state.clone());
+        let sleeping = trial.map(|TrialState { state, sleeping }| {
+            self.store.state = state;
+            sleeping
+        });
+        let (records, ran) = self.records(stamps, seed, requests, users, sweep.clone());
+        let after = before.map(|before| std::mem::replace(&mut self.store.state, before));
+        if !ran.is_empty() && !accepts(self, &ran) {
+            self.damaged = false;
+            return self.finish((counter, stamps, seed), Vec::from_iter(sweep), false).map(Tried::Discarded);
+        }
+        let Some(sleeping) = sleeping else {
+            after.into_iter().for_each(|after| self.store.state = after);
+            return self.finish((counter, stamps, seed), records, compare).map(Tried::Batch);
+        };
+        let called = records.iter().filter_map(|record| match record {
+            Record::Call { verdict: Verdict::Action(action), .. } => {
+                self.store.container.rooms()?.room_of_action(action)
+            }
+            _ => None,
+        });
+        let reached = ran.iter().filter(|call| !call.changed.is_empty()).flat_map(|call| &call.reached);
+        let needed = BTreeSet::from_iter(called.chain(reached).filter(|room| sleeping.contains(*room)).cloned());
+        if !needed.is_empty() && !bugs::is(Bug::TrialKeepsAction) {
+            return Ok(Tried::Needs(needed));
+        }
+        if self.damaged || records.is_empty() {
+            return self.finish((counter, stamps, seed), records, compare).map(Tried::Batch);
+        }
+        // The actions in the rooms that are awake have changed only the copy.
+        let batch = self.complete(self.header(counter, stamps, seed, compare), records);
+        self.store.apply_for(&batch, None, &mut Vec::new())?;
+        Ok(Tried::Batch(Some(batch)))
+    }
+}

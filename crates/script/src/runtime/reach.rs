@@ -1,0 +1,152 @@
+//! Implements `read` and `also`, through which a method or a view reaches other rooms.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+
+use conflux_core::RoomName;
+use conflux_core::reach::{self, NEEDS_ROOMS, Reach};
+use rquickjs::{Array, Ctx, Exception, Value};
+
+use crate::base::call::Method;
+use crate::draft::types::Drafts;
+use crate::runtime::exports::{Script, world};
+use crate::tree::Tree;
+use crate::tree::reads::ReadSet;
+
+/// The kind of function that reaches rooms.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Reacher {
+    /// The methods of one call, with its position in the batch if the leader is to learn of its rooms.
+    Call(Option<usize>),
+    /// A view, and whether its reads are recorded.
+    View { is_live: bool },
+}
+
+/// The rooms that the running function of one heap has reached.
+#[derive(Default)]
+pub(crate) struct Reaching {
+    /// Set once a script with rooms has loaded.
+    script: OnceLock<Script>,
+    run: Mutex<Option<Run>>,
+}
+
+struct Run {
+    reacher: Reacher,
+    /// The state of all rooms.
+    rooms: Tree,
+    reach: Reach,
+    /// The rooms whose states are in the prelude's array `lentRooms`, in that order.
+    lent: Vec<RoomName>,
+    queue: VecDeque<Method>,
+}
+
+/// What a function has reached.
+#[derive(Default)]
+pub(crate) struct Reached {
+    pub(crate) rooms: Vec<RoomName>,
+    /// For a view that stays open: its reads in each room that it has passed to `read`.
+    pub(crate) reads: Vec<(RoomName, ReadSet)>,
+}
+
+impl Reaching {
+    pub(crate) fn set_script(&self, script: &Script) {
+        if script.has_rooms {
+            self.script.get_or_init(|| script.clone());
+        }
+    }
+
+    fn run(&self) -> MutexGuard<'_, Option<Run>> {
+        self.run.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Lets the next functions reach the rooms of a state, until [`end`](Self::end) or [`cancel`](Self::cancel).
+    pub(crate) fn begin(&self, reacher: Reacher, rooms: &Tree, own: Option<&RoomName>) {
+        if let Some(own) = self.script.get().and(own) {
+            let (rooms, reach) = (rooms.clone(), Reach::new(own));
+            *self.run() = Some(Run { reacher, rooms, reach, lent: Vec::new(), queue: VecDeque::new() });
+        }
+    }
+
+    /// Takes the next method that `also` has queued.
+    pub(crate) fn next_call(&self) -> Option<Method> {
+        self.script.get()?;
+        self.run().as_mut()?.queue.pop_front()
+    }
+
+    /// Ends a run without using the heap, and returns the rooms that it has reached.
+    pub(crate) fn cancel(&self) -> Vec<RoomName> {
+        self.run().take().map(|mut run| run.reach.take_others()).unwrap_or_default()
+    }
+
+    /// Ends a run, and releases the states that it has read, so that a reducer can change them in place.
+    pub(crate) fn end(&self, ctx: &Ctx<'_>, drafts: &Drafts) -> rquickjs::Result<Reached> {
+        let Some(script) = self.script.get() else { return Ok(Reached::default()) };
+        let Some(Run { reacher, rooms, mut reach, lent, .. }) = self.run().take() else {
+            return Ok(Reached::default());
+        };
+        let mut reads = Vec::new();
+        if !lent.is_empty() {
+            let values: Array<'_> = world(ctx)?.get("lentRooms")?;
+            for (nth, room) in lent.into_iter().enumerate().filter(|_| reacher == Reacher::View { is_live: true }) {
+                let of_room = drafts.reads(&values.get(nth)?, script.state_of(&rooms, Some(&room)))?;
+                reads.push((room, of_room));
+            }
+            values.as_object().set("length", 0)?;
+        }
+        Ok(Reached { rooms: reach.take_others(), reads })
+    }
+
+    /// Adds a room to the run, and passes both to `work`. An error is thrown as a `TypeError` of the function `name`.
+    fn reach<T>(
+        &self,
+        ctx: &Ctx<'_>,
+        (name, room): (&str, &str),
+        work: impl FnOnce(&Script, &mut Run, RoomName) -> T,
+    ) -> rquickjs::Result<T> {
+        let reach = || {
+            let (script, mut run) = (self.script.get().ok_or(NEEDS_ROOMS)?, self.run());
+            let is_called = name == "also";
+            let run = run.as_mut().filter(|run| !is_called || matches!(run.reacher, Reacher::Call(_)));
+            let run = run.ok_or("it works only while its method or view runs")?;
+            let room = RoomName::new(room).map_err(|error| error.to_string())?;
+            script.check_room(Some(&room)).map_err(|failure| failure.message)?;
+            if let (true, Reacher::Call(Some(nth))) = (run.reach.add(&room, is_called)?, run.reacher) {
+                reach::note(nth, &room);
+            }
+            Ok(work(script, run, room))
+        };
+        reach().map_err(|why: String| Exception::throw_type(ctx, &format!("{name}: {why}")))
+    }
+
+    /// Returns a room's state as a read-only value, the same for each read of a run. `values` is the array `lentRooms`.
+    pub(crate) fn read<'js>(
+        &self,
+        drafts: &Arc<Drafts>,
+        room: &str,
+        values: &Array<'js>,
+    ) -> rquickjs::Result<Value<'js>> {
+        let ctx = values.ctx();
+        // Lending may run the garbage collector or hit a limit, so it happens outside the lock.
+        let (nth, unlent) = self.reach(ctx, ("read", room), |script, run, room| {
+            match run.lent.iter().position(|lent| *lent == room) {
+                Some(nth) => (nth, None),
+                None => (run.lent.len(), Some((script.state_of(&run.rooms, Some(&room)).clone(), run.reacher, room))),
+            }
+        })?;
+        let Some((state, reacher, room)) = unlent else { return values.get(nth) };
+        let value = match reacher {
+            Reacher::View { is_live: true } => drafts.lend_recording(ctx, &state)?,
+            _ => drafts.lend(ctx, &state)?,
+        };
+        values.set(nth, value.clone())?;
+        self.run().iter_mut().for_each(|run| run.lent.push(room.clone()));
+        Ok(value)
+    }
+
+    /// Queues a method. `arguments` is a JSON array.
+    pub(crate) fn also(&self, ctx: &Ctx<'_>, room: &str, name: &str, arguments: &str) -> rquickjs::Result<()> {
+        self.reach(ctx, ("also", room), |_, run, room| {
+            run.queue.push_back(Method::of_text(name, arguments, Some(room)))
+        })
+    }
+}

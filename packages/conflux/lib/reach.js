@@ -1,0 +1,82 @@
+'use strict'
+// Other rooms: `read` and `also`, with the rules and the messages of `reach.rs`.
+
+const { inspect } = require('node:util')
+const { Unfit, copied } = require('../cjs/values')
+const { isRoomName, roomMismatch, stateIn } = require('./rooms')
+
+/** The number of rooms that one call or view may reach, including its own. */
+const ROOMS_MAX = 16
+
+/** @typedef {InstanceType<typeof import('./editions').Editions>['all'][number]} Edition */
+
+/** @param {unknown} value */
+const show = (value) => inspect(value, { depth: 0, breakLength: Infinity, maxStringLength: 80 })
+
+/** The rooms that one call or view reaches. */
+class Reach {
+  /** The other rooms, in the order in which they were reached. @type {string[]} */
+  rooms = []
+  /** The methods that `also` has queued. @type {{ room: string, name: string, args: any[] }[]} */
+  queue = []
+  #edition
+  #whole
+  #own
+
+  /** @param {Edition} edition @param {any} whole the state of all rooms @param {string | null} own */
+  constructor(edition, whole, own) {
+    this.#edition = edition
+    this.#whole = whole
+    this.#own = own
+  }
+
+  /** Refuses all later uses, because the function may have kept its context. */
+  end() {
+    this.#whole = undefined
+  }
+
+  /** @param {'read' | 'also'} name @param {any} room @returns {string} */
+  #add(name, room) {
+    if (typeof room !== 'string' || !room.isWellFormed()) throw new TypeError(`${name} takes the name of a room, not ${show(room)}`)
+    const why = this.#obstacle(room, name === 'also')
+    if (why !== undefined) throw new TypeError(`${name}: ${why}`)
+    if (room !== this.#own && !this.rooms.includes(room)) this.rooms.push(room)
+    return room
+  }
+
+  /** @param {string} room @param {boolean} isCalled */
+  #obstacle(room, isCalled) {
+    if (this.#own === null) return 'the container has no rooms'
+    if (this.#whole === undefined) return 'it works only while its method or view runs'
+    if (!isRoomName(room)) return `a room's name must have 1 to 128 bytes, and no control character or reserved prefix, got ${show(room)}`
+    if (this.rooms.length + 1 >= ROOMS_MAX && room !== this.#own && !this.rooms.includes(room)) {
+      return `a call or a view may reach ${ROOMS_MAX} rooms, and ${JSON.stringify(room)} would be one more`
+    }
+    if (isCalled && (room === this.#own || this.queue.some((queued) => queued.room === room))) {
+      return `a call runs at most one method in each room, and ${JSON.stringify(room)} has one already`
+    }
+    return roomMismatch(this.#edition.container, room)
+  }
+
+  /** @param {unknown} name */
+  read = (name) => {
+    const room = this.#add('read', name)
+    const part = this.#edition.in(room)
+    return part.completed(stateIn(this.#whole, room, part.initial))
+  }
+
+  /** @param {unknown} room @param {unknown} name @param {unknown} [args] */
+  also = (room, name, args = []) => {
+    if (typeof name !== 'string' || !name.isWellFormed() || !Array.isArray(args)) {
+      throw new TypeError(`also takes a room, the name of a method and an array of arguments, not ${show(name)} and ${show(args)}`)
+    }
+    try {
+      const copy = copied(args, 'args')
+      this.queue.push({ room: this.#add('also', room), name, args: copy })
+    } catch (error) {
+      throw error instanceof Unfit ? new TypeError(`also got ${error.message}`) : error
+    }
+  }
+}
+
+module.exports = { Reach }
