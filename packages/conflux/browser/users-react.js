@@ -92,7 +92,10 @@ function textOf(name, args, options) {
  * Returns a function that performs a method with its arguments.
  *
  * @param {string} name
- * @param {{ room?: string, predict?: (...args: any[]) => import('./users.js').Predict, timeout?: number }} [options]
+ * @param {{
+ *   room?: string, timeout?: number,
+ *   predict?: (...args: any[]) => import('./users.js').Predict, predictIn?: (...args: any[]) => Record<string, import('./users.js').Predict>,
+ * }} [options]
  * @returns {(...args: any[]) => Promise<void>}
  */
 export function usePerform(name, options = {}) {
@@ -102,12 +105,16 @@ export function usePerform(name, options = {}) {
   // This runs before all other effects, which may perform.
   useInsertionEffect(() => { latest.current = options })
   return useCallback(async (...args) => {
-    const { predict, ...rest } = latest.current
+    const { predict, predictIn, ...rest } = latest.current
     if (predict !== undefined && typeof predict !== 'function') {
       const example = '(seat) => ({ mine: (seats) => [...seats, seat] })'
       throw new ConfluxError(`the option predict of usePerform must be a function of the call's arguments, as in ${example}`, 'invalid')
     }
-    return client.perform(name, args, { ...rest, room, predict: predict?.(...args) })
+    if (predictIn !== undefined && typeof predictIn !== 'function') {
+      const example = '(item, to) => ({ [to]: { items: (items) => [...items, item] } })'
+      throw new ConfluxError(`the option predictIn of usePerform must be a function of the call's arguments, as in ${example}`, 'invalid')
+    }
+    return client.perform(name, args, { ...rest, room, predict: predict?.(...args), predictIn: predictIn?.(...args) })
   }, [client, name, room])
 }
 

@@ -12,7 +12,7 @@
  *
  * One WebSocket carries all views, calls and signals. `docs/reference/users-socket.md` describes its messages.
  */
-import { checkOptions, checkedArguments, checkedPredict, checkedRoom, checkedTimeout, checkedTtl, modeOf, roomOf, socketUrl } from './users/checks.js'
+import { checkOptions, checkedArguments, checkedPredictions, checkedRoom, checkedTimeout, checkedTtl, modeOf, roomOf, socketUrl } from './users/checks.js'
 import { ConfluxError, invalid, kindOf } from './users/errors.js'
 import { Identity } from './users/identity.js'
 import { Listeners, until } from './users/listeners.js'
@@ -273,7 +273,7 @@ class Client {
    *
    * @param {string} method
    * @param {any[]} [args]
-   * @param {{ room?: string, predict?: Predict, timeout?: number }} [options]
+   * @param {{ room?: string, predict?: Predict, predictIn?: Record<string, Predict>, timeout?: number }} [options]
    * @returns {Promise<void>}
    */
   perform = (method, args = [], options = NO_OPTIONS) => this.#perform(method, args, options, undefined)
@@ -281,18 +281,18 @@ class Client {
   /**
    * @param {string} method
    * @param {any[]} args
-   * @param {{ room?: string, predict?: Predict, timeout?: number }} options
+   * @param {{ room?: string, predict?: Predict, predictIn?: Record<string, Predict>, timeout?: number }} options
    * @param {string | undefined} fixedRoom the room of a handle from `room`
    * @returns {Promise<void>}
    */
   #perform = (method, args, options, fixedRoom) => new Promise((resolve, reject) => {
     args = checkedArguments('perform', method, args)
     if (options !== NO_OPTIONS) {
-      if (fixedRoom === undefined) checkOptions('perform', options, ['room', 'predict', 'timeout'])
-      else checkOptions("a room's perform", options, ['predict', 'timeout'])
+      if (fixedRoom === undefined) checkOptions('perform', options, ['room', 'predict', 'predictIn', 'timeout'])
+      else checkOptions("a room's perform", options, ['predict', 'predictIn', 'timeout'])
     }
     const room = fixedRoom ?? roomOf(options)
-    const predict = options.predict === undefined ? null : checkedPredict(options.predict)
+    const predict = options.predict === undefined && options.predictIn === undefined ? null : checkedPredictions(room, options)
     const timeout = options.timeout === undefined ? this.#timeout : checkedTimeout(options.timeout)
     if (this.#session.stopped !== null) throw this.#session.stopped
     this.#start()

@@ -362,6 +362,13 @@ test('each room has its own views and predictions', async (t) => {
   outcomeOf(client.room('b').perform('add', [], appending('x')))
   assert.deepEqual(socket.take().map((/** @type {any} */ { type, room }) => `${type} ${room}`), ['view a', 'view b', 'call b'])
   assert.deepEqual([...views.map((view) => view.get()), client.peek('list', [], { room: 'b' })?.value], [[], ['x'], ['x']])
+  outcomeOf(client.room('b').perform('move', [], { predict: { list: () => [] }, predictIn: { a: appending('x').predict } }))
+  assert.deepEqual(views.map((view) => view.get()), [['x'], []])
+  socket.update({ answers: [{ number: 2, outcome: 'rejected', message: 'no' }] })
+  assert.deepEqual(views.map((view) => view.get()), [[], ['x']])
+  for (const predictIn of /** @type {any[]} */ ([[], { a: () => {} }, { '': {} }, { b: { list: () => [] } }])) {
+    await assert.rejects(client.room('b').perform('add', [], { ...appending('x'), predictIn }), { code: 'invalid' })
+  }
   for (const room of /** @type {any[]} */ (['', 'é'.repeat(65), 'a\n', '\ud800', 7, null])) {
     assert.throws(() => client.room(room), { code: 'invalid', message: /room's name/ })
     await assert.rejects(client.perform('add', [], { room }), { code: 'invalid' })

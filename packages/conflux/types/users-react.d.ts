@@ -1,6 +1,6 @@
 import type { ReactElement, ReactNode } from 'react'
 import type {
-  Application, Client, ContainerOf, Having, HavingSignal, MethodArguments, MethodName, Predict, QueryOptions, Signal, SignalArguments, SignalName,
+  Application, Client, ContainerOf, Having, HavingSignal, MethodArguments, MethodName, Predict, PredictIn, QueryOptions, Signal, SignalArguments, SignalName,
   SignalOptions, SignalValue, ViewName, ViewOptions, ViewParameters, ViewSnapshot, ViewValue,
 } from './users.js'
 
@@ -34,11 +34,12 @@ export function useQuery<Name extends ViewName<ContainerOf<App>>, In extends str
   name: Name, ...more: ViewParameters<App, In, Name, QueryOptions & { enabled?: boolean }>
 ): Exclude<ViewSnapshot<ViewValue<ContainerOf<App, In>, Name>>, { status: 'offline' }> & { refresh: () => void }
 
-/** Returns a function that performs a method with its arguments. `predict` gets them, too. The function changes only with the room. */
+/** Returns a function that performs a method with its arguments. `predict` and `predictIn` get them, too. The function changes only with the room. */
 export function usePerform<Name extends MethodName<ContainerOf<App>>, In extends string = string>(
   name: Name,
   options?: Having<App, In, 'methods', Name> & {
     predict?: (...args: MethodArguments<ContainerOf<App>, Name>) => Predict<ContainerOf<App>>, timeout?: number,
+    predictIn?: (...args: MethodArguments<ContainerOf<App>, Name>) => PredictIn<App>,
   },
 ): (...args: MethodArguments<ContainerOf<App, In>, Name>) => Promise<void>
 

@@ -157,6 +157,11 @@ export type Predict<App extends Container = any> = {
   [Name in ViewName<App>]?: (value: ViewValue<App, Name>, viewArgs: ViewArguments<App, Name>) => Frozen<ViewValue<App, Name>>
 }
 
+/** Predictions by room, for a call that changes other rooms by `also`. A name such as `table/${id}` has the views of its kind. */
+export type PredictIn<App = any> = IfTyped<App, App extends Kinds
+  ? { [Kind in keyof App['rooms'] & string as Kind | `${Kind}/${string}`]?: Predict<Reachable<App['rooms'][Kind]>> }
+  : Record<string, Predict<ContainerOf<App>>>, Record<string, Predict>>
+
 export interface RoomOption {
   /** For a container with rooms: the room's name, of 1 to 128 bytes without control characters. */
   room?: string | undefined
@@ -172,9 +177,11 @@ export interface QueryOptions {
   timeout?: number
 }
 
-export interface PerformOptions<App extends Container = any> extends RoomOption {
+export interface PerformOptions<App extends Container = any, Whole = any> extends RoomOption {
   /** Changes the views of the call's room at once, until the cluster's views include the call or the call ends. */
   predict?: Predict<App>
+  /** Like `predict`, for the views of other rooms. */
+  predictIn?: PredictIn<Whole>
   /** In milliseconds. Default: that of the client. */
   timeout?: number
 }
@@ -205,14 +212,14 @@ export interface View<Value = any> {
 }
 
 /** One room of a cluster. It shares the client's socket and order of calls, and needs no closing. */
-export interface Room<App extends Container = any> {
+export interface Room<App extends Container = any, Whole = any> {
   readonly name: string
   view: <Name extends ViewName<App>>(name: Name, ...more: ArgumentsParameter<ViewArguments<App, Name>, [options?: ViewOptions]>) => View<ViewValue<App, Name>>
   query: <Name extends ViewName<App>>(
     name: Name, ...more: ArgumentsParameter<ViewArguments<App, Name>, [options?: QueryOptions]>
   ) => Promise<ViewValue<App, Name>>
   perform: <Name extends MethodName<App>>(
-    name: Name, ...more: ArgumentsParameter<MethodArguments<App, Name>, [options?: Omit<PerformOptions<App>, 'room'>]>
+    name: Name, ...more: ArgumentsParameter<MethodArguments<App, Name>, [options?: Omit<PerformOptions<App, Whole>, 'room'>]>
   ) => Promise<void>
   signal: <Name extends SignalName<App>>(name: Name, ...more: ArgumentsParameter<SignalArguments<App, Name>, [options?: SignalOptions]>) => void
   signals: <Name extends SignalName<App>>(name: Name) => SignalView<SignalValue<App, Name>>
@@ -253,7 +260,7 @@ export interface Client<App extends Application = any> {
     name: Name, ...more: ViewParameters<App, In, Name, QueryOptions>
   ) => Promise<ViewValue<ContainerOf<App, In>, Name>>
   /** Returns the views, calls and signals of one room. This sends nothing. A name such as `table/${id}` gives them the types of its kind. */
-  room: <In extends string>(name: RoomName<App, In>) => Room<ContainerOf<App, In>>
+  room: <In extends string>(name: RoomName<App, In>) => Room<ContainerOf<App, In>, App>
   /** Returns the state of a view if it is open, without opening it. */
   peek: <Name extends ViewName<ContainerOf<App>>, In extends string = string>(
     name: Name, ...more: ViewParameters<App, In, Name, ViewOptions>
@@ -261,7 +268,7 @@ export interface Client<App extends Application = any> {
   /** Performs a method, after all earlier calls of this client. Resolves once the views include its effect. */
   perform: <Name extends MethodName<ContainerOf<App>>, In extends string = string>(
     name: Name,
-    ...more: ArgumentsParameter<MethodArguments<ContainerOf<App>, Name>, [options?: Omit<PerformOptions<ContainerOf<App>>, 'room'> & Having<App, In, 'methods', Name>]>
+    ...more: ArgumentsParameter<MethodArguments<ContainerOf<App>, Name>, [options?: Omit<PerformOptions<ContainerOf<App>, App>, 'room'> & Having<App, In, 'methods', Name>]>
   ) => Promise<void>
   /** Sends a signal. Only the latest of each room and name counts. `onError` gets a refusal. */
   signal: <Name extends SignalName<ContainerOf<App>>, In extends string = string>(

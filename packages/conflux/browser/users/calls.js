@@ -9,12 +9,14 @@ import { ConfluxError, refusalOf } from './errors.js'
 
 /** @typedef {Record<string, ((value: any, args: any[]) => any) | undefined>} Predict */
 
+/** @typedef {Map<string | undefined, Predict>} Predictions by room */
+
 /**
  * @typedef {object} Perform
  * @property {User} user the only user as whom the call may run
  * @property {string} method
  * @property {string | undefined} room
- * @property {Predict | null} predict
+ * @property {Predictions | null} predict
  * @property {Map<View, { before: any, after: any } | null> | null} runs the last run of `predict` for each view; `null` if it threw
  * @property {(error?: ConfluxError) => void} settle
  * @property {(() => void)[] | null} followers are called when it has ended
@@ -22,7 +24,7 @@ import { ConfluxError, refusalOf } from './errors.js'
 
 /** @typedef {import('../connection.js').Numbered & Perform} Call */
 
-/** @typedef {{ method: string, args: any[], room: string | undefined, predict: Predict | null, timeout: number }} Request */
+/** @typedef {{ method: string, args: any[], room: string | undefined, predict: Predictions | null, timeout: number }} Request */
 
 export class Calls {
   #connection
@@ -103,7 +105,8 @@ export class Calls {
 
   /** Returns a view's value after a call, or the same value if the prediction fails. @param {Call} call @param {View} view @param {any} before */
   #predicted(call, view, before) {
-    const run = call.room === view.room && call.predict !== null && Object.hasOwn(call.predict, view.name) ? call.predict[view.name] : undefined
+    const predict = call.predict?.get(view.room)
+    const run = predict !== undefined && Object.hasOwn(predict, view.name) ? predict[view.name] : undefined
     if (run === undefined) return before
     const runs = call.runs ??= new Map()
     const last = runs.get(view)

@@ -47,12 +47,29 @@ export function checkOptions(action, options, names) {
   if (unknown !== undefined) throw invalid(`"${unknown}" is not an option of ${action}; the options are ${names.join(', ')}`)
 }
 
-/** Returns a copy of the option `predict`, or `null` if it is empty. @param {import('./calls.js').Predict} predict */
-export function checkedPredict(predict) {
-  if (!isObject(predict) || Object.values(predict).some((run) => run !== undefined && typeof run !== 'function')) {
-    throw invalid('the option predict must have a function for each view, as in { predict: { mine: (seats) => [...seats, 12] } }')
+/** @param {import('./calls.js').Predict} predict */
+const isPredict = (predict) => isObject(predict) && Object.values(predict).every((run) => run === undefined || typeof run === 'function')
+
+/**
+ * Returns a copy of the options `predict` and `predictIn` by room, or `null` if they are empty.
+ *
+ * @param {string | undefined} room that of the call
+ * @param {{ predict?: import('./calls.js').Predict, predictIn?: Record<string, import('./calls.js').Predict> }} options
+ * @returns {import('./calls.js').Predictions | null}
+ */
+export function checkedPredictions(room, { predict = {}, predictIn = {} }) {
+  if (!isPredict(predict)) throw invalid('the option predict must have a function for each view, as in { predict: { mine: (seats) => [...seats, 12] } }')
+  if (!isObject(predictIn) || !Object.values(predictIn).every(isPredict)) {
+    throw invalid("the option predictIn must have the predictions for each room, as in { predictIn: { 'list/b': { items: (items) => [...items, item] } } }")
   }
-  return Object.keys(predict).length > 0 ? { ...predict } : null
+  const all = new Map([[room, { ...predict }]])
+  for (const [other, its] of Object.entries(predictIn)) {
+    if (room === undefined) throw invalid('the option predictIn needs a call in a room')
+    const twice = Object.keys(its).find((view) => other === room && Object.hasOwn(predict, view))
+    if (twice !== undefined) throw invalid(`the view ${twice} of the room ${JSON.stringify(room)} is in both predict and predictIn: keep one`)
+    all.set(checkedRoom(other), { ...all.get(other), ...its })
+  }
+  return [...all.values()].some((its) => Object.keys(its).length > 0) ? all : null
 }
 
 /** @param {number} timeout */
