@@ -5,3 +5,7 @@ import * as auth from './kinds/auth.ts'
 import * as workspace from './kinds/workspace.ts'
 
 export const rooms = { account, auth, workspace }
+
+declare module 'conflux' {
+  interface Register { rooms: typeof rooms }
+}

@@ -3,31 +3,31 @@
 import type { Context, Effect, ViewContext } from 'conflux'
 import { DAY, QUESTIONS_A_DAY, WORKSPACES_MAX, accountRoom, workspaceRoom } from '../rules.ts'
 
-/** `index` is that of the workspace's action. */
-export type Listing = { slug: string, isMember: boolean, index: number }
-
 export type State = {
   /** A workspace that the user has left stays listed, because it still has their messages. */
-  workspaces: Listing[]
+  workspaces: { slug: string, isMember: boolean }[]
   /** A token stays valid after its account is deleted. Until this time, the room refuses the workspaces that such a token joins. */
   closedUntil: number | null
   questions: { day: number, count: number }
   outbox: Record<string, Effect>
 }
-type Action = { type: 'LISTED', listing: Listing } | { type: 'ASKED', day: number, count: number } | { type: 'CLOSED', user: string } | { type: 'FORGOTTEN' } | { type: 'SENT', id: string }
+type Action = { type: 'LISTED', slug: string, isMember: boolean } | { type: 'ASKED', day: number, count: number } | { type: 'CLOSED', user: string } | { type: 'FORGOTTEN' } | { type: 'SENT', id: string }
 
 export const initialState: State = { workspaces: [], closedUntil: null, questions: { day: 0, count: 0 }, outbox: {} }
 
 export const methods = {}
 
+/** Returns why a user cannot be a member of a workspace, or `null` if they can. */
+export function obstacle({ workspaces, closedUntil }: Readonly<State>, slug: string): string | null {
+  if (closedUntil !== null) return 'Your account is deleted.'
+  return workspaces.length < WORKSPACES_MAX || workspaces.some((known) => known.slug === slug) ? null : `An account can join ${WORKSPACES_MAX} workspaces in all.`
+}
+
 export const internal = {
-  /** A workspace erases a member for whom this is rejected. */
-  list({ state, reject }: Context<State>, listing: Listing): Action | null {
-    const known = state.workspaces.find(({ slug }) => slug === listing.slug)
-    if (state.closedUntil !== null) return reject('The account is deleted.')
-    if (!known && state.workspaces.length >= WORKSPACES_MAX) return reject('The account has too many workspaces.')
-    // Effects can repeat and overtake each other.
-    return known && known.index >= listing.index ? null : { type: 'LISTED', listing }
+  /** Runs in the call that adds or removes the member. */
+  setMember({ state, reject }: Context<State>, slug: string, isMember: boolean): Action | null {
+    const why = obstacle(state, slug)
+    return why === null ? { type: 'LISTED', slug, isMember } : isMember ? reject(why) : null
   },
   /** A free workspace asks the bot only if this succeeds. Its own count would start over in each new workspace. */
   ask({ state, time, reject }: Context<State>): Action {
@@ -52,7 +52,7 @@ export const wake = ({ closedUntil }: State) => (closedUntil === null ? null : {
 export const ended = (state: State) => state.workspaces.length === 0 && state.closedUntil === null
 
 export function reduce(state: State, action: Action, { time, uuid }: Pick<Context<State>, 'time' | 'uuid'>) {
-  if (action.type === 'LISTED') state.workspaces = [...state.workspaces.filter(({ slug }) => slug !== action.listing.slug), action.listing]
+  if (action.type === 'LISTED') state.workspaces = [...state.workspaces.filter(({ slug }) => slug !== action.slug), { slug: action.slug, isMember: action.isMember }]
   if (action.type === 'ASKED') state.questions = { day: action.day, count: action.count }
   if (action.type === 'CLOSED') {
     for (const { slug } of state.workspaces.splice(0)) {

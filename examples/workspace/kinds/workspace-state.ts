@@ -1,7 +1,7 @@
 // The state of a workspace, and its reducer.
 
 import type { Context, Effect } from 'conflux'
-import { DAY, PUBLIC_CHANNEL, accountRoom } from '../rules.ts'
+import { DAY, PUBLIC_CHANNEL } from '../rules.ts'
 
 export type Role = 'owner' | 'admin' | 'member'
 export const RANKS: Record<Role, number> = { member: 0, admin: 1, owner: 2 }
@@ -18,9 +18,6 @@ export type Message = {
 /** The bytes are in the store of server/files.ts. */
 export type File = { user: string, type: string, bytes: number }
 export type Invitation = { code: string, role: Role, until: number }
-
-/** `id` is that of the message that gets the reply. */
-type Question = { id: number, question: string }
 
 export type State = {
   /** Tells this workspace from an earlier or later one with the same slug. */
@@ -45,8 +42,8 @@ export type State = {
   payments: string[]
   proUntil: number
   digestAt: number | null
-  /** `user` names the user whose erasure cancels the effect. `question` waits for the answer of that user's account. */
-  outbox: Record<string, Effect & { user?: string, question?: Question }>
+  /** `user` names the user whose erasure cancels the effect. */
+  outbox: Record<string, Effect & { user?: string }>
 }
 
 export type Action =
@@ -61,7 +58,6 @@ export type Action =
   | { type: 'READ', user: string, channel: string, count: number }
   | { type: 'UPLOADED', id: string, file: File }
   | { type: 'UPLOAD_EXPIRED', id: string }
-  | { type: 'ADMITTED', effect: string }
   | { type: 'REPLIED', effect: string, text: string }
   | { type: 'PAID', payment: string }
   | { type: 'DIGESTED' }
@@ -94,10 +90,6 @@ function append(state: State, user: string, message: Omit<Message, 'id'>): numbe
   return id
 }
 
-function notifyAccount(state: State, user: string, isMember: boolean, { index, uuid }: World) {
-  state.outbox[uuid()] = { run: 'room', args: { room: accountRoom(user), method: 'list', args: [{ slug: state.slug, isMember, index }] }, method: 'listed', user }
-}
-
 function removeFile(state: State, id: string, { uuid }: World) {
   state.fileBytes -= state.files[id].bytes
   delete state.files[id]
@@ -120,12 +112,7 @@ function removeMember(state: State, user: string) {
   else if (!others.some(({ role }) => role === 'owner')) (others.find(({ role }) => role === 'admin') ?? others[0]).role = 'owner'
 }
 
-function askBot(state: State, user: string, question: Question, { elapsed, uuid }: World) {
-  state.outbox[uuid()] = { run: 'reply', args: question, method: 'replied', until: elapsed + 300_000, user }
-}
-
-function post(state: State, { user, channel, text, image, asksBot }: Action & { type: 'POSTED' }, world: World) {
-  const { time, uuid } = world
+function post(state: State, { user, channel, text, image, asksBot }: Action & { type: 'POSTED' }, { time, elapsed, uuid }: World) {
   const member = state.members[user]
   append(state, user, { channel, time, kind: 'user', name: member.name, text, image })
   if (image) state.uploads = state.uploads.filter(({ id }) => id !== image)
@@ -133,8 +120,7 @@ function post(state: State, { user, channel, text, image, asksBot }: Action & { 
     const day = Math.floor(time / DAY)
     state.questions = { day, count: state.questions.day === day ? state.questions.count + 1 : 1 }
     const id = append(state, user, { channel, time, kind: 'pending', name: 'bot', text: '', image: null })
-    if (time < state.proUntil) askBot(state, user, { id, question: text }, world)
-    else state.outbox[uuid()] = { run: 'room', args: { room: accountRoom(user), method: 'ask', args: [] }, method: 'admitted', user, question: { id, question: text } }
+    state.outbox[uuid()] = { run: 'reply', args: { id, question: text }, method: 'replied', until: elapsed + 300_000, user }
   }
   member.read[channel] = state.channels[channel].length
   state.digestAt ??= (Math.floor((time - DIGEST_TIME) / DAY) + 1) * DAY + DIGEST_TIME
@@ -181,12 +167,11 @@ export function reduce(state: State, action: Action, world: World): void {
       const read = Object.fromEntries(Object.keys(state.channels).map((channel) => [channel, state.channels[channel].length]))
       state.members[user] = { name, email, role, joinedAt: world.index, read }
       state.invitations = state.invitations.filter((open) => open.code !== code)
-      return notifyAccount(state, user, true, world)
+      return
     }
     case 'LEFT':
       removeMember(state, action.user)
-      dropUploads(state, action.user, world)
-      return notifyAccount(state, action.user, false, world)
+      return dropUploads(state, action.user, world)
     case 'INVITED':
       state.invitations = [...state.invitations.slice(-49), action.invitation]
       return
@@ -213,17 +198,8 @@ export function reduce(state: State, action: Action, world: World): void {
       return
     case 'UPLOAD_EXPIRED':
       return removeFile(state, action.id, world)
-    case 'ADMITTED': {
-      const { user, question } = state.outbox[action.effect]
-      askBot(state, user!, { ...question! }, world)
-      delete state.outbox[action.effect]
-      return
-    }
     case 'REPLIED': {
-      const { question, args } = state.outbox[action.effect]
-      const message = state.messages[(question ?? args as Question).id]
-      // A question that the account has refused does not count for the workspace.
-      if (question && state.questions.day === Math.floor(message.time / DAY)) state.questions.count -= 1
+      const message = state.messages[(state.outbox[action.effect].args as { id: number }).id]
       if (message.kind === 'pending') Object.assign(message, { kind: 'bot', text: action.text })
       delete state.outbox[action.effect]
       return

@@ -3,7 +3,8 @@
 import type { Context, EffectOutcome, ViewContext } from 'conflux'
 import { checked } from 'conflux/checked'
 import * as v from 'valibot'
-import { DAY, PAGE_SIZE, POSTS_A_MINUTE, PUBLIC_CHANNEL, QUESTIONS_A_DAY, SERVER, TEXT_MAX, isSlug, printable, workspaceRoom } from '../rules.ts'
+import { DAY, PAGE_SIZE, POSTS_A_MINUTE, PUBLIC_CHANNEL, QUESTIONS_A_DAY, SERVER, TEXT_MAX, accountRoom, isSlug, printable, workspaceRoom } from '../rules.ts'
+import { obstacle } from './account.ts'
 import { type Action, type File, type Member, type Message, RANKS, type Role, type State, unreadOf } from './workspace-state.ts'
 
 export { initialState, reduce } from './workspace-state.ts'
@@ -41,8 +42,9 @@ function checkedChannel({ state, reject }: Call | Viewer, channel: string): numb
 }
 
 /** The name and the address come from the token, which better-auth has signed. */
-function joining({ caller, claims, reject }: Call, role: Role): Action & { type: 'JOINED' } {
+function joining({ caller, claims, reject, also }: Call, slug: string, role: Role): Action & { type: 'JOINED' } {
   if (!caller || typeof claims?.name !== 'string' || typeof claims.email !== 'string') return reject('Sign in first.')
+  also(accountRoom(caller), 'setMember', [slug, true])
   return { type: 'JOINED', user: caller, name: claims.name, email: claims.email, role }
 }
 
@@ -51,7 +53,7 @@ export const methods = {
     const slug = call.room!.slice(workspaceRoom('').length)
     if (!isSlug(slug)) return call.reject(WRONG_NAME)
     if (call.state.slug) return call.reject('A workspace with that name exists.')
-    return { ...joining(call, 'owner'), workspace: { id: call.uuid(), slug, name } }
+    return { ...joining(call, slug, 'owner'), workspace: { id: call.uuid(), slug, name } }
   }),
   invite: checked([v.picklist(['member', 'admin'])], (call: Call, role): Action => {
     allow(call, role === 'member' ? 'admin' : 'owner')
@@ -67,7 +69,7 @@ export const methods = {
     const invitation = state.invitations.find((open) => open.code === code && time < open.until)
     if (!invitation) return reject('This invitation has expired or has been used. Ask for a new one.')
     if (Object.keys(state.members).length >= MEMBERS_MAX) return reject('This workspace is full.')
-    return { ...joining(call, invitation.role), code }
+    return { ...joining(call, state.slug, invitation.role), code }
   }),
   setRole: checked([v.string(), v.picklist(['member', 'admin', 'owner'])], (call: Call, user, role): Action => {
     if (allow(call, 'owner').user === user || !Object.hasOwn(call.state.members, user)) return call.reject('Choose another member.')
@@ -77,7 +79,9 @@ export const methods = {
   remove: checked([v.string()], (call: Call, user): Action => {
     const own = allow(call)
     if (!Object.hasOwn(call.state.members, user)) return call.reject('There is no such member.')
-    return user === own.user || RANKS[own.role] > RANKS[call.state.members[user].role] ? { type: 'LEFT', user } : call.reject('You may not remove that member.')
+    if (user !== own.user && RANKS[own.role] <= RANKS[call.state.members[user].role]) return call.reject('You may not remove that member.')
+    call.also(accountRoom(user), 'setMember', [call.state.slug, false])
+    return { type: 'LEFT', user }
   }),
   setPublic: checked([v.boolean()], (call: Call, isPublic): Action => {
     allow(call, 'owner')
@@ -99,6 +103,7 @@ export const methods = {
     if (earlier !== undefined && state.messages[earlier].time > time - 60_000) return reject(`You can post ${POSTS_A_MINUTE} messages a minute. Wait a moment.`)
     const [asksBot, limit] = [/(^|\s)@bot\b/i.test(text), QUESTIONS_A_DAY[planOf(call)]]
     if (asksBot && state.questions.day === Math.floor(time / DAY) && state.questions.count >= limit) return reject(`On this plan, the bot answers ${limit} questions a day.`)
+    if (asksBot && planOf(call) === 'free') call.also(accountRoom(user), 'ask')
     return { type: 'POSTED', user, channel, text, image, asksBot }
   }),
   markRead: checked([v.string(), Count], (call: Call, channel, count): Action | null => {
@@ -120,11 +125,16 @@ export const internal = {
     if (state.id !== workspace || Object.keys(state.members).length === 0) return reject('The workspace is closed.')
     return state.payments.includes(payment) ? null : { type: 'PAID', payment }
   },
-  admitted: (_: Call, effect: string, { error }: EffectOutcome): Action => (error ? { type: 'REPLIED', effect, text: error } : { type: 'ADMITTED', effect }),
   replied: (_: Call, effect: string, { result }: EffectOutcome<string>): Action => (
     { type: 'REPLIED', effect, text: printable(result ?? '').slice(0, TEXT_MAX).toWellFormed() || 'I could not answer that. Please ask again.' }
   ),
-  listed: ({ state }: Call, effect: string, { error }: EffectOutcome): Action => (error ? { type: 'ERASING', user: state.outbox[effect].user! } : { type: 'SENT', effect }),
+  /** Version 0.1.11 of this application changed accounts by effects. One that is open during the upgrade fails, and ends here. */
+  listed({ state, read, also }: Call, effect: string): Action {
+    const user = state.outbox[effect].user!
+    if (obstacle(read(accountRoom(user)), state.slug) !== null) return { type: 'ERASING', user }
+    also(accountRoom(user), 'setMember', [state.slug, user in state.members])
+    return { type: 'SENT', effect }
+  },
   sent: (_: Call, effect: string): Action => ({ type: 'SENT', effect }),
   erase: (_: Call, user: string): Action => ({ type: 'ERASING', user }),
   eraseSome: (): Action => ({ type: 'ERASED_SOME' }),

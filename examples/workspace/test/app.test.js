@@ -9,7 +9,7 @@ import { after, test } from 'node:test'
 import { Stripe } from 'stripe'
 import * as app from '../app.ts'
 import { startStandIns } from '../dev/stand-ins.ts'
-import { DAY, POSTS_A_MINUTE, SERVER, accountRoom, callerOf } from '../rules.ts'
+import { DAY, POSTS_A_MINUTE, SERVER, WORKSPACES_MAX, accountRoom, callerOf } from '../rules.ts'
 import { until } from './cluster.js'
 
 const APP = new URL('../app.ts', import.meta.url)
@@ -114,10 +114,8 @@ test('a new workspace gives an account no more free questions', async (t) => {
   for (let n = 0; n < 10; n++) await anna.perform('post', ['#general', '@bot why?'])
   const other = anna.room('workspace/other')
   await other.perform('create', ['Other'])
-  await other.perform('post', ['#general', '@bot why?'])
-  assert.equal(cluster.effects('reply').length, 10)
-  assert.match((await other.query('page', ['#general', 0]))[1].text, /^On the free plan, I answer 10/)
-  assert.equal((await cluster.room('workspace/other').state()).questions.count, 0)
+  await assert.rejects(other.perform('post', ['#general', '@bot why?']), /On the free plan, I answer 10/)
+  assert.deepEqual([cluster.effects('reply').length, await other.query('page', ['#general', 0])], [10, []])
 })
 
 test('only a payment for this workspace buys Pro', async (t) => {
@@ -165,11 +163,38 @@ test('a long history can be paged, searched and erased', async (t) => {
   assert.deepEqual(cluster.rooms(), [])
 })
 
-test('the token of a deleted account cannot stay in a workspace', async (t) => {
+test('the token of a deleted account cannot join a workspace', async (t) => {
   const { anna, eve, invite, close } = await acme(t, { server })
   await close('eve')
-  await eve.perform('join', [await invite('member')])
+  await assert.rejects(eve.perform('join', [await invite('member')]), /account is deleted/)
   assert.deepEqual((await anna.query('members')).map(({ name }) => name), ['anna', 'ben'])
+})
+
+test('an account changes in the same call as its workspace', async (t) => {
+  const { cluster, ben } = await acme(t)
+  const account = ben.room(accountRoom(callerOf('ben')))
+  for (let n = 1; n < WORKSPACES_MAX; n++) await ben.room(`workspace/w${n}`).perform('create', ['More'])
+  await assert.rejects(ben.room('workspace/last').perform('create', ['Last']), /100 workspaces/)
+  assert.ok(!cluster.rooms().includes('workspace/last'))
+  await ben.perform('remove', [callerOf('ben')])
+  assert.deepEqual([(await account.query('workspaces')).slugs.length, cluster.effects()], [WORKSPACES_MAX - 1, []])
+})
+
+test('an open effect of version 0.1.11 still changes the account', async (t) => {
+  const workspace = { ...app.rooms.workspace, internal: { ...app.rooms.workspace.internal, old: (_, user) => ({ type: 'OLD', user }) } }
+  workspace.reduce = (state, action, world) => {
+    if (action.type !== 'OLD') return app.rooms.workspace.reduce(state, action, world)
+    const { user } = action
+    app.rooms.workspace.reduce(state, { type: 'JOINED', user, name: user, email: '', role: 'member', workspace: { slug: 'acme' } }, world)
+    state.outbox[world.uuid()] = { run: 'room', args: { room: accountRoom(user), method: 'list', args: [{ slug: 'acme', isMember: true, index: 1 }] }, method: 'listed', user }
+  }
+  const cluster = await start({ rooms: { ...app.rooms, workspace } })
+  t.after(cluster.close)
+  await cluster.room(accountRoom('app:eve')).perform('close')
+  for (const user of ['app:anna', 'app:eve']) await cluster.room('workspace/acme').perform('old', [user])
+  const { members, outbox } = await cluster.room('workspace/acme').state()
+  assert.deepEqual([Object.keys(members), outbox], [['app:anna'], {}])
+  assert.deepEqual((await cluster.room(accountRoom('app:anna')).state()).workspaces, [{ slug: 'acme', isMember: true }])
 })
 
 test('an image is removed if it is not sent, or with its account', async (t) => {
