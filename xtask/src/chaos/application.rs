@@ -1,4 +1,4 @@
-//! The containers that a run can have: the ledger, and the project's applications as their users get them.
+//! The containers that a run can have: the ledger, the bank, and the project's applications as their users get them.
 
 use std::path::Path;
 
@@ -14,6 +14,7 @@ const LEDGER: &str = include_str!("ledger.js");
 pub(crate) enum Application {
     /// Made for this test: its state is its log, so every answer can be checked.
     Ledger,
+    Bank,
     Cards,
     Chat,
     Jobs,
@@ -23,13 +24,14 @@ pub(crate) enum Application {
 }
 
 impl Application {
-    pub(super) const ALL: [Application; 7] = [
+    pub(super) const ALL: [Application; 8] = [
         Application::Ledger,
         Application::Effects,
         Application::Jobs,
         Application::Users,
         Application::Rooms,
         Application::Cards,
+        Application::Bank,
         Application::Chat,
     ];
 
@@ -42,6 +44,7 @@ impl Application {
     pub(super) fn word(self) -> &'static str {
         match self {
             Application::Ledger => "ledger",
+            Application::Bank => "bank",
             Application::Cards => "cards",
             Application::Chat => "chat",
             Application::Jobs => "jobs",
@@ -62,7 +65,7 @@ impl Application {
     }
 
     pub(super) fn has_rooms(self) -> bool {
-        matches!(self, Application::Rooms | Application::Cards | Application::Chat)
+        matches!(self, Application::Rooms | Application::Cards | Application::Bank | Application::Chat)
     }
 
     /// Returns a valid name of a room.
@@ -75,7 +78,9 @@ impl Application {
         match self {
             Application::Cards => Some("result"),
             Application::Jobs | Application::Effects => Some("mail"),
-            Application::Ledger | Application::Users | Application::Rooms | Application::Chat => None,
+            Application::Ledger | Application::Users | Application::Rooms | Application::Bank | Application::Chat => {
+                None
+            }
         }
     }
 
@@ -92,6 +97,7 @@ impl Application {
             // The quiet user posts more often than a person may.
             Application::Chat => bundled(root, "examples/workspace/app.ts")
                 .map(|script| script.replace("POSTS_A_MINUTE = 30;", "POSTS_A_MINUTE = 1e6;")),
+            Application::Bank => Ok(include_str!("bank.js").into()),
             Application::Jobs => read(&root.join("examples/jobs/queue.js")),
             Application::Users | Application::Rooms | Application::Effects => {
                 let page = format!("docs/guide/{}.md", self.word());

@@ -20,6 +20,8 @@ for one application after another:
   users     the container of docs/guide/users.md: its 100 seats are booked
   rooms     the container of docs/guide/rooms.md: the number of rooms grows
   cards     examples/cards: the number of tables grows, while people and bots play games
+  bank      a container whose calls, timers and views reach other rooms, which sleep, end and are full: the number of
+            accounts grows, and their sum must hold in each state and each view
   chat      examples/workspace, with sleeping rooms, server functions and signals: the number of workspaces grows, while the
             bot's model is down and a guest floods the cluster. Then the accounts are erased, and no file may keep their texts
 
@@ -37,7 +39,7 @@ Usage: cargo xtask chaos [--apps NAME,...] [--size N] [--minutes N] [--seed N] [
   --seed N        determines the fault plan, but not timing or scheduling [a new seed, which is printed]
   --nodes N       the nodes that found the cluster, 3 to 7; one more is added and removed [3]
   --learners N    more nodes, which serve clients without a vote; at most 7 nodes in all [0]
-  --rooms-awake N let the other rooms sleep. For rooms, cards and chat only [16 for chat]
+  --rooms-awake N let the other rooms sleep. For rooms, cards, bank and chat only [16 for bank and chat]
   --callers N     the number of the ledger's clients that make calls, at most 64 [4]
   --channel C     the transport: tcp, or a redis-server or `conflux relay` that is started for the run [tcp]
   --weather W     the network conditions for the whole run [calm]. In any other weather, the leader is killed before each
@@ -109,7 +111,8 @@ const SIZE_MAX: usize = 50_000;
 /// The third release aborts when an object that had 17 keys is emptied and gets a new key.
 const RELEASED_SIZE_MAX: usize = 12;
 
-const CHAT_ROOMS_AWAKE: usize = 16;
+/// The default of `--rooms-awake` for the bank and the chat.
+const ROOMS_AWAKE: usize = 16;
 
 /// The default faults of all applications but the ledger.
 const APPLICATION_FAULTS: [Kind; 6] =
@@ -203,10 +206,17 @@ impl Options {
         let mut runs = Vec::new();
         for &application in named.as_deref().unwrap_or(&Application::ALL) {
             let mut run = Options { application, ..self.clone() };
-            run.rooms_awake = run.rooms_awake.or((application == Application::Chat).then_some(CHAT_ROOMS_AWAKE));
+            let sleeps = matches!(application, Application::Bank | Application::Chat);
+            run.rooms_awake = run.rooms_awake.or(sleeps.then_some(ROOMS_AWAKE));
+            // No earlier release has `also`.
+            let is_known = application != Application::Bank || run.release.is_none();
             run.faults = run.applicable(faults);
             let can_sleep = run.rooms_awake.is_none() || (application.has_rooms() && run.has_level_4());
-            if !run.faults.is_empty() && can_sleep && (application == Application::Ledger || run.has_level_3()) {
+            if !run.faults.is_empty()
+                && can_sleep
+                && is_known
+                && (application == Application::Ledger || run.has_level_3())
+            {
                 runs.push(run);
             } else if named.is_some() {
                 return Err(format!(
@@ -300,9 +310,9 @@ mod tests {
             runs.into_iter().map(|run| (run.application.word(), run.faults)).collect()
         };
         let all = runs(&[]);
-        assert_eq!((all.len(), all[0].1.len()), (7, 10));
-        assert!(all[1..6].iter().all(|(_, faults)| *faults == APPLICATION_FAULTS[..5]), "{all:?}");
-        assert_eq!(all[6], ("chat", APPLICATION_FAULTS.into()));
+        assert_eq!((all.len(), all[0].1.len()), (8, 10));
+        assert!(all[1..7].iter().all(|(_, faults)| *faults == APPLICATION_FAULTS[..5]), "{all:?}");
+        assert_eq!(all[7], ("chat", APPLICATION_FAULTS.into()));
         let some = runs(&["--apps", "ledger,cards", "--faults", "members,restore"]);
         assert_eq!(some, [("ledger", vec![Kind::Members]), ("cards", vec![Kind::Restore])]);
         assert_eq!(runs(&["--older", "--faults", "kill"]), [("ledger", vec![Kind::Kill])]);

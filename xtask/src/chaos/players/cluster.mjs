@@ -160,12 +160,13 @@ export async function openPage(user) {
   return {
     client,
     caller: /** @type {string} */ (client.caller),
-    /** @param {string} method @param {unknown[]} args @param {string} [room] */
-    async perform(method, args, room) {
+    /** @param {string} method @param {unknown[]} args @param {string} [room] @param {string} [reason] one for which it may fail */
+    async perform(method, args, room, reason) {
       const [isDurable, begun] = [durability(), performance.now()]
       const error = await client.perform(method, args, { room }).catch((/** @type {any} */ thrown) => thrown)
       if (error === undefined) return counted('kept', isDurable)
-      if (!['rejected', 'never_proposed', 'unknown'].includes(error.code) || performance.now() - begun > PATIENCE_MS - 1000) {
+      if (reason !== undefined && error.reason === reason) count(reason)
+      else if (!['rejected', 'never_proposed', 'unknown'].includes(error.code) || performance.now() - begun > PATIENCE_MS - 1000) {
         fail(`a page's ${method} ${shown(args)} ended with ${error.code}: ${error.message}`)
       }
       return counted(error.code === 'unknown' ? 'maybe' : 'refused', isDurable)
