@@ -1,5 +1,6 @@
 //! Measures conflux beside its peers. `cargo xtask bench` builds and runs it.
 
+mod across;
 mod alone;
 mod compare;
 mod figures;
@@ -75,7 +76,11 @@ fn main() -> ExitCode {
         Command::Alone { section: Some(section), options } => {
             runtime().and_then(|runtime| runtime.block_on(section.measure(&options))).map(|piece| print!("{piece}"))
         }
-        Command::Transfer(options) => transfer::compare(&options),
+        Command::Transfer(options) => match options.only {
+            Some(transfer::subject::Section::Stores) => transfer::compare(&options),
+            Some(transfer::subject::Section::Rooms) => across::compare(&options),
+            None => transfer::compare(&options).and_then(|()| across::compare(&options)),
+        },
         Command::TransferRow(options) => {
             runtime().and_then(|runtime| runtime.block_on(transfer::measure(&options))).map(|row| println!("{row}"))
         }

@@ -13,7 +13,7 @@ Benchmarks conflux on this machine. Without a command, it runs all benchmarks ex
 
 Commands:
   compare   against plain openraft, etcd and hiqlite; writes bench/RESULTS.md and its plot
-  transfer  money transfers, against PostgreSQL and SQLite; writes bench/TRANSFER.md and its plot
+  transfer  money transfers, against PostgreSQL and SQLite, and between rooms; writes bench/TRANSFER.md, its plot, and bench/ACROSS.md
   users     10,000 users' sockets, and transfers over sockets against PostgreSQL; writes bench/USERS.md
   tables    a card game in many rooms, against Colyseus and plain ws, and the limits of rooms; writes bench/TABLES.md
   neighbours
@@ -28,7 +28,7 @@ Commands:
 
 Usage: cargo xtask bench [OPTIONS]
        cargo xtask bench compare [--rounds N] [--seconds S] [--callers N,...]
-       cargo xtask bench transfer [--rounds N] [--seconds S] [--callers N,...] [--accounts N]
+       cargo xtask bench transfer [--rounds N] [--seconds S] [--callers N,...] [--accounts N] [--only SECTION]
        cargo xtask bench users [--rounds N] [--seconds S] [--only SECTION] [--subjects NAME,...] [--sockets N]
        cargo xtask bench tables [--rounds N] [--seconds S] [--only SECTION,...] [--subjects NAME,...] [--connections N,...] [--rooms N]
        cargo xtask bench neighbours [--rounds N] [--only SECTION,...] [--scale FACTOR] [--conflux PATH]
@@ -45,7 +45,7 @@ Options:
   --rounds N             the number of measurements per row; ratios are medians over rounds (default: 5; users, neighbours, large, sleep, scale, server and devtools: 3)
   --callers N,...        the numbers of concurrent callers, one row each (default: 1,16,64,256,1024,4096; transfer: 1,16,64,256)
   --accounts N           the number of accounts (default: 100000)
-  --only SECTION         users: sockets or transfers; tables: any of load, quiet, cost, size, failover, timers and webhooks;
+  --only SECTION         transfer: stores or rooms; users: sockets or transfers; tables: any of load, quiet, cost, size, failover, timers and webhooks;
                          neighbours: any of methods, views, effects, payers and backlog; devtools: any of load, audit, history, past and large;
                          server: any of signals, routes and effects; scale: any of tables and calls;
                          sleep: any of calls, restart, away, repair and upgrade, or small for ten million small rooms
@@ -76,8 +76,6 @@ struct Part {
     options: &'static [&'static str],
     /// The required Debian packages, each with a file that shows it is installed.
     packages: &'static [(&'static str, &'static str)],
-    /// Whether it runs the program `conflux`.
-    runs_conflux: bool,
 }
 
 /// Builds the `conflux` program, and the server with the benchmarks' Rust containers.
@@ -93,26 +91,18 @@ const PARTS: [Part; 4] = [
             ("libprotobuf-dev", "/usr/include/google/protobuf/descriptor.proto"),
             ("redis-server", "/usr/bin/redis-server"),
         ],
-        runs_conflux: true,
     },
     Part {
         name: "transfer",
-        options: &["--rounds", "--seconds", "--callers", "--accounts"],
+        options: &["--rounds", "--seconds", "--callers", "--accounts", "--only"],
         packages: &[("postgresql", "/usr/bin/pg_ctlcluster")],
-        runs_conflux: false,
     },
     Part {
         name: "users",
         options: &["--rounds", "--seconds", "--only", "--subjects", "--sockets"],
         packages: &[("postgresql", "/usr/bin/pg_ctlcluster")],
-        runs_conflux: true,
     },
-    Part {
-        name: "alone",
-        options: &["--seconds", "--kills", "--state-max", "--history-max"],
-        packages: &[],
-        runs_conflux: true,
-    },
+    Part { name: "alone", options: &["--seconds", "--kills", "--state-max", "--history-max"], packages: &[] },
 ];
 
 /// Builds and runs the benchmarks. `words` are the command-line arguments.
@@ -145,6 +135,9 @@ pub(crate) fn bench(root: &Path, words: &[&str]) -> Result<(), Failure> {
         }
         words => (&PARTS[..], words),
     };
+    if parts.len() > 1 && words.contains(&"--only") {
+        return Err("bench: --only needs a benchmark, as in `cargo xtask bench transfer --only rooms`".into());
+    }
     // Report unknown options before the long build.
     let knows = |option: &str| parts.iter().any(|part| part.options.contains(&option));
     if let Some(wrong) = words.iter().step_by(2).find(|word| !knows(word)) {
@@ -165,17 +158,17 @@ pub(crate) fn bench(root: &Path, words: &[&str]) -> Result<(), Failure> {
     {
         println!("     {why}");
     }
-    if parts.iter().any(|part| part.runs_conflux) {
-        run(root, BUILD_SERVERS, &[])?;
-    }
+    run(root, BUILD_SERVERS, &[])?;
     let features = if with_etcd { " --features etcd" } else { "" };
     run(root, &format!("cargo build --release --manifest-path bench/Cargo.toml{features}"), &[])?;
     for part in parts {
         // Pass each part only the options it accepts.
         let words = words.chunks(2).filter(|pair| part.options.contains(&pair[0])).flatten();
         let words = words.copied().collect::<Vec<_>>().join(" ");
-        let conflux = if part.runs_conflux { " --conflux target/dist/conflux" } else { "" };
-        let line = format!("bench/target/release/conflux-bench {}{conflux} --out bench {words}", part.name);
+        let line = format!(
+            "bench/target/release/conflux-bench {} --conflux target/dist/conflux --out bench {words}",
+            part.name
+        );
         run(root, line.trim_end(), &[])?;
     }
     Ok(())

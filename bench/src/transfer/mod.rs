@@ -2,8 +2,8 @@
 
 mod accounts;
 mod cluster;
-mod report;
 pub(crate) mod postgres;
+mod report;
 mod sqlite;
 pub(crate) mod subject;
 mod workload;

@@ -12,15 +12,29 @@ use crate::options::seconds;
 pub(crate) struct Options {
     /// The output directory for the page and the plot
     #[arg(long, value_name = "DIR")]
-    pub(super) out: PathBuf,
+    pub(crate) out: PathBuf,
     /// The number of measurements per row; ratios are medians over rounds
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=1000))]
-    pub(super) rounds: u32,
+    pub(crate) rounds: u32,
     /// The numbers of concurrent callers, one row each. A caller has one call in flight
     #[arg(long, value_name = "N,...", value_delimiter = ',', default_values_t = [1, 16, 64, 256])]
     pub(super) callers: Vec<usize>,
     #[command(flatten)]
-    pub(super) bank: Bank,
+    pub(crate) bank: Bank,
+    /// Run one section only
+    #[arg(long, value_enum)]
+    pub(crate) only: Option<Section>,
+    /// The `conflux` program, for the section about rooms
+    #[arg(long, value_name = "FILE", default_value = "target/dist/conflux")]
+    pub(crate) conflux: PathBuf,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Section {
+    /// conflux in one state, PostgreSQL and SQLite
+    Stores,
+    /// Accounts in rooms, through sockets
+    Rooms,
 }
 
 #[derive(Args)]
@@ -40,10 +54,10 @@ pub(crate) struct RowOptions {
 pub(crate) struct Bank {
     /// The number of accounts
     #[arg(long, value_name = "N", default_value_t = 100_000, value_parser = clap::value_parser!(u32).range(2..=10_000_000))]
-    pub(super) accounts: u32,
+    pub(crate) accounts: u32,
     /// The duration of each measurement
     #[arg(long, value_name = "SECONDS", default_value = "2", value_parser = seconds)]
-    pub(super) seconds: Duration,
+    pub(crate) seconds: Duration,
 }
 
 /// A program that keeps the accounts.

@@ -41,14 +41,18 @@ impl Workload {
                 sum
             })
             .collect();
-        let mut random = StdRng::seed_from_u64(SEED);
-        let mut draw = || {
+        let draw = |random: &mut StdRng| {
             let point = random.random::<f64>() * sum;
             sums.partition_point(|sum| *sum <= point).min(sums.len() - 1) as u32
         };
-        let mut pairs = Vec::with_capacity(PAIRS);
+        Workload::drawn(accounts, |random| (draw(random), draw(random)))
+    }
+
+    /// Draws the two accounts of each transfer by `draw`.
+    pub(crate) fn drawn(accounts: u32, draw: impl Fn(&mut StdRng) -> (u32, u32)) -> Workload {
+        let (mut random, mut pairs) = (StdRng::seed_from_u64(SEED), Vec::with_capacity(PAIRS));
         while pairs.len() < PAIRS {
-            let (from, to) = (draw(), draw());
+            let (from, to) = draw(&mut random);
             if from != to {
                 pairs.push((from, to));
             }
@@ -92,6 +96,11 @@ impl Workload {
         false
     }
 
+    /// Returns the balances that the answered transfers lead to.
+    pub(crate) fn expected(&self) -> Vec<i64> {
+        self.gains.iter().map(|gain| BALANCE + gain.load(Ordering::Relaxed)).collect()
+    }
+
     /// Compares the balances of a store with those that the answered transfers lead to.
     pub(crate) fn check(&self, balances: &[i64]) -> Result<(), String> {
         if let Some(wrong) = self.wrong.lock().unwrap_or_else(PoisonError::into_inner).take() {
@@ -104,8 +113,7 @@ impl Workload {
         if sum != self.money() {
             return Err(format!("the balances sum to {sum} instead of {}", self.money()));
         }
-        for (account, (balance, gain)) in balances.iter().zip(&self.gains).enumerate() {
-            let expected = BALANCE + gain.load(Ordering::Relaxed);
+        for (account, (balance, expected)) in balances.iter().zip(self.expected()).enumerate() {
             if *balance != expected || *balance < 0 {
                 return Err(format!("account {account} holds {balance} instead of {expected}"));
             }

@@ -34,7 +34,7 @@ pub(super) struct Broadcast {
 pub(super) async fn measure(cluster: &Cluster, sockets: u32) -> Result<Broadcast, String> {
     let announcer = Socket::connect(cluster.port_of(sockets), sockets).await?.into_caller();
     // The first call and the first views allocate memory that does not grow with the sockets.
-    announcer.perform("announce", "[0]".to_owned()).await?;
+    announcer.perform(None, "announce", "[0]".to_owned()).await?;
     for user in sockets + 1..sockets + 4 {
         Socket::connect(cluster.port_of(user), user).await?.open_view("notice").await?;
     }
@@ -46,7 +46,7 @@ pub(super) async fn measure(cluster: &Cluster, sockets: u32) -> Result<Broadcast
     for notice in 1..=CHANGES {
         sleep(PAUSE).await;
         let begun = Instant::now();
-        announcer.perform("announce", format!("[{notice}]")).await?;
+        announcer.perform(None, "announce", format!("[{notice}]")).await?;
         let mut times = Vec::new();
         while times.len() < sockets as usize {
             let arrival = timeout(PATIENCE, arrivals.recv()).await.ok().flatten();

@@ -1,6 +1,7 @@
 //! Three synced nodes in processes of their own, each with a port for users.
 
 use std::fs::{self, File};
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -15,7 +16,7 @@ use crate::server::{Server, free_ports};
 const START_WAIT: Duration = Duration::from_secs(30);
 
 /// The nodes end when this is dropped.
-pub(super) struct Cluster {
+pub(crate) struct Cluster {
     nodes: Vec<Server>,
     http: [u16; 3],
     users: [u16; 3],
@@ -23,14 +24,19 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
+    /// Starts the bank in one of its languages.
     pub(super) async fn start(language: Language, options: &Options) -> Result<Cluster, String> {
+        match language {
+            Language::Rust => Cluster::of(&options.server, None, &[]).await,
+            Language::Script => Cluster::of(&options.conflux, Some(include_str!("bank.js")), &[]).await,
+        }
+    }
+
+    /// Starts `program` with the text of a script, if it needs one, and with further flags.
+    pub(crate) async fn of(program: &Path, script: Option<&str>, more: &[String]) -> Result<Cluster, String> {
         let failed = |error: std::io::Error| format!("cannot create the nodes' files: {error}");
         let directory = tempfile::Builder::new().prefix("users-").tempdir().map_err(failed)?;
-        fs::write(directory.path().join("bank.js"), include_str!("bank.js")).map_err(failed)?;
-        let (program, script) = match language {
-            Language::Rust => (&options.server, None),
-            Language::Script => (&options.conflux, Some("bank.js")),
-        };
+        script.iter().try_for_each(|text| fs::write(directory.path().join("bank.js"), text)).map_err(failed)?;
         let cannot_run = |error: std::io::Error| format!("cannot run {}: {error}", program.display());
         let program = program.canonicalize().map_err(cannot_run)?;
         let [a, b, c, d, e, f, g, h, i] = free_ports::<9>()?;
@@ -43,7 +49,7 @@ impl Cluster {
                  --user-rate 1000000 --address-rate 1000000"
             );
             let mut command = Command::new(&program);
-            command.arg("node").args(script).args(flags.split(' '));
+            command.arg("node").args(script.map(|_| "bank.js")).args(flags.split(' ')).args(more);
             command.env("BENCH_CONTAINER", "bank").current_dir(cluster.directory.path());
             let child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn().map_err(cannot_run)?;
             cluster.nodes.push(Server(child));
@@ -66,12 +72,12 @@ impl Cluster {
         Ok(cluster)
     }
 
-    pub(super) fn pids(&self) -> Vec<u32> {
+    pub(crate) fn pids(&self) -> Vec<u32> {
         self.nodes.iter().map(|node| node.0.id()).collect()
     }
 
     /// Returns the port for a user. Users are spread evenly over the nodes.
-    pub(super) fn port_of(&self, user: u32) -> u16 {
+    pub(crate) fn port_of(&self, user: u32) -> u16 {
         self.users[user as usize % self.users.len()]
     }
 
@@ -80,7 +86,7 @@ impl Cluster {
         serde_json::from_value(balances).map_err(|error| format!("cannot read the balances: {error}"))
     }
 
-    async fn json(&self, path: &str) -> Result<Value, String> {
+    pub(crate) async fn json(&self, path: &str) -> Result<Value, String> {
         serde_json::from_str(&get(self.http[0], path).await?).map_err(|error| format!("GET {path}: {error}"))
     }
 }

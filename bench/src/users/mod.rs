@@ -1,10 +1,10 @@
 //! Measures the users' port from outside: many sockets with a shared view, and transfers of money beside PostgreSQL.
 
 mod broadcast;
-mod cluster;
+pub(crate) mod cluster;
 pub(crate) mod options;
 mod report;
-mod socket;
+pub(crate) mod socket;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,9 +25,9 @@ use crate::turns::{in_turns, write};
 const ACCOUNTS: u32 = 100_000;
 
 /// The number of sockets that transfer money.
-const SOCKETS: u32 = 64;
+pub(crate) const SOCKETS: u32 = 64;
 
-const CALLERS: usize = SOCKETS as usize * WINDOW;
+pub(crate) const CALLERS: usize = SOCKETS as usize * WINDOW;
 
 /// The time that a row may take besides its measurement.
 const ROW_TIME_MAX: Duration = Duration::from_secs(300);
@@ -40,7 +40,7 @@ pub(crate) fn compare(options: &Options) -> Result<(), String> {
     }
     if options.only != Some(Section::Sockets) {
         let figures = in_turns(&options.selected(), options.rounds, &[CALLERS], |subject, _| {
-            Ok((run(options, transfers(subject, options))?, None))
+            Ok((run(options.seconds, transfers(subject, options))?, None))
         })?;
         text += &report::transfers(&figures, CALLERS, options);
     }
@@ -49,10 +49,10 @@ pub(crate) fn compare(options: &Options) -> Result<(), String> {
 }
 
 /// Runs one row on a new runtime, so that its sockets end with it. One thread leaves the most CPU to the servers.
-fn run<T>(options: &Options, row: impl Future<Output = Result<T, String>>) -> Result<T, String> {
+pub(crate) fn run<T>(seconds: Duration, row: impl Future<Output = Result<T, String>>) -> Result<T, String> {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| error.to_string())?;
-    let limit = ROW_TIME_MAX + options.seconds * 2;
+    let limit = ROW_TIME_MAX + seconds * 2;
     let ended = runtime.block_on(async { tokio::time::timeout(limit, row).await });
     ended.map_err(|_| format!("the row did not end within {} s", limit.as_secs()))?
 }
@@ -62,7 +62,7 @@ fn broadcasts(options: &Options) -> Result<BTreeMap<Subject, Vec<Broadcast>>, St
     for _ in 0..options.rounds {
         for subject in options.selected() {
             let Subject::Conflux(language) = subject else { continue };
-            let row = run(options, async {
+            let row = run(options.seconds, async {
                 let cluster = Cluster::start(language, options).await?;
                 broadcast::measure(&cluster, options.sockets).await
             });
@@ -107,7 +107,7 @@ async fn transfer_by_sockets(cluster: &Cluster, work: &Arc<Workload>, length: Le
             let (work, socket, transfer) = (work.clone(), socket.clone(), transfers());
             async move {
                 let Transfer { from, to, amount } = transfer;
-                let answer = socket.perform("transfer", format!("[{from},{to},{amount}]")).await;
+                let answer = socket.perform(None, "transfer", format!("[{from},{to},{amount}]")).await;
                 work.note(&transfer, answer)
             }
         }

@@ -14,7 +14,7 @@ use tokio_tungstenite::tungstenite::{Error, Message};
 use tokio_tungstenite::{WebSocketStream, client_async_with_config};
 
 /// The number of calls that a page may have in flight.
-pub(super) const WINDOW: usize = 16;
+pub(crate) const WINDOW: usize = 16;
 
 /// The longest wait for a node's message. Nodes ping every 5 s.
 pub(super) const PATIENCE: Duration = Duration::from_secs(30);
@@ -45,13 +45,14 @@ struct Answer {
 }
 
 struct Call {
+    room: Option<u32>,
     method: &'static str,
     /// A JSON array.
     args: String,
     reply: oneshot::Sender<Result<bool, String>>,
 }
 
-pub(super) struct Socket {
+pub(crate) struct Socket {
     stream: WebSocketStream<TcpStream>,
     /// The cluster's time in the last `welcome` or `ping`.
     time: String,
@@ -59,7 +60,7 @@ pub(super) struct Socket {
 
 impl Socket {
     /// Signs in as a guest. Each user has a loopback address of its own, because nodes limit each address.
-    pub(super) async fn connect(port: u16, user: u32) -> Result<Socket, String> {
+    pub(crate) async fn connect(port: u16, user: u32) -> Result<Socket, String> {
         let begun = Instant::now();
         let failed = |error: std::io::Error| format!("user {user} cannot connect: {error}");
         loop {
@@ -102,7 +103,7 @@ impl Socket {
     }
 
     /// Moves the socket to a task that performs calls.
-    pub(super) fn into_caller(self) -> Caller {
+    pub(crate) fn into_caller(self) -> Caller {
         let (sender, mut calls) = mpsc::unbounded_channel();
         tokio::spawn(async move {
             if let Err(why) = self.serve(&mut calls).await {
@@ -179,21 +180,23 @@ impl Socket {
 
 /// Performs calls over one socket.
 #[derive(Clone)]
-pub(super) struct Caller(mpsc::UnboundedSender<Call>);
+pub(crate) struct Caller(mpsc::UnboundedSender<Call>);
 
 impl Caller {
-    /// Returns `true` if the call took effect, and `false` if it was rejected. `args` is a JSON array.
-    pub(super) async fn perform(&self, method: &'static str, args: String) -> Result<bool, String> {
+    /// Returns `true` if the call took effect, and `false` if it was rejected. `room` is the name of a room, and
+    /// `args` is a JSON array.
+    pub(crate) async fn perform(&self, room: Option<u32>, method: &'static str, args: String) -> Result<bool, String> {
         let (reply, answer) = oneshot::channel();
         // If the socket has ended, the call is dropped, and `answer` reports that.
-        let _ = self.0.send(Call { method, args, reply });
+        let _ = self.0.send(Call { room, method, args, reply });
         answer.await.map_err(|_| "the socket ended".to_owned())?
     }
 }
 
-fn message_of(Call { method, args, .. }: &Call, number: u64, oldest: u64, since: &str, again: bool) -> Message {
+fn message_of(Call { room, method, args, .. }: &Call, number: u64, oldest: u64, since: &str, again: bool) -> Message {
+    let room = room.map(|room| format!(r#""room":"{room}","#)).unwrap_or_default();
     Message::text(format!(
-        r#"{{"type":"call","number":{number},"oldest":{oldest},"since":"{since}","again":{again},"method":"{method}","args":{args}}}"#
+        r#"{{"type":"call","number":{number},"oldest":{oldest},"since":"{since}","again":{again},{room}"method":"{method}","args":{args}}}"#
     ))
 }
 
