@@ -7,7 +7,7 @@ import { LOGIN, claimsOf, tokenOf } from './token.js'
 
 const recipe = (heading) => blockOf(manualPage('guide/recipes.md').split(`## ${heading}\n`)[1], 'js')
 
-/** Returns a recipe's plain functions, for cases that need a later time or another order of effects. */
+/** Returns a recipe's plain functions, for cases that need a later time. */
 const functionsOf = (heading) => import(`data:text/javascript,${encodeURIComponent(recipe(heading))}`)
 
 const rejected = (promise, message) => assert.rejects(promise, { code: 'rejected', message })
@@ -21,7 +21,8 @@ async function start(t, heading) {
 }
 
 test('a name has one owner until that user renames', async (t) => {
-  const { anna, ben, cleo } = await start(t, 'A unique name')
+  const clients = await start(t, 'A unique name')
+  const [anna, ben, cleo] = ['anna', 'ben', 'cleo'].map((name) => clients[name].room(`account/login:${name}`))
   const claims = await Promise.allSettled([anna.perform('claim', ['Ace']), ben.perform('claim', ['ACE'])])
   assert.deepEqual(claims.flatMap(({ reason }) => reason?.message ?? []), ['that name is taken'])
   const winner = claims[0].reason ? ben : anna
@@ -32,29 +33,23 @@ test('a name has one owner until that user renames', async (t) => {
   for (const name of ['\u0410ce', ['ace'], 'a'.repeat(21)]) await rejected(cleo.perform('claim', [name]), /3 to 20/)
   await cleo.perform('claim', ['Ace'])
   assert.deepEqual([await winner.view('name').ready(), await cleo.view('name').ready()], ['__proto__', 'Ace'])
+  await assert.rejects(clients.ben.room('name/ace').perform('release'), { code: 'failed' })
 })
 
 test("a user's private list follows joins and leaves", async (t) => {
-  const { programs, guest, ben } = await start(t, "A user's list of rooms")
+  const { guest, ben } = await start(t, "A user's list of rooms")
   await guest.ready()
-  const home = `home:${guest.caller}`
+  const home = `home/${guest.caller}`
   const mine = guest.room(home).view('mine')
-  await ben.room('garden').perform('join')
-  for (const room of ['kitchen', '__proto__', 'kitchen']) await guest.room(room).perform('join')
-  await programs.until(() => mine.get()?.toSorted().join() === '__proto__,kitchen')
-  await guest.room('kitchen').perform('leave')
-  await programs.until(() => mine.get().join() === '__proto__')
-  await guest.room('kitchen').perform('join')
-  await programs.until(() => mine.get().includes('kitchen'))
+  await ben.room('group/garden').perform('join')
+  for (const room of ['group/kitchen', 'group/__proto__', 'group/kitchen']) await guest.room(room).perform('join')
+  await guest.room('group/kitchen').perform('leave')
+  assert.deepEqual(mine.get(), ['group/__proto__'])
+  await Promise.all(Array.from({ length: 19 }, (_, nth) => guest.room(`group/${nth}`).perform('join')))
+  await rejected(guest.room('group/garden').perform('join'), /20 rooms/)
+  assert.equal(await guest.room('group/garden').query('size'), 1)
   await rejected(ben.room(home).view('mine').ready(), /not your list/)
-  await rejected(ben.room(home).perform('join'), /private/)
-  await assert.rejects(ben.room(home).perform('list', [{ room: 'spam', isMember: true, index: 99 }]), { reason: 'unknown_method' })
-})
-
-test('a late join does not undo a leave', async () => {
-  const { initialState: state, internal, reduce } = await functionsOf("A user's list of rooms")
-  reduce(state, internal.list({ state }, { room: 'kitchen', isMember: false, index: 2 }), {})
-  assert.equal(internal.list({ state }, { room: 'kitchen', isMember: true, index: 1 }), null)
+  await assert.rejects(ben.room(home).perform('add', ['spam']), { reason: 'unknown_method' })
 })
 
 test('an invitation grants its role once, until the owner removes it', async (t) => {
