@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use conflux::channel::tcp::TcpChannel;
 use conflux::channel::websocket::{Relay, RelayOptions};
 use conflux::{Failure, Index, Node};
 use futures_util::future::join_all;
@@ -58,16 +59,20 @@ struct Opened {
     /// Finishes when `calls` is closed and all calls are answered.
     performing: JoinHandle<()>,
     notifying: AbortHandle,
+    tcp: Option<TcpChannel>,
 }
 
 impl Opened {
-    /// Waits up to `ANSWER_MAX` for pending calls, then closes the node.
+    /// Waits up to `ANSWER_MAX` for pending calls, then closes the node and releases its port.
     async fn close(self) {
-        let Opened { asked, calls, mut performing, notifying } = self;
+        let Opened { asked, calls, mut performing, notifying, tcp } = self;
         drop(calls);
         let is_done = timeout(ANSWER_MAX, &mut performing).await.is_ok();
         asked.close().await;
         notifying.abort();
+        if let Some(tcp) = tcp {
+            tcp.close().await;
+        }
         if !is_done {
             // The remaining calls were answered as `closed`.
             let _ = performing.await;
@@ -193,7 +198,7 @@ impl Realm {
         let wanted = self.failed.clone();
         lock(&wanted).insert(node, failed.clone());
         RUNTIME.spawn(async move {
-            let opened = loop {
+            let (opened, tcp) = loop {
                 match contain_async("opening", options::open((&queue, node), &description, failed.clone()))
                     .await
                     .unwrap_or_else(|why| Err(NotOpened::Wrong(why)))
@@ -222,7 +227,7 @@ impl Realm {
             let notifying = RUNTIME.spawn(notify_stop(queue.clone(), node, opened.clone())).abort_handle();
             let node_handle = opened.clone();
             let asked = Arc::new(OpenNode::new(opened, notifier.clone()));
-            let opened = Opened { asked, calls, performing, notifying };
+            let opened = Opened { asked, calls, performing, notifying, tcp };
             {
                 // The node may have been closed in the meantime.
                 let wanted = lock(&wanted);

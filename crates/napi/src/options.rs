@@ -148,7 +148,8 @@ pub(crate) fn file_disk(directory: &str, moved: bool, machine: Option<String>) -
 type Builder = NodeBuilder<JsContainer>;
 
 impl ChannelOptions {
-    async fn open(self, builder: Builder) -> Result<Builder, String> {
+    /// Adds the channel to `builder`. One that listens is also stored in `tcp`.
+    async fn open(self, builder: Builder, tcp: &mut Option<TcpChannel>) -> Result<Builder, String> {
         match self {
             ChannelOptions::Memory { channel_name } => Ok(builder.channel(memory_channel(channel_name))),
             ChannelOptions::Redis { url, cluster_key: key, ca, identity, insecure } => {
@@ -188,7 +189,8 @@ impl ChannelOptions {
                 if let Some(Tls { cert, key, ca }) = tls {
                     options = options.tls(TlsFiles::new(cert, key, ca));
                 }
-                Ok(builder.channel(TcpChannel::bind(options).await.map_err(|error| error.to_string())?))
+                Ok(builder
+                    .channel(tcp.insert(TcpChannel::bind(options).await.map_err(|error| error.to_string())?).clone()))
             }
         }
     }
@@ -207,12 +209,12 @@ impl From<String> for NotOpened {
     }
 }
 
-/// Opens a node from its options in JSON.
+/// Opens a node from its options in JSON. Also returns its channel, if that has a port.
 pub(crate) async fn open(
     (queue, node): (&Arc<Queue>, u32),
     description: &str,
     failed: Arc<Failed>,
-) -> Result<Node<JsContainer>, NotOpened> {
+) -> Result<(Node<JsContainer>, Option<TcpChannel>), NotOpened> {
     let parsed: Description = serde_json::from_str(description).map_err(|error| error.to_string())?;
     let container = JsContainer::new(Program::new((queue, node), parsed.program, failed.clone())?);
     let (own, server) = ((container.version(), container.code()), container.program().server.clone());
@@ -259,7 +261,8 @@ pub(crate) async fn open(
             builder = builder.keep_history(Path::new(&directory).join("history"), limit);
         }
     }
-    let builder = parsed.channel.open(builder).await?;
+    let mut tcp = None;
+    let builder = parsed.channel.open(builder, &mut tcp).await?;
     let node = builder.open().await.map_err(|error| match error {
         OpenError::Channel(ChannelError::Unreachable { reason }) => NotOpened::Unreachable(reason),
         error => NotOpened::Wrong(error.to_string()),
@@ -271,7 +274,7 @@ pub(crate) async fn open(
     while is_about_to_upgrade(&node, own) && failed.get().is_none() && Instant::now() < deadline {
         sleep(Duration::from_millis(10)).await;
     }
-    Ok(node)
+    Ok((node, tcp))
 }
 
 fn is_about_to_upgrade(node: &Node<JsContainer>, own: (u32, Digest)) -> bool {

@@ -3,7 +3,9 @@
 
 const assert = require('node:assert/strict')
 const { execFileSync, spawnSync } = require('node:child_process')
+const { once } = require('node:events')
 const fs = require('node:fs')
+const net = require('node:net')
 const os = require('node:os')
 const path = require('node:path')
 const { after, test } = require('node:test')
@@ -12,6 +14,7 @@ const { combineReducers, createReducer } = require('@reduxjs/toolkit')
 const { connect } = require('conflux/client')
 const conflux = require('..')
 const { cluster, opened } = require('./cluster')
+const { freePort } = require('./port')
 
 const root = fs.mkdtempSync(path.join(os.tmpdir(), 'conflux-operations-'))
 after(() => fs.rmSync(root, { recursive: true, maxRetries: 5 }))
@@ -297,3 +300,19 @@ for (const name of ['in-node', 'in-place']) {
     assert.deepEqual([run(), run()], [state, state])
   })
 }
+
+test("a closed node's port is free at once", async () => {
+  const peers = { a: `127.0.0.1:${await freePort()}`, b: `127.0.0.1:${await freePort()}`, c: `127.0.0.1:${await freePort()}` }
+  const counter = { initialState: 0, methods: { add: () => 1 }, reduce: (state) => state + 1, clusterSize: 3, timeout: 60_000 }
+  const open = (id) => opened({ ...counter, id, disk: path.join(root, `port ${id}`), channel: { name: 'tcp', listen: peers[id], peers } })
+  const nodes = Object.fromEntries(Object.keys(peers).map((id) => [id, open(id)]))
+  for (const id of 'abcabcab') {
+    await nodes[id].perform('add')
+    await nodes[id].close()
+    const server = net.createServer().listen(Number(peers[id].split(':')[1]), '127.0.0.1')
+    await once(server, 'listening')
+    await once(server.close(), 'close')
+    nodes[id] = open(id)
+  }
+  assert.equal(await nodes.b.linearizableState(), 8)
+})
