@@ -91,8 +91,11 @@ const CHAOS: [(&str, &str); 5] = [
     ("chaos", "--apps ledger --minutes 0.5 --seed 1"),
     ("chaos by Redis", "--apps ledger --minutes 0.2 --seed 2 --channel redis --faults kill,partition,wipe,server"),
     ("chaos by a relay", "--apps ledger --minutes 0.2 --seed 2 --channel relay --faults kill,partition,wipe,server"),
-    ("chaos with applications", "--apps effects,jobs,users,cards,bank --size 300 --minutes 0.1 --seed 3"),
-    ("chaos with the team chat and a learner", "--apps chat --learners 1 --size 60 --minutes 0.1 --seed 5"),
+    ("chaos with applications", "--apps effects,jobs,users,cards --size 300 --minutes 0.1 --seed 3"),
+    (
+        "chaos with the bank, the team chat and a learner",
+        "--apps bank,chat --learners 1 --size 60 --minutes 0.1 --seed 5",
+    ),
 ];
 
 /// Saves the current output of the examples as their expected output.

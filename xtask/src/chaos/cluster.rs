@@ -266,7 +266,7 @@ impl Cluster {
             return node.users_port.into_iter().flat_map(users::flags).collect();
         }
         let mut flags = vec!["--history=1GB".to_owned(), "--audit".to_owned()];
-        flags.extend((self.application == Application::Bank).then(|| "--room-bytes-max=100KB".to_owned()));
+        flags.extend((self.application == Application::Bank).then(|| "--room-bytes-max=100000".to_owned()));
         if let Some(port) = node.users_port {
             flags.push(format!("--users=127.0.0.1:{port}"));
             flags.extend(GUESTS.map(str::to_owned));

@@ -339,7 +339,9 @@ impl<C: Container> Node<C> {
         node.wake.notify_one();
         let Idle { running_effects, next } = idle.await.ok()?;
         let rooms = self.list_rooms("", "", u32::MAX as usize).ok().flatten();
-        let violation = conflux_core::container::holds(&*self.container(), &self.state()).err();
+        let (container, state) = (self.container(), self.state());
+        let of_all = || container.rooms().map_or(Ok(()), |rooms| rooms.invariant_of_all(&state));
+        let violation = conflux_core::container::holds(&*container, &state).and_then(|()| of_all()).err();
         Some(Settled {
             running_effects,
             next_ms: next.map(|next| next.as_secs_f64() * 1000.0),

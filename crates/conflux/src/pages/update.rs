@@ -274,7 +274,10 @@ impl<'a> Round<'a> {
 
     /// Ends the round, and returns the caches of the rooms that `is_needed` accepts.
     pub(super) fn into_caches(mut self, is_needed: impl Fn(&Option<RoomName>) -> bool) -> Caches {
-        self.caches.0.retain(|room, cache| cache.bytes <= CACHE_BYTES_MAX && is_needed(room));
+        self.caches.0.retain(|room, cache| {
+            cache.bytes <= CACHE_BYTES_MAX
+                && (is_needed(room) || cache.reads.iter().any(|it| is_needed(&Some(it.clone()))))
+        });
         self.caches
     }
 

@@ -25,14 +25,14 @@ enum Method {
     Share(String, Vec<String>),
     Receive(String),
     Remove(String),
-    /// Sets a timer that shares the word with a room.
-    Later(Duration, String, String),
+    /// Sets a timer that shares the word with the rooms.
+    Later(Duration, String, Vec<String>),
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
 struct State {
     words: Vec<String>,
-    timer: Option<(Duration, String, String)>,
+    timer: Option<(Duration, String, Vec<String>)>,
 }
 
 struct List;
@@ -68,12 +68,12 @@ impl Container for List {
                 state.words.push(word);
             }
             Method::Remove(word) => state.words.retain(|other| *other != word),
-            Method::Later(at, word, room) => state.timer = Some((at, word, room)),
+            Method::Later(at, word, rooms) => state.timer = Some((at, word, rooms)),
         }
     }
 
     fn wake(&self, state: &State) -> Option<Wake<Method>> {
-        state.timer.clone().map(|(at, word, room)| Wake { at, method: Method::Share(word, vec![room]) })
+        state.timer.clone().map(|(at, word, rooms)| Wake { at, method: Method::Share(word, rooms) })
     }
 
     fn users(&self) -> Users<State, Method> {
@@ -219,13 +219,17 @@ async fn sleeping_rooms_are_loaded_only_for_an_action() {
 async fn a_timer_reaches_a_sleeping_room() {
     let nodes = three(|builder| builder.rooms_awake(2)).await;
     let due = nodes[0].elapsed() + Duration::from_secs(90);
-    for (own, other) in [("a", "b"), ("b", "a"), ("c", "d")] {
-        perform(&nodes[0], None, own, Method::Later(due, own.into(), format!("list/{other}"))).await.unwrap();
+    for (own, others) in [("a", "b"), ("b", "a"), ("c", "d e f")] {
+        let others = others.split(' ').map(|other| format!("list/{other}")).collect();
+        perform(&nodes[0], None, own, Method::Later(due, own.into(), others)).await.unwrap();
     }
-    perform(&nodes[0], None, "d", share("old", &[])).await.unwrap();
+    perform(&nodes[0], None, "d", share("old", &["e", "f"])).await.unwrap();
     put_all_to_sleep(&nodes).await;
-    sleep(due + Duration::from_secs(1) - nodes[0].elapsed()).await;
-    assert_eq!(words(&nodes[0], "d"), ["old", "c"]);
+    sleep(due - Duration::from_millis(500) - nodes[0].elapsed()).await;
+    // One of the timer's rooms is awake, and is the next to sleep.
+    perform(&nodes[0], None, "e", Method::Remove("none".into())).await.unwrap();
+    sleep(Duration::from_secs(1)).await;
+    assert_eq!(["d", "e", "f"].map(|name| words(&nodes[0], name)), [["old", "c"]; 3]);
     assert_eq!((words(&nodes[0], "a").len(), words(&nodes[0], "a")), (2, words(&nodes[0], "b")));
     close(&nodes).await;
 }
@@ -243,6 +247,11 @@ async fn the_limits_of_rooms_hold_for_targets() {
     let view = node.view_in(Some(&room("list/a")), "words", &Caller::new("anna").unwrap(), &[]);
     assert_eq!(view.unwrap(), json!(["anna"]), "a full room can be read");
     perform(node, anna, "a", share("tea", &["b", "c"])).await.unwrap();
+    for (own, target) in [("b", "list/members"), ("c", "list/d")] {
+        perform(node, anna, own, Method::Later(Duration::ZERO, "late".into(), vec![target.into()])).await.unwrap();
+    }
+    sleep(Duration::from_secs(5)).await;
+    assert_eq!([words(node, "b"), words(node, "c")], [["tea"]; 2], "a timer has the limits of a user");
     perform(node, None, "a", share("milk", &["members", "d"])).await.unwrap();
 
     let names = Vec::from_iter((0..16).map(|nth| nth.to_string()));
@@ -253,13 +262,13 @@ async fn the_limits_of_rooms_hold_for_targets() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_changes_need_the_format_level() {
+async fn a_change_of_several_rooms_needs_and_raises_the_format_level() {
     let nodes = three(|builder| builder.first_format_level(3)).await;
     perform(&nodes[0], None, "members", share("anna", &[])).await.unwrap();
     assert!(nodes[0].view_in(Some(&room("list/a")), "words", &Caller::new("anna").unwrap(), &[]).is_ok());
-    assert!(perform(&nodes[0], None, "a", share("tea", &["b"])).await.unwrap_err().contains("--format-level"));
+    assert!(perform(&nodes[0], None, "a", share("tea", &["b"])).await.unwrap_err().contains("format level 5"));
     assert_eq!(nodes[0].state().len(), 1);
-    nodes[0].raise_format_level().await.unwrap();
+    sleep(Duration::from_secs(10)).await;
     perform(&nodes[0], None, "a", share("tea", &["b"])).await.unwrap();
     close(&nodes).await;
 }

@@ -78,6 +78,8 @@ impl fmt::Debug for dyn OtherRooms + '_ {
 pub struct Trial {
     /// The number of runs that have reached a room too early.
     pub misses: u32,
+    /// How many of those have only come before a timer.
+    pub yields: u32,
     /// The rooms that the last run has reached.
     pub rooms: Vec<RoomName>,
     /// The next run draws the same random numbers. Otherwise a random name would be a new room each time.

@@ -42,7 +42,7 @@ pub const USERS_NEED_LEVEL: &str = "users need format level 3: raise it with `co
 
 /// The error message for a call that would change several rooms below [`PARTS_LEVEL`].
 #[doc(hidden)]
-pub const PARTS_NEED_LEVEL: &str = "`also` needs format level 5: raise it with `conflux upgrade --format-level`";
+pub const PARTS_NEED_LEVEL: &str = "`also` needs format level 5, which the cluster reaches once all members are up and run this release: see `conflux status`";
 
 /// The maximum number of code digests in `SettledFiles`. The oldest are forgotten first.
 const SETTLED_MAX: usize = 256;

@@ -84,7 +84,7 @@ impl<C: Container> Rooms<C> {
     }
 
     /// Adds an invariant over all rooms, such as a constant sum. A simulation checks it after every action, on a state that
-    /// also has the sleeping rooms. A node never does.
+    /// also has the sleeping rooms. A node in production never does.
     #[must_use]
     pub fn with_invariant_of_all(self, holds: fn(&RoomStates<C::State>) -> Result<(), String>) -> Rooms<C> {
         Rooms { invariant_of_all: Some(holds), ..self }

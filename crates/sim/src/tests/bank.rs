@@ -126,7 +126,8 @@ impl Container for Account {
                 (state.is_closed, state.was_late) = (false, state.was_late || *is_late);
             }
             Action::Followed(room) => state.followed = Some(room.clone()),
-            Action::Planned(job) => state.timer = Some((next, job.clone())),
+            // Two full rooms whose timers pay each other would stay full.
+            Action::Planned(job) => (state.filler, state.timer) = (String::new(), Some((next, job.clone()))),
             Action::Filled => {
                 (state.filler, state.timer) = ("x".repeat(ROOM_BYTES_MAX), Some((next + 2 * GRID, Job::Tidy)))
             }

@@ -19,7 +19,7 @@ use crate::node::propose::planner::{OwnCall, Room};
 use crate::node::propose::sleep::{first_timers, is_disk_full};
 use crate::node::propose::term::{Summary, Term, asked, now_of};
 use crate::node::propose::trials::{Awaited, Called, Calls, Objection, is_awake};
-use crate::node::scheduler::{self, Cause};
+use crate::node::scheduler::{self, Cause, Scheduler};
 use crate::stop::Stop;
 
 /// Maximum time that due timer calls may delay other calls.
@@ -39,8 +39,7 @@ impl<C: Container> Term<C> {
         let (mut called, asked, calls) = (self.called(leadership, &requests), asked(&requests), requests.len());
         let must_copy = requests.iter().any(|request| key_of(request).is_none());
         let (received, mut draw, mut requests) = (Vec::from_iter(called.keys().cloned()), None, Some(requests));
-        let mut needed = self.release_own_calls(leadership);
-        needed.iter().for_each(|room| _ = called.entry(room.clone()).or_default());
+        let mut needed = self.release_own_calls(leadership, &mut called);
         while let Some(mut waiting) = requests.take().filter(|_| !leadership.fork.is_damaged()) {
             self.look_ahead(leadership);
             if !self.move_rooms(leadership, &called, &needed).await? {
@@ -102,23 +101,43 @@ impl<C: Container> Term<C> {
         Ok(false)
     }
 
-    /// Starts to read the rooms for which the leader's own calls wait. Returns the rooms of the calls that can run now, and
-    /// those that they reach.
-    fn release_own_calls(&mut self, leadership: &Leadership<'_, C>) -> BTreeSet<RoomName> {
-        let (store, mut released, mut unread) = (leadership.store(), BTreeSet::new(), Vec::new());
-        self.trials.awaited.retain(|own, Awaited { rooms, .. }| {
-            let (before, has_sleepers) = (unread.len(), store.sleeping().count() > 0);
-            let is_unread = |room: &&RoomName| !is_awake(store, room) && self.scheduler.rooms.found(room).is_none();
-            unread.extend(rooms.iter().filter(|room| has_sleepers && is_unread(room)).cloned());
-            if unread.len() == before {
-                released.extend(rooms.iter().chain(Some(own).filter(|own| is_awake(store, own))).cloned());
-            }
-            unread.len() > before
-        });
-        if !unread.is_empty() && !self.scheduler.is_paused(leadership.proposer.node.now()) && !is_disk_full(store) {
-            self.sleep.read_called(&unread, store, &mut self.scheduler.rooms, now_of(leadership));
+    /// Starts to read the rooms for which the leader's own calls wait. Adds the rooms of those that can run now to `called`, with
+    /// the rooms that they reach, and returns them. A received call that waits for one pays for its loads, and the others keep
+    /// the pace of timers.
+    fn release_own_calls(&mut self, leadership: &Leadership<'_, C>, called: &mut Called) -> BTreeSet<RoomName> {
+        let (store, now, mut released, mut unread) =
+            (leadership.store(), now_of(leadership), Called::new(), Vec::new());
+        if self.trials.awaited.is_empty() {
+            return BTreeSet::new();
         }
-        released
+        let may_read = !self.scheduler.is_paused(now.instant) && !is_disk_full(store);
+        let Scheduler { rooms: known, pace, .. } = &mut self.scheduler;
+        let mut allowance = pace.allowance(now.instant).unwrap_or(0);
+        self.trials.awaited.retain(|own, Awaited { rooms, is_allowed, .. }| {
+            let (payer, before) = (called.get(own), unread.len());
+            if payer.is_none() && !*is_allowed && (allowance == 0 || !may_read) {
+                return true;
+            }
+            let is_unread = |room: &&RoomName| !is_awake(store, room) && known.found(room).is_none();
+            unread.extend(rooms.iter().filter(|room| store.sleeping().count() > 0 && is_unread(room)).cloned());
+            if payer.is_none() && !std::mem::replace(is_allowed, true) {
+                allowance = allowance.saturating_sub(unread.len() - before);
+                pace.charge_reads(Cause::Timer, unread.len() - before, now.instant);
+            }
+            let is_ready = unread.len() == before;
+            for room in rooms.iter().chain(Some(own).filter(|own| is_awake(store, own))).filter(|_| is_ready) {
+                let is_new = released.insert(room.clone(), payer.copied().flatten()).is_none();
+                if let Some(sleeper) = known.sleeper(room).filter(|_| is_new && payer.is_none()) {
+                    pace.charge_load(sleeper.bytes(), now.instant);
+                }
+            }
+            !is_ready
+        });
+        if may_read && !unread.is_empty() {
+            self.sleep.read_called(&unread, store, known, now);
+        }
+        released.iter().for_each(|(room, payer)| _ = called.entry(room.clone()).or_insert(*payer));
+        released.into_keys().collect()
     }
 
     /// Runs the due timers of the `called` rooms, so that, for example, an expired lock is not renewed. One batch of the
@@ -147,7 +166,10 @@ impl<C: Container> Term<C> {
             }
             let now = Now { instant: leadership.proposer.node.now(), stamps };
             let mut urgent = [&first, &rooms].map(|rooms| self.planner.with_due_timer(rooms, now)).concat();
-            urgent.retain(|room| room.as_ref().is_none_or(|room| !self.trials.awaited.contains_key(room)));
+            urgent.retain(|room| {
+                let awaited = room.as_ref().and_then(|room| self.trials.awaited.get_mut(room));
+                awaited.map(|awaited| awaited.is_timer = true).is_none()
+            });
             if now.instant - begun > HOLD_MAX && round > 0 {
                 self.planner.exhaust_timers(&urgent, now);
                 break;
@@ -284,7 +306,7 @@ impl<C: Container> Term<C> {
                         self.trials.park((room, &call.method), &mut user, leadership.proposer.node.now());
                     }
                     match objected {
-                        Some((ran, Some(Objection::Unready))) => self.await_rooms(leadership, &call, &ran.reached),
+                        Some((ran, Some(why))) if why.is_early() => self.await_rooms(leadership, &call, &ran.reached),
                         Some((_, Some(_))) => {}
                         _ => again.extend(is_discarded.then_some(call)),
                     }
@@ -300,16 +322,21 @@ impl<C: Container> Term<C> {
 
     /// Lets one of the leader's own calls wait until the rooms that it has `reached` are ready.
     fn await_rooms(&mut self, leadership: &Leadership<'_, C>, call: &OwnCall<C::Method>, reached: &[RoomName]) {
-        let (awake, absent): (Vec<_>, Vec<_>) =
-            reached.iter().cloned().partition(|it| is_awake(leadership.store(), it));
-        self.trials.first.extend(awake);
-        let is_unready = |room: &RoomName| !matches!(self.scheduler.rooms.found(room), Some(scheduler::Found::Missing));
+        let store = leadership.store();
+        self.trials.first.extend(reached.iter().filter(|room| is_awake(store, room)).cloned());
+        let rooms = reached.iter().chain(reached.iter().flat_map(|room| self.trials.before_timer(room)));
+        let rooms = Vec::from_iter(rooms.cloned());
+        let is_unready = |room: &RoomName| {
+            !is_awake(store, room) && !matches!(self.scheduler.rooms.found(room), Some(scheduler::Found::Missing))
+        };
         if let Some(room) = &call.room
-            && leadership.store().sleeping().count() > 0
-            && absent.iter().any(is_unready)
+            && store.sleeping().count() > 0
+            && rooms.iter().any(is_unready)
         {
             let awaited = self.trials.awaited.entry(room.clone()).or_default();
-            awaited.rooms.extend(absent);
+            awaited.rooms.extend(rooms);
+            awaited.rooms.sort_unstable();
+            awaited.rooms.dedup();
             awaited.is_timer |= matches!(call.job, Job::Timer(_));
         }
     }

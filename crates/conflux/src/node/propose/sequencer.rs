@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use conflux_core::payload::decode_foreign;
+use conflux_core::reach::ALSO;
 use conflux_core::{BatchId, CallNumber, Container, Index, Request, SessionId, SessionKey, Stamps};
 use futures_util::future::OptionFuture;
 use futures_util::{FutureExt, StreamExt};
@@ -134,7 +135,8 @@ impl<C: Container> Sequencer<C> {
             return Ok(if matches!(changed, Ok(Err(_))) { End::Over } else { End::Again });
         }
         let is_first = self.local.store().head() == BatchId::ROOT;
-        let first_level = if is_first { self.proposer.upgrades.first_level().await } else { 0 };
+        let uses_also = || self.local.store().container().runtime().newer_features().contains(&ALSO);
+        let first_level = if is_first { self.proposer.upgrades.first_level(uses_also).await } else { 0 };
         if self.proposer.node.engine.leading() != Some(term) {
             return Ok(End::Again);
         }

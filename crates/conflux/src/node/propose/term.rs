@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use conflux_core::bugs::{self, Bug};
+use conflux_core::level::PARTS_NEED_LEVEL;
 use conflux_core::room_access::changed_rooms;
 use conflux_core::sleep::{Ran, Transition, TrialState, Tried, unreadable};
 use conflux_core::{Batch, Container, Record, Refusal, Request, RoomName, Stamps, Store, Verdict};
@@ -266,6 +267,9 @@ impl<C: Container> Term<C> {
             return Ok((decided, Vec::new()));
         }
         for (ran, objection) in &reviewed {
+            if matches!(objection, Some(Objection::Fails(message)) if message == PARTS_NEED_LEVEL) {
+                leadership.proposer.upgrades.hasten_level();
+            }
             remember(self.intake.user_calls.entry(ran.call).or_default(), ran, objection.as_ref());
         }
         Ok((decided, reviewed))

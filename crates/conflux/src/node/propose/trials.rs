@@ -39,11 +39,19 @@ pub(super) type Called = BTreeMap<RoomName, Option<Payer>>;
 /// The reason why the run of one call cannot stand.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Objection {
-    /// It has reached a room that may sleep, or whose timer may be due.
-    Unready,
+    /// It has reached a room that may sleep.
+    Absent,
+    /// It has reached a room whose timer may be due.
+    Timer,
     Fails(String),
     /// The leader has made the call for a state that an earlier call of the batch has changed.
     Outdated,
+}
+
+impl Objection {
+    pub(super) fn is_early(&self) -> bool {
+        matches!(self, Objection::Absent | Objection::Timer)
+    }
 }
 
 /// The facts by which a run is reviewed.
@@ -75,19 +83,19 @@ impl<M: Payload + Clone> Review<'_, M> {
         for (nth, call) in ran.iter().enumerate() {
             let user = self.user_calls.get(&call.call);
             let own = if let Calls::Own(rooms) = self.calls { rooms[nth].as_ref() } else { None };
-            let misses = user.and_then(|user| user.trial.as_ref()).map_or(0, |trial| trial.misses);
+            let (misses, yields) = counts(user);
             let has_had_timer = |room: &RoomName| match self.calls {
                 Calls::Received(called) => called.contains_key(room),
-                Calls::Own(_) => misses >= OWN_YIELDS_MAX || called.contains(room),
+                Calls::Own(_) => yields >= OWN_YIELDS_MAX || called.contains(room),
             };
             let is_outdated = own.is_some_and(|own| changed.contains(own));
             let objection = match call.reached.iter().find_map(|room| self.examine(store, room, has_had_timer(room))) {
                 _ if is_outdated && !bugs::is(Bug::OwnCallAfterChange) => Some(Objection::Outdated),
-                Some(Objection::Unready) if misses >= MISSES_MAX => Some(Objection::Fails(UNSTABLE.into())),
+                Some(found) if found.is_early() && misses >= MISSES_MAX => Some(Objection::Fails(UNSTABLE.into())),
                 None if is_exact => self.refusal(store, (call, user), &mut created).map(Objection::Fails),
                 found => found,
             };
-            is_exact &= objection != Some(Objection::Unready);
+            is_exact &= !objection.as_ref().is_some_and(Objection::is_early);
             changed.extend(call.changed.iter().filter(|room| Some(*room) != own));
             called.extend(own);
             objections.push(objection);
@@ -98,7 +106,8 @@ impl<M: Payload + Clone> Review<'_, M> {
     fn examine<C: Container>(&self, store: &Store<C>, room: &RoomName, has_had_timer: bool) -> Option<Objection> {
         let is_ready = match (self.scheduler.rooms.found(room), self.calls) {
             _ if is_awake(store, room) => {
-                has_had_timer || !self.planner.may_have_due_timer(room, self.now) || bugs::is(Bug::ReachSkipsTimers)
+                let is_due = !has_had_timer && self.planner.may_have_due_timer(room, self.now);
+                return (is_due && !bugs::is(Bug::ReachSkipsTimers)).then_some(Objection::Timer);
             }
             _ if store.sleeping().count() == 0 || bugs::is(Bug::ReachMissesSleepers) => true,
             (Some(Found::Missing), _) => true,
@@ -108,7 +117,7 @@ impl<M: Payload + Clone> Review<'_, M> {
             }
             _ => self.loads.binary_search_by_key(&room, |(room, _)| room).is_ok(),
         };
-        (!is_ready).then_some(Objection::Unready)
+        (!is_ready).then_some(Objection::Absent)
     }
 
     /// Returns why the action of a call is not allowed. `created` has the rooms that the earlier calls create.
@@ -118,8 +127,9 @@ impl<M: Payload + Clone> Review<'_, M> {
         (call, user): (&'a Ran, Option<&UserCall>),
         created: &mut BTreeSet<&'a RoomName>,
     ) -> Option<String> {
-        let (Scheduler { rooms, rooms_max, .. }, is_limited) =
-            (self.scheduler, maker_of(user, || 0) != Maker::Operator);
+        let Scheduler { rooms, rooms_max, .. } = self.scheduler;
+        // Users can set timers, so the leader's own calls are exempt only in their own rooms.
+        let is_limited = matches!(self.calls, Calls::Own(_)) || maker_of(user, || 0) != Maker::Operator;
         let mut targets = call.changed.iter().filter(|room| call.reached.contains(room));
         if targets.clone().next().is_some() && store.level() < PARTS_LEVEL {
             return Some(PARTS_NEED_LEVEL.into());
@@ -142,23 +152,32 @@ pub(super) fn is_awake<C: Container>(store: &Store<C>, room: &RoomName) -> bool 
     store.container().rooms().is_some_and(|rooms| rooms.contains(store.state(), room))
 }
 
+/// Returns the misses and the yields of a call's earlier runs.
+fn counts(user: Option<&UserCall>) -> (u32, u32) {
+    user.and_then(|user| user.trial.as_ref()).map_or((0, 0), |trial| (trial.misses, trial.yields))
+}
+
 /// Records a discarded run with the details of its call.
 pub(super) fn remember(user: &mut UserCall, ran: &Ran, objection: Option<&Objection>) {
-    let misses =
-        user.trial.as_ref().map_or(0, |trial| trial.misses) + u32::from(objection == Some(&Objection::Unready));
+    let (mut misses, mut yields) = counts(Some(user));
+    misses += u32::from(objection.is_some_and(Objection::is_early));
+    yields += u32::from(objection == Some(&Objection::Timer));
     let failure = match objection {
         Some(Objection::Fails(message)) => Some(Failure { message: message.clone(), at: None }),
         _ => None,
     };
-    user.trial = Some(Box::new(Trial { misses, rooms: ran.reached.clone(), seed: ran.seed, failure }));
+    user.trial = Some(Box::new(Trial { misses, yields, rooms: ran.reached.clone(), seed: ran.seed, failure }));
 }
 
 /// The rooms for which one of the leader's own calls waits.
 #[derive(Default)]
 pub(super) struct Awaited {
+    /// This includes those that are awake, so that they do not go to sleep to make space for the others.
     pub(super) rooms: Vec<RoomName>,
-    /// Whether the call is a timer, which must run before the other calls of its room.
+    /// Whether the room's timer is due, which must run before the room's other calls.
     pub(super) is_timer: bool,
+    /// Whether the pace of the leader's loads has allowed these reads.
+    pub(super) is_allowed: bool,
 }
 
 struct Parked {

@@ -488,6 +488,8 @@ fn place(asks: &[Ask<'_>], mut findings: Vec<Finding>, most: usize, facts: Facts
             Finding::Delayed(Delay::Read) if stays(passing.impatient) => Verdict::Wait(Place::Leader),
             Finding::Delayed(Delay::Flush | Delay::Payer) if stays(passing.any) => Verdict::Wait(Place::Leader),
             Finding::Delayed(Delay::Disk) => Verdict::Wait(Place::Caller),
+            // A page that could drop a call after its trial would get a second draw of the random numbers.
+            Finding::Delayed(_) if ask.trial.is_some_and(|trial| trial.misses > 0) => Verdict::Wait(Place::Node),
             // The page's repeats count against its rate limit, whereas its node would repeat the call for free.
             Finding::Delayed(Delay::Payer | Delay::Size) if ask.page.is_some() => Verdict::Wait(Place::Caller),
             Finding::Delayed(_) => Verdict::Wait(Place::Node),

@@ -72,7 +72,7 @@ impl Pace {
     }
 
     /// Records that a row of this size was loaded.
-    pub(super) fn charge_load(&mut self, bytes: usize, now: Instant) {
+    pub(crate) fn charge_load(&mut self, bytes: usize, now: Instant) {
         self.row_time = time_for(bytes, true);
         self.charge(self.row_time.saturating_sub(ROOM_TIME), now);
     }

@@ -38,8 +38,9 @@ fn next_level(offers: &Offers, level: Option<u8>) -> Result<u8, String> {
 }
 
 impl Upgrades {
-    /// Returns the format level of a new cluster's first batch: the highest that all members are known to support.
-    pub(crate) async fn first_level(&self) -> u8 {
+    /// Returns the format level of a new cluster's first batch: the highest that all members are known to support. A silent
+    /// founder does not count if the code `uses_also`, because an earlier release could not run that code.
+    pub(crate) async fn first_level(&self, uses_also: impl FnOnce() -> bool) -> u8 {
         if let Some(level) = self.node.options.first_level {
             return level;
         }
@@ -52,12 +53,20 @@ impl Upgrades {
                 return level;
             }
             if has_earlier(&offers, USERS_LEVEL) || patience * 2 > self.node.options.timing.election_timeout_max {
+                if !has_earlier(&offers, FORMAT_LEVEL) && uses_also() {
+                    return FORMAT_LEVEL;
+                }
                 self.is_level_overdue.store(!has_earlier(&offers, FORMAT_LEVEL), Ordering::Relaxed);
                 // Every release that can run rooms has level 3, so an unreachable founder need not keep users out.
                 return if self.node.published.news_now().rooms.is_some() { USERS_LEVEL } else { FORMAT_LEVEL_MIN };
             }
             patience *= 2;
         }
+    }
+
+    /// Lets the level rise as soon as all members support that, because a call has needed it.
+    pub(crate) fn hasten_level(&self) {
+        self.is_level_overdue.store(true, Ordering::Relaxed);
     }
 
     /// Switches the cluster to this release's formats once all members have run this release for long enough. Until

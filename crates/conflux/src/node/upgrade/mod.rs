@@ -121,8 +121,8 @@ pub(crate) struct Upgrades {
     examiner: OnceLock<Examiner>,
     /// The latest progress report of a rolling deploy from another node, and when it arrived.
     latest_report: Mutex<Option<(DeployNews, Instant)>>,
-    /// Whether this node started the cluster with older formats only because a member did not answer. The switch to the
-    /// newest formats then skips the usual waiting time.
+    /// Whether this node started the cluster with older formats only because a member did not answer, or has failed a call
+    /// for the lack of newer ones. The switch to the newest formats then skips the usual waiting time.
     is_level_overdue: AtomicBool,
     /// The status text about a rolling deploy or a format switch in progress.
     pub(crate) notice: Notice,
