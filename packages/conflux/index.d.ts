@@ -334,7 +334,7 @@ declare namespace conflux {
     sample?: (context: { random(): number }) => readonly unknown[] | null
     /** Changes all that a user must not know, for the leak check of `conflux sim`. A node does not use it. */
     disguise?: (state: State, caller: string, random: () => number, claims: Claims, real: Reading & { room: string | null }) => State | void
-    /** Like `invariant`, for all rooms by name. Only `conflux sim` and `conflux check` call it. */
+    /** Like `invariant`, for all rooms by name. Only `conflux/testing`, `conflux sim` and `conflux check` call it. */
     invariantOfAll?: (rooms: Readonly<Record<string, State>>) => boolean | string | Error | null | undefined | void
     /** The methods that the leak check skips. A node does not use it. */
     revealing?: readonly string[]

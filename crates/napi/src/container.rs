@@ -313,8 +313,8 @@ impl RoomAccess<JsState, Method, Action> for JsContainer {
         None
     }
 
-    fn invariant_of_all(&self, _: &JsState) -> Result<(), String> {
-        Ok(())
+    fn invariant_of_all(&self, state: &JsState) -> Result<(), String> {
+        self.attempt("invariantOfAll", format_args!("{}", state.number())).map_err(|failure| failure.message)
     }
 
     fn levels_in(&self, _: &JsState, _: &RoomName, _: usize) -> Option<usize> {

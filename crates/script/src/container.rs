@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use conflux_core::edition::EDITION_BYTES_MAX;
+use conflux_core::reach::ALSO;
 use conflux_core::room_access::{ROOMS_CHANGED, mark_saved, without_mark};
 use conflux_core::runtime::{Derived, Judgement, Runtime, RuntimeRef, Submission};
 use conflux_core::{
@@ -340,7 +341,7 @@ impl Runtime<Self> for ScriptContainer {
     }
 
     fn newer_features(&self) -> Vec<&'static str> {
-        self.sources.newer_features()
+        self.sources.newer_features().into()
     }
 }
 
@@ -495,8 +496,12 @@ impl Container for ScriptContainer {
     fn sample(&self, random: &mut Random) -> Result<Option<Method>, String> {
         let script = &self.engine.script;
         let sample = |room: Option<&RoomName>, random: &mut Random| {
-            let method = self.engine.sample(script.kind(room), random).map_err(|failure| failure.to_string())?;
-            Ok(method.map(|method| method.with_room(room)))
+            // An internal method may then be half of a change, and a room often belongs to one user.
+            let uses_also = room.is_some() && self.sources.newer_features().contains(&ALSO);
+            let method = self.engine.sample(script.kind(room), !uses_also, random).map_err(|it| it.to_string())?;
+            let of_user = room.filter(|_| uses_also && !script.named_kinds.is_empty() && random.below(2) == 0);
+            let of_user = of_user.and_then(|room| format!("{}/u{}", room.kind(), 1 + random.below(3)).parse().ok());
+            Ok(method.map(|method| method.with_room(of_user.as_ref().or(room))))
         };
         match script.has_rooms {
             true => room_kind::sample_call(&script.named_kinds, random, |room, random| sample(Some(room), random)),

@@ -74,6 +74,21 @@ function placeOf(error) {
 /** Whether a function is written as `(state) => { n: 1 }`: its braces begin a body, in which `n` is a label. @param {Function} written */
 const hasLabel = (written) => /^(?:\([^()]*\)|[\w$]+)\s*=>\s*\{\s*[\w$]+\s*:(?!:)[^;{}]*\}$/.test(String(written))
 
+/** Returns why a state breaks an invariant, or '' if it does not. @param {Function | undefined} invariant @param {any} state @returns {string} */
+function violationOf(invariant, state) {
+  let result
+  try {
+    result = invariant?.(state)
+  } catch (error) {
+    if (isBug(error)) return thrownText(error)
+    result = error
+  }
+  if (result === undefined || result === null || result === true) return ''
+  if (isError(result)) return textOf(result, 'message') || 'it is an Error without a message'
+  if (typeof result === 'string') return result
+  return result === false ? 'it is false' : 'it returned a value that is not true, false, a string or an Error'
+}
+
 /** A failure as Rust reads it. @param {string} message @param {unknown} [error] */
 function failed(message, error) {
   const text = message.length > MESSAGE_MAX ? `${message.slice(0, MESSAGE_MAX)}…` : message
@@ -379,18 +394,8 @@ class Container {
 
   /** Returns why a state breaks the invariant, or '' if it does not. @param {any} state @returns {string} */
   violation(state) {
-    let result
-    try {
-      result = this.hooks.invariant?.(state)
-    } catch (error) {
-      if (isBug(error)) return thrownText(error)
-      result = error
-    }
-    if (result === undefined || result === null || result === true) return ''
-    if (isError(result)) return textOf(result, 'message') || 'it is an Error without a message'
-    if (typeof result === 'string') return result
-    return result === false ? 'it is false' : 'it returned a value that is not true, false, a string or an Error'
+    return violationOf(this.hooks.invariant, state)
   }
 }
 
-module.exports = { Broken, Container, failed, isRecord }
+module.exports = { Broken, Container, failed, isRecord, violationOf }

@@ -163,6 +163,8 @@ class Editions {
   /** @param {any} options as `checkContainer` has checked them @param {boolean} [isOwnOnly] */
   constructor(options, isOwnOnly = false) {
     this.own = containerOf(options)
+    /** @type {Function | undefined} */
+    this.invariantOfAll = typeof options.invariantOfAll === 'function' ? options.invariantOfAll : undefined
     this.all.push(this.own instanceof Kinds ? new KindsEdition(this.own) : new Edition(this.own, [], false))
     if (isOwnOnly) return
     const containers = [this.own]

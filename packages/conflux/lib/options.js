@@ -22,7 +22,7 @@ const OF_ROOMS = settingsOf('rooms')
 /** A program for an earlier release may export names similar to these, such as `_internal` or `ROOMS_MAX`. */
 const RECENT = new Set([...OF_ROOMS_AND_USERS, ...OF_EFFECTS, ...OF_ROOMS, 'audit', 'history', 'forgetAfter', 'server', 'learner'])
 
-/** `sample`, `disguise`, `revealing` and `invariantOfAll` are for `conflux sim`, which runs the same module. */
+/** `sample`, `disguise` and `revealing` are for `conflux sim`, which runs the same module. */
 const OF_CONTAINER = ['methods', 'reduce', 'initialState', 'wake', 'invariant', 'migrate', 'version', 'code', 'previous', 'sample', ...OF_ROOMS_AND_USERS]
 
 const OF_NODE = [

@@ -317,6 +317,9 @@ class Realm {
     /** @param {number} node @param {number} edition @param {number} ticket @param {number} number */
     invariant: (node, edition, ticket, number) => this.#write(ticket, [number], (moment) => this.#replica(node).violation(edition, moment)),
 
+    /** @param {number} node @param {number} _ the edition @param {number} ticket @param {number} number */
+    invariantOfAll: (node, _, ticket, number) => this.#write(ticket, [number], (moment) => this.#replica(node).violationOfAll(moment)),
+
     /**
      * @param {number} node @param {number} edition @param {number} ticket @param {number} number @param {Room} room @param {string} name
      * @param {any[]} args @param {User} user

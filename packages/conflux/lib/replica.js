@@ -7,7 +7,7 @@ const { agendaOf, unlessOpen } = require('./agenda')
 const { changeHashOf, changeHashText, patchBetween } = require('./changes')
 const { Check } = require('./check')
 const { withConsole } = require('./console')
-const { Broken, failed } = require('./container')
+const { Broken, failed, violationOf } = require('./container')
 const { LENGTH_MAX } = require('./error')
 const { Kinds } = require('./kinds')
 const { WAY_FORWARD, warnOnce } = require('./options')
@@ -437,6 +437,13 @@ class Replica {
       if (violation !== '') return room === null ? violation : `room ${JSON.stringify(room)}: ${violation}`
     }
     return ''
+  }
+
+  /** Like `violation`, for the invariant of all rooms. @param {Moment} moment */
+  violationOfAll(moment) {
+    const { invariantOfAll } = this.editions
+    const violation = invariantOfAll === undefined ? '' : violationOf(invariantOfAll, this.shown(moment))
+    return violation && `all rooms together: ${violation}`
   }
 
   /**

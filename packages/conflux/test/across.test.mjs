@@ -96,19 +96,26 @@ for (const [form, formOf] of Object.entries({ 'as a script': (t) => path.join(ne
 const run = (programs, args, input) => spawnSync(built('conflux'), args.split(' '), { cwd: programs.directory, encoding: 'utf8', input })
 
 const bank = (fee) => `${blockOf(manualPage('guide/testing.md').split('With rooms, `invariant`')[1], 'js')}
-export const rooms = true
-export const initialState = { balance: 0 }
-export const methods = { pay: ({ room, also }, to) => (to === room ? null : (also(to, 'receive'), { by: -2 })) }
-export const internal = { receive: () => ({ by: 2 - ${fee} }) }
-export const sample = ({ random }) => ['pay', 'r' + Math.ceil(random() * 4)]
-export function reduce(state, { by }) { state.balance += by }`
+const account = {
+  initialState: { balance: 0 },
+  methods: { pay: ({ room, caller, also, reject }) => (room === 'account/' + caller ? (also('account/shop', 'receive'), { by: -2 }) : reject('not yours')) },
+  internal: { receive: () => ({ by: 2 - ${fee} }) },
+  views: { balance: ({ state }) => state.balance },
+  reduce(state, { by }) { state.balance += by },
+}
+export const rooms = { account }`
 
-test('the simulation and the check find money that is lost between rooms', (t) => {
-  const programs = new Programs(t, { 'fair.js': bank(0), 'lossy.js': bank(1), lines: ':room a\npay "b"\n' })
-  for (const command of ['sim FILE --seeds 1 --seconds 2 --rooms-awake 1', 'check FILE lines']) {
+test('the simulation, the check and a test find money that is lost between rooms', async (t) => {
+  const programs = new Programs(t, { 'fair.js': bank(0), 'lossy.js': bank(1), lines: ':room account/anna\nas anna pay\n' })
+  for (const command of ['sim FILE --seeds 1 --seconds 4 --rooms-awake 1', 'check FILE lines']) {
     const [fair, lossy] = ['fair.js', 'lossy.js'].map((file) => run(programs, command.replace('FILE', file)))
     assert.deepEqual([fair.status, lossy.status], [0, 1], fair.stdout + fair.stderr + lossy.stderr)
     assert.match(lossy.stdout + lossy.stderr, /money was lost/)
+  }
+  for (const app of [path.join(programs.directory, 'lossy.js'), await load(bank(1))]) {
+    const site = await start(app)
+    t.after(site.close)
+    await assert.rejects(site.room('account/anna').as('anna').perform('pay'), /all rooms together: money was lost/)
   }
 })
 

@@ -157,10 +157,8 @@ export type Predict<App extends Container = any> = {
   [Name in ViewName<App>]?: (value: ViewValue<App, Name>, viewArgs: ViewArguments<App, Name>) => Frozen<ViewValue<App, Name>>
 }
 
-/** Predictions by room, for a call that changes other rooms by `also`. A name such as `table/${id}` has the views of its kind. */
-export type PredictIn<App = any> = IfTyped<App, App extends Kinds
-  ? { [Kind in keyof App['rooms'] & string as Kind | `${Kind}/${string}`]?: Predict<Reachable<App['rooms'][Kind]>> }
-  : Record<string, Predict<ContainerOf<App>>>, Record<string, Predict>>
+/** Predictions by room, for a call that changes other rooms by `also`. A computed key is a plain `string`, so each room accepts the views of any kind. */
+export type PredictIn<App = any> = Record<string, Predict<ContainerOf<App>>>
 
 export interface RoomOption {
   /** For a container with rooms: the room's name, of 1 to 128 bytes without control characters. */

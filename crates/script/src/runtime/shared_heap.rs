@@ -262,11 +262,20 @@ impl Engine {
 
     /// Generates a call with the script's `sample`, or else of a random method. Returns `None` if `sample` yields
     /// no call.
-    pub(crate) fn sample(&self, kind: &Kind, random: &mut Random) -> Result<Option<Method>, Failure> {
+    pub(crate) fn sample(
+        &self,
+        kind: &Kind,
+        with_internal: bool,
+        random: &mut Random,
+    ) -> Result<Option<Method>, Failure> {
         if kind.has_sampler {
             return self.invented(kind, Random::new(random.next_u64()));
         }
-        let nth = random.below(kind.methods.len() as u64) as usize;
+        let count = if with_internal { kind.methods.len() } else { kind.public_count };
+        if count == 0 {
+            return Ok(None);
+        }
+        let nth = random.below(count as u64) as usize;
         let arguments = (0..kind.lengths.get(nth).copied().unwrap_or(0)).map(|_| Value::sample(random));
         let arguments = arguments.collect::<Result<Vec<_>, _>>();
         let mut arguments = arguments.map_err(|error| Failure { message: error.to_string(), at: None })?;

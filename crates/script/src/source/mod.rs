@@ -39,6 +39,7 @@ pub(crate) struct Sources {
     /// Whether the script has rooms, which is known once it has loaded.
     has_rooms: AtomicBool,
     lines: OnceLock<Option<LineTable>>,
+    newer_features: OnceLock<Vec<&'static str>>,
 }
 
 /// A script's files, in the form in which a cluster stores and replicates them.
@@ -110,6 +111,7 @@ impl Sources {
             rules_max: ROOM_RULES,
             has_rooms: AtomicBool::new(false),
             lines: OnceLock::new(),
+            newer_features: OnceLock::new(),
         }
     }
 
@@ -123,6 +125,7 @@ impl Sources {
             rules_max: self.rules_max,
             has_rooms: AtomicBool::new(false),
             lines: OnceLock::new(),
+            newer_features: OnceLock::new(),
         }
     }
 
@@ -297,12 +300,13 @@ impl Sources {
         self.texts().values().any(|text| text.runs.contains("immer-state") && !text.runs.contains("modified_"))
     }
 
-    /// Names the features that the files use, and that earlier releases lack.
-    pub(crate) fn newer_features(&self) -> Vec<&'static str> {
-        let texts = self.texts();
-        let found: std::collections::BTreeSet<_> =
-            texts.values().flat_map(|text| newer_features::used_by(&text.runs)).collect();
-        found.into_iter().collect()
+    /// Names the features that the files use, and that earlier releases lack. The script must have loaded.
+    pub(crate) fn newer_features(&self) -> &[&'static str] {
+        self.newer_features.get_or_init(|| {
+            let texts = self.texts();
+            let found = texts.values().flat_map(|text| newer_features::used_by(&text.runs));
+            std::collections::BTreeSet::from_iter(found).into_iter().collect()
+        })
     }
 
     /// Returns the `file:line` of the first `**` with a fractional operand, whose result may differ between machines.

@@ -47,6 +47,7 @@ declare module 'conflux' {
 
 const web = connect<{ rooms: typeof rooms }>('http://127.0.0.1:3000').room('project/acme/web')
 exact<string[]>()(await web.query('members'))
-await web.perform('move', ['app'], { predictIn: { 'project/acme/app': { members: (members) => [...members, 'anna'] } } })
+declare const target: string
+await web.perform('move', [target], { predictIn: { [`project/acme/${target}`]: { members: (members) => [...members, 'anna'] } } })
 // @ts-expect-error: there is no such view
 await web.perform('move', ['app'], { predictIn: { 'project/acme/app': { issues: () => [] } } })
