@@ -15,7 +15,7 @@ export const callerOf = (call) => call.caller ?? call.source ?? ''
 const request = (call) => (call.method === null ? h('span', { class: 'muted' }, call.outcome === 'upgrade' ? 'new code' : 'not recorded') : callCode(call, 120))
 
 /** @param {Call} call */
-export const signature = (call) => [call.from !== undefined && h('span', { class: 'muted' }, `from ${call.from} `), request(call)]
+export const signature = (call) => [call.from !== undefined && h('span', { class: 'muted' }, `from ${shortIds(call.from)} `), request(call)]
 
 /** @type {Record<string, [string, import('./dom.js').Tone]>} */
 const OUTCOMES = { action: ['committed', 'ok'], nothing: ['no action', 'plain'], rejected: ['rejected', 'warn'], failed: ['failed', 'bad'], upgrade: ['upgrade', 'info'] }
@@ -27,7 +27,9 @@ export const outcomeBadge = (call) => badge(...(OUTCOMES[call.outcome] ?? [call.
 export function result(call) {
   if (call.outcome !== 'action') return [outcomeBadge(call), ' ', clip(shortIds(call.reason ?? ''), 200)]
   if (call.parts === undefined) return actionLine(call.action)
-  return call.parts.flatMap(({ room, action }, nth) => [nth > 0 && ' · ', room !== call.room && h('span', { class: 'muted' }, `${room} `), h('span', {}, actionLine(action))])
+  // The log of one room has that room's part in `action`.
+  if (call.from !== undefined) return actionLine(call.action)
+  return call.parts.flatMap(({ room, action }, nth) => [nth > 0 && ' · ', room !== call.room && h('span', { class: 'muted' }, `${shortIds(room)} `), h('span', {}, actionLine(action))])
 }
 
 /** @param {any} action */

@@ -22,7 +22,7 @@ function checked(control, parse) {
 const stageBadge = (call) => badge(stageOf(call), TONES[stageOf(call)])
 
 /** @param {Draft} draft @param {any} answer @param {boolean} whatIf */
-function dryResult(draft, { index, outcome, action, reason, rejection, differences: changes }, whatIf) {
+function dryResult(draft, { index, outcome, action, reason, rejection, differences: changes, changed_rooms: rooms }, whatIf) {
   const tone = outcome === 'rejected' ? 'warn' : outcome === 'failed' ? 'bad' : 'ok'
   const verdict = { action: 'would be accepted', nothing: 'would do nothing', rejected: 'would be rejected' }[String(outcome)] ?? 'would fail'
   return h('section', { class: 'card dry-run' },
@@ -30,7 +30,7 @@ function dryResult(draft, { index, outcome, action, reason, rejection, differenc
     draftLine(draft),
     tone !== 'ok' && notice(tone, reason),
     typeof rejection === 'object' && rejection !== null && jsonBlock(rejection),
-    outcome === 'action' && [jsonBlock(action), differences(changes, changes.length >= 100)],
+    outcome === 'action' && [!rooms && jsonBlock(action), differences(changes, changes.length >= 100), rooms && jsonBlock(action)],
     muted(`On the state at index ${count(index)}${whatIf ? ' of the what-if' : ''}. Nothing was committed. A real call has its own time and random numbers.`))
 }
 
