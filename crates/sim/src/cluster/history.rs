@@ -432,9 +432,14 @@ impl<C: Container> History<C> {
         let mut judged = Vec::new();
         let mut calls = Vec::new();
         for record in batch.records.iter() {
-            let Record::Call { session, number, verdict, .. } = record else { continue };
+            let Record::Call { session, number, verdict, chosen, .. } = record else { continue };
             let is_transition = matches!(verdict, Verdict::Action(action) if self.is_transition(action));
             let is_refused = matches!(verdict, Verdict::Failed(failure) if is_refusal(failure));
+            if let Some(tag) =
+                chosen.as_ref().filter(|_| is_refused).and_then(|it| self.container.decided.tag_of(it.call))
+            {
+                self.page_order.decided(tag)?;
+            }
             if is_transition || is_refused || matches!(verdict, Verdict::Repeated | Verdict::Conflict) {
                 continue;
             }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use conflux::reach::{self, MethodSeed};
 use conflux::runtime::Submission;
-use conflux::{CallNumber, Container, Requester, RoomName, SessionId, Wake};
+use conflux::{CallNumber, Container, Digest, Requester, RoomName, SessionId, Wake};
 use tokio::time::Instant;
 
 use crate::subject::tagged::{Tagged, fnv, mix};
@@ -72,14 +72,16 @@ struct Tables<M> {
     costs: BTreeMap<(u64, u64), (Instant, Duration)>,
     /// The seeds that the calls of a batch have kept from their trials, by the seed of that batch.
     kept_seeds: BTreeMap<u64, Vec<(usize, MethodSeed)>>,
+    /// The tags of calls by their fingerprints, which identify those that the leader has refused.
+    fingerprints: BTreeMap<Digest, u64>,
     prepared: BTreeMap<u64, Tagged<M>>,
     purposes: BTreeMap<u64, Purpose>,
 }
 
 impl<C: Container> Default for Calls<C> {
     fn default() -> Self {
-        let (decided, costs, kept_seeds, prepared, purposes) = Default::default();
-        Calls(Mutex::new(Tables { decided, costs, kept_seeds, prepared, purposes }))
+        let (decided, costs, kept_seeds, fingerprints, prepared, purposes) = Default::default();
+        Calls(Mutex::new(Tables { decided, costs, kept_seeds, fingerprints, prepared, purposes }))
     }
 }
 
@@ -95,6 +97,14 @@ impl<C: Container> Calls<C> {
 
     pub(crate) fn get(&self, session: &SessionId, number: CallNumber) -> Option<(Tagged<C::Method>, Requester)> {
         self.lock().decided.get(&(session.clone(), number)).cloned()
+    }
+
+    pub(crate) fn record_fingerprint(&self, fingerprint: Digest, tag: u64) {
+        self.lock().fingerprints.insert(fingerprint, tag);
+    }
+
+    pub(crate) fn tag_of(&self, fingerprint: Digest) -> Option<u64> {
+        self.lock().fingerprints.get(&fingerprint).copied()
     }
 
     pub(crate) fn kept_seeds(&self, seed: u64) -> Vec<(usize, MethodSeed)> {

@@ -30,7 +30,7 @@ struct View {
     index: u64,
     /// The other rooms that it has read then.
     reads: Vec<Option<RoomName>>,
-    /// Whether it has failed only because its room could not be read.
+    /// Whether it has failed only because a room could not be read.
     is_unreadable: bool,
 }
 
@@ -55,6 +55,11 @@ impl View {
     /// Returns whether a room that the view depends on has changed since its last run, up to `index`.
     fn is_behind<C: Container>(&self, index: u64, history: &History<C>) -> bool {
         self.reads.iter().chain([&self.room]).any(|room| history.has_changed(room, self.index, index))
+    }
+
+    /// A view that has failed for damage has none, and must run again after the repair.
+    fn has_result(&self) -> bool {
+        self.held.as_ref().is_some_and(|held| held.is_ok() || !self.is_unreadable)
     }
 
     fn describe(&self) -> String {
@@ -119,8 +124,11 @@ impl Views {
                 continue;
             }
             let data = &item["error"]["data"];
-            // The companion fails with the other views if they exceed a page's limits.
-            let (Some(length), Some(hash)) = (data["length"].as_u64(), data["hash"].as_u64()) else { continue };
+            // The companion fails with the other views if they exceed a page's limits, or if a room cannot be read.
+            let (Some(length), Some(hash)) = (data["length"].as_u64(), data["hash"].as_u64()) else {
+                self.open.entry(id - 1).and_modify(|view| view.is_unreadable = history.had_damage);
+                continue;
+            };
             let index = history.index_of(Trail { length, hash });
             shown("a page", index, Trail { length, hash }, &history.trails)?;
             indexes.insert(index);
@@ -153,7 +161,7 @@ impl Views {
 
     /// Checks that the views include all actions up to `index`, at which the page's call `number` was decided.
     pub(super) fn include<C: Container>(&self, number: u64, index: u64, history: &History<C>) -> Checked {
-        self.open.values().filter(|view| view.held.is_some()).try_for_each(|view| {
+        self.open.values().filter(|view| view.has_result()).try_for_each(|view| {
             hold!(
                 ViewsBeforeAnswers,
                 !view.is_behind(index, history),
@@ -166,12 +174,9 @@ impl Views {
 
     /// Returns whether all views have run with the user's present claims, and include all actions up to `index`.
     pub(super) fn are_current<C: Container>(&self, user: &Caller, index: u64, history: &History<C>) -> bool {
-        self.open.values().all(|view| {
-            // A view that has failed for damage must run again after the repair.
-            let has_result =
-                view.held.is_some() && !(view.is_unreadable && view.held.as_ref().is_some_and(Result::is_err));
-            has_result && self.claims == *user.claims() && !view.is_behind(index, history)
-        })
+        self.open
+            .values()
+            .all(|view| view.has_result() && self.claims == *user.claims() && !view.is_behind(index, history))
     }
 }
 
