@@ -18,6 +18,8 @@ mod json_readers;
 mod licenses;
 mod npm;
 mod packing;
+#[path = "../../crates/conflux/src/channel/testing/ports.rs"]
+mod ports;
 mod production;
 mod reference;
 mod release;

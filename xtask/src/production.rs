@@ -1,11 +1,11 @@
 //! Runs the recipes in `docs/operating/production.md` as written, with three loopback addresses as the machines.
 
 use std::fs;
-use std::net::TcpListener;
 use std::path::Path;
 use std::time::Duration;
 
 use crate::examples::{built, read, target};
+use crate::ports::free_port;
 use crate::steps::{Failure, feed};
 use crate::tools::{on_path, package};
 
@@ -60,7 +60,7 @@ pub(crate) fn check(root: &Path) -> Result<(), Failure> {
     fs::write(place.join("run"), SCRIPT).map_err(failed)?;
     let program = built(root, "conflux").display().to_string();
     let seconds = SECONDS_MAX.to_string();
-    let ports = ports()?;
+    let ports = [(); 5].map(|()| free_port().to_string());
     let [nodes, http, nginx, users, receiver] = ports.each_ref().map(String::as_str);
     // `timeout` ends the nodes too.
     let words = ["--kill-after=5", &seconds, "bash", "run", &program, nodes, http, nginx, users, receiver];
@@ -86,20 +86,6 @@ fn recipe<'a>(page: &'a str, words: &str) -> Result<&'a str, Failure> {
         [block] => Ok(block),
         _ => Err(format!("{PAGE} has {} recipes with {words:?}; expected exactly one", found.len())),
     }
-}
-
-/// Ports that were free a moment ago.
-fn ports() -> Result<[String; 5], Failure> {
-    let failed = |error| format!("no port is free: {error}");
-    let mut held = Vec::new();
-    for _ in 0..5 {
-        held.push(TcpListener::bind("127.0.0.1:0").map_err(failed)?);
-    }
-    let mut ports = [const { String::new() }; 5];
-    for (port, listener) in ports.iter_mut().zip(&held) {
-        *port = listener.local_addr().map_err(failed)?.port().to_string();
-    }
-    Ok(ports)
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ import { save } from './report.js'
 const ids = ['worker-1', 'worker-2', 'worker-3']
 const directory = fs.mkdtempSync(path.join(os.tmpdir(), 'locks-'))
 const file = path.join(directory, 'report.json')
+let lastPort = 10_000 + process.pid % 100 * 100
 /** The write of the killed worker. @type {any} */
 let late
 
@@ -54,10 +55,13 @@ async function tcp() {
   return (/** @type {string} */ id) => ({ name: 'tcp', listen: peers[id], peers })
 }
 
+/** The system gives the ports from 32768 on to any program that asks, so this looks below them. @returns {Promise<number>} */
 async function freePort() {
-  const server = createServer().listen(0, '127.0.0.1')
-  await once(server, 'listening')
-  const { port } = /** @type {import('node:net').AddressInfo} */ (server.address())
-  server.close()
+  const port = ++lastPort
+  const server = createServer().listen(port, '127.0.0.1')
+  const error = await once(server, 'listening').then(() => null, (failure) => failure)
+  if (error?.code === 'EADDRINUSE') return freePort()
+  if (error) throw error
+  await once(server.close(), 'close')
   return port
 }

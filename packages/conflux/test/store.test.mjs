@@ -5,6 +5,7 @@ import { after, before, test } from 'node:test'
 import * as client from 'conflux/client'
 import { WebSocket } from 'ws'
 import * as clusters from './cluster.js'
+import { freePort } from './port.js'
 
 /** @typedef {{ n: number, log: string[] }} State */
 
@@ -159,10 +160,7 @@ testBoth('an effect is shown once, also where the browser cannot predict the act
 })
 
 test('a store created before its node gets the state later', async () => {
-  const reserved = http.createServer().listen(0, '127.0.0.1')
-  await once(reserved, 'listening')
-  const { port } = /** @type {import('node:net').AddressInfo} */ (reserved.address())
-  await new Promise((resolve) => { reserved.close(resolve) })
+  const port = await freePort()
   /** @type {any} */
   let store = null
   await new Promise((onError) => { store = connect(`http://127.0.0.1:${port}`, { ...container, timeout: 200, onError }) })

@@ -1,7 +1,5 @@
 //! The nodes of a run, the links between them, and the channel's server.
 
-use std::collections::BTreeSet;
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
@@ -16,10 +14,10 @@ use super::options::Options;
 use super::plan::Who;
 use super::process::{Process, is_proper_end, last_line, lines_with};
 use super::programs::Programs;
-use super::random::Random;
 use super::record::{Ending, Life, Record};
 use super::users;
 use super::world::{POLL_INTERVAL, Slot, World};
+use crate::ports::free_port;
 
 const NAMES: [&str; 8] = ["a", "b", "c", "d", "e", "f", "g", "h"];
 
@@ -108,13 +106,12 @@ impl Cluster {
         write(EFFECT_SECRET_FILE, EFFECT_SECRET)?;
         write("cluster.key", "the key of all nodes of this run\n")?;
         write(users::KEY_FILE, users::KEY)?;
-        let mut ports = Ports::new();
         let mut nodes = Vec::new();
         for _ in 0..=options.members() {
-            let users_port = (options.has_level_3() && application.has_users()).then(|| ports.next()).transpose()?;
-            nodes.push(Node { process: None, port: ports.next()?, http_port: ports.next()?, users_port });
+            let users_port = (options.has_level_3() && application.has_users()).then(free_port);
+            nodes.push(Node { process: None, port: free_port(), http_port: free_port(), users_port });
         }
-        let server = Server { process: None, port: ports.next()? };
+        let server = Server { process: None, port: free_port() };
         let targets = match medium {
             Medium::Tcp => nodes.iter().enumerate().map(|(at, node)| (Some(at), node.port)).collect(),
             Medium::Redis | Medium::Relay => vec![(None, server.port)],
@@ -127,7 +124,7 @@ impl Cluster {
             bundler: root.join("packages/conflux/bin/bundle.js"),
             application,
             source,
-            receiver_port: ports.next()?,
+            receiver_port: free_port(),
             sending: Sending::Original,
             programs,
             medium,
@@ -456,30 +453,5 @@ impl Cluster {
             lines.into_iter().map(move |line| format!("{}: {line}", log.display()))
         })
         .collect()
-    }
-}
-
-/// Allocates free ports below the ephemeral range, so that they are still free when a process restarts.
-struct Ports {
-    random: Random,
-    given: BTreeSet<u16>,
-}
-
-impl Ports {
-    fn new() -> Ports {
-        let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
-        let seed = now.as_nanos() as u64 ^ u64::from(std::process::id());
-        Ports { random: Random::new(seed, 0), given: BTreeSet::new() }
-    }
-
-    fn next(&mut self) -> Result<u16, String> {
-        for _ in 0..1_000 {
-            let port = u16::try_from(self.random.within(10_000..32_000)).expect("it is below 32,000");
-            if !self.given.contains(&port) && TcpListener::bind(("127.0.0.1", port)).is_ok() {
-                self.given.insert(port);
-                return Ok(port);
-            }
-        }
-        Err("no port is free between 10000 and 32000".to_owned())
     }
 }

@@ -5,8 +5,8 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import http from 'node:http'
-import net from 'node:net'
 import { after, test } from 'node:test'
+import { freePort } from '../../../../packages/conflux/test/port.js'
 import conflux, { ConfluxError } from '../../browser/client.js'
 
 const nodes = process.env.CONFLUX_AT.split(',')
@@ -126,12 +126,7 @@ const NOT_VISIBLE = [202, { code: 'not_visible', index: 7, request_id: 'x' }]
 
 /** An address at which nobody listens. */
 async function nobody() {
-  const server = net.createServer().listen(0, '127.0.0.1')
-  await once(server, 'listening')
-  const { port } = server.address()
-  server.close()
-  await once(server, 'close')
-  return `http://127.0.0.1:${port}`
+  return `http://127.0.0.1:${await freePort()}`
 }
 
 test('perform gives the action, by promise and by callback', async () => {

@@ -1,5 +1,8 @@
 //! A test cluster with a server on each node, and a minimal HTTP client.
 
+#[path = "../../../conflux/src/channel/testing/ports.rs"]
+mod ports;
+
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -76,7 +79,7 @@ impl Server {
 
     /// A server of any routes.
     pub(crate) async fn of(router: axum::Router, options: Options) -> Server {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
+        let listener = TcpListener::bind(("127.0.0.1", ports::free_port())).await.expect("the port is free");
         Server::on(listener, router, options)
     }
 

@@ -1,5 +1,8 @@
 //! Helpers that run the built program.
 
+#[path = "../../../../conflux/src/channel/testing/ports.rs"]
+mod ports;
+
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
@@ -192,10 +195,9 @@ impl Node {
     }
 }
 
-/// Ports of this machine that were free a moment ago, as addresses.
+/// Returns addresses at which a node can listen.
 pub(crate) fn free<const N: usize>() -> [String; N] {
-    let listeners = [(); N].map(|()| std::net::TcpListener::bind("127.0.0.1:0").expect("this machine has a loopback"));
-    listeners.map(|listener| listener.local_addr().expect("it is bound").to_string())
+    [(); N].map(|()| format!("127.0.0.1:{}", ports::free_port()))
 }
 
 /// A container that the tests bring along.

@@ -1,6 +1,5 @@
 //! Tests against a real Redis server. They need `redis-server` on the `PATH`, so `cargo xtask check` runs them.
 
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
@@ -8,12 +7,9 @@ use ::redis::Client;
 
 use super::*;
 use crate::channel::shared::tests::{WithServer, key, wait_for_frame};
+use crate::channel::testing::ports::free_port;
 use crate::channel::testing::{PATIENCE, attach, reach, until};
 use crate::channel::{Trouble, contract};
-
-fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").expect("a port is free").local_addr().expect("it is bound").port()
-}
 
 /// A server on its own port, stopped when dropped.
 struct RunningServer {

@@ -1,5 +1,8 @@
 //! Test helpers for the channels that connect processes.
 
+#[cfg(any(feature = "tcp", feature = "redis"))]
+pub(crate) mod ports;
+
 use std::fmt::Debug;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

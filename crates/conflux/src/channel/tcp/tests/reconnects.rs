@@ -158,14 +158,13 @@ async fn a_frame_over_the_limit_is_not_sent() {
 }
 
 /// A local address at which nothing listens.
-async fn nowhere() -> String {
-    let taken = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
-    taken.local_addr().expect("it is bound").to_string()
+fn nowhere() -> String {
+    format!("127.0.0.1:{}", crate::channel::testing::ports::free_port())
 }
 
 #[tokio::test]
 async fn a_peer_is_reached_on_its_new_port() {
-    let configured = nowhere().await;
+    let configured = nowhere();
     let channel_a = bind(loopback().peer("b", &configured)).await;
     let mut a = attach(&channel_a, "a").await;
     let message = trouble(&channel_a, "b", "refused").await;
@@ -209,7 +208,7 @@ async fn a_refused_impostor_cannot_change_a_peers_address() {
 
 #[tokio::test]
 async fn moved_peers_are_redialled_and_removed_peers_are_not() {
-    let channel_a = bind(loopback().peer("b", nowhere().await)).await;
+    let channel_a = bind(loopback().peer("b", nowhere())).await;
     let a = attach(&channel_a, "a").await;
     trouble(&channel_a, "b", "refused").await;
     let channel_b = bind(loopback()).await;
