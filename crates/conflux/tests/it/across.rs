@@ -1,6 +1,6 @@
 //! Tests calls and views that reach other rooms. The simulation tests them under faults.
 
-use std::sync::Arc;
+use std::sync::{Arc, Barrier};
 use std::time::Duration;
 
 use conflux::disk::SimulatedFiles;
@@ -34,6 +34,9 @@ struct State {
     words: Vec<String>,
     timer: Option<(Duration, String, Vec<String>)>,
 }
+
+/// The view `members` waits here twice if the last word is "slow".
+static GATE: Barrier = Barrier::new(2);
 
 struct List;
 
@@ -79,12 +82,20 @@ impl Container for List {
     fn users(&self) -> Users<State, Method> {
         let is_member =
             |viewer: &Viewer<'_>| viewer.read::<State>("list/members").words.contains(&viewer.caller().id().into());
-        Users::new(|method| !matches!(method, Method::Receive(_))).view(
-            "words",
-            move |state: &State, viewer, (): ()| {
-                if is_member(viewer) { Ok(state.words.clone()) } else { Err(Reject::new("not a member")) }
-            },
-        )
+        Users::new(|method| !matches!(method, Method::Receive(_)))
+            .view(
+                "words",
+                move |state: &State, viewer, (): ()| {
+                    if is_member(viewer) { Ok(state.words.clone()) } else { Err(Reject::new("not a member")) }
+                },
+            )
+            .view("members", |_, viewer, (): ()| {
+                let words = viewer.read::<State>("list/members").words.clone();
+                if words.last().is_some_and(|word| word == "slow") {
+                    tokio::task::block_in_place(|| [GATE.wait(), GATE.wait()]);
+                }
+                Ok(words)
+            })
     }
 }
 
@@ -291,4 +302,72 @@ async fn a_name_from_the_index_does_not_hold_up_other_calls() {
     );
     assert!(nodes[0].elapsed() - begun < Duration::from_secs(5));
     close(&nodes).await;
+}
+
+#[cfg(feature = "bugs")]
+mod planted {
+    use std::pin::pin;
+
+    use conflux::bugs::{Bug, plant};
+    use futures_util::FutureExt;
+    use futures_util::future::join_all;
+    use tokio::task::unconstrained;
+
+    use super::*;
+
+    /// Returns whether a call finds that the timer of the room that it reaches has run, while thousands are due.
+    async fn timers_run_first() -> bool {
+        let builder = Node::builder(Kinds::new().kind("list", List).build().unwrap(), "a");
+        let node = builder.cluster_size(1).channel(MemoryChannel::new()).open().await.unwrap();
+        let (due, names) = (Duration::from_secs(90), Vec::from_iter((1000..4000).map(|nth| nth.to_string())));
+        let plan = |name| perform(&node, None, name, Method::Later(due, "timer".into(), Vec::new()));
+        join_all(names.iter().map(String::as_str).map(plan)).await;
+        sleep(due - node.elapsed()).await;
+        let targets = ["1000", "2000", "3000", "3999"];
+        perform(&node, Some("anna"), "x", share("call", &targets)).await.unwrap();
+        let are_first = targets.iter().all(|name| words(&node, name) == ["timer", "call"]);
+        close(&[node]).await;
+        are_first
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_due_timer_precedes_a_call_that_reaches_its_room() {
+        assert!(timers_run_first().await);
+        plant(Some(Bug::ReachSkipsTimers));
+        assert!(!timers_run_first().await);
+    }
+
+    /// Returns the next update that the last of many pages gets, if the room that their view reads changes while they wait.
+    async fn update_after_backlog() -> String {
+        let builder = Node::builder(Kinds::new().kind("list", List).build().unwrap(), "a");
+        let node = builder.cluster_size(1).channel(MemoryChannel::new()).open().await.unwrap();
+        perform(&node, None, "a", share("old", &["members"])).await.unwrap();
+        let (pages, mut open) = (Pages::new(Arc::new(node.clone())), Vec::new());
+        for key in 0..300 {
+            let mut page = open_page(&pages, Some("anna"), key, 1).await;
+            assert!(page.open_view(0, Some(room("list/a")), "members".into(), Vec::new()));
+            while !page.next().await.unwrap().contains("old") {}
+            open.push(page);
+        }
+        let mut updates = pin!(join_all(open.iter_mut().map(|page| page.next())));
+        assert!(unconstrained(updates.as_mut()).now_or_never().is_none());
+        // The view runs on the state with "slow", and returns once "new" has been committed.
+        perform(&node, None, "members", share("slow", &[])).await.unwrap();
+        GATE.wait();
+        perform(&node, None, "members", share("new", &[])).await.unwrap();
+        GATE.wait();
+        let update = updates.await.pop().unwrap().unwrap();
+        close(&[node]).await;
+        update
+    }
+
+    #[test]
+    fn a_shared_result_ends_when_a_room_that_it_has_read_changes() {
+        for bug in [None, Some(Bug::CacheIgnoresReads)] {
+            let mut runtime = tokio::runtime::Builder::new_multi_thread();
+            let runtime = runtime.worker_threads(2).enable_all().on_thread_start(move || plant(bug)).build().unwrap();
+            let update = runtime.block_on(update_after_backlog());
+            assert_eq!(update.contains("new"), bug.is_none(), "{update}");
+        }
+    }
 }

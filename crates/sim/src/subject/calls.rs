@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use conflux::reach::{self, MethodSeed};
 use conflux::runtime::Submission;
-use conflux::{CallNumber, Container, Digest, Requester, RoomName, SessionId, Wake};
+use conflux::{CallNumber, Container, Digest, Payload, Requester, RoomName, SessionId, Wake};
 use tokio::time::Instant;
 
 use crate::subject::tagged::{Tagged, fnv, mix};
@@ -72,7 +72,7 @@ struct Tables<M> {
     costs: BTreeMap<(u64, u64), (Instant, Duration)>,
     /// The seeds that the calls of a batch have kept from their trials, by the seed of that batch.
     kept_seeds: BTreeMap<u64, Vec<(usize, MethodSeed)>>,
-    /// The tags of calls by their fingerprints, which identify those that the leader has refused.
+    /// The tags of pages' calls by their fingerprints, which identify those that the leader has refused.
     fingerprints: BTreeMap<Digest, u64>,
     prepared: BTreeMap<u64, Tagged<M>>,
     purposes: BTreeMap<u64, Purpose>,
@@ -99,10 +99,6 @@ impl<C: Container> Calls<C> {
         self.lock().decided.get(&(session.clone(), number)).cloned()
     }
 
-    pub(crate) fn record_fingerprint(&self, fingerprint: Digest, tag: u64) {
-        self.lock().fingerprints.insert(fingerprint, tag);
-    }
-
     pub(crate) fn tag_of(&self, fingerprint: Digest) -> Option<u64> {
         self.lock().fingerprints.get(&fingerprint).copied()
     }
@@ -124,7 +120,9 @@ impl<C: Container> Calls<C> {
 
     /// Stores a call for a page, which can only send a name and JSON.
     pub(crate) fn prepare(&self, method: Tagged<C::Method>) {
-        self.lock().prepared.insert(method.tag, method);
+        let mut tables = self.lock();
+        tables.fingerprints.extend(method.digest().map(|fingerprint| (fingerprint, method.tag)));
+        tables.prepared.insert(method.tag, method);
     }
 
     pub(crate) fn prepared(&self, tag: u64) -> Option<Tagged<C::Method>> {

@@ -307,7 +307,7 @@ impl<C: Container> Runtime<Self> for Observed<C> {
     }
 
     fn fingerprint(&self, method: &Tagged<C::Method>) -> Result<Digest, PayloadError> {
-        method.digest().inspect(|fingerprint| self.decided.record_fingerprint(*fingerprint, method.tag))
+        method.digest()
     }
 
     fn shape(&self) -> Shape {

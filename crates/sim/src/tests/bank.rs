@@ -212,14 +212,12 @@ fn bank(awake: usize) -> Simulation<Rooms<KindSet<Reject>>> {
 
 /// Each bug, the number of rooms that are awake, the fault that exposes it, the seed at which the search starts, and the
 /// promises that may be broken.
-const FOUND: [(Bug, usize, FaultKind, u64, &[Promise]); 7] = [
+const FOUND: [(Bug, usize, FaultKind, u64, &[Promise]); 5] = [
     (Bug::ViewIgnoresReads, 2, FaultKind::Delay, 0, &[Promise::Views, Promise::ViewsBeforeAnswers]),
-    (Bug::CacheIgnoresReads, 20, FaultKind::Delay, 0, &[Promise::Views]),
     (Bug::ViewMissesSleepers, 2, FaultKind::Delay, 0, &[Promise::Views]),
     (Bug::PartsShareRandomness, 2, FaultKind::Delay, 0, &[Promise::Invariant]),
     (Bug::ReachMissesSleepers, 2, FaultKind::Delay, 0, &[Promise::Sleep, Promise::ExactValidation]),
-    (Bug::ReachSkipsTimers, 20, FaultKind::Transfer, 0, &[Promise::Invariant]),
-    (Bug::OwnCallAfterChange, 20, FaultKind::Delay, 0, &[Promise::Invariant, Promise::Rooms]),
+    (Bug::OwnCallAfterChange, 20, FaultKind::Delay, 1, &[Promise::Invariant, Promise::Rooms]),
 ];
 
 /// The number of seeds that are tried for each bug.
