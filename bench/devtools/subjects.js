@@ -1,7 +1,7 @@
 /** One synced node with its callers, and the devtools page in Chromium. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { startCluster } from '../tables/cluster.js'
-import { cpuOf, kill } from '../tables/processes.js'
+import { startCluster } from '../cards/cluster.js'
+import { cpuOf, kill } from '../cards/processes.js'
 
 /** The helpers of the page's tests. They are not type-checked, so the compiler must not follow this import. */
 export const browsing = await import(new URL('../../packages/conflux/test/devtools.mjs', import.meta.url).href)

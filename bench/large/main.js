@@ -1,12 +1,12 @@
 /** Compares the cost of a post in a small and in a large room. `cargo xtask bench large` builds the program and runs this. */
-import { parseRun } from '../tables/options.js'
-import { cpuOf, fail } from '../tables/processes.js'
-import { shown, spread, table } from '../tables/report.js'
+import { parseRun } from '../cards/options.js'
+import { cpuOf, fail } from '../cards/processes.js'
+import { shown, spread, table } from '../cards/report.js'
 
 const { conflux, rounds, scale } = parseRun('large', ['posts'])
 
 // `--check` runs before the dependencies of this module are installed.
-const { startCluster } = await import('../tables/cluster.js')
+const { startCluster } = await import('../cards/cluster.js')
 
 const SIZES = [200, Math.round(200_000 * scale)]
 const VIEWERS = 300

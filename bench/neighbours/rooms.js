@@ -2,8 +2,8 @@
 import { createServer } from 'node:http'
 import { json } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { startCluster } from '../tables/cluster.js'
-import { kill, listen } from '../tables/processes.js'
+import { startCluster } from '../cards/cluster.js'
+import { kill, listen } from '../cards/processes.js'
 import { EFFECT_WAIT_MS } from './report.js'
 
 /** @typedef {import('./report.js').Turn} Turn */

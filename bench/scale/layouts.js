@@ -1,18 +1,18 @@
 /** The arrangements of nodes, and one measurement of each. */
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { limitCpu } from '../tables/cgroups.js'
-import { startCluster } from '../tables/cluster.js'
-import { openTables } from '../tables/play.js'
-import { cpuOf, directory, fail, freePorts, kill, start, until } from '../tables/processes.js'
-import { percentiles } from '../tables/report.js'
-import { joinAs } from '../tables/subjects.js'
+import { limitCpu } from '../cards/cgroups.js'
+import { startCluster } from '../cards/cluster.js'
+import { openTables } from '../cards/play.js'
+import { cpuOf, directory, fail, freePorts, kill, start, until } from '../cards/processes.js'
+import { percentiles } from '../cards/report.js'
+import { joinAs } from '../cards/subjects.js'
 
 export const CORES = 0.15
 export const P99_MS = 500
 
 /** The numbers of tables, or of callers, that are active at once. */
-const LOADS = { tables: [32, 64, 128, 256], calls: [128, 384, 1152] }
+const LOADS = { cards: [32, 64, 128, 256], calls: [128, 384, 1152] }
 const CALLS_IN_FLIGHT = 16
 
 /**
@@ -27,12 +27,12 @@ const CALLS_IN_FLIGHT = 16
 
 /** @type {Layout[]} */
 export const LAYOUTS = [
-  { title: '3 voters', logs: 1, nodes: 3, entry: 'any', workloads: ['tables', 'calls'] },
-  { title: '3 voters and 3 learners', logs: 1, nodes: 6, entry: 'any', workloads: ['tables'] },
-  { title: '3 voters and 6 learners', logs: 1, nodes: 9, entry: 'any', workloads: ['tables'] },
-  { title: '3 voters, and 6 learners that have all users', logs: 1, nodes: 9, entry: 'learner', workloads: ['tables', 'calls'] },
-  { title: '3 logs of 3 nodes, forwarded', logs: 3, nodes: 3, entry: 'forwarded', workloads: ['tables', 'calls'] },
-  { title: '3 logs of 3 nodes, with a perfect router', logs: 3, nodes: 3, entry: 'any', workloads: ['tables', 'calls'] },
+  { title: '3 voters', logs: 1, nodes: 3, entry: 'any', workloads: ['cards', 'calls'] },
+  { title: '3 voters and 3 learners', logs: 1, nodes: 6, entry: 'any', workloads: ['cards'] },
+  { title: '3 voters and 6 learners', logs: 1, nodes: 9, entry: 'any', workloads: ['cards'] },
+  { title: '3 voters, and 6 learners that have all users', logs: 1, nodes: 9, entry: 'learner', workloads: ['cards', 'calls'] },
+  { title: '3 logs of 3 nodes, forwarded', logs: 3, nodes: 3, entry: 'forwarded', workloads: ['cards', 'calls'] },
+  { title: '3 logs of 3 nodes, with a perfect router', logs: 3, nodes: 3, entry: 'any', workloads: ['cards', 'calls'] },
 ]
 
 let started = 0
@@ -50,10 +50,10 @@ async function startForwarder(id, targets) {
   return { pid, addresses: ports.map((port) => `127.0.0.1:${port}`) }
 }
 
-/** @param {import('../tables/options.js').Run} run @param {Layout} layout @param {'tables' | 'calls'} workload */
+/** @param {import('../cards/options.js').Run} run @param {Layout} layout @param {'cards' | 'calls'} workload */
 export async function measure({ conflux, scale }, { logs, nodes: size, entry }, workload) {
   const idsOf = () => Array.from({ length: size }, () => `n${started++}`)
-  const script = workload === 'tables' ? 'table.js' : 'limits.js'
+  const script = workload === 'cards' ? 'table.js' : 'limits.js'
   /** @type {Awaited<ReturnType<typeof startCluster>>[]} */
   const clusters = []
   while (clusters.length < logs) clusters.push(await startCluster({ subject: 'script', conflux, server: '' }, script, ['--address-sockets', '10000'], idsOf()))
@@ -88,7 +88,7 @@ export async function measure({ conflux, scale }, { logs, nodes: size, entry }, 
   }
 
   const most = Math.max(...LOADS[workload])
-  const step = workload === 'tables' ? await openTables(joinAs(signIn), most, true) : await openCallers(signIn, most)
+  const step = workload === 'cards' ? await openTables(joinAs(signIn), most, true) : await openCallers(signIn, most)
   const usage = () => machines.map(({ pids }) => pids.reduce((sum, pid) => sum + cpuOf(pid), 0))
   for (const { id, pids } of machines) for (const pid of pids) limitCpu(id, pid, CORES)
   let best = null

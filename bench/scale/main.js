@@ -2,10 +2,10 @@
  * Compares one log with learners to several logs, on nodes that each have the same share of a core. `cargo xtask bench scale` builds
  * the program and runs this.
  */
-import { parseRun } from '../tables/options.js'
-import { shown, spread, table } from '../tables/report.js'
+import { parseRun } from '../cards/options.js'
+import { shown, spread, table } from '../cards/report.js'
 
-const { chosen, ...run } = parseRun('scale', ['tables', 'calls'])
+const { chosen, ...run } = parseRun('scale', ['cards', 'calls'])
 
 // `--check` runs before the dependencies of this module are installed.
 const { CORES, LAYOUTS, P99_MS, measure } = await import('./layouts.js')
@@ -28,6 +28,6 @@ for (const workload of chosen) {
     return [title, cell('rate'), ratio, cell('busiestCpu', 'us'), cell('batch'), cell('forwarded', '%')]
   })
   console.log(`\n${run.conflux}: ${workload}, ${CORES} cores for each node, the best rate with a p99 of at most ${P99_MS} ms`)
-  console.log(table(['', `${workload === 'tables' ? 'moves' : 'calls'} a second`, 'ratio', 'CPU of the busiest node for each', 'calls in a batch', 'sockets forwarded'], rows))
+  console.log(table(['', `${workload === 'cards' ? 'moves' : 'calls'} a second`, 'ratio', 'CPU of the busiest node for each', 'calls in a batch', 'sockets forwarded'], rows))
 }
 process.exit()

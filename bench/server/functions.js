@@ -2,14 +2,14 @@
 import { once } from 'node:events'
 import { connect } from 'node:net'
 import { fileURLToPath } from 'node:url'
-import { startCluster } from '../tables/cluster.js'
-import { fail, until } from '../tables/processes.js'
-import { median, spread } from '../tables/report.js'
-import { startNode } from '../tables/subjects.js'
+import { startCluster } from '../cards/cluster.js'
+import { fail, until } from '../cards/processes.js'
+import { median, spread } from '../cards/report.js'
+import { startNode } from '../cards/subjects.js'
 
 const CONNECTIONS = 64
 const HELLO = /\r\n\r\n\{"hello":"anna"\}$|"anna"\}\r\n0\r\n\r\n$/
-const SERVER = ['--server', fileURLToPath(new URL('../tables/servers/functions.js', import.meta.url))]
+const SERVER = ['--server', fileURLToPath(new URL('../cards/servers/functions.js', import.meta.url))]
 
 /** Returns a function that requests a path, and resolves once the response matches `end`. Node's own client would use more CPU than the servers. @param {string} address */
 async function open(address) {
@@ -52,7 +52,7 @@ async function measure(address, scale) {
   return { rate, ms: median(delays) }
 }
 
-/** @param {import('../tables/options.js').Run} run */
+/** @param {import('../cards/options.js').Run} run */
 export async function routes({ conflux, rounds, scale }) {
   const { nodes: [{ users }] } = await startCluster({ subject: 'script', conflux, server: '' }, 'functions.js', [...SERVER, '--cluster-size', '1'], ['r0'])
   const addresses = [users, new URL((await startNode('fetch.js')).url).host]
@@ -69,7 +69,7 @@ export async function routes({ conflux, rounds, scale }) {
   ]
 }
 
-/** Opens effects in 20 rooms of three synced nodes, and waits until all outcomes are recorded. @param {import('../tables/options.js').Run} run */
+/** Opens effects in 20 rooms of three synced nodes, and waits until all outcomes are recorded. @param {import('../cards/options.js').Run} run */
 export async function effects({ conflux, rounds, scale }) {
   const { ask, nodes } = await startCluster({ subject: 'script', conflux, server: '' }, 'functions.js', SERVER, ['e0', 'e1', 'e2'])
   for (const { users } of nodes) await until('the server functions', async () => (await fetch(`http://${users}/api/hello`)).ok)

@@ -1,9 +1,9 @@
 /** Cursors in rooms of ten users: signals on three nodes, beside `broadcast` of one Colyseus process. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { startCluster } from '../tables/cluster.js'
-import { cpuOf, fail, kill, until } from '../tables/processes.js'
-import { spread } from '../tables/report.js'
-import { startColyseus } from '../tables/subjects.js'
+import { startCluster } from '../cards/cluster.js'
+import { cpuOf, fail, kill, until } from '../cards/processes.js'
+import { spread } from '../cards/report.js'
+import { startColyseus } from '../cards/subjects.js'
 
 const USERS = 10
 const SECONDS = 4
@@ -82,7 +82,7 @@ async function prepare({ pids, join }, rooms) {
   }
 }
 
-/** @param {import('../tables/options.js').Run} run */
+/** @param {import('../cards/options.js').Run} run */
 export async function signals({ conflux, rounds, scale }) {
   const rooms = Math.ceil(100 * scale)
   const subjects = [await withSignals(conflux), await withBroadcast()]

@@ -2,11 +2,11 @@
 import { readFileSync, rmSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { nameOf, prepare } from '../tables/limits.js'
-import { directory, fail, kill, logOf, memoryOf, until } from '../tables/processes.js'
-import { median, percentiles, shown, spread } from '../tables/report.js'
+import { nameOf, prepare } from '../cards/limits.js'
+import { directory, fail, kill, logOf, memoryOf, until } from '../cards/processes.js'
+import { median, percentiles, shown, spread } from '../cards/report.js'
 
-/** @typedef {import('../tables/options.js').Run} Run */
+/** @typedef {import('../cards/options.js').Run} Run */
 /** @typedef {Awaited<ReturnType<typeof startRooms>>} Cluster */
 
 const MEMORY_BYTES = 512_000_000
@@ -198,7 +198,7 @@ async function repair(_run, full) {
   ]
 }
 
-const read = (/** @type {string} */ file) => readFileSync(new URL(`../tables/containers/${file}`, import.meta.url), 'utf8')
+const read = (/** @type {string} */ file) => readFileSync(new URL(`../cards/containers/${file}`, import.meta.url), 'utf8')
 
 /** Upgrades with a `migrate` that changes every room, while one user calls. @param {Run} run @param {Cluster} full */
 async function upgrade(run, full) {

@@ -9,13 +9,13 @@ use crate::steps::{Failure, run};
 use crate::tools::{on_path, package};
 
 pub(crate) const HELP: &str = "\
-Benchmarks conflux on this machine. Without a command, it runs all benchmarks except `tables`, `neighbours`, `large`, `sleep`, `scale`, `server`, `devtools` and `npm`.
+Benchmarks conflux on this machine. Without a command, it runs all benchmarks except `cards`, `neighbours`, `large`, `sleep`, `scale`, `server`, `devtools` and `npm`.
 
 Commands:
   compare   against plain openraft, etcd and hiqlite; writes bench/RESULTS.md and its plot
   transfer  money transfers, against PostgreSQL and SQLite, and between rooms; writes bench/TRANSFER.md, its plot, and bench/ACROSS.md
   users     10,000 users' sockets, and transfers over sockets against PostgreSQL; writes bench/USERS.md
-  tables    a card game in many rooms, against Colyseus and plain ws, and the limits of rooms; writes bench/TABLES.md
+  cards     a card game in many rooms, against Colyseus and plain ws, and the limits of rooms; writes bench/CARDS.md
   neighbours
             how much a busy room, a greedy stranger or a backlog of effects delays a quiet user; prints tables
   large     a post among 300 viewers, in a room with 200,000 messages and in one with 200; prints a table
@@ -30,7 +30,7 @@ Usage: cargo xtask bench [OPTIONS]
        cargo xtask bench compare [--rounds N] [--seconds S] [--callers N,...]
        cargo xtask bench transfer [--rounds N] [--seconds S] [--callers N,...] [--accounts N] [--only SECTION]
        cargo xtask bench users [--rounds N] [--seconds S] [--only SECTION] [--subjects NAME,...] [--sockets N]
-       cargo xtask bench tables [--rounds N] [--seconds S] [--only SECTION,...] [--subjects NAME,...] [--connections N,...] [--rooms N]
+       cargo xtask bench cards [--rounds N] [--seconds S] [--only SECTION,...] [--subjects NAME,...] [--connections N,...] [--rooms N]
        cargo xtask bench neighbours [--rounds N] [--only SECTION,...] [--scale FACTOR] [--conflux PATH]
        cargo xtask bench large [--rounds N] [--scale FACTOR] [--conflux PATH]
        cargo xtask bench sleep [--rounds N] [--only SECTION,...] [--scale FACTOR] [--conflux PATH]
@@ -41,15 +41,15 @@ Usage: cargo xtask bench [OPTIONS]
        cargo xtask bench alone [--seconds S] [--kills N] [--state-max BYTES] [--history-max ACTIONS]
 
 Options:
-  --seconds S            the duration of each measurement (default: 2; alone: 1; users: 4; tables: 5)
+  --seconds S            the duration of each measurement (default: 2; alone: 1; users: 4; cards: 5)
   --rounds N             the number of measurements per row; ratios are medians over rounds (default: 5; users, neighbours, large, sleep, scale, server and devtools: 3)
   --callers N,...        the numbers of concurrent callers, one row each (default: 1,16,64,256,1024,4096; transfer: 1,16,64,256)
   --accounts N           the number of accounts (default: 100000)
-  --only SECTION         transfer: stores or rooms; users: sockets or transfers; tables: any of load, quiet, cost, size, failover, timers and webhooks;
+  --only SECTION         transfer: stores or rooms; users: sockets or transfers; cards: any of load, quiet, cost, size, failover, timers and webhooks;
                          neighbours: any of methods, views, effects, payers and backlog; devtools: any of load, audit, history, past and large;
-                         server: any of signals, routes and effects; scale: any of tables and calls;
+                         server: any of signals, routes and effects; scale: any of cards and calls;
                          sleep: any of calls, restart, away, repair and upgrade, or small for ten million small rooms
-  --subjects NAME,...    users: rust, script, postgres; tables: ws, colyseus, rust, script, single. A partial run writes no page
+  --subjects NAME,...    users: rust, script, postgres; cards: ws, colyseus, rust, script, single. A partial run writes no page
   --sockets N            the number of sockets with a shared view (default: 10000)
   --connections N,...    the numbers of players; N:ACTIVE also sets the number of active rooms (default: 3000:100,10000:500)
   --rooms N              the number of rooms for cost, size and failover; timers and webhooks use a tenth (default: 100000)
@@ -67,7 +67,7 @@ Examples:
   cargo xtask bench
   cargo xtask bench compare --rounds 1 --seconds 1 --callers 1,64
   cargo xtask bench transfer --rounds 1 --callers 64
-  cargo xtask bench tables --only load --subjects colyseus,rust --connections 3000 --rounds 1
+  cargo xtask bench cards --only load --subjects colyseus,rust --connections 3000 --rounds 1
   cargo xtask bench alone --kills 10 --state-max 100000000";
 
 /// A `conflux-bench` command, which writes one results page.
@@ -110,8 +110,8 @@ pub(crate) fn bench(root: &Path, words: &[&str]) -> Result<(), Failure> {
     if let ["npm", rest @ ..] = words {
         return npm(root, rest);
     }
-    if let ["tables", rest @ ..] = words {
-        return tables(root, rest);
+    if let ["cards", rest @ ..] = words {
+        return cards(root, rest);
     }
     if let [name @ ("large" | "sleep"), rest @ ..] = words {
         return of_scripts(root, name, rest, || Ok(()));
@@ -175,11 +175,11 @@ pub(crate) fn bench(root: &Path, words: &[&str]) -> Result<(), Failure> {
 }
 
 /// Benchmarks rooms against Colyseus and plain `ws`.
-fn tables(root: &Path, words: &[&str]) -> Result<(), Failure> {
-    let line = |more: &str| format!("node bench/tables/main.js {more}{}", words.join(" "));
+fn cards(root: &Path, words: &[&str]) -> Result<(), Failure> {
+    let line = |more: &str| format!("node bench/cards/main.js {more}{}", words.join(" "));
     // Report invalid options before the long build.
     run(root, line("--check ").trim_end(), &[])?;
-    run(root, "npm install --no-package-lock --prefix bench/tables", &[])?;
+    run(root, "npm install --no-package-lock --prefix bench/cards", &[])?;
     run(root, BUILD_SERVERS, &[])?;
     run(root, line("").trim_end(), &[])
 }
@@ -195,7 +195,7 @@ fn of_scripts(
     // Report invalid options before the long build.
     run(root, line("--check ").trim_end(), &[])?;
     install()?;
-    run(root, "npm install --no-package-lock --prefix bench/tables", &[])?;
+    run(root, "npm install --no-package-lock --prefix bench/cards", &[])?;
     if !words.iter().any(|word| word.starts_with("--conflux")) {
         run(root, "cargo build --profile dist -p conflux-cli --bin conflux", &[])?;
     }

@@ -1,4 +1,4 @@
-//! The Rust server of `cargo xtask bench users` and `cargo xtask bench tables`. The variable `BENCH_CONTAINER` selects
+//! The Rust server of `cargo xtask bench users` and `cargo xtask bench cards`. The variable `BENCH_CONTAINER` selects
 //! the container. Each container has a counterpart in JavaScript under `bench/`.
 
 use std::array;
@@ -86,7 +86,7 @@ impl Container for Bank {
     }
 }
 
-/// The counterpart of both scripts in `bench/tables/containers/`. Each container compiles the whole program again, so
+/// The counterpart of both scripts in `bench/cards/containers/`. Each container compiles the whole program again, so
 /// one serves for both.
 struct Table;
 

@@ -10,12 +10,12 @@ use crate::steps::{Failure, execute, run, typed};
 
 /// The commands that run the instrumented program, `PROGRAM`. Code that none of them runs is optimized for size.
 const WORKLOADS: [&str; 6] = [
-    "node bench/tables/main.js --conflux PROGRAM --subjects script --only load --connections 1000:100 --rounds 2",
-    "node bench/tables/main.js --conflux PROGRAM --subjects script --only cost,webhooks --rooms 10000",
+    "node bench/cards/main.js --conflux PROGRAM --subjects script --only load --connections 1000:100 --rounds 2",
+    "node bench/cards/main.js --conflux PROGRAM --subjects script --only cost,webhooks --rooms 10000",
     "node bench/large/main.js --conflux PROGRAM --rounds 1 --scale 0.1",
     "PROGRAM bench --channel tcp --callers 1,256 --seconds 1",
     "PROGRAM sim crates/commands/templates/app.js --seeds 4",
-    "PROGRAM sim bench/tables/containers/table.js --seeds 4",
+    "PROGRAM sim bench/cards/containers/table.js --seeds 4",
 ];
 
 /// Returns whether `platform` gets profile-guided optimization. That needs a machine that runs it, and a measured gain.
@@ -29,7 +29,7 @@ pub(super) fn applies(platform: Platform) -> bool {
 /// would silently ignore their profile.
 pub(super) fn profile(root: &Path, mut cargo: Command, program: &Path) -> Result<PathBuf, Failure> {
     let (llvm, counts) = (toolchain::llvm(root)?, scratch(root, "counts")?);
-    run(root, "npm install --no-package-lock --ignore-scripts --prefix bench/tables", &[])?;
+    run(root, "npm install --no-package-lock --ignore-scripts --prefix bench/cards", &[])?;
     // Zig cannot link the profiler.
     execute(cargo.args(["--bin", "conflux"]).env("CARGO_ENCODED_RUSTFLAGS", "-Cprofile-generate\x1f-Clinker=cc"))?;
     for workload in WORKLOADS {

@@ -269,7 +269,7 @@ const TABLE_AND_BANK = `
 const benchmark = (contents, keys, steps, container = 'table') => ({
   titles: IN.rust,
   program: ['env', `BENCH_CONTAINER=${container}`, BENCH_SERVER],
-  source: buildSync({ stdin: { contents, resolveDir: path.join(ROOT, 'bench/tables/containers') }, bundle: true, format: 'esm', write: false }).outputFiles[0].text,
+  source: buildSync({ stdin: { contents, resolveDir: path.join(ROOT, 'bench/cards/containers') }, bundle: true, format: 'esm', write: false }).outputFiles[0].text,
   common: ({ outcome: { code, message, action }, state, ...rest }, { view }) => ({
     ...rest,
     outcome: { code, message, action: view && action },

@@ -1,4 +1,4 @@
-/** Measures card tables on conflux, Colyseus and plain `ws`, in turns. `cargo xtask bench tables` builds the servers and runs this. */
+/** Measures card tables on conflux, Colyseus and plain `ws`, in turns. `cargo xtask bench cards` builds the servers and runs this. */
 import { fork } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync, writeFileSync } from 'node:fs'
@@ -7,7 +7,7 @@ import { report, sections, shown } from './report.js'
 
 /** @param {string} message @returns {never} */
 function refuse(message) {
-  console.error(`bench tables: ${message}`)
+  console.error(`bench cards: ${message}`)
   process.exit(2)
 }
 
@@ -34,7 +34,7 @@ if (isHelp) console.log(HELP)
 if (isHelp || isCheck) process.exit()
 for (const { subject, conflux, server } of jobs) {
   const program = { rust: server, script: conflux, single: server }[subject]
-  if (program && !existsSync(program)) refuse(`${program} does not exist; \`cargo xtask bench tables\` builds it`)
+  if (program && !existsSync(program)) refuse(`${program} does not exist; \`cargo xtask bench cards\` builds it`)
 }
 
 for (const note of skipped) console.log(note)
@@ -48,5 +48,5 @@ for (const [nth, job] of jobs.entries()) {
   results.push(result)
 }
 console.log(sections(results))
-if (isFull) writeFileSync(new URL('../TABLES.md', import.meta.url), report(results))
+if (isFull) writeFileSync(new URL('../CARDS.md', import.meta.url), report(results))
 if (results.some(({ error }) => error)) process.exitCode = 1

@@ -1,4 +1,4 @@
-/** Formats the results as bench/TABLES.md. */
+/** Formats the results as bench/CARDS.md. */
 import { availableParallelism, cpus, release } from 'node:os'
 
 /** @typedef {{ job: import('./options.js').Job, figures?: Record<string, number>, error?: string }} Result */
@@ -75,10 +75,10 @@ Each table has four players, each on a connection of their own. A move replaces 
 player moves on seeing it; the latency is the time from sending a move until then. One Node process generates all load, so it can limit the moves a
 second: compare the server CPU, too.
 
-- **plain \`ws\`**: [one process](tables/servers/ws.js), in memory.
-- **Colyseus** 0.16: [one process](tables/servers/colyseus.js), in memory, with a patch after each move and a \`StateView\` for each hand. Players use \`colyseus.js\`.
+- **plain \`ws\`**: [one process](cards/servers/ws.js), in memory.
+- **Colyseus** 0.16: [one process](cards/servers/colyseus.js), in memory, with a patch after each move and a \`StateView\` for each hand. Players use \`colyseus.js\`.
 - **conflux**: three processes; a quorum syncs each move before a player sees it. The container is [in Rust](../crates/cli/examples/bench_server.rs) or
-  [a script](tables/containers/table.js). Players are guests who use \`users.js\`, spread evenly over the nodes. Each has a loopback address of its own, and
+  [a script](cards/containers/table.js). Players are guests who use \`users.js\`, spread evenly over the nodes. Each has a loopback address of its own, and
   the limits on messages a second are raised. CPU and memory are the sums of the three nodes. Both programs use mimalloc.
 - **one node in memory**: the Rust container and the same players, without replication or a disk. It shows what those two cost.
 
@@ -143,7 +143,7 @@ A cluster with 100 rooms and a full one take turns, so that changes in the machi
 /** @param {Result[]} results */
 export const report = (results) => `# Card tables
 
-\`cargo xtask bench tables\` writes this page. All subjects run in turns on one machine, which servers and players share. Figures are medians over the
+\`cargo xtask bench cards\` writes this page. All subjects run in turns on one machine, which servers and players share. Figures are medians over the
 rounds, with their range in parentheses. A ratio is taken within each round.
 
 The machine: ${availableParallelism()} cores (${cpus()[0].model}), Linux ${release()}, Node ${process.versions.node}.

@@ -8,7 +8,7 @@ import { basename, join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 
 /** The servers' working directory. */
-export const directory = mkdtempSync(join(tmpdir(), 'tables-'))
+export const directory = mkdtempSync(join(tmpdir(), 'cards-'))
 
 /** The running servers, by process id. @type {Map<number, import('node:child_process').ChildProcess>} */
 const servers = new Map()

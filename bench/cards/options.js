@@ -24,7 +24,7 @@ const SUBJECTS = ['ws', 'colyseus', 'rust', 'script', 'single']
 /** One node admits only 3/8 of its open file limit as sockets. */
 const SINGLE_CONNECTIONS_MAX = 5000
 
-export const HELP = `Usage: node bench/tables/main.js [OPTIONS]
+export const HELP = `Usage: node bench/cards/main.js [OPTIONS]
 
   --only SECTION,...    any of ${SECTIONS.join(', ')}
   --subjects NAME,...   any of ${SUBJECTS.join(', ')}; single runs with at most ${SINGLE_CONNECTIONS_MAX} connections
@@ -36,7 +36,7 @@ export const HELP = `Usage: node bench/tables/main.js [OPTIONS]
   --server FILE         the program with the Rust container (default: target/dist/examples/bench_server)
   --check               check the options, and measure nothing
 
-A run without --only, --subjects, --connections and --rooms writes bench/TABLES.md.`
+A run without --only, --subjects, --connections and --rooms writes bench/CARDS.md.`
 
 /** @param {string} option @param {string} text @param {number} least @param {number} greatest */
 function integer(option, text, least, greatest) {
