@@ -35,7 +35,7 @@ struct State {
     timer: Option<(Duration, String, Vec<String>)>,
 }
 
-/// The view `members` waits here twice if the last word is "slow".
+/// The view `members` waits here twice on one state.
 static GATE: Barrier = Barrier::new(2);
 
 struct List;
@@ -89,9 +89,9 @@ impl Container for List {
                     if is_member(viewer) { Ok(state.words.clone()) } else { Err(Reject::new("not a member")) }
                 },
             )
-            .view("members", |_, viewer, (): ()| {
-                let words = viewer.read::<State>("list/members").words.clone();
-                if words.last().is_some_and(|word| word == "slow") {
+            .view("members", |state: &State, viewer, (): ()| {
+                let words = [&state.words[..], &viewer.read::<State>("list/members").words].concat();
+                if words == ["old", "slow", "old"] {
                     tokio::task::block_in_place(|| [GATE.wait(), GATE.wait()]);
                 }
                 Ok(words)
@@ -352,7 +352,7 @@ mod planted {
         let mut updates = pin!(join_all(open.iter_mut().map(|page| page.next())));
         assert!(unconstrained(updates.as_mut()).now_or_never().is_none());
         // The view runs on the state with "slow", and returns once "new" has been committed.
-        perform(&node, None, "members", share("slow", &[])).await.unwrap();
+        perform(&node, None, "a", share("slow", &[])).await.unwrap();
         GATE.wait();
         perform(&node, None, "members", share("new", &[])).await.unwrap();
         GATE.wait();
