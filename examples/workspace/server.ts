@@ -1,5 +1,6 @@
 // The impure part of the application. Each node runs it in Node, with `--server server.ts`.
 
+import { directoryStore, s3Store } from 'conflux/files'
 import type { Context, EffectContext, Effects, Routes } from 'conflux/server'
 import { Hono } from 'hono'
 import { HTTPException } from 'hono/http-exception'
@@ -9,12 +10,13 @@ import type * as app from './app.ts'
 import { IMAGE_BYTES_MAX, IMAGE_TYPES, PRO_PRICE, SERVER, TEXT_MAX, callerOf, workspaceRoom } from './rules.ts'
 import { authOf } from './server/auth.ts'
 import { env } from './server/env.ts'
-import { openStore } from './server/files.ts'
 import { sendMail } from './server/mail.ts'
 import { publicPage } from './server/public-page.ts'
 
 const site = env('SITE')
-const store = openStore()
+const store = process.env.FILES_DIRECTORY
+  ? directoryStore(process.env.FILES_DIRECTORY)
+  : s3Store(env('S3_BUCKET_URL'), { accessKeyId: env('S3_KEY_ID'), secretAccessKey: env('S3_SECRET'), region: env('S3_REGION', 'us-east-1') })
 // conflux retries effects, so the SDK does not. It also reads OPENAI_BASE_URL.
 const openai = new OpenAI({ apiKey: env('OPENAI_API_KEY'), maxRetries: 0 })
 const stripeApi = new URL(env('STRIPE_URL', 'https://api.stripe.com'))

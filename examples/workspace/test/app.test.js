@@ -42,6 +42,7 @@ const payment = (cluster, object) => {
   return cluster.fetch('/api/stripe', { method: 'POST', body, headers: { 'stripe-signature': signature } })
 }
 
+const storedFiles = () => readdirSync(files, { recursive: true }).filter((name) => name !== '.partial')
 const upload = (user, type = 'image/png') => user.fetch('/api/files/acme', { method: 'POST', body: 'pixels', headers: { 'content-type': type, 'content-length': '6' } })
 
 test('a stranger sees nothing and can do nothing', async (t) => {
@@ -202,18 +203,18 @@ test('an image is removed if it is not sent, or with its account', async (t) => 
   const [sent] = await Promise.all([ben, ben].map(async (user) => (await (await upload(user)).json()).id))
   await assert.rejects(anna.perform('post', ['#general', '', sent]), /Upload the image again/)
   await ben.perform('post', ['#general', '', sent])
-  assert.equal(readdirSync(files).length, 2)
+  assert.equal(storedFiles().length, 2)
   t.mock.method(console, 'error', () => {})
   const body = new ReadableStream({ pull: (controller) => new Promise(setImmediate).then(() => controller.error(new Error('the client has left'))) })
   await assert.rejects(ben.fetch('/api/files/acme', { method: 'POST', body, duplex: 'half', headers: { 'content-type': 'image/png', 'content-length': '5000' } }))
   assert.equal((await cluster.room('workspace/acme').state()).fileBytes, 12)
   await cluster.advance(DAY)
-  assert.deepEqual(readdirSync(files), [sent])
+  assert.deepEqual(storedFiles(), [sent])
   assert.equal(await (await anna.fetch(`/api/files/acme/${sent}`)).text(), 'pixels')
   assert.equal((await eve.fetch(`/api/files/acme/${sent}`)).status, 403)
   await close('ben')
   await cluster.advance(1000)
-  assert.deepEqual(readdirSync(files), [])
+  assert.deepEqual(storedFiles(), [])
 })
 
 test('better-auth keeps unique names and sessions in a room, and deletes all of an account', async (t) => {

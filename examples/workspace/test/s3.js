@@ -7,10 +7,10 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { test } from 'node:test'
+import { s3Store } from 'conflux/files'
 import { connect } from 'conflux/users'
 import { WebSocket } from 'ws'
 import { startStandIns } from '../dev/stand-ins.ts'
-import { s3Store } from '../server/files.ts'
 import { createCluster, freePort, run, until } from './cluster.js'
 
 const KEYS = { accessKeyId: 'workspace', secretAccessKey: 'only for tests', region: 'us-east-1' }
