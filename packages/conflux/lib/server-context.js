@@ -69,12 +69,21 @@ class Operator {
     }
   }
 
+  /** Yields the names of the rooms in order, and asks for them page by page. @param {string} prefix @returns {AsyncGenerator<string>} */
+  async * #rooms(prefix) {
+    for (let page = { rooms: [''], more: true }; page.more;) {
+      page = await this.run({ verb: 'rooms', name: prefix, args: page.rooms.slice(-1) })
+      yield * page.rooms
+    }
+  }
+
   /** @param {string | undefined} room @returns {object} */
   #operatorIn(room) {
     return Object.freeze({
       room: (/** @type {string} */ name) => this.#operatorIn(checkedRoom(name)),
       as: (/** @type {string} */ caller, claims = {}) => this.userIn(userOf(caller, claims), room),
       perform: this.#performer(undefined, room),
+      rooms: (prefix = '') => this.#rooms(typeof prefix === 'string' ? prefix : wrong('rooms', `takes the start of their names, such as 'project/', not ${typeof prefix}`)),
       state: () => this.run({ verb: 'state', room }),
       publish: async (/** @type {string} */ name, /** @type {unknown} */ value, /** @type {{ ttl?: number }} */ options = {}) => {
         checkNames('publish', options, ['ttl'])

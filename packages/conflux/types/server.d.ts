@@ -44,6 +44,8 @@ export interface AsOperator<App = any, In extends string = string> {
   /** Acts as any user. */
   as: (caller: string, claims?: Record<string, unknown>) => AsUser<App, In>
   perform: Perform<Operated<KindOf<App, In>>>
+  /** Yields the names of all rooms that start with `prefix`, in order. It includes sleeping rooms, and loads none. */
+  rooms: <Prefix extends string = ''>(prefix?: Prefix) => AsyncGenerator<`${Prefix}${string}`, void>
   /** Resolves with the whole state of the room. It includes every call that has ended, at any node. */
   state: () => Promise<StateOf<KindOf<App, In>>>
   /** Sends a signal with the caller `null`, for `ttl` milliseconds (10,000 by default, at most 60,000). `null` withdraws it. */

@@ -1,4 +1,4 @@
-//! The operations that server functions ask of their node: calls, queries, states and signals.
+//! The operations that server functions ask of their node: calls, queries, states, lists of rooms and signals.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -19,6 +19,9 @@ use futures_util::FutureExt;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use tokio::time::Instant;
+
+/// The number of names that one operation lists.
+const ROOMS_PER_PAGE: usize = 1000;
 
 /// An operation, as `server-context.js` writes it.
 #[derive(Deserialize)]
@@ -48,6 +51,8 @@ enum Verb {
     Signal,
     Audience,
     State,
+    /// Lists the rooms with the prefix `name` that follow the name in `args`.
+    Rooms,
     Publish,
     /// Moves the clock of a test.
     Advance,
@@ -218,7 +223,9 @@ impl Operations {
             user.map(|user| Caller::new(&user.caller)?.with_claims(&user.claims)).transpose().map_err(invalid)?;
         let scoped = match &room {
             Some(room) => node.in_room(room).ok_or_else(|| invalid(HAS_NO_ROOMS))?,
-            None if users.has_rooms() && !matches!(verb, Verb::Advance) => return Err(invalid(NEEDS_ROOM)),
+            None if users.has_rooms() && !matches!(verb, Verb::Advance | Verb::Rooms) => {
+                return Err(invalid(NEEDS_ROOM));
+            }
             None => node.clone(),
         };
         match verb {
@@ -257,6 +264,16 @@ impl Operations {
                 let mut json = Vec::new();
                 node.writable_state(false).1.write(&mut json);
                 value(&String::from_utf8_lossy(&json))
+            })),
+            Verb::Rooms => Ok(read(scoped, move |node| {
+                match node.list_rooms(&name, args.first().and_then(Value::as_str).unwrap_or_default(), ROOMS_PER_PAGE) {
+                    Ok(Some(page)) => {
+                        let rooms = Vec::from_iter(page.rooms.iter().map(|room| &**room));
+                        value(&json!({"rooms": rooms, "more": page.more}).to_string())
+                    }
+                    Ok(None) => invalid(HAS_NO_ROOMS),
+                    Err(error) => failure("unavailable", &error.to_string()),
+                }
             })),
             Verb::Advance => {
                 let advance = self.advance.get().ok_or_else(|| invalid("this node has the real clock"))?;
