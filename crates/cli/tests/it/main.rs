@@ -12,6 +12,7 @@ mod edits;
 #[cfg(target_os = "linux")]
 mod ending;
 mod history;
+mod import;
 mod input;
 mod leaks;
 mod node;

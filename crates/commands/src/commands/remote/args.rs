@@ -6,6 +6,7 @@ use clap::{Args, Subcommand};
 use conflux_core::RoomName;
 
 use super::history::DiffOptions;
+use super::import::ImportOptions;
 use super::log::LogOptions;
 use super::perform::Call;
 use crate::args::values::{index, path};
@@ -37,6 +38,18 @@ status is that of a real call with the same outcome.
 {AT_HELP}
 {STATUS_HELP}"))]
     Perform(Call),
+    /// Perform the lines of a file, in order within each room, and resume after an interruption
+    #[command(after_help = format!("\
+Examples:
+  conflux import calls.jsonl          lines of {{\"room\": ..., \"method\": ..., \"args\": [...]}}
+  conflux import issues.csv --method add --room 'project/{{key}}'
+
+Checks all lines before the first call. The calls are an operator's. A line {{\"barrier\": true}} waits for all earlier ones.
+Prints each call that was rejected, has failed or has an unknown outcome as a line of JSON, and continues.
+Run the same command again to resume: no line is performed twice.
+{AT_HELP}
+{STATUS_HELP}"))]
+    Import(ImportOptions),
     /// Show the committed state and its index
     #[command(after_help = format!("\
 Examples:

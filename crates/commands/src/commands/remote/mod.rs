@@ -3,6 +3,7 @@
 mod args;
 mod exit_status;
 mod history;
+mod import;
 mod log;
 mod member;
 mod perform;
@@ -57,6 +58,7 @@ pub(crate) fn run(name: &str, command: RemoteCommand) -> Result<Exit, Refusal> {
 fn ask(name: &str, command: RemoteCommand) -> Result<Exit, End> {
     match command {
         RemoteCommand::Perform(call) => call.perform(name),
+        RemoteCommand::Import(options) => options.run(name),
         RemoteCommand::Outcome { request_id, at } => print_outcome(at.client()?.outcome(&request_id)),
         RemoteCommand::State { index: Some(index), room, at, .. } => {
             history::show_state_at(&at.client_in(room.as_ref())?, Index(index))

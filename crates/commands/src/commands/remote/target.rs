@@ -61,9 +61,14 @@ impl At {
             },
         };
         let client = Client::new(addresses).map_err(Refusal::new)?;
-        let Some(path) = &self.token_file else { return Ok(client) };
+        Ok(self.token()?.iter().fold(client, |client, token| client.token(token)))
+    }
+
+    /// Returns the strongest token of `--token-file`.
+    pub(crate) fn token(&self) -> Result<Option<String>, Refusal> {
+        let Some(path) = &self.token_file else { return Ok(None) };
         let tokens =
             Tokens::load_for_client(path).map_err(|error| Refusal::naming(path, &error).of_option("--token-file"))?;
-        Ok(client.token(tokens.strongest()))
+        Ok(Some(tokens.strongest().to_owned()))
     }
 }

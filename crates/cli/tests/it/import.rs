@@ -1,0 +1,158 @@
+//! Tests of `conflux import`.
+
+use std::process::Stdio;
+
+use conflux_http::client::Client;
+use serde_json::{Value, json};
+
+use crate::common::{Node, Running, TestDir, conflux, free, program, within};
+
+/// Each room lists its numbers, and rejects multiples of 100.
+const LISTS: &str = "
+export const rooms = { list: {
+  initialState: { numbers: [] },
+  methods: {},
+  internal: {
+    add: ({ reject }, number) => (number % 100 === 0 ? reject('too round') : { number }),
+    count: ({ read }, room) => ({ number: read(room).numbers.length }),
+  },
+  reduce(state, { number }) { state.numbers.push(number) },
+} }";
+
+const CALLS: u64 = 3000;
+
+/// Gives half of the numbers to one room, so that an import takes many rounds.
+fn room_of(number: u64) -> String {
+    format!("list/{}", if number.is_multiple_of(2) { 0 } else { number % 12 })
+}
+
+fn lines() -> String {
+    (1..=CALLS)
+        .map(|number| format!("{}\n", json!({"room": room_of(number), "method": "add", "args": [number]})))
+        .collect()
+}
+
+fn numbers(client: &Client, room: &str) -> Vec<u64> {
+    let state = within(|| client.in_room(&room.parse().unwrap()).state(true)).state;
+    state["numbers"].as_array().unwrap().iter().map(|number| number.as_u64().unwrap()).collect()
+}
+
+/// Checks that the rooms have their numbers once and in order.
+fn assert_imported(client: &Client) {
+    for room in (1..=12).map(room_of) {
+        let expected = (1..=CALLS).filter(|number| room_of(*number) == room && !number.is_multiple_of(100));
+        assert_eq!(numbers(client, &room), Vec::from_iter(expected), "{room}");
+    }
+}
+
+fn lines_with(reports: &[Value], outcome: &str) -> Vec<u64> {
+    let reports = reports.iter().filter(|report| report["outcome"] == outcome);
+    reports.map(|report| report["line"].as_u64().unwrap()).collect()
+}
+
+/// Starts an import, and returns once it has recorded three more steps.
+fn under_way(arguments: &[&str], progress: &str) -> Running {
+    let steps = || std::fs::read_to_string(progress).unwrap_or_default().lines().count();
+    let before = steps();
+    let running = Running::start(program(arguments).stdout(Stdio::null()).stderr(Stdio::null()));
+    within(|| if steps() > before + 3 { Ok(()) } else { Err("the import has not begun") });
+    running
+}
+
+#[test]
+fn an_import_survives_signals_and_the_loss_of_its_leader() {
+    let (place, [a, b, c]) = (TestDir::new("import-faults"), free());
+    let (app, file, peers) =
+        (place.write("app.js", LISTS), place.write("calls", lines()), format!("a={a},b={b},c={c}"));
+    let start = |id| Node::run(&app, &["--id", id, "--peers", &peers, "--data", &place.path(id), "--rooms-awake", "4"]);
+    let mut nodes = Vec::from(["a", "b", "c"].map(|id| (id, start(id))));
+    let at = Vec::from_iter(nodes.iter().map(|(_, node)| node.at.clone()));
+    let (client, at, progress) = (Client::new(&at).unwrap(), at.join(","), format!("{file}.progress"));
+    let import = ["import", &file, "--at", &at];
+    within(|| client.state(true));
+
+    for signal in ["-KILL", "-INT", "-KILL"] {
+        let mut running = under_way(&import, &progress);
+        running.signal(signal);
+        running.end();
+    }
+    // A step that was being written.
+    std::fs::write(&progress, std::fs::read_to_string(&progress).unwrap() + r#"{"rounds":99"#).unwrap();
+    let mut running = under_way(&import, &progress);
+    let leader = within(|| client.status().map_err(|error| error.to_string())?.leader.ok_or("no leader".to_owned()));
+    nodes.retain(|(id, _)| *id != leader);
+    assert_eq!(running.end(), Some(3));
+
+    let again = conflux(&import, "").ended_with(3).says(&["2970 of 3000 calls done, 30 rejected", "has finished 3000"]);
+    assert_eq!(lines_with(&again.answers(), "rejected"), Vec::from_iter((100..=CALLS).step_by(100)));
+    assert_imported(&client);
+}
+
+#[test]
+fn a_late_resume_reports_the_open_lines_and_repeats_none() {
+    let place = TestDir::new("import-late");
+    let node = Node::start(&place.write("app.js", LISTS), &["--request-id-time", "3s", "--deadline", "1s"]);
+    let (client, file) = (Client::new([&node.at]).unwrap(), place.write("calls", lines()));
+    let (import, progress) = (["import", &file, "--at", &node.at], format!("{file}.progress"));
+    conflux(&import, "").ended_with(3);
+
+    // The process was killed after it had sent the last round.
+    let steps = std::fs::read_to_string(&progress).unwrap();
+    std::fs::write(&progress, &steps[..=steps.trim_end().rfind('\n').unwrap()]).unwrap();
+    let witness = ["perform", "add", "1", "--room", "list/other", "--request-id", "witness"];
+    node.ask(&witness).ended_with(0);
+    within(|| {
+        node.ask(&witness);
+        if numbers(&client, "list/other").len() > 1 { Ok(()) } else { Err("the ids are still remembered") }
+    });
+    let unknown = lines_with(&conflux(&import, "").ended_with(4).answers(), "unknown");
+    assert_eq!(unknown, Vec::from_iter((2978..=CALLS).step_by(2)));
+    assert_imported(&client);
+}
+
+#[test]
+fn a_barrier_orders_the_lines_of_different_rooms() {
+    let place = TestDir::new("import-barrier");
+    let node = Node::start(&place.write("app.js", LISTS), &[]);
+    let client = Client::new([&node.at]).unwrap();
+    for (room, between, option) in [("list/a", "{\"barrier\": true}", None), ("list/b", "", Some("--in-order"))] {
+        let add = format!("{}\n", json!({"room": room, "method": "add", "args": [1]})).repeat(50);
+        let input = format!("{add}{between}\n{}", json!({"room": "list/count", "method": "count", "args": [room]}));
+        let arguments = Vec::from_iter(["import", "-", "--at", &node.at].into_iter().chain(option));
+        conflux(&arguments, &input).ended_with(0).says(&["51 of 51 calls done"]);
+    }
+    assert_eq!(numbers(&client, "list/count"), [50, 50]);
+}
+
+#[test]
+fn a_mistake_is_refused_before_any_call() {
+    let place = TestDir::new("import-mistakes");
+    let (app, tokens) =
+        (place.write("app.js", LISTS), place.write("tokens", "read 0123456789abcdef\nperform fedcba9876543210"));
+    let node = Node::start(&app, &["--token-file", &tokens]);
+    let first = json!({"room": "list/a", "method": "add", "args": [1]});
+    let import =
+        |text: &str, at: &Node, tokens: &str| at.ask(&["import", &place.write("calls", text), "--token-file", tokens]);
+    for (second, cause) in [
+        (json!({"room": "list/a", "method": "ad"}), "\"ad\""),
+        (json!({"method": "add"}), "no `room`"),
+        (json!({"room": "list/a", "method": "add", "args": ["x".repeat(8 << 20)]}), "at most"),
+    ] {
+        import(&format!("{first}\n{second}"), &node, &tokens).ended_with(2).says(&[
+            "line 2",
+            cause,
+            "No call was made",
+        ]);
+    }
+    let reader = place.write("reader", "0123456789abcdef");
+    import(&first.to_string(), &node, &reader).ended_with(2).says(&["0 of 1 calls done"]);
+    import(&first.to_string(), &node, &tokens).ended_with(0);
+    import(&format!("{first}\n{first}"), &node, &tokens).ended_with(2).says(&["other lines", "delete it"]);
+    import(&first.to_string(), &Node::start(&app, &["--token-file", &tokens]), &tokens)
+        .ended_with(2)
+        .says(&["another cluster"]);
+    node.ask(&["import", &place.path("calls"), "--progress", &app, "--token-file", &tokens])
+        .ended_with(2)
+        .says(&["not a progress file"]);
+    assert_eq!(numbers(&Client::new([&node.at]).unwrap().token("0123456789abcdef"), "list/a"), [1]);
+}

@@ -1,0 +1,193 @@
+//! Splits lines of CSV into rows, as spreadsheets save them.
+//!
+//! The crate `csv` accepts every input. After a quote that is never closed, it would take the rest of the file for one value.
+
+use serde_json::{Map, Value};
+
+use crate::input::parser::LINE_BYTES_MAX;
+use crate::ui::text::shortened;
+
+const DELIMITERS: [char; 3] = [',', ';', '\t'];
+
+const HEADER_HINT: &str = "the first row must name the columns: remove titles, notes and totals";
+
+#[derive(Clone, Copy, Default, PartialEq)]
+enum Position {
+    #[default]
+    BeforeValue,
+    Plain,
+    Quoted,
+    AfterQuote,
+}
+
+/// The state of a table that is read line by line.
+#[derive(Default)]
+pub(super) struct Csv {
+    /// `None` until a line names it, or the header contains one.
+    delimiter: Option<char>,
+    columns: Option<Vec<String>>,
+    position: Position,
+    cells: Vec<String>,
+    cell: String,
+    row_bytes: usize,
+}
+
+impl Csv {
+    /// Returns whether the last line has ended within quotes.
+    pub(super) fn is_within_row(&self) -> bool {
+        self.position == Position::Quoted
+    }
+
+    /// Reads a line with its line ending. Returns the values by their columns if it completes a row that is not empty.
+    pub(super) fn read(&mut self, line: &str) -> Result<Option<Map<String, Value>>, String> {
+        let text = line.trim_end_matches(['\r', '\n']);
+        let is_first = self.columns.is_none() && !self.is_within_row();
+        if let Some(named) = text.strip_prefix("sep=").and_then(|rest| rest.parse().ok()).filter(|_| is_first) {
+            self.delimiter = Some(named);
+            return Ok(None);
+        }
+        self.row_bytes += line.len();
+        if self.row_bytes > LINE_BYTES_MAX {
+            return Err(format!("the row is longer than {LINE_BYTES_MAX} bytes; look for a quote that is not closed"));
+        }
+        if is_first && self.delimiter.is_none() {
+            let unquoted = String::from_iter(text.split('"').step_by(2));
+            let counts = DELIMITERS.map(|delimiter| (unquoted.matches(delimiter).count(), delimiter));
+            self.delimiter = counts.into_iter().max().filter(|(count, _)| *count > 0).map(|(_, delimiter)| delimiter);
+        }
+        text.chars().try_for_each(|character| self.push(character))?;
+        if self.is_within_row() {
+            self.cell.push('\n');
+            return Ok(None);
+        }
+        self.end_cell();
+        self.row_bytes = 0;
+        let cells = std::mem::take(&mut self.cells);
+        if cells.iter().all(|cell| cell.trim().is_empty()) { Ok(None) } else { self.row(cells) }
+    }
+
+    fn end_cell(&mut self) {
+        self.cells.push(std::mem::take(&mut self.cell));
+        self.position = Position::BeforeValue;
+    }
+
+    fn push(&mut self, character: char) -> Result<(), String> {
+        use Position::{AfterQuote, BeforeValue, Plain, Quoted};
+        match (self.position, character) {
+            (Quoted, '"') => self.position = AfterQuote,
+            (Quoted, _) => self.cell.push(character),
+            (AfterQuote, '"') => {
+                self.cell.push('"');
+                self.position = Quoted;
+            }
+            _ if Some(character) == self.delimiter => self.end_cell(),
+            (_, '\r') => return Err("its lines end with a carriage return alone; save the file as CSV UTF-8".into()),
+            _ if self.delimiter.is_none() && DELIMITERS.contains(&character) => {
+                return Err(format!("the row has several values, but the first row has one; {HEADER_HINT}"));
+            }
+            (AfterQuote, ' ') => {}
+            (AfterQuote, _) => {
+                let column = self.cells.len() + 1;
+                return Err(format!(
+                    "text follows the closing quote in column {column}; write a quote within quotes as \"\""
+                ));
+            }
+            (BeforeValue, '"') => {
+                self.cell.clear();
+                self.position = Quoted;
+            }
+            (BeforeValue, ' ') => self.cell.push(' '),
+            (BeforeValue | Plain, _) => {
+                self.cell.push(character);
+                self.position = Plain;
+            }
+        }
+        Ok(())
+    }
+
+    fn row(&mut self, cells: Vec<String>) -> Result<Option<Map<String, Value>>, String> {
+        let Some(columns) = &self.columns else {
+            let names = Vec::from_iter(cells.iter().map(|name| name.trim().to_owned()));
+            let mut sorted = Vec::from_iter(names.iter().filter(|name| !name.is_empty()));
+            sorted.sort();
+            if let Some(pair) = sorted.windows(2).find(|pair| pair[0] == pair[1]) {
+                return Err(format!("two columns have the name {:?}; rename one", shortened(pair[0], 60)));
+            }
+            self.columns = Some(names);
+            return Ok(None);
+        };
+        if columns.len() > 1 && cells.iter().map(|cell| cell.trim()).eq(columns) {
+            return Err("the row repeats the names of the columns; remove it".into());
+        }
+        let is_named = |nth: usize| columns.get(nth).is_some_and(|name| !name.is_empty());
+        if let Some(nth) = (0..cells.len()).find(|nth| !is_named(*nth) && !cells[*nth].trim().is_empty()) {
+            return Err(format!(
+                "column {} has a value but no name; quote a value that contains the delimiter, and {HEADER_HINT}",
+                nth + 1
+            ));
+        }
+        if let Some(name) = columns.iter().skip(cells.len()).find(|name| !name.is_empty()) {
+            return Err(format!("the row ends before the column {:?}; {HEADER_HINT}", shortened(name, 60)));
+        }
+        let named = columns.iter().zip(cells).filter(|(name, _)| !name.is_empty());
+        Ok(Some(named.map(|(name, cell)| (name.clone(), cell.into())).collect()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+    use serde_json::json;
+
+    use super::*;
+
+    fn rows(text: &str) -> Result<Value, String> {
+        let mut csv = Csv::default();
+        let rows = text.split_inclusive('\n').filter_map(|line| csv.read(line).transpose());
+        Ok(rows.collect::<Result<Vec<_>, _>>()?.into())
+    }
+
+    #[test]
+    fn the_forms_of_spreadsheets_give_the_same_rows() {
+        for text in [
+            "id,title\n1,\"a, \"\"b\"\"\nc\"\n2,5\" disk",
+            "sep=|\r\nid|title\r\n1|\"a, \"\"b\"\"\r\nc\"\r\n2|5\" disk\r\n",
+            "\n;;\n id ;\"title\";\n1; \"a, \"\"b\"\"\nc\" ;\n;;\n2;5\" disk\n\n",
+            "\tid\ttitle\n\t1\t\"a, \"\"b\"\"\nc\"\n\t2\t5\" disk\t\n",
+        ] {
+            let expected = json!([{"id": "1", "title": "a, \"b\"\nc"}, {"id": "2", "title": "5\" disk"}]);
+            assert_eq!(rows(text), Ok(expected), "{text:?}");
+        }
+    }
+
+    #[test]
+    fn an_ambiguous_table_is_refused_with_its_cause() {
+        for (text, cause) in [
+            ("Issues\nid;title\n", "the first row has one"),
+            ("Issues,\nid,title\n", "column 2 has a value but no name"),
+            ("id,title\n1,a, b\n", "column 3 has a value but no name"),
+            ("id,title\nTotal\n", "ends before the column \"title\""),
+            ("id,title\n1,a\nid,title\n", "repeats the names"),
+            ("id,id\n", "two columns"),
+            ("id,title\n1,\"a\n2,\"b\"\n", "follows the closing quote in column 2"),
+            ("id,title\r1,a\r", "carriage return"),
+        ] {
+            assert!(rows(text).is_err_and(|error| error.contains(cause)), "{text:?}: {:?}", rows(text));
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn quoted_values_round_trip(table in vec(("x[,;\t\" \né]{0,6}", "[,;\t\" \né]{0,6}"), 0..6), nth in 0..3_usize) {
+            let row = |a: &str, b: &str| format!("\"{}\"{}\"{}\"\r\n", a.replace('"', "\"\""), DELIMITERS[nth], b.replace('"', "\"\""));
+            let text = row("a", "b") + &String::from_iter(table.iter().map(|(a, b)| row(a, b)));
+            prop_assert_eq!(rows(&text), Ok(Value::from_iter(table.iter().map(|(a, b)| json!({"a": a, "b": b})))));
+        }
+
+        #[test]
+        fn arbitrary_text_causes_no_panic(text in "(sep=|[,;\t\" \r\nabé]){0,40}") {
+            drop(rows(&text));
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! The progress file. It has a line of JSON for the import, and then one for each step.
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, ErrorKind, Seek, Write};
+use std::path::{Path, PathBuf};
+
+use conflux::platform::{create_private_file, sync_directory};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::ui::exit::Refusal;
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Identity {
+    /// The random text from which the cluster derives the request ids.
+    pub(super) import: String,
+    /// The digest of the plan.
+    pub(super) calls: String,
+    pub(super) cluster: String,
+}
+
+/// How far an import is. A step is on the disk before the calls of its round are sent.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct Step {
+    /// The number of rounds whose calls all have an outcome.
+    pub(super) rounds: u64,
+    /// The cluster's time before the next round was first sent, if it may have been sent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) since: Option<String>,
+    /// The lines of that round that have an outcome.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) answered: BTreeSet<u64>,
+    /// The reports of the calls that were not done, since the previous step.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) reports: Vec<Value>,
+}
+
+pub(super) struct Journal {
+    path: PathBuf,
+    file: File,
+}
+
+impl Journal {
+    /// Opens or creates the file, and passes its steps to `replay`. `identity` gets the stored id of the import.
+    pub(super) fn open(
+        path: &Path,
+        identity: &mut Identity,
+        replay: impl FnMut(Step) -> Result<(), Refusal>,
+    ) -> Result<Journal, Refusal> {
+        let failed =
+            |error| Refusal::new(format!("{}; choose another file with --progress", Refusal::of_file(path, &error)));
+        let created = create_private_file(path).map(drop);
+        created
+            .or_else(|error| if error.kind() == ErrorKind::AlreadyExists { Ok(()) } else { Err(error) })
+            .map_err(failed)?;
+        let file = File::options().read(true).write(true).open(path).map_err(failed)?;
+        if let Err(std::fs::TryLockError::WouldBlock) = file.try_lock() {
+            return Err(Refusal::naming(path, &"another process is running this import"));
+        }
+        let mut journal = Journal { path: path.to_owned(), file };
+        if journal.file.metadata().map_err(failed)?.len() > 0 {
+            journal.read(identity, replay)?;
+        } else {
+            journal.append(identity)?;
+            let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+            sync_directory(directory.unwrap_or(Path::new("."))).map_err(failed)?;
+        }
+        Ok(journal)
+    }
+
+    fn read(
+        &mut self,
+        identity: &mut Identity,
+        mut replay: impl FnMut(Step) -> Result<(), Refusal>,
+    ) -> Result<(), Refusal> {
+        let failed = |error| Refusal::of_file(&self.path, &error);
+        let refused = |why| {
+            Refusal::naming(&self.path, &format!("{why}. To import all lines, also those that are done, delete it"))
+        };
+        let (mut reader, mut line) = (BufReader::new(&self.file), Vec::new());
+        let mut length = reader.read_until(b'\n', &mut line).map_err(failed)? as u64;
+        let Ok(stored) = conflux::plain_json::from_slice::<Identity>(&line) else {
+            return Err(Refusal::naming(&self.path, &"it is not a progress file; choose another one with --progress"));
+        };
+        if stored.calls != identity.calls {
+            return Err(refused("it has the progress of other lines or options"));
+        }
+        if stored.cluster != identity.cluster {
+            return Err(refused("it has the progress in another cluster, or from before a restore"));
+        }
+        identity.import = stored.import;
+        line.clear();
+        // The calls of a step that was not written completely have not been sent.
+        while reader.read_until(b'\n', &mut line).map_err(failed)? > 0 && line.ends_with(b"\n") {
+            replay(conflux::plain_json::from_slice(&line).map_err(|_| refused("it is damaged"))?)?;
+            length += std::mem::take(&mut line).len() as u64;
+        }
+        self.file.set_len(length).and_then(|()| self.file.seek(io::SeekFrom::End(0))).map(drop).map_err(failed)
+    }
+
+    pub(super) fn append(&mut self, record: &impl Serialize) -> Result<(), Refusal> {
+        let line = serde_json::to_string(record).expect("a record is plain JSON") + "\n";
+        let written = self.file.write_all(line.as_bytes()).and_then(|()| self.file.sync_data());
+        written.map_err(|error| Refusal::of_file(&self.path, &error))
+    }
+}

@@ -1,0 +1,327 @@
+//! `conflux import`: performs the lines of a file, and continues where an earlier run has stopped.
+//!
+//! The calls are sent in rounds. A resumed import repeats the last round under the same request ids.
+
+mod csv;
+mod journal;
+mod lane;
+mod plan;
+mod source;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io::{self, BufRead, BufReader};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant, SystemTime};
+
+use clap::Args;
+use conflux::CallError;
+use conflux_http::client::{Client, random_request_id};
+use futures_util::future::join_all;
+use serde_json::{Value, json};
+
+use self::journal::{Identity, Journal, Step};
+use self::lane::{Lane, Nodes};
+use self::plan::{LANES, Plan, Spool};
+use self::source::{Call, Template, read_calls};
+use crate::args::values::{duration, path};
+use crate::commands::remote::exit_status::{End, finish, print_line};
+use crate::commands::remote::target::At;
+use crate::input::reader::stdin_bytes;
+use crate::process::interrupt::Interrupt;
+use crate::ui::exit::{Exit, Refusal};
+use crate::ui::output::tell;
+use crate::ui::progress::Progress;
+
+/// A call whose time is older than the cluster's memory of request ids is not performed, so the time is read this often.
+const TIME_LIFE: Duration = Duration::from_secs(2);
+
+/// The bytes that a message may have beside its call.
+const ENVELOPE_BYTES: usize = 256;
+
+/// The arguments of `import`.
+#[derive(Debug, Args)]
+pub(crate) struct ImportOptions {
+    /// A file of JSON lines or CSV; - is standard input
+    #[arg(value_name = "FILE", value_parser = path())]
+    file: PathBuf,
+    #[command(flatten)]
+    template: Template,
+    /// Keep the order of all lines, and not only within each room
+    #[arg(long)]
+    in_order: bool,
+    /// The file that records the progress [default: FILE.progress; none for a pipe]
+    #[arg(long, value_name = "FILE", value_parser = path())]
+    progress: Option<PathBuf>,
+    /// Stop after this long without an answer
+    #[arg(long, value_name = "TIME", default_value = "60s", allow_negative_numbers = true, value_parser = duration)]
+    timeout: Duration,
+    #[command(flatten)]
+    at: At,
+}
+
+fn of_spool(error: io::Error) -> Refusal {
+    Refusal::new(format!(
+        "cannot keep the calls in {}: {error}; set TMPDIR to another directory",
+        std::env::temp_dir().display()
+    ))
+}
+
+/// Returns the identity of the cluster's history, and its time.
+fn cluster_and_time(welcome: &Value) -> (String, String) {
+    let time = welcome["time"].as_str().unwrap_or_default();
+    (format!("{}/{}", time.split('-').next().unwrap_or_default(), welcome["generation"]), time.to_owned())
+}
+
+impl ImportOptions {
+    pub(super) fn run(self, name: &str) -> Result<Exit, End> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        runtime.map_err(|error| Refusal::new(format!("cannot start the runtime: {error}")))?.block_on(self.import(name))
+    }
+
+    async fn import(self, name: &str) -> Result<Exit, End> {
+        let (input, bytes) = self.open()?;
+        let client = self.at.client()?;
+        let methods = client.methods()?;
+        let addresses = client.addresses().map(str::to_owned).collect();
+        let nodes = Nodes { addresses, token: self.at.token()?, patience: self.timeout };
+        let mut clock = Lane::new(&nodes, random_request_id());
+        let welcome = clock.welcome().await?;
+        let plan = self.check((input, bytes), &client, &methods, &welcome)?;
+
+        let (cluster, _) = cluster_and_time(&welcome);
+        let mut identity = Identity { import: random_request_id(), calls: plan.digest.to_string(), cluster };
+        let own_path = || PathBuf::from(format!("{}.progress", self.file.display()));
+        let path = self.progress.clone().or_else(|| (!self.is_stdin() && bytes.is_some()).then(own_path));
+        let (mut step, mut outcomes) = (Step::default(), BTreeMap::new());
+        let replay = |stored: Step| {
+            step = stored;
+            report(&mut step, &mut outcomes)
+        };
+        let journal = path.as_deref().map(|path| Journal::open(path, &mut identity, replay)).transpose()?;
+        let lanes = (0..LANES).map(|nth| Lane::new(&nodes, format!("{}/{nth}", identity.import))).collect();
+        let (progress, begun) = (Progress::new(Some(plan.calls), "calls", false), Instant::now());
+        let (cluster, time, earlier, finished, last_line) = (identity.cluster, None, 0, 0, 0);
+        let mut run =
+            Run { plan, lanes, clock, cluster, time, journal, step, outcomes, progress, earlier, finished, last_line };
+        let ended = run.rounds().await;
+        run.progress.finish();
+        let stopped = match ended {
+            Ok(stopped) => stopped,
+            Err(error) => Some(finish(name, Err(error)).unwrap_or_else(|refusal| {
+                (!refusal.is_quiet()).then(|| tell!("{name}: {refusal}"));
+                refusal.unread().exit()
+            })),
+        };
+        Ok(run.summarize(stopped, path.as_deref(), begun.elapsed()))
+    }
+
+    fn is_stdin(&self) -> bool {
+        self.file.as_os_str() == "-"
+    }
+
+    /// Returns the input, and its length unless it is a pipe.
+    fn open(&self) -> Result<(Box<dyn BufRead>, Option<u64>), Refusal> {
+        if self.is_stdin() {
+            return Ok((Box::new(io::stdin().lock()), stdin_bytes()));
+        }
+        let file = File::open(&self.file).map_err(|error| Refusal::of_file(&self.file, &error))?;
+        let bytes = file.metadata().ok().filter(std::fs::Metadata::is_file).map(|metadata| metadata.len());
+        Ok((Box::new(BufReader::new(file)), bytes))
+    }
+
+    /// Reads the whole input, so that a mistake in a late line is found before any call is made.
+    fn check(
+        &self,
+        (input, bytes): (impl BufRead, Option<u64>),
+        client: &Client,
+        methods: &[String],
+        welcome: &Value,
+    ) -> Result<Plan, End> {
+        let has_rooms = match client.rooms("", None, 1) {
+            Err(error) if error.code() == Some("bad_room") => false,
+            listed => listed.map(|_| true)?,
+        };
+        let bytes_max = welcome["limits"]["messageBytes"]
+            .as_u64()
+            .map_or(usize::MAX, |it| it as usize)
+            .saturating_sub(ENVELOPE_BYTES);
+        let mut spool = Spool::new(if self.in_order { 1 } else { LANES }).map_err(of_spool)?;
+        let mut progress = Progress::new(bytes, "lines checked", false);
+        let read = read_calls(input, &self.template, |call, bytes| {
+            progress.advance(1, bytes);
+            let length = spool.push(call.as_ref()).map_err(|error| of_spool(error).to_string())?;
+            match call {
+                Some(Call { room: None, .. }) if has_rooms => Err("it has no `room`; add one, or pass --room".into()),
+                Some(Call { room: Some(_), .. }) if !has_rooms => {
+                    Err("it has a room, but the container has no rooms".into())
+                }
+                Some(Call { method, .. }) if !methods.is_empty() && !methods.contains(&method) => {
+                    Err(CallError::unknown_method(&method, methods.to_vec()).to_string())
+                }
+                _ if length > bytes_max => Err(format!("the call has {length} bytes; at most {bytes_max} are allowed")),
+                _ => Ok(()),
+            }
+        });
+        progress.finish();
+        let file = if self.is_stdin() { Path::new("standard input") } else { &self.file };
+        read.map_err(|why| Refusal::new(format!("{}: {why}. No call was made", file.display())))?;
+        Ok(spool.into_plan().map_err(of_spool)?)
+    }
+}
+
+/// Prints the reports of a step that is on the disk, and counts them by their outcomes.
+fn report(step: &mut Step, outcomes: &mut BTreeMap<String, u64>) -> Result<(), Refusal> {
+    let reports = std::mem::take(&mut step.reports);
+    for report in &reports {
+        *outcomes.entry(report["outcome"].as_str().unwrap_or_default().to_owned()).or_default() += 1;
+    }
+    reports.iter().try_for_each(print_line)
+}
+
+struct Run<'a> {
+    plan: Plan,
+    lanes: Vec<Lane<'a>>,
+    /// Reads the cluster's time, and makes no calls.
+    clock: Lane<'a>,
+    cluster: String,
+    /// The cluster's time, and when it was read. An `Instant` would not advance while this machine sleeps.
+    time: Option<(String, SystemTime)>,
+    journal: Option<Journal>,
+    step: Step,
+    /// The numbers of the calls that were not done.
+    outcomes: BTreeMap<String, u64>,
+    progress: Progress,
+    /// The number of calls that earlier runs have finished. `finished` includes them.
+    earlier: u64,
+    finished: u64,
+    /// The highest line of all rounds so far.
+    last_line: u64,
+}
+
+impl Run<'_> {
+    /// Runs the remaining rounds. Returns the exit status for a signal that has stopped them.
+    async fn rounds(&mut self) -> Result<Option<Exit>, End> {
+        let interrupt = Interrupt::listen();
+        let ended = self.until(&interrupt).await;
+        let saved = self.save();
+        ended.and_then(|stopped| Ok(saved.map(|()| stopped)?))
+    }
+
+    async fn until(&mut self, interrupt: &Interrupt) -> Result<Option<Exit>, End> {
+        for number in 0.. {
+            let Some(round) = self.plan.next_round().map_err(of_spool)? else { break };
+            for (lane, mut calls) in self.lanes.iter_mut().zip(round) {
+                let count = calls.len();
+                self.last_line = calls.values().map(|call| call.line).fold(self.last_line, u64::max);
+                calls.retain(|_, call| number >= self.step.rounds && !self.step.answered.contains(&call.line));
+                let earlier = (count - calls.len()) as u64;
+                (self.earlier, self.finished) = (self.earlier + earlier, self.finished + earlier);
+                self.progress.advance(earlier, earlier);
+                (lane.open, lane.was_sent) = (calls, self.step.since.is_some());
+            }
+            if number < self.step.rounds {
+                continue;
+            }
+            // The process exits soon after a signal, so an open round gets less time than that.
+            let round = interrupt.bound(Duration::from_millis(1500), self.round(interrupt)).await;
+            self.collect();
+            round.transpose()?;
+            if self.lanes.iter().any(|lane| !lane.open.is_empty()) {
+                return Ok(interrupt.exit());
+            }
+            self.step = Step { rounds: number + 1, reports: std::mem::take(&mut self.step.reports), ..Step::default() };
+        }
+        Ok(None)
+    }
+
+    async fn round(&mut self, interrupt: &Interrupt) -> Result<(), End> {
+        if interrupt.exit().is_some() {
+            return Ok(());
+        }
+        let since = match self.step.since.clone() {
+            Some(since) => since,
+            None => self.time().await?,
+        };
+        self.step.since = Some(since.clone());
+        self.save()?;
+        join_all(self.lanes.iter_mut().map(|lane| lane.finish(&since))).await.into_iter().collect()
+    }
+
+    async fn time(&mut self) -> Result<String, End> {
+        if let Some((time, _)) = self.time.as_ref().filter(|(_, read)| read.elapsed().is_ok_and(|age| age < TIME_LIFE))
+        {
+            return Ok(time.clone());
+        }
+        let (cluster, time) = cluster_and_time(&self.clock.welcome().await?);
+        if cluster != self.cluster {
+            return Err(Refusal::new("the cluster was replaced or restored during the import").into());
+        }
+        Ok(self.time.insert((time, SystemTime::now())).0.clone())
+    }
+
+    /// Moves the lanes' answers into the step.
+    fn collect(&mut self) {
+        let mut answered = Vec::from_iter(self.lanes.iter_mut().flat_map(|lane| lane.answered.drain(..)));
+        answered.sort_by_key(|(call, _)| call.line);
+        for (call, answer) in answered {
+            self.finished += 1;
+            self.progress.advance(1, 1);
+            self.step.answered.insert(call.line);
+            if answer["outcome"] == "unknown" {
+                self.time = None;
+            }
+            if answer["outcome"] != "done" {
+                let mut report = json!(call);
+                (report["outcome"], report["message"]) = (answer["outcome"].clone(), answer["message"].clone());
+                self.step.reports.push(report);
+            }
+        }
+    }
+
+    fn save(&mut self) -> Result<(), Refusal> {
+        self.journal.iter_mut().try_for_each(|journal| journal.append(&self.step))?;
+        report(&mut self.step, &mut self.outcomes)
+    }
+
+    fn summarize(&self, stopped: Option<Exit>, path: Option<&Path>, took: Duration) -> Exit {
+        let (calls, path) = (self.plan.calls, path.map(Path::display));
+        let others = String::from_iter(self.outcomes.iter().map(|(outcome, count)| format!(", {count} {outcome}")));
+        let done = self.finished.saturating_sub(self.outcomes.values().sum());
+        tell!("{done} of {calls} calls done{others}, in {:.1} s", took.as_secs_f64());
+        if let Some(path) = path.as_ref().filter(|_| self.earlier > 0) {
+            tell!("an earlier run has finished {} of them; to import those again, delete {path}", self.earlier);
+        }
+        let Some(exit) = stopped else {
+            let has = |outcome| self.outcomes.contains_key(outcome);
+            let worst = [("unknown", Exit::Unknown), ("failed", Exit::BadLines), ("rejected", Exit::Rejected)];
+            return worst.into_iter().find(|(outcome, _)| has(*outcome)).map_or(Exit::Good, |(_, exit)| exit);
+        };
+        let open = |was_sent| {
+            let lanes = self.lanes.iter().filter(move |lane| lane.was_sent == was_sent);
+            lanes.flat_map(|lane| lane.open.values().map(|call| call.line))
+        };
+        if open(true).next().is_some() {
+            tell!("sent without an answer: lines {}", ranges(open(true).collect()).join(", "));
+        }
+        let waiting =
+            BTreeSet::from_iter(open(false).chain(self.plan.waiting()).filter(|line| *line <= self.last_line));
+        let rest = format!("all after {}", self.last_line);
+        tell!("not sent: lines {}", [ranges(waiting), vec![rest]].concat().join(", "));
+        match path {
+            Some(_) => tell!("to continue, run the same command again"),
+            None => tell!("a pipe's import can be continued only if it had --progress FILE"),
+        }
+        exit
+    }
+}
+
+/// Joins consecutive numbers, as in `3-5`.
+fn ranges(lines: BTreeSet<u64>) -> Vec<String> {
+    let lines = Vec::from_iter(lines);
+    let describe = |range: &[u64]| match range {
+        [first, .., last] => format!("{first}-{last}"),
+        _ => range[0].to_string(),
+    };
+    lines.chunk_by(|one, next| one + 1 == *next).map(describe).collect()
+}

@@ -1,0 +1,136 @@
+//! Divides the calls into rounds. The same calls always give the same rounds, so a round's number says how far an import is.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::fs::File;
+use std::io::{self, BufRead, BufReader, BufWriter, Seek, Write};
+
+use conflux_core::Digest;
+use conflux_core::ids::PageCall;
+
+use super::source::Call;
+
+/// The number of sockets. Each keeps its calls in order.
+pub(super) const LANES: usize = 16;
+
+/// Calls are reordered only within a chunk, which ends at a barrier or at one of these limits.
+const CHUNK_CALLS_MAX: usize = 8192;
+const CHUNK_BYTES_MAX: usize = 16 << 20;
+
+/// Keeps the checked calls in a temporary file, because the input may be a pipe, or may change.
+pub(super) struct Spool {
+    file: BufWriter<File>,
+    lanes: usize,
+    digest: Digest,
+    calls: u64,
+}
+
+impl Spool {
+    pub(super) fn new(lanes: usize) -> io::Result<Spool> {
+        let digest = Digest::of_bytes(format!("{lanes} {CHUNK_CALLS_MAX} {CHUNK_BYTES_MAX}").as_bytes());
+        Ok(Spool { file: BufWriter::new(tempfile::tempfile()?), lanes, digest, calls: 0 })
+    }
+
+    /// Appends a call, or a barrier for `None`. Returns the length of its JSON.
+    pub(super) fn push(&mut self, call: Option<&Call>) -> io::Result<usize> {
+        let json = serde_json::to_vec(&call)?;
+        self.digest = Digest::of_bytes(&[&self.digest.0.to_le_bytes()[..], &json].concat());
+        self.calls += u64::from(call.is_some());
+        self.file.write_all(&json).and_then(|()| self.file.write_all(b"\n")).map(|()| json.len())
+    }
+
+    pub(super) fn into_plan(self) -> io::Result<Plan> {
+        let mut file = self.file.into_inner()?;
+        file.rewind()?;
+        let queues = Vec::from_iter((0..self.lanes).map(|_| VecDeque::new()));
+        Ok(Plan { digest: self.digest, calls: self.calls, file: BufReader::new(file), queues, rounds: 0 })
+    }
+}
+
+pub(super) struct Plan {
+    /// Identifies the calls and their division into rounds.
+    pub(super) digest: Digest,
+    pub(super) calls: u64,
+    file: BufReader<File>,
+    /// The remaining calls of the chunk, for each lane.
+    queues: Vec<VecDeque<Call>>,
+    rounds: u64,
+}
+
+/// For each lane, the calls that it sends at once, by their numbers on its socket.
+pub(super) type Round = Vec<BTreeMap<u64, Call>>;
+
+impl Plan {
+    pub(super) fn next_round(&mut self) -> io::Result<Option<Round>> {
+        if self.queues.iter().all(VecDeque::is_empty) && !self.read_chunk()? {
+            return Ok(None);
+        }
+        let numbers = self.rounds * PageCall::WINDOW + 1..=(self.rounds + 1) * PageCall::WINDOW;
+        self.rounds += 1;
+        let take = |queue: &mut VecDeque<Call>| {
+            numbers.clone().map_while(|number| Some((number, queue.pop_front()?))).collect()
+        };
+        Ok(Some(self.queues.iter_mut().map(take).collect()))
+    }
+
+    /// Returns the lines of the chunk's calls that belong to later rounds.
+    pub(super) fn waiting(&self) -> impl Iterator<Item = u64> {
+        self.queues.iter().flatten().map(|call| call.line)
+    }
+
+    /// Gives each room of the next chunk to the lane with the fewest calls. Returns `false` at the end.
+    fn read_chunk(&mut self) -> io::Result<bool> {
+        let (mut lanes, mut count, mut bytes, mut json) = (BTreeMap::new(), 0, 0, String::new());
+        while count < CHUNK_CALLS_MAX && bytes < CHUNK_BYTES_MAX && self.file.read_line(&mut json)? > 0 {
+            match conflux::plain_json::from_str::<Option<Call>>(&json)? {
+                None if count > 0 => break,
+                None => {}
+                Some(call) => {
+                    let shortest = || (0..self.queues.len()).min_by_key(|lane| self.queues[*lane].len()).unwrap_or(0);
+                    let lane = *lanes.entry(call.room.clone()).or_insert_with(shortest);
+                    self.queues[lane].push_back(call);
+                    (count, bytes) = (count + 1, bytes + json.len());
+                }
+            }
+            json.clear();
+        }
+        Ok(count > 0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(32))]
+
+        /// The room 0 stands for a barrier.
+        #[test]
+        fn rounds_keep_the_order_of_rooms_and_barriers(rooms in vec(prop_oneof![1 => Just(0), 40 => 1..3, 20 => 3..40], 0..300)) {
+            let mut spool = Spool::new(4)?;
+            for (line, room) in (0..).zip(&rooms) {
+                let call = Call { line, room: Some(room.to_string()), method: "m".into(), args: Vec::new() };
+                spool.push(Some(&call).filter(|_| *room > 0))?;
+            }
+            let (mut plan, mut places) = (spool.into_plan()?, BTreeMap::new());
+            while let Some(round) = plan.next_round()? {
+                for (lane, calls) in round.into_iter().enumerate() {
+                    for (number, call) in calls {
+                        prop_assert!(places.insert(call.line as usize, (plan.rounds, lane, number)).is_none());
+                    }
+                }
+            }
+            prop_assert!(places.keys().copied().eq((0..rooms.len()).filter(|line| rooms[*line] > 0)));
+            for (first, one) in &places {
+                for (second, other) in places.range(first + 1..) {
+                    let is_in_turn = (one.0, one.1) == (other.0, other.1) && one.2 < other.2;
+                    let needs_order = rooms[*first] == rooms[*second] || rooms[*first..*second].contains(&0);
+                    prop_assert!(!needs_order || one.0 < other.0 || (is_in_turn && !rooms[*first..*second].contains(&0)));
+                }
+            }
+        }
+    }
+}

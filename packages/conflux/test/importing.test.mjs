@@ -1,0 +1,51 @@
+// Runs the examples of docs/guide/importing.md.
+import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import { text } from 'node:stream/consumers'
+import { test } from 'node:test'
+import { start } from 'conflux/testing'
+import { freePort } from './port.js'
+import { Programs, blockOf, manualPage } from './programs.mjs'
+
+const page = manualPage('guide/importing.md')
+const moduleOf = (nth) => import(`data:text/javascript,${encodeURIComponent(blockOf(page, 'js', nth))}`)
+
+test('the files of the guide are imported', async (t) => {
+  const programs = new Programs(t, { 'app.js': blockOf(page, 'js'), 'issues.csv': blockOf(page, 'csv'), 'calls.jsonl': blockOf(page, 'json', 1) })
+  const operator = `127.0.0.1:${await freePort()}`
+  programs.start(['node', 'app.js', '--id', 'a', '--cluster-size', '1', '--listen', '127.0.0.1:0', '--http', operator])
+  await programs.until(() => fetch(`http://${operator}/readyz`).then((response) => response.ok, () => false))
+  async function run(words) {
+    const child = programs.start([...words, '--at', operator])
+    const [output, [status]] = await Promise.all([text(child.stdout), once(child, 'close')])
+    return [status, JSON.parse(output || 'null')]
+  }
+  assert.deepEqual(await run(blockOf(page, 'sh').trim().replaceAll("'", '').split(' ').slice(1)), [3, JSON.parse(blockOf(page, 'json'))])
+  assert.deepEqual(await run(['import', 'calls.jsonl']), [0, null])
+  const [, { state }] = await run(['state'])
+  assert.deepEqual(state, {
+    'project/web': { issues: [{ title: 'Sign-in fails, sometimes', points: 3 }, { title: 'Export', points: 2 }], reminders: 0 },
+    'project/app': { issues: [{ title: 'Dark mode', points: 5 }], reminders: 1 },
+  })
+})
+
+test("the guide's job reaches each room once, beyond one page of names", async (t) => {
+  const { rooms: { project } } = await moduleOf(0)
+  let operator
+  const server = { routes: { '/api/': {} }, fetch: (_, { asOperator }) => (operator = asOperator) && new Response() }
+  const site = await start({ rooms: { project, projects: project } }, { server })
+  t.after(() => site.close())
+  await site.fetch('/api/operator')
+  const names = Array.from({ length: 1001 }, (_, nth) => `project/${nth}`).toSorted()
+  await Promise.all([...names, 'projects/other'].map((name) => site.room(name).perform('remind')))
+  const listed = []
+  for await (const name of operator.rooms('project/')) listed.push(name)
+  assert.deepEqual(listed, names)
+  assert.deepEqual(await operator.rooms('none').next(), { done: true, value: undefined })
+  assert.throws(() => operator.rooms(7), /takes the start of their names/)
+
+  const { effects } = await moduleOf(1)
+  const asOperator = { room: operator.room, rooms: (prefix) => operator.rooms(`${prefix}99`) }
+  for (const attempt of [1, 2]) await effects.remindAll(null, { key: 'monday', attempt, asOperator })
+  assert.deepEqual(await Promise.all(['project/98', 'project/999'].map(async (name) => (await site.room(name).state()).reminders)), [1, 2])
+})
