@@ -15,6 +15,10 @@ const TIME_BURST: Duration = Duration::from_millis(100);
 /// A quicker call costs nothing, because the rate limits of the users' port already bound the sum of such calls.
 const FREE_TIME: Duration = Duration::from_micros(500);
 
+/// A slow call predicts others only if it follows one within this many calls. A single one may have been interrupted by the
+/// operating system.
+const SLOW_RUN: u32 = 16;
+
 /// A slower call is charged even if its payer is the only caller, because it blocks the leader's own work, too.
 const SLOW_CALL: Duration = Duration::from_millis(250);
 
@@ -54,6 +58,8 @@ struct Account {
     time_paid_at: Instant,
     bytes_paid_at: Instant,
     per_call: Duration,
+    /// The number of quick calls since the last slow one.
+    quick_calls: u32,
     /// The size of the last row that was read for the payer.
     row_bytes: usize,
     /// When each of the payer's users last made a costly call.
@@ -124,6 +130,7 @@ impl Payers {
             time_paid_at: now,
             bytes_paid_at: now,
             per_call: Duration::ZERO,
+            quick_calls: SLOW_RUN,
             row_bytes: 0,
             users: BTreeMap::new(),
         };
@@ -144,12 +151,17 @@ impl Payers {
         let is_shared = self.shared_at.is_some_and(|at| now - at < MEMORY);
         if time < if is_shared { FREE_TIME } else { SLOW_CALL } {
             // A few quick calls must not hide the slow ones among them.
-            self.accounts.entry(payer).and_modify(|account| account.per_call -= account.per_call / 16);
+            self.accounts.entry(payer).and_modify(|account| {
+                account.per_call -= account.per_call / 16;
+                account.quick_calls = account.quick_calls.saturating_add(1);
+            });
             return;
         }
         let account = self.account(payer, now);
         account.time_paid_at = account.time_paid_at.max(now) + time * TIME_SHARES;
-        account.per_call = predict(account.per_call, time);
+        if std::mem::take(&mut account.quick_calls) < SLOW_RUN {
+            account.per_call = predict(account.per_call, time);
+        }
         if let Maker::User(user) = maker() {
             account.users.insert(user, now);
         }

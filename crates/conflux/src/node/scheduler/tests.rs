@@ -117,6 +117,18 @@ fn an_address_gets_a_quarter_of_the_time_and_its_users_take_turns() {
 }
 
 #[test]
+fn one_slow_call_among_quick_ones_delays_no_call() {
+    let (mut scheduler, now, room) = (Scheduler::new(1000, 1000), Instant::now(), name("r"));
+    let asks = [ask(&room, true, (1, 1), now); 4];
+    scheduler.charge_call(None, || Maker::Operator, Duration::ZERO, now);
+    for (quick_calls, runs) in [(0, 4), (16, 4), (15, 1)] {
+        let times = std::iter::repeat_n(Duration::ZERO, quick_calls).chain([4 * MS]);
+        times.for_each(|time| scheduler.charge_call(asks[0].payer, || asks[0].maker, time, now));
+        assert_eq!(verdicts(&mut scheduler, &asks, now).into_iter().filter(|it| *it == RUN).count(), runs);
+    }
+}
+
+#[test]
 fn the_only_caller_is_not_limited() {
     let (mut scheduler, now) = (Scheduler::new(1000, 1000), Instant::now());
     (0..1000).for_each(|_| scheduler.charge_call(Some(Payer::Address(1)), || Maker::User(1), 10 * MS, now));
