@@ -4,25 +4,28 @@
 const { randomUUID } = require('node:crypto')
 const fs = require('node:fs/promises')
 const path = require('node:path')
-const { Readable } = require('node:stream')
 const { setTimeout: sleep } = require('node:timers/promises')
 const { AwsClient } = require('aws4fetch')
 const { checkNames, failure, shown, wrong } = require('./error')
 
 /** @typedef {import('../types/files').FileStore} FileStore */
 
-/** Such an id is the same name on every file system and in every URL. */
+/** Such an id needs no escaping in a path or a URL. */
 const ID = /^\w(?:[\w.-]{0,198}[\w-])?$/
 
 /** S3 asks its clients to repeat a request after these statuses. */
-const PASSING = new Set([429, 500, 502, 503, 504])
+const TRANSIENT = new Set([429, 500, 502, 503, 504])
 const PAUSES_MS = [100, 400, 1600]
+
+const CHUNK_BYTES = 64 << 10
 
 /** @param {unknown} id */
 const checkedId = (id) => (typeof id === 'string' && ID.test(id) ? id : wrong('id', `must be 1 to 200 letters, digits, "_", "-" and inner dots, such as a UUID, not ${shown('id', id).slice(0, 80)}`))
 
 /** Passes on a body, and fails before its last bytes if it has another length. @param {unknown} body @param {unknown} bytes */
 function ofLength(body, bytes) {
+  // A request without bytes has no body.
+  body ??= new Blob([]).stream()
   if (!(body instanceof ReadableStream)) return wrong('body', 'must be a ReadableStream, such as request.body or blob.stream()')
   if (typeof bytes !== 'number' || !Number.isSafeInteger(bytes) || bytes < 0) return wrong('bytes', `must be the length of the body, not ${String(bytes)}`)
   let count = 0
@@ -53,6 +56,17 @@ async function sync(directory) {
   await handle?.sync().finally(() => handle.close())
 }
 
+/** `Readable.toWeb` would end the process if its reader cancelled during a read. @param {fs.FileHandle} file @returns {ReadableStream<Uint8Array>} */
+const streamOf = (file) => new ReadableStream({
+  async pull(output) {
+    const { buffer, bytesRead } = await file.read(Buffer.allocUnsafe(CHUNK_BYTES), 0, CHUNK_BYTES, null).catch((error) => file.close().then(() => Promise.reject(error)))
+    if (bytesRead > 0) return output.enqueue(bytesRead === CHUNK_BYTES ? buffer : new Uint8Array(buffer.subarray(0, bytesRead)))
+    await file.close()
+    return output.close()
+  },
+  cancel: () => file.close(),
+})
+
 /** @param {string} directory @returns {FileStore} */
 function directoryStore(directory) {
   if (typeof directory !== 'string' || directory === '') wrong('directoryStore', `takes the path of a directory, not ${shown('directory', directory)}`)
@@ -65,7 +79,8 @@ function directoryStore(directory) {
       try {
         await fs.mkdir(partial, { recursive: true })
         // `Readable.fromWeb` would end the process if the client left before the file was open.
-        await fs.writeFile(source, /** @type {any} */ (checked), { flush: true })
+        const file = await fs.open(source, 'wx')
+        await file.writeFile(/** @type {any} */ (checked)).then(() => file.sync()).finally(() => file.close())
         await fs.rename(source, target)
       } catch (error) {
         await Promise.allSettled([checked.cancel(error), fs.rm(source, { force: true })])
@@ -75,7 +90,7 @@ function directoryStore(directory) {
     },
     async read(id) {
       const file = await fs.open(path.join(whole, checkedId(id))).catch(unlessMissing)
-      return file && /** @type {ReadableStream} */ (Readable.toWeb(file.createReadStream()))
+      return file && streamOf(file)
     },
     async remove(id) {
       const start = `${checkedId(id)}+`
@@ -108,12 +123,13 @@ function s3Store(bucketUrl, options) {
     const mayRepeat = !init.body && pause !== undefined
     const response = await sent.catch((/** @type {any} */ error) => {
       if (error.cause?.code === 'invalid') throw error.cause
+      if (error.cause?.message === 'unexpected redirect') throw new Error(`S3 has redirected ${method} of ${id}: the URL ${bucket?.origin} must name the bucket's region`)
       if (mayRepeat) return null
       throw new Error(`${method} of ${id} at ${bucket?.origin} has failed: ${error.cause?.message ?? error.message}`, { cause: error })
     })
     if (response?.ok) return response.body
     const text = await response?.text() ?? ''
-    if (!response || (mayRepeat && PASSING.has(response.status))) return sleep(pause).then(() => request(method, id, init, pauses))
+    if (!response || (mayRepeat && TRANSIENT.has(response.status))) return sleep(pause).then(() => request(method, id, init, pauses))
     // The rest of the answer may have the signed headers.
     const [code, message] = ['Code', 'Message'].map((name) => new RegExp(`<${name}>([^<]{0,300})`).exec(text)?.[1] ?? '')
     if (method !== 'PUT' && code === 'NoSuchKey') return null

@@ -68,6 +68,18 @@ for (const open of [directory, bucket]) describe(`a ${open.name}`, () => {
     assert.deepEqual([await textOf(store, 'a'), count()], ['old', 1])
   })
 
+  test('lets a reader cancel at any time', async (t) => {
+    const { store } = await open(t)
+    await store.write('a', bodyOf('x'.repeat(300_000)), 300_000)
+    for (let nth = 0; nth < 18; nth += 1) {
+      const reader = (await store.read('a')).getReader()
+      await new Promise((resolve) => { setTimeout(resolve, nth % 4) })
+      for (let read = 0; read < nth % 6; read += 1) await reader.read()
+      await reader.cancel()
+    }
+    assert.equal(await textOf(store, 'a'), 'x'.repeat(300_000))
+  })
+
   test('refuses an id that could name another file', async (t) => {
     const { store } = await open(t)
     for (const id of ['', '.', '..', '../a', 'a/b', 'a\\b', 'a.', '.partial', 'a?acl', 'a%2f', 'a\n', 'é', 'a'.repeat(201), 7, undefined]) {
@@ -88,7 +100,7 @@ test('remove deletes what an unfinished write has stored', async (t) => {
   assert.equal(count(), 0)
 })
 
-test('passing errors of S3 are repeated, and others are named', async (t) => {
+test('transient errors of S3 are repeated, and others are named', async (t) => {
   const { store, errors, origin } = await bucket(t)
   errors.push(503, 0)
   assert.equal(await store.read('a'), null)
@@ -104,6 +116,10 @@ test("the guide's functions upload and download", async (t) => {
   const page = manualPage('guide/server.md')
   const source = blockOf(page.slice(page.indexOf('## Files')), 'js').replace('conflux/files', import.meta.resolve('conflux/files')).replace("'uploads'", JSON.stringify(directory(t).root))
   const { upload, download } = await import(`data:text/javascript,${encodeURIComponent(source)}`)
-  await upload('a', new Request('http://localhost', { method: 'POST', body: 'text', headers: { 'content-length': '4' } }))
-  assert.deepEqual([await (await download('a')).text(), (await download('b')).status], ['text', 404])
+  const post = (body, headers) => upload(new Request('http://localhost', { method: 'POST', body, headers }))
+  for (const body of ['text', null]) {
+    const { id } = await (await post(body, { 'content-length': String(body?.length ?? 0) })).json()
+    assert.equal(await (await download(id)).text(), body ?? '')
+  }
+  assert.deepEqual([(await post('text')).status, (await download('none')).status], [411, 404])
 })

@@ -1,7 +1,7 @@
 /** The bytes of files, by their ids. An id has 1 to 200 ASCII letters, digits, `_`, `-` and inner dots, and does not start with `-`. */
 export interface FileStore {
   /** Stores or replaces a file. It can be read only once it is whole. Rejects, and stores nothing, unless the body has exactly `bytes` bytes. */
-  write: (id: string, body: ReadableStream<Uint8Array>, bytes: number) => Promise<void>
+  write: (id: string, body: ReadableStream<Uint8Array> | null, bytes: number) => Promise<void>
   /** Resolves with `null` if there is no such file. Read the stream to its end, or cancel it. */
   read: (id: string) => Promise<ReadableStream<Uint8Array> | null>
   /** Removes a file, if it exists. */
