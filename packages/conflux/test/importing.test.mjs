@@ -24,12 +24,12 @@ test('the files of the guide are imported', async (t) => {
   assert.deepEqual(await run(['import', 'calls.jsonl']), [0, null])
   const [, { state }] = await run(['state'])
   assert.deepEqual(state, {
-    'project/web': { issues: [{ title: 'Sign-in fails, sometimes', points: 3 }, { title: 'Export', points: 2 }], reminders: 0 },
-    'project/app': { issues: [{ title: 'Dark mode', points: 5 }], reminders: 1 },
+    'project/web': { issues: [{ title: 'Sign-in fails, sometimes', points: 3 }, { title: 'Export', points: 2 }], reminded: null },
+    'project/app': { issues: [{ title: 'Dark mode', points: 5 }], reminded: '2030-01-07' },
   })
 })
 
-test("the guide's job reaches each room once, beyond one page of names", async (t) => {
+test("the guide's job reaches each room, beyond one page of names", async (t) => {
   const { rooms: { project } } = await moduleOf(0)
   let operator
   const server = { routes: { '/api/': {} }, fetch: (_, { asOperator }) => (operator = asOperator) && new Response() }
@@ -37,7 +37,7 @@ test("the guide's job reaches each room once, beyond one page of names", async (
   t.after(() => site.close())
   await site.fetch('/api/operator')
   const names = Array.from({ length: 1001 }, (_, nth) => `project/${nth}`).toSorted()
-  await Promise.all([...names, 'projects/other'].map((name) => site.room(name).perform('remind')))
+  await Promise.all([...names, 'projects/other'].map((name) => site.room(name).perform('remind', ['sunday'])))
   const listed = []
   for await (const name of operator.rooms('project/')) listed.push(name)
   assert.deepEqual(listed, names)
@@ -46,6 +46,6 @@ test("the guide's job reaches each room once, beyond one page of names", async (
 
   const { effects } = await moduleOf(1)
   const asOperator = { room: operator.room, rooms: (prefix) => operator.rooms(`${prefix}99`) }
-  for (const attempt of [1, 2]) await effects.remindAll(null, { key: 'monday', attempt, asOperator })
-  assert.deepEqual(await Promise.all(['project/98', 'project/999'].map(async (name) => (await site.room(name).state()).reminders)), [1, 2])
+  await effects.remindAll({ day: 'monday' }, { asOperator, signal: new AbortController().signal })
+  assert.deepEqual(await Promise.all(['project/98', 'project/999'].map(async (name) => (await site.room(name).state()).reminded)), ['sunday', 'monday'])
 })

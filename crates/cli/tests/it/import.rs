@@ -50,12 +50,13 @@ fn lines_with(reports: &[Value], outcome: &str) -> Vec<u64> {
     reports.map(|report| report["line"].as_u64().unwrap()).collect()
 }
 
-/// Starts an import, and returns once it has recorded three more steps.
+/// Starts an import, and suspends it once it has recorded more steps.
 fn under_way(arguments: &[&str], progress: &str) -> Running {
     let steps = || std::fs::read_to_string(progress).unwrap_or_default().lines().count();
     let before = steps();
     let running = Running::start(program(arguments).stdout(Stdio::null()).stderr(Stdio::null()));
     within(|| if steps() > before + 3 { Ok(()) } else { Err("the import has not begun") });
+    running.signal("-STOP");
     running
 }
 
@@ -74,6 +75,7 @@ fn an_import_survives_signals_and_the_loss_of_its_leader() {
     for signal in ["-KILL", "-INT", "-KILL"] {
         let mut running = under_way(&import, &progress);
         running.signal(signal);
+        running.signal("-CONT");
         running.end();
     }
     // A step that was being written.
@@ -81,6 +83,7 @@ fn an_import_survives_signals_and_the_loss_of_its_leader() {
     let mut running = under_way(&import, &progress);
     let leader = within(|| client.status().map_err(|error| error.to_string())?.leader.ok_or("no leader".to_owned()));
     nodes.retain(|(id, _)| *id != leader);
+    running.signal("-CONT");
     assert_eq!(running.end(), Some(3));
 
     let again = conflux(&import, "").ended_with(3).says(&["2970 of 3000 calls done, 30 rejected", "has finished 3000"]);
@@ -91,23 +94,43 @@ fn an_import_survives_signals_and_the_loss_of_its_leader() {
 #[test]
 fn a_late_resume_reports_the_open_lines_and_repeats_none() {
     let place = TestDir::new("import-late");
-    let node = Node::start(&place.write("app.js", LISTS), &["--request-id-time", "3s", "--deadline", "1s"]);
-    let (client, file) = (Client::new([&node.at]).unwrap(), place.write("calls", lines()));
+    let node = Node::start(&place.write("app.js", LISTS), &["--request-id-time", "8s", "--deadline", "2s"]);
+    let line = |number| format!("{}\n", json!({"room": "list/a", "method": "add", "args": [number]}));
+    let (client, file) =
+        (Client::new([&node.at]).unwrap(), place.write("calls", String::from_iter((1..=20).map(line))));
     let (import, progress) = (["import", &file, "--at", &node.at], format!("{file}.progress"));
-    conflux(&import, "").ended_with(3);
+    conflux(&import, "").ended_with(0);
 
     // The process was killed after it had sent the last round.
     let steps = std::fs::read_to_string(&progress).unwrap();
     std::fs::write(&progress, &steps[..=steps.trim_end().rfind('\n').unwrap()]).unwrap();
-    let witness = ["perform", "add", "1", "--room", "list/other", "--request-id", "witness"];
-    node.ask(&witness).ended_with(0);
     within(|| {
-        node.ask(&witness);
+        node.ask(&["perform", "add", "1", "--room", "list/other", "--request-id", "witness"]);
         if numbers(&client, "list/other").len() > 1 { Ok(()) } else { Err("the ids are still remembered") }
     });
-    let unknown = lines_with(&conflux(&import, "").ended_with(4).answers(), "unknown");
-    assert_eq!(unknown, Vec::from_iter((2978..=CALLS).step_by(2)));
-    assert_imported(&client);
+    assert_eq!(lines_with(&conflux(&import, "").ended_with(4).answers(), "unknown"), [17, 18, 19, 20]);
+    assert_eq!(numbers(&client, "list/a"), Vec::from_iter(1..=20));
+}
+
+#[test]
+fn an_import_stops_at_another_cluster() {
+    let place = TestDir::new("import-replaced");
+    let (app, file) = (place.write("app.js", LISTS), place.write("calls", lines()));
+    let (first, second) = (Node::start(&app, &[]), Node::start(&app, &[]));
+    let at = format!("{},{}", first.at, second.at);
+    let mut running = under_way(&["import", &file, "--in-order", "--at", &at], &format!("{file}.progress"));
+    drop(first);
+    running.signal("-CONT");
+    assert_eq!(running.end(), Some(2));
+    assert_eq!(second.ask(&["rooms"]).ended_with(0).stdout, "");
+}
+
+#[test]
+fn large_calls_with_large_answers_are_imported() {
+    let place = TestDir::new("import-large");
+    let node = Node::start(&place.write("app.js", LISTS), &[]);
+    let line = format!("{}\n", json!({"room": "list/a", "method": "add", "args": ["x".repeat(1_000_000)]}));
+    node.ask(&["import", &place.write("calls", line.repeat(16))]).ended_with(0).says(&["16 of 16 calls done"]);
 }
 
 #[test]
@@ -141,11 +164,11 @@ fn a_mistake_is_refused_before_any_call() {
         import(&format!("{first}\n{second}"), &node, &tokens).ended_with(2).says(&[
             "line 2",
             cause,
-            "No call was made",
+            "nothing was imported",
         ]);
     }
     let reader = place.write("reader", "0123456789abcdef");
-    import(&first.to_string(), &node, &reader).ended_with(2).says(&["0 of 1 calls done"]);
+    import(&first.to_string(), &node, &reader).ended_with(2).says(&["0 of 1 calls done", "not sent: lines 1\n"]);
     import(&first.to_string(), &node, &tokens).ended_with(0);
     import(&format!("{first}\n{first}"), &node, &tokens).ended_with(2).says(&["other lines", "delete it"]);
     import(&first.to_string(), &Node::start(&app, &["--token-file", &tokens]), &tokens)

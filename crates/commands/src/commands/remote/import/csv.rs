@@ -7,7 +7,8 @@ use serde_json::{Map, Value};
 use crate::input::parser::LINE_BYTES_MAX;
 use crate::ui::text::shortened;
 
-const DELIMITERS: [char; 3] = [',', ';', '\t'];
+/// The first of these that the header contains is the delimiter. A name may well have a comma in a file with tabs.
+const DELIMITERS: [char; 4] = ['\t', ';', ',', '|'];
 
 const HEADER_HINT: &str = "the first row must name the columns: remove titles, notes and totals";
 
@@ -52,8 +53,7 @@ impl Csv {
         }
         if is_first && self.delimiter.is_none() {
             let unquoted = String::from_iter(text.split('"').step_by(2));
-            let counts = DELIMITERS.map(|delimiter| (unquoted.matches(delimiter).count(), delimiter));
-            self.delimiter = counts.into_iter().max().filter(|(count, _)| *count > 0).map(|(_, delimiter)| delimiter);
+            self.delimiter = DELIMITERS.into_iter().find(|delimiter| unquoted.contains(*delimiter));
         }
         text.chars().try_for_each(|character| self.push(character))?;
         if self.is_within_row() {
@@ -159,6 +159,7 @@ mod tests {
             let expected = json!([{"id": "1", "title": "a, \"b\"\nc"}, {"id": "2", "title": "5\" disk"}]);
             assert_eq!(rows(text), Ok(expected), "{text:?}");
         }
+        assert_eq!(rows("last, first\tage\nDoe, J\t3"), Ok(json!([{"last, first": "Doe, J", "age": "3"}])));
     }
 
     #[test]

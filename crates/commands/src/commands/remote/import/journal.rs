@@ -84,7 +84,9 @@ impl Journal {
             return Err(Refusal::naming(&self.path, &"it is not a progress file; choose another one with --progress"));
         };
         if stored.calls != identity.calls {
-            return Err(refused("it has the progress of other lines or options"));
+            return Err(refused(
+                "it has the progress of other lines or options. Put new or corrected lines into another file",
+            ));
         }
         if stored.cluster != identity.cluster {
             return Err(refused("it has the progress in another cluster, or from before a restore"));

@@ -1,16 +1,21 @@
 //! Sends calls through the operators' socket, on which the cluster performs them once and in order.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use conflux_http::client::ClientError;
+use futures_util::future::try_join;
+use futures_util::stream::{SplitSink, SplitStream};
 use futures_util::{SinkExt, StreamExt};
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
+use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
+use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
 use tokio_tungstenite::tungstenite::{Error, Message};
-use tokio_tungstenite::{WebSocketStream, client_async};
+use tokio_tungstenite::{WebSocketStream, client_async_with_config};
 
 use super::source::Call;
 use crate::commands::remote::exit_status::End;
@@ -21,18 +26,23 @@ const SILENCE_MAX: Duration = Duration::from_secs(8);
 
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
+/// One update can have the actions of 16 calls, of up to 4 MiB each.
+const UPDATE_BYTES_MAX: Option<usize> = Some(128 << 20);
+
 /// The nodes, and the token for them.
 pub(super) struct Nodes {
     pub(super) addresses: Vec<String>,
     pub(super) token: Option<String>,
     /// How long to try without any answer.
     pub(super) patience: Duration,
+    /// Identifies the history of the first node that has answered.
+    pub(super) cluster: OnceCell<String>,
 }
 
 enum Trouble {
     /// Another attempt may work.
-    Passing(String),
-    Lasting(String),
+    Transient(String),
+    Permanent(String),
 }
 
 impl From<Error> for Trouble {
@@ -42,55 +52,65 @@ impl From<Error> for Trouble {
                 let body =
                     response.body().as_deref().and_then(|body| conflux::plain_json::from_slice::<Value>(body).ok());
                 let message = body.as_ref().and_then(|body| body["error"]["message"].as_str()).unwrap_or_default();
-                Trouble::Lasting(format!("/socket answers with {}. {message}", response.status()))
+                Trouble::Permanent(format!("/socket answers with {}. {message}", response.status()))
             }
-            error => Trouble::Passing(error.to_string()),
+            error => Trouble::Transient(error.to_string()),
         }
     }
 }
 
-struct Socket(WebSocketStream<TcpStream>);
+type Output = Mutex<SplitSink<WebSocketStream<TcpStream>, Message>>;
+type Input = SplitStream<WebSocketStream<TcpStream>>;
+type Socket = (Output, Input);
 
 /// Fails if a node is silent for too long.
 async fn in_time<T>(work: impl Future<Output = Result<T, Error>>) -> Result<T, Trouble> {
-    Ok(timeout(SILENCE_MAX, work).await.map_err(|_| Trouble::Passing("it does not answer".into()))??)
+    Ok(timeout(SILENCE_MAX, work).await.map_err(|_| Trouble::Transient("it does not answer".into()))??)
 }
 
-impl Socket {
-    /// Returns the socket and the node's `welcome`.
-    async fn open(address: &str, hello: Value) -> Result<(Socket, Value), Trouble> {
-        let request = format!("{}/socket", address.replacen("http", "ws", 1)).into_client_request()?;
-        let host = format!("{}:{}", request.uri().host().unwrap_or_default(), request.uri().port_u16().unwrap_or(80));
-        let connected = in_time(async {
-            let stream = TcpStream::connect(host).await?;
-            stream.set_nodelay(true)?;
-            client_async(request, stream).await
-        });
-        let mut socket = Socket(connected.await?.0);
-        in_time(socket.0.send(Message::text(hello.to_string()))).await?;
-        let welcome = socket.next().await?;
-        Ok((socket, welcome))
-    }
+/// Returns a new socket and the node's `welcome`.
+async fn open(address: &str, hello: Value) -> Result<(Socket, Value), Trouble> {
+    let request = format!("{}/socket", address.replacen("http", "ws", 1)).into_client_request()?;
+    let host = format!("{}:{}", request.uri().host().unwrap_or_default(), request.uri().port_u16().unwrap_or(80));
+    let config = WebSocketConfig::default().max_frame_size(UPDATE_BYTES_MAX).max_message_size(UPDATE_BYTES_MAX);
+    let connected = in_time(async {
+        let stream = TcpStream::connect(host).await?;
+        stream.set_nodelay(true)?;
+        client_async_with_config(request, stream, Some(config)).await
+    });
+    let (output, mut input) = connected.await?.0.split();
+    let output = Mutex::new(output);
+    send(&output, [hello]).await?;
+    let welcome = receive(&output, &mut input).await?;
+    Ok(((output, input), welcome))
+}
 
-    async fn next(&mut self) -> Result<Value, Trouble> {
-        let text = loop {
-            match in_time(async { self.0.next().await.unwrap_or(Err(Error::ConnectionClosed)) }).await? {
-                Message::Text(text) => break text,
-                Message::Close(_) => return Err(Error::ConnectionClosed.into()),
-                _ => {}
-            }
-        };
-        let message: Value =
-            conflux::plain_json::from_str(&text).map_err(|error| Trouble::Passing(error.to_string()))?;
-        let why = || message["message"].as_str().unwrap_or_default().to_owned();
-        match (message["type"].as_str(), message["code"].as_str()) {
-            (Some("error"), Some("unavailable" | "busy" | "timeout")) => return Err(Trouble::Passing(why())),
-            (Some("error"), _) => return Err(Trouble::Lasting(why())),
-            (Some("ping"), _) => in_time(self.0.send(Message::text(r#"{"type":"pong"}"#))).await?,
+async fn send(output: &Output, messages: impl IntoIterator<Item = Value>) -> Result<(), Trouble> {
+    let mut output = output.lock().await;
+    for message in messages {
+        in_time(output.feed(Message::text(message.to_string()))).await?;
+    }
+    in_time(output.flush()).await
+}
+
+async fn receive(output: &Output, input: &mut Input) -> Result<Value, Trouble> {
+    let text = loop {
+        match in_time(async { input.next().await.unwrap_or(Err(Error::ConnectionClosed)) }).await? {
+            Message::Text(text) => break text,
+            Message::Close(_) => return Err(Error::ConnectionClosed.into()),
             _ => {}
         }
-        Ok(message)
+    };
+    let message: Value = conflux::plain_json::from_str(&text).map_err(|error| Trouble::Transient(error.to_string()))?;
+    let why = || message["message"].as_str().unwrap_or_default().to_owned();
+    match (message["type"].as_str(), message["code"].as_str()) {
+        (Some("error"), Some("unavailable" | "busy" | "timeout")) => return Err(Trouble::Transient(why())),
+        (Some("error"), _) => return Err(Trouble::Permanent(why())),
+        // Calls that are being sent keep the socket open, too.
+        (Some("ping"), _) if output.try_lock().is_ok() => send(output, [json!({"type": "pong"})]).await?,
+        _ => {}
     }
+    Ok(message)
 }
 
 /// One series of calls. It moves to the next node when its socket fails.
@@ -119,18 +139,25 @@ impl<'a> Lane<'a> {
         let sent = self.open.keys().next_back().filter(|_| self.was_sent).unwrap_or(&0);
         let mut hello = json!({"type": "hello", "page": self.page, "sent": sent});
         self.nodes.token.iter().for_each(|token| hello["token"] = json!(token));
-        Socket::open(&self.nodes.addresses[self.turn], hello).await
+        let (socket, welcome) = open(&self.nodes.addresses[self.turn], hello).await?;
+        let id = welcome["time"].as_str().and_then(|time| time.split('-').next()).unwrap_or_default();
+        let cluster = format!("{id}/{}", welcome["generation"]);
+        if *self.nodes.cluster.get_or_init(|| cluster.clone()) != cluster {
+            let why = "it belongs to another cluster than the earlier calls, or the cluster was restored meanwhile";
+            return Err(Trouble::Permanent(why.into()));
+        }
+        Ok((socket, welcome))
     }
 
     /// Turns to the next node, or gives up.
     async fn recover(&mut self, trouble: Trouble) -> Result<(), End> {
         let address = self.nodes.addresses[self.turn].clone();
         match trouble {
-            Trouble::Lasting(why) => return Err(Refusal::new(format!("{address}: {why}")).into()),
-            Trouble::Passing(why) if Instant::now() > self.deadline => {
+            Trouble::Permanent(why) => return Err(Refusal::new(format!("{address}: {why}")).into()),
+            Trouble::Transient(why) if Instant::now() > self.deadline => {
                 return Err(ClientError::Unreachable { tried: vec![(address, why)] }.into());
             }
-            Trouble::Passing(_) => sleep(RETRY_PAUSE).await,
+            Trouble::Transient(_) => sleep(RETRY_PAUSE).await,
         }
         self.turn = (self.turn + 1) % self.nodes.addresses.len();
         Ok(())
@@ -159,30 +186,40 @@ impl<'a> Lane<'a> {
     }
 
     async fn attempt(&mut self, since: &str) -> Result<(), Trouble> {
-        let mut socket = match self.socket.take() {
+        let (output, mut input) = match self.socket.take() {
             Some(socket) => socket,
             None => self.connect().await?.0,
         };
         let (again, oldest) = (std::mem::replace(&mut self.was_sent, true), self.open.keys().next());
-        for (number, Call { room, method, args, .. }) in &self.open {
-            let call = json!({
+        let calls = Vec::from_iter(self.open.iter().map(|(number, Call { room, method, args, .. })| {
+            json!({
                 "type": "call", "number": number, "oldest": oldest, "since": since, "again": again,
                 "room": room, "method": method, "args": args,
-            });
-            in_time(socket.0.feed(Message::text(call.to_string()))).await?;
+            })
+        }));
+        // The node reads no further call until its answers are read.
+        try_join(send(&output, calls), self.receive_answers(&output, &mut input, again)).await?;
+        if !self.open.is_empty() {
+            return Err(Trouble::Transient("the cluster takes no calls at present".into()));
         }
-        in_time(socket.0.flush()).await?;
+        self.socket = Some((output, input));
+        Ok(())
+    }
+
+    /// Waits for one answer to each open call. `again` is set if they were also sent before this attempt.
+    async fn receive_answers(&mut self, output: &Output, input: &mut Input, again: bool) -> Result<(), Trouble> {
         let mut awaited = BTreeSet::from_iter(self.open.keys().copied());
         while !awaited.is_empty() {
-            let Value::Array(answers) = socket.next().await?["answers"].take() else {
+            let Some(Value::Array(answers)) = receive(output, input).await?.get_mut("answers").map(Value::take) else {
                 if Instant::now() > self.deadline {
-                    return Err(Trouble::Passing("it has not answered the calls".into()));
+                    return Err(Trouble::Transient("it has not answered the calls".into()));
                 }
                 continue;
             };
             for answer in answers {
                 if answer["code"] == "forbidden" {
-                    return Err(Trouble::Lasting(answer["message"].as_str().unwrap_or_default().to_owned()));
+                    self.was_sent = again;
+                    return Err(Trouble::Permanent(answer["message"].as_str().unwrap_or_default().to_owned()));
                 }
                 let number = answer["number"].as_u64().unwrap_or(0);
                 if awaited.remove(&number) && answer["outcome"] != "retry" {
@@ -191,10 +228,6 @@ impl<'a> Lane<'a> {
                 }
             }
         }
-        if !self.open.is_empty() {
-            return Err(Trouble::Passing("the cluster takes no calls at present".into()));
-        }
-        self.socket = Some(socket);
         Ok(())
     }
 }

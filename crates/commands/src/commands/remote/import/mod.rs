@@ -1,4 +1,4 @@
-//! `conflux import`: performs the lines of a file, and continues where an earlier run has stopped.
+//! `conflux import`: performs the lines of a file, and continues where an earlier run stopped.
 //!
 //! The calls are sent in rounds. A resumed import repeats the last round under the same request ids.
 
@@ -8,6 +8,7 @@ mod lane;
 mod plan;
 mod source;
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, BufRead, BufReader};
@@ -67,12 +68,6 @@ fn of_spool(error: io::Error) -> Refusal {
     ))
 }
 
-/// Returns the identity of the cluster's history, and its time.
-fn cluster_and_time(welcome: &Value) -> (String, String) {
-    let time = welcome["time"].as_str().unwrap_or_default();
-    (format!("{}/{}", time.split('-').next().unwrap_or_default(), welcome["generation"]), time.to_owned())
-}
-
 impl ImportOptions {
     pub(super) fn run(self, name: &str) -> Result<Exit, End> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -84,12 +79,12 @@ impl ImportOptions {
         let client = self.at.client()?;
         let methods = client.methods()?;
         let addresses = client.addresses().map(str::to_owned).collect();
-        let nodes = Nodes { addresses, token: self.at.token()?, patience: self.timeout };
+        let nodes = Nodes { addresses, token: self.at.token()?, patience: self.timeout, cluster: OnceCell::new() };
         let mut clock = Lane::new(&nodes, random_request_id());
         let welcome = clock.welcome().await?;
         let plan = self.check((input, bytes), &client, &methods, &welcome)?;
 
-        let (cluster, _) = cluster_and_time(&welcome);
+        let cluster = nodes.cluster.get().cloned().unwrap_or_default();
         let mut identity = Identity { import: random_request_id(), calls: plan.digest.to_string(), cluster };
         let own_path = || PathBuf::from(format!("{}.progress", self.file.display()));
         let path = self.progress.clone().or_else(|| (!self.is_stdin() && bytes.is_some()).then(own_path));
@@ -101,9 +96,8 @@ impl ImportOptions {
         let journal = path.as_deref().map(|path| Journal::open(path, &mut identity, replay)).transpose()?;
         let lanes = (0..LANES).map(|nth| Lane::new(&nodes, format!("{}/{nth}", identity.import))).collect();
         let (progress, begun) = (Progress::new(Some(plan.calls), "calls", false), Instant::now());
-        let (cluster, time, earlier, finished, last_line) = (identity.cluster, None, 0, 0, 0);
-        let mut run =
-            Run { plan, lanes, clock, cluster, time, journal, step, outcomes, progress, earlier, finished, last_line };
+        let (time, earlier, finished, last_line) = (None, 0, 0, 0);
+        let mut run = Run { plan, lanes, clock, time, journal, step, outcomes, progress, earlier, finished, last_line };
         let ended = run.rounds().await;
         run.progress.finish();
         let stopped = match ended {
@@ -165,7 +159,7 @@ impl ImportOptions {
         });
         progress.finish();
         let file = if self.is_stdin() { Path::new("standard input") } else { &self.file };
-        read.map_err(|why| Refusal::new(format!("{}: {why}. No call was made", file.display())))?;
+        read.map_err(|why| Refusal::new(format!("nothing was imported: {}: {why}", file.display())))?;
         Ok(spool.into_plan().map_err(of_spool)?)
     }
 }
@@ -184,7 +178,6 @@ struct Run<'a> {
     lanes: Vec<Lane<'a>>,
     /// Reads the cluster's time, and makes no calls.
     clock: Lane<'a>,
-    cluster: String,
     /// The cluster's time, and when it was read. An `Instant` would not advance while this machine sleeps.
     time: Option<(String, SystemTime)>,
     journal: Option<Journal>,
@@ -226,6 +219,9 @@ impl Run<'_> {
             // The process exits soon after a signal, so an open round gets less time than that.
             let round = interrupt.bound(Duration::from_millis(1500), self.round(interrupt)).await;
             self.collect();
+            if self.open_lines(true).next().is_none() {
+                self.step.since = None;
+            }
             round.transpose()?;
             if self.lanes.iter().any(|lane| !lane.open.is_empty()) {
                 return Ok(interrupt.exit());
@@ -253,10 +249,7 @@ impl Run<'_> {
         {
             return Ok(time.clone());
         }
-        let (cluster, time) = cluster_and_time(&self.clock.welcome().await?);
-        if cluster != self.cluster {
-            return Err(Refusal::new("the cluster was replaced or restored during the import").into());
-        }
+        let time = self.clock.welcome().await?["time"].as_str().unwrap_or_default().to_owned();
         Ok(self.time.insert((time, SystemTime::now())).0.clone())
     }
 
@@ -273,15 +266,27 @@ impl Run<'_> {
             }
             if answer["outcome"] != "done" {
                 let mut report = json!(call);
-                (report["outcome"], report["message"]) = (answer["outcome"].clone(), answer["message"].clone());
+                let message =
+                    answer["message"].as_str().unwrap_or("the cluster no longer knows whether the call took effect");
+                (report["outcome"], report["message"]) = (answer["outcome"].clone(), message.into());
                 self.step.reports.push(report);
             }
         }
     }
 
     fn save(&mut self) -> Result<(), Refusal> {
-        self.journal.iter_mut().try_for_each(|journal| journal.append(&self.step))?;
+        // Nothing may follow a step that was written only in part.
+        if let Some(mut journal) = self.journal.take() {
+            journal.append(&self.step)?;
+            self.journal = Some(journal);
+        }
         report(&mut self.step, &mut self.outcomes)
+    }
+
+    /// Returns the lines of the present round that have no answer, and that were sent or not.
+    fn open_lines(&self, was_sent: bool) -> impl Iterator<Item = u64> {
+        let lanes = self.lanes.iter().filter(move |lane| lane.was_sent == was_sent);
+        lanes.flat_map(|lane| lane.open.values().map(|call| call.line))
     }
 
     fn summarize(&self, stopped: Option<Exit>, path: Option<&Path>, took: Duration) -> Exit {
@@ -289,7 +294,7 @@ impl Run<'_> {
         let others = String::from_iter(self.outcomes.iter().map(|(outcome, count)| format!(", {count} {outcome}")));
         let done = self.finished.saturating_sub(self.outcomes.values().sum());
         tell!("{done} of {calls} calls done{others}, in {:.1} s", took.as_secs_f64());
-        if let Some(path) = path.as_ref().filter(|_| self.earlier > 0) {
+        if let Some(path) = path.as_ref().filter(|_| self.earlier > 0 && stopped.is_none()) {
             tell!("an earlier run has finished {} of them; to import those again, delete {path}", self.earlier);
         }
         let Some(exit) = stopped else {
@@ -297,28 +302,32 @@ impl Run<'_> {
             let worst = [("unknown", Exit::Unknown), ("failed", Exit::BadLines), ("rejected", Exit::Rejected)];
             return worst.into_iter().find(|(outcome, _)| has(*outcome)).map_or(Exit::Good, |(_, exit)| exit);
         };
-        let open = |was_sent| {
-            let lanes = self.lanes.iter().filter(move |lane| lane.was_sent == was_sent);
-            lanes.flat_map(|lane| lane.open.values().map(|call| call.line))
-        };
-        if open(true).next().is_some() {
-            tell!("sent without an answer: lines {}", ranges(open(true).collect()).join(", "));
+        let sent = BTreeSet::from_iter(self.open_lines(true));
+        let waiting = self.open_lines(false).chain(self.plan.waiting());
+        let waiting = BTreeSet::from_iter(waiting.filter(|line| *line <= self.last_line));
+        let has_rest = self.finished + ((sent.len() + waiting.len()) as u64) < calls;
+        let rest = has_rest.then(|| format!("{} to the end", self.last_line + 1));
+        for (what, lines) in
+            [("sent without an answer", ranges(&sent)), ("not sent", [ranges(&waiting), Vec::from_iter(rest)].concat())]
+        {
+            if !lines.is_empty() {
+                tell!("{what}: lines {}", lines.join(", "));
+            }
         }
-        let waiting =
-            BTreeSet::from_iter(open(false).chain(self.plan.waiting()).filter(|line| *line <= self.last_line));
-        let rest = format!("all after {}", self.last_line);
-        tell!("not sent: lines {}", [ranges(waiting), vec![rest]].concat().join(", "));
-        match path {
-            Some(_) => tell!("to continue, run the same command again"),
-            None => tell!("a pipe's import can be continued only if it had --progress FILE"),
+        match (path, sent.is_empty()) {
+            (Some(_), true) => tell!("to continue, run the same command again"),
+            (Some(_), false) => {
+                tell!("to continue, run the same command again; within five minutes, it learns the missing answers")
+            }
+            (None, _) => tell!("an import from a pipe can continue only if it has --progress FILE"),
         }
         exit
     }
 }
 
 /// Joins consecutive numbers, as in `3-5`.
-fn ranges(lines: BTreeSet<u64>) -> Vec<String> {
-    let lines = Vec::from_iter(lines);
+fn ranges(lines: &BTreeSet<u64>) -> Vec<String> {
+    let lines = Vec::from_iter(lines.iter().copied());
     let describe = |range: &[u64]| match range {
         [first, .., last] => format!("{first}-{last}"),
         _ => range[0].to_string(),

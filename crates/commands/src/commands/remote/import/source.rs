@@ -12,6 +12,9 @@ use super::csv::Csv;
 use crate::input::reader::Lines;
 use crate::ui::text::shortened;
 
+/// JSON readers accept 128 levels, and the messages and the progress file add some.
+const DEPTH_MAX: usize = 120;
+
 /// The options that complete the lines.
 #[derive(Debug, Default, Args)]
 pub(super) struct Template {
@@ -55,10 +58,13 @@ pub(super) fn read_calls(
                 continue;
             }
         }
-        let is_json = text.trim_start().starts_with(['{', '[']);
+        let is_json = text.trim_start().trim_start_matches('[').trim().chars().next().is_none_or(|first| first == '{');
         let call = match format.get_or_insert_with(|| if is_json { Format::Json } else { Format::Csv(Csv::default()) })
         {
             Format::Json => template.of_json(start, &text),
+            Format::Csv(csv) if !csv.is_within_row() && text.starts_with("{\"") => {
+                Err("it is JSON, but the first line is not; remove what precedes the JSON lines".into())
+            }
             Format::Csv(csv) => match csv.read(&text).transpose() {
                 Some(row) => row.and_then(|row| template.of_row(start, row)).map(Some),
                 None => continue,
@@ -75,6 +81,14 @@ fn parse(text: &str) -> Result<Value, String> {
     match too_long(text) {
         Some(number) => Err(format!("JSON readers lose the last digits of {}: quote it", shortened(number, 60))),
         None => Ok(value),
+    }
+}
+
+fn depth(value: &Value) -> usize {
+    match value {
+        Value::Array(items) => 1 + items.iter().map(depth).max().unwrap_or(0),
+        Value::Object(fields) => 1 + fields.values().map(depth).max().unwrap_or(0),
+        _ => 0,
     }
 }
 
@@ -102,12 +116,17 @@ impl Template {
         if fields.len() == 1 && fields.get("barrier") == Some(&Value::Bool(true)) {
             return Ok(None);
         }
-        if self.method.is_none() {
-            // The output of an import can be imported again.
+        if self.method.is_some() && fields.contains_key("method") && fields.contains_key("args") {
+            return Err("it names its own method and arguments; leave out --method and --room".into());
+        }
+        // The output of an import can be imported again.
+        if self.method.is_none() && fields.contains_key("args") {
             if fields.remove("outcome").is_some_and(|outcome| outcome == "unknown") {
                 return Err("this call may have taken effect: check that, and remove the line or its `outcome`".into());
             }
             fields.retain(|name, _| !["line", "message"].contains(&name.as_str()));
+        }
+        if self.method.is_none() {
             let is_known = |name: &String| ["room", "method", "args"].contains(&name.as_str());
             if self.room.is_none() && !fields.keys().all(is_known) {
                 let names = names(&fields);
@@ -149,6 +168,9 @@ impl Template {
             Some(Value::Array(_)) => return Err(format!("it has both `args` and {}; use one of them", names(&fields))),
             Some(_) => return Err("`args` must be an array, with one item for each argument".into()),
         };
+        if args.iter().any(|argument| depth(argument) > DEPTH_MAX) {
+            return Err(format!("an argument is nested more than {DEPTH_MAX} levels deep"));
+        }
         Ok(Call { line, room, method, args })
     }
 }
@@ -211,13 +233,18 @@ mod tests {
 
     #[test]
     fn an_error_names_the_line_and_the_cause() {
+        let deep = format!("{{\"method\": \"a\", \"args\": {}{}}}", "[".repeat(125), "]".repeat(125));
         for (text, cause) in [
             (&b"[\n{}]"[..], "line 1: each line must be one JSON object"),
             (b"{\"method\": \"a\"}\n{\"method\"", "line 2: EOF"),
             (b"{\"method\": \"a\", \"arg\": []}", "line 1: it has the fields"),
             (b"{\"method\": \"a\", \"args\": {}}", "line 1: `args` must be an array"),
             (b"{\"method\": \"a\", \"args\": [1234567890123456789012]}", "line 1: JSON readers lose"),
-            (b"{\"method\": \"a\", \"outcome\": \"unknown\"}", "line 1: this call may have taken effect"),
+            (b"{\"method\": \"a\", \"args\": [], \"outcome\": \"unknown\"}", "line 1: this call may have taken effect"),
+            (b"{\"method\": \"a\", \"message\": \"hi\"}", "line 1: it has the fields"),
+            (b"# calls\n{\"method\": \"a\"}", "line 2: it is JSON, but"),
+            (deep.as_bytes(), "line 1: an argument is nested"),
+            (b"[id],title\na,b", "line 2: it has no `method`"),
             (b"Method,title\na,b", "line 2: it has no `method` beside [\"Method\", \"title\"]"),
             (b"method,title\na,\"b\n\nc", "line 2: a quote is never closed"),
             (b"method,title\na,na\xefve\n", "line 2: the line is not UTF-8"),
@@ -225,6 +252,7 @@ mod tests {
             let read = calls(text, None, None);
             assert!(read.as_ref().is_err_and(|error| error.starts_with(cause)), "{cause}: {read:?}");
         }
+        assert!(calls(r#"{"method": "a", "args": []}"#, Some("a"), None).unwrap_err().contains("leave out --method"));
         assert!(
             calls("key,title\n,b", Some("add"), Some("p/{key}")).unwrap_err().contains("needs a value for \"key\"")
         );
