@@ -121,7 +121,7 @@ test('effects are retried, recorded once, and delay the removal of their room', 
         return args
       },
       refuse: () => Promise.reject(Object.assign(new Error('no such address'), { permanent: true })),
-      odd: () => new Date(0),
+      odd: () => new Map(),
     },
   })
   const room = node.room('x')

@@ -365,7 +365,7 @@ impl<'js, 'a> Running<'js, 'a> {
             for (room, own) in before {
                 match own {
                     Some(own) => self.state.put(key(room), own),
-                    None => _ = self.state.remove(key(room)),
+                    None => self.state.remove(key(room)),
                 }
             }
             let room = part.room().filter(|room| Some(*room) != action.room());

@@ -59,7 +59,7 @@ const isPredict = (predict) => isObject(predict) && Object.values(predict).every
  */
 export function checkedPredictions(room, { predict = {}, predictIn = {} }) {
   if (!isPredict(predict)) throw invalid('the option predict must have a function for each view, as in { predict: { mine: (seats) => [...seats, 12] } }')
-  if (!isObject(predictIn) || !Object.values(predictIn).every(isPredict)) {
+  if (!isObject(predictIn) || Array.isArray(predictIn) || !Object.values(predictIn).every(isPredict)) {
     throw invalid("the option predictIn must have the predictions for each room, as in { predictIn: { 'list/b': { items: (items) => [...items, item] } } }")
   }
   const all = new Map([[room, { ...predict }]])
