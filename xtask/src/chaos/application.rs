@@ -113,8 +113,10 @@ impl Application {
         if self == Application::Chat {
             return format!(
                 "{source}
-const migrate = (state) => ({{ ...state, edition: {upgrades} }})
-rooms.workspace = {{ ...rooms.workspace, version: {upgrades} + 1, migrate, initialState: migrate(rooms.workspace.initialState) }}
+const withEdition = (state) => ({{ ...state, edition: {upgrades} }})
+rooms.workspace = {{
+  ...rooms.workspace, version: {upgrades} + 1, migrate: withEdition, initialState: withEdition(rooms.workspace.initialState),
+}}
 "
             );
         }

@@ -92,6 +92,7 @@ impl Container for List {
             .view("members", |state: &State, viewer, (): ()| {
                 let words = [&state.words[..], &viewer.read::<State>("list/members").words].concat();
                 if words == ["old", "slow", "old"] {
+                    #[expect(clippy::disallowed_methods, reason = "this test has a runtime with several threads")]
                     tokio::task::block_in_place(|| [GATE.wait(), GATE.wait()]);
                 }
                 Ok(words)
