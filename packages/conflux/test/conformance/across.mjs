@@ -38,6 +38,8 @@ const call = (box, plan, more) => ({ room: `box/${box}`, method: 'run', args: [p
 
 const holds = (box, has, more) => call(box, {}, { has, ...more })
 
+const hasThreeRooms = (_, { whole }) => Object.keys(whole).length === 3
+
 const boxes = (count) => Array.from({ length: count }, (_, nth) => `box/${nth}`)
 
 const AFTER_FAILURES = { has: { n: 1 }, lists: ['box/a', 'box/b', 'box/c'] }
@@ -65,7 +67,7 @@ const STEPS = [
     { isOdd: true },
   ].map((plan) => call('a', { action: { n: 9 }, ...plan }, { code: 'failed', ...AFTER_FAILURES })),
   call('a', { read: [...boxes(15), ...boxes(15), 'box/a'] }),
-  { room: 'box/a', user: 'anna', method: 'nameless', until: (_, { rooms }) => rooms === 3 },
+  { room: 'box/a', user: 'anna', method: 'nameless', until: hasThreeRooms },
 
   { room: 'box/a', user: 'anna', view: 'sum', args: ['box/b', 'box/none', 'org'], value: 103 },
   { room: 'box/none', user: 'anna', view: 'sum', args: ['box/c'], once: true, value: 3 },
@@ -77,7 +79,7 @@ const STEPS = [
 
   call('a', { action: { plan: { action: { plan: null }, also: [to('c', { action: { n: 4 } })] } } }, { until: ({ plan }) => plan === null }),
   holds('c', { n: 4 }),
-  call('a', { also: [to('c', { action: { isClosed: true } })] }, { until: (_, { rooms }) => rooms === 3, lists: ['box/a', 'box/b', 'org'] }),
+  call('a', { also: [to('c', { action: { isClosed: true } })] }, { until: hasThreeRooms, lists: ['box/a', 'box/b', 'org'] }),
 ]
 
 export const ACROSS_SCENARIOS = { 'across rooms: reads, joint actions, failures and timers': { source: ACROSS, steps: STEPS } }

@@ -118,9 +118,10 @@ export const stateIn = (state, room) => (room === undefined ? state : new Map(Ob
 async function resultOf({ title, subject, receiver }, step, hasRooms) {
   const outcome = await outcomeOf(run(subject, step)).catch(invalidOf)
   for (const deadline = Date.now() + timeout; ; await sleep(5)) {
-    const state = await subject.state()
+    // The state is read last, so that it is at least as new as the status that ends the wait.
     const status = step.until && await subject.status()
-    if (step.until?.(stateIn(state, step.room), { ...status, log: subject.log() }) ?? true) {
+    const state = await subject.state()
+    if (step.until?.(stateIn(state, step.room), { ...status, log: subject.log(), whole: state }) ?? true) {
       return { outcome, state: hasRooms ? withSortedRooms(state) : state, rooms: step.lists && await subject.rooms(), attempts: receiver.attempts() }
     }
     assert.ok(Date.now() < deadline, `${JSON.stringify(step)}\nin ${title}, never: ${step.until}\n${JSON.stringify({ outcome, notice: status.notice, state })}`)
@@ -132,7 +133,7 @@ async function resultOf({ title, subject, receiver }, step, hasRooms) {
  * calls. A step can also have:
  *
  * - `room`.
- * - `until(state, { ...status, log })`: whether the leader's own calls are done. `state` is that of the step's room.
+ * - `until(state, { ...status, log, whole })`: whether the leader's own calls are done. `state` is that of the step's room.
  * - `stays`: the view stays open, with the option `presence`.
  * - `once`: a query runs the view.
  * - `lists`: the list of rooms is compared, too.
