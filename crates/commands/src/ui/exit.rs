@@ -17,7 +17,6 @@ pub(crate) enum Exit {
     Unknown = 4,
     Unreachable = 5,
     Diverged = 6,
-    #[cfg_attr(windows, expect(dead_code, reason = "Windows has no SIGHUP"))]
     HungUp = 129,
     Interrupted = 130,
     Unread = 141,
