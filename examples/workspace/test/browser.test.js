@@ -241,7 +241,7 @@ test('a team works through two killed leaders, and a deleted account leaves no t
     await go(cleo, '/~account')
     await fill(cleo, '.danger [name=password]', `${PASSWORD}\n`)
     await shows(cleo, 'Create account')
-    await until('the erasure', async () => (await ben.$$('.erased')).length === 4 && readdirSync(path.join(cluster.directory, 'files')).length === 0)
+    await until('the erasure', async () => (await ben.$$('.erased')).length === 4 && readdirSync(path.join(cluster.directory, 'files'), { recursive: true }).every((name) => name === '.partial'))
     await cluster.conflux('purge')
     for (const text of texts) assert.deepEqual(filesWith(cluster.directory, text), [], text)
     for (const node of cluster.nodes) for (const text of texts) assert.ok(!node.log().includes(text), node.log())
