@@ -101,6 +101,7 @@ pub(crate) enum Seed {
 
 impl Seed {
     /// Returns the seed of the method's or the reducer's random stream for the `nth` call of a batch.
+    #[inline]
     pub(crate) fn of(batch_seed: u64, nth: usize, stream: Stream) -> Seed {
         let MethodSeed { seed, key, nth } = match stream {
             Stream::Decide => MethodSeed::of(batch_seed, nth),
