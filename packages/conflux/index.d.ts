@@ -312,6 +312,26 @@ declare namespace conflux {
     time: number
   }
 
+  /** A part of each room's state, as rows. */
+  interface Table {
+    /** The path of the entries, such as `issues.$id`. Each `$` part stands for every key or position, and becomes a column. */
+    from: string
+    /** The type of each field that is copied: `text`, `integer`, `real`, `boolean` or `json`. */
+    columns?: Readonly<Record<string, string>>
+    indexes?: readonly (readonly string[])[]
+    /** The text columns whose words can be searched. */
+    search?: readonly string[]
+  }
+
+  /** A select. The type of the same name in `conflux/users` describes the options, and gives pages the type of the rows. */
+  interface Select<State = any> {
+    sql: string | Readonly<Record<string, string>>
+    rooms?: string
+    params?: (context: ViewContext<State>, ...args: any[]) => unknown
+    public?: boolean
+    scans?: boolean
+  }
+
   /** The optional functions of a container. */
   interface Hooks<State> {
     /** Returns the next scheduled call for a state. */
@@ -336,6 +356,10 @@ declare namespace conflux {
     disguise?: (state: State, caller: string, random: () => number, claims: Claims, real: Reading & { room: string | null }) => State | void
     /** Like `invariant`, for all rooms by name. Only `conflux/testing`, `conflux sim` and `conflux check` call it. */
     invariantOfAll?: (rooms: Readonly<Record<string, State>>) => boolean | string | Error | null | undefined | void
+    /** The parts of the state that each node copies into SQLite. */
+    tables?: Readonly<Record<string, Table>>
+    /** Views whose values come from fixed SQL over the tables. */
+    selects?: Readonly<Record<string, Select<State>>>
     /** The methods that the leak check skips. A node does not use it. */
     revealing?: readonly string[]
   }

@@ -19,13 +19,13 @@ const FOLDERS: [&str; 4] = ["apps", "bench", "crates", "xtask"];
 const STACKS: [(&str, &str); 7] = [
     (
         "crates/conflux/src/node",
-        "mod.rs instance.rs tasks.rs dispatch.rs shutdown.rs export.rs report.rs core.rs cold_store.rs purge.rs signals.rs propose scheduler effects presence discovery upgrade divergence \
+        "mod.rs instance.rs tasks.rs dispatch.rs shutdown.rs export.rs report.rs core.rs cold_store.rs tables.rs purge.rs signals.rs propose scheduler effects presence discovery upgrade divergence \
          membership leader_requests.rs files.rs mailbox read health handle.rs effect_call.rs program.rs",
     ),
     ("crates/commands/src", "lib.rs app.rs commands incident local_cluster container input args process ui"),
     (
         "crates/conflux/src",
-        "lib.rs pages api timeline node signals archive replica raft calls identity.rs message.rs stop.rs member.rs wire channel disk base",
+        "lib.rs pages api timeline node signals archive replica tables raft calls identity.rs message.rs stop.rs member.rs wire channel disk base",
     ),
     ("crates/core/src", "lib.rs after.rs rooms leader state log api value reflect base"),
     (

@@ -80,7 +80,7 @@
 //!
 //! # Features
 //! `tcp`, `websocket` and `redis` are channels between processes, and `tls` encrypts them. All are on by default. Nodes
-//! in one process need none of them.
+//! in one process need none of them. `tables` compiles SQLite for [`Container::tables`], and is off by default.
 //!
 //! # Observing a node
 //! [`Node::timeline`] lists past calls and rebuilds past states. [`Node::metrics`] returns counters and timings, and needs no set-up. [`Node::incident`] records everything that a
@@ -112,6 +112,8 @@ mod raft;
 mod replica;
 mod signals;
 pub mod stop;
+#[doc(hidden)]
+pub mod tables;
 pub mod timeline;
 pub mod wire;
 
@@ -171,6 +173,7 @@ pub use signals::{Board, fuzz_signals};
 pub use signals::{Publisher, SIGNAL_LIFE, SIGNAL_LIFE_MAX, SignalError};
 pub use status::{Role, Status, StatusWatch};
 pub use stop::Stop;
+pub use tables::{SqlError, SqlRows};
 
 /// Runs the Rust examples in the README and under `docs` as doctests.
 #[cfg(doctest)]
@@ -197,6 +200,9 @@ mod documents {
     struct Users;
     #[doc = include_str!("../../../docs/guide/rooms.md")]
     struct Rooms;
+    #[cfg(feature = "tables")]
+    #[doc = include_str!("../../../docs/guide/tables.md")]
+    struct Tables;
     #[doc = include_str!("../../../docs/guide/effects.md")]
     struct Effects;
     #[doc = include_str!("../../../docs/guide/devtools.md")]

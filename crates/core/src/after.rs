@@ -16,6 +16,8 @@ use crate::api::container::{
 use crate::api::effects::{Bookmark, Effects};
 use crate::api::hints;
 use crate::api::room_access::RoomAccess;
+use crate::api::table_rows::Replacements;
+use crate::api::tables::Table;
 use crate::api::users::Users;
 use crate::api::wake::Wake;
 use crate::base::context::{Context, Random};
@@ -381,6 +383,23 @@ impl<Old: Container, New: Container> Runtime<Self> for After<Old, New> {
     fn newer_features(&self) -> Vec<&'static str> {
         Vec::new()
     }
+
+    fn rows(
+        &self,
+        earlier: Option<&Converted<Old::State, New::State>>,
+        state: &Converted<Old::State, New::State>,
+        rooms: &[Option<RoomName>],
+        tables: &[&Table],
+    ) -> Replacements {
+        match &state.0 {
+            Versioned::Old { state, .. } => {
+                self.old.runtime().rows(earlier.and_then(|it| it.of_old().ok()), state, rooms, tables)
+            }
+            Versioned::New(state) => {
+                self.new.runtime().rows(earlier.and_then(|it| it.of_new().ok()), state, rooms, tables)
+            }
+        }
+    }
 }
 
 #[deny(clippy::missing_trait_methods)]
@@ -562,6 +581,10 @@ impl<Old: Container, New: Container> Container for After<Old, New> {
         action: &Reduction<'_, New::Action>,
     ) -> Result<(), Failure> {
         reduce_each(self, state, batch, std::slice::from_ref(action))
+    }
+
+    fn tables(&self) -> Vec<Table> {
+        if self.runs_old { self.old.tables() } else { self.new.tables() }
     }
 
     fn users(&self) -> Users<Self::State, New::Method> {

@@ -117,6 +117,13 @@ pub mod sleep {
     pub use crate::state::snapshot_rows::RowsHead;
 }
 
+/// The parts of tables that nodes and runtimes share.
+#[doc(hidden)]
+pub mod tables {
+    pub use crate::api::table_rows::{Entries, Replacement, Replacements, Row, replacements};
+    pub use crate::api::tables::{Column, Declared, TABLES};
+}
+
 pub use after::After;
 pub use api::agenda::Presence;
 #[doc(hidden)]
@@ -128,6 +135,7 @@ pub use api::effects::{EffectOutcome, Effects};
 pub use api::reject::{Never, Reject};
 pub use api::room_access::RoomAccess;
 pub use api::room_kind::RoomKind;
+pub use api::tables::{ColumnType, Select, Table};
 pub use api::users::{Users, VIEW_BYTES_MAX, ViewError, ViewRun};
 pub use api::viewer::Viewer;
 pub use api::wake::Wake;

@@ -29,6 +29,7 @@ use crate::handlers::metrics;
 use crate::handlers::perform;
 use crate::handlers::read;
 use crate::handlers::socket::{self, Sockets};
+use crate::handlers::tables;
 use crate::handlers::vitals;
 use crate::protocol::assets::{CLIENT_JS, OPENAPI, STORE_JS};
 use crate::protocol::response::Refused;
@@ -87,6 +88,9 @@ fn routes() -> Vec<Route> {
         ("/state", Need::READ, get(read::state)),
         ("/provisional", Need::READ, get(read::provisional)),
         ("/rooms", Need::READ, get(read::rooms)),
+        ("/tables", Need::READ, get(tables::describe)),
+        ("/tables/export", Need::READ, get(tables::export)),
+        ("/sql", Need::READ, post(tables::sql)),
         ("/time", Need::READ, get(read::time)),
         ("/digest", Need::READ, get(read::digest)),
         ("/inspect/history", Need::READ, get(history::reach)),

@@ -11,10 +11,11 @@ use conflux::laps::Lap;
 use conflux::reach::{self, MethodSeed};
 use conflux::runtime::{Derived, Judgement, Reader, Runtime, RuntimeRef, Submission, ViewValue};
 use conflux::sleep::{Saved, Transition};
+use conflux::tables::Replacements;
 use conflux::{
     Agenda, Agendas, BatchContext, Bookmark, Call, CallError, Caller, Container, Context, Decided, Decision, Digest,
     Failure, Index, Origin, Payload, PayloadError, Random, RandomKey, Reduction, Reject, Requester, RoomAccess,
-    RoomKind, RoomName, Shape, Users, ViewError, Viewer, Wake, long, on_copy, room_kind,
+    RoomKind, RoomName, Shape, Table, Users, ViewError, Viewer, Wake, long, on_copy, room_kind,
 };
 use conflux_script::{Action, Method};
 use imbl::OrdSet;
@@ -100,18 +101,20 @@ impl JsContainer {
         let mut users = Users::new(move |method: &Method| {
             !method.is_removal() && container.about().rules[nth].internal.iter().all(|name| name != method.name())
         });
-        let Rules { views, signals, audience, .. } = &self.about().rules[nth];
+        let Rules { views, signals, audience, declared, .. } = &self.about().rules[nth];
+        let selects = || declared.iter().flat_map(|it| &it.selects);
         let readers = views
             .iter()
             .map(|name| (Reader::View, &**name))
-            .chain(signals.iter().map(|name| (Reader::Signal, &**name)));
+            .chain(signals.iter().map(|name| (Reader::Signal, &**name)))
+            .chain(selects().map(|(name, _)| (Reader::Select, &**name)));
         for (reader, name) in readers.chain(audience.then_some((Reader::Audience, ""))) {
             let (container, own) = (self.clone(), name.to_owned());
             users = users.reader(reader, name, move |state, viewer, arguments| {
                 container.view((reader, &own), state, viewer, arguments).map(ViewValue::Text)
             });
         }
-        users
+        selects().fold(users, |users, (name, select)| users.with_sql(name, select.clone()))
     }
 
     /// Runs a view, a signal or the audience. The answer has the microseconds that it ran and a space, then 1 or 0 for whether it read the user,
@@ -444,6 +447,30 @@ impl Runtime<Self> for JsContainer {
     fn newer_features(&self) -> Vec<&'static str> {
         Vec::new()
     }
+
+    fn rows(
+        &self,
+        earlier: Option<&JsState>,
+        state: &JsState,
+        rooms: &[Option<RoomName>],
+        tables: &[&Table],
+    ) -> Replacements {
+        let fields = |table: &Table| Value::from_iter(table.fields.iter().map(|(name, _)| &**name));
+        let tables = Value::from_iter(tables.iter().map(|table| serde_json::json!([table.path, fields(table)])));
+        let rooms = Vec::from_iter(rooms.iter().map(|room| room_json(room.as_ref()))).join(",");
+        let states = Value::from_iter([state].into_iter().chain(earlier).map(JsState::number));
+        let answer = self.ask("rows", format_args!("{states},[{rooms}],{tables}"));
+        let answer = answer.unwrap_or_else(|Ended| "the JavaScript thread has ended".into());
+        // Any other answer says why the state cannot be read.
+        conflux::plain_json::from_str(&answer).map_err(|error| Failure {
+            message: match answer.as_bytes() {
+                [] => "the reducer failed here".into(),
+                [b'[', ..] => error.to_string(),
+                _ => answer.clone(),
+            },
+            at: None,
+        })
+    }
 }
 
 impl Container for JsContainer {
@@ -537,6 +564,15 @@ impl Container for JsContainer {
 
     fn runtime(&self) -> RuntimeRef<'_, Self> {
         RuntimeRef::Own(self)
+    }
+
+    fn tables(&self) -> Vec<Table> {
+        let Edition { rules, kinds, .. } = self.about();
+        let tables = rules.iter().enumerate().flat_map(|(nth, rules)| {
+            let tables = rules.declared.iter().flat_map(|it| it.tables.clone());
+            tables.map(move |table| table.of_kind(kinds.get(nth).map(|kind| kind.name.as_str())))
+        });
+        tables.collect()
     }
 
     fn users(&self) -> Users<JsState, Method> {

@@ -3,8 +3,9 @@
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use conflux::tables::Declared;
 use conflux::{Digest, Failure, RoomKind};
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 
 use crate::effects::Server;
 use crate::job_queue::Queue;
@@ -45,8 +46,14 @@ pub(crate) struct Rules {
     pub(crate) views: Vec<String>,
     pub(crate) signals: Vec<String>,
     pub(crate) audience: bool,
+    #[serde(deserialize_with = "declared")]
+    pub(crate) declared: Result<Declared, String>,
     /// The methods that users may not call.
     pub(crate) internal: Vec<String>,
+}
+
+fn declared<'de, D: Deserializer<'de>>(input: D) -> Result<Result<Declared, String>, D::Error> {
+    String::deserialize(input).map(|json| Declared::parse(&json))
 }
 
 /// One version of the container's code. JavaScript identifies it by its position in `Program::editions`.
@@ -98,6 +105,9 @@ impl Program {
         failed: Arc<Failed>,
     ) -> Result<Arc<Program>, String> {
         let ProgramOptions { methods, has_rooms, functions, editions } = options;
+        if let Some(problem) = editions.iter().flat_map(|it| &it.rules).find_map(|it| it.declared.as_ref().err()) {
+            return Err(problem.clone());
+        }
         let edition = |options: EditionOptions| {
             let EditionOptions { version, functions: nth, initial, is_legacy, has_wake, has_agenda, rules, kinds } =
                 options;

@@ -227,9 +227,7 @@ impl OpenNode {
             }
             Question::View { room, name, args, user } => {
                 let room = room.as_deref().map(RoomName::new).transpose().map_err(|error| error.to_string())?;
-                let node = node.clone();
-                let run = move || users::view(&node, room.as_ref(), &name, &user, &args);
-                spawn_blocking(run).await.map_err(|error| error.to_string())
+                Ok(users::view(node, room.as_ref(), &name, &user, &args).await)
             }
             Question::Timeline(question) => {
                 if matches!(*question, TimelineQuestion::DryRun(_)) {

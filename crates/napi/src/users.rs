@@ -28,15 +28,19 @@ impl User {
     }
 }
 
-/// Runs a view, and returns `{value}` or `{code, error}` as JSON. Blocks until the JavaScript thread has run it.
-pub(crate) fn view(
+/// Runs a view or a select, and returns `{value}` or `{code, error}` as JSON.
+pub(crate) async fn view(
     node: &Node<JsContainer>,
     room: Option<&RoomName>,
     name: &str,
     user: &User,
     arguments: &[Value],
 ) -> String {
-    let answer = match user.caller().map(|caller| node.view_in(room, name, &caller, arguments)) {
+    let result = match user.caller() {
+        Ok(caller) => Ok(node.query(room, name, &caller, arguments).await),
+        Err(message) => Err(message),
+    };
+    let answer = match result {
         Ok(Ok(value)) => json!({"value": value}),
         Ok(Err(ViewError::Rejected(rejection))) => json!({"code": "rejected", "error": rejection}),
         Ok(Err(error)) => json!({"code": "failed", "error": {"message": error.to_string()}}),

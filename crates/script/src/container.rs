@@ -9,10 +9,11 @@ use conflux_core::edition::EDITION_BYTES_MAX;
 use conflux_core::reach::ALSO;
 use conflux_core::room_access::{ROOMS_CHANGED, mark_saved, without_mark};
 use conflux_core::runtime::{Derived, Judgement, Runtime, RuntimeRef, Submission};
+use conflux_core::tables::{Replacements, TABLES, replacements};
 use conflux_core::{
     Agenda, Agendas, BatchContext, Bookmark, Call, CallError, Container, Context, Decided, Decision, Digest, Effects,
-    Failure, Origin, Payload, PayloadError, Presence, Random, Reduction, Reject, RoomAccess, RoomName, Shape, Users,
-    Wake, panics, room_kind,
+    Failure, Origin, Payload, PayloadError, Presence, Random, Reduction, Reject, RoomAccess, RoomName, Shape, Table,
+    Users, Wake, panics, room_kind,
 };
 use serde_json::Value;
 
@@ -341,7 +342,25 @@ impl Runtime<Self> for ScriptContainer {
     }
 
     fn newer_features(&self) -> Vec<&'static str> {
-        self.sources.newer_features().into()
+        let mut declared = self.engine.script.kinds.iter().map(|kind| &kind.declared);
+        let has_tables = declared.any(|it| !it.tables.is_empty() || !it.selects.is_empty());
+        self.sources.newer_features().iter().copied().chain(has_tables.then_some(TABLES)).collect()
+    }
+
+    fn rows(
+        &self,
+        earlier: Option<&ScriptState>,
+        state: &ScriptState,
+        rooms: &[Option<RoomName>],
+        tables: &[&Table],
+    ) -> Replacements {
+        let script = &self.engine.script;
+        let of_room = |room: &Option<RoomName>| {
+            let earlier = earlier.and_then(|it| script.existing(it.tree(), room.as_ref()));
+            let own = script.state_of(state.tree(), room.as_ref());
+            tables.iter().map(move |table| replacements(table, earlier, own))
+        };
+        Ok(rooms.iter().flat_map(of_room).collect())
     }
 }
 
@@ -474,6 +493,15 @@ impl Container for ScriptContainer {
 
     fn runtime(&self) -> RuntimeRef<'_, Self> {
         RuntimeRef::Own(self)
+    }
+
+    fn tables(&self) -> Vec<Table> {
+        let script = &self.engine.script;
+        let tables = script.kinds.iter().flat_map(|kind| {
+            let name = kind.nth.map(|nth| script.named_kinds[nth].name.as_str());
+            kind.declared.tables.iter().map(move |table| table.clone().of_kind(name))
+        });
+        tables.collect()
     }
 
     fn users(&self) -> Users<ScriptState, Method> {

@@ -5,7 +5,8 @@
 'use strict'
 
 const { isArray } = Array
-const { getPrototypeOf, hasOwn, keys } = Object
+const { entries, fromEntries, getPrototypeOf, hasOwn, keys, values } = Object
+const { stringify } = JSON
 
 /** @typedef {Record<string, Function>} Functions */
 
@@ -20,6 +21,8 @@ const { getPrototypeOf, hasOwn, keys } = Object
 /**
  * @typedef {object} Parts the optional exports that count
  * @property {Functions} views
+ * @property {Functions} selects the function `params` of each
+ * @property {string} declared the JSON of the tables and the selects, as `Declared` in Rust reads it
  * @property {Functions} signals
  * @property {Function | undefined} audience
  * @property {Functions} internal
@@ -110,6 +113,29 @@ function obstacleToInternal(internal, methods, { whyNoContext, isMethodName }) {
   return undefined
 }
 
+/** The exports that hold declarations, each with the test for one of them. */
+const DECLARATIONS = {
+  tables: (/** @type {any} */ table) => typeof table?.from === 'string' && (table.from === '' || table.from.includes('$') || isRecord(table.columns)),
+  selects: (/** @type {any} */ select) => select?.sql !== undefined,
+}
+
+/** Returns whether an export has at least one declaration. Otherwise its name is the application's own. @param {any} source @param {keyof typeof DECLARATIONS} name */
+const declares = (source, name) => isRecord(source[name]) && values(source[name]).some(DECLARATIONS[name])
+
+/** Returns the declarations in an export. @param {any} source @param {keyof typeof DECLARATIONS} name @param {Host} host @returns {Record<string, any>} */
+function declarationsOf(source, name, { warn }) {
+  if (declares(source, name)) return source[name]
+  const isEmpty = source[name] === undefined || (isRecord(source[name]) && keys(source[name]).length === 0)
+  if (!isEmpty) warn(`"${name}" is ignored: it is not an object whose entries have ${name === 'tables' ? '"from" and "columns"' : '"sql"'}`)
+  return {}
+}
+
+/** Returns the functions of selects, and the JSON of all declarations. @param {Record<string, any>} tables @param {Record<string, any>} selects */
+function declaredOf(tables, selects) {
+  const functions = entries(selects).map(([name, select]) => [name, typeof select?.params === 'function' ? select.params : () => null])
+  return { selects: fromEntries(functions), declared: stringify({ tables, selects }, (_, value) => (typeof value === 'function' ? true : value)) }
+}
+
 /** Returns the signals and their audience. @param {any} source @param {string | undefined} obstacle why the container admits no users @param {Host} host */
 function signalsOf({ signals, audience }, obstacle, { warn }) {
   const why = isTableOfFunctions(signals) ? obstacle : 'it is not an object of functions'
@@ -130,7 +156,7 @@ function signalsOf({ signals, audience }, obstacle, { warn }) {
  * @param {any} source the exports, whose `methods` are valid @param {Host} host @returns {Parts}
  */
 function partsOf(source, host) {
-  const { methods, views } = source
+  const { methods, views = declares(source, 'selects') ? {} : undefined } = source
   /** @type {(name: keyof typeof HOOKS, obstacle: string | undefined) => Function | undefined} */
   const hook = (name, obstacle) => {
     const why = typeof source[name] === 'function' ? obstacle : 'it is not a function'
@@ -138,7 +164,9 @@ function partsOf(source, host) {
     if (source[name] !== undefined) host.warn(`"${name}" is ignored: ${why}`)
     return undefined
   }
-  const obstacle = isTableOfFunctions(views) && keys(views).length > 0
+  const [tables, selects] = [declarationsOf(source, 'tables', host), declarationsOf(source, 'selects', host)]
+  const hasSelects = keys(selects).length > 0
+  const obstacle = isTableOfFunctions(views) && (keys(views).length > 0 || hasSelects)
     ? obstacleToInternal(source.internal === undefined ? {} : source.internal, methods, host)
     : '"views" is not an object with at least one function'
   const effects = hook('effects', source.internal === undefined ? 'it needs "internal", with the methods that record the outcomes' : obstacleToInternal(source.internal, methods, host))
@@ -154,12 +182,12 @@ function partsOf(source, host) {
     ended: hook('ended', host.hasRooms ? undefined : 'it needs "rooms" to be true'),
   }
   const ofSignals = signalsOf(source, obstacle, host)
-  if (obstacle !== undefined) return { views: {}, ...ofSignals, internal, obstacle, hooks, disguise: undefined, revealing: [] }
+  if (obstacle !== undefined) return { views: {}, ...declaredOf(tables, {}), ...ofSignals, internal, obstacle, hooks, disguise: undefined, revealing: [] }
   const revealing = isArray(source.revealing) ? source.revealing.filter((/** @type {unknown} */ name) => typeof name === 'string') : []
   for (const name of revealing) {
     if (!hasOwn(methods, name) && !hasOwn(internal, name)) host.warn(`"revealing" names "${name}", which is not a method`)
   }
-  return { views, ...ofSignals, internal, obstacle, hooks, disguise: typeof source.disguise === 'function' ? source.disguise : undefined, revealing }
+  return { views, ...declaredOf(tables, selects), ...ofSignals, internal, obstacle, hooks, disguise: typeof source.disguise === 'function' ? source.disguise : undefined, revealing }
 }
 
 /** The exports that belong to each kind of room, and not beside `rooms`. */
@@ -176,7 +204,7 @@ const hasKinds = (source) => isRecord(source.rooms) && source.methods === undefi
 function kindsOf(source) {
   const names = keys(source.rooms)
   if (names.length === 0) return '"rooms" is empty: name a container for each kind of room, as in { lobby, table }'
-  const misplaced = OF_KIND.find((name) => source[name] !== undefined)
+  const misplaced = OF_KIND.find((name) => source[name] !== undefined) ?? (declares(source, 'tables') ? 'tables' : declares(source, 'selects') ? 'selects' : undefined)
   if (misplaced !== undefined) return `"${misplaced}" is beside "rooms", where it has no effect: move it into a kind, such as "${names[0]}"`
   if (source.sortRoom !== undefined && typeof source.sortRoom !== 'function') return '"sortRoom" must be a function'
   /** @type {[string, any][]} */
@@ -199,4 +227,4 @@ function readSorted(name, { show }) {
   throw new InvalidResult(`returned ${show(name)}; it must return the room's new name, or null to drop the room`)
 }
 
-module.exports = { HOOKS, InvalidResult, PARTS, fieldsOfEffect, hasKinds, isTableOfFunctions, kindsOf, partsOf, readSorted }
+module.exports = { HOOKS, InvalidResult, PARTS, declares, fieldsOfEffect, hasKinds, isTableOfFunctions, kindsOf, partsOf, readSorted }

@@ -75,6 +75,9 @@ fn of_kind(kind: &Kind, heap: &Arc<ViewHeap>) -> Users<ScriptState, Method> {
             users = users.without_arguments(name);
         }
     }
+    for (name, select) in &kind.declared.selects {
+        users = users.with_sql(name, select.clone());
+    }
     if kind.has_disguise {
         let (heap, nth) = (heap.clone(), kind.nth);
         users = users.try_disguise(move |states, viewer, random| heap.disguise(nth, states, viewer.peek(), random));

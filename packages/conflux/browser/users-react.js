@@ -49,6 +49,42 @@ export function useView(name, args = [], options = {}) {
   return useSyncExternalStore(subscribe, get, () => LOADING)
 }
 
+/** A list has at most this many rows. Beyond that, it loses rows at its start. */
+const ROWS_MAX = 1000
+
+/**
+ * Keeps the first rows of a select open, and lets the list grow. One select has all of them, so no row can cross a boundary between pages.
+ *
+ * @param {string} name
+ * @param {any[]} [args] the select gets `{ limit, after }` after these
+ * @param {{ room?: string, presence?: boolean, size?: number }} [options]
+ */
+export function usePages(name, args = [], { size = 50, ...options } = {}) {
+  if (!(Number.isInteger(size) && size >= 1 && size <= ROWS_MAX)) {
+    throw new ConfluxError(`the option size of usePages must be a whole number from 1 to ${ROWS_MAX}, not ${size}`, 'invalid')
+  }
+  const list = JSON.stringify([name, textOf(name, args, options), size, useCaller()])
+  const first = { count: size, after: /** @type {any} */ (null) }
+  const [stored, setPages] = useState({ list, shown: first, wanted: first })
+  const pages = stored.list === list ? stored : { list, shown: first, wanted: first }
+  // One further row says whether there are more.
+  const argumentsOf = (/** @type {typeof first} */ { count, after }) => [...args, { limit: count + 1, after }]
+  // Both stay open until the longer list has arrived, so the shorter one keeps its predictions.
+  const [earlier, later] = [useView(name, argumentsOf(pages.shown), options), useView(name, argumentsOf(pages.wanted), options)]
+  const isLoadingMore = pages.wanted !== pages.shown && later.status !== 'ready' && later.status !== 'refused'
+  if (pages !== stored || (pages.wanted !== pages.shown && !isLoadingMore)) setPages({ ...pages, shown: pages.wanted })
+  const [snapshot, page] = isLoadingMore ? [earlier, pages.shown] : [later, pages.wanted]
+  const rows = snapshot.value
+  const hasMore = rows?.length > page.count
+  const value = useMemo(() => (hasMore ? Object.freeze(rows.slice(0, page.count)) : rows), [rows, hasMore, page.count])
+  const more = () => {
+    const dropped = Math.max(0, page.count + size - ROWS_MAX)
+    const wanted = { count: page.count + size - dropped, after: dropped > 0 ? rows?.[dropped - 1] : page.after }
+    if (hasMore && !isLoadingMore) setPages({ list, shown: page, wanted })
+  }
+  return { ...snapshot, value, hasMore, more, isLoadingMore, hasEarlier: page.after !== null, reset: () => setPages({ list, shown: page, wanted: first }) }
+}
+
 /**
  * Runs a view once, and again whenever the arguments or the user change, or `refresh` is called.
  *

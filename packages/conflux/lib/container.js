@@ -162,7 +162,7 @@ class Container {
   #withContext
   /** @type {Map<string, Function>} */
   #methods
-  /** The views, signals and audience, under keys such as `view NAME`. @type {Map<string, Function>} */
+  /** The views, selects, signals and audience, under keys such as `view NAME`. @type {Map<string, Function>} */
   #views
   /** @type {Reducer} */
   #reduce
@@ -172,12 +172,12 @@ class Container {
     const { methods, reduce, initialState, code, version = 1, invariant, migrate } = definition
     this.hasRooms = definition.rooms === true
     const whyNoContext = initialState === undefined ? 'without "initialState", methods get no context' : undefined
-    const { views, signals, audience, internal, obstacle, hooks } = partsOf(definition, { whyNoContext, hasRooms: this.hasRooms, isMethodName: () => true, warn: warnOnce })
+    const { views, selects, declared, signals, audience, internal, obstacle, hooks } = partsOf(definition, { whyNoContext, hasRooms: this.hasRooms, isMethodName: () => true, warn: warnOnce })
     this.hasAgenda = Object.values(hooks).some((hook) => hook !== undefined)
     this.#methods = new Map([...Object.entries(methods), ...Object.entries(internal)])
-    this.#views = new Map([...named('view', views), ...named('signal', signals), ...named('audience', audience ? { '': audience } : {})])
-    this.viewNames = Object.keys(views)
-    this.rules = { views: this.viewNames, signals: Object.keys(signals), audience: audience !== undefined, internal: Object.keys(internal) }
+    this.#views = new Map([...named('view', views), ...named('select', selects), ...named('signal', signals), ...named('audience', audience ? { '': audience } : {})])
+    this.viewNames = Object.keys({ ...views, ...selects })
+    this.rules = { views: Object.keys(views), declared, signals: Object.keys(signals), audience: audience !== undefined, internal: Object.keys(internal) }
     this.obstacleToUsers = obstacle
     this.#reduce = reduce
     this.#withContext = initialState !== undefined

@@ -8,7 +8,7 @@ const { shown, wrong } = require('./error')
 const { load } = require('./native')
 const { checkedServer } = require('./server')
 
-const OF_ROOMS_AND_USERS = ['rooms', 'sortRoom', 'invariantOfAll', ...PARTS.filter((name) => name !== 'wake')]
+const OF_ROOMS_AND_USERS = ['rooms', 'sortRoom', 'invariantOfAll', 'tables', 'selects', ...PARTS.filter((name) => name !== 'wake')]
 
 /** The options that Rust declares for all hosts. @type {{ name: string, key: string, flag: string, min: number, needs: string }[]} */
 const SETTINGS = JSON.parse(load().settings()).map((/** @type {any} */ setting) => Object.assign(setting, { name: camelCase(setting.key) }))

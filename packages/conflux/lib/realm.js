@@ -10,6 +10,7 @@ const { Attempts } = require('./effects')
 const { failure } = require('./error')
 const { named } = require('./options')
 const { plain, stateIn } = require('./rooms')
+const { rowsJson } = require('./rows')
 
 /** @typedef {InstanceType<typeof import('./node').ConfluxNode>} ConfluxNode */
 /** @typedef {InstanceType<typeof import('./replica').Replica>} Replica */
@@ -313,6 +314,12 @@ class Realm {
     /** @param {number} node @param {number} edition @param {number} ticket @param {number} number @param {Room[]} rooms @param {boolean} isWhole */
     agendas: (node, edition, ticket, number, rooms, isWhole) => this.#write(ticket, [number],
       (moment) => this.#replica(node).agendas(edition, moment, rooms, isWhole), (why) => `${failed(why).line}\n\n\n\n\n`.repeat(rooms.length)),
+
+    /**
+     * @param {number} _ the node @param {number} __ the edition @param {number} ticket @param {number[]} numbers the state, and perhaps an earlier one
+     * @param {Room[]} rooms @param {import('./rows').Table[]} tables
+     */
+    rows: (_, __, ticket, numbers, rooms, tables) => this.#write(ticket, numbers, (moment, earlier) => rowsJson(earlier, moment, rooms, tables), (why) => why),
 
     /** @param {number} node @param {number} edition @param {number} ticket @param {number} number */
     invariant: (node, edition, ticket, number) => this.#write(ticket, [number], (moment) => this.#replica(node).violation(edition, moment)),

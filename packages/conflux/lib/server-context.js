@@ -77,6 +77,17 @@ class Operator {
     }
   }
 
+  /** Resolves with the rows of a statement as objects. @param {unknown} sql @param {unknown} [params] */
+  async sql(sql, params = {}) {
+    if (typeof sql !== 'string') wrong('sql', `takes a statement as a string, not ${typeof sql}`)
+    if (typeof params !== 'object' || params === null || Array.isArray(params)) wrong('sql', 'takes the parameters as an object, as in { status } for :status')
+    /** @type {{ columns: string[], rows: unknown[][] }} */
+    const { columns, rows } = await this.run({ verb: 'sql', name: /** @type {string} */ (sql), args: checkedArguments('sql', [params]) })
+    const repeated = columns.find((name, nth) => columns.indexOf(name) < nth)
+    if (repeated !== undefined) throw failure('invalid', `two columns of the result are named "${repeated}": rename one with \`as\``)
+    return rows.map((row) => Object.fromEntries(columns.map((name, nth) => [name, row[nth]])))
+  }
+
   /** @param {string | undefined} room @returns {object} */
   #operatorIn(room) {
     return Object.freeze({
@@ -84,6 +95,7 @@ class Operator {
       as: (/** @type {string} */ caller, claims = {}) => this.userIn(userOf(caller, claims), room),
       perform: this.#performer(undefined, room),
       rooms: (prefix = '') => this.#rooms(typeof prefix === 'string' ? prefix : wrong('rooms', `takes the start of their names, such as 'project/', not ${typeof prefix}`)),
+      sql: (/** @type {unknown} */ sql, /** @type {unknown} */ params) => this.sql(sql, params),
       state: () => this.run({ verb: 'state', room }),
       publish: async (/** @type {string} */ name, /** @type {unknown} */ value, /** @type {{ ttl?: number }} */ options = {}) => {
         checkNames('publish', options, ['ttl'])

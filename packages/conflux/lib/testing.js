@@ -188,12 +188,13 @@ class Test {
   #operatorIn(room) {
     /** @type {any} */
     const root = this.#node.operator.handle
-    const { perform, state } = room === undefined ? root : root.room(room)
+    const { perform, state, sql } = room === undefined ? root : root.room(room)
     return {
       room: (/** @type {string} */ name) => this.#operatorIn(name),
       as: (/** @type {string} */ caller, claims = {}) => this.#userIn(userOf(caller, claims), room),
       perform: this.#performer(perform),
       state,
+      sql,
       published: (/** @type {string} */ name) => this.#published.filter((it) => it.name === name && it.room === (room ?? null)).map(({ value }) => value),
       fetch: this.#fetcher(null),
     }

@@ -46,6 +46,8 @@ export interface AsOperator<App = any, In extends string = string> {
   perform: Perform<Operated<KindOf<App, In>>>
   /** Yields the names of all rooms that start with `prefix`, in order. It includes sleeping rooms, and loads none. */
   rooms: <Prefix extends string = ''>(prefix?: Prefix) => AsyncGenerator<`${Prefix}${string}`, void>
+  /** Runs one SQL statement on the tables of all rooms. It sees every call that has ended, at any node. `params` has the value of each `:name`. */
+  sql: <Row = Record<string, any>>(sql: string, params?: Record<string, unknown>) => Promise<Row[]>
   /** Resolves with the whole state of the room. It includes every call that has ended, at any node. */
   state: () => Promise<StateOf<KindOf<App, In>>>
   /** Sends a signal with the caller `null`, for `ttl` milliseconds (10,000 by default, at most 60,000). `null` withdraws it. */

@@ -24,7 +24,7 @@ export interface TestUser<App = any, In extends string = string> extends Pick<As
   fetch: Fetch
 }
 
-export interface TestOperator<App = any, In extends string = string> extends Pick<AsOperator<App, In>, 'perform' | 'state'> {
+export interface TestOperator<App = any, In extends string = string> extends Pick<AsOperator<App, In>, 'perform' | 'state' | 'sql'> {
   room: <Name extends string>(name: RoomName<App, Name>) => TestOperator<App, Name>
   as: (caller: string, claims?: Record<string, unknown>) => TestUser<App, In>
   /** Returns the values that server functions have published under this name in the room, oldest first. */

@@ -1,7 +1,7 @@
 import type { ReactElement, ReactNode } from 'react'
 import type {
   Application, Client, ContainerOf, Having, HavingSignal, MethodArguments, MethodName, Predict, PredictIn, QueryOptions, Signal, SignalArguments, SignalName,
-  SignalOptions, SignalValue, ViewName, ViewOptions, ViewParameters, ViewSnapshot, ViewValue,
+  SignalOptions, SignalValue, ViewArguments, ViewName, ViewOptions, ViewParameters, ViewSnapshot, ViewValue,
 } from './users.js'
 
 /**
@@ -25,6 +25,27 @@ export function useClient(): Client<App>
 export function useView<Name extends ViewName<ContainerOf<App>>, In extends string = string>(
   name: Name, ...more: ViewParameters<App, In, Name, ViewOptions>
 ): ViewSnapshot<ViewValue<ContainerOf<App, In>, Name>>
+
+/** The arguments of a select without the last one, which is its `Page`. */
+type BeforePage<Args> = 0 extends 1 & App ? unknown[] : Args extends [...infer First, unknown] ? First : never
+
+export interface Paging {
+  /** Whether rows follow those in `value`. */
+  hasMore: boolean
+  /** Asks for `size` more rows. `value` stays until they have arrived, and `isLoadingMore` is true meanwhile. */
+  more: () => void
+  isLoadingMore: boolean
+  /** Whether rows were dropped from the start, because the list would have had more than 1,000. */
+  hasEarlier: boolean
+  /** Returns to the first page. */
+  reset: () => void
+}
+
+/** Keeps the first rows of a select open, and lets the list grow. The select gets a `Page` after `args`. The default `size` is 50. */
+export function usePages<Name extends ViewName<ContainerOf<App>>, In extends string = string>(
+  name: Name, args: Readonly<BeforePage<ViewArguments<ContainerOf<App>, Name>>>,
+  options?: ViewOptions & Having<App, In, 'views', Name> & { size?: number },
+): ViewSnapshot<ViewValue<ContainerOf<App, In>, Name>> & Paging
 
 /**
  * Runs a view once, and again whenever the arguments or the user change, or `refresh` is called. It makes no user present. With

@@ -11,19 +11,57 @@ export interface Kinds {
   rooms: Record<string, { methods: Functions }>
 }
 
-export type Application = Container | Kinds
+/** A container that may have only selects in place of views. */
+interface Selecting {
+  methods: Functions
+  selects: Record<string, { sql: unknown }>
+}
+
+export type Application = Container | Selecting | Kinds
+
+declare const row: unique symbol
+
+/** Gives a select the types of its rows and of its arguments. Without this annotation, a row is any object. */
+export interface Select<Row = Record<string, any>, Args extends unknown[] = []> {
+  /** One statement, or several by name. `params` then returns the name as `statement`. */
+  sql: string | Record<string, string>
+  /** By default, the SQL sees only the rows of the select's own room. */
+  rooms?: 'all'
+  /** Runs like a view. It rejects a user who may not ask, and otherwise returns the parameters of the SQL. */
+  params?: (viewer: any, ...args: Args) => object | null | void
+  /** Admits every user to a select without `params`. */
+  public?: boolean
+  /** Declares that the SQL reads a whole table on purpose. */
+  scans?: boolean
+  readonly [row]?: Row
+}
+
+/** The last argument that `usePages` gives to a select. It asks for the first `limit` rows that follow the row `after`. */
+export interface Page<Row = Record<string, any>> {
+  limit: number
+  after: Row | null
+}
+
+type RowOf<Declared> = typeof row extends keyof Declared ? NonNullable<Declared[typeof row]> : Record<string, any>
+type ParamsOf<Declared> = 'params' extends keyof Declared ? Arguments<NonNullable<Declared['params']>> : []
+
+/** Pages use a select as they use a view. */
+type AsViews<Selects> = { [Name in keyof Selects]: (viewer: any, ...args: ParamsOf<Selects[Name]>) => RowOf<Selects[Name]>[] }
 
 /** A kind without views admits no users. */
-type Reachable<Kind> = Kind extends Container ? Kind : { methods: {}, views: {} }
+type Reachable<Kind> = Kind extends Selecting
+  ? (AsViews<Kind['selects']> & (Kind extends Container ? Kind['views'] : {}) extends infer Views extends Functions
+    ? { methods: Kind['methods'], views: Views, signals: Signals<Kind> } : never)
+  : Kind extends Container ? Kind : { methods: {}, views: {} }
 
 type KindName<Name extends string> = Name extends `${infer Kind}/${string}` ? Kind : Name
 
 /** The names that a room may have. A plain `string`, such as `'table/' + id`, is checked only by the node. */
-export type RoomName<App, Name extends string> = IfTyped<App, App extends Container ? Name
+export type RoomName<App, Name extends string> = IfTyped<App, App extends Container | Selecting ? Name
   : App extends Kinds ? (string extends Name ? Name : KindName<Name> extends keyof App['rooms'] ? Name : `${keyof App['rooms'] & string}/${string}`) : never, Name>
 
 /** The container of the room `Name`. For a plain `string`, it is that of any kind. */
-export type ContainerOf<App, Name extends string = string> = IfTyped<App, App extends Container ? App
+export type ContainerOf<App, Name extends string = string> = IfTyped<App, App extends Container | Selecting ? Reachable<App>
   : App extends Kinds ? Reachable<App['rooms'][KindName<Name> extends keyof App['rooms'] ? KindName<Name> : keyof App['rooms']]> : never, any>
 
 /** The parameters after the context. */
@@ -113,6 +151,8 @@ export type FailureReason =
   | 'too_many_rooms'
   /** A limit of time, memory, size or open views. */
   | 'limit'
+  /** The node's tables cannot answer a select now. An open select gets its value once they can. */
+  | 'behind'
 
 /** Why a call, a view or the connection failed. */
 export class ConfluxError extends Error {

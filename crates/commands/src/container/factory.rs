@@ -18,7 +18,7 @@ pub(crate) trait Factory: Send + Sync + 'static {
     /// Returns the container's name for messages.
     fn name(&self) -> String;
 
-    /// Returns the names of the container's views. A factory overrides this if `make` is expensive or can fail.
+    /// Returns the names of the container's views and selects. A factory overrides this if `make` is expensive or can fail.
     fn views(&self) -> Vec<String> {
         self.make().map(|container| view_names(&container)).unwrap_or_default()
     }
@@ -64,7 +64,7 @@ pub(crate) trait Factory: Send + Sync + 'static {
 }
 
 pub(crate) fn view_names(container: &impl Container) -> Vec<String> {
-    container.users().views().map(str::to_owned).collect()
+    container.users().views_and_selects().map(str::to_owned).collect()
 }
 
 /// Tracks the containers of running nodes, and the messages already reported.

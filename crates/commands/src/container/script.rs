@@ -65,6 +65,7 @@ impl ScriptFactory {
             Err(error) => return Err(Refusal::new(error)),
         };
         first.warn();
+        conflux::tables::check(&first).map_err(|why| Refusal::new(format!("{}: {why}", path.display())))?;
         Ok(ScriptFactory {
             first,
             name: path.display().to_string(),
@@ -113,6 +114,9 @@ impl ScriptFactory {
     /// Loads a script for `dev`. With kinds of room, its nodes store it, because an edit needs the earlier version of each kind.
     pub(crate) fn for_dev(path: &Path, check: bool) -> Result<Self, Refusal> {
         let factory = Self::load(path, check)?;
+        for warning in conflux::tables::check(&factory.first).unwrap_or_default() {
+            tracing::warn!("{}: {warning}", path.display());
+        }
         if conflux_core::addressing::kinds(&factory.first).is_empty() { Ok(factory) } else { factory.for_nodes() }
     }
 

@@ -460,6 +460,9 @@ impl<C: Container> NodeBuilder<C> {
                 return Err(BadOption::time("effect_timeout", *timeout, "it must be above zero and at most 24 hours"));
             }
         }
+        if let Err(allowed) = crate::tables::check(&self.container) {
+            return Err(BadOption { option: "a declaration", came: "invalid".into(), allowed });
+        }
         if self.channel.is_none() {
             return Err(BadOption::missing("channel", "a node must have one, MemoryChannel::new() for instance"));
         }

@@ -30,6 +30,7 @@ use crate::node::purge::Purge;
 use crate::node::read::ReadError;
 use crate::node::upgrade::UpgradeError;
 use crate::signals::Board;
+use crate::tables::{Reading, Tables};
 use crate::timeline::Timeline;
 use conflux_core::runtime::Reader;
 use std::collections::BTreeMap;
@@ -256,6 +257,16 @@ pub trait JsonViews: Send {
         trace: &Trace,
     ) -> bool;
 
+    /// Returns whether the container has any select.
+    fn has_selects(&self) -> bool {
+        false
+    }
+
+    /// Returns whether a name is that of a select. It fails unless the state is [that of the tables](JsonUsers::views_of_tables).
+    fn is_select(&self, _room: Option<&RoomName>, _name: &str) -> bool {
+        false
+    }
+
     /// Returns whether a room exists. The single state of a container without rooms always does.
     fn contains(&self, room: Option<&RoomName>) -> bool;
 
@@ -304,6 +315,16 @@ pub trait JsonUsers: Send + Sync {
     /// `on_changes` learns what has changed since the version `since`. No action is applied while it runs.
     fn views(&self, since: Option<StateVersion>, on_changes: OnChanges<'_>) -> Box<dyn JsonViews>;
 
+    /// Returns the node's tables.
+    fn tables(&self) -> &Arc<Tables>;
+
+    /// Returns the state whose rows the tables have. It can run selects.
+    fn views_of_tables(&self, reading: Reading) -> Box<dyn JsonViews>;
+
+    /// Returns the committed state or, for a select, a state of the tables that is at least as new. If the tables do not get
+    /// that far in time, the select fails on the result.
+    fn views_for(&self, room: Option<&RoomName>, name: &str) -> BoxFuture<'static, Box<dyn JsonViews>>;
+
     /// Returns whether the container has rooms.
     fn has_rooms(&self) -> bool;
 
@@ -320,7 +341,7 @@ pub trait JsonUsers: Send + Sync {
     /// Returns the version and the digest of the code that the cluster runs. This is cheap.
     fn running_code(&self) -> (u32, Digest);
 
-    /// Returns the names of the views.
+    /// Returns the names of the views and selects.
     fn view_names(&self) -> Vec<String>;
 
     /// Sets the function that answers other nodes' [`ask_for_files`](Self::ask_for_files). It must not own the node.

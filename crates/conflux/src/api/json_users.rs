@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use conflux_core::level::{USERS_LEVEL, USERS_NEED_LEVEL};
 use conflux_core::room_access::changed_rooms;
+use conflux_core::sleep::AllRooms;
 use conflux_core::{CallError, CallSource, Container, Digest, Failure, NodeName, Owed, Requester, RoomName, UserCall};
 use futures_core::future::BoxFuture;
 use futures_core::stream::BoxStream;
@@ -21,13 +22,15 @@ use crate::base::activity::Activity;
 use crate::base::process;
 use crate::calls::call_queue::Sender;
 use crate::node::files::FileSource;
+use crate::node::handle::Handle;
 use crate::replica::rooms::{invalid_method, method_in};
 use crate::signals::Board;
+use crate::tables::{Reading, Tables};
 use crate::wire::kind;
 
 impl<C: Container> JsonUsers for Node<C> {
     fn obstacle(&self) -> Option<String> {
-        if self.container().users().views().next().is_none() {
+        if self.container().users().views_and_selects().next().is_none() {
             return Some("the cluster's container has no views, so it admits no users".into());
         }
         self.format_level().is_some_and(|level| level < USERS_LEVEL).then(|| USERS_NEED_LEVEL.into())
@@ -90,7 +93,27 @@ impl<C: Container> JsonUsers for Node<C> {
         };
         on_changes(changed.as_deref(), &|page| store.sessions().last_of_page(page));
         drop(store);
-        Box::new(Views::new(all, version, self.core().usage.clone()))
+        Box::new(Views::new(all, version, self.core().usage.clone(), None))
+    }
+
+    fn tables(&self) -> &Arc<Tables> {
+        &self.core().node.tables
+    }
+
+    fn views_of_tables(&self, reading: Reading) -> Box<dyn JsonViews> {
+        let (state, version) = reading.state();
+        let all = state.downcast_ref::<AllRooms<C>>().expect("the tables belong to this node").clone();
+        Box::new(Views::new(all, version, self.core().usage.clone(), Some(reading)))
+    }
+
+    fn views_for(&self, room: Option<&RoomName>, name: &str) -> BoxFuture<'static, Box<dyn JsonViews>> {
+        let (node, is_select) = (self.clone(), self.container().users().has_select(room, name));
+        let views = async move {
+            let Handle { tables, options, .. } = &*node.core().node;
+            let reading = if is_select { tables.read_current(options.deadline).await.ok() } else { None };
+            reading.map_or_else(|| node.views(None, &mut |_, _| {}), |reading| node.views_of_tables(reading))
+        };
+        views.boxed()
     }
 
     fn has_rooms(&self) -> bool {
@@ -122,7 +145,7 @@ impl<C: Container> JsonUsers for Node<C> {
     }
 
     fn view_names(&self) -> Vec<String> {
-        self.container().users().views().map(str::to_owned).collect()
+        self.container().users().views_and_selects().map(str::to_owned).collect()
     }
 
     fn offer_files(&self, source: FileSource) {

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use conflux_core::addressing::kinds;
-use conflux_core::runtime::{LiveRun, Liveness, Reader, Trace};
+use conflux_core::reason::BEHIND;
+use conflux_core::runtime::{LiveRun, Liveness, Reader, Trace, ViewValue};
 use conflux_core::sleep::AllRooms;
-use conflux_core::{Caller, Container, RoomError, RoomName, Users};
+use conflux_core::{Caller, Container, RoomError, RoomName, Users, ViewError};
 use futures_core::future::BoxFuture;
 use futures_util::FutureExt;
 use serde_json::Value;
@@ -18,17 +19,40 @@ use crate::base::process;
 use crate::base::usage::{Stopwatch, Usage};
 use crate::replica::rooms::rooms_sleep;
 use crate::replica::viewing::Viewing;
+use crate::tables::Reading;
 
 pub(super) struct Views<C: Container> {
     rooms: Viewing<C>,
     users: Users<C::State, C::Method>,
     version: StateVersion,
     usage: Arc<Usage>,
+    /// The tables, if they have the rows of this state.
+    tables: Option<Reading>,
 }
 
 impl<C: Container> Views<C> {
-    pub(super) fn new(all: AllRooms<C>, version: StateVersion, usage: Arc<Usage>) -> Self {
-        Views { users: all.container.users(), rooms: Viewing::new(all), version, usage }
+    pub(super) fn new(all: AllRooms<C>, version: StateVersion, usage: Arc<Usage>, tables: Option<Reading>) -> Self {
+        Views { users: all.container.users(), rooms: Viewing::new(all), version, usage, tables }
+    }
+
+    /// Runs a select: its function, and then its SQL.
+    fn select(
+        &self,
+        state: &C::State,
+        (room, name): (Option<&RoomName>, &str),
+        caller: &Caller,
+        arguments: &[Value],
+    ) -> LiveRun {
+        let Some(tables) = &self.tables else {
+            return ViewError::failed(format!("{BEHIND}: this node has not written its newest changes to them")).into();
+        };
+        let mut run = self.users.run_live(room, (Reader::Select, name), state, caller, arguments, Liveness::Once);
+        if let Ok(params) = &run.value {
+            let rows = tables.select((room, name), caller, &params.json());
+            run.is_shared &= matches!(rows, Ok((_, true)));
+            run.value = rows.map(|(json, _)| ViewValue::Text(json));
+        }
+        LiveRun { trace: None, ..run }
     }
 
     /// Returns the name under which a view's runs are counted. Several kinds may have a view of the same name.
@@ -55,9 +79,13 @@ impl<C: Container> JsonViews for Views<C> {
     ) -> LiveRun {
         self.rooms.run((room, ahead), |state| {
             let begun = Stopwatch::start();
-            let run = self.users.run_live(room, (reader, name), state, caller, arguments, liveness);
+            let is_select = reader == Reader::View && self.is_select(room, name);
+            let run = match is_select {
+                true => self.select(state, (room, name), caller, arguments),
+                false => self.users.run_live(room, (reader, name), state, caller, arguments, liveness),
+            };
             // A page can send any name.
-            if reader == Reader::View && self.users.views().any(|view| view == name) {
+            if is_select || (reader == Reader::View && self.users.views().any(|view| view == name)) {
                 let now = Stopwatch::start();
                 let took = begun.until(now);
                 self.usage.record(now.at, |period| {
@@ -82,6 +110,14 @@ impl<C: Container> JsonViews for Views<C> {
             self.usage.record(Instant::now(), |period| period.views.add_skip(&self.label(room, name)));
         }
         is_current
+    }
+
+    fn has_selects(&self) -> bool {
+        !self.users.selects().is_empty()
+    }
+
+    fn is_select(&self, room: Option<&RoomName>, name: &str) -> bool {
+        self.users.has_select(room, name)
     }
 
     fn contains(&self, room: Option<&RoomName>) -> bool {

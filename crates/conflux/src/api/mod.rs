@@ -11,5 +11,6 @@ pub(crate) mod perform;
 pub mod regression;
 mod room_effect;
 pub(crate) mod snapshot;
+mod tables;
 pub(crate) mod thread_handle;
 pub(crate) mod upgrade;

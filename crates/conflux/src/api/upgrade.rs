@@ -305,6 +305,7 @@ impl<C: Container> Node<C> {
         let begun = Instant::now();
         let new = load::<C>(running, code)?;
         let loading = begun.elapsed();
+        crate::tables::check(&new)?;
         let converted = store.taken_up_by(&new, true).map_err(|failure| failure.to_string())?;
         let converting = begun.elapsed().saturating_sub(loading);
         // The leader loads the code in advance, then converts the state. Followers then do both, and their callers wait

@@ -35,6 +35,9 @@ use conflux_core::bugs::{self, Bug};
 
 const LOCK: &str = "lock";
 
+/// The database of the tables, and the two files that SQLite keeps beside it.
+const TABLES: [&str; 3] = ["tables", "tables-wal", "tables-shm"];
+
 /// A disk in a dedicated directory. Acknowledged writes survive a process crash and a power failure.
 ///
 /// The directory is created if it does not exist. Its file system must honour `fdatasync`. Only one process at a time
@@ -365,6 +368,7 @@ impl Journal for FileJournal {
         let directory = &self.writer.directory;
         let is_own = |name: &str| {
             [LOCK, place::NAME, cold::NAME, "diverged", "lost+found"].contains(&name)
+                || (cfg!(feature = "tables") && TABLES.contains(&name))
                 || name.ends_with(super::directory::TEMPORARY)
                 || name.starts_with(super::snapshot::PREFIX)
                 || super::segments::number_of(name).is_some()
@@ -377,6 +381,11 @@ impl Journal for FileJournal {
 
     fn cold(&self) -> Option<Arc<ColdStore>> {
         Some(self.cold.clone())
+    }
+
+    fn tables_file(&self) -> Option<PathBuf> {
+        // SQLite cannot use simulated files.
+        self.blocks().then(|| self.writer.directory.file(TABLES[0]))
     }
 
     fn metrics(&self) -> Option<DiskMetrics> {

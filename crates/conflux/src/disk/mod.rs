@@ -262,6 +262,12 @@ pub trait Journal: Send + Sync {
         None
     }
 
+    /// Returns the path of the file for tables. Without one they stay in memory. A wrapper must forward it.
+    #[doc(hidden)]
+    fn tables_file(&self) -> Option<PathBuf> {
+        None
+    }
+
     /// Returns the disk's metrics, if it collects any.
     fn metrics(&self) -> Option<DiskMetrics> {
         None

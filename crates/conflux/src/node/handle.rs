@@ -29,6 +29,7 @@ use crate::replica::any::AnyReplica;
 use crate::replica::published::Published;
 use crate::signals::Board;
 use crate::stop::Stop;
+use crate::tables::Tables;
 use crate::wire::{Head, Kind, Pending, Wire};
 use tokio::time::Instant;
 
@@ -82,6 +83,7 @@ pub(crate) struct Handle {
     pub(crate) calls: Arc<dyn AnyCalls>,
     pub(crate) cluster: ClusterId,
     pub(crate) signals: Arc<Board>,
+    pub(crate) tables: Arc<Tables>,
     pub(crate) activity: Activity,
     /// Wakes the task that decides calls while this node leads, or the one that forwards them to a remote leader. Only
     /// one of them has work at a time.

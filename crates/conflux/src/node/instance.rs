@@ -26,6 +26,7 @@ use crate::replica::local::Local;
 use crate::replica::recorder::Recorder;
 use crate::signals::Board;
 use crate::stop::Stop;
+use crate::tables::Tables;
 use crate::wire::Wire;
 use conflux_core::addressing::check_room;
 
@@ -114,6 +115,7 @@ impl<C: Container> Instance<C> {
         };
         let node = Handle {
             signals: Arc::new(Board::new(start, Box::new(has_signal))),
+            tables: Arc::new(Tables::new(local.clone(), cluster.clone(), keeper.journal().tables_file())),
             activity: Activity::new(options.wall_clock.clone()),
             options,
             program: Program::of(&container, &identity),

@@ -27,5 +27,6 @@ mod report;
 mod scheduler;
 mod shutdown;
 mod signals;
+mod tables;
 mod tasks;
 pub(crate) mod upgrade;

@@ -231,7 +231,7 @@ impl Purges {
 
     /// Removes everything from before `before_ms` from this node. Returns the paths that were left.
     async fn forget(&self, before_ms: u64) -> Result<Vec<String>, String> {
-        let Handle { replica, engine, published, keeper, options, activity, .. } = &*self.node;
+        let Handle { replica, engine, published, keeper, options, activity, tables, .. } = &*self.node;
         replica.forget_recent(before_ms);
         // Subscribers and followers that are slightly behind would otherwise need a whole state.
         sleep(options.timing.election_timeout_min).await;
@@ -252,7 +252,9 @@ impl Purges {
             process::off_task(move || replica.forget_history(before_ms)).await.map_err(|error| error.to_string())??;
             left.retain(|path| std::path::absolute(path).ok() != std::path::absolute(directory).ok());
         }
-        rows_erased.map(|()| left.iter().map(|path| path.display().to_string()).collect())
+        rows_erased
+            .and(tables.purge(before_ms).await)
+            .map(|()| left.iter().map(|path| path.display().to_string()).collect())
     }
 }
 

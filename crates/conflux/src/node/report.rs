@@ -24,6 +24,7 @@ impl Core {
             self.node.activity.notice.get(),
             self.purges.notice(),
             cold_store::notice(&self.node),
+            self.node.tables.notice.get(),
             self.upgrades.notice.get(),
             self.discovery.unwanted_vote(),
         ];

@@ -86,6 +86,7 @@ impl Core {
             let _ = self.node.stopped.subscribe().find(|stopped| stopped.as_ref().map(drop)).await;
         }
         self.node.engine.shutdown().await;
+        self.node.tables.close().await;
         let (journal, replica) = (self.node.keeper.journal().clone(), self.node.replica.clone());
         if self.node.options.kept_history.is_some() {
             let _ = process::off_task(move || replica.close_history()).await;

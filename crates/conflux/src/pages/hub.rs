@@ -3,6 +3,8 @@
 //! The task works in short rounds. A round reads one committed state, and builds updates for pages that are behind and
 //! whose previous update has been sent. Rooms take turns by the time that their pages use. Only the views that have
 //! read a changed room are considered, so idle pages cost nothing. Of those, a view runs unless its runtime knows that it is current.
+//!
+//! Pages with selects are served by a second task of this kind, whose rounds read the state that the tables have.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,8 +13,9 @@ use std::time::Duration;
 use conflux_core::bugs::{self, Bug};
 use conflux_core::ids::PageCall;
 use conflux_core::runtime::Liveness;
-use conflux_core::{Caller, RoomName, long};
+use conflux_core::{RoomName, long};
 use futures_core::future::BoxFuture;
+use futures_util::future::OptionFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use tokio::sync::Semaphore;
@@ -25,9 +28,13 @@ use crate::base::offload::Offload;
 use crate::base::process;
 use crate::base::usage::Stopwatch;
 use crate::pages::backlog::{Backlog, Lane, PageId, Reason};
-use crate::pages::sent_signals::{SentSignals, Signal};
-use crate::pages::tab::{Link, OpenQuery, Pool, Query, Tab};
-use crate::pages::update::{self, Caches, OpenView, Round, ViewKey, Watch};
+use crate::pages::command::{Answer, Command};
+use crate::pages::lending::Lending;
+use crate::pages::selects::Selects;
+use crate::pages::sent_signals::SentSignals;
+use crate::pages::tab::{Pool, Query, Tab};
+use crate::pages::update::{self, Caches, OpenView, Round, Watch};
+use crate::tables::Reading;
 
 pub(super) const NO_LEADER: &str = "this node has no leader";
 
@@ -64,57 +71,8 @@ const POSTPONED: &str = "the views of an address take more than its share of the
 /// A page that does not read may pile up this many answers.
 const ANSWERS_MAX: usize = 64 * PageCall::WINDOW as usize;
 
-/// The JSON of the answer to a page's call in `room`.
-pub(super) struct Answer {
-    pub(super) id: PageId,
-    pub(super) room: Option<RoomName>,
-    pub(super) text: String,
-}
-
 /// A page to serve, with the number of its last applied call if that may be new to it.
 type Planned = (Lane, PageId, Option<u64>);
-
-pub(super) enum Command {
-    Open {
-        id: PageId,
-        link: Arc<Link>,
-        principal: Principal,
-    },
-    Query {
-        id: PageId,
-        link: Arc<Link>,
-        query: Box<OpenQuery>,
-    },
-    Close {
-        id: PageId,
-    },
-    Renew {
-        id: PageId,
-        caller: Caller,
-    },
-    /// `key` is `None` if the arguments are too large, in which case the view fails.
-    OpenView {
-        id: PageId,
-        view: u32,
-        key: Option<ViewKey>,
-        watch: Watch,
-    },
-    CloseView {
-        id: PageId,
-        view: u32,
-    },
-    Signal {
-        id: PageId,
-        signal: Signal,
-    },
-    Answer(Answer),
-    /// Awaits the answer to a call.
-    Await(BoxFuture<'static, Answer>),
-    /// A page that was skipped has sent its previous update.
-    Ready {
-        id: PageId,
-    },
-}
 
 pub(super) struct Hub {
     node: Arc<dyn JsonNode>,
@@ -142,12 +100,16 @@ pub(super) struct Hub {
     retries: BTreeSet<(Instant, PageId)>,
     /// The state of the last round.
     version: Option<StateVersion>,
+    /// Set in the first task once a page has had a select.
+    lending: Option<Lending>,
+    /// Set in the second task.
+    selects: Option<Box<Selects>>,
     /// The reason to give to the pages when the task ends.
     end: &'static str,
 }
 
 impl Hub {
-    pub(super) fn start(node: Arc<dyn JsonNode>) -> UnboundedSender<Command> {
+    pub(super) fn start(node: Arc<dyn JsonNode>, selects: Option<Box<Selects>>) -> UnboundedSender<Command> {
         let (sender, commands) = unbounded_channel();
         let mut hub = Hub {
             node,
@@ -167,9 +129,15 @@ impl Hub {
             postponed: BTreeSet::new(),
             retries: BTreeSet::new(),
             version: None,
+            lending: None,
+            selects,
             end: "this node cannot run views",
         };
         process::spawn(async move {
+            if hub.selects.is_some() {
+                // The first task ends this one if the leader is lost.
+                return hub.serve().await;
+            }
             // A task of its own, so that slow views cannot make the leader seem lost.
             let mut leaderless = process::spawn(lose_leader(hub.node.clone()));
             hub.end = tokio::select! {
@@ -189,10 +157,13 @@ impl Hub {
     async fn serve(&mut self) {
         let (node, offload) = (self.node.clone(), Offload::in_tasks());
         let Some(users) = node.users() else { return };
-        let (mut changes, has_rooms, signals) = (users.changes(), users.has_rooms(), users.signals().listen());
+        let (has_rooms, signals) = (users.has_rooms(), users.signals().listen());
+        let mut changes =
+            if self.selects.is_some() { futures_util::stream::pending().boxed() } else { users.changes() };
         loop {
             let again = self.postponed.first().into_iter().chain(self.retries.first()).map(|(at, _)| *at);
-            let again = again.chain(self.signalling.first().map(|_| self.signals_at)).min();
+            let again = again.chain(self.signalling.first().map(|_| self.signals_at));
+            let again = again.chain(self.selects.as_ref().and_then(|it| it.next_at(!self.tabs.is_empty()))).min();
             let mut has_changed = false;
             tokio::select! {
                 biased;
@@ -202,17 +173,31 @@ impl Hub {
                 },
                 rooms = signals.changed() => rooms.into_iter().for_each(|room| self.mark_signals_stale(room)),
                 command = self.commands.recv() => match command {
-                    Some(command) => self.handle_command(command),
+                    Some(command) => self.receive(command),
                     None => return,
                 },
-                Some(answer) = self.answers.next() => self.handle_command(Command::Answer(answer)),
+                Some(returned) = OptionFuture::from(self.lending.as_mut().map(|it| it.returned.recv())) => {
+                    let Some((returned, lending)) = returned.zip(self.lending.as_mut()) else { return };
+                    lending.receive(returned).into_iter().for_each(|command| self.handle_command(command));
+                }
+                Some(_) = OptionFuture::from(self.selects.as_mut().map(|it| it.progress.changed())) => {}
+                Some(answer) = self.answers.next() => self.receive(Command::Answer(answer)),
                 Some(id) = self.reads.next() => self.resume(id),
                 () = sleep_until(again.unwrap_or_else(Instant::now)), if again.is_some() => {}
                 () = std::future::ready(()), if !self.backlog.is_empty() => {}
             }
             self.collect();
-            if has_changed || !self.backlog.is_empty() {
-                offload.run_watched(|| self.round(users, has_rooms));
+            if has_changed || !self.backlog.is_empty() || self.selects.as_ref().is_some_and(|it| it.is_due()) {
+                match self.selects.as_ref().map(|selects| (Instant::now(), selects.read())) {
+                    None if has_rooms => offload.run_watched(|| self.round(users, None, ROUND_MAX)),
+                    None => offload.run_watched(|| self.round(users, None, ONLY_ROOM_ROUND_MAX)),
+                    Some((asked, reading)) => {
+                        let Some(reading) = reading.await else { continue };
+                        // The selects get as much time as a busy writer has taken.
+                        let time_max = asked.elapsed().clamp(ROUND_MAX, ONLY_ROOM_ROUND_MAX);
+                        offload.run(true, || self.round(users, Some(reading), time_max));
+                    }
+                }
                 // Let the pages write, and gather more changes for the next round.
                 tokio::task::yield_now().await;
             }
@@ -223,11 +208,20 @@ impl Hub {
     fn collect(&mut self) {
         for _ in 0..self.commands.len() {
             let Ok(command) = self.commands.try_recv() else { break };
+            self.receive(command);
+        }
+        while let Some(returned) = self.lending.as_mut().and_then(|it| Some((it.returned.try_recv().ok()?, it))) {
+            returned.1.receive(returned.0).into_iter().for_each(|command| self.handle_command(command));
+        }
+        while let Some(command) = self.selects.as_mut().and_then(|selects| selects.next_command()) {
             self.handle_command(command);
+        }
+        for id in self.selects.as_mut().map(|selects| selects.offer_unwanted(&self.tabs)).unwrap_or_default() {
+            self.handle_command(Command::Release { id });
         }
         // Unconstrained, so that an answer is not held back by the runtime's budget and sent in an update of its own.
         while let Some(Some(answer)) = tokio::task::unconstrained(self.answers.next()).now_or_never() {
-            self.handle_command(Command::Answer(answer));
+            self.receive(Command::Answer(answer));
         }
         while !self.reads.is_empty()
             && let Some(Some(id)) = self.reads.next().now_or_never()
@@ -271,6 +265,16 @@ impl Hub {
         if let Some(signal) = tab.signals.as_ref().and_then(|signals| signals.waiting.first()) {
             self.backlog.join((signal.room.clone(), Reason::Signal), id, &mut tab.lanes);
         }
+    }
+
+    /// Handles a command now, unless it is for the second task or must wait for the tables.
+    fn receive(&mut self, command: Command) {
+        let command = match (&mut self.lending, &mut self.selects) {
+            (Some(lending), _) => lending.forward(command),
+            (_, Some(selects)) => selects.hold(command),
+            _ => Some(command),
+        };
+        command.into_iter().for_each(|command| self.handle_command(command));
     }
 
     fn handle_command(&mut self, command: Command) {
@@ -331,7 +335,55 @@ impl Hub {
             }
             Command::Await(answer) => self.answers.push(answer),
             Command::Ready { id } => self.enqueue(id),
+            Command::Adopt { id, mut tab } => {
+                tab.followed.take_if(|_| self.selects.is_none());
+                for (number, view) in &mut tab.views {
+                    view.invalidate();
+                    if view.watch == Watch::Signals {
+                        self.subscriptions.insert((view.room().cloned(), id, *number));
+                        self.caches.forget_signals(&view.room().cloned());
+                    }
+                }
+                self.tabs.insert(id, *tab);
+                self.enqueue(id);
+            }
+            Command::Release { id } => {
+                let waiting = self.selects.as_mut().map(|selects| selects.take_commands(Some(id)));
+                waiting.into_iter().flatten().for_each(|command| self.handle_command(command));
+                let tab = self.detach(id);
+                // If the first task has ended, this one must close the page's views.
+                let kept = self.selects.as_ref().and_then(|selects| selects.give_back(id, tab));
+                self.tabs.extend(kept.map(|tab| (id, *tab)));
+            }
         }
+    }
+
+    /// Removes a page that the other task is going to serve.
+    fn detach(&mut self, id: PageId) -> Option<Box<Tab>> {
+        let mut tab = Box::new(self.tabs.remove(&id)?);
+        for (number, view) in &tab.views {
+            self.subscriptions.remove(&(view.room().cloned(), id, *number));
+            view.room().into_iter().chain(&view.reads).for_each(|room| unlink(&mut self.by_room, room, (id, *number)));
+        }
+        self.selects.iter_mut().for_each(|selects| selects.forget(id));
+        (tab.lanes, tab.is_postponed, tab.has_read, tab.retry) = Default::default();
+        Some(tab)
+    }
+
+    /// Hands a page to the second task, unless the tables are behind. Returns whether it did.
+    fn lend(&mut self, id: PageId) -> bool {
+        let node = self.node.clone();
+        let Some(tables) = node.users().map(JsonUsers::tables).filter(|tables| !tables.are_behind()) else {
+            return false;
+        };
+        let Some(mut tab) = self.detach(id) else { return false };
+        tab.followed = Some(Box::new(tables.follow_page(tab.link.key)));
+        let start = || {
+            let (lender, returned) = unbounded_channel();
+            Lending::new(Hub::start(node.clone(), Some(Box::new(Selects::new(tables.clone(), lender)))), returned)
+        };
+        self.lending.get_or_insert_with(start).lend(id, tab);
+        true
     }
 
     fn close_view(&mut self, id: PageId, view: u32) {
@@ -353,12 +405,23 @@ impl Hub {
             self.close_view(id, view);
         }
         self.tabs.remove(&id);
+        self.selects.iter_mut().for_each(|selects| selects.forget(id));
     }
 
     fn end_pages(&mut self) {
         self.commands.close();
         while let Ok(command) = self.commands.try_recv() {
-            self.handle_command(command);
+            self.receive(command);
+        }
+        let waiting = self.selects.as_mut().map(|selects| selects.take_commands(None));
+        waiting.into_iter().flatten().for_each(|command| self.handle_command(command));
+        if let Some(mut lending) = self.lending.take() {
+            // The views of a page that is on its way back still count as present.
+            lending.returned.close();
+            while let Ok(returned) = lending.returned.try_recv() {
+                lending.receive(returned).into_iter().for_each(|command| self.handle_command(command));
+            }
+            lending.end(self.end);
         }
         while let Some((&id, tab)) = self.tabs.first_key_value() {
             tab.link.end(self.end);
@@ -418,18 +481,32 @@ impl Hub {
 
     /// Builds the updates of the pages whose turn it is. The state is read after their answers arrived, so it includes the
     /// effects of those calls.
-    fn round(&mut self, users: &dyn JsonUsers, has_rooms: bool) {
-        let (most, time_max) = match has_rooms {
-            true => (PLANNED_MIN.max(2 * self.served), ROUND_MAX),
-            false => (usize::MAX, ONLY_ROOM_ROUND_MAX),
-        };
+    fn round(&mut self, users: &dyn JsonUsers, reading: Option<Reading>, time_max: Duration) {
+        let most = if time_max < ONLY_ROOM_ROUND_MAX { PLANNED_MIN.max(2 * self.served) } else { usize::MAX };
         let mut plans = Vec::new();
-        let state = users.views(self.version, &mut |changed, last_of_page| {
-            self.mark_stale(changed);
-            plans = self.plan(most, last_of_page);
-        });
+        let state = match reading.zip(self.selects.as_mut()) {
+            Some((reading, selects)) => {
+                let (changed, due) = selects.advance(&reading, &self.tabs);
+                self.mark_stale(changed.as_deref());
+                for id in due {
+                    self.selects
+                        .as_mut()
+                        .zip(self.tabs.get_mut(&id))
+                        .into_iter()
+                        .for_each(|(it, tab)| it.refresh(id, tab));
+                    self.enqueue(id);
+                }
+                plans = self.plan(most, &|page| reading.last_of_page(page));
+                users.views_of_tables(reading)
+            }
+            None => users.views(self.version, &mut |changed, last_of_page| {
+                self.mark_stale(changed);
+                plans = self.plan(most, last_of_page);
+            }),
+        };
         self.version = Some(state.version());
-        let (mut round, begun) = (Round::new(state, users, std::mem::take(&mut self.caches)), Stopwatch::start());
+        let mut round = Round::new(state, users, std::mem::take(&mut self.caches), self.selects.is_some());
+        let begun = Stopwatch::start();
         let (mut now, mut is_over) = (begun, false);
         self.served = 0;
         for turn in plans.chunk_by(|one, other| one.0 == other.0) {
@@ -438,7 +515,8 @@ impl Hub {
                 now = self.serve_page(planned, &mut round, now);
                 count += 1;
                 let elapsed = begun.passed(now);
-                is_over = elapsed > time_max + 2 * round.shared_time;
+                // The writer of the tables waits for a round of the second task, so that gets no further time.
+                is_over = elapsed > time_max + u32::from(self.selects.is_none()) * 2 * round.shared_time;
                 if elapsed > SHORT_ROUND {
                     long::goes_on();
                 }
@@ -472,6 +550,13 @@ impl Hub {
         let is_behind = !tab.answers.is_empty() || tab.views.values().any(|view| view.is_stale);
         let has_signal = tab.signals.as_ref().is_some_and(|signals| !signals.waiting.is_empty());
         if !has_signal && tab.query.is_none() && (!is_behind || tab.link.skips_update()) {
+            return begun;
+        }
+        if let Some(selects) = &mut self.selects {
+            if !bugs::is(Bug::SelectLagsUpdate) || tab.answers.is_empty() {
+                selects.refresh(*id, tab);
+            }
+        } else if round.has_selects && tab.needs_tables(&*round.state) && self.lend(*id) {
             return begun;
         }
         let Some(pool) = self.admit(*id, round) else { return begun };
@@ -572,7 +657,8 @@ impl Hub {
         if !tab.views.values().any(|view| view.is_late) {
             tab.retry = None;
         } else if tab.retry.is_none_or(|(at, _)| at <= now) {
-            let pause = tab.retry.map_or(RETRY_PAUSES.0, |(_, pause)| (pause * 2).min(RETRY_PAUSES.1));
+            let earlier = tab.retry.filter(|_| !tab.views.values().any(OpenView::is_behind));
+            let pause = earlier.map_or(RETRY_PAUSES.0, |(_, pause)| (pause * 2).min(RETRY_PAUSES.1));
             tab.retry = Some((now + pause, pause));
             self.retries.insert((now + pause, id));
         }

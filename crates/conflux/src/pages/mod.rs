@@ -6,7 +6,10 @@
 mod account;
 mod answer;
 mod backlog;
+mod command;
 mod hub;
+mod lending;
+mod selects;
 mod sent_signals;
 mod tab;
 mod update;
@@ -32,7 +35,8 @@ use tokio::time::Instant;
 use crate::api::json::{JsonNode, PageOrder};
 use crate::calls::cluster_time::ClusterTime;
 use crate::pages::answer::{Audience, answer, invalid_call};
-use crate::pages::hub::{Answer, Command, Hub};
+use crate::pages::command::{Answer, Command};
+use crate::pages::hub::Hub;
 use crate::pages::tab::{Link, OpenQuery};
 use crate::pages::update::ViewKey;
 
@@ -42,7 +46,7 @@ pub use sent_signals::Signal;
 pub use tab::Query;
 pub use update::Watch;
 
-/// The time that a new page waits for its node to catch up with the leader.
+/// The time that a new page waits for its node to catch up with the leader, and a query for the tables.
 const CATCH_UP_TIME: Duration = Duration::from_secs(5);
 
 /// The maximum total size of the arguments of one page's open views. They are parsed again for every state.
@@ -140,6 +144,24 @@ impl Pages {
     /// The outer error says why the node cannot run the query now.
     pub async fn query(&self, query: Query, account: Arc<dyn Account>) -> Result<Result<ViewValue, ViewError>, String> {
         self.node.linearizable_index().await.map_err(|error| error.to_string())?;
+        let until = Instant::now() + CATCH_UP_TIME;
+        loop {
+            match self.query_once(query.clone(), account.clone()).await? {
+                Err(ViewError::Failed(failure))
+                    if Reason::of(&failure.message) == Some(Reason::Behind) && Instant::now() < until =>
+                {
+                    tokio::time::sleep(CATCH_UP_TIME / 50).await;
+                }
+                result => return Ok(result),
+            }
+        }
+    }
+
+    async fn query_once(
+        &self,
+        query: Query,
+        account: Arc<dyn Account>,
+    ) -> Result<Result<ViewValue, ViewError>, String> {
         let (id, link) = (self.last_id.fetch_add(1, Ordering::Relaxed), Arc::new(Link::new(0, 0, 0, account)));
         let ((sender, result), hub) = (oneshot::channel(), self.hub());
         // A task that has ended drops the sender.
@@ -155,7 +177,7 @@ impl Pages {
     fn hub(&self) -> UnboundedSender<Command> {
         let mut known = self.hub.lock().unwrap_or_else(PoisonError::into_inner);
         let running = known.as_ref().and_then(|hub| hub.upgrade()).filter(|hub| !hub.is_closed());
-        let hub = running.unwrap_or_else(|| Hub::start(self.node.clone()));
+        let hub = running.unwrap_or_else(|| Hub::start(self.node.clone(), None));
         *known = Some(hub.downgrade());
         hub
     }

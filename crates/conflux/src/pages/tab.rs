@@ -11,17 +11,19 @@ use serde_json::Value;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use crate::api::json::{JsonOutcome, Principal};
+use crate::api::json::{JsonOutcome, JsonViews, Principal};
 use crate::pages::account::Account;
 use crate::pages::answer::{Audience, CONFLICT, answer_of};
 use crate::pages::backlog::Lane;
 use crate::pages::sent_signals::SentSignals;
 use crate::pages::update::OpenView;
+use crate::tables::FollowedPage;
 
 /// A page whose last update took less than this may use its account's reserve.
 const QUICK_UPDATE: Duration = Duration::from_millis(5);
 
 /// A single run of a view, of a signal's function or of its audience.
+#[derive(Clone)]
 #[expect(missing_docs, reason = "they are the arguments of a view")]
 pub struct Query {
     pub room: Option<RoomName>,
@@ -100,7 +102,7 @@ impl Link {
     }
 
     pub(super) fn end(&self, why: &'static str) {
-        self.notify(|shared| shared.end = Some(why));
+        self.notify(|shared| shared.end = shared.end.or(Some(why)));
     }
 
     /// Ends a call, and returns the JSON of its answer.
@@ -140,6 +142,8 @@ pub(super) struct Tab {
     pub(super) retry: Option<(Instant, Duration)>,
     /// Created with the page's first signal.
     pub(super) signals: Option<Box<SentSignals>>,
+    /// Set while the page is served from the state of the tables.
+    pub(super) followed: Option<Box<FollowedPage>>,
 }
 
 impl Tab {
@@ -158,6 +162,7 @@ impl Tab {
             lanes: Vec::new(),
             retry: None,
             signals: None,
+            followed: None,
         }
     }
 
@@ -178,6 +183,15 @@ impl Tab {
             Pool::Main => self.link.account.charge_views(spent),
             Pool::Reserve => self.link.account.charge_reserve(spent),
         };
+    }
+
+    /// Returns whether the page's next turn runs a select.
+    pub(super) fn needs_tables(&self, state: &dyn JsonViews) -> bool {
+        let views =
+            self.views.values().filter(|view| view.is_stale).filter_map(|view| Some((view.room(), view.name()?)));
+        let query = self.query.iter().filter(|open| open.query.reader == Reader::View);
+        let mut all = views.chain(query.map(|open| (open.query.room.as_ref(), &*open.query.name)));
+        !self.principal.is_operator() && all.any(|(room, name)| state.is_select(room, name))
     }
 
     /// Returns the rooms that the page's next turn reads.

@@ -23,6 +23,9 @@ const PAGE_BYTES_MAX: usize = 4 * VIEW_BYTES_MAX;
 /// The time limit for computing all views of one page on one state. After that, its remaining views fail.
 const PAGE_TIME_MAX: Duration = Duration::from_secs(2);
 
+/// Takes the place of `PAGE_TIME_MAX` for a page with selects, for which the writer of the tables waits.
+const SELECTS_TIME_MAX: Duration = Duration::from_millis(500);
+
 /// A room's shared results are kept from one round to the next only up to this size.
 const CACHE_BYTES_MAX: usize = 8 * VIEW_BYTES_MAX;
 
@@ -176,6 +179,17 @@ impl OpenView {
         self.key.as_ref()?.0.0.as_ref()
     }
 
+    /// Returns the name of a view or a select, but not that of a signal.
+    pub(super) fn name(&self) -> Option<&str> {
+        self.key.as_ref().filter(|_| self.watch != Watch::Signals).map(|key| &*key.0.1)
+    }
+
+    /// Returns whether a select has failed because its tables could not answer.
+    pub(super) fn is_behind(&self) -> bool {
+        let is_it = |error: &str| error.starts_with(r#"{"code":"failed","reason":"behind""#);
+        self.sent.as_ref().is_some_and(|sent| matches!(&sent.content, Content::Error(error) if is_it(error)))
+    }
+
     fn bytes(&self) -> usize {
         self.sent.as_deref().map_or(0, Rendered::bytes)
     }
@@ -230,6 +244,8 @@ impl Caches {
 /// Computes the views of many pages on one state, and reuses results that do not depend on the user.
 pub(super) struct Round<'a> {
     pub(super) state: Box<dyn JsonViews>,
+    pub(super) has_selects: bool,
+    page_time_max: Duration,
     users: &'a dyn JsonUsers,
     caches: Caches,
     /// The changes of the current page. All pages use one buffer.
@@ -251,10 +267,17 @@ fn failed(reason: Option<Reason>, revealed: Option<&Failure>) -> Content {
 }
 
 impl<'a> Round<'a> {
-    pub(super) fn new(state: Box<dyn JsonViews>, users: &'a dyn JsonUsers, caches: Caches) -> Round<'a> {
+    pub(super) fn new(
+        state: Box<dyn JsonViews>,
+        users: &'a dyn JsonUsers,
+        caches: Caches,
+        has_tables: bool,
+    ) -> Round<'a> {
         let (items, time) = (String::with_capacity(SHORT_VALUE), Duration::ZERO);
         let (relinks, replaced) = Default::default();
         Round {
+            has_selects: state.has_selects(),
+            page_time_max: if has_tables { SELECTS_TIME_MAX } else { PAGE_TIME_MAX },
             state,
             users,
             caches,
@@ -312,7 +335,7 @@ impl<'a> Round<'a> {
         let mut is_whole = true;
         let mut bytes: usize = views.values().filter(|view| !view.is_stale).map(OpenView::bytes).sum();
         for (nth, (id, view)) in views.iter_mut().filter(|(_, view)| view.is_stale).enumerate() {
-            let is_over = bytes > PAGE_BYTES_MAX || (nth > 0 && begun.used() > PAGE_TIME_MAX);
+            let is_over = bytes > PAGE_BYTES_MAX || (nth > 0 && begun.used() > self.page_time_max);
             let result = if is_over { Ok(None) } else { self.next_result(view, principal, account) };
             let (result, reads) = match result {
                 Ok(result) => {
@@ -342,7 +365,7 @@ impl<'a> Round<'a> {
             (view.is_stale, view.cause) = (false, None);
             let is_unreadable =
                 || view.room().into_iter().chain(&view.reads).any(|it| self.state.is_unreadable(Some(it)));
-            view.is_late = now.is_failed() && (begun.used() > LATE || is_unreadable());
+            view.is_late = now.is_failed() && (begun.used() > LATE || is_unreadable() || view.is_behind());
             let is_granted = view.watch == Watch::Present && now.value().is_some() && self.has_room(view.room());
             if let Some(caller) = principal.user().filter(|_| is_granted != view.is_granted) {
                 view.is_granted = is_granted;

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use conflux_core::addressing::{kinds, sorts_rooms};
 use conflux_core::difference::{Difference, missing_paths, paths_in_texts};
+use conflux_core::reach::ALSO;
 use conflux_core::sleep::{self, Row, Transition};
+use conflux_core::tables::TABLES;
 use conflux_core::{Committed, Container, Failure, Payload, RoomName, SharedAction, Store, all_agendas};
 use conflux_core::{hints, room_kind};
 use serde_json::Value;
@@ -171,6 +173,11 @@ impl Work {
 
 /// The name of a feature that some nodes of format level 3 lack, too.
 pub(crate) const KINDS: &str = "kinds of room";
+
+/// Returns whether only the releases with format level 5 have one of the features.
+pub(crate) fn needs_parts_level(features: &[&str]) -> bool {
+    features.contains(&ALSO) || features.contains(&TABLES)
+}
 
 /// Names the features that earlier releases lack, and that only the `new` container uses.
 pub(crate) fn added_features<C: Container>(running: &C, new: &C) -> Vec<&'static str> {

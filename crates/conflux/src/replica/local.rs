@@ -607,7 +607,9 @@ impl<C: Container> AnyReplica for Local<C> {
 
     fn load(&self, upgrade: &Upgrade) -> Result<Vec<&'static str>, String> {
         let running = self.container();
-        Ok(fit::added_features(&*running, &*upgrade.container(&*running)?))
+        let new = upgrade.container(&*running)?;
+        crate::tables::check(&*new)?;
+        Ok(fit::added_features(&*running, &*new))
     }
 
     fn sleeping(&self) -> Arc<Sleeping> {

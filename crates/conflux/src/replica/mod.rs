@@ -1,6 +1,7 @@
 //! This node's copy of the state, its recent history and its subscribers.
 
 pub(crate) mod any;
+mod capture;
 pub(crate) mod elapsed;
 pub(crate) mod examination;
 pub(crate) mod fit;

@@ -69,6 +69,8 @@ pub(crate) struct Running {
     /// All versions of the code that the cluster has run. The current one is last.
     pub(crate) editions: Vec<Edition>,
     pub(crate) methods: Vec<String>,
+    /// Whether the code declares a table or a select.
+    pub(crate) has_tables: bool,
 }
 
 impl Running {
@@ -84,6 +86,7 @@ impl Running {
             former: store.former_edition().cloned(),
             editions: store.editions(),
             methods: store.container().methods(),
+            has_tables: !store.container().tables().is_empty() || !store.container().users().selects().is_empty(),
         }
     }
 }
@@ -109,6 +112,8 @@ pub(crate) struct Published {
     pub(crate) sampled: Notify,
     /// Notified whenever batches were applied, whether or not they changed the state: the log has grown.
     pub(crate) applied: Notify,
+    /// Notified when code with tables starts to run.
+    pub(crate) recoded: Notify,
     /// Notified when the time of the latest purge has changed.
     pub(crate) purged: Notify,
     /// The time of the latest purge in the snapshot that was last loaded.
@@ -133,6 +138,7 @@ impl Published {
             watchdog: Watchdog::default(),
             sampled: Notify::new(),
             applied: Notify::new(),
+            recoded: Notify::new(),
             purged: Notify::new(),
             snapshot_purged_before: AtomicU64::new(0),
             content_ms: AtomicU64::new(0),
@@ -208,8 +214,8 @@ impl Published {
     pub(crate) fn join(&self, source: Source) {
         let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
         if running.source != source {
-            *running =
-                Arc::new(Running { source, carried: None, former: None, editions: Vec::new(), methods: Vec::new() });
+            let (carried, former, editions, methods, has_tables) = Default::default();
+            *running = Arc::new(Running { source, carried, former, editions, methods, has_tables });
         }
     }
 
@@ -219,6 +225,9 @@ impl Published {
         let runs = Source { version: store.container().version(), code: store.code() };
         if another || running.source != runs {
             *running = Arc::new(Running::of(store));
+            if running.has_tables {
+                self.recoded.notify_one();
+            }
         }
     }
 

@@ -29,6 +29,8 @@ mod script_deploys;
 mod sleep;
 mod slow_users;
 mod snapshots;
+#[cfg(feature = "tables")]
+mod tables;
 #[cfg(feature = "tcp")]
 mod tcp;
 mod timeline;

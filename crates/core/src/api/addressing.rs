@@ -61,7 +61,11 @@ pub fn methods_beyond<C: Container>(container: &C, other: &C) -> Vec<String> {
 
 /// Like [`methods_beyond`], for views.
 pub fn views_beyond<C: Container>(container: &C, other: &C) -> Vec<String> {
-    names_beyond([container, other], |kind| &kind.views, |it| it.users().views().map(str::to_owned).collect())
+    names_beyond(
+        [container, other],
+        |kind| &kind.views,
+        |it| it.users().views_and_selects().map(str::to_owned).collect(),
+    )
 }
 
 fn names_beyond<C: Container>(

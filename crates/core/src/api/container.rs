@@ -11,6 +11,8 @@ use crate::api::calls::Submission;
 pub use crate::api::calls::{BatchContext, Call, Decision, Reduction};
 use crate::api::effects::{Bookmark, Effects, Listing};
 use crate::api::room_access::RoomAccess;
+use crate::api::table_rows::{Replacements, replacements};
+use crate::api::tables::Table;
 use crate::api::users::Users;
 use crate::api::wake::Wake;
 use crate::base::bugs::{self, Bug};
@@ -37,6 +39,7 @@ use crate::value::payload::Payload;
 /// | work outside the cluster | [`effects`](Self::effects) |
 /// | access for users | [`users`](Self::users), [`presence`](Self::presence) |
 /// | [rooms](crate::Rooms) | [`ended`](Self::ended), [`rooms`](Self::rooms) |
+/// | SQL over all rooms | [`tables`](Self::tables) |
 /// | testing | [`invariant`](Self::invariant), [`sample`](Self::sample) |
 /// | new versions | [`version`](Self::version), [`migrate`](Self::migrate) |
 /// | calls by name | [`methods`](Self::methods), [`method`](Self::method) |
@@ -154,6 +157,13 @@ pub trait Container: Send + Sync + 'static {
     /// presence. Only a wrapper around another container implements this, by forwarding it.
     fn rooms(&self) -> Option<&dyn RoomAccess<Self::State, Self::Method, Self::Action>> {
         None
+    }
+
+    /// Returns the parts of the state that each node copies into SQLite, for [selects](Users::select) and for an operator's
+    /// SQL. The result must always be the same. A node needs the Cargo feature `tables` of `conflux`.
+    /// `docs/guide/tables.md` has an example.
+    fn tables(&self) -> Vec<Table> {
+        Vec::new()
     }
 
     /// Checks a condition that must hold for every state. A panic also counts as a violation.
@@ -413,6 +423,19 @@ pub trait Runtime<C: Container>: Agendas<C::State, C::Method> {
 
     /// Names the features that the code appears to use, and that earlier releases lack.
     fn newer_features(&self) -> Vec<&'static str>;
+
+    /// Returns how the rows of `tables` in `rooms` differ from those of an earlier state. Each room exists in `state`. A
+    /// runtime may ignore `earlier`, and replace all rows.
+    ///
+    /// # Errors
+    /// Fails if JSON cannot represent a room's state.
+    fn rows(
+        &self,
+        earlier: Option<&C::State>,
+        state: &C::State,
+        rooms: &[Option<RoomName>],
+        tables: &[&Table],
+    ) -> Replacements;
 }
 
 /// The [`Runtime`] of a container.
@@ -514,6 +537,28 @@ impl<C: Container> Runtime<C> for Derived<'_, C> {
 
     fn newer_features(&self) -> Vec<&'static str> {
         Vec::new()
+    }
+
+    fn rows(
+        &self,
+        _: Option<&C::State>,
+        state: &C::State,
+        rooms: &[Option<RoomName>],
+        tables: &[&Table],
+    ) -> Replacements {
+        let mut found = Vec::new();
+        for room in rooms {
+            let json = panics::caught("writing the state", || {
+                let Some((access, room)) = self.0.rooms().zip(room.as_ref()) else { return state.to_json() };
+                let mut text = Vec::new();
+                access.write_room(state, room, &mut text)?;
+                crate::base::plain_json::from_slice(&text).map_err(PayloadError::new)
+            });
+            let json =
+                json?.map_err(|error| Failure { message: format!("the state is not JSON: {error}"), at: None })?;
+            found.extend(tables.iter().map(|table| replacements(table, None, &json)));
+        }
+        Ok(found)
     }
 }
 

@@ -18,6 +18,8 @@ pub mod room_kind;
 pub mod runtime;
 pub mod shared;
 pub(crate) mod signals;
+pub(crate) mod table_rows;
+pub(crate) mod tables;
 pub(crate) mod users;
 pub(crate) mod viewer;
 pub mod wake;

@@ -14,7 +14,10 @@ pub const ROOM_FULL: &str = "bytes and refuses users: shrink it, or raise `--roo
 pub const STOPPED: &str = "and was stopped";
 /// Is part of the failure of a method whose action is too large.
 pub const ACTION_TOO_LARGE: &str = "characters of JSON; at most";
-pub(crate) const VIEW_TOO_LARGE: &str = "let it return one page of the data";
+/// Begins the failure of a select whose tables lag, or are being built.
+pub const BEHIND: &str = "the tables are behind";
+/// Ends the failure of a view whose value is too large.
+pub const VIEW_TOO_LARGE: &str = "let it return one page of the data";
 pub(crate) const INTERNAL: &str = "this method is internal, so it cannot be performed with a caller";
 pub(crate) const NO_VIEW: &str = "there is no view";
 pub(crate) const NO_SIGNAL: &str = "there is no signal";
@@ -42,6 +45,8 @@ pub enum Reason {
     RoomFull,
     /// A limit of time, memory or size was exceeded.
     Limit,
+    /// The node's tables cannot answer a select now.
+    Behind,
 }
 
 impl Reason {
@@ -58,6 +63,7 @@ impl Reason {
             _ if message.starts_with(NO_VIEW) => Reason::UnknownView,
             _ if message.starts_with(NO_SIGNAL) => Reason::UnknownSignal,
             _ if message.starts_with(TOO_MANY_ROOMS) => Reason::TooManyRooms,
+            _ if message.starts_with(BEHIND) => Reason::Behind,
             _ if message.ends_with(ROOM_FULL) => Reason::RoomFull,
             _ if is_limit() => Reason::Limit,
             _ => return None,

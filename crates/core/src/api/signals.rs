@@ -13,13 +13,15 @@ pub enum Reader {
     Signal,
     /// Decides whether the user receives a signal.
     Audience,
+    /// Computes the parameters of a select's SQL.
+    Select,
 }
 
 impl Reader {
     /// Returns the words with which a message refers to such a function.
     #[must_use]
     pub fn subject(self) -> &'static str {
-        ["the view", "the signal", "the audience"][self as usize]
+        ["the view", "the signal", "the audience", "the select"][self as usize]
     }
 }
 

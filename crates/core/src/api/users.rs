@@ -6,6 +6,7 @@ use std::sync::Arc;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use smol_str::SmolStr;
 
 use crate::api::live_view::{Liveness, Reads, ViewValue};
 use crate::api::reach::{Find, Others};
@@ -14,6 +15,7 @@ use crate::api::reject::Reject;
 use crate::api::room_access::NEEDS_ROOM;
 use crate::api::room_kind::{self, RoomKind};
 use crate::api::signals::{self, Reader};
+use crate::api::tables::Select;
 use crate::api::viewer::Viewer;
 use crate::base::caller::Caller;
 use crate::base::failure::Failure;
@@ -31,14 +33,18 @@ type HasSignal = Arc<dyn Fn(Option<&RoomName>, &str) -> bool + Send + Sync>;
 /// Takes the state to change, and the real one. They differ once another kind of room has been disguised.
 type Disguise<S> = Arc<dyn Fn([&S; 2], &Viewer<'_>, &mut Random) -> Result<S, Failure> + Send + Sync>;
 
+/// A select's kind of room if the container has kinds, its name, and its SQL.
+pub type NamedSelect = (Option<SmolStr>, Arc<str>, Arc<Select>);
+
 /// The methods that end users may call, and the parts of the state that they may see, for a container with state `S`
 /// and methods `M`. See [`Container::users`](crate::Container::users).
 pub struct Users<S, M> {
     is_public: Option<Predicate<M>>,
     /// Returns whether a method is for a kind of room without views.
     lacks_views: Option<Predicate<M>>,
-    /// The views, the functions of signals, and the audience, whose name is empty.
+    /// The views, the functions of signals and of selects, and the audience, whose name is empty.
     readers: Vec<(Reader, Arc<str>, View<S>)>,
+    selects: Vec<NamedSelect>,
     /// Returns whether the kind of a room has a signal. `None` without kinds.
     kind_has_signal: Option<HasSignal>,
     /// Returns whether a state still has everything that a run has read.
@@ -56,6 +62,7 @@ impl<S, M> Clone for Users<S, M> {
             is_public: self.is_public.clone(),
             lacks_views: self.lacks_views.clone(),
             readers: self.readers.clone(),
+            selects: self.selects.clone(),
             kind_has_signal: self.kind_has_signal.clone(),
             is_unchanged: self.is_unchanged.clone(),
             disguise: self.disguise.clone(),
@@ -141,6 +148,7 @@ impl<S: 'static, M: 'static> Users<S, M> {
             is_public: None,
             lacks_views: None,
             readers: Vec::new(),
+            selects: Vec::new(),
             kind_has_signal: None,
             is_unchanged: None,
             disguise: None,
@@ -168,6 +176,30 @@ impl<S: 'static, M: 'static> Users<S, M> {
         view: impl Fn(&S, &Viewer<'_>, A) -> Result<V, Reject> + Send + Sync + 'static,
     ) -> Self {
         self.typed_reader(Reader::View, name, view)
+    }
+
+    /// Adds a select: a view whose value is the list of rows that fixed SQL finds in the container's
+    /// [tables](crate::Container::tables). `params` runs like a view. It rejects a user who may not ask, and otherwise returns
+    /// an object with the named parameters of the SQL. The node binds `:caller` and `:room` itself.
+    ///
+    /// # Panics
+    /// Panics if there is a select with this name already.
+    #[must_use]
+    pub fn select<A: DeserializeOwned, V: Serialize>(
+        self,
+        name: &str,
+        select: Select,
+        params: impl Fn(&S, &Viewer<'_>, A) -> Result<V, Reject> + Send + Sync + 'static,
+    ) -> Self {
+        self.typed_reader(Reader::Select, name, params).with_sql(name, select)
+    }
+
+    /// Adds the SQL for a [reader](Self::reader) that is a select.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_sql(mut self, name: &str, select: Select) -> Self {
+        self.selects.push((None, name.into(), Arc::new(select)));
+        self
     }
 
     /// Adds a signal: a short-lived value, such as a cursor, that users send to each other and that is never stored.
@@ -307,6 +339,26 @@ impl<S: 'static, M: 'static> Users<S, M> {
         self.names(Reader::View)
     }
 
+    /// Returns the names that a page can open. The container admits users if there is one.
+    pub fn views_and_selects(&self) -> impl Iterator<Item = &str> {
+        self.views().chain(self.names(Reader::Select).filter(|name| self.find(Reader::View, name).is_none()))
+    }
+
+    /// Returns the selects of all kinds of room.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn selects(&self) -> &[NamedSelect] {
+        &self.selects
+    }
+
+    /// Returns whether a room has a select of this name.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_select(&self, room: Option<&RoomName>, name: &str) -> bool {
+        let has_kind = |kind: &SmolStr| room.is_some_and(|room| room.kind() == kind);
+        self.selects.iter().any(|(kind, known, _)| **known == *name && kind.as_ref().is_none_or(has_kind))
+    }
+
     /// Returns the names of the signals.
     pub fn signals(&self) -> impl Iterator<Item = &str> {
         self.names(Reader::Signal)
@@ -316,7 +368,7 @@ impl<S: 'static, M: 'static> Users<S, M> {
     #[doc(hidden)]
     #[must_use]
     pub fn without_signals(mut self) -> Self {
-        self.readers.retain(|(reader, ..)| *reader == Reader::View);
+        self.readers.retain(|(reader, ..)| matches!(reader, Reader::View | Reader::Select));
         Users { kind_has_signal: None, ..self }
     }
 
@@ -333,13 +385,15 @@ impl<S: 'static, M: 'static> Users<S, M> {
     /// Returns the reason that they may not. It is meant for the operator, not for the user.
     pub fn allows(&self, method: &M) -> Result<(), Failure> {
         let message = match &self.is_public {
-            Some(is_public) if self.views().next().is_some() => match panics::caught("users", || is_public(method))? {
-                true => return Ok(()),
-                false if self.lacks_views.as_ref().is_some_and(|lacks_views| lacks_views(method)) => {
-                    "this kind of room has no views, so it admits no users: add a view, or perform without a caller"
+            Some(is_public) if self.views_and_selects().next().is_some() => {
+                match panics::caught("users", || is_public(method))? {
+                    true => return Ok(()),
+                    false if self.lacks_views.as_ref().is_some_and(|lacks_views| lacks_views(method)) => {
+                        "this kind of room has no views, so it admits no users: add a view, or perform without a caller"
+                    }
+                    false => INTERNAL,
                 }
-                false => INTERNAL,
-            },
+            }
             _ => "the container has no views, so it admits no users: add a view, or perform without a caller",
         };
         Err(Failure { message: message.into(), at: None })
@@ -399,7 +453,7 @@ impl<S: 'static, M: 'static> Users<S, M> {
                     "the view {name:?} has {bytes} bytes; at most {VIEW_BYTES_MAX} are allowed: {VIEW_TOO_LARGE}"
                 ))),
             }),
-            Reader::Signal => run(name, arguments),
+            Reader::Signal | Reader::Select => run(name, arguments),
             Reader::Audience if self.has_signal(room, name) => run("", &[name.into()]).and_then(|value| {
                 signals::is_included(&value.json(), name).map_err(ViewError::failed)?.map_err(ViewError::Rejected)?;
                 Ok(value)
@@ -419,11 +473,20 @@ impl<S: 'static, M: 'static> Users<S, M> {
 
     fn unknown(&self, reader: Reader, name: &str) -> ViewError {
         let missing = match reader {
-            Reader::View => NO_VIEW,
+            Reader::View if self.find(Reader::Select, name).is_some() => {
+                return ViewError::failed(format!(
+                    "{name:?} is a select, which needs a node's current tables: open it in a page, or run it as a query"
+                ));
+            }
+            Reader::View | Reader::Select => NO_VIEW,
             Reader::Signal => NO_SIGNAL,
             Reader::Audience => return ViewError::failed("no user receives signals, because there is no `audience`"),
         };
-        ViewError::failed(match &*self.names(reader).collect::<Vec<_>>().join(", ") {
+        let known: Vec<_> = match reader {
+            Reader::View => self.views_and_selects().collect(),
+            _ => self.names(reader).collect(),
+        };
+        ViewError::failed(match &*known.join(", ") {
             "" => format!("{missing} {name:?}; this kind of room has none"),
             known => format!("{missing} {name:?}; the {reader}s are {known}"),
         })
@@ -448,11 +511,17 @@ impl<S: 'static, M: 'static> Users<S, M> {
                 rules.find(reader, &own).ok_or_else(|| rules.unknown(reader, &own))?(state, viewer, arguments)
             });
         }
+        for (kind, rules) in kinds.iter().zip(&all.rules) {
+            let of_kind =
+                |(_, name, select): &NamedSelect| (Some(kind.name.as_str().into()), name.clone(), select.clone());
+            users.selects.extend(rules.selects.iter().map(of_kind));
+        }
         let [public, closed, revealing, unchanged, signals] = [(); 5].map(|()| all.clone());
         users.kind_has_signal =
             Some(Arc::new(move |room, name| signals.of(room).is_ok_and(|rules| rules.has_signal(room, name))));
-        users.lacks_views =
-            Some(Arc::new(move |method| closed.of(room_of(method)).is_ok_and(|rules| rules.views().next().is_none())));
+        users.lacks_views = Some(Arc::new(move |method| {
+            closed.of(room_of(method)).is_ok_and(|rules| rules.views_and_selects().next().is_none())
+        }));
         users.is_public = Some(Arc::new(move |method| match room_of(method) {
             // Such a call fails because it needs a room.
             None => public.rules.iter().any(|rules| rules.allows(method).is_ok()),
@@ -518,6 +587,7 @@ impl<S: 'static, M: 'static> Users<S, M> {
             is_public: self.is_public.map(predicate),
             lacks_views: self.lacks_views.map(predicate),
             readers: self.readers.into_iter().map(|(reader, name, inner)| (reader, name, view(inner))).collect(),
+            selects: self.selects,
             kind_has_signal: self.kind_has_signal,
             is_unchanged: self.is_unchanged.map(is_unchanged),
             disguise: self.disguise.map(disguise),

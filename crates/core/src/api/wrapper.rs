@@ -101,6 +101,10 @@ macro_rules! forward_container {
             $inner(self).rooms()
         }
 
+        fn tables(&self) -> Vec<$crate::Table> {
+            $inner(self).tables()
+        }
+
         fn runtime(&self) -> $crate::runtime::RuntimeRef<'_, Self> {
             $crate::runtime::RuntimeRef::Own(self)
         }
@@ -214,6 +218,16 @@ macro_rules! forward_runtime {
 
             fn newer_features(&self) -> Vec<&'static str> {
                 $inner(self).runtime().newer_features()
+            }
+
+            fn rows(
+                &self,
+                earlier: Option<&$C::State>,
+                state: &$C::State,
+                rooms: &[Option<$crate::RoomName>],
+                tables: &[&$crate::Table],
+            ) -> $crate::tables::Replacements {
+                $inner(self).runtime().rows(earlier, state, rooms, tables)
             }
         }
     };

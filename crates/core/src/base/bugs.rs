@@ -115,6 +115,24 @@ pub enum Bug {
     ViewIgnoresReads,
     /// A shared result of a view is kept after a room that it has read has changed.
     CacheIgnoresReads,
+    /// The writer of the tables does not delete the rows of removed entries.
+    TableKeepsRows,
+    /// After a restart, the writer of the tables misses the rooms that have ended meanwhile.
+    TableForgetsEndedRooms,
+    /// After a restart, the writer of the tables misses the rooms that have changed and then slept.
+    TableMissesSleepers,
+    /// The tables keep the rows of sleeping rooms that an upgrade has converted.
+    TableMissesMigration,
+    /// A select reads a table that is being built.
+    HalfBuiltTableAnswers,
+    /// The result of a select is reused after its rows have changed.
+    SelectKeepsResult,
+    /// A page gets an update without running its outdated selects over all rooms.
+    SelectLagsUpdate,
+    /// A page with selects gets the answer to a call before the tables include the call.
+    AnswerBeforeTables,
+    /// A purge leaves the words of deleted rows in the index for searching.
+    PurgeKeepsWords,
     /// A view takes a sleeping room that it reads for one that does not exist.
     ViewMissesSleepers,
     /// The parts of one action draw the same random numbers.
@@ -137,7 +155,7 @@ pub enum Bug {
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 60] = [
+    pub const ALL: [Bug; 69] = [
         Bug::NoChainCheck,
         Bug::SessionsLostInSnapshot,
         Bug::SessionsExpireByLocalClock,
@@ -189,6 +207,15 @@ impl Bug {
         Bug::TrialKeepsAction,
         Bug::ViewIgnoresReads,
         Bug::CacheIgnoresReads,
+        Bug::TableKeepsRows,
+        Bug::TableForgetsEndedRooms,
+        Bug::TableMissesSleepers,
+        Bug::TableMissesMigration,
+        Bug::HalfBuiltTableAnswers,
+        Bug::SelectKeepsResult,
+        Bug::SelectLagsUpdate,
+        Bug::AnswerBeforeTables,
+        Bug::PurgeKeepsWords,
         Bug::ViewMissesSleepers,
         Bug::PartsShareRandomness,
         Bug::ReachMissesSleepers,

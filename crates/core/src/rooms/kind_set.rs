@@ -13,6 +13,8 @@ use crate::api::calls::Submission;
 use crate::api::container::{BatchContext, Container, Decided, Derived, Judgement, Runtime, RuntimeRef, decide_each};
 use crate::api::effects::Bookmark;
 use crate::api::room_kind::{self, RoomKind};
+use crate::api::table_rows::Replacements;
+use crate::api::tables::Table;
 use crate::api::users::Users;
 use crate::base::context::{Context, Random};
 use crate::base::digest::Digest;
@@ -36,6 +38,7 @@ pub(super) struct Member<R> {
     name: SmolStr,
     version: u32,
     methods: Vec<String>,
+    tables: Vec<Table>,
     container: Box<dyn AnyContainer<R>>,
 }
 
@@ -45,6 +48,7 @@ impl<R> Member<R> {
             name: name.into(),
             version: container.version(),
             methods: container.methods(),
+            tables: container.tables().into_iter().map(|table| table.of_kind(Some(name))).collect(),
             container: Box::new(container),
         }
     }
@@ -222,6 +226,16 @@ impl<R: Payload + Debug + Display> Runtime<Self> for KindSet<R> {
     fn newer_features(&self) -> Vec<&'static str> {
         Vec::new()
     }
+
+    fn rows(
+        &self,
+        _: Option<&KindState>,
+        state: &KindState,
+        rooms: &[Option<RoomName>],
+        tables: &[&Table],
+    ) -> Replacements {
+        Derived(self).rows(None, state, rooms, tables)
+    }
 }
 
 /// Only [`Rooms`](crate::Rooms) uses this, and it asks `ByName` for everything that depends on a room's name.
@@ -245,6 +259,10 @@ impl<R: Payload + Debug + Display> Container for KindSet<R> {
 
     fn runtime(&self) -> RuntimeRef<'_, Self> {
         RuntimeRef::Own(self)
+    }
+
+    fn tables(&self) -> Vec<Table> {
+        self.running().members.iter().flat_map(|member| member.tables.clone()).collect()
     }
 
     fn invariant(&self, state: &KindState) -> Result<(), String> {

@@ -84,7 +84,7 @@ impl<R: Payload + Debug + Display> Kinds<R> {
             ""
         };
         self.problem = self.problem.or_else(|| (!problem.is_empty()).then(|| format!("the kind {name:?} {problem}")));
-        let views = container.users().views().map(str::to_owned).collect();
+        let views = container.users().views_and_selects().map(str::to_owned).collect();
         let identity = format!("{name} {} {}", container.version(), container.code());
         self.own.code.0 ^= Digest::of_bytes(identity.as_bytes()).0;
         self.own.kinds.push(RoomKind::new(name.into(), container.version(), container.methods(), views));

@@ -24,6 +24,8 @@ use crate::api::hints;
 use crate::api::reach::Others;
 use crate::api::room_access::{NEEDS_ROOM, RoomAccess};
 use crate::api::room_kind::{self, RoomKind};
+use crate::api::table_rows::Replacements;
+use crate::api::tables::Table;
 use crate::api::users::Users;
 use crate::api::wake::Wake;
 use crate::base::context::{Context, Random};
@@ -343,6 +345,21 @@ impl<C: Container> Runtime<Self> for Rooms<C> {
     fn newer_features(&self) -> Vec<&'static str> {
         self.inner.runtime().newer_features()
     }
+
+    fn rows(
+        &self,
+        earlier: Option<&RoomStates<C::State>>,
+        state: &RoomStates<C::State>,
+        rooms: &[Option<RoomName>],
+        tables: &[&Table],
+    ) -> Replacements {
+        let mut found = Vec::new();
+        for room in rooms {
+            let (room, own) = room.as_ref().and_then(|room| Some((room, state.get(room)?))).ok_or_else(needs_room)?;
+            found.extend(self.inner.runtime().rows(earlier.and_then(|it| it.get(room)), own, &[None], tables)?);
+        }
+        Ok(found)
+    }
 }
 
 #[deny(clippy::missing_trait_methods)]
@@ -391,6 +408,10 @@ impl<C: Container> Container for Rooms<C> {
 
     fn runtime(&self) -> RuntimeRef<'_, Self> {
         RuntimeRef::Own(self)
+    }
+
+    fn tables(&self) -> Vec<Table> {
+        self.inner.tables()
     }
 
     // Only the rooms have timers, effects, presence and an end.

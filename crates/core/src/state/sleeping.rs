@@ -256,6 +256,21 @@ impl Sleeping {
         Ok(timers)
     }
 
+    /// Returns at least the rooms that have slept or woken after `since`, or `None` if they are no longer known. May block.
+    ///
+    /// # Errors
+    /// Fails if the cold store cannot be read.
+    pub fn changed_since(&self, since: Index) -> Result<Option<Vec<RoomName>>, RoomError> {
+        let earlier = match &self.flushed {
+            // Without a cold store, the changes may lack the rooms that have woken.
+            None => None,
+            Some(_) if since >= self.since => Some(Vec::new()),
+            Some(flushed) => flushed.changed_since(since)?,
+        };
+        let recent = self.changes.iter().filter(|(_, change)| change.index > since).map(|(room, _)| room.clone());
+        Ok(earlier.map(|earlier| earlier.into_iter().chain(recent).collect()))
+    }
+
     /// Returns the entries that turn the rows of any index from `since` on into these, and the index that they start from. That
     /// is 0 if they are all rows, because the changes are no longer known. May block.
     ///

@@ -1,4 +1,4 @@
-//! The operations that server functions ask of their node: calls, queries, states, lists of rooms and signals.
+//! The operations that server functions ask of their node: calls, queries, states, lists of rooms, SQL and signals.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -12,7 +12,7 @@ use conflux::room_access::{HAS_NO_ROOMS, NEEDS_ROOM};
 use conflux::runtime::{Reader, ViewValue};
 use conflux::{
     CallError, Caller, EffectCall, EffectError, JsonNode, JsonOutcome, JsonPerform, Publisher, RoomName, SIGNAL_LIFE,
-    ViewError,
+    SqlError, ViewError,
 };
 use futures_core::future::BoxFuture;
 use futures_util::FutureExt;
@@ -22,6 +22,9 @@ use tokio::time::Instant;
 
 /// The number of names that one operation lists.
 const ROOMS_PER_PAGE: usize = 1000;
+
+/// The largest result of a statement. The answer must fit into one frame.
+const ROWS_BYTES_MAX: usize = 4 << 20;
 
 /// An operation, as `server-context.js` writes it.
 #[derive(Deserialize)]
@@ -53,6 +56,8 @@ enum Verb {
     State,
     /// Lists the rooms with the prefix `name` that follow the name in `args`.
     Rooms,
+    /// Runs the statement `name`, with the parameters in the object that `args` has.
+    Sql,
     Publish,
     /// Moves the clock of a test.
     Advance,
@@ -223,7 +228,7 @@ impl Operations {
             user.map(|user| Caller::new(&user.caller)?.with_claims(&user.claims)).transpose().map_err(invalid)?;
         let scoped = match &room {
             Some(room) => node.in_room(room).ok_or_else(|| invalid(HAS_NO_ROOMS))?,
-            None if users.has_rooms() && !matches!(verb, Verb::Advance | Verb::Rooms) => {
+            None if users.has_rooms() && !matches!(verb, Verb::Advance | Verb::Rooms | Verb::Sql) => {
                 return Err(invalid(NEEDS_ROOM));
             }
             None => node.clone(),
@@ -275,6 +280,23 @@ impl Operations {
                     Err(error) => failure("unavailable", &error.to_string()),
                 }
             })),
+            Verb::Sql => {
+                let (node, tables) = (node.clone(), users.tables().clone());
+                let params = args.first().and_then(Value::as_object).cloned().unwrap_or_default();
+                let rows = async move {
+                    node.linearizable_index().await.map_err(|error| SqlError::Unavailable(error.to_string()))?;
+                    tables.sql(name, params).await
+                };
+                let answer = rows.map(|rows| match rows {
+                    Ok(rows) => match json!(rows).to_string() {
+                        json if json.len() <= ROWS_BYTES_MAX => value(&json),
+                        _ => invalid(format!("the result exceeds {} MiB: add a limit", ROWS_BYTES_MAX >> 20)),
+                    },
+                    Err(SqlError::Unavailable(why)) => failure("unavailable", &why),
+                    Err(error) => invalid(error),
+                });
+                Ok(answer.boxed())
+            }
             Verb::Advance => {
                 let advance = self.advance.get().ok_or_else(|| invalid("this node has the real clock"))?;
                 let report = advance(ms.unwrap_or_default());

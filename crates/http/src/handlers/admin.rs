@@ -117,7 +117,7 @@ pub(crate) async fn backup(State(app): State<Arc<AppState>>, uri: Uri) -> Result
 }
 
 /// Builds a file download. `name` must contain only digits, letters, `-` and `.`.
-fn file(name: &str, content: Body) -> Response<Body> {
+pub(super) fn file(name: &str, content: Body) -> Response<Body> {
     let mut response = Response::new(content);
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));

@@ -8,4 +8,5 @@ pub(crate) mod metrics;
 pub(crate) mod perform;
 pub(crate) mod read;
 pub(crate) mod socket;
+pub(crate) mod tables;
 pub(crate) mod vitals;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use conflux::{Role, UpgradeError};
+use conflux::{Container, Context, MemoryChannel, Never, Node, Role, Select, Table, UpgradeError, Users};
 use conflux_http::{Limits, OPENAPI, Opening, Options};
 use serde_json::{Value, json};
 
@@ -13,6 +13,34 @@ use crate::scripted::Scripted;
 use crate::world::{READ, Response, Server, World, tight, with_tokens};
 
 const IGNORE_BODY: [&str; 2] = ["post /format-level", "post /purge"];
+
+/// A container with a table and a select.
+struct Numbers;
+
+impl Container for Numbers {
+    type State = Vec<u8>;
+    type Method = ();
+    type Action = ();
+    type Rejection = Never;
+
+    fn initial(&self) -> Vec<u8> {
+        vec![7]
+    }
+
+    fn decide(&self, _: &Vec<u8>, (): (), _: &Context<'_>) -> Result<Option<()>, Never> {
+        Ok(None)
+    }
+
+    fn reduce(&self, _: &mut Vec<u8>, (): &(), _: &Context<'_>) {}
+
+    fn tables(&self) -> Vec<Table> {
+        vec![Table::new("numbers", "$position").index(["position"])]
+    }
+
+    fn users(&self) -> Users<Vec<u8>, ()> {
+        Users::new(|()| true).select("all", Select::new("select * from numbers"), |_, _, (): ()| Ok(()))
+    }
+}
 
 /// A code of an answer, or nothing for one without.
 type Seen = (String, String, String, String);
@@ -233,6 +261,18 @@ async fn responses_match_the_documented_set_exactly() {
             }
         }
     }
+    let statement = r#"{"sql": "select * from numbers where :all", "params": {"all": true}}"#;
+    let builder = Node::builder(Numbers, "a").cluster_size(1).channel(MemoryChannel::new());
+    let numbers = builder.open().await.expect("the options are valid");
+    let with_tables = Server::start(numbers.clone(), Options::default()).await;
+    for asked in [&server, &real, &with_tables] {
+        walk.ask(asked, "post /sql", "/sql", &headers, statement).await;
+        for path in ["/tables", "/tables/export"] {
+            walk.ask(asked, path, path, &[], "").await;
+        }
+    }
+    with_tables.end().await;
+    numbers.close().await;
     real.end().await;
     node.close().await;
     server.end().await;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use conflux_core::reason::STOPPED;
 use conflux_core::runtime::Reader;
+use conflux_core::tables::Declared;
 use conflux_core::{Failure, RoomKind};
 use rquickjs::{Ctx, Exception, Function, Object, Value};
 
@@ -59,9 +60,11 @@ pub(crate) struct Kind {
     pub(crate) has_sampler: bool,
     /// How many of `methods` are public. The internal ones follow them.
     pub(crate) public_count: usize,
-    /// The names of the script's views: functions that compute the part of the state that one user may see.
+    /// The names of the script's views and selects.
     pub(crate) views: Vec<String>,
-    /// The views, then the signals, then the audience.
+    /// The tables, and the SQL of the selects.
+    pub(crate) declared: Declared,
+    /// The views, then the signals, the selects and the audience.
     pub(crate) readers: Vec<(Reader, String)>,
     /// The number of arguments that each of `readers` declares.
     pub(crate) view_lengths: Vec<u32>,

@@ -123,8 +123,13 @@ fn adopt_kind<'js>(
     nth: Option<usize>,
 ) -> rquickjs::Result<Result<Kind, String>> {
     let (names, views): (Vec<String>, usize) = (adopted.get("viewNames")?, adopted.get("viewCount")?);
+    let declared = match conflux_core::tables::Declared::parse(&adopted.get::<_, String>("declared")?) {
+        Ok(declared) => declared,
+        Err(problem) => return Ok(Err(problem)),
+    };
     let readers = repeat_n(Reader::View, views)
         .chain(repeat_n(Reader::Signal, adopted.get("signalCount")?))
+        .chain(repeat_n(Reader::Select, declared.selects.len()))
         .chain([Reader::Audience]);
     let kind = Kind {
         nth,
@@ -144,7 +149,8 @@ fn adopt_kind<'js>(
         sampler_place: adopted.get("samplerPlace")?,
         has_sampler: adopted.get("sampler")?,
         public_count: adopted.get("publicCount")?,
-        views: names[..views].to_vec(),
+        views: names[..views].iter().chain(declared.selects.iter().map(|(name, _)| name)).cloned().collect(),
+        declared,
         readers: readers.zip(names).collect(),
         view_lengths: adopted.get("viewLengths")?,
         view_places: adopted.get("viewPlaces")?,

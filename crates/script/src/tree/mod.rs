@@ -4,6 +4,7 @@
 //! share them ([`keys`]), and a value takes 16 bytes.
 
 mod diff;
+mod entries;
 mod json;
 mod keys;
 mod list;

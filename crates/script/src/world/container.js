@@ -49,7 +49,7 @@ function adoptContainer(source, file) {
   if (typeof table !== 'object' || table === null || isArray(table)) {
     return problem('"methods" is ' + show(table) + ', but must be an object of functions');
   }
-  hasViews = rules.isTableOfFunctions(source.views) && keys(source.views).length > 0;
+  hasViews = rules.isTableOfFunctions(source.views) && keys(source.views).length > 0 || rules.declares(source, 'selects');
   hasEffects = typeof source.effects === 'function' && rules.isTableOfFunctions(source.internal);
   if (file !== null) adoptRooms(source, file.allowsRooms);
   plain = isPlain && !wasModule(source, table, isMarked);
@@ -96,7 +96,7 @@ function adoptContainer(source, file) {
   return {
     names, places, lengths, version, reducerPlace: place(reducer),
     ignoredVersion: !hasVersion && typeof source.version === 'number' && source.version !== 1 ? (source.version > 0 ? source.version >>> 0 : 0) : undefined,
-    publicCount, viewNames, viewCount, signalCount, viewPlaces, viewLengths, revealing, disguiser: disguiser !== null,
+    publicCount, viewNames, viewCount, signalCount, viewPlaces, viewLengths, revealing, disguiser: disguiser !== null, declared: parts.declared,
     migrator: migrator !== null, migratorPlace: place(migrator),
     hasHooks, hookPlaces,
     sampler: sampler !== null, samplerPlace: place(sampler), invariant: invariant !== null, invariantPlace: place(invariant),

@@ -24,7 +24,7 @@ function adoptUsers(parts) {
     places[at] = place(internal[name]);
     lengths[at] = lengthOf(internal[name]);
   }
-  // Signals and the audience run like views, and follow them in the same lists.
+  // Signals, selects and the audience run like views, and follow them in the same lists.
   const add = (name, read, subject) => {
     const at = viewNames.length;
     viewFunctions[at] = read;
@@ -35,6 +35,7 @@ function adoptUsers(parts) {
   };
   for (const name of keys(views)) add(name, views[name], 'the view ' + name);
   for (const name of keys(parts.signals)) add(name, parts.signals[name], 'the signal ' + name);
+  for (const name of keys(parts.selects)) add(name, parts.selects[name], 'the select ' + name);
   if (parts.audience !== undefined) add('', parts.audience, 'the audience');
   viewCount = keys(views).length;
   signalCount = keys(parts.signals).length;

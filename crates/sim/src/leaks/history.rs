@@ -1,12 +1,14 @@
 //! Runs a sequence of users' and leader's calls directly on one container, without a cluster, to produce the states that are
 //! tested for leaks.
 
+use std::cell::RefCell;
 use std::time::Duration;
 
 use conflux::runtime::Submission;
+use conflux::tables::Scratch;
 use conflux::{
     Agenda, BatchContext, CallNumber, Caller, Container, Decision, Effect, EffectOutcome, Failure, Incarnation, Index,
-    Origin, Payload, ROOM_EFFECT, RoomName, SessionId, Stamps, agendas,
+    Origin, Payload, ROOM_EFFECT, RoomName, SessionId, Stamps, Users, ViewError, agendas,
 };
 use serde_json::Value;
 
@@ -50,6 +52,8 @@ pub(super) struct History<'a, C: Container> {
     index: Index,
     number: CallNumber,
     elapsed: Duration,
+    /// The tables for selects, once one has run.
+    tables: RefCell<Option<Scratch>>,
 }
 
 impl<'a, C: Container> History<'a, C> {
@@ -63,7 +67,24 @@ impl<'a, C: Container> History<'a, C> {
             index: Index(0),
             number: CallNumber::FIRST,
             elapsed: Duration::ZERO,
+            tables: RefCell::default(),
         }
+    }
+
+    /// Runs a select on the tables of `state`, and returns its JSON.
+    pub(super) fn select(
+        &self,
+        (rules, state): (&Users<C::State, C::Method>, &C::State),
+        select: (Option<&RoomName>, &str),
+        caller: &Caller,
+        arguments: &[Value],
+    ) -> Result<String, ViewError> {
+        let mut tables = self.tables.borrow_mut();
+        let tables = match &mut *tables {
+            Some(tables) => tables,
+            none => none.insert(Scratch::new(self.container).map_err(ViewError::failed)?),
+        };
+        tables.select((self.container, rules, state), select, caller, arguments)
     }
 
     fn agendas(&self, rooms: &[Option<RoomName>], is_whole: bool) -> Vec<Agenda<C::Method>> {

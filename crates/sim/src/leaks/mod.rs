@@ -66,8 +66,9 @@ pub(crate) fn check<C: Container>(
     let container = subject.make()?;
     let container: &C = &container;
     let run = || -> Result<Result<LeakCoverage, Wrong>, String> {
+        conflux::tables::check(container)?;
         let rules = container.users();
-        if rules.views().next().is_none() && subject.users != SimulatedUsers::default() {
+        if rules.views_and_selects().next().is_none() && subject.users != SimulatedUsers::default() {
             return Err(
                 "the container has no views, so it admits no users: add a view, or give no users or claims".into()
             );
@@ -106,7 +107,7 @@ type Answered<'a, M> = [(&'a Probe<M>, Answer)];
 impl<C: Container> Check<'_, C> {
     fn run(&self, seed: u64, calls: u64) -> Result<LeakCoverage, Wrong> {
         let mut coverage = LeakCoverage::default();
-        if self.rules.views().next().is_none() {
+        if self.rules.views_and_selects().next().is_none() {
             return Ok(coverage);
         }
         if self.rules.disguised(&self.container.initial(), &self.users()[0], &mut Random::new(0)).is_none() {

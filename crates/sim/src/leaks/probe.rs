@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use conflux::runtime::{Liveness, Reader};
+use conflux::runtime::{Liveness, Reader, ViewValue};
 use conflux::{Caller, Container, Decision, Failure, Payload, Random, RoomName, ViewError, room_kind};
 use serde_json::{Value, json};
 
@@ -85,7 +85,7 @@ pub(super) fn draw<C: Container>(
         }
     }
     let mut probes = Vec::new();
-    for (room, name) in rooms.iter().flat_map(|room| rules.views().map(move |name| (room, name))) {
+    for (room, name) in rooms.iter().flat_map(|room| rules.views_and_selects().map(move |name| (room, name))) {
         if room_kind::find(kinds, room.as_ref()).is_some_and(|kind| kind.views.iter().all(|view| view != name)) {
             continue;
         }
@@ -130,11 +130,18 @@ impl<M: Payload + Clone> Probe<M> {
         state: &C::State,
         user: &Caller,
     ) -> Answer {
-        let read = |room: &Option<RoomName>, reader, user, arguments| match rules
-            .run_live(room.as_ref(), reader, state, user, arguments, Liveness::Once)
-            .value
+        let run = |room: Option<&RoomName>, (reader, name), user, arguments| match reader {
+            Reader::View if rules.has_select(room, name) => {
+                history.select((rules, state), (room, name), user, arguments)
+            }
+            _ => rules
+                .run_live(room, (reader, name), state, user, arguments, Liveness::Once)
+                .value
+                .map(ViewValue::into_json),
+        };
+        let read = |room: &Option<RoomName>, reader, user, arguments| match run(room.as_ref(), reader, user, arguments)
         {
-            Ok(value) => Answer::Value(value.into_json()),
+            Ok(json) => Answer::Value(json),
             Err(ViewError::Rejected(rejection)) => Answer::rejected(&rejection),
             Err(ViewError::Failed(failure)) => Answer::Failed(failure),
             Err(other) => Answer::Failed(Failure { message: other.to_string(), at: None }),

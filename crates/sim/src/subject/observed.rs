@@ -325,6 +325,16 @@ impl<C: Container> Runtime<Self> for Observed<C> {
     fn newer_features(&self) -> Vec<&'static str> {
         Vec::new()
     }
+
+    fn rows(
+        &self,
+        earlier: Option<&Marked<C::State>>,
+        state: &Marked<C::State>,
+        rooms: &[Option<RoomName>],
+        tables: &[&conflux::Table],
+    ) -> conflux::tables::Replacements {
+        self.inner.runtime().rows(earlier.map(|it| &it.state), &state.state, rooms, tables)
+    }
 }
 
 impl<C: Container> Container for Observed<C> {
@@ -414,6 +424,10 @@ impl<C: Container> Container for Observed<C> {
 
     fn runtime(&self) -> RuntimeRef<'_, Self> {
         RuntimeRef::Own(self)
+    }
+
+    fn tables(&self) -> Vec<conflux::Table> {
+        self.inner.tables()
     }
 
     fn users(&self) -> Users<Self::State, Self::Method> {

@@ -31,6 +31,7 @@ const REASONS = {
   room_full: 'was refused, because its room is full',
   too_many_rooms: 'was refused, because no more rooms can be created',
   limit: 'exceeded a limit of time, memory or size',
+  behind: "is a select, and the node's tables are behind or being built",
 }
 
 /** @param {string} subject @param {string} code @param {{ message?: string, data?: unknown, reason?: string, at?: string }} details */

@@ -7,6 +7,7 @@ use conflux_core::addressing::{check_room, kinds, method_in};
 use conflux_core::container::holds;
 use conflux_core::difference::paths_that_differ;
 use conflux_core::runtime::Submission;
+use conflux_core::runtime::{Liveness, Reader};
 use conflux_core::{
     BatchContext, Call, CallError, CallNumber, Caller, Container, Decided, Decision, Digest, Failure, Incarnation,
     Index, Origin, Payload, PayloadError, Random, Reduction, RoomName, SessionId, Stamps, ViewError, check_agendas,
@@ -183,7 +184,10 @@ impl<'a, F: Factory> Trial<'a, F> {
     }
 
     fn failure_in(&self, room: Option<&RoomName>, name: &str, caller: &Caller, arguments: &[Value]) -> Option<Failure> {
-        match self.container.users().run_in(room, name, &self.state, caller, arguments).value {
+        let users = self.container.users();
+        // The SQL of a select was checked when the code was loaded.
+        let reader = if users.has_select(room, name) { Reader::Select } else { Reader::View };
+        match users.run_live(room, (reader, name), &self.state, caller, arguments, Liveness::Once).value {
             Err(ViewError::Failed(failure)) => Some(failure),
             _ => None,
         }

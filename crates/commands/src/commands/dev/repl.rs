@@ -231,7 +231,8 @@ impl Session {
             if room.is_none() && self.cluster.has_rooms() {
                 return Err(Refusal::new(format!("{NEEDS_ROOM}: {ROOM_HINT}")));
             }
-            let views = users_of(&**self.cluster.choose(at)?)?.views(None, &mut |_, _| {});
+            let views = users_of(&**self.cluster.choose(at)?)?.views_for(room.as_ref(), &name);
+            let views = views.await;
             // A view blocks until its time limit if it loops.
             let viewed =
                 tokio::task::spawn_blocking(move || view(&*views, room.as_ref(), name, &caller, &arguments)).await;

@@ -9,6 +9,7 @@ use super::history::DiffOptions;
 use super::import::ImportOptions;
 use super::log::LogOptions;
 use super::perform::Call;
+use super::sql::SqlOptions;
 use crate::args::values::{index, path};
 use crate::commands::remote::target::At;
 
@@ -50,6 +51,19 @@ Run the same command again to resume: no line is performed twice.
 {AT_HELP}
 {STATUS_HELP}"))]
     Import(ImportOptions),
+    /// Run SQL on the tables of all rooms, or save them as a file
+    #[command(after_help = format!("\
+Examples:
+  conflux sql                         list the tables
+  conflux sql 'select status, count(*) from issues group by 1'
+  conflux sql 'select * from issues where assignee = :user' --param user=anna --csv
+  conflux sql --output all.db         a copy for sqlite3, DuckDB or Metabase
+
+A statement can only read. It sees every call that has ended, at one index, and may run for 30 s.
+In CSV, text that a spreadsheet would run as a formula starts with an apostrophe.
+{AT_HELP}
+{STATUS_HELP}"))]
+    Sql(SqlOptions),
     /// Show the committed state and its index
     #[command(after_help = format!("\
 Examples:

@@ -1,6 +1,7 @@
 //! Commands that query running nodes over HTTP.
 
 mod args;
+mod download;
 mod exit_status;
 mod history;
 mod import;
@@ -8,12 +9,13 @@ mod log;
 mod member;
 mod perform;
 mod progress;
+mod sql;
 mod status;
 mod target;
 pub(crate) mod upgrade;
 
 use std::fs::File;
-use std::io::{self, Write};
+use std::io::Write;
 use std::path::Path;
 
 use conflux::MemberPurge;
@@ -29,8 +31,8 @@ use crate::ui::json::{change_value, state_text};
 use crate::ui::output::tell;
 
 use self::args::LeaderCommand;
+use self::download::keep;
 use self::exit_status::print_outcome;
-use self::progress::with_progress;
 
 pub(crate) use self::args::RemoteCommand;
 pub(crate) use self::exit_status::{End, finish, print_answer, print_line};
@@ -47,6 +49,7 @@ pub(crate) fn run(name: &str, command: RemoteCommand) -> Result<Exit, Refusal> {
         || matches!(&command, Log(options) if options.follow);
     // For read-only commands, a reader that stops early is a success. For others the whole output matters, as in `dev`.
     let only_reads = is_endless
+        || matches!(&command, RemoteCommand::Sql(options) if options.output.is_none())
         || matches!(command, State { .. } | Provisional { .. } | Methods { .. } | Rooms { .. } | Log(_) | Diff(_));
     if is_endless {
         end_with_the_reader();
@@ -59,6 +62,7 @@ fn ask(name: &str, command: RemoteCommand) -> Result<Exit, End> {
     match command {
         RemoteCommand::Perform(call) => call.perform(name),
         RemoteCommand::Import(options) => options.run(name),
+        RemoteCommand::Sql(options) => options.run(),
         RemoteCommand::Outcome { request_id, at } => print_outcome(at.client()?.outcome(&request_id)),
         RemoteCommand::State { index: Some(index), room, at, .. } => {
             history::show_state_at(&at.client_in(room.as_ref())?, Index(index))
@@ -209,51 +213,6 @@ fn incident(client: &Client, path: &Path) -> Result<Exit, End> {
         };
         Ok(Incident::decode(&std::fs::read(part)?.into()).map(describe).map_err(|error| error.to_string()))
     })
-}
-
-/// Downloads a file from a node. Writes it under a temporary name first, so that `path` is never incomplete. `validate`
-/// checks the file and describes it.
-fn keep(
-    client: &Client,
-    path: &Path,
-    download: impl FnOnce(&Client, &File) -> Result<io::Result<()>, ClientError>,
-    validate: impl FnOnce(&Path) -> io::Result<Result<String, String>>,
-) -> Result<Exit, End> {
-    let refused = |problem: &str| Err(Refusal::new(format!("{}: {problem}", path.display())).into());
-    if path.as_os_str() == "-" {
-        return refused("writing to standard output is not supported; name a file, or ./- if that is its name");
-    }
-    if path.is_dir() {
-        return refused("it is a directory; name a file in it");
-    }
-    if path.symlink_metadata().is_ok() {
-        return refused("already exists and is never overwritten; choose another name");
-    }
-    let of_file = |error| Refusal::of_file(path, &error);
-    let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    // Create the temporary file first, so that a missing directory causes no work on the nodes. The file is private to
-    // its owner and is deleted unless persisted.
-    std::fs::metadata(directory).map_err(of_file)?;
-    let part = tempfile::Builder::new()
-        .prefix(".conflux-")
-        .suffix(".part")
-        .make_in(directory, conflux::platform::create_private_file);
-    // The original error message contains the temporary name.
-    let part = part.map_err(|error| of_file(error.kind().into()))?;
-    let length = || part.as_file().metadata().map_or(0, |it| it.len());
-    let progress = || Some(length() >> 20).filter(|size| *size > 0).map(|size| format!("received {size} MiB"));
-    with_progress(progress, || download(client, part.as_file()))?.map_err(of_file)?;
-    let bytes = length();
-    // Do not keep a damaged download.
-    let summary = validate(part.path()).map_err(of_file)?.map_err(|problem| {
-        let address = client.addresses().next().unwrap_or_default().to_owned();
-        ClientError::BadAnswer { address, problem }
-    })?;
-    part.as_file().sync_all().map_err(of_file)?;
-    part.persist_noclobber(path).map_err(|kept| of_file(kept.error))?;
-    conflux::platform::sync_directory(directory).map_err(of_file)?;
-    tell!("{}: {summary}, {bytes} bytes", path.display());
-    Ok(Exit::Good)
 }
 
 fn snapshot(client: &Client) -> Result<Exit, End> {

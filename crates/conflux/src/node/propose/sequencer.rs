@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use conflux_core::payload::decode_foreign;
-use conflux_core::reach::ALSO;
 use conflux_core::{BatchId, CallNumber, Container, Index, Request, SessionId, SessionKey, Stamps};
 use futures_util::future::OptionFuture;
 use futures_util::{FutureExt, StreamExt};
@@ -30,6 +29,7 @@ use crate::node::propose::term::{Term, WAITING_MAX, now_of};
 use crate::node::propose::timer_budget::TICK;
 use crate::node::scheduler::READ_GRACE;
 use crate::raft::{Proposed, View, Watcher};
+use crate::replica::fit::needs_parts_level;
 use crate::replica::local::Local;
 use crate::stop::Stop;
 use crate::wire::kind;
@@ -135,8 +135,8 @@ impl<C: Container> Sequencer<C> {
             return Ok(if matches!(changed, Ok(Err(_))) { End::Over } else { End::Again });
         }
         let is_first = self.local.store().head() == BatchId::ROOT;
-        let uses_also = || self.local.store().container().runtime().newer_features().contains(&ALSO);
-        let first_level = if is_first { self.proposer.upgrades.first_level(uses_also).await } else { 0 };
+        let needs_level = || needs_parts_level(&self.local.store().container().runtime().newer_features());
+        let first_level = if is_first { self.proposer.upgrades.first_level(needs_level).await } else { 0 };
         if self.proposer.node.engine.leading() != Some(term) {
             return Ok(End::Again);
         }

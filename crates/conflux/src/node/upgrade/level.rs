@@ -39,8 +39,8 @@ fn next_level(offers: &Offers, level: Option<u8>) -> Result<u8, String> {
 
 impl Upgrades {
     /// Returns the format level of a new cluster's first batch: the highest that all members are known to support. A silent
-    /// founder does not count if the code `uses_also`, because an earlier release could not run that code.
-    pub(crate) async fn first_level(&self, uses_also: impl FnOnce() -> bool) -> u8 {
+    /// founder does not count if the code `needs_level` 5, because an earlier release could not run that code.
+    pub(crate) async fn first_level(&self, needs_level: impl FnOnce() -> bool) -> u8 {
         if let Some(level) = self.node.options.first_level {
             return level;
         }
@@ -53,7 +53,7 @@ impl Upgrades {
                 return level;
             }
             if has_earlier(&offers, USERS_LEVEL) || patience * 2 > self.node.options.timing.election_timeout_max {
-                if !has_earlier(&offers, FORMAT_LEVEL) && uses_also() {
+                if !has_earlier(&offers, FORMAT_LEVEL) && needs_level() {
                     return FORMAT_LEVEL;
                 }
                 self.is_level_overdue.store(!has_earlier(&offers, FORMAT_LEVEL), Ordering::Relaxed);

@@ -16,7 +16,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use conflux_core::level::{FORMAT_LEVEL, FORMAT_LEVEL_MIN, PARTS_LEVEL, USERS_LEVEL};
-use conflux_core::reach::ALSO;
 use conflux_core::{Edition, Index, NodeName, Upgrade};
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
@@ -36,7 +35,7 @@ use crate::node::read::{ReadError, Reader};
 use crate::node::upgrade::objection::Examiner;
 use crate::node::upgrade::request::{DeployNews, Offer, UpgradeWanted};
 use crate::raft::View;
-use crate::replica::fit::KINDS;
+use crate::replica::fit::{KINDS, needs_parts_level};
 use crate::wire::{Arrival, Kind, kind};
 
 /// The time that an upgrade may take to load the new code and convert the state, excluding message delays.
@@ -321,7 +320,7 @@ impl Upgrades {
         let behind = behind(offers).join(", ");
         let level = self.node.published.news_now().level;
         let has_users = raises_level || level.map_or(behind.is_empty(), |level| level >= USERS_LEVEL);
-        let lacks_parts = features.contains(&ALSO) && level.is_some_and(|level| level < PARTS_LEVEL);
+        let lacks_parts = needs_parts_level(features) && level.is_some_and(|level| level < PARTS_LEVEL);
         if features.is_empty() || (has_users && !lacks_parts) {
             return Ok(());
         }

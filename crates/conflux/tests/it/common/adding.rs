@@ -59,6 +59,16 @@ impl Runtime<Self> for Adding {
     fn newer_features(&self) -> Vec<&'static str> {
         if self.0 == NEWER { vec!["`uuid()`"] } else { vec![] }
     }
+
+    fn rows(
+        &self,
+        earlier: Option<&(u64, Vec<u32>)>,
+        state: &(u64, Vec<u32>),
+        rooms: &[Option<conflux::RoomName>],
+        tables: &[&conflux::Table],
+    ) -> conflux::tables::Replacements {
+        Derived(self).rows(earlier, state, rooms, tables)
+    }
 }
 
 impl Container for Adding {

@@ -61,6 +61,10 @@ pub(crate) struct ImportOptions {
     at: At,
 }
 
+/// The import waits for the tables after this much work, and for at most this long.
+const TABLES_PAUSE: Duration = Duration::from_millis(100);
+const TABLES_PATIENCE: Duration = Duration::from_secs(5);
+
 fn of_spool(error: io::Error) -> Refusal {
     Refusal::new(format!(
         "cannot keep the calls in {}: {error}; set TMPDIR to another directory",
@@ -97,7 +101,10 @@ impl ImportOptions {
         let lanes = (0..LANES).map(|nth| Lane::new(&nodes, format!("{}/{nth}", identity.import))).collect();
         let (progress, begun) = (Progress::new(Some(plan.calls), "calls", false), Instant::now());
         let (time, earlier, finished, last_line) = (None, 0, 0, 0);
-        let mut run = Run { plan, lanes, clock, time, journal, step, outcomes, progress, earlier, finished, last_line };
+        let has_tables = client.tables().is_ok_and(|it| it["tables"].as_array().is_some_and(|all| !all.is_empty()));
+        let tables = has_tables.then_some((client, begun));
+        let mut run =
+            Run { plan, lanes, clock, tables, time, journal, step, outcomes, progress, earlier, finished, last_line };
         let ended = run.rounds().await;
         run.progress.finish();
         let stopped = match ended {
@@ -178,6 +185,8 @@ struct Run<'a> {
     lanes: Vec<Lane<'a>>,
     /// Reads the cluster's time, and makes no calls.
     clock: Lane<'a>,
+    /// If the container has tables: the client that waits for them, and when it last did.
+    tables: Option<(Client, Instant)>,
     /// The cluster's time, and when it was read. An `Instant` would not advance while this machine sleeps.
     time: Option<(String, SystemTime)>,
     journal: Option<Journal>,
@@ -232,6 +241,7 @@ impl Run<'_> {
     }
 
     async fn round(&mut self, interrupt: &Interrupt) -> Result<(), End> {
+        self.await_tables().await;
         if interrupt.exit().is_some() {
             return Ok(());
         }
@@ -242,6 +252,18 @@ impl Run<'_> {
         self.step.since = Some(since.clone());
         self.save()?;
         join_all(self.lanes.iter_mut().map(|lane| lane.finish(&since))).await.into_iter().collect()
+    }
+
+    /// Lets a node's tables catch up from time to time. They take fewer changes than the log, and selects fail while they lag.
+    async fn await_tables(&mut self) {
+        let Some((client, waited)) = self.tables.as_mut().filter(|(_, waited)| waited.elapsed() >= TABLES_PAUSE) else {
+            return;
+        };
+        let (client, (sender, caught_up)) = (client.clone(), tokio::sync::oneshot::channel());
+        // The runtime would wait for one of its own threads before the process could exit.
+        std::thread::spawn(move || sender.send(client.tables().is_ok()));
+        let _ = tokio::time::timeout(TABLES_PATIENCE, caught_up).await;
+        *waited = Instant::now();
     }
 
     async fn time(&mut self) -> Result<String, End> {

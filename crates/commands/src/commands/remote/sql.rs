@@ -1,0 +1,91 @@
+//! `conflux sql`: runs a statement on the tables, or downloads them.
+
+use std::fs::File;
+use std::io::{Read, Write};
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use conflux::SqlRows;
+use conflux_http::client::Client;
+use serde_json::{Map, Value};
+
+use crate::args::values::path;
+use crate::commands::remote::download::keep;
+use crate::commands::remote::exit_status::{End, print_line};
+use crate::commands::remote::target::At;
+use crate::ui::exit::{Exit, Refusal};
+
+/// The arguments of `sql`.
+#[derive(Debug, Args)]
+pub(crate) struct SqlOptions {
+    /// One statement that reads [default: list the tables]
+    #[arg(value_name = "SQL")]
+    statement: Option<String>,
+    /// Give the parameter :NAME a value, which is a string unless it is valid JSON
+    #[arg(long = "param", value_name = "NAME=VALUE", requires = "statement", value_parser = parameter)]
+    params: Vec<(String, Value)>,
+    /// Print CSV with a header, instead of a JSON object on each line
+    #[arg(long, requires = "statement")]
+    csv: bool,
+    /// Save the rows of all tables, at one index, as an SQLite file
+    #[arg(long, short, value_name = "FILE", conflicts_with = "statement", value_parser = path())]
+    pub(super) output: Option<PathBuf>,
+    #[command(flatten)]
+    at: At,
+}
+
+fn parameter(text: &str) -> Result<(String, Value), String> {
+    let (name, value) = text.split_once('=').ok_or("write it as NAME=VALUE")?;
+    Ok((name.trim_start_matches(':').into(), conflux::plain_json::from_str(value).unwrap_or_else(|_| value.into())))
+}
+
+impl SqlOptions {
+    pub(super) fn run(self) -> Result<Exit, End> {
+        let client = self.at.client()?;
+        match (self.statement, self.output) {
+            (_, Some(file)) => return export(&client, &file),
+            (Some(statement), _) => print_rows(client.sql(&statement, &Map::from_iter(self.params))?, self.csv)?,
+            _ => client.tables()?["tables"].as_array().into_iter().flatten().try_for_each(print_line)?,
+        }
+        Ok(Exit::Good)
+    }
+}
+
+fn print_rows(SqlRows { columns, rows, .. }: SqlRows, is_csv: bool) -> Result<(), Refusal> {
+    if is_csv {
+        let header = Vec::from_iter(columns.into_iter().map(Value::from));
+        let lines = [&header].into_iter().chain(&rows).map(|row| Vec::from_iter(row.iter().map(cell)).join(","));
+        // Many readers skip an empty line.
+        return lines.map(|line| if line.is_empty() { "\"\"".into() } else { line }).try_for_each(|it| print_line(&it));
+    }
+    if let Some((_, name)) = columns.iter().enumerate().find(|(nth, name)| columns[..*nth].contains(name)) {
+        return Err(Refusal::new(format!(
+            "two columns of the result are named {name:?}: rename one with `as`, or pass --csv"
+        )));
+    }
+    rows.into_iter().try_for_each(|row| print_line(&Value::Object(columns.iter().cloned().zip(row).collect())))
+}
+
+/// Writes a value of CSV. Text that a spreadsheet would run as a formula gets an apostrophe.
+fn cell(value: &Value) -> String {
+    let text = match value {
+        Value::Null => return String::new(),
+        Value::Bool(_) | Value::Number(_) => return value.to_string(),
+        Value::String(text) => text.clone(),
+        nested => nested.to_string(),
+    };
+    let is_formula = text.trim_start().starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠'])
+        || text.starts_with(['\t', '\r', '\n']);
+    // A terminal would obey other control characters.
+    let text = text.replace(|it: char| it.is_control() && !"\t\r\n".contains(it), "\u{fffd}").replace('"', "\"\"");
+    format!("\"{}{text}\"", if is_formula { "'" } else { "" })
+}
+
+fn export(client: &Client, path: &Path) -> Result<Exit, End> {
+    let download = |client: &Client, mut file: &File| client.export_tables().map(|bytes| file.write_all(&bytes));
+    keep(client, path, download, |part| {
+        let mut start = Vec::new();
+        File::open(part)?.take(16).read_to_end(&mut start)?;
+        Ok(if start == b"SQLite format 3\0" { Ok("all tables".into()) } else { Err("it is not an SQLite file".into()) })
+    })
+}

@@ -1,0 +1,62 @@
+//! The task that keeps a node's tables current.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, OptionFuture};
+use tokio::time::{Instant, sleep, sleep_until};
+
+use crate::base::process;
+use crate::node::handle::Handle;
+use crate::tables::Pass;
+
+/// The writer commits at most this often. A pass for each batch would take the time of the calls.
+const PACE: Duration = Duration::from_millis(10);
+
+/// The pauses of a writer that waits for its node, and of one whose pass has failed.
+const WAITING_PAUSE: Duration = Duration::from_millis(20);
+const FAILURE_PAUSE: Duration = Duration::from_secs(1);
+
+/// The file is checked for damage after the first pass, and then this often.
+const CHECK_PAUSE: Duration = Duration::from_secs(6 * 3600);
+
+pub(super) async fn write_tables(node: Arc<Handle>) {
+    let (tables, mut news) = (&node.tables, node.published.news());
+    let (mut write_at, mut check_at) = (Instant::now(), Instant::now());
+    let mut check: Option<BoxFuture<'static, ()>> = None;
+    loop {
+        if !tables.are_declared() {
+            tables.remove().await;
+            node.published.recoded.notified().await;
+            continue;
+        }
+        let (index, begun) = (news.borrow_and_update().index, Instant::now());
+        match tables.pass().await {
+            Pass::Unchanged => {}
+            Pass::Written => write_at = begun + PACE,
+            pass => {
+                let stalled = if pass == Pass::Waiting { WAITING_PAUSE } else { FAILURE_PAUSE };
+                // A quick pass of a build has found a room that it cannot read.
+                sleep(if pass == Pass::Building { PACE.saturating_sub(begun.elapsed()) } else { stalled }).await;
+                continue;
+            }
+        }
+        if check.is_none() && check_at <= begun {
+            // A task of its own, because it waits for a pass. Closing the node interrupts it.
+            let tables = tables.clone();
+            check = Some(process::spawn(async move { tables.verify().await }).map(drop).boxed());
+            check_at = begun + CHECK_PAUSE;
+        }
+        tokio::select! {
+            biased;
+            _ = news.changed() => {}
+            () = tables.requested() => {}
+            Some(()) = OptionFuture::from(check.as_mut()) => check = None,
+            () = sleep_until(check_at), if check.is_none() => {}
+        }
+        if node.published.index() != index {
+            sleep_until(write_at).await;
+        }
+    }
+}

@@ -1,0 +1,39 @@
+//! Gives the writer of the tables the committed state, and the rooms that have changed.
+
+use std::collections::BTreeMap;
+
+use conflux_core::room_access::changed_rooms;
+use conflux_core::{Container, Index, Owed};
+
+use crate::replica::local::Local;
+use crate::tables::{Capture, Origin};
+
+impl<C: Container> Origin for Local<C> {
+    fn has_tables(&self) -> bool {
+        self.published.running().has_tables
+    }
+
+    fn capture(&self, since: Option<(Index, u64)>, pages: &[u128]) -> Capture {
+        let store = self.store();
+        let (all, version, generation) = (store.all_rooms(), (store.index(), self.resets()), store.generation());
+        let lasts = pages.iter().filter_map(|page| Some((*page, store.sessions().last_of_page(*page)?))).collect();
+        let owed =
+            since.filter(|since| *since != version).map(|(at, resets)| self.since(at, Some(resets), usize::MAX).0);
+        drop(store);
+        let changed = match (owed, all.container.rooms()) {
+            (None, _) => since.map(|_| BTreeMap::new()),
+            (Some(Owed::Changes(actions)), Some(rooms)) => {
+                let mut changed = BTreeMap::new();
+                for action in actions.iter().map(|it| &it.action) {
+                    for room in changed_rooms(rooms, action) {
+                        *changed.entry(Some(room.clone())).or_default() |= rooms.transition_of(action).is_none();
+                    }
+                }
+                Some(changed)
+            }
+            (Some(Owed::Changes(_)), None) => Some(BTreeMap::from([(None, true)])),
+            (Some(Owed::Nothing | Owed::Reset), _) => None,
+        };
+        Capture { source: Box::new(all), version, generation, changed, lasts }
+    }
+}

@@ -1,0 +1,28 @@
+//! A node's tables: copies of declared parts of the rooms in SQLite, which the node can always rebuild.
+//!
+//! The writer and the selects take turns on one connection, so a select always sees the rows of exactly one state, which
+//! is kept beside them. `docs/internals/tables.md` has the design.
+
+#![cfg_attr(not(feature = "tables"), allow(dead_code))]
+
+mod copy;
+mod moment;
+mod results;
+mod schema;
+mod scratch;
+mod shared;
+mod source;
+#[cfg(feature = "tables")]
+mod sqlite;
+#[cfg(not(feature = "tables"))]
+#[path = "sqlite_missing.rs"]
+mod sqlite;
+
+pub use conflux_core::tables::*;
+
+pub(crate) use copy::Pass;
+pub(crate) use moment::{Capture, Origin, Versions, value_key};
+pub use results::{SqlError, SqlRows};
+pub use scratch::{Scratch, check};
+pub(crate) use shared::{FollowedPage, Progress};
+pub use shared::{Reading, Tables};

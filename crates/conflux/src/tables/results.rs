@@ -1,0 +1,43 @@
+//! The results and errors of SQL.
+
+use conflux_core::Index;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+/// The result of [`Node::sql`](crate::Node::sql).
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct SqlRows {
+    /// The index of the state whose rows the statement has read.
+    pub index: Index,
+    /// The names of the columns.
+    pub columns: Vec<String>,
+    /// The values of each row, in the order of the columns.
+    pub rows: Vec<Vec<Value>>,
+}
+
+/// An error from [`Node::sql`](crate::Node::sql).
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum SqlError {
+    /// The statement is wrong or exceeds a limit, or the container has no tables.
+    #[error("{0}")]
+    Invalid(String),
+    /// The node's tables cannot answer now, for example because they are being built.
+    #[error("{0}")]
+    Unavailable(String),
+}
+
+/// A failure of SQLite, or of reading the rooms.
+#[derive(Debug)]
+pub(super) struct Fault {
+    pub(super) message: String,
+    /// Whether the file is damaged, and must be rebuilt.
+    pub(super) is_damage: bool,
+}
+
+impl From<String> for Fault {
+    fn from(message: String) -> Fault {
+        Fault { message, is_damage: false }
+    }
+}

@@ -1,0 +1,400 @@
+//! The handle through which the parts of a node share its tables.
+
+use std::any::Any;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use conflux_core::reason::BEHIND;
+use conflux_core::{Caller, Index, RoomName, ViewError, panics};
+use serde_json::{Map, Value, json};
+use tokio::sync::{Notify, OwnedMutexGuard, Semaphore};
+use tokio::time::{Instant, timeout};
+
+use crate::base::notice::Notice;
+use crate::base::{process, watch};
+use crate::tables::copy::{Copy, Pass};
+use crate::tables::moment::{Origin, Versions};
+use crate::tables::results::{Fault, SqlError, SqlRows};
+use crate::tables::schema::{Schema, TableSet};
+use crate::tables::sqlite::Database;
+
+/// The tables are behind once a pass, or a series of failed ones, has taken this long.
+const LAG_MAX: Duration = Duration::from_secs(1);
+
+/// An operator's statement waits this long for the tables, and may then run as long.
+const OPERATOR_TIME: Duration = Duration::from_secs(30);
+
+/// The number of operators' statements that run at a time.
+const READERS_MAX: u32 = 4;
+
+const NO_TABLES: &str = "the container declares no tables: see docs/guide/tables.md";
+
+/// How far the writer has come.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Progress {
+    /// The highest [request](Tables::request) that a pass has served.
+    pub(crate) served: u64,
+    /// See [`Versions`].
+    pub(crate) serial: u64,
+}
+
+/// The tables of one node.
+pub struct Tables {
+    origin: Arc<dyn Origin>,
+    cluster: Arc<AtomicU64>,
+    /// The file. Without one, the tables are in memory.
+    path: Option<PathBuf>,
+    copy: Arc<tokio::sync::Mutex<Copy>>,
+    readers: Arc<Semaphore>,
+    progress: watch::Sender<Progress>,
+    requested: AtomicU64,
+    wake: Notify,
+    /// The start of the running pass, or of the first in a series of failed ones.
+    busy_since: Mutex<Option<Instant>>,
+    /// The pages whose last calls each pass looks up, with the number of their connections.
+    pages: Mutex<BTreeMap<u128, usize>>,
+    /// Whether a database or a file may exist.
+    is_in_use: AtomicBool,
+    is_damaged: AtomicBool,
+    is_closing: Arc<AtomicBool>,
+    /// The progress of a build, or why the last pass has failed.
+    pub(crate) notice: Notice,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Tables {
+    pub(crate) fn new(origin: Arc<dyn Origin>, cluster: Arc<AtomicU64>, path: Option<PathBuf>) -> Tables {
+        Tables {
+            origin,
+            cluster,
+            is_in_use: path.is_some().into(),
+            path,
+            copy: Arc::default(),
+            readers: Arc::new(Semaphore::new(READERS_MAX as usize)),
+            progress: watch::channel(Progress::default()).0,
+            requested: AtomicU64::new(0),
+            wake: Notify::new(),
+            busy_since: Mutex::default(),
+            pages: Mutex::default(),
+            is_damaged: false.into(),
+            is_closing: Arc::default(),
+            notice: Notice::default(),
+        }
+    }
+
+    /// Returns whether the running code declares a table or a select.
+    pub(crate) fn are_declared(&self) -> bool {
+        self.origin.has_tables()
+    }
+
+    /// Returns for how long the writer has been at its current pass.
+    pub(crate) fn lag(&self) -> Duration {
+        lock(&self.busy_since).map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
+    /// Returns whether pages should no longer wait for the tables.
+    pub(crate) fn are_behind(&self) -> bool {
+        self.lag() > LAG_MAX
+    }
+
+    /// Asks for a pass that starts after now. It is over once [`Progress::served`] has reached the result.
+    pub(crate) fn request(&self) -> u64 {
+        let request = self.requested.fetch_add(1, Ordering::SeqCst) + 1;
+        self.wake.notify_one();
+        request
+    }
+
+    /// Waits until a pass is requested.
+    pub(crate) async fn requested(&self) {
+        self.wake.notified().await;
+    }
+
+    pub(crate) fn progress(&self) -> watch::Receiver<Progress> {
+        self.progress.subscribe()
+    }
+
+    /// Makes later passes record the last call of a page, for as long as the result is held.
+    pub(crate) fn follow_page(self: &Arc<Self>, key: u128) -> FollowedPage {
+        *lock(&self.pages).entry(key).or_default() += 1;
+        FollowedPage { tables: self.clone(), key }
+    }
+
+    /// Waits for its turn, and runs blocking work on the database.
+    async fn with_copy<R: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl FnOnce(&Tables, &mut Copy) -> R + Send + 'static,
+    ) -> Option<R> {
+        let (tables, mut copy) = (self.clone(), self.copy.clone().lock_owned().await);
+        process::off_task(move || work(&tables, &mut copy)).await.ok()
+    }
+
+    /// Brings the rows to the committed state.
+    pub(crate) async fn pass(self: &Arc<Self>) -> Pass {
+        let cluster = self.cluster.load(Ordering::Relaxed);
+        if cluster == 0 {
+            return Pass::Waiting;
+        }
+        self.is_in_use.store(true, Ordering::SeqCst);
+        lock(&self.busy_since).get_or_insert_with(Instant::now);
+        self.with_copy(move |tables, copy| tables.write(copy, cluster)).await.unwrap_or(Pass::Failed)
+    }
+
+    fn write(&self, copy: &mut Copy, cluster: u64) -> Pass {
+        let (path, served) = (self.path.as_deref(), self.requested.load(Ordering::SeqCst));
+        let is_missing = copy.database.is_some() && path.is_some_and(|path| !path.exists());
+        if self.is_damaged.swap(false, Ordering::Relaxed) || is_missing {
+            tracing::warn!("the file of the tables is damaged or missing, so it is built again");
+            copy.close(path, true);
+        }
+        let pages = Vec::from_iter(lock(&self.pages).keys().copied());
+        let now = self.origin.capture(copy.state.as_ref().map(|state| state.version), &pages);
+        let pass = panics::caught("the writer of the tables", || copy.advance(path, cluster, now));
+        match pass.unwrap_or_else(|failure| Err(failure.to_string().into())) {
+            Ok(Pass::Waiting) => Pass::Waiting,
+            Ok(pass) => {
+                *lock(&self.busy_since) = None;
+                self.notice.set(copy.database.as_ref().and_then(Database::build_progress));
+                self.progress.send(Progress { served, serial: copy.versions.serial });
+                pass
+            }
+            Err(Fault { message, is_damage: true }) if self.notice.get().is_none() => {
+                let notice = format!("the file of the tables is built again, because it is damaged: {message}");
+                tracing::warn!("{notice}");
+                self.notice.set(Some(notice));
+                copy.close(path, true);
+                Pass::Waiting
+            }
+            Err(Fault { message, is_damage }) => {
+                let notice = format!("the tables cannot be written, and the node keeps trying: {message}");
+                if self.notice.get().as_ref() != Some(&notice) {
+                    tracing::error!("{notice}");
+                }
+                self.notice.set(Some(notice));
+                copy.close(path, is_damage);
+                Pass::Failed
+            }
+        }
+    }
+
+    /// Deletes the tables, because the running code has none.
+    pub(crate) async fn remove(self: &Arc<Self>) {
+        if self.is_in_use.load(Ordering::SeqCst) {
+            self.with_copy(|tables, copy| copy.close(tables.path.as_deref(), true)).await;
+            self.is_in_use.store(false, Ordering::SeqCst);
+            *lock(&self.busy_since) = None;
+            self.notice.set(None);
+        }
+    }
+
+    /// Stops all statements, and releases the file.
+    pub(crate) async fn close(self: &Arc<Self>) {
+        self.is_closing.store(true, Ordering::SeqCst);
+        // The writer has stopped, so the readers that wait for it must give up.
+        self.progress.modify(|_| true);
+        if self.is_in_use.load(Ordering::SeqCst) {
+            let _readers = self.readers.acquire_many(READERS_MAX).await;
+            self.with_copy(|_, copy| copy.close(None, false)).await;
+        }
+    }
+
+    /// Waits for its turn, and returns the tables unless they have no state.
+    pub(crate) async fn read(self: &Arc<Self>) -> Option<Reading> {
+        let copy = self.copy.clone().lock_owned().await;
+        copy.state.is_some().then(|| Reading { tables: self.clone(), copy })
+    }
+
+    /// Like [`read`](Self::read), for a state that is at least as new as the node's is now.
+    pub(crate) async fn read_current(self: &Arc<Self>, patience: Duration) -> Result<Reading, String> {
+        let (request, mut progress) = (self.request(), self.progress());
+        let reading = async {
+            let is_closing = || self.is_closing.load(Ordering::SeqCst);
+            progress.find(|it| (it.served >= request || is_closing()).then_some(())).await.ok()?;
+            self.read().await.filter(|_| !is_closing())
+        };
+        timeout(patience, reading).await.ok().flatten().ok_or_else(|| {
+            format!("{BEHIND}: {}", self.notice.get().unwrap_or_else(|| "this node is still catching up".into()))
+        })
+    }
+
+    /// Runs blocking work on the current rows. With a file, it gets a connection of its own, so the writer continues.
+    async fn inspect<R: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl FnOnce(&mut Database, &Inspected) -> Result<R, Fault> + Send + 'static,
+    ) -> Result<R, SqlError> {
+        if !self.are_declared() {
+            return Err(SqlError::Invalid(NO_TABLES.into()));
+        }
+        let permit = self.readers.clone().acquire_owned().await;
+        let Reading { tables, mut copy } = self.read_current(OPERATOR_TIME).await.map_err(SqlError::Unavailable)?;
+        let done = process::off_task(move || {
+            let (_permit, index) = (permit, copy.state.as_ref().map_or(Index(0), |state| state.version.0));
+            let inspected = Inspected { index, schema: copy.versions.schema.clone(), building: copy.building };
+            let run = |database: &mut Database| {
+                database.stop_at(tables.is_closing.clone());
+                work(database, &inspected)
+            };
+            let Some(path) = &tables.path else { return run(copy.database.as_mut().ok_or_else(|| BEHIND.to_owned())?) };
+            let mut reader = Database::snapshot(path)?;
+            drop(copy);
+            run(&mut reader)
+        });
+        done.await.map_err(|error| SqlError::Unavailable(error.to_string()))?.map_err(|fault| match self.noted(fault) {
+            message if message.starts_with(BEHIND) => SqlError::Unavailable(message),
+            message => SqlError::Invalid(message),
+        })
+    }
+
+    /// Starts a rebuild if a fault is damage. Returns the message for the reader.
+    fn noted(&self, Fault { message, is_damage }: Fault) -> String {
+        if !is_damage {
+            return message;
+        }
+        self.is_damaged.store(true, Ordering::Relaxed);
+        self.request();
+        format!("{BEHIND}: their file is damaged, and is being built again: {message}")
+    }
+
+    /// Runs an operator's statement on rows that are at least as new as this node's state.
+    ///
+    /// # Errors
+    /// Fails if the statement is wrong or too slow, or the tables cannot answer.
+    pub async fn sql(self: &Arc<Self>, sql: String, params: Map<String, Value>) -> Result<SqlRows, SqlError> {
+        self.inspect(move |database, Inspected { index, schema, building }| {
+            let (columns, rows) = database.sql((schema, *building), &sql, &params, OPERATOR_TIME)?;
+            Ok(SqlRows { index: *index, columns, rows })
+        })
+        .await
+    }
+
+    /// Returns an SQLite file with a plain copy of each table, and the index of its rows.
+    ///
+    /// # Errors
+    /// Fails if the tables cannot answer.
+    pub async fn export(self: &Arc<Self>) -> Result<(Index, Vec<u8>), SqlError> {
+        self.inspect(|database, it| Ok((it.index, database.export((&it.schema, it.building), it.index)?))).await
+    }
+
+    /// Reads the whole file, and starts a rebuild if it is damaged.
+    pub(crate) async fn verify(self: &Arc<Self>) {
+        if self.path.is_some() {
+            let _ = self.inspect(|database, it| database.verify(&it.schema)).await;
+        }
+    }
+
+    /// Describes the tables and the selects, as `GET /tables` does.
+    ///
+    /// # Errors
+    /// Fails if the tables have no state yet.
+    pub async fn describe(self: &Arc<Self>) -> Result<Value, SqlError> {
+        if !self.are_declared() {
+            return Ok(json!({"tables": [], "selects": []}));
+        }
+        let Reading { copy, .. } = self.read_current(OPERATOR_TIME).await.map_err(SqlError::Unavailable)?;
+        let Schema { tables, selects, .. } = &*copy.versions.schema;
+        let tables = tables.iter().enumerate().map(|(nth, table)| {
+            let columns =
+                table.keys.iter().chain(&table.fields).map(|(name, it)| json!({"name": name, "type": it.name()}));
+            json!({
+                "name": table.name, "kind": table.kind.as_deref(), "from": table.path.join("."),
+                "columns": Value::from_iter(columns), "indexes": table.indexes, "search": table.searched,
+                "building": copy.building >> nth & 1 == 1,
+            })
+        });
+        let selects = selects.iter().flat_map(|(kind, selects)| selects.iter().map(move |select| (kind, select)));
+        let selects = selects.map(|(kind, (name, select))| {
+            let [runs, micros] = [&select.runs, &select.micros].map(|count| count.load(Ordering::Relaxed));
+            json!({
+                "name": name.as_str(), "kind": Some(kind.as_str()).filter(|kind| !kind.is_empty()),
+                "all_rooms": select.sees_all_rooms, "runs": runs, "micros": micros,
+                "scans": select.statements.iter().find_map(|(_, statement)| statement.scanned.as_ref()),
+            })
+        });
+        Ok(json!({"tables": Value::from_iter(tables), "selects": Value::from_iter(selects)}))
+    }
+
+    /// Removes the remains of earlier rows from the file, for the purge of everything before `before_ms`.
+    pub(crate) async fn purge(self: &Arc<Self>, before_ms: u64) -> Result<(), String> {
+        if !self.are_declared() {
+            self.remove().await;
+            return Ok(());
+        }
+        let Reading { tables, mut copy } = self.read_current(OPERATOR_TIME).await?;
+        copy.check_built(TableSet::MAX)?;
+        lock(&self.busy_since).get_or_insert_with(Instant::now);
+        let purged = process::off_task(move || {
+            let schema = copy.versions.schema.clone();
+            let purged = copy.database.as_mut().map_or(Ok(()), |database| database.purge(&schema, before_ms));
+            *lock(&tables.busy_since) = None;
+            purged.map_err(|fault| tables.noted(fault))
+        });
+        purged.await.map_err(|error| error.to_string())?
+    }
+}
+
+/// What an operator's statement knows of the rows that it reads.
+struct Inspected {
+    index: Index,
+    schema: Arc<Schema>,
+    building: TableSet,
+}
+
+/// See [`Tables::follow_page`].
+pub(crate) struct FollowedPage {
+    tables: Arc<Tables>,
+    key: u128,
+}
+
+impl Drop for FollowedPage {
+    fn drop(&mut self) {
+        let mut pages = lock(&self.tables.pages);
+        pages.entry(self.key).and_modify(|connections| *connections -= 1);
+        if pages.get(&self.key) == Some(&0) {
+            pages.remove(&self.key);
+        }
+    }
+}
+
+/// The tables at one state. The writer waits while this is held.
+pub struct Reading {
+    tables: Arc<Tables>,
+    copy: OwnedMutexGuard<Copy>,
+}
+
+impl Reading {
+    /// Returns the state, which is the `AllRooms` of the node's container, and its version.
+    pub(crate) fn state(&self) -> (&dyn Any, (Index, u64)) {
+        let state = self.copy.state.as_ref().expect("only tables with a state can be read");
+        (&*state.source as &dyn Any, state.version)
+    }
+
+    pub(crate) fn versions(&self) -> &Arc<Versions> {
+        &self.copy.versions
+    }
+
+    /// Returns the rooms that have changed after the pass `serial`, unless anything may have, and the values in changed rows.
+    pub(crate) fn changes_since(&self, serial: u64) -> (Option<Vec<RoomName>>, BTreeSet<u32>) {
+        self.copy.changes_since(serial)
+    }
+
+    /// Returns the number of a [followed](Tables::follow_page) page's last call that the state includes.
+    pub(crate) fn last_of_page(&self, page: u128) -> Option<u64> {
+        self.copy.state.as_ref()?.lasts.get(&page).copied()
+    }
+
+    /// Runs the SQL of a select with the JSON `params`. Returns the JSON of its rows, and whether all users of the room would
+    /// get them for these parameters.
+    pub(crate) fn select(
+        &self,
+        select: (Option<&RoomName>, &str),
+        caller: &Caller,
+        params: &str,
+    ) -> Result<(String, bool), ViewError> {
+        self.copy.select(select, caller, params).map_err(|fault| ViewError::failed(self.tables.noted(fault)))
+    }
+}

@@ -1,0 +1,131 @@
+//! A committed state, without its container type, from which the writer takes rows.
+
+use std::any::Any;
+use std::sync::Arc;
+
+use conflux_core::sleep::{AllRooms, Sleeping};
+use conflux_core::tables::Replacement;
+use conflux_core::{Container, Digest, RoomName, Select, Table, panics};
+use smol_str::SmolStr;
+
+/// A room, or `None` for the state of a container without rooms.
+pub(super) type Room = Option<RoomName>;
+
+/// Returns the value of the column `room`.
+pub(super) fn room_text(room: &Room) -> &str {
+    room.as_deref().unwrap_or_default()
+}
+
+/// The replacements for one room, in the table at a position among the requested ones.
+pub(super) type Found = (Room, usize, Vec<Replacement>);
+
+/// The declarations of a container. Each table has a text that changes when an upgrade converts its rooms.
+pub(crate) struct Declarations {
+    pub(super) tables: Vec<(Table, String)>,
+    pub(super) selects: Vec<(Option<SmolStr>, Arc<str>, Arc<Select>)>,
+    /// A name that is both a view and a select of one kind of room.
+    pub(super) clash: Option<String>,
+}
+
+impl Declarations {
+    /// Leaves the texts of the tables empty, so it runs none of the container's functions on a state.
+    pub(super) fn of<C: Container>(container: &C) -> Declarations {
+        let (users, kinds) = (container.users(), conflux_core::addressing::kinds(container));
+        let is_view =
+            |kind: &Option<SmolStr>, name: &str| match kinds.iter().find(|it| Some(&*it.name) == kind.as_deref()) {
+                Some(kind) => kind.views.iter().filter(|view| *view == name).count() > 1,
+                None => users.views().any(|view| view == name),
+            };
+        let clash =
+            users.selects().iter().find(|(kind, name, _)| is_view(kind, name)).map(|(_, name, _)| name.to_string());
+        let tables = container.tables().into_iter().map(|table| (table, String::new())).collect();
+        Declarations { tables, selects: users.selects().into(), clash }
+    }
+}
+
+pub(crate) trait Source: Any + Send + Sync {
+    fn declarations(&self) -> Declarations;
+
+    fn has_code_of(&self, other: &dyn Source) -> bool;
+
+    fn awake(&self) -> Vec<Room>;
+
+    fn is_awake(&self, room: &Room) -> bool;
+
+    fn sleeping(&self) -> &Sleeping;
+
+    /// Returns how the rows of `rooms` differ from those in `earlier`. A room may be awake, asleep or gone. Blocks.
+    fn rows(&self, earlier: Option<&dyn Source>, rooms: &[Room], tables: &[&Table]) -> Result<Vec<Found>, String>;
+}
+
+/// Like [`Source::rows`], for rooms that exist in `state`.
+pub(super) fn rows_in<C: Container>(
+    container: &C,
+    (earlier, state): (Option<&C::State>, &C::State),
+    rooms: &[Room],
+    tables: &[&Table],
+) -> Result<Vec<Found>, String> {
+    if rooms.is_empty() {
+        return Ok(Vec::new());
+    }
+    let rows = panics::caught("finding the rows", || container.runtime().rows(earlier, state, rooms, tables));
+    let places = rooms.iter().flat_map(|room| (0..tables.len()).map(move |nth| (room, nth)));
+    let rows = rows.flatten().map_err(|failure| failure.to_string())?;
+    Ok(places.zip(rows).map(|((room, nth), replacements)| (room.clone(), nth, replacements)).collect())
+}
+
+/// Returns the rooms that are in a state.
+pub(super) fn rooms_in<C: Container>(container: &C, state: &C::State) -> Vec<Room> {
+    container.rooms().map_or(vec![None], |rooms| rooms.names(state).into_iter().map(Some).collect())
+}
+
+impl<C: Container> Source for AllRooms<C> {
+    fn declarations(&self) -> Declarations {
+        let (container, mut declarations) = (&*self.container, Declarations::of(&*self.container));
+        for (table, stamp) in &mut declarations.tables {
+            let Some(rooms) = container.rooms() else { continue };
+            let kind = rooms.kinds().iter().find(|kind| Some(&*kind.name) == table.kind.as_deref());
+            // A room that does not exist has the initial state.
+            let room = RoomName::new(table.kind.as_deref().unwrap_or("any")).ok();
+            let initial = room.and_then(|room| rooms.save_room(&container.initial(), &room).ok()).unwrap_or_default();
+            *stamp = format!("{} {:?} {}", container.version(), kind.map(|it| it.version), Digest::of_bytes(&initial));
+        }
+        declarations
+    }
+
+    fn has_code_of(&self, other: &dyn Source) -> bool {
+        (other as &dyn Any).downcast_ref::<Self>().is_some_and(|other| Arc::ptr_eq(&self.container, &other.container))
+    }
+
+    fn awake(&self) -> Vec<Room> {
+        rooms_in(&*self.container, &self.state)
+    }
+
+    fn is_awake(&self, room: &Room) -> bool {
+        room.as_ref().is_none_or(|room| AllRooms::is_awake(self, room))
+    }
+
+    fn sleeping(&self) -> &Sleeping {
+        &self.sleeping
+    }
+
+    fn rows(&self, earlier: Option<&dyn Source>, rooms: &[Room], tables: &[&Table]) -> Result<Vec<Found>, String> {
+        let earlier = earlier.and_then(|it| (it as &dyn Any).downcast_ref::<Self>()).map(|it| &*it.state);
+        let (awake, others): (Vec<Room>, Vec<Room>) = rooms.iter().cloned().partition(|it| Source::is_awake(self, it));
+        let mut found = rows_in(&*self.container, (earlier, &self.state), &awake, tables)?;
+        let mut asleep = Vec::new();
+        for room in others.into_iter().flatten() {
+            match self.row(&room).map_err(|error| error.to_string())? {
+                Some(row) => asleep.push((room, row)),
+                None => {
+                    found.extend((0..tables.len()).map(|nth| (Some(room.clone()), nth, vec![Replacement::default()])))
+                }
+            }
+        }
+        for part in self.parts(&asleep, false).map_err(|failure| failure.to_string())? {
+            let rooms = Vec::from_iter(part.saved.into_iter().map(|(room, _)| Some(room)));
+            found.extend(rows_in(&*self.container, (earlier, &part.state), &rooms, tables)?);
+        }
+        Ok(found)
+    }
+}

@@ -1,0 +1,204 @@
+//! One pass of the writer: a transaction that takes the rows from one state to a later one, and continues the builds.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use conflux_core::bugs::{self, Bug};
+use conflux_core::sleep::{STEP, after};
+use conflux_core::tables::Replacement;
+use conflux_core::{Index, RoomName};
+use tokio::time::Instant;
+
+use crate::tables::moment::{Capture, Written};
+use crate::tables::results::Fault;
+use crate::tables::schema::{Schema, TableSet, positions};
+use crate::tables::source::{Found, Room, Source, room_text};
+use crate::tables::sqlite::database::Database;
+use crate::tables::sqlite::rows::RowWriter;
+
+/// A pass stops building after this long, so that current changes and selects get their turns.
+const BUILD_TIME: Duration = Duration::from_millis(50);
+
+/// It also stops after this many steps, which is the limit that applies while a test has stopped the clock.
+const BUILD_STEPS_MAX: usize = 16;
+
+/// Sorts after the name of every room, because it is the highest character and longer than any name.
+static END: LazyLock<String> = LazyLock::new(|| char::MAX.to_string().repeat(33));
+
+fn room_of(text: &str) -> Room {
+    RoomName::new(text).ok()
+}
+
+impl Database {
+    /// Writes the differences between `now` and the state whose rows the file has. That is `earlier`, if it is still known.
+    pub(in crate::tables) fn advance(
+        &mut self,
+        earlier: Option<&Capture>,
+        now: &Capture,
+        schema: &Schema,
+    ) -> Result<Written, Fault> {
+        let (source, mut written, begun) = (&*now.source, Written::default(), Instant::now());
+        let (before, changes_before) = (self.meta.clone(), self.connection.total_changes());
+        self.connection.execute_batch("begin")?;
+        let has_sleepers = self.meta.asleep > 0 || source.sleeping().count() > 0;
+        let found;
+        let changed = match &now.changed {
+            Some(changed) => changed,
+            None => {
+                self.lay_out(schema, has_sleepers && !bugs::is(Bug::TableMissesMigration))?;
+                found = self.candidates(source, earlier.map_or(self.meta.index, |it| it.version.0), has_sleepers)?;
+                &found
+            }
+        };
+        let earlier = earlier.map(|it| &*it.source);
+        for room in changed.keys().filter(|room| earlier.is_none_or(|it| it.is_awake(room) != source.is_awake(room))) {
+            let sql = if source.is_awake(room) {
+                "insert or ignore into __awake values (?)"
+            } else {
+                "delete from __awake where room = ?"
+            };
+            self.connection.prepare_cached(sql)?.execute([room_text(room)])?;
+        }
+        let rooms = changed
+            .iter()
+            .filter(|(_, is_changed)| **is_changed)
+            .map(|(room, _)| (room.clone(), self.reached(schema, room)));
+        for group in Vec::from_iter(rooms).chunk_by(|one, other| one.1 == other.1).flat_map(|it| it.chunks(STEP.0)) {
+            let rooms = Vec::from_iter(group.iter().map(|(room, _)| room.clone()));
+            self.write(schema, rows_of(source, earlier, &rooms, (schema, group[0].1))?, &mut written)?;
+        }
+        self.build_problem = None;
+        for _ in 0..BUILD_STEPS_MAX {
+            if !self.build_step(source, schema, &mut written)? || begun.elapsed() > BUILD_TIME {
+                break;
+            }
+        }
+        self.meta.asleep = source.sleeping().count();
+        if self.meta == before && self.connection.total_changes() == changes_before && now.changed.is_some() {
+            self.connection.execute_batch("commit")?;
+        } else {
+            self.meta.index = now.version.0;
+            self.commit()?;
+        }
+        Ok(written)
+    }
+
+    /// Replaces all rows.
+    pub(in crate::tables) fn fill(&mut self, schema: &Schema, rows: Vec<Found>) -> Result<(), Fault> {
+        for (nth, table) in schema.tables.iter().enumerate() {
+            let rooms = self.rooms(&format!("_{}", table.name), ("", END.as_str()), usize::MAX)?;
+            let ended = rooms.into_iter().map(|room| (room, nth, vec![Replacement::default()]));
+            self.write(schema, ended.collect(), &mut Written::default())?;
+        }
+        self.write(schema, rows, &mut Written::default())
+    }
+
+    /// Returns the rooms that may have changed after the index `since`, when the actions are not known. If the changes of
+    /// sleeping rooms are not known either, all tables are built again.
+    fn candidates(
+        &mut self,
+        source: &dyn Source,
+        since: Index,
+        has_sleepers: bool,
+    ) -> Result<BTreeMap<Room, bool>, Fault> {
+        let were_awake = self.rooms("__awake", ("", END.as_str()), usize::MAX)?;
+        let were_awake = were_awake.into_iter().filter(|_| !bugs::is(Bug::TableForgetsEndedRooms));
+        let asleep =
+            if has_sleepers { source.sleeping().changed_since(since).ok().flatten() } else { Some(Vec::new()) };
+        if asleep.is_none() {
+            self.meta.tables.values_mut().for_each(|stored| stored.build = Some(Default::default()));
+        }
+        let asleep = asleep.into_iter().flatten().filter(|_| !bugs::is(Bug::TableMissesSleepers)).map(Some);
+        Ok(were_awake.chain(source.awake()).chain(asleep).map(|room| (room, true)).collect())
+    }
+
+    /// Returns the first `most` rooms of a table from the first name on, and before the second.
+    fn rooms(&self, table: &str, (from, end): (&str, &str), most: usize) -> Result<Vec<Room>, Fault> {
+        let sql = format!(r#"select distinct room from "{table}" where room >= ? and room < ? order by room"#);
+        let mut statement = self.connection.prepare_cached(&sql)?;
+        let rooms = statement.query_map([from, end], |row| Ok(room_of(&row.get::<_, String>(0)?)))?;
+        Ok(rooms.take(most).collect::<Result<_, _>>()?)
+    }
+
+    /// Returns the tables of a room, except those whose build has yet to read it.
+    fn reached(&self, schema: &Schema, room: &Room) -> TableSet {
+        let is_reached = |nth: &usize| {
+            let build = self.meta.tables.get(&schema.tables[*nth].name).and_then(|stored| stored.build.as_ref());
+            build.is_none_or(|(next, _)| room_text(room) < next.as_str())
+        };
+        positions(schema.tables_of(room.as_ref())).filter(is_reached).map(|nth| 1 << nth).sum()
+    }
+
+    /// Applies replacements whose positions are those of the schema.
+    fn write(&self, schema: &Schema, found: Vec<Found>, written: &mut Written) -> Result<(), Fault> {
+        let mut writers = BTreeMap::new();
+        for (room, nth, replacements) in found {
+            for replacement in replacements {
+                let writer =
+                    writers.entry(nth).or_insert_with(|| RowWriter::new(&self.connection, &schema.tables[nth], nth));
+                writer.replace(room_text(&room), replacement, written)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Compares the next rooms, in the order of their names, with the rows of the tables that are being built. Returns
+    /// whether it has made progress.
+    fn build_step(&mut self, source: &dyn Source, schema: &Schema, written: &mut Written) -> Result<bool, Fault> {
+        let place = |nth: usize| {
+            let table = &schema.tables[nth];
+            Some((table.kind.as_deref(), self.meta.tables.get(&table.name)?.build.clone()?))
+        };
+        let Some((kind, (next, count))) = (0..schema.tables.len()).find_map(place) else { return Ok(false) };
+        let is_here = |nth: &usize| place(*nth).is_some_and(|(its, (at, _))| its == kind && at == next);
+        let tables: TableSet = (0..schema.tables.len()).filter(is_here).map(|nth| 1 << nth).sum();
+        // The rooms of a kind have its name, or start with its name and a slash, which sorts before `0`.
+        let (from, last) =
+            (next.as_str().max(kind.unwrap_or_default()), kind.map_or(END.clone(), |kind| format!("{kind}0")));
+        let awake = self.rooms("__awake", (from, &last), STEP.0)?;
+        let asleep = match source.sleeping().rows_from(from, STEP) {
+            Ok(rows) => Vec::from_iter(rows.into_iter().map(|(room, _)| Some(room))),
+            Err(error) => return Ok(self.wait_for(error.to_string())),
+        };
+        // Each list may continue after its last room.
+        let ends = [awake.last().filter(|_| awake.len() == STEP.0), asleep.last()];
+        let end = ends.into_iter().flatten().map(|room| after(room_text(room))).fold(last.clone(), Ord::min);
+        let is_wanted = |room: &Room| room_text(room) < end.as_str() && schema.tables_of(room.as_ref()) & tables != 0;
+        let mut rooms = BTreeSet::from_iter(awake.into_iter().chain(asleep).filter(is_wanted));
+        let count = count + rooms.len() as u64;
+        for nth in positions(tables) {
+            rooms.extend(self.rooms(&format!("_{}", schema.tables[nth].name), (from, &end), usize::MAX)?);
+        }
+        match rows_of(source, None, &Vec::from_iter(rooms), (schema, tables)) {
+            Ok(found) => self.write(schema, found, written)?,
+            Err(why) => return Ok(self.wait_for(why)),
+        }
+        for nth in positions(tables) {
+            let build = (end != last).then(|| (end.clone(), count));
+            self.meta.tables.entry(schema.tables[nth].name.clone()).and_modify(|stored| stored.build = build);
+        }
+        Ok(true)
+    }
+
+    /// Records why a build makes no progress. The other tables stay current meanwhile.
+    fn wait_for(&mut self, problem: String) -> bool {
+        self.build_problem = Some(problem);
+        false
+    }
+}
+
+/// Returns the replacements for `rooms`, with the positions of their tables in the schema.
+fn rows_of(
+    source: &dyn Source,
+    earlier: Option<&dyn Source>,
+    rooms: &[Room],
+    (schema, tables): (&Schema, TableSet),
+) -> Result<Vec<Found>, String> {
+    if tables == 0 {
+        return Ok(Vec::new());
+    }
+    let places = Vec::from_iter(positions(tables));
+    let found = source.rows(earlier, rooms, &Vec::from_iter(places.iter().map(|nth| &schema.tables[*nth])))?;
+    Ok(found.into_iter().map(|(room, nth, replacements)| (room, places[nth], replacements)).collect())
+}

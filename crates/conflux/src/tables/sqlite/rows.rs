@@ -1,0 +1,139 @@
+//! Replaces the rows of one room in one table, and writes only those that differ.
+
+use std::collections::BTreeMap;
+
+use conflux_core::Table;
+use conflux_core::bugs::{self, Bug};
+use conflux_core::tables::Replacement;
+use rusqlite::types::Value as SqlValue;
+use rusqlite::{Connection, params_from_iter};
+
+use crate::tables::moment::{VALUES_MAX, Written, value_key};
+use crate::tables::results::Fault;
+use crate::tables::sqlite::layout::{all_columns, listed, names};
+use crate::tables::sqlite::values;
+
+/// No caller or room has a longer name.
+const VALUE_BYTES_MAX: usize = 256;
+
+/// Writes to one table.
+pub(super) struct RowWriter<'a> {
+    connection: &'a Connection,
+    table: &'a Table,
+    /// The table's position in the schema.
+    nth: usize,
+    /// For each length of a prefix, the statement that reads the rows with it.
+    read: Vec<String>,
+    insert: String,
+    /// The positions of the searched fields, and the statements that add and remove their words.
+    searched: Vec<usize>,
+    index_words: [String; 2],
+}
+
+impl<'a> RowWriter<'a> {
+    pub(super) fn new(connection: &'a Connection, table: &'a Table, nth: usize) -> RowWriter<'a> {
+        let (name, columns) = (&table.name, all_columns(table));
+        let read = (0..=table.keys.len()).map(|length| {
+            let keys = listed(names(&table.keys[..length]), " = ?").replace(',', " and");
+            format!(r#"select _row, {columns} from "_{name}" where room = ?{keys}"#)
+        });
+        let marks = ", ?".repeat(table.keys.len() + table.fields.len());
+        let (words, word_marks) = (listed(&table.searched, ""), ", ?".repeat(table.searched.len()));
+        let index = |command: &str| {
+            let target = format!(r#""{name}_text" ("{name}_text", rowid, _room{words})"#);
+            format!("insert into {target} values ({command}, ?, 'r' || hex(?){word_marks})")
+        };
+        RowWriter {
+            connection,
+            table,
+            nth,
+            read: read.collect(),
+            insert: format!(r#"insert into "_{name}" ({columns}) values (?{marks})"#),
+            searched: table.searched.iter().filter_map(|it| names(&table.fields).position(|name| name == it)).collect(),
+            index_words: [index("null"), index("'delete'")],
+        }
+    }
+
+    pub(super) fn replace(
+        &self,
+        room: &str,
+        Replacement { prefix, rows }: Replacement,
+        written: &mut Written,
+    ) -> Result<(), Fault> {
+        let (Table { name, keys, fields, .. }, room) = (self.table, SqlValue::Text(room.into()));
+        let key_values =
+            |texts: &[String]| Vec::from_iter(texts.iter().zip(keys).map(|(key, (_, it))| values::key(key, *it)));
+        let mut present = BTreeMap::new();
+        let mut statement = self.connection.prepare_cached(&self.read[prefix.len()])?;
+        let mut found = statement.query(params_from_iter([&room].into_iter().chain(&key_values(&prefix))))?;
+        while let Some(row) = found.next()? {
+            let texts = (0..keys.len()).map(|nth| row.get_ref(2 + nth).map(values::key_text));
+            let old = (0..fields.len()).map(|nth| row.get::<_, SqlValue>(2 + keys.len() + nth));
+            present.insert(
+                texts.collect::<Result<Vec<_>, _>>()?,
+                (row.get::<_, i64>(0)?, old.collect::<Result<Vec<_>, _>>()?),
+            );
+        }
+        drop(found);
+        // Keys can be equal after their invalid characters were replaced.
+        let mut inserted = std::collections::BTreeSet::new();
+        for (texts, new) in rows {
+            let new = Vec::from_iter(new.into_iter().zip(fields).map(|(value, (_, it))| values::field(value, *it)));
+            if texts.iter().any(|key| key.contains(char::REPLACEMENT_CHARACTER)) && !inserted.insert(texts.clone()) {
+                continue;
+            }
+            let Some((row, old)) = present.remove(&texts) else {
+                let keys = key_values(&texts);
+                let all = [&room].into_iter().chain(&keys).chain(&new);
+                let row = self.connection.prepare_cached(&self.insert)?.insert(params_from_iter(all))?;
+                self.set_words(&room, row, &new, true)?;
+                self.note(written, &room, &texts, &new);
+                continue;
+            };
+            let changed = Vec::from_iter((0..new.len()).filter(|nth| old[*nth] != new[*nth]));
+            if changed.is_empty() {
+                continue;
+            }
+            // SQLite writes only the indexes of the columns that a statement sets.
+            let set = listed(changed.iter().map(|nth| &fields[*nth].0), " = ?");
+            let mut update =
+                self.connection.prepare_cached(&format!(r#"update "_{name}" set {} where _row = ?"#, &set[2..]))?;
+            update.execute(params_from_iter(changed.iter().map(|nth| &new[*nth]).chain([&SqlValue::Integer(row)])))?;
+            if changed.iter().any(|nth| self.searched.contains(nth)) {
+                self.set_words(&room, row, &old, false)?;
+                self.set_words(&room, row, &new, true)?;
+            }
+            self.note(written, &room, &texts, &old);
+            self.note(written, &room, &texts, &new);
+        }
+        for (texts, (row, old)) in present.into_iter().filter(|_| !bugs::is(Bug::TableKeepsRows)) {
+            self.connection.prepare_cached(&format!(r#"delete from "_{name}" where _row = ?"#))?.execute([row])?;
+            self.set_words(&room, row, &old, false)?;
+            self.note(written, &room, &texts, &old);
+        }
+        Ok(())
+    }
+
+    /// Adds a row's words to the index, or removes them. A trigger would make FTS5 write its buffer after each row.
+    fn set_words(&self, room: &SqlValue, row: i64, fields: &[SqlValue], adds: bool) -> Result<(), Fault> {
+        if !self.searched.is_empty() {
+            let row = SqlValue::Integer(row);
+            let values = [&row, room].into_iter().chain(self.searched.iter().map(|nth| &fields[*nth]));
+            self.connection.prepare_cached(&self.index_words[usize::from(!adds)])?.execute(params_from_iter(values))?;
+        }
+        Ok(())
+    }
+
+    fn note(&self, written: &mut Written, room: &SqlValue, keys: &[String], fields: &[SqlValue]) {
+        written.tables |= 1 << self.nth;
+        if written.values.len() < VALUES_MAX {
+            let texts = fields
+                .iter()
+                .chain([room])
+                .filter_map(|it| if let SqlValue::Text(text) = it { Some(text) } else { None });
+            written
+                .values
+                .extend(texts.chain(keys).filter(|text| text.len() <= VALUE_BYTES_MAX).map(|text| value_key(text)));
+        }
+    }
+}

@@ -1,0 +1,93 @@
+//! Work on the whole file: exporting it, checking it for damage, and purging it.
+
+use std::time::Duration;
+
+use conflux_core::Index;
+use conflux_core::bugs::{self, Bug};
+use conflux_core::reason::BEHIND;
+
+use crate::tables::results::Fault;
+use crate::tables::schema::{Schema, TableSet};
+use crate::tables::sqlite::database::Database;
+use crate::tables::sqlite::layout::{all_columns, definitions};
+
+/// Work on the whole file ends only when the node closes.
+const UNLIMITED: Duration = Duration::from_secs(24 * 3600);
+
+impl Database {
+    /// Returns a file with a plain table for each declared one, and the table `_export` with their index.
+    pub(in crate::tables) fn export(
+        &mut self,
+        (schema, building): (&Schema, TableSet),
+        index: Index,
+    ) -> Result<Vec<u8>, Fault> {
+        if building != 0 {
+            return Err(format!("{BEHIND}: some are being built, as `conflux status` shows").into());
+        }
+        self.connection.execute_batch("attach ':memory:' as export")?;
+        let mut sql =
+            format!(r#"create table export._export ("index" INTEGER); insert into export._export values ({index});"#);
+        for table in &schema.tables {
+            let (name, columns) = (&table.name, definitions(table).replace("\" JSON_TEXT", "\" TEXT"));
+            sql += &format!(
+                r#"create table export."{name}" ({columns}); insert into export."{name}" select * from main."{name}";"#
+            );
+        }
+        if !self.connection.is_autocommit() {
+            sql += "commit";
+        }
+        let copied = self.within(UNLIMITED, || Ok(self.connection.execute_batch(&sql)?));
+        let bytes = copied.and_then(|()| Ok(self.connection.serialize("export")?.to_vec()));
+        let detached = self.connection.execute_batch("detach export");
+        bytes.and_then(|bytes| Ok(detached.map(|()| bytes)?))
+    }
+
+    /// Reads everything. SQLite's own check does not notice a changed value, so each row has a checksum.
+    pub(in crate::tables) fn verify(&self, schema: &Schema) -> Result<(), Fault> {
+        let damage = |message: String| Err(Fault { message, is_damage: true });
+        self.within(UNLIMITED, || {
+            let verdict: String = self.connection.query_row("pragma integrity_check(1)", [], |row| row.get(0))?;
+            if verdict != "ok" {
+                return damage(verdict);
+            }
+            for table in &schema.tables {
+                let (name, columns) = (&table.name, all_columns(table));
+                if self
+                    .connection
+                    .prepare(&format!(r#"select 1 from "_{name}" where _sum is not checksum({columns})"#))?
+                    .exists([])?
+                {
+                    return damage(format!("a row of {name} does not match its checksum"));
+                }
+            }
+            Ok(())
+        })
+    }
+
+    fn empty_journal(&self) -> Result<(), Fault> {
+        const BUSY: &str =
+            "a statement of an operator, or the check for damage, still reads earlier rows of the tables";
+        self.connection.busy_timeout(Duration::from_millis(200))?;
+        let is_busy = self.connection.query_row("pragma wal_checkpoint(truncate)", [], |row| row.get(0))?;
+        if is_busy { Err(BUSY.to_owned().into()) } else { Ok(()) }
+    }
+
+    /// Removes the remains of earlier rows: from the indexes of words, from unused pages, and from the journal.
+    pub(in crate::tables) fn purge(&mut self, schema: &Schema, before_ms: u64) -> Result<(), Fault> {
+        if self.meta.purged_before >= before_ms {
+            return Ok(());
+        }
+        // This fails before the slow part if a reader would make the purge fail after it.
+        self.empty_journal()?;
+        for table in schema.tables.iter().filter(|it| !it.searched.is_empty() && !bugs::is(Bug::PurgeKeepsWords)) {
+            // Merging the index leaves words of deleted rows if it has only one segment.
+            self.connection
+                .execute_batch(&format!(r#"insert into "{0}_text" ("{0}_text") values ('rebuild')"#, table.name))?;
+        }
+        self.connection.execute_batch("vacuum")?;
+        self.empty_journal()?;
+        self.meta.purged_before = before_ms;
+        self.connection.execute_batch("begin")?;
+        self.commit()
+    }
+}

@@ -1,0 +1,480 @@
+//! Tests tables and selects against a plain model, and that the tests find the planted bugs.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use conflux::disk::SimulatedFiles;
+use conflux::pages::{Call, Page, Pages};
+use conflux::process::Process;
+use conflux::{
+    After, Caller, ColumnType, Container, Context, Disk, FileDisk, InRoom, MemoryChannel, MemoryDisk, Node,
+    NodeBuilder, Random, Reject, Rooms, Select, SqlError, Table, Users,
+};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+use tokio::time::{sleep, timeout};
+
+use crate::common::pages::open_page;
+use crate::common::table::room;
+use crate::common::{close, runs, serving};
+
+type Items = BTreeMap<u64, String>;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Method {
+    Put(u64, String),
+    Remove(u64),
+}
+
+/// A room ends with its last item. Version 3 has a further table.
+struct Board(u32);
+
+impl Container for Board {
+    type State = Items;
+    type Method = Method;
+    type Action = Method;
+    type Rejection = Reject;
+
+    fn initial(&self) -> Items {
+        Items::new()
+    }
+
+    fn decide(&self, _: &Items, method: Method, _: &Context<'_>) -> Result<Option<Method>, Reject> {
+        Ok(Some(method))
+    }
+
+    fn reduce(&self, items: &mut Items, action: &Method, _: &Context<'_>) {
+        match action {
+            Method::Put(id, text) => items.insert(*id, text.clone()),
+            Method::Remove(id) => items.remove(id),
+        };
+    }
+
+    fn ended(&self, items: &Items) -> bool {
+        items.is_empty()
+    }
+
+    fn version(&self) -> u32 {
+        self.0
+    }
+
+    fn tables(&self) -> Vec<Table> {
+        let items = Table::new("items", "$id").column("id", ColumnType::Integer).column("value", ColumnType::Text);
+        let boards = (self.0 == 3).then(|| Table::new("boards", ""));
+        [items.index(["value"]).search(["value"])].into_iter().chain(boards).collect()
+    }
+
+    fn users(&self) -> Users<Items, Method> {
+        let count = |from: &str| Select::new(&format!("select count(*) as n from {from}"));
+        let users = Users::new(|_| true)
+            .view("length", |items: &Items, _, (): ()| Ok([json!({"n": items.len()})]))
+            .select("own", count("items"), |_, _, (): ()| Ok(()))
+            .select("all", count("items").of_all_rooms(), |_, _, (): ()| Ok(()))
+            .select("mine", count("items where value = :caller").of_all_rooms(), |_, _, (): ()| Ok(()));
+        if self.0 == 3 { users.select("boards", count("boards").of_all_rooms(), |_, _, (): ()| Ok(())) } else { users }
+    }
+}
+
+/// The items of all rooms.
+type Model = BTreeMap<(String, u64), String>;
+
+/// Each check returns why it has failed, so that a planted bug can be expected.
+type Checked = Result<(), String>;
+
+fn expect(found: impl Serialize, wanted: impl Serialize) -> Checked {
+    let (found, wanted) = (json!(found), json!(wanted));
+    if found == wanted { Ok(()) } else { Err(format!("found {found}\ninstead of {wanted}")) }
+}
+
+fn builder<C: Container>(container: C, disk: impl Disk) -> NodeBuilder<C> {
+    let builder = Node::builder(container, "a").cluster_size(1).channel(MemoryChannel::new());
+    builder.disk(disk).default_deadline(Duration::from_secs(60)).rooms_awake(2)
+}
+
+async fn change<C: Container<Method = InRoom<Method>>>(node: &Node<C>, model: &mut Model, name: &str, method: Method) {
+    match method.clone() {
+        Method::Put(id, text) => model.insert((name.into(), id), text),
+        Method::Remove(id) => model.remove(&(name.into(), id)),
+    };
+    node.perform(InRoom::new(&room(name), method)).await.map_err(|error| error.to_string()).unwrap();
+}
+
+async fn change_at_random(node: &Node<Rooms<Board>>, model: &mut Model, random: &mut Random) {
+    // The second start gives the highest names that a room can have.
+    let start = if random.below(6) == 0 { char::MAX.to_string().repeat(31) } else { "r".into() };
+    let (name, id) = (format!("{start}{}", random.below(12)), [1, 9, 10][random.below(3) as usize]);
+    let text = format!("w{} common", random.below(4));
+    change(node, model, &name, if random.below(2) == 0 { Method::Remove(id) } else { Method::Put(id, text) }).await;
+}
+
+/// Runs a statement once no table is being built.
+async fn rows<C: Container>(node: &Node<C>, sql: &str) -> Vec<Vec<Value>> {
+    for _ in 0..3000 {
+        match node.sql(sql, Map::new()).await {
+            Err(SqlError::Unavailable(_)) => sleep(Duration::from_millis(20)).await,
+            result => return result.unwrap().rows,
+        }
+    }
+    panic!("the tables stay unavailable: {:?}", node.status().notice);
+}
+
+/// Compares the table, and its index of words, with the model.
+async fn compare<C: Container>(node: &Node<C>, model: &Model) -> Checked {
+    let wanted = |word: &str| {
+        let items = model.iter().filter(|(_, text)| text.contains(word));
+        Vec::from_iter(items.map(|((name, id), text)| json!([name, id, text])))
+    };
+    expect(rows(node, "select * from items order by room, id").await, wanted(""))?;
+    let rooms = "(select json_group_array(distinct room) from items)";
+    let search = format!("select room, id, value from items_text(words_in('w1', {rooms})) order by room, id");
+    expect(rows(node, &search).await, wanted("w1"))
+}
+
+async fn until_asleep<C: Container>(node: &Node<C>, rooms: u64) {
+    while node.all_rooms().sleeping.count() < rooms {
+        sleep(Duration::from_millis(20)).await;
+    }
+}
+
+/// Changes each occurrence of a text in a file.
+fn replace_in(file: &Path, old: &[u8], new: &[u8]) {
+    let mut bytes = std::fs::read(file).unwrap();
+    let places = Vec::from_iter((0..bytes.len()).filter(|at| bytes[*at..].starts_with(old)));
+    assert!(!places.is_empty());
+    places.into_iter().for_each(|at| bytes[at..at + new.len()].copy_from_slice(new));
+    std::fs::write(file, bytes).unwrap();
+}
+
+fn files_with(directory: &Path, text: &str) -> Vec<String> {
+    let files = std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
+    let has_it = |bytes: Vec<u8>| bytes.windows(text.len()).any(|it| it == text.as_bytes());
+    files.filter(|file| std::fs::read(file).is_ok_and(has_it)).map(|file| file.display().to_string()).collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn tables_equal_the_model_through_restarts_snapshots_and_lost_files() {
+    let (directory, channel) = (tempfile::tempdir().unwrap(), MemoryChannel::new());
+    let names = ["a", "b", "c"];
+    let open = async |nth: usize| {
+        let disk = FileDisk::new(directory.path().join(names[nth]));
+        let builder = Node::builder(Rooms::new(Board(1)), names[nth]).founders(names).channel(channel.clone());
+        builder.disk(disk).default_deadline(Duration::from_secs(60)).rooms_awake(3).history(8).open().await.unwrap()
+    };
+    let mut nodes = [open(0).await, open(1).await, open(2).await];
+    serving(&nodes).await;
+    let (mut model, mut random) = (Model::new(), Random::new(1));
+    for round in 0..9 {
+        let (down, up) = (round % 3, (round + 1) % 3);
+        nodes[down].close().await;
+        for _ in 0..15 {
+            change_at_random(&nodes[up], &mut model, &mut random).await;
+        }
+        for node in [&nodes[up], &nodes[(round + 2) % 3]].into_iter().filter(|_| round % 2 == 0) {
+            node.compact().await.unwrap();
+        }
+        let file = |nth: usize| directory.path().join(names[nth]).join("tables");
+        match round {
+            4 => std::fs::write(file(down), "not a database, though long enough to have a header".repeat(9)).unwrap(),
+            5 => std::fs::remove_file(file(down)).unwrap(),
+            // Windows cannot remove an open file.
+            6 => drop(std::fs::remove_file(file(up))),
+            _ => {}
+        }
+        nodes[down] = open(down).await;
+        for node in &nodes {
+            compare(node, &model).await.unwrap_or_else(|why| panic!("round {round}, node {}: {why}", node.id()));
+        }
+    }
+    for (name, id) in Vec::from_iter(model.keys().cloned()) {
+        change(&nodes[0], &mut model, &name, Method::Remove(id)).await;
+    }
+    compare(&nodes[1], &model).await.unwrap();
+    close(&nodes).await;
+}
+
+/// Restarts a node with a file from before one room has ended, and another has changed and slept.
+async fn an_old_file_catches_up() -> Checked {
+    let (directory, mut model) = (tempfile::tempdir().unwrap(), Model::new());
+    let open = async || builder(Rooms::new(Board(1)), FileDisk::new(directory.path())).open().await.unwrap();
+    let node = open().await;
+    for name in ["a", "b", "c", "changes"] {
+        change(&node, &mut model, name, Method::Put(1, "w0".into())).await;
+    }
+    until_asleep(&node, 2).await;
+    change(&node, &mut model, "ends", Method::Put(1, "w1".into())).await;
+    until_asleep(&node, 3).await;
+    node.compact().await.unwrap();
+    compare(&node, &model).await?;
+    node.close().await;
+    let old = std::fs::read(directory.path().join("tables")).unwrap();
+
+    let node = open().await;
+    change(&node, &mut model, "ends", Method::Remove(1)).await;
+    for name in ["a", "d", "e", "f"] {
+        change(&node, &mut model, name, Method::Put(2, "w1".into())).await;
+    }
+    while node.all_rooms().is_awake(&room("a")) || node.all_rooms().is_awake(&room("ends")) {
+        sleep(Duration::from_millis(20)).await;
+    }
+    node.compact().await.unwrap();
+    node.close().await;
+    std::fs::write(directory.path().join("tables"), old).unwrap();
+    let node = open().await;
+    let checked = compare(&node, &model).await;
+    node.close().await;
+    checked
+}
+
+async fn a_purge_erases_the_words() -> Checked {
+    let (directory, mut model) = (tempfile::tempdir().unwrap(), Model::new());
+    let node = builder(Rooms::new(Board(1)), FileDisk::new(directory.path())).open().await.unwrap();
+    change(&node, &mut model, "a", Method::Put(1, "w1".into())).await;
+    change(&node, &mut model, "a", Method::Put(2, "xylophone".into())).await;
+    compare(&node, &model).await?;
+    assert!(files_with(directory.path(), "xylophone").iter().any(|file| file.contains("tables")));
+    change(&node, &mut model, "a", Method::Remove(2)).await;
+    let member = node.purge().await.unwrap().members.remove(0);
+    assert_eq!((member.pending, member.left), (None, Vec::new()));
+    let checked = expect(files_with(directory.path(), "xylophone"), json!([])).and(compare(&node, &model).await);
+    node.close().await;
+    checked
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_changed_value_in_the_file_causes_a_rebuild() {
+    let (directory, mut model) = (tempfile::tempdir().unwrap(), Model::new());
+    let open = async || builder(Rooms::new(Board(1)), FileDisk::new(directory.path())).open().await.unwrap();
+    let node = open().await;
+    for name in ["a", "b", "c", "d"] {
+        change(&node, &mut model, name, Method::Put(1, format!("owner-{name}"))).await;
+    }
+    until_asleep(&node, 2).await;
+    node.compact().await.unwrap();
+    compare(&node, &model).await.unwrap();
+    node.close().await;
+    // The index changes, too, so SQLite's own check passes.
+    replace_in(&directory.path().join("tables"), b"owner-a", b"owner-A");
+    let node = open().await;
+    let repaired = async {
+        while compare(&node, &model).await.is_err() {
+            sleep(Duration::from_millis(20)).await;
+        }
+    };
+    timeout(Duration::from_secs(60), repaired).await.expect("the check finds the change");
+    node.close().await;
+}
+
+/// Upgrades to a version that converts 1,500 sleeping rooms, and adds a table.
+async fn an_upgrade_reaches_sleeping_rooms() -> Checked {
+    const ROOMS: u64 = 1500;
+    let (disk, mut model) = (FileDisk::simulated(SimulatedFiles::new(1), "/data", Duration::ZERO), Model::new());
+    let node = builder(Rooms::new(Board(1)), disk.clone()).open().await.unwrap();
+    let calls = (0..ROOMS).map(|nth| node.perform(InRoom::new(&room(&format!("r{nth}")), Method::Put(1, "w0".into()))));
+    assert!(futures_util::future::join_all(calls.map(IntoFuture::into_future)).await.iter().all(Result::is_ok));
+    model.extend((0..ROOMS).map(|nth| ((format!("r{nth}"), 1), "w1".to_owned())));
+    until_asleep(&node, ROOMS - 2).await;
+    node.compact().await.unwrap();
+    node.close().await;
+
+    let convert = |items: Items| Items::from_iter(items.into_keys().map(|id| (id, "w1".into())));
+    let node = builder(Rooms::new(After::new(Board(1), Board(3), convert).unwrap()), disk).open().await.unwrap();
+    runs(&node, 3).await;
+    let (mut refusals, anna) = (0, Caller::new("anna").unwrap());
+    let boards = loop {
+        match node.query(Some(&room("r0")), "boards", &anna, &[]).await {
+            Ok(boards) => break boards,
+            Err(error) => assert!(error.to_string().contains("is being built"), "{error}"),
+        }
+        refusals += 1;
+        assert!(node.status().notice.is_some_and(|notice| notice.contains("tables are being built")));
+        sleep(Duration::from_millis(1)).await;
+    };
+    expect(boards, json!([{"n": ROOMS}]))?;
+    assert!(refusals > 0);
+    compare(&node, &model).await
+}
+
+/// A page, with the count that each of its views has last shown.
+struct Counts(Page, BTreeMap<u64, Value>);
+
+impl Counts {
+    async fn open(pages: &Pages, key: u128, user: &str, views: &[(&str, &str)]) -> Counts {
+        let mut counts = Counts(open_page(pages, Some(user), key, 1).await, BTreeMap::new());
+        for (number, (name, view)) in (0..).zip(views) {
+            assert!(counts.0.open_view(number, Some(room(name)), (*view).into(), Vec::new()));
+        }
+        while counts.1.len() < views.len() {
+            counts.next().await;
+        }
+        counts
+    }
+
+    async fn next(&mut self) -> Value {
+        let update: Value = serde_json::from_str(&self.0.next().await.unwrap()).unwrap();
+        for view in update["views"].as_array().into_iter().flatten() {
+            self.1.insert(view["id"].as_u64().unwrap(), view.get("error").unwrap_or(&view["value"][0]["n"]).clone());
+        }
+        update
+    }
+
+    fn values(&self) -> Vec<&Value> {
+        self.1.values().collect()
+    }
+}
+
+/// One page makes calls, while 300 others with a select over all rooms wait for their turns.
+async fn each_update_shows_one_state() -> Checked {
+    let node = builder(Rooms::new(Board(1)), MemoryDisk::new()).rooms_awake(100).open().await.unwrap();
+    serving(std::slice::from_ref(&node)).await;
+    let (pages, mut others) = (Pages::new(Arc::new(node.clone())), Vec::new());
+    for key in 2..302 {
+        others.push(Counts::open(&pages, key, "other", &[("elsewhere", "all")]).await);
+    }
+    let mut ben = Counts::open(&pages, 302, "ben", &[("elsewhere", "mine")]).await;
+    let mut anna = Counts::open(&pages, 1, "anna", &[("a", "length"), ("a", "own"), ("b", "all")]).await;
+    for number in 1..=20 {
+        let (since, args) = (node.time(), vec![json!(number), json!("ben")]);
+        let (room, method) = (Some(room("a")), "put".into());
+        anna.0.call(Call { number, oldest: number, since, again: false, room, method, args });
+        let mut last = Value::Null;
+        loop {
+            let update = anna.next().await;
+            expect(anna.values(), [anna.values()[0]; 3])?;
+            last = update.get("last").cloned().unwrap_or(last);
+            if update.get("answers").is_some() {
+                break;
+            }
+        }
+        expect((anna.values()[0], last), (number, number))?;
+        // The changed row names this user, so his select needs no turn.
+        timeout(Duration::from_millis(1), ben.next()).await.map_err(|_| "a related select has waited")?;
+        expect(ben.values(), [number])?;
+    }
+    for other in &mut others {
+        while other.values() != [&json!(20)] {
+            timeout(Duration::from_secs(5), other.next()).await.map_err(|_| "a select never got its turn")?;
+        }
+    }
+
+    // Without selects, the page returns to the first task and keeps its view.
+    [1, 2].into_iter().for_each(|view| anna.0.close_view(view));
+    sleep(Duration::from_secs(1)).await;
+    change(&node, &mut Model::new(), "a", Method::Remove(1)).await;
+    anna.next().await;
+    expect(anna.values()[0], 19)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn views_continue_while_the_tables_are_behind() {
+    let node = builder(Rooms::new(Board(1)), MemoryDisk::new()).open().await.unwrap();
+    let pages = Pages::new(Arc::new(node.clone()));
+    let mut anna = Counts::open(&pages, 1, "anna", &[("a", "length"), ("a", "own")]).await;
+    // The writer waits for as long as the tables are being read.
+    let held = conflux::JsonNode::users(&node).unwrap().views_for(Some(&room("a")), "own").await;
+    change(&node, &mut Model::new(), "a", Method::Put(1, "w0".into())).await;
+    while anna.values() != [&json!(1), &json!({"code": "failed", "reason": "behind"})] {
+        anna.next().await;
+    }
+    drop(held);
+    while anna.values() != [&json!(1), &json!(1)] {
+        anna.next().await;
+    }
+    node.close().await;
+    assert!(anna.0.next().await.is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn closing_does_not_wait_for_a_statement_that_awaits_the_writer() {
+    let node = builder(Rooms::new(Board(1)), MemoryDisk::new()).open().await.unwrap();
+    compare(&node, &Model::new()).await.unwrap();
+    let (tables, begun) = (conflux::JsonNode::users(&node).unwrap().tables().clone(), tokio::time::Instant::now());
+    let _ = tokio::join!(tables.sql("select 1".into(), Map::new()), node.close());
+    assert!(begun.elapsed() < Duration::from_secs(5));
+}
+
+#[tokio::test]
+async fn a_node_refuses_a_wrong_select_with_its_line() {
+    struct Wrong;
+    impl Container for Wrong {
+        type State = ();
+        type Method = ();
+        type Action = ();
+        type Rejection = Reject;
+        fn initial(&self) {}
+        fn decide(&self, (): &(), (): (), _: &Context<'_>) -> Result<Option<()>, Reject> {
+            Ok(None)
+        }
+        fn reduce(&self, (): &mut (), (): &(), _: &Context<'_>) {}
+        fn users(&self) -> Users<(), ()> {
+            Users::new(|()| true).select("list", Select::new("select 1,\n titel"), |(), _, (): ()| Ok(()))
+        }
+    }
+    let error = builder(Wrong, MemoryDisk::new()).open().await.err().unwrap().to_string();
+    assert!(error.ends_with(r#"the select "list": no such column: titel, in line 2 of the SQL: titel"#), "{error}");
+}
+
+/// Runs a check on real files and threads. Each thread calls `prepare`.
+fn on_threads(check: impl Future<Output = Checked>, prepare: impl Fn() + Send + Sync + 'static) -> Checked {
+    let mut runtime = tokio::runtime::Builder::new_multi_thread();
+    runtime.worker_threads(2).enable_all().on_thread_start(prepare).build().unwrap().block_on(check)
+}
+
+/// Runs a check on this thread alone, with a simulated clock.
+fn simulated(check: impl Future<Output = Checked> + Send + 'static) -> Checked {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().start_paused(true).build().unwrap();
+    runtime.block_on(async { Process::new(|| ()).spawn(check).await.unwrap() })
+}
+
+#[test]
+fn a_restart_finds_the_rooms_that_have_ended_or_slept() {
+    on_threads(an_old_file_catches_up(), || ()).unwrap();
+}
+
+#[test]
+fn no_file_has_erased_words_after_a_purge() {
+    on_threads(a_purge_erases_the_words(), || ()).unwrap();
+}
+
+#[test]
+fn a_table_answers_only_once_it_has_all_converted_rooms() {
+    simulated(an_upgrade_reaches_sleeping_rooms()).unwrap();
+}
+
+#[test]
+fn views_selects_and_answers_of_an_update_have_one_index() {
+    simulated(each_update_shows_one_state()).unwrap();
+}
+
+#[cfg(feature = "bugs")]
+mod planted {
+    use conflux::bugs::{Bug, plant};
+
+    use super::*;
+
+    #[test]
+    fn bugs_of_the_file_are_found() {
+        for bug in [Bug::TableKeepsRows, Bug::TableForgetsEndedRooms, Bug::TableMissesSleepers] {
+            assert!(on_threads(an_old_file_catches_up(), move || plant(Some(bug))).is_err(), "{bug:?}");
+        }
+        assert!(on_threads(a_purge_erases_the_words(), || plant(Some(Bug::PurgeKeepsWords))).is_err());
+    }
+
+    #[test]
+    fn bugs_of_builds_are_found() {
+        for bug in [Bug::TableMissesMigration, Bug::HalfBuiltTableAnswers] {
+            plant(Some(bug));
+            assert!(simulated(an_upgrade_reaches_sleeping_rooms()).is_err(), "{bug:?}");
+        }
+    }
+
+    #[test]
+    fn bugs_of_updates_are_found() {
+        for bug in [Bug::SelectKeepsResult, Bug::SelectLagsUpdate, Bug::AnswerBeforeTables] {
+            plant(Some(bug));
+            assert!(simulated(each_update_shows_one_state()).is_err(), "{bug:?}");
+        }
+    }
+}

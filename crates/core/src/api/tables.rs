@@ -1,0 +1,240 @@
+//! The declarations of tables, which are copies of parts of the state in SQLite, and of the selects that read them.
+
+use serde_json::{Map, Value};
+use smol_str::SmolStr;
+
+/// The name of the feature, for the checks before an upgrade.
+pub const TABLES: &str = "tables or selects";
+
+/// The type of a [`Table`]'s column.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ColumnType {
+    /// A string. Any other value is stored as its JSON text.
+    Text,
+    /// A whole number.
+    Integer,
+    /// Any number.
+    Real,
+    /// SQL sees 0 and 1, and a result has `false` and `true`.
+    Boolean,
+    /// SQL sees JSON text, and a result has the value.
+    Json,
+}
+
+const TYPES: [(&str, ColumnType); 5] = [
+    ("text", ColumnType::Text),
+    ("integer", ColumnType::Integer),
+    ("real", ColumnType::Real),
+    ("boolean", ColumnType::Boolean),
+    ("json", ColumnType::Json),
+];
+
+impl ColumnType {
+    /// Returns the name that a JavaScript container uses.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        TYPES[self as usize].0
+    }
+}
+
+/// A column's name and type.
+pub type Column = (String, ColumnType);
+
+/// A part of each room's state that every node copies into SQLite. See [`Container::tables`](crate::Container::tables).
+///
+/// ```
+/// use conflux_core::{ColumnType, Table};
+///
+/// let issues = Table::new("issues", "issues.$id")
+///     .column("id", ColumnType::Integer)
+///     .column("title", ColumnType::Text)
+///     .column("assignee", ColumnType::Text)
+///     .index(["assignee"])
+///     .search(["title"]);
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Table {
+    /// The name in SQL.
+    pub name: String,
+    /// The kind of room that has the rows, if the container has kinds.
+    pub kind: Option<SmolStr>,
+    /// The parts of the path.
+    pub path: Vec<String>,
+    /// A column for each `$` part of the path.
+    pub keys: Vec<Column>,
+    /// The columns that hold the fields of an entry.
+    pub fields: Vec<Column>,
+    /// The columns of each index.
+    pub indexes: Vec<Vec<String>>,
+    /// The columns whose words can be searched.
+    pub searched: Vec<String>,
+}
+
+fn strings<S: Into<String>>(items: impl IntoIterator<Item = S>) -> Vec<String> {
+    items.into_iter().map(Into::into).collect()
+}
+
+impl Table {
+    /// Declares a table with a row for each entry at the path `from` in the JSON of the state. Each part of the path that
+    /// starts with `$` stands for every key or position, and becomes a column. The empty path gives one row for each room.
+    #[must_use]
+    pub fn new(name: &str, from: &str) -> Table {
+        let path = if from.is_empty() { Vec::new() } else { strings(from.split('.')) };
+        let keys =
+            path.iter().filter_map(|part| Some((part.strip_prefix('$')?.to_owned(), ColumnType::Text))).collect();
+        let (fields, indexes, searched) = Default::default();
+        Table { name: name.into(), kind: None, path, keys, fields, indexes, searched }
+    }
+
+    /// Adds a column for a field of the entries, or sets the type of a `$` part. A column named `value` holds an entry that
+    /// is not an object.
+    #[must_use]
+    pub fn column(mut self, name: &str, column_type: ColumnType) -> Table {
+        match self.keys.iter_mut().find(|(key, _)| key == name) {
+            Some(key) => key.1 = column_type,
+            None => self.fields.push((name.into(), column_type)),
+        }
+        self
+    }
+
+    /// Adds an index. A column may be `room`, and may be followed by ` desc`.
+    #[must_use]
+    pub fn index<S: Into<String>>(mut self, columns: impl IntoIterator<Item = S>) -> Table {
+        self.indexes.push(strings(columns));
+        self
+    }
+
+    /// Makes the words of text columns searchable, in a further table whose name ends in `_text`.
+    #[must_use]
+    pub fn search<S: Into<String>>(mut self, columns: impl IntoIterator<Item = S>) -> Table {
+        self.searched.extend(strings(columns));
+        self
+    }
+
+    /// Assigns the table to a kind of room.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_kind(self, kind: Option<&str>) -> Table {
+        Table { kind: kind.filter(|kind| !kind.is_empty()).map(Into::into), ..self }
+    }
+}
+
+/// The fixed SQL from which a view gets its value. See [`Users::select`](crate::Users::select).
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Select {
+    /// The name and the SQL of each statement. A select's only statement may have the empty name.
+    pub statements: Vec<(String, String)>,
+    /// Whether the SQL sees the rows of all rooms, and not only those of the select's own.
+    pub sees_all_rooms: bool,
+    /// Whether the SQL is meant to read a whole table.
+    pub scans: bool,
+}
+
+impl Select {
+    /// Declares a select that sees only the rows of its own room.
+    #[must_use]
+    pub fn new(sql: &str) -> Select {
+        Select::among([("", sql)])
+    }
+
+    /// Like [`new`](Self::new), with several named statements. The parameter `statement` chooses one.
+    #[must_use]
+    pub fn among<'a>(statements: impl IntoIterator<Item = (&'a str, &'a str)>) -> Select {
+        let statements = statements.into_iter().map(|(name, sql)| (name.into(), sql.into())).collect();
+        Select { statements, sees_all_rooms: false, scans: false }
+    }
+
+    /// Lets the SQL see the rows of all rooms. Its own conditions must then keep other users' rows out.
+    #[must_use]
+    pub fn of_all_rooms(self) -> Select {
+        Select { sees_all_rooms: true, ..self }
+    }
+
+    /// Declares that the SQL reads a whole table on purpose, so that `conflux dev` does not warn.
+    #[must_use]
+    pub fn scanning(self) -> Select {
+        Select { scans: true, ..self }
+    }
+}
+
+/// The tables and selects of a JavaScript container.
+#[derive(Clone, Debug, Default)]
+pub struct Declared {
+    /// The tables.
+    pub tables: Vec<Table>,
+    /// The selects, by name.
+    pub selects: Vec<(String, Select)>,
+}
+
+impl Declared {
+    /// Reads the JSON that `exports.js` writes.
+    ///
+    /// # Errors
+    /// The error names the declaration, and says what is wrong with it.
+    pub fn parse(json: &str) -> Result<Declared, String> {
+        let mut declared = Declared::default();
+        let all: Value = crate::base::plain_json::from_str(json).map_err(|error| error.to_string())?;
+        for (name, table) in all["tables"].as_object().into_iter().flatten() {
+            declared.tables.push(parse_table(name, table).map_err(|why| format!("the table {name:?}: {why}"))?);
+        }
+        for (name, select) in all["selects"].as_object().into_iter().flatten() {
+            let select = parse_select(select).map_err(|why| format!("the select {name:?}: {why}"))?;
+            declared.selects.push((name.clone(), select));
+        }
+        Ok(declared)
+    }
+}
+
+fn check_fields(declaration: &Value, known: &[&str]) -> Result<(), String> {
+    let unknown = declaration.as_object().into_iter().flat_map(Map::keys).find(|name| !known.contains(&name.as_str()));
+    unknown.map_or(Ok(()), |name| Err(format!("it has no option {name:?}; the options are {}", known.join(", "))))
+}
+
+fn parse_table(name: &str, declaration: &Value) -> Result<Table, String> {
+    check_fields(declaration, &["from", "columns", "indexes", "search"])?;
+    let wrong = |field: &str, form: &str| format!("`{field}` is {}, but must be {form}", declaration[field]);
+    let from = declaration["from"].as_str().ok_or_else(|| wrong("from", "a path such as 'issues.$id'"))?;
+    let mut table = Table::new(name, from);
+    let columns = &declaration["columns"];
+    if !columns.is_null() && !columns.is_object() {
+        return Err(wrong("columns", "an object such as { title: 'text' }"));
+    }
+    for (column, given) in columns.as_object().into_iter().flatten() {
+        let Some((_, column_type)) = TYPES.iter().find(|(name, _)| given == name) else {
+            let types = TYPES.map(|(name, _)| name).join(", ");
+            return Err(format!("the column {column:?} has the unknown type {given}; the types are {types}"));
+        };
+        table = table.column(column, *column_type);
+    }
+    let indexes: Option<_> = serde_json::from_value(declaration["indexes"].clone())
+        .map_err(|_| wrong("indexes", "a list of lists of columns, such as [['assignee', 'status']]"))?;
+    let searched: Option<_> = serde_json::from_value(declaration["search"].clone())
+        .map_err(|_| wrong("search", "a list of columns, such as ['title']"))?;
+    Ok(Table { indexes: indexes.unwrap_or_default(), searched: searched.unwrap_or_default(), ..table })
+}
+
+/// `params` is `true` if it is a function.
+fn parse_select(declaration: &Value) -> Result<Select, String> {
+    check_fields(declaration, &["sql", "rooms", "params", "public", "scans"])?;
+    let statements = match &declaration["sql"] {
+        Value::String(sql) => Some(vec![("", sql.as_str())]),
+        Value::Object(named) => named.iter().map(|(name, sql)| Some((name.as_str(), sql.as_str()?))).collect(),
+        _ => None,
+    };
+    let select = Select::among(statements.ok_or("`sql` must be a string, or an object of strings")?);
+    let sees_all_rooms = match &declaration["rooms"] {
+        Value::Null => false,
+        rooms if rooms == "all" => true,
+        rooms => return Err(format!("`rooms` is {rooms}: write 'all', or leave it out for the select's own room")),
+    };
+    match &declaration["params"] {
+        Value::Bool(true) => {}
+        Value::Null if declaration["public"] == true => {}
+        Value::Null => return Err("it needs a function `params` that decides who may ask, or `public: true`".into()),
+        _ => return Err("`params` must be a function".into()),
+    }
+    Ok(Select { sees_all_rooms, scans: declaration["scans"] == true, ..select })
+}
