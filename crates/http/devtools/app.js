@@ -4,7 +4,7 @@
 // `root`. A panel reads `app`, changes it with `update`, and loads its data with `poll` of api.js.
 
 /** @typedef {'read' | 'perform' | 'admin'} Role */
-/** @typedef {'actions' | 'state' | 'see-as' | 'rooms' | 'activity' | 'nodes' | 'editions'} Tab */
+/** @typedef {'actions' | 'state' | 'see-as' | 'rooms' | 'tables' | 'activity' | 'nodes' | 'editions'} Tab */
 /** @typedef {{index: number, action: unknown}} Edit An `action` of `null` leaves the action out. */
 /** @typedef {{index: number | null, room: string | null, what_if: Edit[]}} Moment */
 /** @typedef {{name: string, share: number, runs?: {count: number, skipped: number, mean_ms: number}}} Busy A `share` of 1 is one processor. */
@@ -43,6 +43,7 @@
  * @property {Edit[]} edits The what-if edits, sorted by index.
  * @property {Edit[]} offered The replacements of a link, which run only after an `admin` accepts them.
  * @property {number | null} selected The index of the action whose details are open.
+ * @property {boolean} hasTables Whether the container has tables or selects.
  * @property {Tab} tab
  * @property {boolean} drawer Whether the Perform drawer is open.
  */
@@ -50,7 +51,7 @@
 /** @type {Readonly<App>} */
 export const app = {
   node: null, cluster: null, role: null, tokens: false, offline: null, vitals: null, reach: null, history: null, epoch: 0,
-  index: null, room: null, edits: [], offered: [], selected: null, tab: 'actions', drawer: false,
+  index: null, room: null, edits: [], offered: [], selected: null, hasTables: false, tab: 'actions', drawer: false,
 }
 
 /** The keys that determine {@link moment}. @type {(keyof App)[]} */

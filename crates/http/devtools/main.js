@@ -12,6 +12,7 @@ import * as perform from './perform.js'
 import * as rooms from './rooms.js'
 import * as seeAs from './see-as.js'
 import * as state from './state.js'
+import * as tables from './tables.js'
 import * as timeBar from './time-bar.js'
 import { startTour } from './tour.js'
 import * as whatIf from './what-if.js'
@@ -22,6 +23,7 @@ const TABS = [
   ['state', 'State', state.mount],
   ['see-as', 'See as', seeAs.mount],
   ['rooms', 'Rooms', rooms.mount],
+  ['tables', 'Tables', tables.mount],
   ['activity', 'Activity', activity.mount],
   ['nodes', 'Nodes', nodes.mount],
   ['editions', 'Editions', editions.mount],
@@ -40,18 +42,20 @@ function mountTabs() {
   }))
   /** @param {KeyboardEvent} event */
   function onkeydown(event) {
-    const at = tabs.findIndex(({ tab }) => tab === app.tab)
-    const to = { ArrowLeft: at - 1, ArrowRight: (at + 1) % tabs.length, Home: 0, End: -1 }[event.key]
+    const offered = tabs.filter(({ control }) => !control.hidden)
+    const at = offered.findIndex(({ tab }) => tab === app.tab)
+    const to = { ArrowLeft: at - 1, ArrowRight: (at + 1) % offered.length, Home: 0, End: -1 }[event.key]
     if (to === undefined || event.altKey) return
     event.preventDefault()
-    tabs.at(to)?.control.click()
-    tabs.at(to)?.control.focus()
+    offered.at(to)?.control.click()
+    offered.at(to)?.control.focus()
   }
   byId('tabs').append(h('div', { role: 'tablist', 'aria-label': 'Panels', onkeydown }, tabs.map(({ control }) => control)))
   byId('panels').append(...tabs.map(({ panel }) => panel))
-  subscribe(['tab'], () => {
+  subscribe(['tab', 'hasTables'], () => {
     for (const one of tabs) {
       const isShown = one.tab === app.tab
+      one.control.hidden = one.tab === 'tables' && !app.hasTables && !isShown
       one.control.ariaSelected = String(isShown)
       one.control.tabIndex = isShown ? 0 : -1
       one.panel.hidden = !isShown
@@ -111,6 +115,7 @@ function identity() {
 
 function mountWorkspace() {
   mountTabs()
+  tables.detect()
   timeBar.mount(byId('time'))
   whatIf.mount(byId('what-if'))
   whatIf.mountOffer(byId('offered'))

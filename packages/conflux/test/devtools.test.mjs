@@ -228,6 +228,30 @@ test('markup in any text stays text', async (t) => {
   assert.deepEqual(errors, [])
 })
 
+test('a person reads the tables with SQL', async (t) => {
+  const dev = await startDev(t, `
+    export const initialState = { notes: [] }
+    export const tables = { notes: { from: 'notes.$at', columns: { at: 'integer', text: 'text' } } }
+    export const selects = { every: { sql: 'select text from notes', rooms: 'all', public: true, scans: true } }
+    export const methods = { add: (context, text) => ({ type: 'ADDED', text }) }
+    export const reduce = (state, { text }) => ({ notes: [...state.notes, { text }] })`, ['--nodes', '1'])
+  const text = '<img src=x onerror=alert(1)>'
+  await dev.perform({ method: 'add', args: [text] })
+  const { page, errors } = await openPage(t, browser, dev.url)
+  await click(page, 'Tables', TAB)
+  await shows(page, '#panel-tables', /text text\s+ready[^]*every[^]*all of notes/)
+  await click(page, 'notes', '#panel-tables button')
+  await shows(page, '#sql-result td', text)
+  await assertAccessible(page)
+  await type(page, 'Statement', `select value from json_each('[${Array.from({ length: 250 }, (_, n) => n)}]')`)
+  await click(page, 'Run')
+  await shows(page, '#sql-result', /250 rows.*Only the first 200 are shown[^]*199\s*$/)
+  assert.deepEqual(errors, [])
+  await type(page, 'Statement', 'select missing from notes')
+  await click(page, 'Run')
+  await shows(page, '#sql-result [role=alert]', 'no such column')
+})
+
 test('the role read gets no arguments, edits or Perform', async (t) => {
   const [reader, admin] = ['reader-0123456789abcdef', 'admin-0123456789abcdef']
   const [listen, http] = [`127.0.0.1:${await freePort()}`, `127.0.0.1:${await freePort()}`]
