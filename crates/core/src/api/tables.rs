@@ -209,9 +209,9 @@ fn parse_table(name: &str, declaration: &Value) -> Result<Table, String> {
         };
         table = table.column(column, *column_type);
     }
-    let indexes: Option<_> = serde_json::from_value(declaration["indexes"].clone())
+    let indexes: Option<_> = crate::base::plain_json::from_value(declaration["indexes"].clone())
         .map_err(|_| wrong("indexes", "a list of lists of columns, such as [['assignee', 'status']]"))?;
-    let searched: Option<_> = serde_json::from_value(declaration["search"].clone())
+    let searched: Option<_> = crate::base::plain_json::from_value(declaration["search"].clone())
         .map_err(|_| wrong("search", "a list of columns, such as ['title']"))?;
     Ok(Table { indexes: indexes.unwrap_or_default(), searched: searched.unwrap_or_default(), ..table })
 }

@@ -107,7 +107,7 @@ impl Database {
             return Ok(database);
         }
         let json = database.connection.query_row("select json from __meta", [], |row| row.get::<_, String>(0));
-        let meta = json.ok().and_then(|json| serde_json::from_str::<Meta>(&json).ok());
+        let meta = json.ok().and_then(|json| conflux_core::plain_json::from_str::<Meta>(&json).ok());
         database.meta = meta.filter(|meta| (meta.layout, meta.lineage) == (LAYOUT, lineage)).ok_or_else(|| Fault {
             message: "it is incomplete, or belongs to another cluster, generation or release".into(),
             is_damage: true,

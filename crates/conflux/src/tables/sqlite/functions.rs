@@ -28,7 +28,7 @@ pub(super) fn register(connection: &Connection, scope: Scope) -> rusqlite::Resul
             let wrong = |_| rusqlite::Error::UserFunctionError("words_in() takes a JSON list of rooms".into());
             let mut rooms = match context.get_raw(1) {
                 ValueRef::Null => Vec::new(),
-                given if takes_list => serde_json::from_str(&key_text(given)).map_err(wrong)?,
+                given if takes_list => conflux_core::plain_json::from_str(&key_text(given)).map_err(wrong)?,
                 given => vec![key_text(given)],
             };
             if let Some(own) = &*scope.lock().unwrap_or_else(PoisonError::into_inner) {
