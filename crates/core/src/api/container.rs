@@ -514,6 +514,7 @@ impl<C: Container> Runtime<C> for Derived<'_, C> {
         self.0.decide_batch(state, batch, calls.collect())
     }
 
+    #[inline]
     fn judge(&self, state: &C::State, method: C::Method, context: &Context<'_>) -> Judgement<C> {
         panics::caught("the method", || self.0.decide(state, method, context))
     }

@@ -30,6 +30,7 @@ pub fn note(info: &PanicHookInfo<'_>) -> bool {
 ///
 /// # Errors
 /// Fails if `run` panics.
+#[inline]
 pub fn caught<T>(what: &str, run: impl FnOnce() -> T) -> Result<T, Failure> {
     let before = CATCHING.replace(true);
     let ended = catch_unwind(AssertUnwindSafe(run));
