@@ -133,7 +133,10 @@ for (const [host, start] of Object.entries(HOSTS)) test(`server functions and si
     const response = await new Promise((resolve) => { http.get(`${users}/api/endless`, resolve) })
     for (let nth = 0; nth < 20; nth++) await fetch(`${users}/api/me`)
     response.destroy()
-    const [first, sent] = await programs.until(async () => jsonOf(fetch(`${users}/api/aborted`)).then((list) => list.length > 0 && list))
+    // The stream is cancelled some time after the signal has aborted.
+    const events = []
+    await programs.until(async () => events.push(...await jsonOf(fetch(`${users}/api/aborted`))) === 2)
+    const [first, sent] = events
     assert.equal(first, 'request')
     assert.ok(sent < 20_000_000, `${sent} bytes were produced`)
   })
