@@ -2,6 +2,8 @@
 
 pub use serde_json::Value;
 
+pub use crate::api::table_rows::Replacements;
+
 /// Expands to the associated types and methods of `Container` for a wrapper around a container of type `$C`.
 ///
 /// `$inner` borrows that container from the wrapper, and `$wrap` creates a wrapper. The wrapper implements the methods
@@ -226,7 +228,7 @@ macro_rules! forward_runtime {
                 state: &$C::State,
                 rooms: &[Option<$crate::RoomName>],
                 tables: &[&$crate::Table],
-            ) -> $crate::tables::Replacements {
+            ) -> $crate::wrapper::Replacements {
                 $inner(self).runtime().rows(earlier, state, rooms, tables)
             }
         }
