@@ -267,6 +267,50 @@ async fn a_changed_value_in_the_file_causes_a_rebuild() {
     node.close().await;
 }
 
+/// The restored node finds the file of the abandoned history, which is ahead of the backup.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restore_shows_no_rows_from_after_its_backup() {
+    let (first, second, mut model) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap(), Model::new());
+    let node = builder(Rooms::new(Board(1)), FileDisk::new(first.path())).open().await.unwrap();
+    for name in ["a", "b", "c", "d"] {
+        change(&node, &mut model, name, Method::Put(1, "w1".into())).await;
+    }
+    until_asleep(&node, 2).await;
+    let (backup, mut abandoned) = (node.backup().await.unwrap(), model.clone());
+    for name in ["a", "e", "f", "g"] {
+        change(&node, &mut abandoned, name, Method::Put(2, "w1".into())).await;
+    }
+    compare(&node, &abandoned).await.unwrap();
+    node.close().await;
+    conflux::restore(Rooms::new(Board(1)), "a", &FileDisk::new(second.path()), &backup).unwrap();
+    std::fs::copy(first.path().join("tables"), second.path().join("tables")).unwrap();
+    let node = builder(Rooms::new(Board(1)), FileDisk::new(second.path())).open().await.unwrap();
+    compare(&node, &model).await.unwrap();
+    node.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_index_of_words_keeps_rooms_apart() {
+    let (node, mut model) = (builder(Rooms::new(Board(1)), MemoryDisk::new()).open().await.unwrap(), Model::new());
+    change(&node, &mut model, "own", Method::Put(1, "🤔 Cafe\u{301}—log-in, किताब".into())).await;
+    change(&node, &mut model, "own", Method::Put(2, "logic".into())).await;
+    change(&node, &mut model, "own", Method::Put(3, "other".into())).await;
+    let found = async |text: &str| {
+        let sql = format!(
+            "select id, highlight(items_text, 0, '[', ']'), bm25(items_text) from items_text(words('{text}', 'own')) order by id"
+        );
+        rows(&node, &sql).await
+    };
+    assert_eq!(found("CAFÉ in").await[0][1], "🤔 [Cafe\u{301}]—log-[in], किताब");
+    assert_eq!((found("किताब").await.len(), found("log").await.len(), found("log ").await.len()), (1, 2, 1));
+    // A score would fall to almost 0 if it counted the rows of the other room.
+    for id in 0..20 {
+        change(&node, &mut model, "other", Method::Put(id, "logic".into())).await;
+    }
+    assert!(found("logic").await[0][2].as_f64().unwrap() < -1.0);
+    node.close().await;
+}
+
 /// Upgrades to a version that converts 1,500 sleeping rooms, and adds a table.
 async fn an_upgrade_reaches_sleeping_rooms() -> Checked {
     const ROOMS: u64 = 1500;

@@ -17,8 +17,8 @@ use crate::tables::schema::{Schema, TableSet};
 use crate::tables::sqlite::functions::{self, Scope};
 use crate::tables::sqlite::guard::Guard;
 
-/// The version of the file's layout. A file of another one is rebuilt.
-const LAYOUT: u32 = 1;
+/// The version of the file's layout. A file of another one is rebuilt. Rust's version of Unicode decides what a word is.
+const LAYOUT: u32 = 2000 + char::UNICODE_VERSION.0 as u32;
 
 /// The size of the writer's cache of pages, in KiB.
 const CACHE_KIB: usize = 64 << 10;

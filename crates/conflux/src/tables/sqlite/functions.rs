@@ -1,6 +1,5 @@
 //! The functions that a node adds to SQL.
 
-use std::fmt::Write as _;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use rusqlite::Connection;
@@ -21,6 +20,9 @@ pub(super) type Scope = Arc<Mutex<Option<String>>>;
 pub(super) fn register(connection: &Connection, scope: Scope) -> rusqlite::Result<()> {
     let flags = FunctionFlags::SQLITE_UTF8 | FunctionFlags::SQLITE_INNOCUOUS;
     connection.create_scalar_function("checksum", -1, flags | FunctionFlags::SQLITE_DETERMINISTIC, checksum)?;
+    connection.create_scalar_function("words_of", 2, flags, |context| {
+        Ok(with_prefix(&key_text(context.get_raw(1)), &prefix_of(&key_text(context.get_raw(0)))))
+    })?;
     // One function for both would mistake a room whose name looks like a list for the rooms in that list.
     for (name, takes_list) in [("words", false), ("words_in", true)] {
         let scope = scope.clone();
@@ -55,16 +57,38 @@ fn checksum(context: &mut Context<'_>) -> rusqlite::Result<u32> {
     Ok(hasher.finalize())
 }
 
+/// Returns the prefix of each word of a room in the index. A search then reads only the entries of its own rooms.
+fn prefix_of(room: &str) -> String {
+    format!("{:08x}", crc32fast::hash(room.as_bytes()))
+}
+
+/// Returns the words of a text. Combining accents belong to their word.
+fn split(text: &str) -> impl Iterator<Item = &str> {
+    let words = text.split(|it: char| !it.is_alphanumeric() && !('\u{300}'..='\u{36f}').contains(&it));
+    words.filter(|word| word.contains(char::is_alphanumeric))
+}
+
+/// Puts a prefix before each word. Other characters stay, because FTS5 counts some as words when it highlights a match.
+fn with_prefix(text: &str, prefix: &str) -> String {
+    let (mut marked, mut end) = (String::new(), 0);
+    for word in split(text) {
+        let start = word.as_ptr().addr() - text.as_ptr().addr();
+        marked.extend([&text[end..start], " ", prefix, word, " "]);
+        end = start + word.len();
+    }
+    marked
+}
+
 /// Returns the query of FTS5 for the rows in `rooms` that have all words of `text`. No character of the text is syntax.
 fn words(text: &str, rooms: &[String]) -> String {
-    let words = text.split(|it: char| it.is_whitespace() || it.is_control() || it.is_ascii_punctuation());
-    let words = Vec::from_iter(words.filter(|word| word.contains(char::is_alphanumeric)).take(WORDS_MAX));
+    let words = Vec::from_iter(split(text).take(WORDS_MAX));
     let Some(last) = words.last().filter(|_| !rooms.is_empty()) else { return "_room : none".into() };
-    let is_prefix = last.chars().count() >= PREFIX_CHARS_MIN && text.ends_with(char::is_alphanumeric);
-    let phrases = Vec::from_iter(words.iter().map(|word| format!("\"{word}\""))).join(" ");
-    let word_of = |room: &String| {
-        room.bytes().fold("r".to_owned(), |mut word, byte| write!(word, "{byte:02x}").map_or(String::new(), |()| word))
+    let is_open = last.chars().count() >= PREFIX_CHARS_MIN && text.ends_with(last);
+    // Two rooms can have the same prefix, so the column `_room` decides.
+    let in_room = |room: &String| {
+        let (prefix, name) = (prefix_of(room), String::from_iter(room.bytes().map(|byte| format!("{byte:02x}"))));
+        let phrases = Vec::from_iter(words.iter().map(|word| format!("\"{prefix}{word}\""))).join(" ");
+        format!("(_room : r{name} AND - _room : ({phrases}{}))", if is_open { "*" } else { "" })
     };
-    let rooms = Vec::from_iter(rooms.iter().map(word_of)).join(" OR ");
-    format!("_room : ({rooms}) AND - _room : ({phrases}{})", if is_prefix { "*" } else { "" })
+    Vec::from_iter(rooms.iter().map(in_room)).join(" OR ")
 }

@@ -109,11 +109,21 @@ impl Database {
         }
         // The searched columns come first, so that the weights of `bm25` are in their order.
         let (searched, keys) = (listed(&table.searched, ""), listed(names(&table.keys), " unindexed"));
-        Ok(self.connection.execute_batch(&format!(
+        self.connection.execute_batch(&format!(
             r#"create virtual table "{name}_text" using fts5({}, _room, room unindexed{keys},
-                   content = '_{name}', content_rowid = '_row', tokenize = 'unicode61 remove_diacritics 2');
-               insert into "{name}_text" ("{name}_text") values ('rebuild')"#,
+                   content = '_{name}', content_rowid = '_row', tokenize = 'unicode61 remove_diacritics 2')"#,
             &searched[2..]
+        ))?;
+        self.index_words(table)
+    }
+
+    /// Fills the index of a table's words from its rows. FTS5's own `rebuild` would index the words without their rooms.
+    pub(super) fn index_words(&self, Table { name, searched, .. }: &Table) -> Result<(), Fault> {
+        let words = String::from_iter(searched.iter().map(|column| format!(r#", words_of(room, "{column}")"#)));
+        Ok(self.connection.execute_batch(&format!(
+            r#"insert into "{name}_text" ("{name}_text") values ('delete-all');
+               insert into "{name}_text" (rowid, _room{}) select _row, _room{words} from "_{name}" order by _row"#,
+            listed(searched, "")
         ))?)
     }
 }

@@ -38,10 +38,10 @@ impl<'a> RowWriter<'a> {
             format!(r#"select _row, {columns} from "_{name}" where room = ?{keys}"#)
         });
         let marks = ", ?".repeat(table.keys.len() + table.fields.len());
-        let (words, word_marks) = (listed(&table.searched, ""), ", ?".repeat(table.searched.len()));
+        let (words, word_marks) = (listed(&table.searched, ""), ", words_of(?2, ?)".repeat(table.searched.len()));
         let index = |command: &str| {
             let target = format!(r#""{name}_text" ("{name}_text", rowid, _room{words})"#);
-            format!("insert into {target} values ({command}, ?, 'r' || hex(?){word_marks})")
+            format!("insert into {target} values ({command}, ?1, 'r' || hex(?2){word_marks})")
         };
         RowWriter {
             connection,

@@ -81,8 +81,9 @@ impl Database {
         self.empty_journal()?;
         for table in schema.tables.iter().filter(|it| !it.searched.is_empty() && !bugs::is(Bug::PurgeKeepsWords)) {
             // Merging the index leaves words of deleted rows if it has only one segment.
-            self.connection
-                .execute_batch(&format!(r#"insert into "{0}_text" ("{0}_text") values ('rebuild')"#, table.name))?;
+            let transaction = self.connection.unchecked_transaction()?;
+            self.index_words(table)?;
+            transaction.commit()?;
         }
         self.connection.execute_batch("vacuum")?;
         self.empty_journal()?;
