@@ -88,7 +88,10 @@ impl<C: Container> Source for AllRooms<C> {
             // A room that does not exist has the initial state.
             let room = RoomName::new(table.kind.as_deref().unwrap_or("any")).ok();
             let initial = room.and_then(|room| rooms.save_room(&container.initial(), &room).ok()).unwrap_or_default();
-            *stamp = format!("{} {:?} {}", container.version(), kind.map(|it| it.version), Digest::of_bytes(&initial));
+            // JavaScript converts only the kinds whose own version has risen. `Kinds::after_with` may convert any.
+            let is_script = container.edition().is_some_and(|it| !conflux_core::edition::is_compiled_in(&it));
+            let version = Some(container.version()).filter(|_| kind.is_none() || !is_script);
+            *stamp = format!("{version:?} {:?} {}", kind.map(|it| it.version), Digest::of_bytes(&initial));
         }
         declarations
     }

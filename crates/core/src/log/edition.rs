@@ -26,6 +26,13 @@ pub(crate) fn of_version(version: u32) -> Arc<[u8]> {
     format!(r#"{{"version":{version}}}"#).into_bytes().into()
 }
 
+/// Returns whether these bytes stand for a container in Rust.
+#[doc(hidden)]
+#[must_use]
+pub fn is_compiled_in(edition: &[u8]) -> bool {
+    version(edition).is_some_and(|version| *of_version(version) == *edition)
+}
+
 /// Parses the output of [`of_version`].
 pub(crate) fn version(edition: &[u8]) -> Option<u32> {
     let digits = std::str::from_utf8(edition).ok()?.strip_prefix(r#"{"version":"#)?.strip_suffix('}')?;
