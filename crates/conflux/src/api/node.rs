@@ -123,6 +123,11 @@ impl<C: Container> fmt::Debug for PastOutcome<C> {
     }
 }
 
+pub(super) fn parsed_view(json: &str) -> Result<Value, ViewError> {
+    conflux_core::plain_json::from_str(json)
+        .map_err(|error| ViewError::failed(format!("the view cannot be read: {error}")))
+}
+
 impl<C: Container> Node<C> {
     pub(crate) fn of(instance: Instance<C>) -> Node<C> {
         let handles = ThreadHandles::new(&instance);
@@ -174,9 +179,7 @@ impl<C: Container> Node<C> {
         let rooms = Viewing::new(self.all_rooms());
         let users = rooms.all.container.users();
         let run = |state: &_| users.run_live(room, (Reader::View, name), state, caller, arguments, Liveness::Once);
-        let json = rooms.run((room, None), run).value?.into_json();
-        conflux_core::plain_json::from_str(&json)
-            .map_err(|error| ViewError::failed(format!("the view cannot be read: {error}")))
+        parsed_view(&rooms.run((room, None), run).value?.into_json())
     }
 
     /// Looks up the outcome of a call by its request id. The call may have been made on any node.

@@ -4,7 +4,7 @@ use conflux_core::{Caller, Container, RoomName, ViewError};
 use serde_json::{Map, Value};
 
 use crate::api::json::JsonUsers;
-use crate::api::node::Node;
+use crate::api::node::{Node, parsed_view};
 use crate::base::process;
 use crate::tables::{SqlError, SqlRows};
 
@@ -24,9 +24,7 @@ impl<C: Container> Node<C> {
         let views = self.views_for(room, name).await;
         let (room, name, caller, arguments) = (room.cloned(), name.to_owned(), caller.clone(), arguments.to_vec());
         let run = process::off_task(move || views.run(room.as_ref(), &name, &caller, &arguments)).await;
-        let json = run.map_err(|error| ViewError::failed(error.to_string()))?.value?;
-        conflux_core::plain_json::from_str(&json)
-            .map_err(|error| ViewError::failed(format!("the view cannot be read: {error}")))
+        parsed_view(&run.map_err(|error| ViewError::failed(error.to_string()))?.value?)
     }
 
     /// Runs one SQL statement on the container's [tables](Container::tables), for at most 30 s. It sees the rows of all rooms

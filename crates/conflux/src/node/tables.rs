@@ -14,6 +14,10 @@ use crate::tables::Pass;
 /// The writer commits at most this often. A pass for each batch would take the time of the calls.
 const PACE: Duration = Duration::from_millis(10);
 
+/// While no page has a select, the writer waits this long, or for this many actions, unless a reader needs it sooner. A pass
+/// writes whole pages of each index, so fewer passes cost much less.
+const IDLE_PACE: (Duration, u64) = (Duration::from_millis(200), 2048);
+
 /// The pauses of a writer that waits for its node, and of one whose pass has failed.
 const WAITING_PAUSE: Duration = Duration::from_millis(20);
 const FAILURE_PAUSE: Duration = Duration::from_secs(1);
@@ -57,6 +61,14 @@ pub(super) async fn write_tables(node: Arc<Handle>) {
         }
         if node.published.index() != index {
             sleep_until(write_at).await;
+            let is_idle = || !tables.have_readers() && node.published.index().0 < index.0 + IDLE_PACE.1;
+            while is_idle() && Instant::now() < write_at + IDLE_PACE.0 {
+                tokio::select! {
+                    biased;
+                    () = tables.requested() => {}
+                    () = sleep(PACE) => {}
+                }
+            }
         }
     }
 }

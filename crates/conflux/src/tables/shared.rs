@@ -25,7 +25,7 @@ use crate::tables::sqlite::Database;
 const LAG_MAX: Duration = Duration::from_secs(1);
 
 /// An operator's statement waits this long for the tables, and may then run as long.
-const OPERATOR_TIME: Duration = Duration::from_secs(30);
+pub(super) const OPERATOR_TIME: Duration = Duration::from_secs(30);
 
 /// The number of operators' statements that run at a time.
 const READERS_MAX: u32 = 4;
@@ -108,6 +108,11 @@ impl Tables {
         let request = self.requested.fetch_add(1, Ordering::SeqCst) + 1;
         self.wake.notify_one();
         request
+    }
+
+    /// Returns whether a page has a select, or a reader waits for a pass.
+    pub(crate) fn have_readers(&self) -> bool {
+        !lock(&self.pages).is_empty() || self.progress.borrow().served < self.requested.load(Ordering::SeqCst)
     }
 
     /// Waits until a pass is requested.
@@ -337,7 +342,7 @@ impl Tables {
     }
 }
 
-/// What an operator's statement knows of the rows that it reads.
+/// The state of the rows that an operator's statement reads.
 struct Inspected {
     index: Index,
     schema: Arc<Schema>,

@@ -6,7 +6,7 @@ mod csv;
 mod journal;
 mod lane;
 mod plan;
-mod source;
+pub(crate) mod source;
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -61,8 +61,8 @@ pub(crate) struct ImportOptions {
     at: At,
 }
 
-/// The import waits for the tables after this much work, and for at most this long.
-const TABLES_PAUSE: Duration = Duration::from_millis(100);
+/// The import asks for the tables after this much work, and waits for the previous answer for at most this long.
+const TABLES_PAUSE: Duration = Duration::from_millis(200);
 const TABLES_PATIENCE: Duration = Duration::from_secs(5);
 
 fn of_spool(error: io::Error) -> Refusal {
@@ -102,7 +102,7 @@ impl ImportOptions {
         let (progress, begun) = (Progress::new(Some(plan.calls), "calls", false), Instant::now());
         let (time, earlier, finished, last_line) = (None, 0, 0, 0);
         let has_tables = client.tables().is_ok_and(|it| it["tables"].as_array().is_some_and(|all| !all.is_empty()));
-        let tables = has_tables.then_some((client, begun));
+        let tables = has_tables.then_some((client, begun, None));
         let mut run =
             Run { plan, lanes, clock, tables, time, journal, step, outcomes, progress, earlier, finished, last_line };
         let ended = run.rounds().await;
@@ -185,8 +185,8 @@ struct Run<'a> {
     lanes: Vec<Lane<'a>>,
     /// Reads the cluster's time, and makes no calls.
     clock: Lane<'a>,
-    /// If the container has tables: the client that waits for them, and when it last did.
-    tables: Option<(Client, Instant)>,
+    /// If the container has tables: the client that asks for them, when it last did, and the answer to that.
+    tables: Option<(Client, Instant, Option<tokio::sync::oneshot::Receiver<bool>>)>,
     /// The cluster's time, and when it was read. An `Instant` would not advance while this machine sleeps.
     time: Option<(String, SystemTime)>,
     journal: Option<Journal>,
@@ -256,14 +256,16 @@ impl Run<'_> {
 
     /// Lets a node's tables catch up from time to time. They take fewer changes than the log, and selects fail while they lag.
     async fn await_tables(&mut self) {
-        let Some((client, waited)) = self.tables.as_mut().filter(|(_, waited)| waited.elapsed() >= TABLES_PAUSE) else {
+        let Some((client, asked, answer)) = self.tables.as_mut().filter(|it| it.1.elapsed() >= TABLES_PAUSE) else {
             return;
         };
+        if let Some(caught_up) = answer.take() {
+            let _ = tokio::time::timeout(TABLES_PATIENCE, caught_up).await;
+        }
         let (client, (sender, caught_up)) = (client.clone(), tokio::sync::oneshot::channel());
         // The runtime would wait for one of its own threads before the process could exit.
         std::thread::spawn(move || sender.send(client.tables().is_ok()));
-        let _ = tokio::time::timeout(TABLES_PATIENCE, caught_up).await;
-        *waited = Instant::now();
+        (*asked, *answer) = (Instant::now(), Some(caught_up));
     }
 
     async fn time(&mut self) -> Result<String, End> {
