@@ -50,7 +50,7 @@ pub fn main<C: Container>(container: C) -> ExitCode {
 }
 
 #[doc(hidden)]
-pub use conflux_commands::read_config;
+pub use conflux_commands::{read_config, read_import};
 
 /// The exit status of the program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

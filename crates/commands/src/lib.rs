@@ -55,6 +55,12 @@ pub fn read_config(text: &str) -> Result<String, String> {
     commands::node::of_text(text)
 }
 
+/// Fuzzing hook: reads the input of `import`, and returns the line of each call or the error.
+#[doc(hidden)]
+pub fn read_import(bytes: &[u8], method: Option<String>) -> Result<Vec<u64>, String> {
+    commands::remote::import::source::lines_of_calls(bytes, method)
+}
+
 /// Runs the `conflux` program, for containers written in JavaScript.
 #[cfg(feature = "scripts")]
 #[must_use]

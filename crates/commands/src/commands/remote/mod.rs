@@ -4,7 +4,7 @@ mod args;
 mod download;
 mod exit_status;
 mod history;
-mod import;
+pub(crate) mod import;
 mod log;
 mod member;
 mod perform;

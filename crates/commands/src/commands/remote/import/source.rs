@@ -41,6 +41,16 @@ enum Format {
     Csv(Csv),
 }
 
+/// Fuzzing hook: returns the line of each call in a file. With `method`, the file may be CSV.
+pub(crate) fn lines_of_calls(bytes: &[u8], method: Option<String>) -> Result<Vec<u64>, String> {
+    let (template, mut lines) = (Template { room: method.as_ref().map(|_| "room/{key}".into()), method }, Vec::new());
+    read_calls(bytes, &template, |call, _| {
+        lines.extend(call.map(|call| call.line));
+        Ok(())
+    })?;
+    Ok(lines)
+}
+
 /// Passes each call to `take`, and `None` for a barrier. An error names its line.
 pub(super) fn read_calls(
     input: impl BufRead,
