@@ -18,7 +18,7 @@ pub(crate) struct Options {
 /// A name for `--only`, and the work.
 type Part = (&'static str, fn(&Path, &Options) -> Result<(), Failure>);
 
-const PARTS: [Part; 17] = [
+const PARTS: [Part; 18] = [
     ("variants", |root, _| variants::lint(root)),
     ("bench", |root, _| builds::bench(root, true).and_then(|()| builds::tests_without_features(root))),
     ("simulation", simulation),
@@ -26,6 +26,7 @@ const PARTS: [Part; 17] = [
     ("user-seeds", |root, options| new_seeds(root, options, "users")),
     ("sleep-seeds", |root, options| new_seeds(root, options, "sleep")),
     ("bank-seeds", |root, options| new_seeds(root, options, "bank")),
+    ("table-seeds", |root, options| new_seeds(root, options, "tables")),
     ("disks", disks),
     ("deploys", deploys),
     ("scripts", scripts),
@@ -51,6 +52,7 @@ Runs everything that is too slow for CI, as before a release. All parts run, eve
   user-seeds     the same with users, rooms and effects
   sleep-seeds    the same with rooms that sleep
   bank-seeds     the same with calls that reach several rooms
+  table-seeds    the same with tables and selects
   disks          a fault at every operation and every byte of the files, of which `check` tries a fifth
   deploys        reboots, deploys and restores in many orders
   scripts        many seeds for the trees and drafts of scripts, and reserved keys with more features of serde_json
@@ -67,7 +69,7 @@ Usage: cargo xtask soak [--only PART,...] [--minutes N] [--from SEED]
 Options:
   --only PART,...
                 run only these parts (default: all)
-  --minutes N   for how long seeds are run, a quarter for each kind of seeds (default: 10)
+  --minutes N   for how long seeds are run, a fifth for each kind of seeds (default: 10)
   --from SEED   the first seed (default: derived from the time of day, and printed)
 
 Examples:
@@ -76,7 +78,8 @@ Examples:
 
 A test of the library shows one seed that failed: `SIM_SEED=N` prints all of it, `SIM_SEEDS=N..N+1` shrinks it:
   SIM_SEED=7 cargo nextest run -p conflux-sim --no-capture -E 'test(=tests::seeds::selected_seeds_pass)'
-For a seed with users, the test is in tests::users, with sleeping rooms in tests::sleep, and with several rooms in tests::bank.";
+For a seed with users, the test is in tests::users, with sleeping rooms in tests::sleep, with several rooms in tests::bank,
+and with selects in tests::tables.";
 
 impl Options {
     pub(crate) fn parse(words: &[&str]) -> Result<Options, String> {
@@ -126,12 +129,12 @@ fn simulation(root: &Path, Options { from, .. }: &Options) -> Result<(), Failure
     run(root, line, &[("SIM_SEEDS", &format!("{from}..{}", from + 60))])
 }
 
-/// Runs the test `selected_seeds_pass` of a module for a quarter of the time.
+/// Runs the test `selected_seeds_pass` of a module for a fifth of the time.
 fn new_seeds(root: &Path, options: &Options, module: &str) -> Result<(), Failure> {
     // Do not use nextest, which would kill a long-running test.
     let test = format!("tests::{module}::selected_seeds_pass");
     let line = format!("cargo test --profile soak -p conflux-sim --lib -- --exact {test} --nocapture");
-    let (seeds, minutes) = (format!("{}..{}", options.from, u64::MAX), (options.minutes / 4.0).to_string());
+    let (seeds, minutes) = (format!("{}..{}", options.from, u64::MAX), (options.minutes / 5.0).to_string());
     run(root, &line, &[("SIM_SEEDS", &seeds), ("SIM_MINUTES", &minutes)])
 }
 

@@ -464,6 +464,7 @@ async fn one_state<C: Container>(world: &Arc<World<C>>) -> Result<(), Wrong> {
         })?;
         has_its_part(name(at), node.status().role)?;
         world.check_all_rooms(at, &node).await?;
+        world.check_tables(at, &node).await?;
         let metrics = node.metrics();
         for (limit, _) in metrics.delayed_calls.iter().filter(|(_, count)| *count > 0) {
             world.count(if matches!(*limit, "turn" | "address") { "waited for a turn" } else { "waited for a room" });

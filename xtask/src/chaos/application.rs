@@ -8,6 +8,12 @@ use super::record::UPGRADER;
 use crate::examples::read;
 use crate::steps::{Failure, typed};
 
+/// Copies the chat's messages into a table, so that a purge must erase them there, too.
+const CHAT_TABLES: &str = "
+const messageTable = { from: 'messages.$id', columns: { text: 'text' }, search: ['text'] }
+rooms.workspace = { ...rooms.workspace, tables: { messages: messageTable } }
+";
+
 const LEDGER: &str = include_str!("ledger.js");
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,7 +102,7 @@ impl Application {
             Application::Cards => bundled(root, "examples/cards/app.ts"),
             // The quiet user posts more often than a person may.
             Application::Chat => bundled(root, "examples/workspace/app.ts")
-                .map(|script| script.replace("POSTS_A_MINUTE = 30;", "POSTS_A_MINUTE = 1e6;")),
+                .map(|script| script.replace("POSTS_A_MINUTE = 30;", "POSTS_A_MINUTE = 1e6;") + CHAT_TABLES),
             Application::Bank => Ok(include_str!("bank.js").into()),
             Application::Jobs => read(&root.join("examples/jobs/queue.js")),
             Application::Users | Application::Rooms | Application::Effects => {

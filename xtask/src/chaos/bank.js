@@ -36,6 +36,17 @@ export const views = {
   group: ({ room, read }) => [0, 1, 2, 3].map((nth) => read(inGroup(room, nth)).balance),
 }
 
+export const tables = { accounts: { from: '', columns: { balance: 'integer' } }, bookings: { from: 'bookings.$nth.$part', columns: { nth: 'integer', value: 'json' } } }
+
+export const selects = {
+  /** The balances of a group, and the sum of all. */
+  books: {
+    sql: `select (select coalesce(sum(balance), 0) from accounts) as total, json_group_object(room, balance) as balances
+          from accounts where room between :room and :last`,
+    rooms: 'all', scans: true, params: (/** @type {Context} */ { room }) => ({ last: inGroup(room, 3) }),
+  },
+}
+
 /** @param {any} state */
 export const wake = ({ closesAt }) => (closesAt === null ? null : { at: closesAt, method: 'settle' })
 

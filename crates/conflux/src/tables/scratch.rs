@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use crate::tables::copy::{bind, statement_of};
 use crate::tables::schema::Schema;
+use crate::tables::shared::OPERATOR_TIME;
 use crate::tables::source::{Declarations, rooms_in, rows_in};
 use crate::tables::sqlite::Database;
 
@@ -41,6 +42,34 @@ impl Scratch {
         Ok(Scratch { database, schema: Arc::new(schema), digest: None })
     }
 
+    fn fill<C: Container>(&mut self, container: &C, state: &C::State) -> Result<(), String> {
+        let digest = state.digest().ok();
+        if digest.is_some() && digest == self.digest {
+            return Ok(());
+        }
+        self.digest = None;
+        let mut all = Vec::new();
+        for room in rooms_in(container, state) {
+            let own = Vec::from_iter(crate::tables::schema::positions(self.schema.tables_of(room.as_ref())));
+            let tables = Vec::from_iter(own.iter().map(|nth| &self.schema.tables[*nth]));
+            let found = rows_in(container, (None, state), &[room], &tables)?;
+            all.extend(found.into_iter().map(|(room, nth, rows)| (room, own[nth], rows)));
+        }
+        self.database.fill(&self.schema, all).map_err(|fault| fault.message)?;
+        self.digest = digest;
+        Ok(())
+    }
+
+    /// Runs an operator's statement on a fresh build of the tables of `state`, and returns its rows.
+    ///
+    /// # Errors
+    /// Fails if the statement does, or if the rows cannot be found.
+    pub fn sql<C: Container>(&mut self, container: &C, state: &C::State, sql: &str) -> Result<Vec<Vec<Value>>, String> {
+        self.fill(container, state)?;
+        let result = self.database.sql((&self.schema, 0), sql, &Default::default(), OPERATOR_TIME);
+        result.map(|(_, rows)| rows).map_err(|fault| fault.message)
+    }
+
     /// Runs a select on a fresh build of the tables of `state`, and returns its JSON.
     ///
     /// # Errors
@@ -53,19 +82,7 @@ impl Scratch {
         arguments: &[Value],
     ) -> Result<String, ViewError> {
         let params = users.run_live(room, (Reader::Select, name), state, caller, arguments, Liveness::Once).value?;
-        let digest = state.digest().ok();
-        if digest.is_none() || digest != self.digest {
-            self.digest = None;
-            let mut all = Vec::new();
-            for room in rooms_in(container, state) {
-                let own = Vec::from_iter(crate::tables::schema::positions(self.schema.tables_of(room.as_ref())));
-                let tables = Vec::from_iter(own.iter().map(|nth| &self.schema.tables[*nth]));
-                let found = rows_in(container, (None, state), &[room], &tables).map_err(ViewError::failed)?;
-                all.extend(found.into_iter().map(|(room, nth, rows)| (room, own[nth], rows)));
-            }
-            self.database.fill(&self.schema, all).map_err(|fault| ViewError::failed(fault.message))?;
-            self.digest = digest;
-        }
+        self.fill(container, state).map_err(ViewError::failed)?;
         let select = self.schema.select(room, name).ok_or_else(|| ViewError::failed("it is not a select"))?;
         let run = || {
             let params = conflux_core::plain_json::from_str(&params.json()).map_err(|error| error.to_string())?;

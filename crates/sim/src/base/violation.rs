@@ -55,6 +55,8 @@ pub enum Promise {
     Sleep,
     /// An address gets no more than its share of the leader's time.
     Shares,
+    /// A node's tables equal a fresh build at their index.
+    Tables,
 }
 
 impl fmt::Display for Promise {
@@ -102,6 +104,7 @@ impl fmt::Display for Promise {
             Promise::Erasure => "the rule that a purge leaves nothing of the past",
             Promise::Sleep => "the rule that sleeping does not change a room",
             Promise::Shares => "the rule that an address gets a quarter of the leader's time",
+            Promise::Tables => "the rule that a node's tables equal a fresh build",
         })
     }
 }

@@ -1,20 +1,25 @@
 //! The reference history: the committed log, replayed outside the cluster. Each method is run again on the state before
 //! its batch (promise 2), and the container's invariant is checked on every state.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use conflux::ViewError;
 use conflux::container::holds;
 use conflux::disk::EntryId;
 use conflux::level::{PARTS_NEED_LEVEL, SettledFiles};
 use conflux::reason::Reason;
 use conflux::room_access::changed_rooms;
+use conflux::runtime::Liveness;
 use conflux::runtime::Submission;
+use conflux::tables::Scratch;
 use conflux::{
     Applied, Batch, CallNumber, Caller, Changes, Container, Decided, Digest, Failure, Halt, Origin, Outcome, Payload,
     Random, Record, RoomName, SessionId, SessionKey, Store, Verdict,
 };
 use conflux::{reach, room_kind};
+use serde_json::Value;
 
 use crate::base::display;
 use crate::base::violation::{Checked, Promise, Wrong, hold};
@@ -29,7 +34,7 @@ use crate::subject::calls::{Purpose, is_woken};
 use crate::subject::observed::Observed;
 use crate::subject::program::Program;
 use crate::subject::tagged::{Marked, Tagged, Trail};
-use crate::subject::users::Rules;
+use crate::subject::users::{Rules, reader_of};
 use crate::subject::{Subject, all_rooms};
 
 /// The placeholder for an upgrade in `History::actions`. No call has this id.
@@ -77,6 +82,8 @@ pub(crate) struct History<C: Container> {
     words: BTreeMap<u64, String>,
     /// The container's rules for users.
     pub(crate) rules: Rules<C>,
+    /// The tables for fresh runs of selects, if the container has any.
+    tables: Option<RefCell<Scratch>>,
     /// The views that pages open. One that loops on the initial state is left to the leak check, because each run of it
     /// takes real time.
     usable_views: Vec<(Option<String>, Vec<String>)>,
@@ -89,8 +96,8 @@ pub(crate) struct History<C: Container> {
     pub(crate) agendas: Agendas,
     /// The rooms that each committed action has changed, in order. `None` stands for the whole state.
     changed: Vec<Vec<Option<RoomName>>>,
-    /// The states after the latest batches, with their indexes and all rooms. Empty unless the container has views, or
-    /// rooms sleep.
+    /// The states after the latest batches, with their indexes and all rooms. Empty unless the container has views or
+    /// tables, or rooms sleep.
     states: VecDeque<(u64, Arc<Marked<C::State>>)>,
 }
 
@@ -121,14 +128,21 @@ impl<C: Container> History<C> {
         let usable_views = |room: Option<RoomName>| {
             let kind = room_kind::find(kinds, room.as_ref());
             let is_usable = |name: &&str| {
-                let run = rules.run_in(room.as_ref(), name, &store.state().state, &subject.users.all()[0], &[]);
-                !matches!(run.value, Err(conflux::ViewError::Failed(failure)) if failure.at.is_some() && subject.is_fatal(&failure))
+                let (reader, user) = (reader_of(&rules, room.as_ref(), name), &subject.users.all()[0]);
+                let run =
+                    rules.run_live(room.as_ref(), (reader, name), &store.state().state, user, &[], Liveness::Once);
+                !matches!(run.value, Err(ViewError::Failed(failure)) if failure.at.is_some() && subject.is_fatal(&failure))
             };
-            let views = rules.views().filter(|name| kind.is_none_or(|kind| kind.views.iter().any(|view| view == name)));
+            let views = rules
+                .views_and_selects()
+                .filter(|name| kind.is_none_or(|kind| kind.views.iter().any(|view| view == name)));
             (kind.map(|kind| kind.name.clone()), views.filter(is_usable).map(str::to_owned).collect())
         };
         let rooms = rooms.map_or(vec![None], |rooms| rooms.into_iter().map(Some).collect());
+        let has_tables = !container.inner.tables().is_empty() || !rules.selects().is_empty();
         History {
+            // Wrong declarations keep the nodes from opening, which is reported.
+            tables: has_tables.then(|| Scratch::new(&*container.inner).ok().map(RefCell::new)).flatten(),
             usable_views: rooms.into_iter().map(usable_views).collect(),
             rules,
             callers: BTreeMap::new(),
@@ -170,7 +184,7 @@ impl<C: Container> History<C> {
 
     /// Returns whether the container admits users.
     pub(crate) fn has_views(&self) -> bool {
-        self.rules.views().next().is_some()
+        self.rules.views_and_selects().next().is_some()
     }
 
     /// Returns the user who makes a scheduled call, or `None` for an operator. It follows from the call's id, so all
@@ -182,6 +196,32 @@ impl<C: Container> History<C> {
     /// Returns the committed state at `index`, if it is recent and ends a batch.
     pub(crate) fn state_at(&self, index: u64) -> Option<&C::State> {
         self.states.iter().rev().find(|(at, _)| *at == index).map(|(_, marked)| &marked.state)
+    }
+
+    /// Returns the recent states from `index` on, newest first.
+    pub(crate) fn states_from(&self, index: u64) -> impl Iterator<Item = &C::State> {
+        self.states.iter().rev().take_while(move |(at, _)| *at >= index).map(|(_, marked)| &marked.state)
+    }
+
+    /// Runs a view, or a select on a fresh build of the tables.
+    pub(crate) fn fresh_run(
+        &self,
+        state: &C::State,
+        (room, name): (Option<&RoomName>, &str),
+        user: &Caller,
+        arguments: &[Value],
+    ) -> Result<String, ViewError> {
+        match self.tables.as_ref().filter(|_| self.rules.has_select(room, name)) {
+            Some(tables) => {
+                tables.borrow_mut().select((&*self.container.inner, &self.rules, state), (room, name), user, arguments)
+            }
+            None => self.rules.run_in(room, name, state, user, arguments).value,
+        }
+    }
+
+    /// Runs a statement on a fresh build of the tables at `index`, if that state is known.
+    pub(crate) fn fresh_rows(&self, index: u64, sql: &str) -> Option<Result<Vec<Vec<Value>>, String>> {
+        Some(self.tables.as_ref()?.borrow_mut().sql(&*self.container.inner, self.state_at(index)?, sql))
     }
 
     /// Like [`state_at`](Self::state_at), for use without the lock.
@@ -244,7 +284,8 @@ impl<C: Container> History<C> {
     }
 
     fn keep_state(&mut self) {
-        if (self.has_views() || self.whole.is_some()) && self.states.back().is_none_or(|(at, _)| *at < self.index()) {
+        let is_needed = self.has_views() || self.whole.is_some() || self.tables.is_some();
+        if is_needed && self.states.back().is_none_or(|(at, _)| *at < self.index()) {
             self.states.push_back((self.index(), self.whole().clone()));
             if self.states.len() > STATES_KEPT {
                 self.states.pop_front();

@@ -8,6 +8,7 @@ pub(crate) mod network;
 mod sleepers;
 pub(crate) mod slot;
 pub(crate) mod start_node;
+mod tables;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicI64;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use conflux::RoomKind;
 use conflux::laps::{self, Lap};
-use conflux::runtime::{Derived, Judgement, Liveness, Reader, Runtime, RuntimeRef, Submission};
+use conflux::runtime::{Derived, Judgement, Liveness, Runtime, RuntimeRef, Submission};
 use conflux::sleep::{Row, Transition};
 use conflux::{
     Agenda, Agendas, BatchContext, Bookmark, Call, CallError, Container, Context, Decided, Decision, Digest, Effect,
@@ -18,6 +18,7 @@ use serde_json::{Value, json};
 use crate::subject::calls::{Calls, Purpose, page_and_number};
 use crate::subject::program::{BROKEN, Program};
 use crate::subject::tagged::{Marked, Tagged, Trail, fnv, marked, mix};
+use crate::subject::users::reader_of;
 
 /// The hidden method by which a page makes a [prepared](Calls::prepare) call. Its argument is the call's tag.
 pub(crate) const PREPARED_CALL: &str = "$call";
@@ -440,7 +441,7 @@ impl<C: Container> Container for Observed<C> {
             |outer, disguise| Ok(Marked { state: disguise(&outer.state, None)?, trail: outer.trail }),
             |method: &Self::Method| Some(method.value.clone()),
         );
-        if users.views().next().is_none() {
+        if users.views_and_selects().next().is_none() {
             return users;
         }
         // The pages send a signal whose values they can check. The check for leaks runs the container's own.
@@ -456,9 +457,8 @@ impl<C: Container> Container for Observed<C> {
         users.json_view(POSITION_VIEW, move |outer, viewer, arguments| {
             let rooms = match (viewer.room(), arguments) {
                 (room @ Some(_), [Value::String(name), arguments @ ..]) => {
-                    inner
-                        .run_live(room, (Reader::View, name), &outer.state, viewer.caller(), arguments, Liveness::Once)
-                        .rooms
+                    let reader = reader_of(&inner, room, name);
+                    inner.run_live(room, (reader, name), &outer.state, viewer.caller(), arguments, Liveness::Once).rooms
                 }
                 _ => Vec::new(),
             };

@@ -1,11 +1,17 @@
 //! The users on whose behalf a simulation makes calls.
 
-use conflux::{Caller, Container, Random, Users};
+use conflux::runtime::Reader;
+use conflux::{Caller, Container, Random, RoomName, Users};
 
 use crate::base::random::{chance, pick};
 
 /// A container's access rules for end users: the methods they may call and the views they may read.
 pub(crate) type Rules<C> = Users<<C as Container>::State, <C as Container>::Method>;
+
+/// Returns whether a name that a page opens is that of a view or of a select.
+pub(crate) fn reader_of<S: 'static, M: 'static>(rules: &Users<S, M>, room: Option<&RoomName>, name: &str) -> Reader {
+    if rules.has_select(room, name) { Reader::Select } else { Reader::View }
+}
 
 /// The percentage of calls to public methods that are made by an operator instead of an end user.
 const OPERATOR_PERCENT: u64 = 10;

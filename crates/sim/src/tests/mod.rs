@@ -5,6 +5,7 @@
 mod bank;
 mod bugs;
 mod charges;
+mod game;
 mod leaks;
 pub(crate) mod ledger;
 mod metronome;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use conflux::Rooms;
 use conflux::bugs::{Bug, plant};
 
-use super::tables::{Method, Table};
+use super::game::{Game, Method};
 use super::users::{make_cheap, run_selected_seeds};
 use crate::{FaultKind, Kept, Looked, Promise, Schedule, Simulation};
 
@@ -22,8 +22,8 @@ pub(super) fn flush_often(schedule: &mut Schedule) {
     schedule.settings.compaction.0 = schedule.settings.compaction.0.min(16 + 16 * (schedule.seed % 4) as usize);
 }
 
-fn sleeping_tables(awake: usize) -> Simulation<Rooms<Table>> {
-    let simulation = crate::check(Rooms::new(Table { leaks: false })).calls(|random| Method::draw_among(random, ROOMS));
+fn sleeping_games(awake: usize) -> Simulation<Rooms<Game>> {
+    let simulation = crate::check(Rooms::new(Game { leaks: false })).calls(|random| Method::draw_among(random, ROOMS));
     simulation.length(Duration::from_secs(16)).adjusted(flush_often).fatal_failures(|_| true).rooms_awake(awake)
 }
 
@@ -49,7 +49,7 @@ const SEEDS_MAX: u64 = 40;
 fn broken(bug: Option<Bug>, fault: FaultKind, seed: u64) -> Option<Promise> {
     let run = std::thread::spawn(move || {
         plant(bug);
-        sleeping_tables(1).with_upgrades().nodes(3).faults([fault]).run_one(seed, &Kept::default(), Looked::default())
+        sleeping_games(1).with_upgrades().nodes(3).faults([fault]).run_one(seed, &Kept::default(), Looked::default())
     });
     Some(run.join().expect("it does not panic").expect("it can be run").wrong?.promise)
 }
@@ -74,14 +74,13 @@ fn each_planted_bug_is_found_by_its_checker() {
 
 #[test]
 fn a_seed_repeats_its_trace() {
-    let hash =
-        |seed| sleeping_tables(2).run_one(seed, &Kept::default(), Looked::default()).expect("it can be run").hash;
+    let hash = |seed| sleeping_games(2).run_one(seed, &Kept::default(), Looked::default()).expect("it can be run").hash;
     (0..2).for_each(|seed| assert_eq!(hash(seed), hash(seed), "seed {seed}"));
 }
 
 #[test]
 fn seeds_cover_every_event() {
-    let passed = sleeping_tables(2)
+    let passed = sleeping_games(2)
         .faults([FaultKind::KillAtDisk])
         .seeds(0..30)
         .try_run()
@@ -93,5 +92,5 @@ fn seeds_cover_every_event() {
 
 #[test]
 fn selected_seeds_pass() {
-    run_selected_seeds(sleeping_tables(1).with_upgrades());
+    run_selected_seeds(sleeping_games(1).with_upgrades());
 }

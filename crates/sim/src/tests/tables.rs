@@ -1,163 +1,136 @@
-//! A test container with rooms, views, timers, effects and presence.
+//! Runs a container with tables and selects, whose rooms sleep and end, with and without planted bugs.
+//!
+//! `selected_seeds_pass` reads the same variables as its namesake in `seeds.rs`.
 
-use std::collections::{BTreeMap, BTreeSet};
+#![expect(clippy::disallowed_methods, reason = "a bug is planted on a thread of its own")]
+
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use conflux::{
-    Caller, Container, Context, EffectOutcome, Effects, InRoom, Presence, ROOM_EFFECT, Random, Reject, RoomName, Users,
-    Viewer, Wake,
-};
+use conflux::bugs::{Bug, plant};
+use conflux::{ColumnType, Container, Context, InRoom, Random, Reject, RoomName, Rooms, Select, Table, Users, Viewer};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
-/// More rooms than the final calls of a run reach, so that some stay idle.
-const ROOMS: u64 = 6;
+use super::sleep::flush_often;
+use super::users::run_selected_seeds;
+use crate::{FaultKind, Kept, Looked, Promise, Simulation};
 
-/// Enough moves for a view that is sent as a patch.
-const MOVES_KEPT: usize = 12;
+/// The owner of each item.
+type Items = BTreeMap<u64, String>;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Method {
-    /// Also sets the timer.
-    Play(u64),
-    /// Opens an effect.
-    Mail,
-    /// Closes all effects without their outcomes.
-    Cancel,
-    /// Opens an effect that plays in the room with this number.
-    Visit(u64),
-    /// Ends the room, and opens an effect.
-    Finish,
-    /// Internal, like all that follow. Rejects the user's view `table`, or grants it again.
-    Ban(String),
-    Timeout,
-    Sent(String, EffectOutcome),
-    Presence(Vec<String>, Vec<String>),
+enum Method {
+    Give(u64, String),
+    Remove(u64),
 }
 
-impl Method {
-    pub(super) fn draw(random: &mut Random) -> InRoom<Method> {
-        Method::draw_among(random, ROOMS)
-    }
+/// A room ends with its last item.
+struct Board;
 
-    pub(super) fn draw_among(random: &mut Random, rooms: u64) -> InRoom<Method> {
-        let method = match random.below(20) {
-            0..4 => Method::Mail,
-            4..6 => Method::Cancel,
-            6 => Method::Visit(random.below(rooms)),
-            7 => Method::Finish,
-            8..10 => Method::Ban(format!("u{}", 1 + random.below(3))),
-            _ => Method::Play(random.below(100)),
-        };
-        InRoom::new(&RoomName::new(&format!("r{}", random.below(rooms))).expect("the name is valid"), method)
-    }
-}
-
-#[derive(Clone, Default, Serialize, Deserialize)]
-pub(super) struct State {
-    moves: Vec<String>,
-    due: Option<Duration>,
-    banned: BTreeSet<String>,
-    here: BTreeSet<String>,
-    /// The open effects: a mail with its deadline, or a visit to a room.
-    outbox: BTreeMap<String, (Duration, Option<u64>)>,
-    is_over: bool,
-    /// No user may learn this. It is drawn once two users are present.
-    secret: Option<u64>,
-}
-
-pub(super) struct Table {
-    /// Whether a view shows the secret.
-    pub(super) leaks: bool,
-}
-
-impl Container for Table {
-    type State = State;
+impl Container for Board {
+    type State = Items;
     type Method = Method;
-    /// The caller and the call.
-    type Action = (Option<String>, Method);
+    type Action = Method;
     type Rejection = Reject;
 
-    fn initial(&self) -> State {
-        State::default()
+    fn initial(&self) -> Items {
+        Items::new()
     }
 
-    fn decide(&self, state: &State, method: Method, context: &Context<'_>) -> Result<Option<Self::Action>, Reject> {
-        match method {
-            Method::Play(_) if state.is_over => Err("the game is over".into()),
-            Method::Cancel if state.outbox.is_empty() => Ok(None),
-            method => Ok(Some((context.caller().map(|caller| caller.id().to_owned()), method))),
-        }
+    fn decide(&self, _: &Items, method: Method, _: &Context<'_>) -> Result<Option<Method>, Reject> {
+        Ok(Some(method))
     }
 
-    fn reduce(&self, state: &mut State, (caller, method): &Self::Action, context: &Context<'_>) {
-        let now = context.elapsed();
-        match method {
-            Method::Play(card) => {
-                state.moves.push(format!("{caller:?} has played the card with the number {card}"));
-                state.moves.drain(..state.moves.len().saturating_sub(MOVES_KEPT));
-                state.due = Some(now + Duration::from_millis(50 * card));
-            }
-            Method::Mail | Method::Finish | Method::Visit(_) => {
-                let room = if let Method::Visit(room) = method { Some(*room) } else { None };
-                state.outbox.insert(context.uuid(), (now + Duration::from_secs(6), room));
-                state.is_over |= matches!(method, Method::Finish);
-            }
-            Method::Cancel => state.outbox.clear(),
-            Method::Ban(user) => state.banned = &state.banned ^ &BTreeSet::from([user.clone()]),
-            Method::Timeout => state.due = None,
-            Method::Sent(id, _) => state.outbox.retain(|open, _| open != id),
-            Method::Presence(arrived, left) => {
-                state.here.extend(arrived.iter().cloned());
-                state.here.retain(|user| !left.contains(user));
-                state.secret = (state.here.len() > 1).then(|| context.random().below(100));
-            }
-        }
+    fn reduce(&self, items: &mut Items, action: &Method, _: &Context<'_>) {
+        match action {
+            Method::Give(id, owner) => items.insert(*id, owner.clone()),
+            Method::Remove(id) => items.remove(id),
+        };
     }
 
-    fn wake(&self, state: &State) -> Option<Wake<Method>> {
-        Some(Wake { at: state.due?, method: Method::Timeout })
+    fn ended(&self, items: &Items) -> bool {
+        items.is_empty()
     }
 
-    fn effects(&self, state: &State, effects: &mut Effects<Method>) {
-        for (id, (until, room)) in &state.outbox {
-            match room {
-                Some(room) => {
-                    let call = json!({"room": format!("r{room}"), "method": "play", "args": [1]});
-                    effects.add(id, ROOM_EFFECT, &call, Method::Sent);
-                }
-                None => effects.add_until(id, "mail", &state.moves.len(), Method::Sent, *until),
-            }
-        }
+    fn tables(&self) -> Vec<Table> {
+        let items = Table::new("items", "$id").column("id", ColumnType::Integer).column("value", ColumnType::Text);
+        vec![items.index(["value"]).search(["value"])]
     }
 
-    fn presence(&self, state: &State) -> Option<Presence<Method>> {
-        Some(Presence::new(state.here.iter().cloned(), Method::Presence))
+    fn users(&self) -> Users<Items, Method> {
+        let select = |from: &str| Select::new(&format!("select room, id, value from {from} order by room, id"));
+        let is_guarded = |items: &Items, viewer: &Viewer<'_>, (): ()| match items.get(&0) {
+            Some(banned) if banned == viewer.caller().id() => Err(Reject::new("you are banned")),
+            _ => Ok(()),
+        };
+        Users::new(|_| true)
+            .select("own", select("items"), is_guarded)
+            .select("found", select("items_text(words(:caller, :room))"), |_, _, (): ()| Ok(()))
+            .select("mine", select("items where value = :caller").of_all_rooms(), |_, _, (): ()| Ok(()))
+            .select("all", select("items").of_all_rooms(), |_, _, (): ()| Ok(()))
     }
+}
 
-    fn ended(&self, state: &State) -> bool {
-        state.is_over
-    }
+fn draw(random: &mut Random) -> InRoom<Method> {
+    let (id, owner) = (random.below(2), format!("u{}", 1 + random.below(3)));
+    let method = if random.below(2) == 0 { Method::Remove(id) } else { Method::Give(id, owner) };
+    InRoom::new(&RoomName::new(&format!("r{}", random.below(12))).expect("the name is valid"), method)
+}
 
-    fn users(&self) -> Users<State, Method> {
-        use Method::{Cancel, Finish, Mail, Play, Visit};
-        let leaks = self.leaks;
-        let users = Users::new(|method: &Method| matches!(method, Play(_) | Mail | Cancel | Visit(_) | Finish))
-            .view("table", |state: &State, viewer: &Viewer<'_>, (): ()| match viewer.caller() {
-                caller if state.banned.contains(caller.id()) => Err(Reject::new("you are banned")),
-                caller => Ok(json!({"moves": state.moves, "claims": caller.claims()})),
-            })
-            .view("lobby", move |state: &State, _: &Viewer<'_>, (): ()| {
-                Ok((state.here.clone(), state.secret.filter(|_| leaks)))
-            });
-        // The leak check would take longer than the run.
-        if !leaks {
-            return users;
-        }
-        users.disguise(|state: &State, _: &Caller, random: &mut Random| State {
-            secret: state.secret.map(|_| random.below(100)),
-            ..state.clone()
-        })
+fn boards() -> Simulation<Rooms<Board>> {
+    let simulation = crate::check(Rooms::new(Board)).calls(draw).length(Duration::from_secs(16));
+    simulation.adjusted(flush_often).fatal_failures(|_| true).rooms_awake(2).with_upgrades()
+}
+
+/// Each bug, the fault that exposes it, and the seed at which the search starts.
+const FOUND: [(Bug, FaultKind, u64); 5] = [
+    (Bug::TableKeepsRows, FaultKind::Delay, 0),
+    (Bug::SelectKeepsResult, FaultKind::Delay, 0),
+    (Bug::AnswerBeforeTables, FaultKind::Delay, 0),
+    (Bug::TableForgetsEndedRooms, FaultKind::Partition, 7),
+    (Bug::TableMissesSleepers, FaultKind::Partition, 2),
+];
+
+/// The number of seeds that are tried for each bug.
+const SEEDS_MAX: u64 = 40;
+
+fn broken(bug: Option<Bug>, fault: FaultKind, seed: u64) -> Option<Promise> {
+    let run = std::thread::spawn(move || {
+        plant(bug);
+        boards().nodes(3).faults([fault]).run_one(seed, &Kept::default(), Looked::default())
+    });
+    Some(run.join().expect("it does not panic").expect("it can be run").wrong?.promise)
+}
+
+/// Prints the seed that finds each bug. Enter it in `FOUND` if it is not the first that is tried.
+#[test]
+fn each_planted_bug_is_found_by_its_checker() {
+    let is_expected = |promise| matches!(promise, Promise::Tables | Promise::Views | Promise::ViewsBeforeAnswers);
+    let missed = FOUND.into_iter().filter(|(bug, fault, from)| {
+        let seed = (*from..from + SEEDS_MAX).find(|seed| broken(Some(*bug), *fault, *seed).is_some_and(is_expected));
+        println!("{bug:?} is found by seed {seed:?}");
+        seed.is_none()
+    });
+    assert_eq!(Vec::from_iter(missed), []);
+}
+
+#[test]
+fn nothing_is_found_without_a_planted_bug() {
+    for (fault, seed) in std::collections::BTreeSet::from(FOUND.map(|(_, fault, seed)| (fault, seed))) {
+        assert_eq!(broken(None, fault, seed), None, "seed {seed} with {fault}");
     }
+}
+
+#[test]
+fn a_seed_repeats_its_trace() {
+    let run = || boards().run_one(1, &Kept::default(), Looked::default()).expect("it can be run");
+    let (first, second) = (run(), run());
+    assert_eq!(first.hash, second.hash);
+    assert!(first.tally.get("table compared") > 0);
+}
+
+#[test]
+fn selected_seeds_pass() {
+    run_selected_seeds(boards());
 }

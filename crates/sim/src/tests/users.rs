@@ -9,9 +9,9 @@ use std::time::Duration;
 use conflux::bugs::{Bug, plant};
 use conflux::{Caller, Container, Encoded, InRoom, Kinds, Rooms};
 
+use super::game::{Game, Method};
 use super::ledger::seeds_of_the_environment;
 use super::seeds::run_seeds;
-use super::tables::{Method, Table};
 use crate::{Failed, FaultKind, Kept, Looked, Promise, Schedule, Simulation};
 
 /// Makes a run cheap. Pages make calls of their own, and much of a run only waits for the grace period of presence.
@@ -22,8 +22,8 @@ pub(super) fn make_cheap(schedule: &mut Schedule) {
     (settings.election_ms, settings.heartbeat_ms, settings.ballast) = ((600, 1000), 100, 0);
 }
 
-fn tables(leaks: bool) -> Simulation<Rooms<Table>> {
-    let simulation = crate::check(Rooms::new(Table { leaks })).calls(Method::draw);
+fn games(leaks: bool) -> Simulation<Rooms<Game>> {
+    let simulation = crate::check(Rooms::new(Game { leaks })).calls(Method::draw);
     simulation.length(Duration::from_secs(16)).adjusted(make_cheap).fatal_failures(|_| true)
 }
 
@@ -49,7 +49,7 @@ const SEEDS_MAX: u64 = 60;
 fn broken(bug: Option<Bug>, fault: FaultKind, seed: u64) -> Option<Promise> {
     let run = std::thread::spawn(move || {
         plant(bug);
-        tables(false).nodes(3).faults([fault]).run_one(seed, &Kept::default(), Looked::default())
+        games(false).nodes(3).faults([fault]).run_one(seed, &Kept::default(), Looked::default())
     });
     Some(run.join().expect("it does not panic").expect("it can be run").wrong?.promise)
 }
@@ -74,21 +74,21 @@ fn nothing_is_found_without_a_planted_bug() {
 /// In this run a room is removed, and created again just before the grace period of its viewers ends.
 #[test]
 fn a_room_that_is_created_again_gets_no_earlier_users() {
-    assert_eq!(tables(false).run_one(7376, &Kept::default(), Looked::default()).expect("it can be run").wrong, None);
+    assert_eq!(games(false).run_one(7376, &Kept::default(), Looked::default()).expect("it can be run").wrong, None);
 }
 
 /// In this run a leader delays the purge of its log for a paused follower, and then loses its leadership.
 #[test]
 fn a_former_leader_completes_its_purge() {
     assert_eq!(
-        tables(false).run_one(7_000_628, &Kept::default(), Looked::default()).expect("it can be run").wrong,
+        games(false).run_one(7_000_628, &Kept::default(), Looked::default()).expect("it can be run").wrong,
         None
     );
 }
 
 #[test]
 fn seeds_cover_every_event() {
-    let passed = tables(false).seeds(0..100).try_run().unwrap_or_else(|failed| panic!("{failed}"));
+    let passed = games(false).seeds(0..100).try_run().unwrap_or_else(|failed| panic!("{failed}"));
     let wanted = [
         "effect: final error after receipt",
         "effect: leader killed after receipt",
@@ -110,7 +110,7 @@ fn seeds_cover_every_event() {
 #[test]
 fn many_users_call_at_once() {
     let users = (4..=40).map(|nth| Caller::new(&format!("u{nth}")).expect("it is a valid id"));
-    let simulation = users.fold(tables(false), Simulation::user);
+    let simulation = users.fold(games(false), Simulation::user);
     simulation.seeds(0..6).try_run().unwrap_or_else(|failed| panic!("{failed}"));
 }
 
@@ -122,13 +122,13 @@ fn seeds_cover_every_event_without_rooms() {
         Some(method) => method.clone(),
     };
     let simulation =
-        crate::check(Table { leaks: false }).calls(draw).length(Duration::from_secs(16)).adjusted(make_cheap);
+        crate::check(Game { leaks: false }).calls(draw).length(Duration::from_secs(16)).adjusted(make_cheap);
     simulation.seeds(100..200).try_run().unwrap_or_else(|failed| panic!("{failed}"));
 }
 
 #[test]
 fn kinds_of_room_keep_every_promise() {
-    let kinds = (0..6).fold(Kinds::new(), |kinds, nth| kinds.kind(&format!("r{nth}"), Table { leaks: false }));
+    let kinds = (0..6).fold(Kinds::new(), |kinds, nth| kinds.kind(&format!("r{nth}"), Game { leaks: false }));
     let draw = |random: &mut conflux::Random| {
         let call = Method::draw(random);
         InRoom::new(call.room().unwrap(), Encoded::new(call.value().unwrap()).unwrap())
@@ -140,14 +140,14 @@ fn kinds_of_room_keep_every_promise() {
 
 #[test]
 fn a_leak_after_presence_calls_names_its_room() {
-    let Err(Failed::Broken(broken)) = tables(true).seeds(0..3).threads(1).try_run() else { panic!("it leaks") };
+    let Err(Failed::Broken(broken)) = games(true).seeds(0..3).threads(1).try_run() else { panic!("it leaks") };
     let report = broken.to_string();
     assert!(report.contains("\n  :room r") && report.contains("\n  presence [\"u"), "{report}");
 }
 
 #[test]
 fn selected_seeds_pass() {
-    run_selected_seeds(tables(false));
+    run_selected_seeds(games(false));
 }
 
 /// Runs the seeds that the environment selects.

@@ -1,7 +1,7 @@
 // Plays the bank. Pages pay within new groups of accounts and within old ones, which sleep. An operator closes them by their timers.
 import { isDeepStrictEqual } from 'node:util'
 import { views } from '../app.js'
-import { forEach, openPage, operate, range, read, roomsAt, settings, until } from './cluster.mjs'
+import { forEach, openPage, operate, range, read, request, roomsAt, settings, until } from './cluster.mjs'
 import { Outcomes } from './outcomes.mjs'
 import { count, counts, expectEqual, fail, shown } from './report.mjs'
 
@@ -15,18 +15,27 @@ const sum = (amounts) => amounts.reduce((total, amount) => total + amount, 0)
 /** @param {number} group */
 const roomsOf = (group) => range(4).map((nth) => `${group}-${nth}`)
 
-/** Each page follows one group, whose sum must hold in every update. @type {{ group: number, view: any }[]} */
+/** Each page follows one group, whose sum must hold in every update. Every second page also has a select. @type {{ group: number, view: any, select: any }[]} */
 let followed = []
 
 function follow() {
-  for (const { view } of followed) view.close()
+  for (const { view, select } of followed) [view, select].forEach((open) => open?.close())
   followed = pages.map(({ client }, nth) => {
     const view = client.view('group', [], { room: `${firstGroup + nth}-0` })
     view.subscribe(() => {
       if (view.status() === 'ready' && sum(view.get()) !== 0) fail(`a view shows half of a payment: ${shown(view.get())}`)
       count('updates added up')
     })
-    return { group: firstGroup + nth, view }
+    const [group, select] = [firstGroup + nth, nth % 2 === 0 ? client.view('books', [], { room: `${firstGroup + nth}-0` }) : null]
+    for (const open of select ? [view, select] : []) {
+      open.subscribe(() => {
+        if (view.status() !== 'ready' || select.status() !== 'ready') return
+        const [{ total, balances }] = select.get()
+        expectEqual(`the select of group ${group}`, [total, roomsOf(group).map((room) => JSON.parse(balances)[room] ?? 0)], [0, view.get()])
+        count('selects compared')
+      })
+    }
+    return { group, view, select }
   })
 }
 follow()
@@ -63,9 +72,25 @@ export function check(rooms) {
 /** Waits until each page shows what the view returns in V8. */
 const expectViews = () => until('the views show the state', async () => {
   const { state } = await read()
-  const wrong = followed.filter(({ group, view }) => !isDeepStrictEqual(view.get(), views.group({ room: `${group}-0`, read: (/** @type {string} */ room) => state[room] ?? { balance: 0 } })))
+  const wrong = followed.filter(({ group, view, select }) => (select && select.status() !== 'ready') || !isDeepStrictEqual(view.get(), views.group({ room: `${group}-0`, read: (/** @type {string} */ room) => state[room] ?? { balance: 0 } })))
   return wrong.length === 0 || wrong.map(({ group, view }) => [group, view.status(), view.get()])
 })
+
+/** Compares the tables of a node with its rooms at their index. Returns `false` if the node cannot say now. @param {string} node */
+async function compareTables(node) {
+  const sql = 'select room, balance, (select json_group_array(json(value) order by nth, part) from bookings where room = accounts.room) from accounts order by room'
+  const { status, body } = await request(node, '/sql', { sql })
+  if (![0, 200, 503].includes(status)) fail(`${node} answered ${status} for its tables: ${shown(body)}`)
+  const { body: list } = await request(node, '/rooms?limit=10000')
+  const rooms = status === 200 && list.index === body.index && await roomsAt(node, body.index, list.rooms)
+  if (!rooms) return false
+  const built = Object.entries(rooms).map((/** @type {[string, any]} */ [room, { balance, bookings }]) => [room, balance, JSON.stringify(bookings.flat())])
+  expectEqual(`the tables of ${node} at index ${body.index}`, body.rows, built)
+  count('tables compared')
+  return true
+}
+
+export const healed = () => forEach(settings.operators, (node) => until(`${node} shows its tables`, () => compareTables(node)))
 
 /** Pays a room until it is full, and adds up its group at each of the last indexes. */
 export async function atPeak() {
@@ -85,6 +110,7 @@ export async function atPeak() {
     expectEqual(`the sum of a group at index ${index - past}`, sum(Object.values(group).map((/** @type {any} */ account) => account?.balance ?? 0)), 0)
     count('past sums checked')
   }
+  await forEach(settings.operators, compareTables)
   await expectViews()
 }
 

@@ -32,6 +32,8 @@ struct View {
     reads: Vec<Option<RoomName>>,
     /// Whether it has failed only because a room could not be read.
     is_unreadable: bool,
+    /// Whether it is a select that has failed because the tables are behind.
+    awaits_tables: bool,
 }
 
 impl View {
@@ -43,6 +45,7 @@ impl View {
     }
 
     fn update(&mut self, item: &Value) -> Option<()> {
+        self.awaits_tables = item["error"]["reason"] == "behind";
         match (item.get("value"), item.get("error")) {
             (Some(value), _) => self.held = Some(Ok(value.clone())),
             (_, Some(error)) if error["code"] == "failed" => self.held = Some(Err(json!({"code": "failed"}))),
@@ -57,9 +60,14 @@ impl View {
         self.reads.iter().chain([&self.room]).any(|room| history.has_changed(room, self.index, index))
     }
 
-    /// A view that has failed for damage has none, and must run again after the repair.
+    /// A view that has failed for damage has none, and must run again after the repair. So must a select that is behind.
     fn has_result(&self) -> bool {
-        self.held.as_ref().is_some_and(|held| held.is_ok() || !self.is_unreadable)
+        !self.awaits_tables && self.held.as_ref().is_some_and(|held| held.is_ok() || !self.is_unreadable)
+    }
+
+    /// Returns the value or the error that the view has on `state`.
+    fn expected<C: Container>(&self, state: &C::State, user: &Caller, history: &History<C>) -> Result<Value, Value> {
+        as_sent(history.fresh_run(state, (self.room.as_ref(), &self.name), user, &self.arguments))
     }
 
     fn describe(&self) -> String {
@@ -92,7 +100,16 @@ impl Views {
     }
 
     pub(super) fn open(&mut self, page: &mut Page, room: Option<RoomName>, name: String, arguments: Vec<Value>) {
-        let view = View { room, name, arguments, held: None, index: 0, reads: Vec::new(), is_unreadable: false };
+        let view = View {
+            room,
+            name,
+            arguments,
+            held: None,
+            index: 0,
+            reads: Vec::new(),
+            is_unreadable: false,
+            awaits_tables: false,
+        };
         view.open(self.next_id, page);
         self.open.insert(self.next_id, view);
         self.next_id += 2;
@@ -144,9 +161,8 @@ impl Views {
             return Ok(());
         };
         for view in self.open.values_mut() {
-            let Some(held) = &view.held else { continue };
-            let run = history.rules.run_in(view.room.as_ref(), &view.name, state, &user, &view.arguments);
-            let expected = as_sent(run.value);
+            let Some(held) = view.held.as_ref().filter(|_| !view.awaits_tables) else { continue };
+            let expected = view.expected(state, &user, history);
             let has_failed = held.as_ref().is_err_and(|error| error["code"] == "failed");
             view.is_unreadable = history.had_damage && has_failed && *held != expected;
             if *held != expected && !view.is_unreadable {
@@ -174,9 +190,14 @@ impl Views {
 
     /// Returns whether all views have run with the user's present claims, and include all actions up to `index`.
     pub(super) fn are_current<C: Container>(&self, user: &Caller, index: u64, history: &History<C>) -> bool {
-        self.open
-            .values()
-            .all(|view| view.has_result() && self.claims == *user.claims() && !view.is_behind(index, history))
+        // A select over all rooms can change while its companion does not.
+        let has_rows = |view: &View| {
+            !history.rules.has_select(view.room.as_ref(), &view.name)
+                || history.states_from(index).any(|state| view.held == Some(view.expected(state, user, history)))
+        };
+        self.open.values().all(|view| {
+            view.has_result() && self.claims == *user.claims() && !view.is_behind(index, history) && has_rows(view)
+        })
     }
 }
 

@@ -1,0 +1,52 @@
+//! Compares the nodes' tables with a fresh build from the history's state.
+
+use std::time::Duration;
+
+use conflux::{Container, Node};
+use serde_json::Value;
+use tokio::time::{Instant, sleep};
+
+use crate::base::display::cut;
+use crate::base::names::name;
+use crate::base::violation::{Checked, Promise, Wrong, hold};
+use crate::cluster::World;
+use crate::subject::observed::Observed;
+
+/// A healthy node has built its tables within this time.
+const BUILT_WITHIN: Duration = Duration::from_secs(10);
+
+fn sorted(rows: Vec<Vec<Value>>) -> Vec<String> {
+    let mut rows = Vec::from_iter(rows.into_iter().map(|row| Value::from(row).to_string()));
+    rows.sort();
+    rows
+}
+
+impl<C: Container> World<C> {
+    /// Checks all tables of a healthy node.
+    pub(crate) async fn check_tables(&self, node: usize, opened: &Node<Observed<C>>) -> Checked {
+        let (tables, by) = (self.known().history.store().container().tables(), Instant::now() + BUILT_WITHIN);
+        for table in tables {
+            let (sql, subject) =
+                (format!(r#"select * from "{}""#, table.name), format!("the table {} of {}", table.name, name(node)));
+            let found = loop {
+                match opened.sql(&sql, Default::default()).await {
+                    Ok(found) => break found,
+                    Err(_) if Instant::now() < by => sleep(Duration::from_millis(100)).await,
+                    Err(error) => {
+                        return Err(Wrong::new(Promise::Tables, format!("{subject} cannot be read: {error}")));
+                    }
+                }
+            };
+            let Some(built) = self.known().history.fresh_rows(found.index.0, &sql) else { continue };
+            let built =
+                built.map_err(|why| Wrong::new(Promise::Tables, format!("{subject} cannot be built: {why}")))?;
+            let (index, found, built) = (found.index, sorted(found.rows), sorted(built));
+            let first = found.iter().zip(&built).take_while(|(found, built)| found == built).count();
+            let [own, wanted] =
+                [&found, &built].map(|rows| rows.get(first).map_or("no row".into(), |row| cut(row, 200)));
+            hold!(Tables, found == built, "{subject} has {own} at {index}, where a fresh build has {wanted}")?;
+            self.count("table compared");
+        }
+        Ok(())
+    }
+}
