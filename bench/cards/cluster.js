@@ -1,5 +1,6 @@
 /** Conflux nodes, and users who connect to them with the real client. */
 import { randomBytes } from 'node:crypto'
+import { resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { WebSocket } from 'ws'
 import { connect } from '../../packages/conflux/browser/users.js'
@@ -30,7 +31,7 @@ const socketsFrom = (localAddress) => class extends WebSocket {
 
 /**
  * @param {Pick<import('./options.js').Job, 'subject' | 'conflux' | 'server'>} job
- * @param {string} script the file in containers/, if the subject is a script
+ * @param {string} script a path from containers/, if the subject is a script
  * @param {string[]} [flags]
  * @param {string[]} [ids] the ids of the nodes, which also name their data directories. Those after the third are learners
  * @param {number} [memoryBytes] the limit for each node
@@ -38,7 +39,7 @@ const socketsFrom = (localAddress) => class extends WebSocket {
 export async function startCluster({ subject, conflux, server }, script, flags = [], ids = ['n0', 'n1', 'n2'], memoryBytes) {
   const addresses = (await freePorts(3 * ids.length)).map((port) => `127.0.0.1:${port}`)
   const peers = ids.slice(0, 3).map((id, nth) => `${id}=${addresses[3 * nth]}`).join()
-  const container = subject !== 'script' ? [] : [fileURLToPath(new URL(`containers/${script}`, import.meta.url))]
+  const container = subject !== 'script' ? [] : [resolve(fileURLToPath(new URL('containers', import.meta.url)), script)]
   const variables = {
     BENCH_CONTAINER: 'table',
     ...flags.includes('--effect') && { CONFLUX_EFFECT_SECRET: `whsec_${randomBytes(32).toString('base64')}` },
@@ -50,9 +51,10 @@ export async function startCluster({ subject, conflux, server }, script, flags =
   /** Starts a node, for the first time or after it was killed, and waits until it is ready. @param {typeof nodes[0]} node */
   async function launch(node) {
     const { id, listen, http, users } = node
-    const role = subject === 'single' ? '--cluster-size 1' : `--data ${id}${nodes.indexOf(node) < 3 ? '' : ` --learner --listen ${listen}`}`
-    const own = `--id ${id} ${role} --peers ${peers} --http ${http} --users ${users} --guests --user-rate 1000000 --address-rate 1000000`
-    node.pid = await start(subject === 'script' ? conflux : server, ['node', ...container, ...own.split(' '), ...flags], variables)
+    const role = subject === 'single' ? '' : `--data ${id}${nodes.indexOf(node) < 3 ? '' : ` --learner --listen ${listen}`}`
+    const size = subject === 'single' || ids.length === 1 ? '--cluster-size 1' : ''
+    const own = `--id ${id} ${role} ${size} --peers ${peers} --http ${http} --users ${users} --guests --user-rate 1000000 --address-rate 1000000`
+    node.pid = await start(subject === 'script' ? conflux : server, ['node', ...container, ...own.split(/ +/), ...flags], variables)
     if (memoryBytes !== undefined) limitMemory(id, node.pid, memoryBytes)
     await until(`node ${id}`, () => fetch(`http://${http}/readyz`).then(({ ok }) => ok, () => false), 1800)
   }

@@ -1,4 +1,4 @@
-/** Measures card tables on conflux, Colyseus and plain `ws`, in turns. `cargo xtask bench cards` builds the servers and runs this. */
+/** Measures card games on conflux, Colyseus and plain `ws`, in turns. `cargo xtask bench cards` builds the servers and runs this. */
 import { fork } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync, writeFileSync } from 'node:fs'

@@ -71,7 +71,7 @@ function ratios(results) {
 const METHOD = `
 ## Method
 
-Each table has four players, each on a connection of their own. A move replaces one card of a hidden hand, and changes the top card. The next
+Each game has four players, each on a connection of their own. A move replaces one card of a hidden hand, and changes the top card. The next
 player moves on seeing it; the latency is the time from sending a move until then. One Node process generates all load, so it can limit the moves a
 second: compare the server CPU, too.
 
@@ -101,7 +101,7 @@ export function sections(results) {
     parts.push([size, text, bySubject(own, [...PLAY, ['connectionBytes', 'memory a connection', 'KB']]) + ratios(own)])
   }
   parts.push(
-    ['A quiet cluster', 'One table plays, and no other player is connected.', bySubject(of('quiet'), PLAY)],
+    ['A quiet cluster', 'One game is played, and no other player is connected.', bySubject(of('quiet'), PLAY)],
     [
       'The cost of one action',
       `Users increment a counter in rooms of 2 KB that no page views. The figures are the nodes' CPU for each action, between snapshots.
@@ -141,7 +141,7 @@ A cluster with 100 rooms and a full one take turns, so that changes in the machi
 }
 
 /** @param {Result[]} results */
-export const report = (results) => `# Card tables
+export const report = (results) => `# The card game
 
 \`cargo xtask bench cards\` writes this page. All subjects run in turns on one machine, which servers and players share. Figures are medians over the
 rounds, with their range in parentheses. A ratio is taken within each round.

@@ -55,7 +55,7 @@ Commands:
           see `cargo xtask chaos --help`
   soak [--only PART,...] [--minutes N] [--from SEED]
           everything that is too slow for CI: many seeds, earlier releases, long chaos; see `cargo xtask soak --help`
-  bench [compare|transfer|users|cards|neighbours|large|sleep|scale|server|devtools|npm|alone]
+  bench [compare|transfer|users|cards|neighbours|large|sleep|scale|server|tables|devtools|npm|alone]
           benchmark conflux against its peers, the machine's limits and databases, and alone; see `cargo xtask bench --help`
   instructions [--bless]
           count the instructions of the core's hot paths and the work of a move, and compare them with the baseline

@@ -1,4 +1,4 @@
-// A card table. Each player sees the top card and their own hand.
+// A card game. Each player sees the top card and their own hand.
 export const rooms = true
 
 export const initialState = {
