@@ -10,7 +10,8 @@ const esbuild = require('esbuild')
 const { additionsTo } = require('./additions')
 const { namesOf, parsed, withInsertions } = require('./names')
 
-const CHECKED = path.join(__dirname, '..', 'browser', 'checked.js')
+/** The parts of this package that a container may import, with their files in `browser`. */
+const PARTS = new Map([['conflux/checked', 'checked.js'], ['conflux/better-auth/kind', 'auth-kind.js']])
 
 /** Returns a path without the directories in front of its last `node_modules`. @param {string} file */
 const portable = (file) => file.replace(/^.*[/:]node_modules\//, 'node_modules/')
@@ -22,7 +23,8 @@ const unsupported = {
   name: 'conflux',
   setup(build) {
     build.onResolve({ filter: /^[^.]/ }, async ({ path: name, resolveDir, kind, pluginData }) => {
-      if (name === 'conflux/checked') return { path: `node_modules/${name}.js`, namespace: 'conflux' }
+      if (PARTS.has(name)) return { path: `node_modules/${name}.js`, namespace: 'conflux', pluginData: PARTS.get(name) }
+      if (name === 'conflux/better-auth') return { errors: [{ text: `"${name}" is for servers: import "${name}/kind" here` }] }
       if (/^conflux(?:\/|$)/.test(name)) {
         return { errors: [{ text: `a container cannot import "${name}": use \`import type\` for its types, and open nodes in another file` }] }
       }
@@ -30,7 +32,7 @@ const unsupported = {
       if (pluginData || !isBuiltin(name) || (await build.resolve(name, { resolveDir, kind, pluginData: true })).errors.length === 0) return null
       return { errors: [{ text: `"${name}" is a Node module, which scripts cannot import`, detail: NODE_MODULE }] }
     })
-    build.onLoad({ filter: /./, namespace: 'conflux' }, () => ({ contents: fs.readFileSync(CHECKED, 'utf8') }))
+    build.onLoad({ filter: /./, namespace: 'conflux' }, ({ pluginData }) => ({ contents: fs.readFileSync(path.join(__dirname, '..', 'browser', pluginData), 'utf8') }))
   },
 }
 

@@ -246,7 +246,11 @@ impl Sources {
 
     /// Resolves an import in the file `base` to a file name.
     pub(crate) fn resolve(&self, base: &str, specifier: &str) -> Result<String, String> {
-        if specifier == "conflux" || (specifier.starts_with("conflux/") && specifier != "conflux/checked") {
+        if specifier == "conflux/better-auth" {
+            return Err(format!("{base} imports {specifier}, which is for servers: import {specifier}/kind here"));
+        }
+        let is_bundled = ["conflux/checked", "conflux/better-auth/kind"].contains(&specifier);
+        if specifier == "conflux" || (specifier.starts_with("conflux/") && !is_bundled) {
             return Err(format!(
                 "{base} imports the package conflux: it opens nodes itself, so run it with node. To run its \
                  container here, put initialState, methods and reduce into a file of their own, and export them"
