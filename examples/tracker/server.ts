@@ -1,5 +1,8 @@
-// Stores and serves the bytes of attachments. Each node runs this file in Node, with `--server server.ts`.
+// Signs users in, and stores and serves the bytes of attachments. Each node runs this file in Node, with `--server server.ts`.
 
+import { betterAuth } from 'better-auth'
+import { jwt } from 'better-auth/plugins/jwt'
+import { authServer } from 'conflux/better-auth'
 import { directoryStore } from 'conflux/files'
 import type { Context, Effects, Fetch, Routes } from 'conflux/server'
 import type * as app from './app.ts'
@@ -13,7 +16,14 @@ const store = directoryStore(process.env.FILES_DIRECTORY ?? 'files')
 const PATH = /^\/api\/files\/([a-z0-9-]{2,30})\/([A-Z0-9]{2,6})\/(\d{1,15})(?:\/([\w-]{1,40}))?$/
 const refuse = (status: number, message: string) => new Response(message, { status })
 
-export const routes: Routes = { '/api/files/': { bodyBytes: FILE_BYTES_MAX } }
+const { SITES, BETTER_AUTH_SECRET: secret } = process.env
+if (!SITES || !secret) throw new Error('set SITES to the addresses of the page, separated by commas, and BETTER_AUTH_SECRET to a random text')
+const auth = authServer((database) => betterAuth({
+  database, secret, baseURL: SITES.split(',')[0], trustedOrigins: SITES.split(','), emailAndPassword: { enabled: true },
+  plugins: [jwt({ disableSettingJwtHeader: true, jwt: { issuer: 'tracker', audience: 'tracker', definePayload: () => ({}) } })],
+}))
+
+export const routes: Routes = { '/api/auth/': { bodyBytes: 8192 }, '/api/files/': { bodyBytes: FILE_BYTES_MAX } }
 export const effects: Effects<typeof app> = { erase: ({ file }: { file: string }) => store.remove(file) }
 
 async function upload(request: Request, { caller, asUser, asOperator }: SignedIn, room: Room, id: number) {
@@ -42,7 +52,9 @@ async function download({ asUser }: SignedIn, room: Room, id: number, file: stri
 }
 
 export const fetch: Fetch<typeof app> = async (request, context) => {
-  const [, slug, key, id, file] = PATH.exec(new URL(request.url).pathname) ?? []
+  const { pathname } = new URL(request.url)
+  if (pathname.startsWith('/api/auth/')) return auth.fetch(request, context)
+  const [, slug, key, id, file] = PATH.exec(pathname) ?? []
   if (!id || request.method !== (file ? 'GET' : 'POST')) return refuse(404, 'There is no such route.')
   if (context.caller === null) return refuse(401, 'Sign in first.')
   const room = projectRoom(slug, key)

@@ -2,9 +2,10 @@
 
 import * as account from './kinds/account.ts'
 import * as auth from './kinds/auth.ts'
+import { login } from './kinds/login.ts'
 import * as workspace from './kinds/workspace.ts'
 
-export const rooms = { account, auth, workspace }
+export const rooms = { account, auth, login, workspace }
 
 declare module 'conflux' {
   interface Register { rooms: typeof rooms }

@@ -8,7 +8,7 @@ import OpenAI from 'openai'
 import { Stripe } from 'stripe'
 import type * as app from './app.ts'
 import { IMAGE_BYTES_MAX, IMAGE_TYPES, PRO_PRICE, SERVER, TEXT_MAX, callerOf, workspaceRoom } from './rules.ts'
-import { authOf } from './server/auth.ts'
+import { auth } from './server/auth.ts'
 import { env } from './server/env.ts'
 import { sendMail } from './server/mail.ts'
 import { publicPage } from './server/public-page.ts'
@@ -66,11 +66,12 @@ api.onError((error) => {
   throw error
 })
 
-api.all('/api/auth/*', ({ req, env: { asOperator, address } }) => {
-  // better-auth limits the attempts of each address.
-  const headers = new Headers(req.raw.headers)
-  headers.set('x-forwarded-for', address)
-  return authOf(asOperator).handler(new Request(req.raw, { headers }))
+let isMoved = false
+
+api.all('/api/auth/*', async (c) => {
+  // A stranger could otherwise take an address whose user is still in the room of an earlier version. That version lacks the view.
+  isMoved ||= await c.env.asOperator.room('auth').as(SERVER).query('isMoved').catch(() => false)
+  return isMoved ? auth.fetch(c.req.raw, c.env) : c.json({ message: 'The accounts are not available. Try again in a minute.' }, 503)
 })
 
 api.post('/api/files/:slug', async (c) => {
@@ -91,7 +92,7 @@ api.post('/api/files/:slug', async (c) => {
 api.get('/api/files/:slug/:id', async (c) => {
   const { slug, id } = c.req.param()
   // An <img> sends the session's cookie, but no token.
-  const session = await authOf(c.env.asOperator).api.getSession({ headers: c.req.raw.headers })
+  const session = await auth.of(c.env.asOperator).api.getSession({ headers: c.req.raw.headers })
   const caller = c.env.caller ?? callerOf(session?.user.id ?? refuse(401, 'Sign in first.'))
   const { type, bytes } = await c.env.as(caller).room(workspaceRoom(slug)).query('file', [id])
   return c.body(await store.read(id) ?? refuse(404, 'The upload has not finished.'), 200, {

@@ -64,7 +64,7 @@ export const tables = {
   issues: {
     from: 'issues.$id', search: ['title', 'body'],
     columns: { id: 'integer', title: 'text', body: 'text', status: 'text', priority: 'text', assignee: 'text', position: 'real', created: 'integer' },
-    indexes: [['room', 'status', 'position', 'id'], ['room', 'assignee', 'status', 'position', 'id'], ['room', 'priority', 'status', 'position', 'id'], ['created']],
+    indexes: [['room', 'status', 'position', 'id'], ['room', 'priority', 'status', 'position', 'id'], ['room', 'assignee', 'status', 'position', 'id'], ['created']],
   },
   files: { from: 'issues.$id.files.$file', columns: { id: 'integer', bytes: 'integer' }, indexes: [['file']] },
 }

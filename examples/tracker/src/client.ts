@@ -1,8 +1,24 @@
+import { jwtClient } from 'better-auth/client/plugins'
+import { createAuthClient } from 'better-auth/react'
 import { connect } from 'conflux/users'
 import type * as app from '../app.ts'
 
+export const auth = createAuthClient({ plugins: [jwtClient()] })
+
+async function token() {
+  const { data, error } = await auth.token()
+  if (error && error.status !== 401) throw new Error(`the sign-in is not available: ${error.status}`)
+  // If the session has ended elsewhere, the page returns to the form for signing in.
+  if (error) auth.$store.notify('$sessionSignal')
+  return data?.token ?? null
+}
+
 // `npm run dev` sets VITE_NODES. Without it, the page uses the node that serves it.
-export const client = connect<typeof app>(import.meta.env.VITE_NODES?.split(',') ?? location.origin)
+export const client = connect<typeof app>(import.meta.env.VITE_NODES?.split(',') ?? location.origin, {
+  token,
+  // The nodes refuse a visitor who is not signed in, and the page then shows its form.
+  onError: (error) => (error as { code?: string }).code === 'unauthorized' || reportError(error),
+})
 
 declare module 'conflux/users/react' {
   interface Register { container: typeof app }

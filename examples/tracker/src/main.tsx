@@ -1,13 +1,14 @@
-import { UsersProvider, useView } from 'conflux/users/react'
+import { UsersProvider, useCaller, useView } from 'conflux/users/react'
 import { useEffect, useState, useSyncExternalStore } from 'react'
 import { createRoot } from 'react-dom/client'
 import { orgRoom } from '../rules.ts'
 import { Board } from './Board.tsx'
-import { client } from './client.ts'
+import { auth, client } from './client.ts'
 import { Home, Join } from './Home.tsx'
 import { Mine, Search } from './Lists.tsx'
 import { Pending, usePath } from './parts.tsx'
 import { Settings } from './Settings.tsx'
+import { SignIn } from './SignIn.tsx'
 import { Statistics } from './Statistics.tsx'
 import './style.css'
 
@@ -58,9 +59,15 @@ function Toast() {
 
 function Page() {
   const [slug, page, id] = usePath()
-  if (!slug) return <Home />
+  const [{ data: session, isPending }, caller] = [auth.useSession(), useCaller()]
+  // A missing session is pending again at each check, which must not clear the form.
+  const [isKnown, setKnown] = useState(false)
+  if (!isPending && !isKnown) setKnown(true)
+  if (!session) return isKnown && <SignIn />
+  if (caller === null) return <main className="centre"><p className="note loading">Loading…</p></main>
+  if (!slug) return <Home name={session.user.name} />
   if (slug === '~statistics') return <Statistics />
-  return page === 'join' ? <Join slug={slug} code={id} /> : <Organisation slug={slug} page={page || 'mine'} id={id} />
+  return page === 'join' ? <Join slug={slug} code={id} name={session.user.name} /> : <Organisation slug={slug} page={page || 'mine'} id={id} />
 }
 
 createRoot(document.querySelector('#root')!).render(<UsersProvider client={client}><Page /><Toast /></UsersProvider>)

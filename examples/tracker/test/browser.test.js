@@ -65,13 +65,20 @@ test('a team works while nodes fail', async (t) => {
   }))
 
   await t.test('an owner creates a project and invites a member', async () => {
+    await picture(anna, 'sign-in')
+    await submit(anna, { name: 'Anna', email: 'anna@example.com', password: 'correct horse' }, 'Create an account')
+    await click(anna, 'Sign out')
+    await click(anna, 'I have an account')
+    await submit(anna, { email: 'anna@example.com', password: 'correct horse' }, 'Sign in')
+    await shows(anna, 'New organisation')
     await picture(anna, 'home')
-    await submit(anna, { name: 'Anna', orgName: 'Acme', slug: 'acme' }, 'Create')
+    await submit(anna, { orgName: 'Acme', slug: 'acme' }, 'Create')
     await click(anna, 'Invite')
     const link = await (await anna.waitForSelector('input[readonly]')).evaluate((input) => input.value)
     await picture(anna, 'settings')
     await go(ben, new URL(link).hash)
-    await submit(ben, { name: 'Ben' }, 'Join')
+    await submit(ben, { name: 'Ben', email: 'ben@example.com', password: 'another horse' }, 'Create an account')
+    await click(ben, 'Join as Ben')
     await submit(anna, { name: 'Website', key: 'WEB' }, 'Add')
     await click(ben, 'Website')
     await fill(anna, `${column('todo')} input`, TITLE)
@@ -154,7 +161,7 @@ test('a team works while nodes fail', async (t) => {
 
   await t.test('an appointed owner sees the statistics', async () => {
     await go(anna, '/~statistics')
-    await shows(anna, 'guest:', 'code')
+    await shows(anna, 'user:', 'code')
     await cluster.conflux('perform', '--room', 'site', 'appoint', (await textOf(anna, 'code')).match(/".*"/)[0])
     await shows(anna, 'Issues87', '.figures')
     await shows(anna, 'acme/WEB')

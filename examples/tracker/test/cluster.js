@@ -64,11 +64,11 @@ export async function createCluster() {
     async function start() {
       running = run(process.execPath, [
         CONFLUX, 'node', 'app.ts', '--server', 'server.ts', '--id', id, '--peers', peers, '--data', path.join(directory, id), '--http', http,
-        '--users', users, '--www', 'dist', '--guests',
+        '--users', users, '--www', 'dist', '--issuer', `user=tracker aud=tracker jwks=${site}/api/auth/jwks`,
         // Chromium and three servers share the machine's cores with the nodes.
         '--election-timeout-min', '1s', '--election-timeout-max', '2s',
-      ], { FILES_DIRECTORY: path.join(directory, 'files') })
-      await running.until(`node ${id} to serve`, () => isUp(`${site}/readyz`))
+      ], { FILES_DIRECTORY: path.join(directory, 'files'), SITES: site, BETTER_AUTH_SECRET: 'only for tests: 5d0c7a91e3b84f26a1c3' })
+      await running.until(`node ${id} to serve`, async () => await isUp(`${site}/readyz`) && isUp(`${site}/api/auth/ok`))
     }
     const status = () => fetch(`http://${http}/status`).then((response) => response.json()).catch(() => null)
     return { id, site, http, start, status, kill: () => running?.kill(), log: () => running?.log }

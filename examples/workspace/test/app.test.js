@@ -1,5 +1,6 @@
 // Tests the kinds and server.ts on one real node, whose clock and effects the tests control.
 
+import { hashPassword } from 'better-auth/crypto'
 import { start } from 'conflux/testing'
 import assert from 'node:assert/strict'
 import { mkdtempSync, readdirSync, rmSync } from 'node:fs'
@@ -9,7 +10,7 @@ import { after, test } from 'node:test'
 import { Stripe } from 'stripe'
 import * as app from '../app.ts'
 import { startStandIns } from '../dev/stand-ins.ts'
-import { DAY, POSTS_A_MINUTE, SERVER, WORKSPACES_MAX, accountRoom, callerOf } from '../rules.ts'
+import { DAY, POSTS_A_MINUTE, WORKSPACES_MAX, accountRoom, callerOf } from '../rules.ts'
 import { until } from './cluster.js'
 
 const APP = new URL('../app.ts', import.meta.url)
@@ -22,7 +23,7 @@ after(() => {
   rmSync(files, { recursive: true })
 })
 Object.assign(process.env, ...standIns.settings, { SITE: 'http://localhost', BETTER_AUTH_SECRET: 'only for tests: 8f1c2b7e6d0a49358c41', FILES_DIRECTORY: files })
-const server = await import('../server.ts')
+const [server, { auth }] = [await import('../server.ts'), await import('../server/auth.ts')]
 
 /** Starts the workspace `acme`, which Anna owns and Ben is a member of. */
 async function acme(t, options) {
@@ -58,7 +59,7 @@ test('a stranger sees nothing and can do nothing', async (t) => {
   for (const method of Object.keys(app.rooms.workspace.methods)) await assert.rejects(eve.perform(method, args[method]), refused, method)
   await assert.rejects(eve.signal('typing', ['#general']), { code: 'rejected' })
   await assert.rejects(anna.signal('reply'), { code: 'rejected' })
-  await assert.rejects(eve.room('auth').query('rows', ['user', []]), { code: 'rejected' })
+  await assert.rejects(eve.room('login').perform('write', [[]]), /admits no users/)
   await assert.rejects(eve.room(accountRoom(callerOf('anna'))).query('workspaces'), { code: 'rejected' })
   assert.deepEqual([await anna.receives('typing'), await eve.receives('typing')], [true, false])
   assert.deepEqual([(await upload(eve)).status, (await upload(cluster)).status, (await upload(anna, 'image/svg+xml')).status], [403, 401, 415])
@@ -217,14 +218,46 @@ test('an image is removed if it is not sent, or with its account', async (t) => 
   assert.deepEqual(storedFiles(), [])
 })
 
-test('better-auth keeps unique names and sessions in a room, and deletes all of an account', async (t) => {
-  // better-auth reads the real clock.
-  const cluster = await start(APP, { server, time: Date.now() })
+/** Starts the application with the real time, which better-auth reads. */
+async function withAccounts(t, container = APP) {
+  const cluster = await start(container, { server, time: Date.now() })
   t.after(cluster.close)
   const post = (route, body, cookie = '') => cluster.fetch(`/api/auth/${route}`, {
     method: 'POST', body: JSON.stringify({ password: 'correct horse', ...body }), headers: { 'content-type': 'application/json', origin: 'http://localhost', cookie },
   })
-  const rows = (model) => cluster.room('auth').as(SERVER).query('rows', [model, []])
+  const { adapter } = await auth.of(cluster).$context
+  return { cluster, post, adapter, rows: (model) => adapter.findMany({ model }) }
+}
+
+test('the accounts of version 0.1.11 move to their new rooms, and keep their passwords and sessions', async (t) => {
+  const then = new Date(Date.now() - 30 * DAY).toISOString()
+  const [times, password] = [{ createdAt: then, updatedAt: then }, await hashPassword('correct horse')]
+  const rows = Object.fromEntries(['Jose', 'Ben', 'Cleo'].flatMap((name, id) => [
+    [`user ${id}`, { id: `${id}`, name, email: `${id}@example.com`, emailVerified: false, ...times }],
+    [`account ${id}`, { id: `${id}`, accountId: `${id}`, providerId: 'credential', userId: `${id}`, password, ...times }],
+    [`session ${id}`, { id: `${id}`, token: `token${id}`, userId: `${id}`, expiresAt: new Date(Date.now() + DAY).toISOString(), ...times }],
+  ]))
+  const { migrate, internal, reduce } = app.rooms.auth
+  const former = {
+    ...app.rooms.auth, internal: { ...internal, upgrade: () => ({ type: 'UPGRADED' }) },
+    reduce: (state, action) => (action.type === 'UPGRADED' ? migrate({ rows, index: {}, checks: {}, outbox: {} }) : reduce(state, action)),
+  }
+  const { cluster, post, adapter } = await withAccounts(t, { rooms: { ...app.rooms, auth: former } })
+  await cluster.room('auth').perform('upgrade')
+  await cluster.advance(5000)
+  assert.ok(!cluster.rooms().includes('auth'))
+  assert.equal((await adapter.findOne({ model: 'session', where: [{ field: 'token', value: 'token2' }] })).userId, '2')
+  assert.equal((await post('sign-up/email', { name: 'Eve', email: 'eve@example.com' })).status, 200)
+  assert.equal(await adapter.count({ model: 'user' }), 4)
+  // That version confirmed no address, so the right password gets 403.
+  const signIn = async (tried) => (await post('sign-in/email', { email: '0@example.com', password: tried })).status
+  assert.deepEqual([await signIn('correct horse'), await signIn('wrong horse')], [403, 401])
+  await assert.rejects(adapter.create({ model: 'user', data: { name: 'jose', nameKey: 'jose', email: 'new@example.com' } }), /has that nameKey/)
+  await assert.rejects(adapter.create({ model: 'user', data: { name: 'Dan', email: '1@example.com' } }), /has that email/)
+})
+
+test('better-auth keeps names unique, ends sessions, and deletes all of an account', async (t) => {
+  const { cluster, post, adapter, rows } = await withAccounts(t)
   const rivals = await Promise.all(['José', 'jose', 'bót'].map((name, n) => post('sign-up/email', { name, email: `${n}@example.com` })))
   assert.deepEqual(rivals.map(({ status }) => status).toSorted(), [200, 400, 400])
   const [{ email }] = await rows('user')
@@ -245,10 +278,11 @@ test('better-auth keeps unique names and sessions in a room, and deletes all of 
   for (const address of [email, 'new@example.com']) assert.equal((await post('sign-up/email', { name: 'bot', email: address })).status, 400)
   assert.equal((await post('sign-up/email', { name: 'Zoë', email: 'unconfirmed@example.com' })).status, 200)
   assert.equal((await post('sign-up/email', { name: 'big', email: 'big@example.com', image: 'x'.repeat(10_000) })).status, 400)
-  // A sign-up that crashed before it stored the password frees its name.
-  await cluster.room('auth').perform('insert', ['user', { id: 'half', name: 'half', email: 'half@example.com' }])
-  await cluster.advance(60_000)
-  assert.equal((await rows('user')).length, 2)
+  // A sign-up frees a name whose address was not confirmed within a day.
+  await adapter.updateMany({ model: 'user', where: [], update: { confirmBy: new Date(Date.now() - 1) } })
+  assert.equal((await post('sign-up/email', { name: 'zoe', email: 'zoe@example.com' })).status, 200)
+  assert.deepEqual([(await rows('user')).map((user) => user.email).toSorted(), (await rows('account')).length], [[email, 'zoe@example.com'], 2])
+  await adapter.delete({ model: 'user', where: [{ field: 'name', value: 'zoe' }] })
   await cluster.advance(9 * DAY)
   assert.deepEqual([await rows('session'), (await rows('user')).length], [[], 1])
 
@@ -262,5 +296,5 @@ test('better-auth keeps unique names and sessions in a room, and deletes all of 
   assert.equal((await post('delete-user', { password: undefined }, cookie)).status, 400)
   assert.equal((await post('delete-user', { password: 'another horse' }, cookie)).status, 200)
   await cluster.advance(9 * DAY)
-  assert.deepEqual(await cluster.room('auth').state(), app.rooms.auth.initialState)
+  assert.deepEqual(cluster.rooms(), [])
 })
