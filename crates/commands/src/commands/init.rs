@@ -41,8 +41,9 @@ macro_rules! files {
 }
 
 const SCRIPT: Files = files!("": "app.js" "conflux.d.ts" "lines.txt" "README.md");
-const WEB: Files = files!("web/": "src/app.ts" "src/app.test.ts" "src/Table.tsx" "src/main.tsx" "src/sign-in.ts"
-    "src/style.css" "index.html" "run.js" "forward.js" "conflux.toml" "package.json" "README.md");
+const WEB: Files = files!("web/": "src/app.ts" "src/poker.ts" "src/app.test.ts" "src/Table.tsx" "src/main.tsx"
+    "src/accounts.tsx" "src/accounts-server.ts" "src/sign-in.ts" "src/style.css"
+    "index.html" "run.js" "forward.js" "conflux.toml" "package.json" "README.md");
 const REACT: Files = files!("react/": "src/app.ts" "src/store.ts" "src/Todos.tsx" "src/main.tsx" "src/style.css"
     "index.html" "dev.js" "package.json" "README.md");
 /// The files that both projects with Vite have.

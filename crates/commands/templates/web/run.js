@@ -14,6 +14,10 @@ const { env } = process
 for (const file of [`.env.${mode}.local`, `.env.${mode}`, '.env.local', '.env'].filter((name) => existsSync(name))) {
   for (const [name, value] of Object.entries(parseEnv(readFileSync(file, 'utf8').trimStart()))) env[name] ??= value
 }
+const hasAccounts = Boolean(env.BETTER_AUTH_SECRET)
+env.VITE_ACCOUNTS = hasAccounts ? 'true' : ''
+// better-auth limits the guesses of passwords only in production.
+env.NODE_ENV ??= mode
 
 /** @returns {Promise<string[]>} the arguments for conflux */
 async function dev() {
@@ -21,13 +25,15 @@ async function dev() {
   const vite = await createServer({ clearScreen: false, server: { cors: false }, plugins: [forwardTo([port, port + 1, port + 2])] })
   await vite.listen()
   console.log(`the page: ${vite.resolvedUrls?.local[0]}`)
+  env.BETTER_AUTH_URL = new URL(String(vite.resolvedUrls?.local[0])).origin
   return ['dev', 'src/app.ts', '--watch', '--guests', '--users', `127.0.0.1:${port}`]
 }
 
 /** @returns {Promise<string[]>} the arguments for conflux */
 async function start() {
   await build()
-  const host = /^users\s*=\s*["'](.*):\d+["']/m.exec(readFileSync('conflux.toml', 'utf8'))?.[1] ?? '127.0.0.1'
+  const [, host = '127.0.0.1', port] = /^users\s*=\s*["'](.*):(\d+)["']/m.exec(readFileSync('conflux.toml', 'utf8')) ?? []
+  env.BETTER_AUTH_URL ??= `http://localhost:${env.PORT ?? port}`
   return ['node', '--config', 'conflux.toml', ...(env.PORT ? ['--users', `${host}:${env.PORT}`] : [])]
 }
 
@@ -35,10 +41,16 @@ if (Boolean(env.VITE_ISSUER) !== Boolean(env.VITE_CLIENT_ID)) {
   console.error('Sign-in needs both VITE_ISSUER and VITE_CLIENT_ID in .env.')
   process.exit(2)
 }
-const signIn = env.VITE_ISSUER ? ['--issuer', `login=${env.VITE_ISSUER} aud=${env.VITE_CLIENT_ID}`] : []
-const server = existsSync('src/server.ts') ? ['--server', 'src/server.ts'] : []
+if (hasAccounts && (env.VITE_ISSUER || String(env.BETTER_AUTH_SECRET).length < 32)) {
+  console.error('Accounts need a BETTER_AUTH_SECRET of at least 32 characters in .env, and cannot be combined with VITE_ISSUER.')
+  process.exit(2)
+}
+const serverFile = ['src/server.ts', ...(hasAccounts ? ['src/accounts-server.ts'] : [])].find((name) => existsSync(name))
+const server = serverFile ? ['--server', serverFile] : []
 const conflux = fileURLToPath(new URL('bin/conflux.js', import.meta.resolve('conflux/package.json')))
 const args = command === 'dev' ? await dev() : await start()
+const issuer = hasAccounts ? `accounts aud=accounts jwks=${new URL('/api/auth/jwks', env.BETTER_AUTH_URL)}` : env.VITE_ISSUER && `${env.VITE_ISSUER} aud=${env.VITE_CLIENT_ID}`
+const signIn = issuer ? ['--issuer', `login=${issuer}`] : []
 const nodes = spawn(process.execPath, [conflux, ...args, ...signIn, ...server, ...more], { stdio: 'inherit' })
 
 // A terminal sends Ctrl+C to the nodes, too.

@@ -10,7 +10,7 @@ const docs = fs.readdirSync(path.join(PACKAGE, '../../docs'), { recursive: true 
 
 const PAGES = ['README.md', 'packages/conflux/README.md', ...docs.map((name) => `docs/${name}`)]
 
-const TEMPLATES = ['app.js', 'react/src/app.ts', 'web/src/app.ts'].map((name) => `crates/commands/templates/${name}`)
+const TEMPLATES = ['app.js', 'react/src/app.ts', 'web/src/poker.ts'].map((name) => `crates/commands/templates/${name}`)
 
 /** Turns a program into the container of its first node. Everything else that the program uses does nothing. */
 const containerIn = (program) => `
@@ -26,7 +26,7 @@ for (const key of ${JSON.stringify(EXPORTS)}) if (key in options) module.exports
 `
 
 /** Turns a container with rooms into a single room without the leader's own calls, whose timing differs between clusters. */
-const singleRoom = (source) => (/^export const rooms\b/m.test(source) ? source.replace(/^export (?=\w+ (rooms|ended|present|effects|wake)\b)/gm, '') : source)
+const singleRoom = (source) => (/^export const (rooms|ended)\b/m.test(source) ? source.replace(/^export (?=\w+ (rooms|ended|present|effects|wake)\b)/gm, '') : source)
 
 function* containersOf(page) {
   for (const [nth, [, block]] of [...read(page).matchAll(/^```[jt]s\n(.*?)^```/gms)].entries()) {

@@ -1,7 +1,7 @@
 import { usePerform, useView } from 'conflux/users/react'
 import { useState } from 'react'
 
-export function Table({ room }: { room: string }) {
+export function Table({ room }: { room: `poker/${string}` }) {
   const { value: table, status, error } = useView('table', [], { room })
   const join = usePerform('join', { room })
   const reveal = usePerform('reveal', { room })

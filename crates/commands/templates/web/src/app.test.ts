@@ -9,7 +9,7 @@ let site: Test<typeof app>
 beforeEach(async () => { site = await start<typeof app>(new URL('app.ts', import.meta.url)) })
 afterEach(() => site.close())
 
-const as = (user: string) => site.room('planning').as(user)
+const as = (user: string) => site.room('poker/planning').as(user)
 
 test('a card is private until it is revealed', async () => {
   await as('anna').perform('join', ['Anna'])
@@ -36,7 +36,7 @@ test('at a full table, a newcomer replaces a player who is away', async () => {
 test('a room ends after 10 empty minutes', async () => {
   await as('anna').perform('join', ['Anna'])
   await site.advance(10 * MINUTE - 1)
-  expect(site.rooms()).toEqual(['planning'])
+  expect(site.rooms()).toEqual(['poker/planning'])
   await site.advance(1)
   expect(site.rooms()).toEqual([])
 })

@@ -14,7 +14,7 @@ const randomId = (bytes: number): string => (
   Array.from(crypto.getRandomValues(new Uint8Array(bytes)), (byte) => byte.toString(16).padStart(2, '0')).join('')
 )
 
-const auth = import.meta.env.VITE_ISSUER ? await import('./sign-in.ts') : null
+const auth = import.meta.env.VITE_ACCOUNTS ? await import('./accounts.tsx') : import.meta.env.VITE_ISSUER ? await import('./sign-in.ts') : null
 
 // The link is the invitation, so a room's name must be hard to guess.
 const room = /^\/rooms\/([\w-]{1,64})/.exec(location.pathname)?.[1] ?? randomId(10)
@@ -43,6 +43,6 @@ function Header() {
 createRoot(document.getElementById('root')!).render(
   <UsersProvider client={client}>
     <Header />
-    <Table room={room} />
+    <Table room={`poker/${room}`} />
   </UsersProvider>,
 )

@@ -96,7 +96,7 @@ test('a vote is predicted while the nodes are frozen', async () => {
 })
 
 test('the room survives an edit of the container, and the death of the leader', async () => {
-  edit('src/app.ts', { "'21', ": "'21', '34', " })
+  edit('src/poker.ts', { "'21', ": "'21', '34', " })
   await click(anna, 'Next round')
   await click(anna, '34')
   await shows(ben, '✓ Anna online', '<i>Ben you')
@@ -156,7 +156,7 @@ test('two lines in .env add sign-in, and the next deploy keeps the room', async 
   })
   server.on('request', provider.callback())
   fs.writeFileSync(path.join(project, '.env'), `VITE_ISSUER=${issuer}\r\nVITE_CLIENT_ID=my-app\r\n`)
-  edit('src/app.ts', { "'34', ": "'34', '55', " })
+  edit('src/poker.ts', { "'34', ": "'34', '55', " })
   await deploy()
   await click(anna, '55')
 
@@ -173,5 +173,24 @@ test('two lines in .env add sign-in, and the next deploy keeps the room', async 
     await cleo.waitForSelector('[name=name]')
   }
   assert.match(run(project, 'npx', '--no', 'conflux', 'state', '--at', `127.0.0.1:${port + 2}`), /"login:cleo"/)
+})
+
+test('the command of the README adds accounts with passwords', async () => {
+  fs.writeFileSync(path.join(project, '.env'), `BETTER_AUTH_URL=http://127.0.0.1:${port}\n`)
+  fs.rmSync(path.join(project, 'src/server.ts'))
+  run(project, 'sh', '-c', /^ {4}(node -p .*)$/m.exec(fs.readFileSync(path.join(project, 'README.md'), 'utf8'))[1])
+  await deploy()
+  await until('the server', async () => (await fetch(`http://127.0.0.1:${port}/api/auth/ok`)).ok)
+  for (const button of ['Create an account', 'Continue']) {
+    const dan = await open(anna.url(), await browser.createBrowserContext())
+    await click(dan, 'Sign in')
+    await (await dan.waitForSelector('[name=email]')).type('dan@example.com')
+    await dan.type('[name=password]', 'correct horse')
+    await Promise.all([dan.waitForNavigation(), click(dan, button)])
+    await hasText(dan, 'header button:last-child', 'Sign out')
+    await dan.waitForSelector('.table')
+    if (button !== 'Continue') await join(dan, 'Dan')
+    await dan.waitForFunction(() => document.body.textContent.includes('Danyou'), POLLING)
+  }
   assert.deepEqual(pageErrors, [])
 })
