@@ -2,7 +2,7 @@ import { useState } from 'react'
 import { auth, client } from './client.ts'
 import { Form } from './parts.tsx'
 
-export const signOut = () => auth.signOut().then(() => client.reconnect())
+export const signOut = () => auth.signOut().then(() => location.reload())
 
 export function SignIn() {
   const [isNew, setIsNew] = useState(true)
@@ -11,7 +11,7 @@ export function SignIn() {
   async function send({ name, email, password }: Record<string, string>) {
     const { error } = await (isNew ? auth.signUp.email({ name, email, password }) : auth.signIn.email({ email, password }))
     if (error) throw new Error(error.message || 'The server is not available. Try again.')
-    client.reconnect()
+    await client.reconnect()
   }
 
   return (

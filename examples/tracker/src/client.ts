@@ -16,8 +16,8 @@ async function token() {
 // `npm run dev` sets VITE_NODES. Without it, the page uses the node that serves it.
 export const client = connect<typeof app>(import.meta.env.VITE_NODES?.split(',') ?? location.origin, {
   token,
-  // The nodes refuse a visitor who is not signed in, and the page then shows its form.
-  onError: (error) => (error as { code?: string }).code === 'unauthorized' || reportError(error),
+  // The page itself shows that its user must sign in, or that no node answers.
+  onError: (error) => console.warn(error),
 })
 
 declare module 'conflux/users/react' {

@@ -67,7 +67,7 @@ test('a team works while nodes fail', async (t) => {
   await t.test('an owner creates a project and invites a member', async () => {
     await picture(anna, 'sign-in')
     await submit(anna, { name: 'Anna', email: 'anna@example.com', password: 'correct horse' }, 'Create an account')
-    await click(anna, 'Sign out')
+    await Promise.all([anna.waitForNavigation(), click(anna, 'Sign out')])
     await click(anna, 'I have an account')
     await submit(anna, { email: 'anna@example.com', password: 'correct horse' }, 'Sign in')
     await shows(anna, 'New organisation')
