@@ -267,9 +267,8 @@ async fn a_changed_value_in_the_file_causes_a_rebuild() {
     node.close().await;
 }
 
-/// The restored node finds the file of the abandoned history, which is ahead of the backup.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restore_shows_no_rows_from_after_its_backup() {
+/// The restored node finds the file of the abandoned history, and then passes that file's index.
+async fn a_restore_replaces_the_file() -> Checked {
     let (first, second, mut model) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap(), Model::new());
     let node = builder(Rooms::new(Board(1)), FileDisk::new(first.path())).open().await.unwrap();
     for name in ["a", "b", "c", "d"] {
@@ -280,13 +279,19 @@ async fn a_restore_shows_no_rows_from_after_its_backup() {
     for name in ["a", "e", "f", "g"] {
         change(&node, &mut abandoned, name, Method::Put(2, "w1".into())).await;
     }
-    compare(&node, &abandoned).await.unwrap();
+    until_asleep(&node, 5).await;
+    compare(&node, &abandoned).await?;
+    let index = node.state().index();
     node.close().await;
     conflux::restore(Rooms::new(Board(1)), "a", &FileDisk::new(second.path()), &backup).unwrap();
     std::fs::copy(first.path().join("tables"), second.path().join("tables")).unwrap();
     let node = builder(Rooms::new(Board(1)), FileDisk::new(second.path())).open().await.unwrap();
-    compare(&node, &model).await.unwrap();
+    while node.state().index() <= index {
+        change(&node, &mut model, "d", Method::Put(1, "w0".into())).await;
+    }
+    let checked = compare(&node, &model).await;
     node.close().await;
+    checked
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -478,6 +483,11 @@ fn a_restart_finds_the_rooms_that_have_ended_or_slept() {
 }
 
 #[test]
+fn a_restore_shows_no_rows_from_after_its_backup() {
+    on_threads(a_restore_replaces_the_file(), || ()).unwrap();
+}
+
+#[test]
 fn no_file_has_erased_words_after_a_purge() {
     on_threads(a_purge_erases_the_words(), || ()).unwrap();
 }
@@ -503,6 +513,7 @@ mod planted {
         for bug in [Bug::TableKeepsRows, Bug::TableForgetsEndedRooms, Bug::TableMissesSleepers] {
             assert!(on_threads(an_old_file_catches_up(), move || plant(Some(bug))).is_err(), "{bug:?}");
         }
+        assert!(on_threads(a_restore_replaces_the_file(), || plant(Some(Bug::TableSurvivesRestore))).is_err());
         assert!(on_threads(a_purge_erases_the_words(), || plant(Some(Bug::PurgeKeepsWords))).is_err());
     }
 

@@ -151,11 +151,13 @@ pub enum Bug {
     DamageStays,
     /// The leader charges a slow call to its room only, so its address can go on in other rooms.
     AddressNeverPays,
+    /// A node keeps the tables of another cluster or generation.
+    TableSurvivesRestore,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Bug; 69] = [
+    pub const ALL: [Bug; 70] = [
         Bug::NoChainCheck,
         Bug::SessionsLostInSnapshot,
         Bug::SessionsExpireByLocalClock,
@@ -225,6 +227,7 @@ impl Bug {
         Bug::LogIsNeverCompacted,
         Bug::DamageStays,
         Bug::AddressNeverPays,
+        Bug::TableSurvivesRestore,
     ];
 }
 

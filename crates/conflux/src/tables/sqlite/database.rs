@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use conflux_core::Index;
+use conflux_core::bugs::{self, Bug};
 use rusqlite::config::DbConfig;
 use rusqlite::limits::Limit;
 use rusqlite::{Connection, ErrorCode, OpenFlags};
@@ -108,6 +109,7 @@ impl Database {
         }
         let json = database.connection.query_row("select json from __meta", [], |row| row.get::<_, String>(0));
         let meta = json.ok().and_then(|json| conflux_core::plain_json::from_str::<Meta>(&json).ok());
+        let meta = meta.map(|meta| if bugs::is(Bug::TableSurvivesRestore) { Meta { lineage, ..meta } } else { meta });
         database.meta = meta.filter(|meta| (meta.layout, meta.lineage) == (LAYOUT, lineage)).ok_or_else(|| Fault {
             message: "it is incomplete, or belongs to another cluster, generation or release".into(),
             is_damage: true,
