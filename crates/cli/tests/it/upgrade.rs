@@ -29,7 +29,7 @@ fn a_cluster_upgrades_to_another_script() {
     }
     node.ask(&["upgrade", &after, "--dry-run"]).ended_with(1).prints(&[
         "nothing has changed yet. Calls would wait for about",
-        "no invariant is broken",
+        "the invariant holds, or the new code has none",
         "the new reducer was tried on: 2",
         "new methods: tell",
         "removed methods: clear",
@@ -282,6 +282,7 @@ fn the_dry_run_names_what_pages_and_effects_would_lose() {
         ("names:", "count: ({ state }) => state.people.length, names:", "the view count would fail"),
         ("Object.keys(state.users)", "state.users", "view names: an object instead of a list"),
         ("[caller].visits }", "[caller].visits + '' }", "view mine.visits: a string instead of a number"),
+        ("[caller].visits }", "[caller].calls }", r#"no longer get the field "visits" from the view mine"#),
         ("export const effects", "const effects", "`effects` would not list them: 1 of mail"),
         ("export const wake", "const wake", "timers would never fire"),
         ("export const internal", "export const version = 0; export const internal", "`version` 0 has no effect"),

@@ -138,8 +138,8 @@ pub struct UpgradeTrial {
     /// Why the members could not upgrade now, if so: for example, one of them is down.
     pub obstacle: Option<String>,
     /// Other problems: `version` and `migrate` are inconsistent, the state would lack new fields, a view would be
-    /// removed, fail or return another kind of value, open effects or timers would be lost, or the new code would
-    /// reject recent [audited](crate::NodeBuilder::audit) calls.
+    /// removed, fail, lose a field or return another kind of value, open effects or timers would be lost, or the new code
+    /// would reject recent [audited](crate::NodeBuilder::audit) calls.
     pub warnings: Vec<String>,
     /// Those of `warnings` that may be gone later, without any change to the code.
     passing: Vec<String>,

@@ -93,10 +93,8 @@ fn try_view<'a, C: Container>(
                         failure = failure.or((old.is_ok() || is_certain && is_new).then_some(warning));
                     }
                     (Ok(old), Ok(new)) => {
-                        if let Some(change) = changed_kind(name, &old, &new, 0) {
-                            return Some(format!(
-                                "pages that are open would get another kind of value from the view {change}"
-                            ));
+                        if let Some(change) = changed_shape(name, &old, &new, 0) {
+                            return Some(format!("pages that are open would {change}"));
                         }
                         (has_answered, compared) = (true, compared + 1);
                     }
@@ -154,20 +152,23 @@ fn kind(text: &str) -> Option<&'static str> {
     })
 }
 
-/// Describes the first place at which two results have values of different kinds.
-fn changed_kind(path: &str, old: &str, new: &str, level: usize) -> Option<String> {
+/// Describes what a page would notice at the first place where the new result lacks a field, or has another kind of value.
+fn changed_shape(path: &str, old: &str, new: &str, level: usize) -> Option<String> {
     let (was, is) = (kind(old)?, kind(new)?);
     if was != is {
-        return Some(format!("{path}: {is} instead of {was}"));
+        return Some(format!("get another kind of value from the view {path}: {is} instead of {was}"));
     }
     if old == new || level == LEVELS_MAX {
         return None;
     }
     if let (Some(old), Some(new)) = (entries(old), entries(new)) {
         let new: std::collections::BTreeMap<_, _> = new.into_iter().collect();
-        return old.iter().find_map(|(key, old)| changed_kind(&format!("{path}.{key}"), old, new.get(key)?, level + 1));
+        return old.iter().find_map(|(key, old)| match new.get(key) {
+            Some(new) => changed_shape(&format!("{path}.{key}"), old, new, level + 1),
+            None => kind(old).map(|_| format!("no longer get the field {key:?} from the view {path}")),
+        });
     }
     // The order of the items may have changed, so only lists of one kind can be compared.
     let first = |text| items(text).filter(|all| all.iter().all(|item| kind(item) == kind(all[0])))?.first().copied();
-    changed_kind(&format!("{path}[0]"), first(old)?, first(new)?, level + 1)
+    changed_shape(&format!("{path}[0]"), first(old)?, first(new)?, level + 1)
 }

@@ -228,7 +228,7 @@ fn shown(trial: &TrialReport, calls_tried: Option<u64>, warnings: &[String], wha
         lines.push("  the state stays as it is".into());
     }
     if trial.broken.is_none() {
-        lines.push("  no invariant is broken".into());
+        lines.push("  the invariant holds, or the new code has none".into());
     }
     lines.push(match trial.tried {
         0 => {
