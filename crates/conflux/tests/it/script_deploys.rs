@@ -137,7 +137,7 @@ async fn old_files_do_not_undo_a_command() {
     machines.nodes[0].upgrade(to(2)).await.expect("it loads");
     machines.stay_with(2).await;
     machines.restart(0..3, 1).await;
-    machines.all_report("the cluster ran before").await;
+    machines.all_report("not the earlier ones").await;
     machines.stay_with(2).await;
 }
 

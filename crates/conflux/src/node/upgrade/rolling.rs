@@ -36,12 +36,12 @@ const RETRY_PAUSE_MAX: Duration = Duration::from_secs(600);
 /// A deploy that is still under way after this time has been abandoned.
 const DEPLOY_TIME: Duration = Duration::from_secs(600);
 
-const EARLIER_FILES: &str = "this node was started with files that the cluster ran before, and runs the cluster's \
-    current files instead (`conflux upgrade --list`): put those on this machine, too. A restart never rolls back; \
-    `conflux upgrade APP.js` does";
+const EARLIER_FILES: &str = "this node runs the cluster's current files (`conflux upgrade --list`), and not the \
+    earlier ones that it was started with: if this machine lacks the current files, copy them here. A restart never \
+    rolls back; `conflux upgrade APP.js` does";
 
 const OVERTAKEN_FILES: &str = "the cluster was upgraded to files other than those this node was started with, and \
-    this node runs the new files (`conflux upgrade --list`): put them on this machine, too";
+    this node runs the new files (`conflux upgrade --list`): if this machine lacks them, copy them here";
 
 const SETTLED_FILES: &str = "this node was started with files that the cluster does not run, and no restart deploys \
     them: their deploy was refused or superseded, or the cluster was restored or recovered since. Upgrade to them \
