@@ -348,3 +348,12 @@ fn commands_take_a_snapshot_and_save_an_incident() {
     conflux(&["incident", "-o", &place.path("gone.incident"), "--at", &unused_address()], "").ended_with(5);
     assert_eq!(place.names(""), ["monday.incident"]);
 }
+
+#[test]
+fn an_unreachable_node_is_reported_with_the_address_of_the_configuration() {
+    let (place, [gone, configured]) = (TestDir::new("configured-address"), free());
+    place.write("conflux.toml", format!("http = {configured:?}"));
+    let output = program(&["state", "--at", &gone]).current_dir(place.path(".")).output().unwrap();
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(errors.contains(&format!("(conflux.toml has {configured})")), "{errors}");
+}

@@ -27,7 +27,7 @@ use tokio::net::TcpListener;
 use tokio::time::{interval, sleep, timeout};
 
 use self::config::{Founders, Medium};
-pub(crate) use self::config::{NodeArguments, Settings, of_text};
+pub(crate) use self::config::{NodeArguments, Settings, configured_http, of_text};
 use self::ports::Ports;
 use self::signals::{NodeSignal, Signals};
 use crate::args::disk::disk;

@@ -5,6 +5,7 @@ use conflux_core::room_access::NEEDS_ROOM;
 use conflux_http::client::{ClientError, Performed};
 use serde_json::{Value, json};
 
+use crate::commands::node::configured_http;
 use crate::commands::remote::target::VARIABLE;
 use crate::ui::exit::{Exit, Refusal};
 use crate::ui::output::{say, tell};
@@ -106,7 +107,11 @@ pub(super) fn error_message(error: &ClientError) -> String {
             "unknown: {address}: {why}; the change may or may not be applied. Check `status`, `member list` or `upgrade --list`"
         ),
         ClientError::Unreachable { .. } => {
-            format!("{error}; set --at or {VARIABLE} to a node's HTTP address (conflux node ... --http HOST:PORT)")
+            let source = match configured_http() {
+                Some(address) => format!("conflux.toml has {address}"),
+                None => "conflux node ... --http HOST:PORT".into(),
+            };
+            format!("{error}; set --at or {VARIABLE} to a node's HTTP address ({source})")
         }
         error => error.to_string(),
     }

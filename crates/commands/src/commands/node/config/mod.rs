@@ -90,6 +90,11 @@ impl Settings {
     }
 }
 
+/// Returns the operators' address in the `conflux.toml` of the working directory, if that file is valid and has one.
+pub(crate) fn configured_http() -> Option<String> {
+    File::read(Path::new(FILE)).ok()?.http
+}
+
 /// Fuzzing hook: returns the settings from a file's text alone, formatted as a string.
 pub(crate) fn of_text(text: &str) -> Result<String, String> {
     let file = File::parse(text)?;
