@@ -83,6 +83,9 @@ class Client {
   /** Returns whether the application was deployed again since this client first connected. */
   isOutdated = () => this.#session.release.isOutdated
 
+  /** Returns the time by the node's wall clock, in milliseconds since 1970. */
+  now = () => Date.now() + this.#session.clockOffset
+
   /**
    * Calls `listener` whenever the status, the caller or `isOutdated` has changed.
    *

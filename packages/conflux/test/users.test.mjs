@@ -718,6 +718,15 @@ test('views are offline while an update takes long, and its socket stays', async
   assert.deepEqual([small, large].map(stateOf), [['ready', 1, undefined], ['ready', 2, undefined]])
 })
 
+test('now() follows the clock of the node, and not that of the device', async (t) => {
+  const device = t.mock.method(Date, 'now', () => 1000)
+  const { client, accept } = scripted(t)
+  assert.equal(client.now(), 1000)
+  await accept({ now: 60_000 })
+  device.mock.mockImplementation(() => 1500)
+  assert.equal(client.now(), 60_500)
+})
+
 test('a page of the previous build is outdated at its first socket', async (t) => {
   globalThis.location = { host: 'a' }
   t.after(() => delete globalThis.location)

@@ -419,6 +419,11 @@ export interface Client<App extends Application = any> {
   status: () => ClientStatus
   /** Returns whether the application was deployed again since this client first connected. */
   isOutdated: () => boolean
+  /**
+   * Returns the time by the node's wall clock, in milliseconds since 1970. Compare it with a `time` that a method has stored. It lags by the
+   * network's delay. Until a node has signed the user in, and with nodes of 0.1.11 or earlier, it is the device's own time.
+   */
+  now: () => number
   /** Calls `listener` whenever the status, the caller or `isOutdated` has changed. Returns a function that unsubscribes. */
   subscribe: (listener: () => void) => () => void
   /** Resolves once the user is signed in. Rejects if the user is refused or the client is closed. */

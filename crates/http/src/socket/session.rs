@@ -2,7 +2,7 @@
 
 use std::future::poll_fn;
 use std::pin::pin;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use axum::extract::ws::{CloseFrame, Message, WebSocket, close_code};
 use conflux::pages::{Call, Page, VIEW_ARGUMENT_BYTES_MAX};
@@ -286,6 +286,7 @@ fn welcome<V: Visitor>(page: &Page, visitor: &V) -> String {
         "caller": page.caller().map(Caller::id),
         "time": time(visitor.node()),
         "expires": expires,
+        "now": UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64,
         "limits": {"views": views, "messageBytes": message_bytes, "argumentBytes": VIEW_ARGUMENT_BYTES_MAX},
         "features": ["views", "taken", "query", "signals"],
         "release": visitor.release().map(release_text),

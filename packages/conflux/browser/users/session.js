@@ -34,6 +34,8 @@ export class Session {
   /** The reason for the status `refused` or `closed`. @type {ConfluxError | null} */
   stopped = null
   release
+  /** By how many milliseconds the wall clock of the node was ahead of this device's at the last `welcome`. */
+  clockOffset = 0
   listeners = new Listeners()
   views
   signals
@@ -185,8 +187,9 @@ export class Session {
     this.#show()
   }
 
-  /** @param {{ caller: string, expires: number | null, features?: string[] }} welcome @param {boolean} isRenewal */
-  #onWelcome({ caller, expires, features = [] }, isRenewal) {
+  /** @param {{ caller: string, expires: number | null, now?: number, features?: string[] }} welcome @param {boolean} isRenewal */
+  #onWelcome({ caller, expires, now, features = [] }, isRenewal) {
+    if (now !== undefined) this.clockOffset = now - Date.now()
     const identity = this.#identity
     const isNewUser = identity.confirmed !== null && identity.confirmed.caller !== caller
     this.#endCalls(({ user }) => user.caller !== null && user.caller !== caller)

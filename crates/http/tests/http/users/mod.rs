@@ -171,7 +171,10 @@ async fn tokens_renew_claims_expire_and_never_change_the_user() {
     assert_eq!(anna.view(1, "role", json!([])).await["value"], "user");
     assert_eq!(bob.view(1, "role", json!([])).await["value"], "user");
     anna.send(json!({"type": "token", "token": "anna admin 3600000"})).await;
-    assert_eq!(anna.next().await["type"], "welcome");
+    let welcome = anna.next().await;
+    assert_eq!(welcome["type"], "welcome");
+    let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64;
+    assert!(welcome["now"].as_u64().unwrap().abs_diff(now) < 3_600_000, "{welcome}");
     assert!(anna.next().await["views"].to_string().contains("admin"));
     anna.send(json!({"type": "token", "token": "anna admin 2000"})).await;
     assert_eq!(anna.error().await, "expired");
