@@ -112,6 +112,20 @@ export interface EffectContext<App extends Application = any> {
 
 /** The function for each kind of effect. `EffectFunction` in the module `conflux` lists what a function may return or throw. */
 export type Effects<App extends Application = any> = Record<string, (args: any, context: EffectContext<App>) => unknown>
+
+/** The effects that a container lists, or the containers of a union. */
+type ListedEffect<Kind> = Kind extends { effects: (state: any) => infer Listed } ? Listed[keyof Listed] : never
+type EffectKind<Effect> = Effect extends { run: infer Run extends string } ? Exclude<Run, 'room'> : never
+type EffectArguments<Effect, Kind> = Effect extends { run: infer Run, args?: infer Args } ? Kind extends Run ? Args : never : never
+
+/**
+ * Like {@link Effects}, but it requires exactly the kinds that the container lists, and each function gets the type of its `args`. In the
+ * type that the container's `effects` returns, `run` must be a literal, such as `'mail'`. Use `Omit` for the kinds that webhooks run.
+ */
+export type CheckedEffects<App extends Application> = string extends EffectKind<ListedEffect<KindOf<App>>>
+  ? "the container's `effects` must return a literal type for `run`, not string"
+  : { [Kind in EffectKind<ListedEffect<KindOf<App>>>]: (args: EffectArguments<ListedEffect<KindOf<App>>, Kind>, context: EffectContext<App>) => unknown }
+
 /** Answers a request to the users' port. */
 export type Fetch<App extends Application = any> = (request: Request, context: Context<App>) => Response | Promise<Response>
 

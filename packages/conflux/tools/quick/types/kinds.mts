@@ -1,5 +1,5 @@
 import conflux from 'conflux'
-import type { Context } from 'conflux/server'
+import type { CheckedEffects, Context, Server } from 'conflux/server'
 import { start } from 'conflux/testing'
 import { connect } from 'conflux/users'
 import { exact } from './exact.mjs'
@@ -54,3 +54,14 @@ await node.room('notes').perform('book', [12])
 // @ts-expect-error: the kind is misspelt
 node.room('note/1')
 await conflux.recover({ id: 'a', disk: 'data', ...app })
+
+type Listing<Effect> = { initialState: {}, methods: {}, views: {}, effects: (state: {}) => Record<string, Effect & { method: 'done' }> }
+type Shop = { rooms: { cart: Listing<{ run: 'mail', args: { to: string } } | { run: 'room', args: {} }>, stock: Listing<{ run: 'order', args: number }> } }
+const effects: CheckedEffects<Shop> = { mail: ({ to }) => exact<string>()(to), order: (count) => exact<number>()(count) }
+export const server: Server<Shop> = { effects }
+// @ts-expect-error: the container lists no such kind
+export const misspelt: CheckedEffects<Shop> = { ...effects, mial() {} }
+// @ts-expect-error: a kind is missing
+export const incomplete: CheckedEffects<Shop> = { mail() {} }
+// @ts-expect-error: the container does not name its kinds
+export const unnamed: CheckedEffects<Listing<{ run: string }>> = { mail() {} }
