@@ -117,3 +117,28 @@ export const rooms = { lobby, quiz }
 fn a_leak_is_found_in_a_room_that_a_method_has_named() {
     sim("leaks-named", QUIZ, &[]).1.ended_with(1).prints(&["the view \"question\" depends on ", ":room quiz/"]);
 }
+
+#[test]
+fn the_simulated_cluster_calls_a_room_that_a_method_has_named() {
+    let script = QUIZ.replace("disguise(state) {", "invariant: ({ step }) => step < 2 || 'played', //");
+    sim("sim-named", &script, &[]).1.ended_with(1).prints(&["played"]);
+}
+
+/// A secret exists only after one user has taken five steps in a row, and most generated calls are of no use.
+const CHECKOUT: &str = "
+export const initialState = { steps: {}, secret: null }
+const step = (number) => ({ state, caller, reject }) => (state.steps[caller] ?? 0) === number ? { caller, number } : reject('not now')
+export const methods = { browse: () => ({}), a: step(0), b: step(1), c: step(2), d: step(3), e: step(4) }
+export function reduce(state, { caller, number }) {
+  if (caller) state.steps[caller] = number + 1
+  if (number === 4) state.secret = 1
+}
+export const sample = ({ random }) => [random() < 0.5 ? 'browse' : 'abcde'[Math.floor(random() * 5)]]
+export const views = { secret: ({ state }) => state.secret }
+export function disguise(state) { if (state.secret !== null) state.secret = 2 }
+";
+
+#[test]
+fn a_leak_is_found_after_several_methods_that_rarely_accept_a_call() {
+    sim("leaks-steps", CHECKOUT, &[]).1.ended_with(1).prints(&["the view \"secret\" depends on "]);
+}

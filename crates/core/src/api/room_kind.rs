@@ -97,6 +97,15 @@ pub fn sample_room(kinds: &[RoomKind], random: &mut Random) -> RoomName {
     }
 }
 
+/// Returns whether [`sample_room`] can draw this room.
+#[must_use]
+pub fn is_sample_room(kinds: &[RoomKind], room: &RoomName) -> bool {
+    match find(kinds, Some(room)) {
+        Some(kind) => **room == *kind.name || ["r1", "r2"].iter().any(|id| kind.room(id) == *room),
+        None => ["r1", "r2", "r3"].contains(&&**room),
+    }
+}
+
 /// Generates a call in a random room. If its kind generates none, other rooms are tried, so that it does not lower the rate of calls.
 ///
 /// # Errors

@@ -7,6 +7,7 @@ use std::time::Duration;
 use conflux::process::Process;
 use conflux::{
     ClusterTime, Container, Found, PastOutcome, PerformHandle, Performed, Prediction, Random, RequestId, Role,
+    room_kind,
 };
 use futures_util::FutureExt;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -28,6 +29,9 @@ const NAMED: u64 = 16;
 
 /// For one in this many calls with a caller-chosen request id, the caller also sends the time of its first attempt.
 const SENDS_FIRST_TRY: u64 = 4;
+
+/// The percentage of generated calls that go to a room whose name a method has made up, if their kind has such a room.
+const MADE_UP_PERCENT: u64 = 50;
 
 /// The task that issues each request at its scheduled time, or as soon after as a node is up.
 pub(crate) async fn call_all<C: Container>(world: Arc<World<C>>) {
@@ -90,6 +94,13 @@ pub(crate) fn method<C: Container>(
         world.note(wrong);
         None
     })?;
+    let state = world.known().history.whole().clone();
+    let mut made_up = world.subject.possible_rooms(&container.inner, &state.state, &value);
+    made_up.retain(|room| !room_kind::is_sample_room(conflux::addressing::kinds::<C>(&container.inner), room));
+    let value = match C::rooms(&container.inner).filter(|_| !made_up.is_empty() && chance(random, MADE_UP_PERCENT)) {
+        Some(rooms) => rooms.in_room(&pick(random, &made_up), value),
+        None => value,
+    };
     Some(Tagged { tag, seen: Trail::default(), value, padding })
 }
 

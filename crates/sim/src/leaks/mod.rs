@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use conflux::panics::caught;
-use conflux::{Caller, Container, Failure, Payload, Random, RoomName};
+use conflux::{Caller, Container, Decision, Failure, Payload, Random, RoomName};
 
 use crate::base::random::{chance, pick};
 use crate::base::violation::{Promise, Wrong};
@@ -20,9 +20,9 @@ use crate::leaks::probe::{Answer, Probe};
 use crate::leaks::report::{Leak, failed_disguise};
 use crate::run::without_panic_output;
 use crate::shrink::least;
+use crate::subject::Subject;
 use crate::subject::tagged::mix;
 use crate::subject::users::{Rules, SimulatedUsers};
-use crate::subject::{Subject, all_rooms};
 use crate::trace::leak_coverage::LeakCoverage;
 
 /// A history has one call for each second of the simulation's length, but at least this many.
@@ -40,8 +40,14 @@ const JOB_PERCENT: u64 = 40;
 /// The percentage of generated calls that go to one existing room of their kind, so that secrets arise that take several steps.
 const FOCUS_PERCENT: u64 = 75;
 
-/// The percentage of those calls before which another room is chosen.
+/// The percentage of calls before which other rooms are chosen for that.
 const REFOCUS_PERCENT: u64 = 5;
+
+/// The percentage of calls that are chosen among several generated ones, so that rarely accepted methods get their turn.
+const CHOICE_PERCENT: u64 = 50;
+
+/// The number of generated calls among which such a call is chosen.
+const CANDIDATES: usize = 8;
 
 /// The maximum number of timers between two calls, because a timer may be due forever.
 const TIMERS_MAX: usize = 3;
@@ -108,6 +114,18 @@ enum Stop<M> {
     Early(String),
 }
 
+/// A call, and its user unless an operator makes it.
+type UserCall<M> = (Option<Caller>, M);
+
+/// What steers the choice of a history's next call.
+#[derive(Default)]
+struct Steering {
+    /// For each kind, the room that gets most calls.
+    focus: BTreeMap<String, RoomName>,
+    /// For each method, the number of calls that it has accepted.
+    accepted: BTreeMap<String, usize>,
+}
+
 /// The views and calls used to look for leaks, each with its answer on the real state.
 type Answered<'a, M> = [(&'a Probe<M>, Answer)];
 
@@ -143,7 +161,7 @@ impl<C: Container> Check<'_, C> {
     ) -> Result<(), Stop<C::Method>> {
         let mut history = History::new(self.container);
         let mut called: Vec<C::Method> = Vec::new();
-        let (mut timers, mut focus) = (0, BTreeMap::new());
+        let (mut timers, mut steering) = (0, Steering::default());
         self.examine(&history, &called, random, coverage)?;
         while calls_left > 0 && !self.subject.is_stopped() {
             let (pause, seed) = (Duration::from_millis(random.below(PAUSE_MS_MAX)), random.next_u64());
@@ -158,14 +176,15 @@ impl<C: Container> Check<'_, C> {
                 Step::Job { room, job, seed }
             } else {
                 (calls_left, timers) = (calls_left - 1, 0);
-                let Some(method) = self.draw_call(random)? else { continue };
-                let method = self.focused(method, &history, &mut focus, random);
+                let Some((caller, method)) = self.choose_call(&history, &mut steering, seed, random)? else { continue };
                 called.push(method.clone());
-                Step::Call { caller: self.subject.users.draw(&self.rules, &method, random), method, pause, seed }
+                Step::Call { caller, method, pause, seed }
             };
             let outcome = history.perform(&step);
             if let Step::Call { method, .. } = &step {
-                *coverage.accepted.entry(self.label(method)).or_default() |= matches!(outcome, Ok(true));
+                let (label, is_accepted) = (self.label(method), matches!(outcome, Ok(true)));
+                *steering.accepted.entry(label.clone()).or_default() += usize::from(is_accepted);
+                *coverage.accepted.entry(label).or_default() |= is_accepted;
             }
             if let Err(failure) = outcome {
                 self.tolerate(&failure, || history.lines.last().cloned().unwrap_or_default())?;
@@ -181,6 +200,37 @@ impl<C: Container> Check<'_, C> {
         call.map_err(|wrong| Stop::Early(format!("no call could be generated: {}", wrong.what)))
     }
 
+    /// Generates one call or several. Of those that would make an action, it returns the one whose method has accepted the
+    /// fewest calls so far. If none would, it returns the first.
+    fn choose_call(
+        &self,
+        history: &History<'_, C>,
+        steering: &mut Steering,
+        seed: u64,
+        random: &mut Random,
+    ) -> Result<Option<UserCall<C::Method>>, Stop<C::Method>> {
+        if chance(random, REFOCUS_PERCENT) {
+            steering.focus.clear();
+        }
+        let count = if chance(random, CHOICE_PERCENT) { CANDIDATES } else { 1 };
+        let mut candidates = Vec::new();
+        for _ in 0..count {
+            let Some(method) = self.draw_call(random)? else { continue };
+            let method = self.focused(method, history, &mut steering.focus, random);
+            let caller = self.subject.users.draw(&self.rules, &method, random);
+            let rank = match history.decide(&mut history.state.clone(), caller.as_ref(), method.clone(), seed) {
+                Decision::Action(_) => steering.accepted.get(&self.label(&method)).copied().unwrap_or(0),
+                // Performing it ends the search.
+                Decision::Failed(failure) if self.tolerate(&failure, String::new).is_err() => {
+                    return Ok(Some((caller, method)));
+                }
+                _ => usize::MAX,
+            };
+            candidates.push((rank, (caller, method)));
+        }
+        Ok(candidates.into_iter().min_by_key(|(rank, _)| *rank).map(|(_, call)| call))
+    }
+
     /// Moves most generated calls to the room that `focus` has for their kind. That may be any existing room, including one
     /// whose name a method has made up.
     fn focused(
@@ -190,18 +240,11 @@ impl<C: Container> Check<'_, C> {
         focus: &mut BTreeMap<String, RoomName>,
         random: &mut Random,
     ) -> C::Method {
-        let Some((rooms, drawn)) = self.container.rooms().zip(room_of(self.container, &method)) else { return method };
-        if self.subject.draw.is_some() || !chance(random, FOCUS_PERCENT) {
-            return method;
-        }
-        let kind_of = |room: &RoomName| if rooms.kinds().is_empty() { "" } else { room.kind() }.to_owned();
-        let kind = kind_of(&drawn);
-        let existing = all_rooms(self.container, &history.state).into_iter().flatten();
-        let existing = Vec::from_iter(existing.filter(|room| kind_of(room) == kind));
-        if existing.is_empty() {
-            return method;
-        }
-        let kept = focus.remove(&kind).filter(|room| existing.contains(room) && !chance(random, REFOCUS_PERCENT));
+        let Some(rooms) = self.container.rooms().filter(|_| chance(random, FOCUS_PERCENT)) else { return method };
+        let existing = self.subject.possible_rooms(self.container, &history.state, &method);
+        let Some(first) = existing.first() else { return method };
+        let kind = if rooms.kinds().is_empty() { "" } else { first.kind() }.to_owned();
+        let kept = focus.remove(&kind).filter(|room| existing.contains(room));
         rooms.in_room(focus.entry(kind).or_insert(kept.unwrap_or_else(|| pick(random, &existing))), method)
     }
 

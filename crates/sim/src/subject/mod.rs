@@ -126,6 +126,15 @@ impl<C: Container> Subject<C> {
             _ => call,
         }))
     }
+
+    /// Returns the rooms of `state` to which a generated call can be moved, which are those of its kind. A call that the
+    /// user has supplied keeps its room, so there are none for it.
+    pub(crate) fn possible_rooms(&self, container: &C, state: &C::State, call: &C::Method) -> Vec<RoomName> {
+        let Some(rooms) = container.rooms().filter(|_| self.draw.is_none()) else { return Vec::new() };
+        let kind = rooms.room_of_method(call).map(RoomName::kind);
+        let existing = all_rooms(container, state).into_iter().flatten();
+        existing.filter(|room| rooms.kinds().is_empty() || Some(room.kind()) == kind).collect()
+    }
 }
 
 /// Returns the rooms of a state in the order of their names, or only `None` if the container has no rooms.
