@@ -53,3 +53,6 @@ export function sections() {
     )).filter(({ file }) => exists(file)),
   }))
 }
+
+/** The path under which a host serves the site. It starts and ends with a slash. */
+export const BASE = `/${process.env.SITE_BASE ?? ''}/`.replaceAll(/\/+/g, '/')

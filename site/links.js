@@ -2,6 +2,7 @@
 
 import fs from 'node:fs'
 import path from 'node:path'
+import { BASE } from './contents.js'
 
 /** Returns the file from which a page was built. @param {string} page */
 const source = (page) => page.replace(/^(.*)\.html$/, 'docs/$1.md').replace('docs/repository/', '')
@@ -14,9 +15,9 @@ export function checkLinks(site, problems) {
   for (const [, target] of fs.readFileSync(path.join(site, 'llms.txt'), 'utf8').matchAll(/\]\((.+?)\)/g)) links.push(['llms.txt', target])
   const inside = links.filter(([, target]) => !/^[a-z]+:/.test(target))
   for (const [page, target] of inside) {
-    const { pathname, hash } = new URL(target, `file:///${page}`)
-    const [file, anchor] = [pathname.replace(/\/$/, '/index.html'), hash].map((part) => decodeURIComponent(part.slice(1)))
-    if (!files.has(file)) problems.push(`${source(page)} links to ${target}, which the site lacks`)
+    const { pathname, hash } = new URL(target, `file://${BASE}${page}`)
+    const [file, anchor] = [pathname.replace(/\/$/, '/index.html').slice(BASE.length), hash.slice(1)].map(decodeURIComponent)
+    if (!pathname.startsWith(BASE) || !files.has(file)) problems.push(`${source(page)} links to ${target}, which the site lacks`)
     else if (anchor && !pages.get(file)?.includes(` id="${anchor}"`)) problems.push(`${source(page)} links to ${source(file)}#${anchor}, which is not a heading`)
   }
   return inside.length

@@ -4,6 +4,7 @@ import fs from 'node:fs'
 import http from 'node:http'
 import path from 'node:path'
 import { ROOT } from '../packages/conflux/scripts/markdown.js'
+import { BASE } from './contents.js'
 
 const SITE = path.join(ROOT, 'target/site')
 const [HOST, PORT] = ['127.0.0.1', Number(process.env.PORT ?? 4173)]
@@ -16,8 +17,9 @@ const TYPES = {
 
 /** Returns the file of the site that a URL names, or `undefined`. @param {string} url */
 function fileOf(url) {
+  if (!url.startsWith(BASE)) return undefined
   try {
-    const name = path.join(SITE, decodeURIComponent(url.split('?')[0]))
+    const name = path.join(SITE, decodeURIComponent(url.slice(BASE.length).split('?')[0]))
     return [name, `${name}.html`, path.join(name, 'index.html')]
       .find((file) => file.startsWith(SITE + path.sep) && fs.statSync(file, { throwIfNoEntry: false })?.isFile())
   } catch {
@@ -26,7 +28,7 @@ function fileOf(url) {
   }
 }
 
-if (!fileOf('/')) {
+if (!fileOf(BASE)) {
   console.error(`${SITE} has no site: run \`npm --prefix site run build\` first`)
   process.exit(1)
 }
@@ -42,4 +44,4 @@ http.createServer((request, response) => {
 }).on('error', (error) => {
   console.error(`${error.message}: set PORT to use another port`)
   process.exitCode = 1
-}).listen(PORT, HOST, () => console.log(`the site is at http://${HOST}:${PORT}/`))
+}).listen(PORT, HOST, () => console.log(`the site is at http://${HOST}:${PORT}${BASE}`))

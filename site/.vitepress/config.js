@@ -5,7 +5,7 @@ import { defineConfig } from 'vitepress'
 
 // VitePress bundles the static imports of this file as ES modules, which the package's CommonJS does not survive.
 /** @type {typeof import('../contents.js')} */
-const { API, MODULES, manifest, pageOf, sections } = await import(new URL('../contents.js', import.meta.url).href)
+const { API, BASE, MODULES, manifest, pageOf, sections } = await import(new URL('../contents.js', import.meta.url).href)
 
 const contents = sections()
 const listed = new Set(contents.flatMap(({ entries }) => entries.map(({ file }) => pageOf(file))))
@@ -32,6 +32,7 @@ export default defineConfig({
   title: 'conflux',
   description: manifest.description,
   lang: 'en',
+  base: BASE,
   srcDir: 'pages',
   outDir: '../target/site',
   cacheDir: 'node_modules/.cache/vitepress',
