@@ -107,7 +107,7 @@ pub(super) fn error_message(error: &ClientError) -> String {
             "unknown: {address}: {why}; the change may or may not be applied. Check `status`, `member list` or `upgrade --list`"
         ),
         ClientError::Unreachable { .. } => {
-            let source = match configured_http() {
+            let source = match configured_http().filter(|address| !error.to_string().contains(address)) {
                 Some(address) => format!("conflux.toml has {address}"),
                 None => "conflux node ... --http HOST:PORT".into(),
             };
