@@ -168,7 +168,23 @@ fn changed_shape(path: &str, old: &str, new: &str, level: usize) -> Option<Strin
             None => kind(old).map(|_| format!("no longer get the field {key:?} from the view {path}")),
         });
     }
-    // The order of the items may have changed, so only lists of one kind can be compared.
-    let first = |text| items(text).filter(|all| all.iter().all(|item| kind(item) == kind(all[0])))?.first().copied();
-    changed_shape(&format!("{path}[0]"), first(old)?, first(new)?, level + 1)
+    // The order of the items may have changed, so only lists of one kind can be compared, and any new item may match.
+    let alike = |text| items(text).filter(|all| all.iter().all(|item| kind(item) == kind(all[0])));
+    let (first, path) = (*alike(old)?.first()?, format!("{path}[0]"));
+    let changes = alike(new)?.into_iter().map(|item| changed_shape(&path, first, item, level + 1));
+    changes.collect::<Option<Vec<_>>>()?.into_iter().next()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::changed_shape;
+
+    #[test]
+    fn a_list_loses_a_field_only_if_no_item_has_it() {
+        let old = r#"[{"image":1,"text":"a"},{"text":"b"}]"#;
+        assert_eq!(changed_shape("feed", old, r#"[{"text":"b"},{"image":1,"text":"a"}]"#, 0), None);
+        assert_eq!(changed_shape("feed", old, "[]", 0), None);
+        let change = changed_shape("feed", old, r#"[{"text":"a"},{"text":"b"}]"#, 0);
+        assert_eq!(change.as_deref(), Some(r#"no longer get the field "image" from the view feed[0]"#));
+    }
 }
