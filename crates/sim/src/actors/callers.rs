@@ -66,6 +66,7 @@ fn act<C: Container>(world: &Arc<World<C>>, ask: &Timed<Ask>, node: usize) {
             let tag = 2 * ask.number as u64;
             let padding = world.known().huge.take().unwrap_or(padding);
             let Some(method) = method(world, tag, padding, &mut random) else { return };
+            let method = spread(world, method, &mut random);
             let chosen = chosen.then(|| format!("ask-{}", ask.number));
             let try_ = Call {
                 world: world.clone(),
@@ -94,14 +95,24 @@ pub(crate) fn method<C: Container>(
         world.note(wrong);
         None
     })?;
-    let state = world.known().history.whole().clone();
-    let mut made_up = world.subject.possible_rooms(&container.inner, &state.state, &value);
-    made_up.retain(|room| !room_kind::is_sample_room(conflux::addressing::kinds::<C>(&container.inner), room));
-    let value = match C::rooms(&container.inner).filter(|_| !made_up.is_empty() && chance(random, MADE_UP_PERCENT)) {
-        Some(rooms) => rooms.in_room(&pick(random, &made_up), value),
-        None => value,
-    };
     Some(Tagged { tag, seen: Trail::default(), value, padding })
+}
+
+/// Moves some generated calls to a room whose name a method has made up.
+pub(crate) fn spread<C: Container>(
+    world: &World<C>,
+    call: Tagged<C::Method>,
+    random: &mut Random,
+) -> Tagged<C::Method> {
+    let container = world.known().history.store().container().clone();
+    let Some(rooms) = C::rooms(&container.inner) else { return call };
+    let state = world.known().history.whole().clone();
+    let mut made_up = world.subject.possible_rooms(&container.inner, &state.state, &call.value);
+    made_up.retain(|room| !room_kind::is_sample_room(rooms.kinds(), room));
+    if made_up.is_empty() || !chance(random, MADE_UP_PERCENT) {
+        return call;
+    }
+    Tagged { value: rooms.in_room(&pick(random, &made_up), call.value), ..call }
 }
 
 /// One attempt of a call: the method to run, the target node, and how the caller waits and retries.
