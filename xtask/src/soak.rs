@@ -171,8 +171,13 @@ const APPLICATIONS: [&str; 3] = [
     "--apps ledger,cards --learners 3",
 ];
 
-const RELEASES: [&str; 5] =
-    ["--old --apps ledger,cards", "--old --apps chat --size 200", "--third --apps ledger,cards", "--older", "--oldest"];
+const RELEASES: [&str; 5] = [
+    "--old --apps ledger,cards",
+    "--old --apps rooms --rooms-awake 20 --size 200",
+    "--third --apps ledger,cards",
+    "--older",
+    "--oldest",
+];
 
 const NETWORKS: [&str; 5] = [
     "--apps ledger --weather far --faults kill,partition,wipe",
@@ -191,6 +196,14 @@ fn chaos(root: &Path, runs: &[&str]) -> Result<(), Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn chaos_accepts_all_lists_of_options() {
+        for options in [&APPLICATIONS[..], &RELEASES, &NETWORKS].concat() {
+            let words = Vec::from_iter(options.split(' '));
+            assert_eq!(crate::chaos::options::Options::parse(&words).err(), None, "{options}");
+        }
+    }
 
     #[test]
     fn only_selects_parts_that_the_help_lists() {

@@ -206,10 +206,10 @@ impl Options {
         let mut runs = Vec::new();
         for &application in named.as_deref().unwrap_or(&Application::ALL) {
             let mut run = Options { application, ..self.clone() };
-            let sleeps = matches!(application, Application::Bank | Application::Chat);
-            run.rooms_awake = run.rooms_awake.or(sleeps.then_some(ROOMS_AWAKE));
+            let reaches_rooms = matches!(application, Application::Bank | Application::Chat);
+            run.rooms_awake = run.rooms_awake.or(reaches_rooms.then_some(ROOMS_AWAKE));
             // No earlier release has `also`.
-            let is_known = application != Application::Bank || run.release.is_none();
+            let is_known = !reaches_rooms || run.release.is_none();
             run.faults = run.applicable(faults);
             let can_sleep = run.rooms_awake.is_none() || (application.has_rooms() && run.has_level_4());
             if !run.faults.is_empty()
@@ -333,6 +333,7 @@ mod tests {
         assert!(error(&["--apps", "chess"]).contains("ledger, effects"));
         assert!(error(&["--apps", "ledger", "--faults", "kill,restore"]).contains("--faults restore does not apply"));
         assert!(error(&["--apps", "cards", "--oldest"]).contains("--apps cards cannot run"));
+        assert!(error(&["--apps", "chat", "--old"]).contains("--apps chat cannot run"));
         assert!(error(&["--older", "--faults", "upgrade"]).contains("--faults upgrade does not apply"));
         assert!(error(&["--size", "100", "--third"]).contains("from 4 to 12"));
         assert_eq!(error(&["--keep=1"]), "unknown option \"--keep=1\"");
