@@ -222,7 +222,11 @@ impl<C: Container> Call<C> {
             chosen: self.chosen.is_some(),
             may_be_forgotten: is_before(store.sessions().chosen_forgotten())
                 || (restored && is_before(by_snapshots))
-                || is_erased(&known.history, self.method.tag),
+                || is_erased(
+                    &known.history,
+                    self.method.tag,
+                    self.chosen.as_deref().map(|id| RequestId::Chosen(id.into())).as_ref(),
+                ),
             may_be_doubted: is_before(by_snapshots),
             session_is_over,
             // A node tells its callers that it is stopping before its status shows it.
@@ -319,8 +323,15 @@ async fn answer_within<C: Container, T>(
 }
 
 /// Returns whether a purge may have erased the outcome of the call with this tag, or of the other call with its id.
-fn is_erased<C: Container>(history: &History<C>, tag: u64) -> bool {
-    history.store().purged_before() > 0 && [tag, tag ^ 1].iter().any(|tag| history.call_outcomes.contains_key(tag))
+fn is_erased<C: Container>(history: &History<C>, tag: u64, id: Option<&RequestId>) -> bool {
+    // No method runs for a call that the leader refuses, as in a full room, so only its request id identifies its outcome.
+    let sessions = history.store().sessions();
+    let is_stored = id.is_some_and(|id| match id {
+        RequestId::Call(session, number) => matches!(sessions.find(session, *number), Found::Decided(_)),
+        RequestId::Chosen(id) => sessions.find_chosen(id).is_some(),
+    });
+    let has_run = [tag, tag ^ 1].iter().any(|tag| history.call_outcomes.contains_key(tag));
+    history.store().purged_before() > 0 && (is_stored || has_run)
 }
 
 /// Asks a random node for the outcome of attempt `number` by its request id, and checks the answer.
@@ -354,7 +365,7 @@ async fn ask<C: Container>(world: Arc<World<C>>, number: usize, id: RequestId, m
                 }
                 RequestId::Chosen(_) => false,
             };
-            let is_erased = is_erased(&world.known().history, tag);
+            let is_erased = is_erased(&world.known().history, tag, Some(&id));
             if !is_chosen {
                 world.known().history.reported_forgotten(tag);
             }

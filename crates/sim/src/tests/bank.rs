@@ -210,6 +210,12 @@ fn bank(awake: usize) -> Simulation<Rooms<KindSet<Reject>>> {
     simulation.fatal_failures(|_| true).rooms_awake(awake).room_bytes_max(ROOM_BYTES_MAX)
 }
 
+#[test]
+fn a_purge_may_erase_the_outcome_of_a_refused_call() {
+    let kept = "faults=0-1;asks=13".parse().unwrap();
+    assert_eq!(bank(2).with_upgrades().run_one(1_798_712_533_033, &kept, Looked::default()).unwrap().wrong, None);
+}
+
 /// Each bug, the number of rooms that are awake, the fault that exposes it, the seed at which the search starts, and the
 /// promises that may be broken.
 const FOUND: [(Bug, usize, FaultKind, u64, &[Promise]); 5] = [
