@@ -20,7 +20,7 @@ use crate::pages::answer::{explained, refusal};
 /// The maximum total size of one page's view results. The node keeps their last values to compute patches.
 const PAGE_BYTES_MAX: usize = 4 * VIEW_BYTES_MAX;
 
-/// The time limit for computing all views of one page on one state. After that, its remaining views fail.
+/// The limit of a [`PageTime`]. After that, the page's remaining views fail.
 const PAGE_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// Takes the place of `PAGE_TIME_MAX` for a page with selects, for which the writer of the tables waits.
@@ -251,6 +251,23 @@ impl Caches {
     }
 }
 
+/// Measures the time of a page's views on one state, without the slowest view. A machine that stalls during one view thus fails
+/// no others.
+#[derive(Default)]
+struct PageTime {
+    total: Duration,
+    longest: Duration,
+}
+
+impl PageTime {
+    /// Records that another view has ended at the time `total`, and returns the time that counts.
+    fn after_view(&mut self, total: Duration) -> Duration {
+        self.longest = self.longest.max(total.saturating_sub(self.total));
+        self.total = total;
+        total.saturating_sub(self.longest)
+    }
+}
+
 /// Computes the views of many pages on one state, and reuses results that do not depend on the user.
 pub(super) struct Round<'a> {
     pub(super) state: Box<dyn JsonViews>,
@@ -342,10 +359,10 @@ impl<'a> Round<'a> {
         account: &dyn Account,
         begun: Stopwatch,
     ) -> bool {
-        let mut is_whole = true;
+        let (mut is_whole, mut time) = (true, PageTime::default());
         let mut bytes: usize = views.values().filter(|view| !view.is_stale).map(|view| view.bytes()).sum();
         for (nth, (id, view)) in views.iter_mut().filter(|(_, view)| view.is_stale).enumerate() {
-            let is_over = bytes > PAGE_BYTES_MAX || (nth > 0 && begun.used() > self.page_time_max);
+            let is_over = bytes > PAGE_BYTES_MAX || (nth > 0 && time.after_view(begun.used()) > self.page_time_max);
             let result = if is_over { Ok(None) } else { self.next_result(view, principal, account) };
             let (result, reads) = match result {
                 Ok(result) => {
@@ -571,4 +588,16 @@ pub(super) fn message(views: &str, answers: &[String], last: Option<u64>, index:
     let mut text = String::with_capacity(parts.clone().map(str::len).sum());
     text.extend(parts);
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_stall_does_not_count_as_the_time_of_a_page() {
+        let mut time = PageTime::default();
+        let counted = [1, 5001, 5002, 5500, 9000].map(|ms| time.after_view(Duration::from_millis(ms)).as_millis());
+        assert_eq!(counted, [0, 1, 2, 500, 4000]);
+    }
 }
