@@ -365,6 +365,7 @@ impl Journal for FileJournal {
         if !bugs::is(Bug::PurgeKeepsLogFile) {
             self.writer.touch(Segments::rewrite)??;
         }
+        self.writer.discard_leftovers()?;
         let directory = &self.writer.directory;
         let is_own = |name: &str| {
             [LOCK, place::NAME, cold::NAME, "diverged", "lost+found"].contains(&name)

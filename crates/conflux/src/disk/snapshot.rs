@@ -82,8 +82,7 @@ struct Temporary {
 impl Drop for Temporary {
     fn drop(&mut self) {
         if !self.kept.load(Ordering::Relaxed) {
-            // If this fails, the next open removes the file.
-            let _ = self.writer.directory.files.remove(&self.path);
+            let _ = self.writer.discard(&self.path);
         }
     }
 }
@@ -200,9 +199,11 @@ impl Finished for Written {
         writer.directory.sync().inspect_err(|failure| writer.fail(failure))?;
         let older = present().replace(KeptSnapshot { head: self.head.clone(), bytes: self.bytes.clone() });
         if let Some(older) = older.filter(|older| older.head.last != last)
-            && let Err(error) = writer.directory.remove(&name_of(older.head.last))
+            && let Err(error) = writer.discard(&writer.directory.file(&name_of(older.head.last)))
         {
-            tracing::warn!("cannot delete an older snapshot, so it stays on the disk until the node restarts: {error}");
+            tracing::warn!(
+                "cannot delete an older snapshot, so it stays on the disk until a purge or a restart: {error}"
+            );
         }
         Ok(true)
     }

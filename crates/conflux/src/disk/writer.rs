@@ -5,6 +5,7 @@
 
 use std::collections::VecDeque;
 use std::panic::AssertUnwindSafe;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, mpsc};
 use std::time::Duration;
@@ -48,6 +49,8 @@ pub(super) struct Writer {
     pub(super) snapshot: Mutex<Option<KeptSnapshot>>,
     /// Held while a snapshot replaces the last. Tasks read `snapshot`, so its lock must not wait for the disk.
     pub(super) keeping: Mutex<()>,
+    /// The files of snapshots and drafts that could not be removed. A purge tries again, and so does the next opening.
+    leftovers: Mutex<Vec<PathBuf>>,
     pub(super) drafts: AtomicU64,
 }
 
@@ -111,7 +114,26 @@ impl Writer {
             unsynced: Mutex::default(),
             snapshot: Mutex::new(snapshot),
             keeping: Mutex::default(),
+            leftovers: Mutex::default(),
         })
+    }
+
+    /// Removes the file of a snapshot or a draft, and remembers it if that fails.
+    pub(super) fn discard(&self, file: &Path) -> Result<(), DiskError> {
+        let removed = self.directory.files.remove(file);
+        let Some(error) = removed.err().filter(|error| error.kind() != std::io::ErrorKind::NotFound) else {
+            return Ok(());
+        };
+        self.leftovers.lock().unwrap_or_else(PoisonError::into_inner).push(file.to_owned());
+        Err(DiskError::io("remove", file)(error))
+    }
+
+    /// Removes the files that [`discard`](Self::discard) has left.
+    pub(super) fn discard_leftovers(&self) -> Result<(), DiskError> {
+        let _keeping = self.keeping.lock().unwrap_or_else(PoisonError::into_inner);
+        let files = std::mem::take(&mut *self.leftovers.lock().unwrap_or_else(PoisonError::into_inner));
+        // All must be tried, because the list keeps only those that fail again.
+        Vec::from_iter(files.iter().map(|file| self.discard(file))).into_iter().collect()
     }
 
     pub(super) fn queue(&self) -> MutexGuard<'_, Queue> {

@@ -86,6 +86,13 @@ fn a_former_leader_completes_its_purge() {
     );
 }
 
+/// In this run a node fails to delete its previous snapshot during a purge.
+#[test]
+fn a_purge_removes_a_snapshot_that_an_error_has_left() {
+    let kept = "faults=0-1,5,7;asks=2-3,13,17,22-23".parse().unwrap();
+    assert_eq!(games(false).run_one(1_798_715_665_173, &kept, Looked::default()).unwrap().wrong, None);
+}
+
 #[test]
 fn seeds_cover_every_event() {
     let passed = games(false).seeds(0..100).try_run().unwrap_or_else(|failed| panic!("{failed}"));
