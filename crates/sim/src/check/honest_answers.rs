@@ -15,18 +15,14 @@ pub(crate) const REFUSED: u64 = u64::MAX;
 /// Checks the answer `claim` to the call with id `tag` against the committed outcomes.
 pub(crate) fn answered(tag: u64, claim: &Claim, outcomes: &CallOutcomes) -> Checked {
     let known = outcomes.get(&tag);
+    let mut possible = known.into_iter().chain(outcomes.get(&REFUSED)).flatten();
     let (promise, holds) = match claim {
         Claim::Decided { fate: kind, index, tag: named } => {
             let promise = if *kind == OutcomeKind::Action { Promise::Durable } else { Promise::HonestRejections };
             let its_own = named.is_none_or(|named| named == tag);
-            (
-                promise,
-                its_own && known.into_iter().chain(outcomes.get(&REFUSED)).any(|it| it.contains(&(*kind, *index))),
-            )
+            (promise, its_own && possible.any(|outcome| *outcome == (*kind, *index)))
         }
-        Claim::NotVisible { index, .. } => {
-            (Promise::ExactlyOnce, known.is_some_and(|known| known.iter().any(|(_, place)| place == index)))
-        }
+        Claim::NotVisible { index, .. } => (Promise::ExactlyOnce, possible.any(|(_, place)| place == index)),
         _ => return Ok(()),
     };
     if holds {
