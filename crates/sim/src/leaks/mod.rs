@@ -117,7 +117,7 @@ enum Stop<M> {
 /// A call, and its user unless an operator makes it.
 type UserCall<M> = (Option<Caller>, M);
 
-/// What steers the choice of a history's next call.
+/// The records of a history that guide the choice of its next call.
 #[derive(Default)]
 struct Steering {
     /// For each kind, the room that gets most calls.
