@@ -1,9 +1,10 @@
 // Runs the lines and the container of docs/guide/sign-in.md. Each provider is a mock on loopback.
 import assert from 'node:assert/strict'
-import { generateKeyPairSync, sign } from 'node:crypto'
+import { generateKeyPair, sign } from 'node:crypto'
 import http from 'node:http'
 import https from 'node:https'
 import { test } from 'node:test'
+import { promisify } from 'node:util'
 import { cluster } from './cluster.js'
 import { Programs, blockOf, manualPage } from './programs.mjs'
 import { LOGIN, claimsOf, tokenOf } from './token.js'
@@ -11,7 +12,8 @@ import { LOGIN, claimsOf, tokenOf } from './token.js'
 const PAGE = manualPage('guide/sign-in.md')
 const CARTS = blockOf(PAGE.slice(PAGE.indexOf('## Guests')), 'js')
 const LINES = new Map([...PAGE.matchAll(/^\| (.+) \| (.+) \| `'(.+)'` \|$/gm)].map(([, provider, token, line]) => [`${provider}: ${token}`, line]))
-const KEYS = { RS256: generateKeyPairSync('rsa', { modulusLength: 2048 }), ES256: generateKeyPairSync('ec', { namedCurve: 'P-256' }), EdDSA: generateKeyPairSync('ed25519') }
+const newKeys = promisify(generateKeyPair)
+const KEYS = { RS256: await newKeys('rsa', { modulusLength: 2048 }), ES256: await newKeys('ec', { namedCurve: 'P-256' }), EdDSA: await newKeys('ed25519') }
 const jwkOf = (alg) => ({ ...KEYS[alg].publicKey.export({ format: 'jwk' }), kid: alg })
 
 function signed(alg, claims, kid = alg) {

@@ -1,9 +1,10 @@
 // Signs in with tokens from the real better-auth and oidc-provider, by their lines in docs/guide/sign-in.md.
 import assert from 'node:assert/strict'
-import { createHash, generateKeyPairSync, randomBytes } from 'node:crypto'
+import { createHash, generateKeyPair, randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { createServer } from 'node:http'
 import { test } from 'node:test'
+import { promisify } from 'node:util'
 import { betterAuth } from 'better-auth'
 import { memoryAdapter } from 'better-auth/adapters/memory'
 import { toNodeHandler } from 'better-auth/node'
@@ -48,9 +49,10 @@ test('a user of better-auth signs in', async (t) => {
 })
 
 test('a user of oidc-provider signs in', async (t) => {
+  const { privateKey } = await promisify(generateKeyPair)('rsa', { modulusLength: 2048 })
   const [origin, ask] = await serve(t, (issuer) => new Provider(issuer, {
     clients: [{ client_id: 'shop', redirect_uris: [`${issuer}/callback`], token_endpoint_auth_method: 'none' }],
-    jwks: { keys: [generateKeyPairSync('rsa', { modulusLength: 2048 }).privateKey.export({ format: 'jwk' })] },
+    jwks: { keys: [privateKey.export({ format: 'jwk' })] },
     cookies: { keys: [secret()] },
   }).callback())
   const follow = async (path, form) => (await ask(path, form && new URLSearchParams(form))).headers.get('location')

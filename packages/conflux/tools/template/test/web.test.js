@@ -1,11 +1,12 @@
 // Follows the README of `conflux init`. Each test continues from the state that the previous one left.
 import assert from 'node:assert/strict'
-import { generateKeyPairSync, randomUUID } from 'node:crypto'
+import { generateKeyPair, randomUUID } from 'node:crypto'
 import { once } from 'node:events'
 import fs from 'node:fs'
 import { createServer } from 'node:http'
 import path from 'node:path'
 import { after, before, test } from 'node:test'
+import { promisify } from 'node:util'
 import Provider from 'oidc-provider'
 import { hasText, launch, openWindow, POLLING } from './browser.js'
 import { create, dev, edit, followInstructions, freePorts, killDev, noProcessIsLeft, printed, project, run, startDev, startScript, until } from './project.js'
@@ -141,10 +142,11 @@ test('two lines in .env add sign-in, and the next deploy keeps the room', async 
   await once(server, 'listening')
   t.after(() => server.close().closeAllConnections())
   const issuer = `http://127.0.0.1:${server.address().port}`
+  const { privateKey } = await promisify(generateKeyPair)('rsa', { modulusLength: 2048 })
   const provider = new Provider(issuer, {
     clients: [{ client_id: 'my-app', redirect_uris: [`http://127.0.0.1:${port}/signed-in`], token_endpoint_auth_method: 'none' }],
     clientBasedCORS: () => true,
-    jwks: { keys: [generateKeyPairSync('rsa', { modulusLength: 2048 }).privateKey.export({ format: 'jwk' })] },
+    jwks: { keys: [privateKey.export({ format: 'jwk' })] },
     cookies: { keys: [randomUUID()] },
     features: { devInteractions: { enabled: false } },
   })
