@@ -24,6 +24,9 @@ const UPGRADES: &str = "conflux::upgrades";
 /// The log target of transfers and repairs of sleeping rooms. Only a server's log shows them.
 const SLEEP: &str = "conflux::sleep";
 
+/// The log target of the leader's limits. Only a server's log shows the calls that they delay.
+const LIMITS: &str = "conflux::limits";
+
 /// The log target of stuck effects. It is not logged: `node` prints them with its status, and `dev` once for each kind.
 const EFFECTS: &str = "conflux::effects";
 
@@ -110,7 +113,7 @@ impl Subscriber for Stderr {
             _ if metadata.is_span() => false,
             CONSOLE => true,
             CHECK | EFFECTS => false,
-            UPGRADES | SLEEP => true,
+            UPGRADES | SLEEP | LIMITS => true,
             target => target.starts_with("conflux") && *metadata.level() <= Level::WARN,
         }
     }
@@ -120,7 +123,7 @@ impl Subscriber for Stderr {
         if COMMAND_PRINTS_STATUS.load(Ordering::Relaxed) && NOTICES.contains(&event.metadata().target()) {
             return;
         }
-        if matches!(event.metadata().target(), UPGRADES | SLEEP) && !is_log() {
+        if matches!(event.metadata().target(), UPGRADES | SLEEP | LIMITS) && !is_log() {
             return;
         }
         let mut line = LogLine::default();
