@@ -11,6 +11,7 @@ import { startRooms } from './rooms.js'
  * @property {'methods' | 'views' | 'effects' | 'payers'} section
  * @property {string[]} [flags] more flags for the nodes
  * @property {import('./rooms.js').Quiet} [quiet]
+ * @property {number} [turns] the length of a round with the load, for one that the leader lets run only rarely
  * @property {(scale: number) => string} title
  * @property {string} unit the busy room's work, which `count` counts
  * @property {(rooms: Rooms, scale: number, count: () => void) => Promise<Start>} prepare
@@ -164,7 +165,7 @@ export async function measureLoad({ conflux, rounds, scale }, load) {
       const stop = await start()
       await sleep(turnMs(scale) / 5)
       const [before, begun] = [work, performance.now()]
-      const rate = sleep(turnMs(scale)).then(() => (work - before) / (performance.now() - begun) * 1000)
+      const rate = sleep(turnMs(scale) * (load.turns ?? 1)).then(() => (work - before) / (performance.now() - begun) * 1000)
       // The load continues until the last call is answered and the last effect has started.
       results.push({ quiet, busy: await measure(rate), rate: await rate })
       await stop()

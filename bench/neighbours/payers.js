@@ -103,6 +103,7 @@ const loads = [
   {
     title: () => `one guest's calls take ${SLOW_MS} ms to reject`,
     unit: 'rejections',
+    turns: 13,
     async prepare(rooms, _, count) {
       const [steps, page] = [await calibrate(rooms) * SLOW_MS / METHOD_MS, await rooms.open('busy')]
       return repeating([() => page.perform('refuse', [steps]).catch(countRejection(count))])

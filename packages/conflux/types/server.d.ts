@@ -67,7 +67,7 @@ export interface AsUser<App = any, In extends string = string> {
 export interface AsOperator<App = any, In extends string = string> {
   /** Returns a handle with the same rights for one room. */
   room: <Name extends string>(name: RoomName<App, Name>) => AsOperator<App, Name>
-  /** Acts as any user. */
+  /** Acts as any user. That user pays for the work. */
   as: (caller: string, claims?: Record<string, unknown>) => AsUser<App, In>
   /** Performs a public or internal method. */
   perform: Perform<Operated<KindOf<App, In>>>

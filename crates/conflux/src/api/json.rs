@@ -426,7 +426,7 @@ pub trait JsonNode: Send + Sync {
     }
 
     /// Returns this node with `perform` and `perform_again` not ordered with the node's other calls, so that they can wait
-    /// for their room's turn. `address` is a hash of the network address that pays for them. Returns `None` if that would change
+    /// for their turn. `address` is a hash of the network address that pays for them. Returns `None` if that would change
     /// nothing.
     #[doc(hidden)]
     fn unordered(&self, _address: Option<u64>) -> Option<Arc<dyn JsonNode>> {

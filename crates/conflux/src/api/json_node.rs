@@ -28,6 +28,7 @@ use crate::archive::incident::{Incident, RecordError};
 use crate::base::json::{json, write_json};
 use crate::calls::call_queue::Sender;
 use crate::calls::cluster_time::ClusterTime;
+use crate::calls::held::Group;
 use crate::calls::outcome::{CallAnswer, Done, Forgotten, PerformError, Performed, Prediction};
 use crate::node::export::{CompactError, Compacted, TakeError};
 use crate::node::health::metrics::Metrics;
@@ -187,9 +188,15 @@ fn prepare_call<C: Container>(
     options: JsonPerform,
 ) -> Result<Perform<C>, CallError> {
     let mut perform = Node::perform(node, method_in(&*node.container(), node.room.as_ref(), method, arguments)?);
-    if let Some(room) = node.room.clone().filter(|_| node.source != CallSource::Node) {
+    let group = match (node.source, &node.room) {
+        (CallSource::Address(address), None) => Some(Group::Address(address)),
+        (CallSource::Node, _) => None,
+        (_, None) => node.caller.as_ref().map(|caller| Group::User(caller.id().into())),
+        (_, Some(room)) => Some(Group::Room(room.clone())),
+    };
+    if let Some(group) = group {
         let user = UserCall { requester: node.caller.clone().into(), source: node.source, ..UserCall::default() };
-        perform = perform.sender(Sender { user, turn: Some((room, None)) });
+        perform = perform.sender(Sender { user, turn: Some((group, None)) });
     } else if let Some(caller) = &node.caller {
         perform = perform.caller(caller.clone());
     }
@@ -252,8 +259,11 @@ impl<C: Container> JsonNode for Node<C> {
     }
 
     fn unordered(&self, address: Option<u64>) -> Option<Arc<dyn JsonNode>> {
+        let has_group = self.room.is_some() || address.is_some() || self.caller.is_some();
         // A leader of a lower level may not understand the call's sender.
-        self.room.as_ref().filter(|_| self.core().node.published.news_now().level >= Some(USERS_LEVEL))?;
+        if !has_group || self.core().node.published.news_now().level < Some(USERS_LEVEL) {
+            return None;
+        }
         let mut node = self.clone();
         node.source = address.map_or(CallSource::Request, CallSource::Address);
         Some(Arc::new(node))

@@ -21,6 +21,7 @@ use crate::api::node::Node;
 use crate::base::activity::Activity;
 use crate::base::process;
 use crate::calls::call_queue::Sender;
+use crate::calls::held::Group;
 use crate::node::files::FileSource;
 use crate::node::handle::Handle;
 use crate::replica::rooms::{invalid_method, method_in};
@@ -62,7 +63,7 @@ impl<C: Container> JsonUsers for Node<C> {
             Principal::User(caller) => Requester::User(caller.clone()),
         };
         let user = UserCall { requester, oldest_open, source, ..UserCall::default() };
-        let turn = room.cloned().zip(order).map(|(room, order)| (room, Some(order.call)));
+        let turn = room.cloned().zip(order).map(|(room, order)| (Group::Room(room), Some(order.call)));
         let mut perform = Node::perform(self, method).sender(Sender { user, turn });
         if let Some(PageOrder { call, first_try, .. }) = order {
             perform = perform.request_id(call.to_string()).first_tried(first_try);

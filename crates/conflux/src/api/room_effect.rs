@@ -11,6 +11,7 @@ use serde_json::Value;
 use crate::api::json::JsonUsers;
 use crate::api::node::Node;
 use crate::calls::call_queue::Sender;
+use crate::calls::held::Group;
 use crate::calls::outcome::PerformError;
 use crate::node::effect_call::{EffectCall, EffectError, ROOM_EFFECT};
 use crate::replica::rooms::{method_in, too_many_rooms};
@@ -47,7 +48,7 @@ fn run<C: Container>(node: Option<Node<C>>, call: &EffectCall) -> BoxFuture<'sta
         }
         let method = method_in(&*node.container(), Some(&room), &method, args).map_err(EffectError::permanent)?;
         let user = UserCall { source: CallSource::RoomEffect, ..UserCall::default() };
-        let perform = node.perform(method).sender(Sender { user, turn: Some((room, None)) });
+        let perform = node.perform(method).sender(Sender { user, turn: Some((Group::Room(room), None)) });
         // The id drops repeats for as long as the cluster remembers it.
         Ok(perform.request_id(format!("{}{}", UserCall::ROOM_EFFECT_ID, call.key())).start())
     };

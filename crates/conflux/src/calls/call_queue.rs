@@ -9,13 +9,14 @@ use conflux_core::container::ACTION_BYTES_MAX;
 use conflux_core::ids::PageCall;
 use conflux_core::payload::encode_foreign;
 use conflux_core::{
-    CallNumber, ChosenId, Container, Incarnation, Index, NodeName, Outcome, Payload, RequestId, RoomName, SessionId,
-    SessionKey, Store, UserCall, Verdict,
+    CallNumber, ChosenId, Container, Incarnation, Index, NodeName, Outcome, Payload, RequestId, SessionId, SessionKey,
+    Store, UserCall, Verdict,
 };
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
 use crate::calls::cluster_time::ClusterTime;
+use crate::calls::held::Group;
 use crate::calls::outcome::{Answers, CallAnswer, Numbers, PerformError, Prediction, prediction, request_id};
 use crate::calls::trace;
 use crate::calls::window::{PendingCall, Window, send};
@@ -88,11 +89,11 @@ struct Queued<C: Container> {
     wake_at: Option<usize>,
 }
 
-/// A call's requester. With `turn`, the call may wait for its room's turn, and later calls of this node may pass it.
+/// A call's requester. With `turn`, the call may wait for its turn, and later calls of this node may pass it.
 pub(crate) struct Sender {
     pub(crate) user: UserCall,
     /// The call's room, and its place among the calls of a page.
-    pub(crate) turn: Option<(RoomName, Option<PageCall>)>,
+    pub(crate) turn: Option<(Group, Option<PageCall>)>,
 }
 
 /// The parts of a newly queued call's request id, and the receiver of its outcome.
@@ -119,7 +120,7 @@ impl<C: Container> CallQueue<C> {
         self.queued.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Assigns the call its number and queues it. A call that waits for its room's turn gets another number later, so the
+    /// Assigns the call its number and queues it. A call that waits for its turn gets another number later, so the
     /// returned one does not identify it.
     pub(crate) fn begin(
         &self,
@@ -160,8 +161,8 @@ impl<C: Container> CallQueue<C> {
             first_numbers: None,
             turn: None,
         };
-        if let Some((room, page)) = turn.flatten() {
-            let admitted = window.held.add(room, page.map(|call| (call.page, call.number)), call);
+        if let Some((group, page)) = turn.flatten() {
+            let admitted = window.held.add(group, page.map(|call| (call.page, call.number)), call);
             window.pending.extend(admitted.map(|(turn, call)| PendingCall { turn: Some(Box::new(turn)), ..call }));
             window.release();
         } else {

@@ -2,17 +2,27 @@
 //!
 //! The leader decides a node's calls in the order of their numbers. It *postpones* those for which a room has no time
 //! left, by logging them as void. They wait here for a new number, and the room gets a window of calls in flight that
-//! shrinks with each postponed call and grows with each decided one.
+//! shrinks with each postponed call and grows with each decided one. Without rooms, each payer gets such a window.
 //!
 //! A page's calls keep their order, also across rooms. The leader enforces that order itself, so a mistake here could
 //! only delay a call.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use conflux_core::RoomName;
 
 /// A window grows by one call after this many decided ones.
 const GROWTH: usize = 4;
+
+/// The calls that share a window.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Group {
+    Room(RoomName),
+    /// In a container without rooms, the requests of the address with this hash, or of a user without an address.
+    Address(u64),
+    User(Arc<str>),
+}
 
 /// A sequence of calls whose order matters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,7 +35,7 @@ enum Lane {
 /// The place of a call that may be held back.
 #[derive(Debug)]
 pub(super) struct Turn {
-    room: RoomName,
+    group: Group,
     lane: Lane,
     /// The call's number in its page, and a serial number, because a page may send one number twice.
     position: (u64, u64),
@@ -38,37 +48,37 @@ struct LaneCalls<T> {
     held: BTreeMap<(u64, u64), (Turn, T)>,
     /// Set after a postponed call until none is in flight. The leader refuses the calls behind it as out of order.
     is_draining: bool,
-    /// The room in whose queue the lane is.
-    queued_in: Option<RoomName>,
+    /// The group in whose queue the lane is.
+    queued_in: Option<Group>,
 }
 
 #[derive(Default)]
-struct RoomCalls {
+struct GroupCalls {
     in_flight: usize,
     /// The maximum of `in_flight`, in units of `1 / GROWTH`. `None` until a call is postponed.
     window: Option<usize>,
-    /// The lanes whose next call is in this room. They take turns.
+    /// The lanes whose next call is in this group. They take turns.
     queue: VecDeque<Lane>,
 }
 
-impl RoomCalls {
+impl GroupCalls {
     fn is_full(&self) -> bool {
         self.window.is_some_and(|window| self.in_flight >= window / GROWTH)
     }
 }
 
 pub(super) struct HeldCalls<T> {
-    rooms: BTreeMap<RoomName, RoomCalls>,
+    groups: BTreeMap<Group, GroupCalls>,
     lanes: BTreeMap<Lane, LaneCalls<T>>,
-    /// The rooms that may be able to release a call, or that may be idle.
-    changed: Vec<RoomName>,
+    /// The groups that may be able to release a call, or that may be idle.
+    changed: Vec<Group>,
     held: usize,
     serial: u64,
 }
 
 impl<T> Default for HeldCalls<T> {
     fn default() -> Self {
-        HeldCalls { rooms: BTreeMap::new(), lanes: BTreeMap::new(), changed: Vec::new(), held: 0, serial: 0 }
+        HeldCalls { groups: BTreeMap::new(), lanes: BTreeMap::new(), changed: Vec::new(), held: 0, serial: 0 }
     }
 }
 
@@ -79,18 +89,18 @@ impl<T> HeldCalls<T> {
     }
 
     /// Adds a new call. `page` is its page and its number there, if it has them. Returns the call if it may be sent now.
-    pub(super) fn add(&mut self, room: RoomName, page: Option<(u128, u64)>, call: T) -> Option<(Turn, T)> {
+    pub(super) fn add(&mut self, group: Group, page: Option<(u128, u64)>, call: T) -> Option<(Turn, T)> {
         self.serial += 1;
         let (id, number) = page.map_or((Lane::Single(self.serial), 0), |(page, number)| (Lane::Page(page), number));
         let new = || LaneCalls { in_flight: 0, held: BTreeMap::new(), is_draining: false, queued_in: None };
-        let (lane, calls) = (self.lanes.entry(id).or_insert_with(new), self.rooms.entry(room.clone()).or_default());
-        let turn = Turn { room, lane: id, position: (number, self.serial), is_postponed: false };
+        let (lane, calls) = (self.lanes.entry(id).or_insert_with(new), self.groups.entry(group.clone()).or_default());
+        let turn = Turn { group, lane: id, position: (number, self.serial), is_postponed: false };
         if lane.held.is_empty() && !lane.is_draining && calls.queue.is_empty() && !calls.is_full() {
             lane.in_flight += 1;
             calls.in_flight += 1;
             return Some((turn, call));
         }
-        self.changed.push(turn.room.clone());
+        self.changed.push(turn.group.clone());
         self.hold(turn, call);
         self.enqueue(id);
         None
@@ -108,37 +118,37 @@ impl<T> HeldCalls<T> {
 
     /// Records that a call is no longer in flight. With `again`, the call is held to be sent again.
     pub(super) fn end(&mut self, turn: Turn, again: Option<T>) {
-        let room = self.rooms.get_mut(&turn.room).expect("a room with a call in flight is known");
+        let group = self.groups.get_mut(&turn.group).expect("a group with a call in flight is known");
         let lane = self.lanes.get_mut(&turn.lane).expect("a call has a lane");
         if again.is_none() {
-            room.window = room.window.map(|window| window + usize::from(room.is_full()));
+            group.window = group.window.map(|window| window + usize::from(group.is_full()));
         } else if turn.is_postponed {
-            let window = room.window.unwrap_or(usize::MAX).min(room.in_flight * GROWTH);
-            room.window = Some((window - GROWTH).max(GROWTH));
+            let window = group.window.unwrap_or(usize::MAX).min(group.in_flight * GROWTH);
+            group.window = Some((window - GROWTH).max(GROWTH));
         }
-        room.in_flight -= 1;
+        group.in_flight -= 1;
         lane.in_flight -= 1;
         lane.is_draining = (lane.is_draining || again.is_some()) && lane.in_flight > 0;
         let id = turn.lane;
-        self.changed.push(turn.room.clone());
+        self.changed.push(turn.group.clone());
         if let Some(call) = again {
             self.hold(Turn { is_postponed: false, ..turn }, call);
         }
         self.enqueue(id);
     }
 
-    /// Puts a lane into the queue of its next call's room, or forgets it if it has no calls.
+    /// Puts a lane into the queue of its next call's group, or forgets it if it has no calls.
     fn enqueue(&mut self, id: Lane) {
         let Some(lane) = self.lanes.get_mut(&id) else { return };
-        let next = lane.held.values().next().filter(|_| !lane.is_draining).map(|(turn, _)| &turn.room);
+        let next = lane.held.values().next().filter(|_| !lane.is_draining).map(|(turn, _)| &turn.group);
         if next != lane.queued_in.as_ref() {
-            if let Some(room) = std::mem::replace(&mut lane.queued_in, next.cloned()) {
-                self.rooms.entry(room.clone()).or_default().queue.retain(|other| *other != id);
-                self.changed.push(room);
+            if let Some(group) = std::mem::replace(&mut lane.queued_in, next.cloned()) {
+                self.groups.entry(group.clone()).or_default().queue.retain(|other| *other != id);
+                self.changed.push(group);
             }
-            if let Some(room) = next {
-                self.rooms.entry(room.clone()).or_default().queue.push_back(id);
-                self.changed.push(room.clone());
+            if let Some(group) = next {
+                self.groups.entry(group.clone()).or_default().queue.push_back(id);
+                self.changed.push(group.clone());
             }
         }
         if lane.in_flight == 0 && lane.held.is_empty() {
@@ -149,18 +159,18 @@ impl<T> HeldCalls<T> {
     /// Returns the next call that may be sent. After any change, call this until it returns `None`.
     pub(super) fn release(&mut self) -> Option<(Turn, T)> {
         while let Some(name) = self.changed.last() {
-            let room = self.rooms.get_mut(name).filter(|room| !room.is_full());
-            if let Some((id, room)) = room.and_then(|room| Some((room.queue.pop_front()?, room))) {
+            let group = self.groups.get_mut(name).filter(|group| !group.is_full());
+            if let Some((id, group)) = group.and_then(|group| Some((group.queue.pop_front()?, group))) {
                 let lane = self.lanes.get_mut(&id).expect("a queued lane is known");
                 let (_, released) = lane.held.pop_first().expect("a queued lane has a call");
                 (lane.queued_in, lane.in_flight) = (None, lane.in_flight + 1);
-                room.in_flight += 1;
+                group.in_flight += 1;
                 self.held -= 1;
                 self.enqueue(id);
                 return Some(released);
             }
-            if self.rooms.get(name).is_some_and(|room| room.in_flight == 0) {
-                self.rooms.remove(name);
+            if self.groups.get(name).is_some_and(|group| group.in_flight == 0) {
+                self.groups.remove(name);
             }
             self.changed.pop();
         }
@@ -202,7 +212,7 @@ mod tests {
         fn make(&mut self, page: u128, room: u64) {
             let number = *self.made.entry(page).and_modify(|last| *last += 1).or_insert(1);
             let name = RoomName::new(&room.to_string()).unwrap();
-            self.in_flight.extend(self.held.add(name, Some((page, number)), (page, number, room)));
+            self.in_flight.extend(self.held.add(Group::Room(name), Some((page, number)), (page, number, room)));
             self.in_flight.extend(std::iter::from_fn(|| self.held.release()));
         }
 
@@ -238,7 +248,7 @@ mod tests {
                 world.decide(false);
             }
             assert_eq!(world.decided, world.made, "seed {seed}");
-            assert!(world.held.rooms.is_empty() && world.held.lanes.is_empty(), "seed {seed}");
+            assert!(world.held.groups.is_empty() && world.held.lanes.is_empty(), "seed {seed}");
         }
     }
 

@@ -2,7 +2,7 @@
 
 pub(crate) mod call_queue;
 pub(crate) mod cluster_time;
-mod held;
+pub(crate) mod held;
 pub(crate) mod outcome;
 pub(crate) mod trace;
 mod window;

@@ -36,10 +36,10 @@ const NOT_TAKEN: &str = "the leader did not accept the request id, and the call 
     already stores the maximum number of chosen ids (`Retention::chosen_ids_max`), or that leader cannot tell \
     whether it has forgotten this one since the first try. Perform it as a new call, or later";
 
-/// Like `NOT_TAKEN`, for a call that may wait for its room's turn. The leader's report of that may have been lost.
-const NOT_TAKEN_IN_ROOM: &str = "the leader did not accept the call, and it never took effect: its room is busy, or the \
-    cluster already stores the maximum number of chosen request ids (`Retention::chosen_ids_max`, --request-ids-max). \
-    Perform it again later";
+/// Like `NOT_TAKEN`, for a call that may wait for its turn. The leader's report of that may have been lost.
+const NOT_TAKEN_IN_ROOM: &str = "the leader did not accept the call, and it never took effect: its room is busy, its \
+    caller has used too much of the leader's time, or the cluster already stores the maximum number of chosen \
+    request ids (`Retention::chosen_ids_max`, --request-ids-max). Perform it again later";
 
 /// The error text for a call that fails because this node was cut off until the cluster stopped tracking its calls.
 const SESSION_OVER: &str = "this node was cut off for so long that its session expired, and the call's request id with it: \
@@ -60,7 +60,7 @@ pub(super) struct Window<C: Container> {
     asked: Option<Duration>,
     pub(super) first: CallNumber,
     pub(super) pending: VecDeque<PendingCall<C>>,
-    /// The calls that wait for their room's turn. They have no number, and no leader can decide them.
+    /// The calls that wait for their turn. They have no number, and no leader can decide them.
     pub(super) held: HeldCalls<PendingCall<C>>,
     /// The next call to send to the current leader.
     cursor: CallNumber,
@@ -86,7 +86,7 @@ pub(super) struct PendingCall<C: Container> {
     pub(super) is_named: bool,
     /// The numbers under which the call was first queued, if it was renumbered since because its session expired.
     pub(super) first_numbers: Option<Box<Numbers>>,
-    /// Set while a call that may wait for its room's turn has a number.
+    /// Set while a call that may wait for its turn has a number.
     pub(super) turn: Option<Box<Turn>>,
     /// The tracing span, if enabled. Taken when the call is answered.
     pub(super) span: Option<Box<Span>>,
@@ -371,7 +371,8 @@ impl<C: Container> Window<C> {
                 earliest = Some(earliest.map_or(held.deadline, |earliest| earliest.min(held.deadline)));
                 return true;
             }
-            let reason = "the deadline passed while the call waited behind other calls of its room".into();
+            let reason =
+                "the deadline passed while the call waited behind other calls of its room or its caller".into();
             // An earlier try with the same id may have taken effect, and no leader has looked that up.
             let error = match &held.chosen {
                 Some(chosen) => PerformError::Unknown { request_id: RequestId::Chosen(chosen.id.clone()) },

@@ -68,7 +68,8 @@ const RETRY_PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::fr
 /// The number of sleeping rooms that are read at a time.
 const READS_MAX: usize = 8;
 
-const POSTPONED: &str = "the views of an address take more than its share of the time, so its pages skip states";
+const POSTPONED: &str =
+    "the views of an address or user take more than its share of the time, so its pages skip states";
 
 /// A page that does not read may pile up this many answers.
 const ANSWERS_MAX: usize = 64 * PageCall::WINDOW as usize;

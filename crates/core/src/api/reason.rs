@@ -12,6 +12,8 @@ pub const TOO_MANY_ROOMS: &str = "users may create at most";
 pub const ROOM_FULL: &str = "bytes and refuses users: shrink it, or raise `--room-bytes-max`";
 /// Ends the failure of a script that hit its limit of time or memory.
 pub const STOPPED: &str = "and was stopped";
+/// Begins the failure of a call whose method pauses for its caller.
+pub const PAUSED: &str = "the call did not run, because its method pauses";
 /// Is part of the failure of a method whose action is too large.
 pub const ACTION_TOO_LARGE: &str = "characters of JSON; at most";
 /// Begins the failure of a select whose tables lag, or are being built.
@@ -65,7 +67,7 @@ impl Reason {
             _ if message.starts_with(TOO_MANY_ROOMS) => Reason::TooManyRooms,
             _ if message.starts_with(BEHIND) => Reason::Behind,
             _ if message.ends_with(ROOM_FULL) => Reason::RoomFull,
-            _ if is_limit() => Reason::Limit,
+            _ if message.starts_with(PAUSED) || is_limit() => Reason::Limit,
             _ => return None,
         })
     }

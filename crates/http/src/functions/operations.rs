@@ -104,7 +104,8 @@ pub(crate) trait Payers: Send + Sync {
     /// Returns the hash by which the leader knows an address.
     fn source(&self, address: IpAddr) -> u64;
 
-    fn account(self: Arc<Self>, address: IpAddr, user: Caller) -> Arc<dyn Account>;
+    /// Returns the account of a user's query. Without an address, the user pays.
+    fn account(self: Arc<Self>, address: Option<IpAddr>, user: Caller) -> Arc<dyn Account>;
 }
 
 /// Runs the operations of one node's functions.
@@ -223,7 +224,7 @@ impl Operations {
         let (room, time) =
             (room.as_deref().map(RoomName::new).transpose().map_err(invalid)?, ms.map(Duration::from_millis));
         let payers = self.payers.lock().unwrap_or_else(PoisonError::into_inner).as_ref().and_then(Weak::upgrade);
-        let payer = payers.clone().zip(user.as_ref().and_then(|user| user.address));
+        let address = user.as_ref().and_then(|user| user.address);
         let caller =
             user.map(|user| Caller::new(&user.caller)?.with_claims(&user.claims)).transpose().map_err(invalid)?;
         let scoped = match &room {
@@ -241,7 +242,7 @@ impl Operations {
                 };
                 let mut options = JsonPerform::default();
                 (options.timeout, options.request_id) = (time, request_id);
-                let source = payer.map(|(payers, address)| payers.source(address));
+                let source = payers.zip(address).map(|(payers, address)| payers.source(address));
                 let outcome = node.unordered(source).unwrap_or(node).perform(&name, args, options).map_err(|error| {
                     failure(
                         if matches!(error, CallError::UnknownMethod { .. }) { "unknown_method" } else { "invalid" },
@@ -257,7 +258,7 @@ impl Operations {
                     _ => Reader::View,
                 };
                 let caller = caller.ok_or_else(|| invalid("a query needs a user"))?;
-                let account = payer.map(|(payers, address)| payers.account(address, caller.clone()));
+                let account = payers.clone().map(|payers| payers.account(address, caller.clone()));
                 let (pages, account) = (self.pages(node, payers.as_deref()), account.unwrap_or(Arc::new(Unlimited)));
                 let result = async move { pages.query(Query { room, reader, name, caller, args }, account).await };
                 Ok(result.map(|result| result.map_or_else(|why| failure("unavailable", &why), answer_of_query)).boxed())

@@ -27,7 +27,7 @@ pub(super) struct Budget {
     per_message: Duration,
     pub(super) messages: Debt,
     signals: Debt,
-    /// Limit the time spent computing views, and that for quick ones while the others wait. Used only for IP addresses.
+    /// Limit the time spent computing views, and that for quick ones while the others wait. A user pays only for work without an address.
     views: Debt,
     reserve: Debt,
     /// A user's place in the line of its address: the time of its last turn, plus a multiple of what that took.

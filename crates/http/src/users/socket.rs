@@ -80,17 +80,19 @@ impl Port {
     }
 }
 
-/// The account of a query that a route makes for a user. It holds no budget, because that would count as a socket.
-struct RouteAccount {
+/// The account of a query that a server function makes for a user. It holds no budget, because that would count as a socket.
+struct QueryAccount {
     port: Arc<Port>,
-    address: IpAddr,
+    address: Option<IpAddr>,
     user: Caller,
 }
 
-impl Account for RouteAccount {
+impl Account for QueryAccount {
     fn charge_views(&self, spent: Duration) -> Option<Instant> {
         let quotas = &self.port.quotas;
-        quotas.of_address(self.address).charge_views(Some(&quotas.of_user(self.user.id())), spent, false)
+        let user = quotas.of_user(self.user.id());
+        let payer = self.address.map_or_else(|| user.clone(), |address| quotas.of_address(address));
+        payer.charge_views(Some(&user), spent, false)
     }
 
     fn next_turn(&self) -> Option<Instant> {
@@ -111,8 +113,8 @@ impl Payers for Port {
         source_of(address)
     }
 
-    fn account(self: Arc<Self>, address: IpAddr, user: Caller) -> Arc<dyn Account> {
-        Arc::new(RouteAccount { port: self, address, user })
+    fn account(self: Arc<Self>, address: Option<IpAddr>, user: Caller) -> Arc<dyn Account> {
+        Arc::new(QueryAccount { port: self, address, user })
     }
 }
 

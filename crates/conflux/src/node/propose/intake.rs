@@ -12,7 +12,7 @@ use conflux_core::{
 use tokio::time::Instant;
 
 use crate::message::{Calls, SentCall};
-use crate::node::scheduler::{Ask, Delay, Maker, Payer, Place, Schedule, Verdict};
+use crate::node::scheduler::{Ask, Delay, Maker, MethodUse, Payer, Place, Schedule, Verdict};
 
 /// Identifies a call by its session and number.
 pub(super) type CallKey = (SessionKey, CallNumber);
@@ -37,6 +37,17 @@ pub(super) fn payer_of(user: &UserCall) -> Option<Payer> {
         CallSource::Request => user.requester.caller().map(hash_of).map(Payer::User),
         CallSource::Node | CallSource::RoomEffect => None,
     }
+}
+
+/// Returns the name of the method that a call runs.
+pub(super) fn name_of(method: &impl Payload) -> Option<String> {
+    panics::caught("naming it", || method.call_name()).ok().flatten()
+}
+
+/// Identifies a user's calls of the method `name`. A guest can take a new identity at will, so its id does not count.
+pub(super) fn use_of(user: &UserCall, name: Option<&str>) -> MethodUse {
+    let caller = user.requester.caller().filter(|caller| !caller.id().starts_with("guest:"));
+    MethodUse(Digest::of_bytes(name.unwrap_or_default().as_bytes()).0 as u64 ^ caller.map_or(0, hash_of))
 }
 
 pub(super) fn key_of<C: Container>(request: &Request<C>) -> Option<CallKey> {
@@ -178,8 +189,15 @@ impl<C: Container> Intake<C> {
         !self.waits.is_empty()
     }
 
-    /// Describes the requests for the scheduler. `absent` is empty, or has [`Ask::absent`] for each.
-    pub(super) fn asks<'a>(&'a self, store: &Store<C>, absent: &'a [Vec<RoomName>], now: Instant) -> Vec<Ask<'a>> {
+    /// Describes the requests for the scheduler. `absent` is empty, or has [`Ask::absent`] for each. [`Ask::method`] is set
+    /// only with `names_methods`.
+    pub(super) fn asks<'a>(
+        &'a self,
+        store: &Store<C>,
+        absent: &'a [Vec<RoomName>],
+        names_methods: bool,
+        now: Instant,
+    ) -> Vec<Ask<'a>> {
         let container = &**store.container();
         let is_awake = |room| container.rooms().is_some_and(|rooms| rooms.contains(store.state(), room));
         let waits = self.waits.iter().map(|wait| wait.since).chain(std::iter::repeat(now));
@@ -197,7 +215,12 @@ impl<C: Container> Intake<C> {
                 trial: user.and_then(|user| user.trial.as_deref()),
                 maker: maker_of(user, || method.map_or(0, encoded_length)),
                 payer: user.and_then(payer_of),
+                method: user
+                    .zip(method)
+                    .filter(|_| names_methods)
+                    .map(|(user, it)| use_of(user, name_of(it).as_deref())),
                 page: page.and_then(|chosen| Some(PageCall::parse(&chosen.id)?.page)),
+                has_id: chosen.is_some(),
                 may_wait: user.is_some_and(UserCall::may_wait),
             }
         });

@@ -106,7 +106,7 @@ impl<C: Container> Term<C> {
         facts.has_lost_rooms = self.sleep.failure.is_some() && node.has_lost_rooms();
         let absent = self.absent_rooms(store);
         let (scheduler, intake) = (&mut self.scheduler, &mut self.intake);
-        let asks = intake.asks(store, &absent, instant);
+        let asks = intake.asks(store, &absent, scheduler.has_pauses(), instant);
         let schedule = scheduler.schedule(&asks, leadership.batch_calls_max, facts, instant);
         self.sleep.read_called(&schedule.reads, store, &mut scheduler.rooms, now_of(leadership));
         let delays = &leadership.proposer.meters.delays;

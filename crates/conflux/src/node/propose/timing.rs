@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use conflux_core::fork::UserCalls;
 use conflux_core::laps::{self, Lap};
-use conflux_core::{Batch, CallNumber, Container, Payload, Record, Request, RoomName, SessionKey, Verdict, panics};
+use conflux_core::{Batch, CallNumber, Container, Record, Request, RoomName, SessionKey, Verdict, panics};
 use tokio::time::Instant;
 
 use crate::base::activity::{Activity, CallNotes};
 use crate::base::usage::Usage;
-use crate::node::propose::intake::{maker_of, payer_of};
+use crate::node::propose::intake::{maker_of, name_of, payer_of, use_of};
 use crate::node::scheduler::Scheduler;
 
 /// Without rooms, the times serve only the metrics. Of the batches with more calls than this, one in as many is measured.
@@ -119,7 +119,7 @@ impl CallTimer {
             self.calls.extend(requests.iter().filter_map(|request| {
                 let Request::Call { session, number, method, .. } = request else { return None };
                 let room = rooms.and_then(|rooms| rooms.room_of_method(method)).cloned();
-                Some((*session, *number, room, panics::caught("naming it", || method.call_name()).ok().flatten()))
+                Some((*session, *number, room, name_of(method)))
             }));
         }
         self.is_timing()
@@ -141,7 +141,10 @@ impl CallTimer {
     ) {
         let mut named = self.calls.iter();
         let ran = batch.records.iter().filter(|record| has_run(record)).filter_map(|record| match record {
-            Record::Call { session, number, .. } => named.find(|call| (call.0, call.1) == (*session, *number)),
+            Record::Call { session, number, verdict, .. } => {
+                let is_waste = matches!(verdict, Verdict::Rejected(_) | Verdict::Failed(_));
+                named.find(|call| (call.0, call.1) == (*session, *number)).map(|call| (call, is_waste))
+            }
             _ => None,
         });
         let mut times = Vec::from_iter(ran.map(|call| (call, None)));
@@ -159,12 +162,19 @@ impl CallTimer {
         let estimate = took.saturating_sub(measured) / unmeasured.max(1);
         let mut rooms = BTreeMap::<&RoomName, (u32, Duration)>::new();
         usage.record(Instant::now(), |period| {
-            for ((session, number, room, method), time) in times {
+            for (((session, number, room, method), is_waste), time) in times {
                 let runs = 1 + u32::from(room.as_ref().is_some_and(|room| loaded.contains(room)));
                 let time = time.unwrap_or(estimate) * runs;
                 if let Some(users) = users {
                     let user = users.get(&(*session, *number));
+                    // A call that the scheduler has failed has not run.
+                    if user.is_some_and(|user| user.refusal.is_some()) {
+                        continue;
+                    }
                     scheduler.charge_call(user.and_then(payer_of), || maker_of(user, || 0), time, now);
+                    if let Some((user, payer)) = user.filter(|_| is_waste).and_then(|it| Some((it, payer_of(it)?))) {
+                        scheduler.charge_waste(payer, || use_of(user, method.as_deref()), time, now);
+                    }
                 }
                 if let Some(method) = method.as_ref().filter(|method| self.methods.contains(*method)) {
                     period.methods.add(method, time * self.weight);

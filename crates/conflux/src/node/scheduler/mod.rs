@@ -17,11 +17,12 @@ use std::time::Duration;
 
 use conflux_core::bugs::{self, Bug};
 use conflux_core::reach::Trial;
+use conflux_core::reason::PAUSED;
 use conflux_core::{Failure, RoomName, SessionKey};
 use tokio::time::Instant;
 
 use self::pace::Pace;
-pub(crate) use self::payers::{Maker, Payer};
+pub(crate) use self::payers::{Maker, MethodUse, Payer};
 use self::payers::{Payers, TURN_BYTES};
 use self::rooms::Lookup;
 pub(crate) use self::rooms::{Cause, Found, Rooms, Sleeper, Unloaded};
@@ -38,7 +39,7 @@ const READ_TIME_MAX: Duration = Duration::from_secs(10);
 /// The rows of a batch's sleeping rooms are parsed on the leader's task. No further one is added beyond this size.
 const TRIAL_BYTES_MAX: usize = 1 << 20;
 
-/// Calls from pages are failed at most once in this time, because such a failure ends its batch.
+/// Calls from pages, and those of paused methods, are failed at most once in this time, because such a failure ends its batch.
 const FAILURE_PAUSE: Duration = Duration::from_millis(10);
 
 /// The facts about one call.
@@ -56,8 +57,12 @@ pub(crate) struct Ask<'a> {
     pub(crate) trial: Option<&'a Trial>,
     pub(crate) maker: Maker,
     pub(crate) payer: Option<Payer>,
+    /// Is needed only while the scheduler [has pauses](Scheduler::has_pauses).
+    pub(crate) method: Option<MethodUse>,
     /// The calls of a page keep their order, also across rooms.
     pub(crate) page: Option<u128>,
+    /// Whether the call has a request id that its caller or its page has chosen.
+    pub(crate) has_id: bool,
     /// Whether later calls of its session may pass it.
     pub(crate) may_wait: bool,
 }
@@ -108,13 +113,15 @@ pub(crate) enum Delay {
     Read,
     Turn,
     Payer,
+    Rejections,
     Flush,
     Disk,
     Size,
 }
 
 impl Delay {
-    pub(crate) const ALL: [Delay; 6] = [Delay::Read, Delay::Turn, Delay::Payer, Delay::Flush, Delay::Disk, Delay::Size];
+    pub(crate) const ALL: [Delay; 7] =
+        [Delay::Read, Delay::Turn, Delay::Payer, Delay::Rejections, Delay::Flush, Delay::Disk, Delay::Size];
 
     /// Returns the label for the metrics, and the explanation for the log.
     pub(crate) fn describe(self) -> (&'static str, &'static str) {
@@ -122,6 +129,10 @@ impl Delay {
             Delay::Read => ("read", "their sleeping rooms are read slowly: check the disk, or raise `--rooms-awake`"),
             Delay::Turn => ("turn", "their rooms have used their turns: `conflux status` lists the busiest rooms"),
             Delay::Payer => ("address", "their address or user has used its share of the leader's time or disk"),
+            Delay::Rejections => (
+                "rejections",
+                "their method has repeatedly taken over 100 ms to reject their callers or to fail: make its quick checks first",
+            ),
             Delay::Flush => ("flush", "rooms go to sleep faster than the disk takes them: raise `--rooms-awake`"),
             Delay::Disk => ("disk", "the file of sleeping rooms cannot be read or written: see `conflux status`"),
             Delay::Size => ("size", "their rooms are full or must be measured first"),
@@ -134,7 +145,7 @@ impl Delay {
 pub(crate) struct Schedule {
     /// One verdict for each call.
     pub(crate) verdicts: Vec<Verdict>,
-    /// The position of each call that a limit makes wait.
+    /// The position of each call that a limit makes wait, or whose method pauses.
     pub(crate) delays: Vec<(usize, Delay)>,
     /// The rooms to read, the most urgent first.
     pub(crate) reads: Vec<RoomName>,
@@ -147,6 +158,8 @@ enum Finding {
     Ready,
     Delayed(Delay),
     Failed(String),
+    /// The call fails, because its method pauses for this much longer.
+    Paused(Duration),
     /// An earlier call of the same page is delayed.
     BehindPage,
 }
@@ -195,6 +208,11 @@ impl Scheduler {
         self.paused_until.is_some_and(|until| now < until)
     }
 
+    /// Returns whether any payer's calls of a method may have to pause.
+    pub(crate) fn has_pauses(&self) -> bool {
+        self.payers.has_pauses()
+    }
+
     /// Forgets the rooms and payers that no longer matter.
     pub(crate) fn expire(&mut self, now: Instant) {
         self.rooms.expire(now);
@@ -239,6 +257,18 @@ impl Scheduler {
     }
 
     fn examine<'a>(&self, ask: &Ask<'a>, pass: &mut Pass<'a>, facts: Facts, now: Instant) -> Finding {
+        // A call that has had a trial must end with the random numbers of that trial.
+        if let (Some(payer), Some(method), None) = (ask.payer, ask.method, ask.trial)
+            && let Some(left) = self.payers.pause(payer, method, now)
+        {
+            // A call that waited so long would hold up its page or its room. A failure is stored with its request id, though, so
+            // a caller who may repeat that id learns only that the call was not accepted.
+            return if ask.has_id && ask.page.is_none() {
+                Finding::Delayed(Delay::Rejections)
+            } else {
+                Finding::Paused(left)
+            };
+        }
         if ask.payer.is_some_and(|payer| self.payers.owes_time(payer, now)) {
             return Finding::Delayed(Delay::Payer);
         }
@@ -376,19 +406,20 @@ impl Scheduler {
         }
     }
 
-    /// Delays the failures of pages and of `room` effects that follow each other too closely, because each ends its batch.
+    /// Delays the failures of pages, of paused methods and of `room` effects that follow each other too closely, because each ends its batch.
     fn space_failures(&mut self, asks: &[Ask<'_>], findings: &mut [Finding], now: Instant) {
         let is_effect = |ask: &Ask<'_>| matches!(ask.maker, Maker::RoomEffect(_));
         let mut failing =
             asks.iter().zip(&*findings).map(|(ask, it)| is_effect(ask) && matches!(it, Finding::Failed(_)));
         let last_effect = failing.rposition(|is_failing| is_failing);
         for (at, (ask, finding)) in asks.iter().zip(findings).enumerate() {
-            if !matches!(finding, Finding::Failed(_)) || ask.maker == Maker::Operator {
+            let is_paused = matches!(finding, Finding::Paused(_));
+            if !(is_paused || matches!(finding, Finding::Failed(_))) || ask.maker == Maker::Operator {
                 continue;
             }
-            let is_early = ask.page.is_some() && self.fail_at.is_some_and(|fail_at| now < fail_at);
+            let is_early = (is_paused || ask.page.is_some()) && self.fail_at.is_some_and(|fail_at| now < fail_at);
             if is_early || (is_effect(ask) && Some(at) != last_effect) {
-                *finding = Finding::Delayed(Delay::Size);
+                *finding = Finding::Delayed(if is_paused { Delay::Rejections } else { Delay::Size });
             } else {
                 self.fail_at = Some(now + FAILURE_PAUSE);
             }
@@ -435,10 +466,29 @@ impl Scheduler {
         self.payers.charge_time(payer, maker, time, now);
     }
 
+    /// Records that a call that was [charged](Self::charge_call) this `time` was rejected or has failed.
+    pub(crate) fn charge_waste(
+        &mut self,
+        payer: Payer,
+        method: impl FnOnce() -> MethodUse,
+        time: Duration,
+        now: Instant,
+    ) {
+        self.payers.charge_waste(payer, method, time, now);
+    }
+
     /// Records that a row of this size was loaded for a call.
     pub(crate) fn charge_load(&mut self, payer: Payer, bytes: usize, now: Instant) {
         self.payers.charge_bytes(payer, bytes, true, now);
     }
+}
+
+/// Returns the failure of a call whose method pauses for the time `left`.
+fn method_paused(left: Duration) -> String {
+    let seconds = left.as_secs() + 1;
+    format!(
+        "{PAUSED} after it has repeatedly taken over 100 ms to reject this caller or to fail: try again in {seconds} s"
+    )
 }
 
 /// Decides where the delayed calls wait. A session's calls are decided in order, so a call that stays on the leader keeps
@@ -485,9 +535,14 @@ fn place(asks: &[Ask<'_>], mut findings: Vec<Finding>, most: usize, facts: Facts
             }
             Finding::Ready => Verdict::Run,
             Finding::Failed(message) => Verdict::Fail(Failure { message, at: None }),
+            Finding::Paused(left) => {
+                schedule.delays.push((at, Delay::Rejections));
+                Verdict::Fail(Failure { message: method_paused(left), at: None })
+            }
             Finding::Delayed(Delay::Read) if stays(passing.impatient) => Verdict::Wait(Place::Leader),
             Finding::Delayed(Delay::Flush | Delay::Payer) if stays(passing.any) => Verdict::Wait(Place::Leader),
             Finding::Delayed(Delay::Disk) => Verdict::Wait(Place::Caller),
+            Finding::Delayed(Delay::Rejections) if ask.has_id => Verdict::Wait(Place::Caller),
             // A page that could drop a call after its trial would get a second draw of the random numbers.
             Finding::Delayed(_) if ask.trial.is_some_and(|trial| trial.misses > 0) => Verdict::Wait(Place::Node),
             // The page's repeats count against its rate limit, whereas its node would repeat the call for free.

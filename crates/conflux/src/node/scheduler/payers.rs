@@ -22,6 +22,15 @@ const SLOW_RUN: u32 = 16;
 /// A slower call is charged even if its payer is the only caller, because it blocks the leader's own work, too.
 const SLOW_CALL: Duration = Duration::from_millis(250);
 
+/// A call that takes longer, and is then rejected or fails, has blocked all others for nothing. If that is repeated, its
+/// [`MethodUse`] pauses for `WASTE_SHARES` times as long, and at most for `PAUSE_MAX`.
+const WASTE: Duration = Duration::from_millis(100);
+const WASTE_SHARES: u32 = 100;
+const PAUSE_MAX: Duration = Duration::from_secs(60);
+
+/// Such a call counts as repeated until this long after the previous one, or after its pause.
+const WASTE_MEMORY: Duration = Duration::from_secs(60);
+
 /// A payer may have this many bytes of sleeping rooms read in a second, after a burst of `BYTES_BURST` at that rate. A
 /// loaded room counts `LOAD_FACTOR` times more, because every node parses it, and writes it to the log, a snapshot and its file.
 const BYTES_PER_SECOND: u32 = 16 << 20;
@@ -53,6 +62,10 @@ pub(crate) enum Payer {
     User(u64),
 }
 
+/// A hash of a method's name and its caller. All guests count as one caller.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct MethodUse(pub(crate) u64);
+
 struct Account {
     /// The times at which the payer's debts will be paid.
     time_paid_at: Instant,
@@ -69,6 +82,8 @@ struct Account {
 #[derive(Default)]
 pub(super) struct Payers {
     accounts: BTreeMap<Payer, Account>,
+    /// The end of the pause of each method that has wasted time. After the first such call, it is the time of that call.
+    pauses: BTreeMap<(Payer, MethodUse), Instant>,
     /// The payer of the last call, and when a call last had another payer than the call before it.
     last: Option<Option<Payer>>,
     shared_at: Option<Instant>,
@@ -77,14 +92,15 @@ pub(super) struct Payers {
 
 impl Payers {
     pub(super) fn is_empty(&self) -> bool {
-        self.accounts.is_empty()
+        self.accounts.is_empty() && self.pauses.is_empty()
     }
 
     pub(super) fn expire(&mut self, now: Instant) {
-        if self.accounts.is_empty() || self.expire_at.is_some_and(|at| now < at) {
+        if self.is_empty() || self.expire_at.is_some_and(|at| now < at) {
             return;
         }
         self.expire_at = Some(now + MEMORY / 5);
+        self.pauses.retain(|_, until| now < *until + WASTE_MEMORY);
         self.accounts.retain(|_, account| {
             // With many users in line, each one's turn may be long ago.
             account.users.retain(|_, at| now - *at < 12 * MEMORY);
@@ -94,6 +110,15 @@ impl Payers {
 
     pub(super) fn owes_time(&self, payer: Payer, now: Instant) -> bool {
         self.accounts.get(&payer).is_some_and(|account| account.time_paid_at > now + TIME_BURST * TIME_SHARES)
+    }
+
+    pub(super) fn has_pauses(&self) -> bool {
+        !self.pauses.is_empty()
+    }
+
+    /// Returns the time that is left of a method's pause.
+    pub(super) fn pause(&self, payer: Payer, method: MethodUse, now: Instant) -> Option<Duration> {
+        self.pauses.get(&(payer, method)).filter(|until| now < **until).map(|until| *until - now)
     }
 
     pub(super) fn owes_bytes(&self, payer: Payer, now: Instant) -> bool {
@@ -137,6 +162,11 @@ impl Payers {
         self.accounts.entry(payer).or_insert_with(new)
     }
 
+    /// Returns whether several parties have called recently.
+    fn is_shared(&self, now: Instant) -> bool {
+        self.shared_at.is_some_and(|at| now - at < MEMORY)
+    }
+
     pub(super) fn charge_time(
         &mut self,
         payer: Option<Payer>,
@@ -148,8 +178,7 @@ impl Payers {
             self.shared_at = Some(now);
         }
         let Some(payer) = payer.filter(|_| !bugs::is(Bug::AddressNeverPays)) else { return };
-        let is_shared = self.shared_at.is_some_and(|at| now - at < MEMORY);
-        if time < if is_shared { FREE_TIME } else { SLOW_CALL } {
+        if time < if self.is_shared(now) { FREE_TIME } else { SLOW_CALL } {
             // A few quick calls must not hide the slow ones among them.
             self.accounts.entry(payer).and_modify(|account| {
                 account.per_call -= account.per_call / 16;
@@ -164,6 +193,21 @@ impl Payers {
         }
         if let Maker::User(user) = maker() {
             account.users.insert(user, now);
+        }
+    }
+
+    /// Records a call that was rejected or has failed. The first slow one is forgiven, because the operating system may have
+    /// interrupted it. Only addresses pause, because a server may act as one user for all its visitors.
+    pub(super) fn charge_waste(
+        &mut self,
+        payer: Payer,
+        method: impl FnOnce() -> MethodUse,
+        time: Duration,
+        now: Instant,
+    ) {
+        if time > WASTE && matches!(payer, Payer::Address(_)) && self.is_shared(now) {
+            let pause = (time * WASTE_SHARES).min(PAUSE_MAX);
+            self.pauses.entry((payer, method())).and_modify(|until| *until = now + pause).or_insert(now);
         }
     }
 

@@ -27,7 +27,20 @@ fn sleeper(version: u8) -> Found {
 /// A call of the user `user` at the address `address`, over HTTP.
 fn ask(room: &RoomName, is_awake: bool, (address, user): (u64, u64), since: Instant) -> Ask<'_> {
     let (session, room, payer) = (Some(SessionKey(1)), Some((room, is_awake)), Some(Payer::Address(address)));
-    Ask { session, since, room, absent: &[], trial: None, maker: Maker::User(user), payer, page: None, may_wait: true }
+    let (maker, method) = (Maker::User(user), Some(MethodUse(user)));
+    Ask {
+        session,
+        since,
+        room,
+        absent: &[],
+        trial: None,
+        maker,
+        payer,
+        method,
+        page: None,
+        has_id: false,
+        may_wait: true,
+    }
 }
 
 fn verdicts(scheduler: &mut Scheduler, asks: &[Ask<'_>], now: Instant) -> Vec<Verdict> {
@@ -129,9 +142,43 @@ fn one_slow_call_among_quick_ones_delays_no_call() {
 }
 
 #[test]
+fn slow_rejections_get_a_hundredth_of_the_time_and_stop_no_colleague() {
+    const CALL: Duration = Duration::from_millis(300);
+    let (mut scheduler, begun, room) = (Scheduler::new(1000, 1000), Instant::now(), name("r"));
+    let (mut now, mut runs, mut colleague_at) = (begun, Vec::new(), begun);
+    while now < begun + Duration::from_secs(100) {
+        scheduler.expire(now);
+        scheduler.charge_call(None, || Maker::Operator, Duration::ZERO, now);
+        let [slow, colleague] = [1, 2].map(|user| Ask { page: Some(user.into()), ..ask(&room, true, (1, user), now) });
+        colleague_at = if verdicts(&mut scheduler, &[colleague], now) == [RUN] { now } else { colleague_at };
+        assert!(now - colleague_at < 8 * CALL, "the colleague waits only for the address's share");
+        if verdicts(&mut scheduler, &[slow], now) == [RUN] {
+            runs.push((now - begun).as_secs());
+            now += CALL;
+            scheduler.charge_call(slow.payer, || slow.maker, CALL, now);
+            scheduler.charge_waste(Payer::Address(1), || MethodUse(1), CALL, now);
+        }
+        now += 10 * MS;
+    }
+    assert_eq!(runs, [0, 1, 31, 61, 92]);
+    let by_route = ask(&room, true, (1, 1), now);
+    let failure = Verdict::Fail(Failure { message: method_paused(Duration::from_secs(22)), at: None });
+    let by_page = Ask { page: Some(1), has_id: true, ..by_route };
+    let schedule =
+        scheduler.schedule(&[Ask { has_id: true, ..by_route }, by_page, by_route, by_page], 9, SLEEPERS, now);
+    assert_eq!((schedule.verdicts, schedule.delays.len()), (vec![AT_CALLER, failure.clone(), AT_NODE, AT_CALLER], 4));
+    assert_eq!(verdicts(&mut scheduler, &[by_route], now + FAILURE_PAUSE), [failure]);
+    assert_eq!(verdicts(&mut scheduler, &[ask(&room, true, (2, 1), now)], now), [RUN]);
+    now += Duration::from_secs(90);
+    scheduler.expire(now);
+    assert!(scheduler.admits_all(1, Facts::default(), now));
+}
+
+#[test]
 fn the_only_caller_is_not_limited() {
     let (mut scheduler, now) = (Scheduler::new(1000, 1000), Instant::now());
     (0..1000).for_each(|_| scheduler.charge_call(Some(Payer::Address(1)), || Maker::User(1), 10 * MS, now));
+    (0..3).for_each(|_| scheduler.charge_waste(Payer::Address(1), || MethodUse(1), 200 * MS, now));
     assert!(scheduler.admits_all(1, Facts::default(), now));
 }
 
