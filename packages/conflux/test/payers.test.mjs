@@ -15,7 +15,7 @@ const FILES = {
       const { user, name, by, requestId } = Object.fromEntries(new URL(request.url).searchParams)
       // Limits apply only while somebody else calls, too.
       await asOperator.perform('add')
-      const result = name === 'query' ? asOperator.as(user).query('spin') : (by ? asOperator.as(user) : as(user)).perform(name, [], { requestId })
+      const result = name === 'query' ? asOperator.as(user).query('spin') : (by ? asOperator.as(user) : as(user)).perform(name, [], requestId && { requestId })
       return new Response(await result.then(() => 'done', (error) => [error.code, error.reason, error.message].join()))
     }`,
 }
