@@ -4,9 +4,11 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use crate::background::Background;
+use crate::components::{self, Scope};
 use crate::examples::{self, Compare};
+use crate::passed::Passed;
 use crate::steps::{Failure, Steps, run};
-use crate::{documents, imports, instructions, npm, production, reference, selects, site, tools, variants, words};
+use crate::{documents, imports, instructions, npm, production, reference, selects, tools, variants, words};
 
 /// Runs the tests that need only Rust. With `quick`, runs the static checks and the unit tests instead.
 pub(crate) fn test(root: &Path, quick: bool, keep_going: bool) -> bool {
@@ -27,26 +29,25 @@ pub(crate) fn test(root: &Path, quick: bool, keep_going: bool) -> bool {
     steps.finish()
 }
 
-/// Runs the checks that need browsers, servers or packages. They mostly wait, so [`lints`] and the slow tests of the
-/// simulation run beside them.
-pub(crate) fn check(root: &Path, keep_going: bool) -> bool {
-    let mut steps = Steps::new(root, 12 + CHAOS.len(), keep_going);
+/// Runs the checks that need browsers, servers or packages, and the slow ones. Many of them wait, so the tests in the
+/// documentation, [`lints`] and the site's build run beside them.
+pub(crate) fn check(root: &Path, scope: Scope, keep_going: bool) -> bool {
+    let mut steps = Steps::new(root, 12 + SLOW.len() + CHAOS.len(), keep_going);
     steps.step("set-up", |root| install_nextest(root).and_then(|()| tools::set_up(root)));
     steps.cargo("build", BUILD, &[]);
-    // These tests can use all processors until the end, so they have the lowest priority.
-    let (mut simulation, mut lints) = (None, None);
-    steps.step("simulation: start", |root| {
-        let line = format!("env SIM_SEEDS={} cargo nextest run {WORKSPACE} --profile simulation", seeds(root));
-        simulation = Some(Background::start(root, "simulation", 19, &line)?);
+    let (mut documentation, mut lints, mut site) = (None, None, None);
+    steps.step("tests in documentation: start", |root| {
+        documentation = Some(Background::start(root, "documentation", 3, "cargo test --doc --workspace")?);
         Ok(())
     });
     steps.step("examples", |root| examples::all(root, Compare::Check));
-    steps.cargo("tests in documentation", "cargo test --doc --workspace", &[]);
-    steps.cargo(
-        "tests with servers, and slow ones",
-        &format!("cargo nextest run {WORKSPACE} --profile check --test-threads 3"),
-        &[],
-    );
+    let others = format!("!({})", SLOW.map(|slow| slow.tests).join("|"));
+    steps.step("tests with servers, and slow ones", |root| slow_tests(root, &others));
+    for Slow { step, component, tests, more } in SLOW {
+        let check = |root: &Path| slow_tests(root, tests).and_then(|()| more(root));
+        steps.step(step, |root| scope.check(root, &component, check));
+    }
+    steps.step("tests in documentation: result", |_| documentation.map_or(Ok(()), Background::finish));
     steps.step("recipes for production", production::check);
     // The steps above need Cargo's lock, which the lints hold.
     steps.step("lints: start", |root| {
@@ -54,14 +55,64 @@ pub(crate) fn check(root: &Path, keep_going: bool) -> bool {
         lints = Some(Background::start(root, "lint", 12, line)?);
         Ok(())
     });
-    steps.step("the package for Node", npm::check);
-    steps.step("the manual's site", site::build);
+    steps.step("the package for Node", |root| npm::check(root, scope));
+    steps.step("the manual's site: start", |root| {
+        site = Some(Background::start(root, "site", 12, "cargo xtask site")?);
+        Ok(())
+    });
     for (what, options) in CHAOS {
         steps.step(what, |root| chaos(root, options));
     }
+    steps.step("the manual's site: result", |_| site.map_or(Ok(()), Background::finish));
     steps.step("lints: result", |_| lints.map_or(Ok(()), Background::finish));
-    steps.step("simulation: result", |_| simulation.map_or(Ok(()), Background::finish));
     steps.finish()
+}
+
+/// The slow checks of one component in Rust.
+struct Slow {
+    step: &'static str,
+    component: Passed,
+    /// A filter for the component's tests in nextest's profile `check`.
+    tests: &'static str,
+    /// The checks that follow those tests.
+    more: fn(&Path) -> Result<(), Failure>,
+}
+
+const SLOW: [Slow; 4] = [
+    Slow {
+        step: "slow checks of scripts",
+        component: components::SCRIPTS,
+        tests: "package(conflux-script)",
+        more: |_| Ok(()),
+    },
+    Slow {
+        step: "slow checks of the disk",
+        component: components::DISK,
+        tests: "package(conflux)&test(/^disk::|^recover::|^script_deploys::|the_engines_suite/)",
+        more: |_| Ok(()),
+    },
+    Slow {
+        step: "slow checks of the channels",
+        component: components::CHANNELS,
+        tests: "package(conflux)&test(/^far::/)",
+        more: |root| {
+            let options = "--apps ledger --minutes 0.2 --seed 2 --faults kill,partition,wipe,server --channel";
+            ["redis", "relay"].iter().try_for_each(|channel| chaos(root, &format!("{options} {channel}")))
+        },
+    },
+    Slow {
+        step: "slow checks of the simulation",
+        component: components::SIMULATION,
+        tests: "package(conflux-cli)&test(/^(leaks|sim)::/)",
+        more: |root| {
+            run(root, &format!("cargo nextest run {WORKSPACE} --profile simulation"), &[("SIM_SEEDS", &seeds(root))])
+        },
+    },
+];
+
+/// Runs the tests of nextest's profile `check` that match `filter`.
+fn slow_tests(root: &Path, filter: &str) -> Result<(), Failure> {
+    run(root, &format!("cargo nextest run {WORKSPACE} --profile check --test-threads 3 -E {filter}"), &[])
 }
 
 /// Runs the checks whose results do not depend on the machine's load.
@@ -88,10 +139,8 @@ fn chaos(root: &Path, options: &str) -> Result<(), Failure> {
 }
 
 /// The short chaos runs of `check`, with their options.
-const CHAOS: [(&str, &str); 5] = [
+const CHAOS: [(&str, &str); 3] = [
     ("chaos", "--apps ledger --minutes 0.5 --seed 1"),
-    ("chaos by Redis", "--apps ledger --minutes 0.2 --seed 2 --channel redis --faults kill,partition,wipe,server"),
-    ("chaos by a relay", "--apps ledger --minutes 0.2 --seed 2 --channel relay --faults kill,partition,wipe,server"),
     ("chaos with applications", "--apps effects,jobs,users,cards --size 300 --minutes 0.1 --seed 3"),
     (
         "chaos with the bank, the team chat and a learner",

@@ -31,7 +31,7 @@ const KNOWN: &str = "crates/core/benches/instructions.txt";
 const PERCENT_MAX: u64 = 8;
 
 const PASSED: Passed = Passed {
-    file: "xtask/instructions.digest",
+    name: "instructions",
     inputs: &[(
         "",
         &[

@@ -9,6 +9,7 @@ mod builds;
 #[cfg(unix)]
 mod chaos;
 mod checks;
+mod components;
 mod documents;
 mod examples;
 mod imports;
@@ -36,6 +37,8 @@ mod words;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use crate::components::Scope;
+
 const HELP: &str = "\
 Developer commands of conflux.
 
@@ -46,9 +49,10 @@ Commands:
           test every promise and the documents; needs only Rust
           --quick         only format, lints, imports and unit tests
           --keep-going    do not stop at the first step that fails
-  check [--keep-going]
-          the examples, chaos, slow tests and those that need browsers, servers or packages, and beside them `lint`
-          and the seeds that failed once; CI runs `test`, then `check`
+  check [--all] [--keep-going]
+          the examples, chaos, slow tests and those that need browsers, servers or packages, and beside them `lint`;
+          CI runs `test`, then `check`
+          --all           include the slow checks of components that have not changed
   lint [--keep-going]
           format, lints, the API's documentation, and the crates' packages; and instruction counts, feature sets, macOS,
           Windows, bench/ and fuzz/ if their inputs have changed
@@ -83,15 +87,17 @@ fn main() -> ExitCode {
         ["test", flags @ ..] if flags.iter().all(|flag| matches!(*flag, "--quick" | "--keep-going")) => {
             checks::test(&root(), flags.contains(&"--quick"), flags.contains(&"--keep-going"))
         }
-        ["check"] => checks::check(&root(), false),
-        ["check", "--keep-going"] => checks::check(&root(), true),
+        ["check", flags @ ..] if flags.iter().all(|flag| matches!(*flag, "--all" | "--keep-going")) => {
+            let scope = if flags.contains(&"--all") { Scope::All } else { Scope::Changed };
+            checks::check(&root(), scope, flags.contains(&"--keep-going"))
+        }
         ["lint"] => checks::lints(&root(), false),
         ["lint", "--keep-going"] => checks::lints(&root(), true),
         ["bless"] => checks::bless(&root()),
         ["documents"] => report(documents::check(&root())),
         ["site"] => report(site::build(&root())),
         ["npm"] => report(npm::pack(&root())),
-        ["npm", "--check"] => report(npm::check(&root())),
+        ["npm", "--check"] => report(npm::check(&root(), Scope::All)),
         ["release", "--help" | "-h"] => {
             println!("{}", release::HELP);
             return ExitCode::SUCCESS;

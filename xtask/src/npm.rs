@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use crate::components::{self, Scope};
 use crate::examples::{read, target};
 use crate::packing::{
     PACKAGE, VERSION, build_javascript, copy_binaries, create_directory, machine, pack_at, write, write_licenses,
@@ -46,27 +47,35 @@ fn place_built(root: &Path, profile: &str) -> Result<(), Failure> {
 
 /// Runs the type checker, linter and tests. Then installs the package in a temporary directory and runs the
 /// documentation's examples and the example applications.
-pub(crate) fn check(root: &Path) -> Result<(), Failure> {
+pub(crate) fn check(root: &Path, scope: Scope) -> Result<(), Failure> {
     let package = root.join(PACKAGE);
     place_built(root, "debug")?;
     run(&package, "npm run --silent check", &[])?;
     run(&package, "npm run --silent test", &[])?;
     with_package(root, |elsewhere, file| {
         installed(root, &elsewhere.join("whole"))?;
-        for project in ["quick", "template"] {
-            test_project(&package.join("tools").join(project), elsewhere, file)?;
-        }
-        test_operations(root, elsewhere, file, "test")?;
-        for directory in EXAMPLES {
-            for entry in fs::read_dir(root.join(directory)).map_err(|error| format!("{directory}: {error}"))? {
-                let from = entry.map_err(|error| format!("{directory}: {error}"))?.path();
-                if from.join("package.json").exists() {
-                    test_project(&from, elsewhere, file)?;
-                }
+        let test = |project| test_project(&package.join("tools").join(project), elsewhere, file);
+        scope.check(root, &components::TOOLS, |_| test("quick"))?;
+        scope.check(root, &components::TEMPLATES, |_| test("template"))?;
+        scope.check(root, &components::DEPLOYS, |_| test_operations(root, elsewhere, file, "test"))?;
+        test_project(&root.join(TEAM_CHAT), elsewhere, file)?;
+        scope.check(root, &components::EXAMPLES, |_| test_other_examples(root, elsewhere, file))
+    })
+}
+
+/// The example that uses the most features, and is therefore tested after every change.
+const TEAM_CHAT: &str = "examples/workspace";
+
+fn test_other_examples(root: &Path, elsewhere: &Path, file: &Path) -> Result<(), Failure> {
+    for directory in EXAMPLES {
+        for entry in fs::read_dir(root.join(directory)).map_err(|error| format!("{directory}: {error}"))? {
+            let from = entry.map_err(|error| format!("{directory}: {error}"))?.path();
+            if from.join("package.json").exists() && !from.ends_with(TEAM_CHAT) {
+                test_project(&from, elsewhere, file)?;
             }
         }
-        Ok(())
-    })
+    }
+    Ok(())
 }
 
 /// Runs the slow tests of the package: generated programs and requests from `first_seed` on, real sign-in providers,
@@ -96,7 +105,7 @@ pub(crate) fn soak_files(root: &Path) -> Result<(), Failure> {
     let path = path_with_seaweedfs(root)?;
     place_built(root, "debug")?;
     with_package(root, |elsewhere, file| {
-        let project = install_project(&root.join("examples/workspace"), elsewhere, file)?;
+        let project = install_project(&root.join(TEAM_CHAT), elsewhere, file)?;
         run(&project, "npm run --silent test:s3", &[("PATH", &path)])
     })
 }

@@ -12,11 +12,16 @@ pub(crate) type Inputs = [(&'static str, &'static [&'static str])];
 
 /// The record of one check.
 pub(crate) struct Passed {
-    pub(crate) file: &'static str,
+    /// The name of the file in `xtask/digests`.
+    pub(crate) name: &'static str,
     pub(crate) inputs: &'static Inputs,
 }
 
 impl Passed {
+    fn file(&self) -> String {
+        format!("xtask/digests/{}", self.name)
+    }
+
     /// Returns the digest of the inputs, or `None` outside a git repository.
     fn digest(&self, root: &Path) -> Option<String> {
         let mut hasher = DefaultHasher::new();
@@ -30,8 +35,8 @@ impl Passed {
 
     /// Records that the check has passed with the present inputs.
     pub(crate) fn record(&self, root: &Path) -> Result<(), Failure> {
-        let written = self.digest(root).map_or(Ok(()), |digest| fs::write(root.join(self.file), digest));
-        written.map_err(|error| format!("cannot write {}: {error}", self.file))
+        let written = self.digest(root).map_or(Ok(()), |digest| fs::write(root.join(self.file()), digest));
+        written.map_err(|error| format!("cannot write {}: {error}", self.file()))
     }
 
     /// Runs `check`, unless it has passed with the same inputs. It must [record](Self::record) its success.
@@ -40,13 +45,13 @@ impl Passed {
         root: &Path,
         check: impl FnOnce(&Path) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
-        let is_recorded = |digest| fs::read_to_string(root.join(self.file)).is_ok_and(|passed| passed == digest);
+        let is_recorded = |digest| fs::read_to_string(root.join(self.file())).is_ok_and(|passed| passed == digest);
         if self.digest(root).is_some_and(is_recorded) {
-            println!("     skipped: it has passed with the same inputs, according to {}", self.file);
+            println!("     skipped: it has passed with the same inputs, according to {}", self.file());
             return Ok(());
         }
         check(root)?;
-        println!("     commit {} and any baseline that has changed, so that later runs skip this step", self.file);
+        println!("     commit {} and any baseline that has changed, so that later runs skip this step", self.file());
         Ok(())
     }
 }

@@ -18,7 +18,8 @@ pub(crate) struct Options {
 /// A name for `--only`, and the work.
 type Part = (&'static str, fn(&Path, &Options) -> Result<(), Failure>);
 
-const PARTS: [Part; 20] = [
+const PARTS: [Part; 21] = [
+    ("check", |root, _| run(root, "cargo xtask check --all --keep-going", &[])),
     ("variants", |root, _| variants::lint(root)),
     ("features", |root, _| builds::tests_without_features(root)),
     ("simulation", simulation),
@@ -47,6 +48,7 @@ const MINUTES_MAX: f64 = 525_600.0;
 pub(crate) const HELP: &str = "\
 Runs everything that is too slow for CI, as before a release. All parts run, even if one fails:
 
+  check          `check --all`, which includes the slow checks of components that have not changed
   variants       the lints of feature sets, macOS, Windows, bench/ and fuzz/, which `check` runs only if their inputs have changed
   features       the lints of the tests without Cargo features, which `check` leaves out
   simulation     the slow tests of the simulation, optimized, and the tests of the model

@@ -13,7 +13,7 @@ const INPUTS: &Inputs = &[
     ("", &["*Cargo.toml", "Cargo.lock", "bench/*.rs", "fuzz/*.rs", ".github", "xtask/src/builds.rs"]),
 ];
 
-const PASSED: Passed = Passed { file: "xtask/variants.digest", inputs: INPUTS };
+const PASSED: Passed = Passed { name: "variants", inputs: INPUTS };
 
 /// Lints all variants, and records that they have passed.
 pub(crate) fn lint(root: &Path) -> Result<(), Failure> {
