@@ -603,6 +603,7 @@ impl Hub {
         }
         let ended = Stopwatch::start();
         tab.charge(pool, begun.until(ended));
+        tab.quickness.note_signal(begun.until(ended));
         // A quick signal says nothing about the page's views.
         tab.served = Some((begun.at, begun.until(ended).max(tab.served.map_or(Duration::ZERO, |(_, took)| took))));
         ended
@@ -664,6 +665,7 @@ impl Hub {
         tab.charge(pool, begun.until(ended));
         if has_views {
             tab.served = Some((begun.at, begun.until(ended)));
+            tab.quickness.note_update(begun.until(ended));
         }
         if !is_whole {
             self.unfinished.push(id);

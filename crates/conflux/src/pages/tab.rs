@@ -17,12 +17,10 @@ use crate::base::offload::wake_after_work;
 use crate::pages::account::Account;
 use crate::pages::answer::{Audience, CONFLICT, answer_of};
 use crate::pages::backlog::{Lane, PageId};
+use crate::pages::quickness::Quickness;
 use crate::pages::sent_signals::SentSignals;
 use crate::pages::update::OpenViews;
 use crate::tables::FollowedPage;
-
-/// A page whose last update took less than this may use its account's reserve.
-const QUICK_UPDATE: Duration = Duration::from_millis(5);
 
 /// A single run of a view, of a signal's function or of its audience.
 #[derive(Clone)]
@@ -134,6 +132,7 @@ pub(super) struct Tab {
     pub(super) last: u64,
     /// When the last update was built, and how long that took.
     pub(super) served: Option<(Instant, Duration)>,
+    pub(super) quickness: Quickness,
     /// Whether the page waits for its account, or for its sleeping rooms to be read.
     pub(super) is_postponed: bool,
     /// Whether the sleeping rooms for its next turn have been read.
@@ -160,6 +159,7 @@ impl Tab {
             answers_room: None,
             last: 0,
             served: None,
+            quickness: Quickness::default(),
             has_read: false,
             query: None,
             is_postponed: false,
@@ -173,7 +173,7 @@ impl Tab {
     /// Returns the pool that pays for the page's next turn, or the time until which the page must wait.
     pub(super) fn pool(&self) -> Result<Pool, Instant> {
         let Some(until) = self.link.account.charge_views(Duration::ZERO) else { return Ok(Pool::Main) };
-        let was_quick = self.served.is_some_and(|(_, took)| took < QUICK_UPDATE);
+        let was_quick = self.quickness.is_quick();
         let mut stale = self.views.values().filter(|view| view.is_stale);
         let has_signal = self.signals.as_ref().is_some_and(|signals| !signals.waiting.is_empty());
         if self.query.is_some() || (has_signal && !was_quick) || stale.any(|view| !was_quick || view.is_new()) {
