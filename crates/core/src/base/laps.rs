@@ -84,6 +84,18 @@ pub fn run<T>(lap: Lap, work: impl FnOnce() -> T) -> T {
     done
 }
 
+/// Runs `work` as part of no lap, and drops the laps that it reports. Its time still counts toward the limit.
+pub fn exclude<T>(work: impl FnOnce() -> T) -> T {
+    let before = TIMER.with_borrow(|timer| timer.as_ref().map(|timer| (timer.laps.len(), timer.call)));
+    let done = work();
+    TIMER.with_borrow_mut(|timer| {
+        let Some((timer, (laps, call))) = timer.as_mut().zip(before) else { return };
+        timer.laps.truncate(laps);
+        (timer.call, timer.last) = (call, (timer.clock)());
+    });
+    done
+}
+
 /// Reports a lap that was measured on another thread.
 pub fn record(lap: Lap, took: Duration) {
     TIMER.with_borrow_mut(|timer| timer.as_mut().map(|timer| timer.laps.push((lap, took))));
@@ -114,4 +126,32 @@ pub fn log(call: Option<usize>, line: &str) {
 #[must_use]
 pub fn take_lines() -> Vec<(usize, String)> {
     TIMER.with_borrow_mut(|timer| timer.as_mut().map(|timer| std::mem::take(&mut timer.lines)).unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+    use std::rc::Rc;
+
+    use super::*;
+
+    #[test]
+    fn excluded_work_belongs_to_no_lap_but_counts_toward_the_limit() {
+        let (now, seconds) = (Rc::new(Cell::new(Duration::ZERO)), Duration::from_secs);
+        let (clock, work) = (now.clone(), |time| now.set(now.get() + seconds(time)));
+        let ((), laps) = timed(
+            move || clock.get(),
+            seconds(5),
+            || {
+                run(Lap::Call(0), || work(1));
+                exclude(|| {
+                    run(Lap::Call(0), || work(1));
+                    work(10);
+                });
+                assert!(is_over());
+                run(Lap::Call(1), || work(2));
+            },
+        );
+        assert_eq!(laps, [(Lap::Call(0), seconds(1)), (Lap::Call(1), seconds(2))]);
+    }
 }

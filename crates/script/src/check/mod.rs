@@ -34,6 +34,7 @@ use std::time::{Duration, Instant};
 
 use conflux_core::difference::{Difference, paths_that_differ};
 use conflux_core::json_patch::Diff;
+use conflux_core::laps;
 use conflux_core::{BatchContext, Call, Decision, Failure, Index, Payload, Reduction, RoomName};
 
 use crate::base::call::{Action, Method};
@@ -102,6 +103,7 @@ impl Check {
 
     /// Runs the methods of at least one call and, if a check is due, reruns them in a fresh JavaScript heap. A call
     /// whose results differ fails and leaves the state unchanged. Stops early when the batch's time is used up.
+    /// Only the first run is reported as laps, so that callers do not pay for the check.
     pub(crate) fn decide(
         &self,
         engine: &Engine,
@@ -155,7 +157,9 @@ impl Check {
             // Near a limit, two runs may differ. After a call has failed the check, the node's heap is already one
             // call ahead of a fresh one, so priming is not needed.
             let divergence = match !is_cut && clock.left() >= took * 2 {
-                true => self.compare(state, batch, at, &rest[..steps.len()], &steps, done.is_empty(), clock),
+                true => laps::exclude(|| {
+                    self.compare(state, batch, at, &rest[..steps.len()], &steps, done.is_empty(), clock)
+                }),
                 false => self.give_up(),
             };
             spent += started.elapsed();
@@ -174,14 +178,14 @@ impl Check {
             done.push(Step { decision: Decision::Failed(Failure { message, at }), after });
         }
         let started = Instant::now();
-        match engine.script.has_rooms {
+        laps::exclude(|| match engine.script.has_rooms {
             true => {
                 for room in changed_rooms(&done) {
                     self.check_invariant(engine, Some(room), &before, base, &done);
                 }
             }
             false => self.check_invariant(engine, None, &before, base, &done),
-        }
+        });
         self.deciding.spend(spent + started.elapsed());
         *state = last_of(&done, &before).clone();
         done.into_iter().map(|step| step.decision).collect()

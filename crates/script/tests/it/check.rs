@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::common::{action, apply, batch, call, decide, failure, kinds};
+use conflux_core::laps::{self, Lap};
 use conflux_core::{Container, Payload};
 use conflux_script::{Action, Options, ScriptContainer};
 use serde_json::json;
@@ -291,4 +292,17 @@ fn an_endless_invariant_is_reported_and_then_skipped() {
     let message = "invariant ran longer than 100ms and was stopped";
     assert!(reports[0].to_string().contains(message), "{}", reports[0]);
     assert_eq!(container.invariant(&state).unwrap_err(), format!("{message} at app.js:2"));
+}
+
+#[test]
+fn the_caller_does_not_pay_for_the_check() {
+    let container = checked(
+        "export const initialState = 0; export const methods = { go: () => 1 }; export const reduce = s => s + 1",
+    );
+    let (_, laps) = laps::timed(
+        || Duration::ZERO,
+        Duration::MAX,
+        || decide(&container, &mut container.initial(), "go", &json!([])),
+    );
+    assert_eq!(laps, [(Lap::Call(0), Duration::ZERO)]);
 }
