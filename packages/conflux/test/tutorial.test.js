@@ -164,16 +164,18 @@ class Terminals {
   }
 }
 
-/** Makes calls as the window's guest, without the page's code. Returns the outcomes and the view. */
+/** Makes calls as the window's guest, without the page's code. Returns the outcomes, their messages and the view. */
 const callDirectly = (page, calls) => page.evaluate(async (list) => {
   const client = (await import('/users.js')).connect(location.origin)
   const show = client.room('Hamlet')
-  const outcomes = await Promise.all(list.map(([method, ...args]) => show.perform(method, args).then(() => 'accepted', ({ code }) => code)))
-  return { outcomes, seats: await show.view('seats', []).ready().finally(client.close) }
+  const errors = await Promise.all(list.map(([method, ...args]) => show.perform(method, args).then(() => null, (error) => error)))
+  const [outcomes, messages] = [errors.map((error) => error?.code ?? 'accepted'), errors.map((error) => error?.message)]
+  return { outcomes, messages, seats: await show.view('seats', []).ready().finally(client.close) }
 }, calls)
 
 async function assertRejected(page, calls) {
-  assert.deepEqual((await callDirectly(page, calls)).outcomes, calls.map(() => 'rejected'))
+  const { outcomes, messages } = await callDirectly(page, calls)
+  assert.deepEqual(outcomes, calls.map(() => 'rejected'), messages.join('\n'))
 }
 
 /**
