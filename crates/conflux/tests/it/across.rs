@@ -237,7 +237,7 @@ async fn a_timer_reaches_a_sleeping_room() {
     }
     perform(&nodes[0], None, "d", share("old", &["e", "f"])).await.unwrap();
     put_all_to_sleep(&nodes).await;
-    sleep(due - Duration::from_millis(500) - nodes[0].elapsed()).await;
+    sleep(due - Duration::from_millis(20) - nodes[0].elapsed()).await;
     // One of the timer's rooms is awake, and is the next to sleep.
     perform(&nodes[0], None, "e", Method::Remove("none".into())).await.unwrap();
     sleep(Duration::from_secs(1)).await;

@@ -19,8 +19,12 @@ use crate::raft::UNFLUSHED_BYTES_MAX;
 const UNCALLED_FACTOR: usize = 4;
 const UNCALLED_MIN: usize = 128;
 
-/// A room is loaded this long before its timer is due.
-const TIMER_LEAD_MS: u64 = 1000;
+/// A room is loaded this long before its timer is due. The timers of all loaded rooms run together, so a longer lead would
+/// defeat the pace of the loads.
+const TIMER_LEAD_MS: u64 = 30;
+
+/// A call loads its room if the timer is due within this time, because it may become due before the call runs.
+const TIMER_MARGIN_MS: u64 = 1000;
 
 /// A room that could not sleep is examined again after this long, or after its next use.
 pub(super) const BUSY_PAUSE: Duration = Duration::from_secs(1);
@@ -74,8 +78,17 @@ pub(super) fn first_timers() -> [Option<(Due, String)>; 2] {
 
 /// Returns the milliseconds until a room with this timer must be loaded.
 pub(super) fn until_load(due: Due, stamps: Stamps) -> u64 {
+    until_timer(due, stamps).saturating_sub(TIMER_LEAD_MS)
+}
+
+/// Returns whether this timer may have to run before a call of its room that is about to run.
+pub(super) fn may_precede_call(due: Due, stamps: Stamps) -> bool {
+    until_timer(due, stamps) <= TIMER_MARGIN_MS
+}
+
+fn until_timer(due: Due, stamps: Stamps) -> u64 {
     let now_ms = if due.clock == Clock::Wall { stamps.time_ms } else { stamps.elapsed.as_millis() as u64 };
-    due.at_ms.saturating_sub(now_ms.saturating_add(TIMER_LEAD_MS))
+    due.at_ms.saturating_sub(now_ms)
 }
 
 pub(super) fn awake_count<C: Container>(store: &Store<C>) -> usize {

@@ -16,7 +16,7 @@ use crate::node::propose::loads::{BATCH_BYTES, BATCH_ROOMS};
 use crate::node::propose::plan::Now;
 use crate::node::propose::planner::Planner;
 use crate::node::propose::room_sizes::{Measuring, json_length};
-use crate::node::propose::sleep::{BUSY_PAUSE, Sleep, flush_pause, is_disk_full, until_load};
+use crate::node::propose::sleep::{BUSY_PAUSE, Sleep, flush_pause, is_disk_full, may_precede_call};
 use crate::node::propose::timing::{self, CallTimer};
 use crate::node::propose::trials::{Called, Calls, Objection, Review, Trials, is_awake, remember};
 use crate::node::scheduler::{Facts, Maker, Scheduler, Unloaded};
@@ -170,7 +170,7 @@ impl<C: Container> Term<C> {
                 // A due timer runs before the room's calls. After an upgrade, only the loaded room shows whether it has one.
                 Some(sleeper) => {
                     let (Transition::Sleep(row) | Transition::Load { row, .. }) = &sleeper.load;
-                    let is_due = row.alarms.timer.is_some_and(|due| until_load(due, now.stamps) == 0);
+                    let is_due = row.alarms.timer.is_some_and(|due| may_precede_call(due, now.stamps));
                     if is_due || sleeper.is_unswept || needed.contains(room) {
                         loads.insert(room.clone());
                     }

@@ -50,8 +50,10 @@ impl Pace {
     /// Returns the start of the time that no room has used, or `None` if the pace does not apply.
     fn unused_since(&self, now: Instant) -> Option<Instant> {
         self.called_at.filter(|at| now - *at < CALL_MEMORY)?;
-        let earliest = now.checked_sub(UNUSED_MAX).unwrap_or(now);
-        Some(self.used_until.map_or(earliest, |until| until.max(earliest)))
+        let before = |time| now.checked_sub(time).unwrap_or(now);
+        // After a second without loads, there is nothing to catch up on.
+        let used_until = self.used_until.filter(|until| now < *until + CALL_MEMORY);
+        Some(used_until.map_or(before(UNUSED_MIN), |until| until.max(before(UNUSED_MAX))))
     }
 
     /// Returns the number of rooms that may be read now, or else the time until which they must wait.

@@ -256,6 +256,7 @@ fn timers_and_a_sweep_share_a_pace_while_calls_arrive() {
             let cause = scheduler.pace.causes()[1];
             let rooms = scheduler.pace.allowance(now).inspect_err(|until| assert!(*until > now)).unwrap_or(0);
             assert!(now == begun || rooms * bytes <= 100_000, "{rooms} rooms at once");
+            assert!(now > begun || rooms <= 8, "the loads begin with {rooms} rooms");
             scheduler.pace.charge_reads(cause, rooms, now);
             (0..rooms).for_each(|_| scheduler.pace.charge_load(bytes, now));
             loaded[cause as usize] += rooms;
