@@ -1,12 +1,13 @@
 // Work that a server function causes for a user has a payer, also in a container without rooms.
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { BY_NODE, Programs } from './programs.mjs'
 
 const FILES = {
   'app.js': `
     export const initialState = 0
-    export const methods = { add: () => 1, spin() { for (;;); } }
+    export const methods = { add: () => 1, spin() { for (;;); }, refuse({ reject }) { for (let step = 0; step < 100_000; step++); reject('No') } }
     export const views = { spin() { for (;;); } }
     export const reduce = (state, action) => state + action`,
   'server.js': `
@@ -22,10 +23,11 @@ const FILES = {
 
 async function serve(t) {
   const programs = new Programs(t, FILES)
-  const { users } = await programs.node(['--guests', '--server', 'server.js'], BY_NODE)
+  const node = await programs.node(['--guests', '--server', 'server.js'], BY_NODE)
+  const { users } = node
   const ask = async (user, name, more) => (await fetch(new URL(`/api/call?${new URLSearchParams({ user, name, ...more })}`, users))).text()
   await programs.until(async () => await ask('anna', 'add') === 'done')
-  return { programs, ask, users }
+  return { programs, ask, users, node }
 }
 
 test('a method that keeps failing slowly pauses for its caller, and for all guests of the address', async (t) => {
@@ -38,6 +40,25 @@ test('a method that keeps failing slowly pauses for its caller, and for all gues
   await page.perform('add')
   assert.match(await ask('anna', 'spin'), /was stopped/)
   await programs.until(() => programs.log.includes('for the limit `rejections`'))
+})
+
+test('a stalled machine pauses no method', async (t) => {
+  const { ask, node } = await serve(t)
+  const stalls = new AbortController()
+  const stalling = (async () => {
+    while (!stalls.signal.aborted) {
+      node.kill('SIGSTOP')
+      await sleep(120)
+      node.kill('SIGCONT')
+      await sleep(4)
+    }
+  })()
+  try {
+    for (let call = 0; call < 5; call++) assert.match(await ask('anna', 'refuse'), /^rejected/)
+  } finally {
+    stalls.abort()
+    await stalling
+  }
 })
 
 test('a user pays for the calls and queries that the operator makes as that user', async (t) => {

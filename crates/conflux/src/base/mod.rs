@@ -20,6 +20,7 @@ pub mod process;
 pub(crate) mod responder_pool;
 pub mod secret;
 pub mod settings;
+pub(crate) mod stopwatch;
 pub mod test_clock;
 pub mod text_file;
 pub(crate) mod usage;

@@ -1,4 +1,4 @@
-//! The operations on files that differ between operating systems.
+//! The operations on files and clocks that differ between operating systems.
 
 #[cfg(unix)]
 mod unix;

@@ -1,9 +1,10 @@
-//! Files on Linux and macOS.
+//! Files and clocks on Linux and macOS.
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
+use std::time::Duration;
 
 /// Creates a file for writing that only its owner can access. Fails if it exists.
 pub fn create_private_file(path: &Path) -> io::Result<File> {
@@ -56,4 +57,9 @@ pub(crate) fn birth(path: &Path) -> io::Result<Option<u64>> {
 pub(crate) fn free_space(path: &Path) -> io::Result<u64> {
     let system = rustix::fs::statvfs(path)?;
     Ok(system.f_bavail.saturating_mul(system.f_frsize))
+}
+
+/// Returns the processor time that all threads of this process have used.
+pub(crate) fn processor_time() -> Option<Duration> {
+    rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime).try_into().ok()
 }

@@ -1,6 +1,6 @@
-//! Files on Windows.
+//! Files and clocks on Windows.
 
-#![expect(unsafe_code, reason = "the standard library has no access lists, file ids or free space")]
+#![expect(unsafe_code, reason = "the standard library has no access lists, file ids, free space or processor time")]
 
 use std::ffi::{CStr, CString, c_void};
 use std::fs::{self, File};
@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use windows_sys::Win32::Foundation::{
     ERROR_ACCESS_DENIED, ERROR_INVALID_FUNCTION, ERROR_INVALID_PARAMETER, ERROR_NOT_SUPPORTED, ERROR_SHARING_VIOLATION,
-    GENERIC_WRITE, INVALID_HANDLE_VALUE, LocalFree,
+    FILETIME, GENERIC_WRITE, INVALID_HANDLE_VALUE, LocalFree,
 };
 use windows_sys::Win32::Security::Authorization::{
     ConvertSidToStringSidA, ConvertStringSecurityDescriptorToSecurityDescriptorA, SDDL_REVISION_1,
@@ -24,7 +24,7 @@ use windows_sys::Win32::Storage::FileSystem::{
     BY_HANDLE_FILE_INFORMATION, CREATE_NEW, CreateDirectoryW, CreateFileW, FILE_FLAG_BACKUP_SEMANTICS,
     FILE_FLAG_OPEN_REPARSE_POINT, FILE_SHARE_DELETE, FILE_SHARE_READ, GetDiskFreeSpaceExW, GetFileInformationByHandle,
 };
-use windows_sys::Win32::System::Threading::{GetCurrentProcess, OpenProcessToken};
+use windows_sys::Win32::System::Threading::{GetCurrentProcess, GetProcessTimes, OpenProcessToken};
 
 /// Creates a file for writing that only this user and the system can access. Fails if it exists.
 pub fn create_private_file(path: &Path) -> io::Result<File> {
@@ -181,4 +181,13 @@ fn user_id() -> io::Result<String> {
         let text = Local(text.cast());
         Ok(CStr::from_ptr(text.0.cast()).to_string_lossy().into_owned())
     }
+}
+
+/// Returns the processor time that all threads of this process have used, in ticks of about 16 ms.
+pub(crate) fn processor_time() -> Option<Duration> {
+    let [mut start, mut end, mut kernel, mut user] = [FILETIME::default(); 4];
+    // SAFETY: the handle of the current process is always valid, and the four times are valid for writes.
+    let status = unsafe { GetProcessTimes(GetCurrentProcess(), &mut start, &mut end, &mut kernel, &mut user) };
+    let nanos = |time: FILETIME| (u64::from(time.dwHighDateTime) << 32 | u64::from(time.dwLowDateTime)) * 100;
+    (status != 0).then(|| Duration::from_nanos(nanos(kernel) + nanos(user)))
 }

@@ -22,6 +22,7 @@ use futures_util::stream::FuturesOrdered;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use crate::base::stopwatch::Stopwatch;
 use crate::calls::call_queue::{AnyCalls, CallQueue};
 use crate::calls::trace;
 use crate::message::{Expect, Message, Postponed, Predicted};
@@ -64,6 +65,8 @@ pub(super) struct Work<'a, C: Container> {
 pub(super) struct Decided<C: Container> {
     pub(super) tried: Tried<C>,
     pub(super) took: Duration,
+    /// The part of `took` in which the process did not run. It is measured only for a slow batch with laps.
+    pub(super) stalled: Duration,
     pub(super) laps: Vec<(Lap, Duration)>,
     /// The lines that the calls have logged.
     pub(super) lines: Vec<(usize, String)>,
@@ -221,6 +224,7 @@ impl<'a, C: Container> Leadership<'a, C> {
         let (seed, key) = draw.get_or_insert((seed, None));
         self.attach_with(Mark::default(), key);
         let (container, seed, begun) = (self.store().container().clone(), *seed, Instant::now());
+        let stopwatch = is_timed.then(Stopwatch::start);
         let ((tried, lines), laps) = proposer.deciding.run_of(&container, || {
             if proposer.node.options.audit {
                 add_audit(&*container, &mut requests, users.1);
@@ -233,7 +237,9 @@ impl<'a, C: Container> Leadership<'a, C> {
             let limit = if container.rooms().is_some() { BATCH_TIME_MAX } else { Duration::MAX };
             if is_timed { timing::timed(limit, decide) } else { (decide(), Vec::new()) }
         });
-        Ok(Decided { tried: tried?, took: begun.elapsed(), laps, lines })
+        let took = begun.elapsed();
+        let stalled = stopwatch.filter(|_| took > BATCH_TIME_MAX).map_or(Duration::ZERO, |it| it.stalled());
+        Ok(Decided { tried: tried?, took, stalled, laps, lines })
     }
 
     /// Proposes a batch of `calls` calls that were decided in the time `took`.

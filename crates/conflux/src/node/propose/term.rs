@@ -309,7 +309,7 @@ impl<C: Container> Term<C> {
     pub(super) async fn submit(
         &mut self,
         leadership: &mut Leadership<'_, C>,
-        Decided { tried, took, laps, lines }: Decided<C>,
+        Decided { tried, took, stalled, laps, lines }: Decided<C>,
         Summary { calls, loaded, is_own }: Summary,
     ) -> Result<(), Stop> {
         let batch = match tried {
@@ -321,7 +321,7 @@ impl<C: Container> Term<C> {
         if self.call_timer.is_timing() {
             let (users, charged) =
                 ((!is_own).then_some(&self.intake.user_calls), (&mut self.scheduler, &*proposer.usage));
-            self.call_timer.end((&batch, took), (&laps, &loaded), users, charged, proposer.node.now());
+            self.call_timer.end((&batch, took, stalled), (&laps, &loaded), users, charged, proposer.node.now());
             if proposer.node.options.audit {
                 timing::keep_notes(&batch, &laps, lines, &proposer.node.activity);
             }

@@ -130,10 +130,11 @@ impl CallTimer {
     }
 
     /// Charges the `laps` of a batch that `took` this long to their rooms, methods and payers. The calls in the `loaded`
-    /// rooms have run twice. `users` is `None` for the leader's own calls.
+    /// rooms have run twice. `users` is `None` for the leader's own calls. The `stalled` time does not count toward
+    /// pausing a method.
     pub(super) fn end<C: Container>(
         &self,
-        (batch, took): (&Batch<C>, Duration),
+        (batch, took, stalled): (&Batch<C>, Duration, Duration),
         (laps, loaded): (&[(Lap, Duration)], &BTreeSet<RoomName>),
         users: Option<&UserCalls>,
         (scheduler, usage): (&mut Scheduler, &Usage),
@@ -173,7 +174,8 @@ impl CallTimer {
                     }
                     scheduler.charge_call(user.and_then(payer_of), || maker_of(user, || 0), time, now);
                     if let Some((user, payer)) = user.filter(|_| is_waste).and_then(|it| Some((it, payer_of(it)?))) {
-                        scheduler.charge_waste(payer, || use_of(user, method.as_deref()), time, now);
+                        let worked = time.saturating_sub(stalled * runs);
+                        scheduler.charge_waste(payer, || use_of(user, method.as_deref()), worked, now);
                     }
                 }
                 if let Some(method) = method.as_ref().filter(|method| self.methods.contains(*method)) {

@@ -196,8 +196,8 @@ impl Payers {
         }
     }
 
-    /// Records a call that was rejected or has failed. The first slow one is forgiven, because the operating system may have
-    /// interrupted it. Only addresses pause, because a server may act as one user for all its visitors.
+    /// Records a call that was rejected or has failed. The first slow one is forgiven, because it may have included other
+    /// work, such as a garbage collection. Only addresses pause, because a server may act as one user for all its visitors.
     pub(super) fn charge_waste(
         &mut self,
         payer: Payer,

@@ -7,13 +7,18 @@ use std::time::Duration;
 
 use rusqlite::Connection;
 use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
-use tokio::time::Instant;
+
+use crate::base::stopwatch::Stopwatch;
 
 /// SQLite checks the time limit after this many steps of a statement.
 const STEPS_PER_CHECK: i32 = 1000;
 
 /// SQLite makes fewer checks than this in a millisecond, so their number limits a statement only while a test has stopped the clock.
 const CHECKS_PER_MS: u128 = 200;
+
+/// Time in which the process is stalled does not count toward a limit. A statement's own wait for the disk looks like a stall,
+/// though, so the statement ends after this many times its limit in any case.
+const REAL_TIME_FACTOR: u32 = 5;
 
 /// The names of the tables and of the functions that a statement uses, in lower case.
 #[derive(Default)]
@@ -26,8 +31,8 @@ pub(super) struct Used {
 struct Rules {
     /// Set while a statement that may only read is compiled.
     used: Option<Used>,
-    /// Set while a statement with a time limit runs: its end, and the number of checks that are left.
-    limit: Option<(Instant, u128)>,
+    /// Set while a statement with a time limit runs: its stopwatch, that limit, and the number of checks that are left.
+    limit: Option<(Stopwatch, Duration, u128)>,
     is_closing: Arc<AtomicBool>,
 }
 
@@ -67,9 +72,13 @@ impl Guard {
     }
 
     fn is_over(&self) -> bool {
-        let Rules { limit: Some((until, checks_left)), is_closing, .. } = &mut *self.rules() else { return false };
+        let Rules { limit: Some((stopwatch, time, checks_left)), is_closing, .. } = &mut *self.rules() else {
+            return false;
+        };
         *checks_left = checks_left.saturating_sub(1);
-        *checks_left == 0 || Instant::now() > *until || is_closing.load(Ordering::Relaxed)
+        let elapsed = stopwatch.elapsed();
+        let is_late = elapsed > *time && (elapsed > *time * REAL_TIME_FACTOR || elapsed > *time + stopwatch.stalled());
+        *checks_left == 0 || is_late || is_closing.load(Ordering::Relaxed)
     }
 
     /// Returns what `compile` has used. The caller must still check that the statement is read-only.
@@ -81,7 +90,7 @@ impl Guard {
 
     /// Interrupts the statements of `work` after `time`, or when the node closes.
     pub(super) fn within<R>(&self, time: Duration, work: impl FnOnce() -> R) -> R {
-        self.rules().limit = Some((Instant::now() + time, time.as_millis() * CHECKS_PER_MS));
+        self.rules().limit = Some((Stopwatch::start(), time, time.as_millis() * CHECKS_PER_MS));
         let result = work();
         self.rules().limit = None;
         result
@@ -90,5 +99,35 @@ impl Guard {
     /// Sets the flag that says that the node closes.
     pub(super) fn stop_at(&self, is_closing: Arc<AtomicBool>) {
         self.rules().is_closing = is_closing;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[expect(clippy::disallowed_methods, reason = "the sleep stands for a stalled machine")]
+    fn a_stall_uses_up_a_time_limit_only_if_it_is_five_times_as_long() {
+        let (guard, limit) = (Guard::default(), Duration::from_millis(20));
+        let is_over_after = |stall| {
+            guard.within(limit, || {
+                std::thread::sleep(stall);
+                guard.is_over()
+            })
+        };
+        assert!(is_over_after(limit * 6));
+        // A real stall, or other tests in the same process, may spoil an attempt.
+        assert!((0..500).any(|_| !is_over_after(limit * 2)));
+    }
+
+    #[test]
+    fn work_uses_up_a_time_limit() {
+        let (guard, limit) = (Guard::default(), Duration::from_millis(20));
+        guard.within(limit, || {
+            let stopwatch = Stopwatch::start();
+            while stopwatch.elapsed().saturating_sub(stopwatch.stalled()) < limit * 2 {}
+            assert!(guard.is_over());
+        });
     }
 }
