@@ -60,6 +60,12 @@ pub(crate) fn free_space(path: &Path) -> io::Result<u64> {
 }
 
 /// Returns the processor time that all threads of this process have used.
+#[expect(unsafe_code, reason = "the standard library has no CPU clock, and that of rustix crashes under Valgrind")]
 pub(crate) fn processor_time() -> Option<Duration> {
-    rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime).try_into().ok()
+    // SAFETY: C's `clock` takes no arguments and has no preconditions. Its `clock_t` is as wide as a `long` on Linux and macOS.
+    unsafe extern "C" {
+        safe fn clock() -> std::ffi::c_long;
+    }
+    // POSIX fixes the unit at one microsecond. A failure returns -1.
+    clock().try_into().ok().map(Duration::from_micros)
 }
