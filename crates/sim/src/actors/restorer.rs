@@ -55,6 +55,8 @@ fn read<C: Container>(
 
 pub(crate) async fn check_all<C: Container>(world: &World<C>) -> Checked {
     let Some(bucket) = &world.bucket else { return Ok(()) };
+    let early_base = bucket.contents().early_base.clone();
+    hold!(Backup, early_base.is_none(), "a base was marked as complete before its parts: {early_base:?}")?;
     let (committed, by) = (world.known().history.moments.len(), Instant::now() + CAUGHT_UP_WITHIN);
     loop {
         // The lag does not include a batch that the leader has committed, but not yet applied.

@@ -1,6 +1,6 @@
 //! A bucket for the continuous backup that fails, delays and loses answers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -28,6 +28,10 @@ pub(crate) struct Contents {
     pub(crate) is_faulty: bool,
     /// Whether a base was completed after a later one. Its parts may have been pruned by then.
     pub(crate) has_late_base: bool,
+    /// The first base that was marked as complete before its last part had arrived.
+    pub(crate) early_base: Option<String>,
+    /// The names of all parts that have ever arrived.
+    parts: BTreeSet<String>,
     seed: u64,
     random: Random,
     begun: Instant,
@@ -42,10 +46,22 @@ enum Fate {
     Late,
 }
 
+/// Returns the name of the last part of a base, or `None` if `name` is that of another object.
+fn last_part(name: &str) -> Option<String> {
+    let fields = Vec::from_iter(name.strip_prefix("bases/")?.rsplitn(5, '-'));
+    let [parts, _, _, _, stem] = fields[..] else { return None };
+    Some(format!("parts/{stem}-{:08x}", u64::from_str_radix(parts, 16).ok()?.checked_sub(1)?))
+}
+
 impl Contents {
     fn store(&mut self, name: String, bytes: Vec<u8>, at: Instant) {
         let is_base = |name: &String| name.starts_with("bases/");
         self.has_late_base |= is_base(&name) && self.objects.keys().any(|other| is_base(other) && *other > name);
+        if name.starts_with("parts/") {
+            self.parts.insert(name.clone());
+        } else if last_part(&name).is_some_and(|part| !self.parts.contains(&part)) {
+            self.early_base.get_or_insert_with(|| name.clone());
+        }
         self.objects.insert(name, (bytes, at));
     }
 
@@ -73,9 +89,18 @@ pub(crate) struct SimulatedBucket(Arc<Mutex<Contents>>);
 
 impl SimulatedBucket {
     pub(crate) fn new(seed: u64) -> SimulatedBucket {
-        let (objects, late, random, begun) = (BTreeMap::new(), Vec::new(), Random::new(seed), Instant::now());
-        let contents =
-            Contents { objects, late, writes: 0, is_faulty: true, has_late_base: false, seed, random, begun };
+        let contents = Contents {
+            objects: BTreeMap::new(),
+            late: Vec::new(),
+            writes: 0,
+            is_faulty: true,
+            has_late_base: false,
+            early_base: None,
+            parts: BTreeSet::new(),
+            seed,
+            random: Random::new(seed),
+            begun: Instant::now(),
+        };
         SimulatedBucket(Arc::new(Mutex::new(contents)))
     }
 

@@ -12,7 +12,7 @@ use crate::{FaultKind, Kept, Looked, Promise};
 
 /// Each bug, the seed at which the search starts, and the promise that it breaks.
 const FOUND: [(Bug, u64, Promise); 5] = [
-    (Bug::BaseCompleteEarly, 13, Promise::Backup),
+    (Bug::BaseCompleteEarly, 0, Promise::Backup),
     (Bug::CopyUploads, 0, Promise::Backup),
     (Bug::FoundsOverBucket, 0, Promise::Backup),
     (Bug::RestoreIgnoresGap, 0, Promise::Backup),
