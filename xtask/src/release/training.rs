@@ -9,13 +9,14 @@ use super::toolchain::{self, path_with};
 use crate::steps::{Failure, execute, run, typed};
 
 /// The commands that run the instrumented program, `PROGRAM`. Code that none of them runs is optimized for size.
-const WORKLOADS: [&str; 6] = [
+const WORKLOADS: [&str; 7] = [
     "node bench/cards/main.js --conflux PROGRAM --subjects script --only load --connections 1000:100 --rounds 2",
     "node bench/cards/main.js --conflux PROGRAM --subjects script --only cost,webhooks --rooms 10000",
     "node bench/large/main.js --conflux PROGRAM --rounds 1 --scale 0.1",
     "PROGRAM bench --channel tcp --callers 1,256 --seconds 1",
     "PROGRAM sim crates/commands/templates/app.js --seeds 4",
     "PROGRAM sim bench/cards/containers/table.js --seeds 4",
+    "PROGRAM sim xtask/src/chaos/bank.js --calls xtask/src/release/transfers.txt --rooms-awake 4 --seeds 2 --seconds 10",
 ];
 
 /// Returns whether `platform` gets profile-guided optimization. That needs a machine that runs it, and a measured gain.
