@@ -30,7 +30,7 @@ Commands:
 
 Usage: cargo xtask bench [OPTIONS]
        cargo xtask bench compare [--rounds N] [--seconds S] [--callers N,...]
-       cargo xtask bench transfer [--rounds N] [--seconds S] [--callers N,...] [--accounts N] [--only SECTION]
+       cargo xtask bench transfer [--rounds N] [--seconds S] [--callers N,...] [--accounts N] [--only SECTION] [--conflux PATH]
        cargo xtask bench users [--rounds N] [--seconds S] [--only SECTION] [--subjects NAME,...] [--sockets N]
        cargo xtask bench cards [--rounds N] [--seconds S] [--only SECTION,...] [--subjects NAME,...] [--connections N,...] [--rooms N]
        cargo xtask bench neighbours [--rounds N] [--only SECTION,...] [--scale FACTOR] [--conflux PATH]
@@ -60,7 +60,7 @@ Options:
   --connections N,...    the numbers of players; N:ACTIVE also sets the number of active rooms (default: 3000:100,10000:500)
   --rooms N              the number of rooms for cost, size and failover; timers and webhooks use a tenth (default: 100000)
   --scale FACTOR         multiplies the rates, sizes and durations of neighbours, large, sleep, scale, server, tables, keep and devtools (default: 1)
-  --conflux PATH         the program that neighbours, large, sleep, scale, server, tables, keep and devtools measure (default: target/dist/conflux, which is built first)
+  --conflux PATH         the program that transfer (between rooms), neighbours, large, sleep, scale, server, tables, keep and devtools measure (default: target/dist/conflux, which is built first)
   --kills N              the number of leader kills (default: 100)
   --state-max BYTES      the largest state; five copies must fit in memory (default: 1000000000)
   --history-max ACTIONS  the longest history (default: 10000000)
@@ -100,7 +100,7 @@ const PARTS: [Part; 4] = [
     },
     Part {
         name: "transfer",
-        options: &["--rounds", "--seconds", "--callers", "--accounts", "--only"],
+        options: &["--rounds", "--seconds", "--callers", "--accounts", "--only", "--conflux"],
         packages: &[("postgresql", "/usr/bin/pg_ctlcluster")],
     },
     Part {
@@ -169,17 +169,17 @@ pub(crate) fn bench(root: &Path, words: &[&str]) -> Result<(), Failure> {
             with_etcd &= !name.contains("protobuf");
         }
     }
-    run(root, BUILD_SERVERS, &[])?;
+    if parts.len() > 1 || !words.contains(&"--conflux") {
+        run(root, BUILD_SERVERS, &[])?;
+    }
     let features = if with_etcd { " --features etcd" } else { "" };
     run(root, &format!("cargo build --release --manifest-path bench/Cargo.toml{features}"), &[])?;
     for part in parts {
         // Pass each part only the options it accepts.
         let words = words.chunks(2).filter(|pair| part.options.contains(&pair[0])).flatten();
         let words = words.copied().collect::<Vec<_>>().join(" ");
-        let line = format!(
-            "bench/target/release/conflux-bench {} --conflux target/dist/conflux --out bench {words}",
-            part.name
-        );
+        let program = if words.contains("--conflux ") { "" } else { " --conflux target/dist/conflux" };
+        let line = format!("bench/target/release/conflux-bench {}{program} --out bench {words}", part.name);
         run(root, line.trim_end(), &[])?;
     }
     Ok(())
