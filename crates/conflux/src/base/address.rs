@@ -75,7 +75,11 @@ pub enum AddressError {
 
 /// Splits a list of addresses at commas, semicolons and whitespace.
 pub fn list(text: &str) -> impl Iterator<Item = &str> {
-    trimmed(text).split(|c: char| matches!(c, ',' | ';') || c.is_whitespace()).filter(|part| !part.is_empty())
+    trimmed(text).split(is_separator).filter(|part| !part.is_empty())
+}
+
+fn is_separator(c: char) -> bool {
+    matches!(c, ',' | ';') || c.is_whitespace()
 }
 
 /// Formats an address for error messages. If it may contain a password before `@` or a token in a query, only the
@@ -125,11 +129,12 @@ impl Address {
         if let Some(port) = port.filter(|_| host.is_empty()) {
             return Err(AddressError::OnlyPort(port));
         }
-        let is_host = |c: char| !c.is_control() && !"\"'<>[]\\^`{}|*“”‘’=".contains(c);
+        let is_host = |c: char| !c.is_control() && !is_separator(c) && !"\"'<>[]\\^`{}|*“”‘’=\u{feff}".contains(c);
         if host.is_empty() || host.len() > HOST_BYTES_MAX || !host.chars().all(is_host) {
             return Err(AddressError::BadHost);
         }
-        Ok(Address { scheme: got, host: host.to_owned(), port, path: path.trim_end_matches('/').to_owned() })
+        let path = path.trim_end_matches(['/', '\u{feff}']).to_owned();
+        Ok(Address { scheme: got, host: host.to_owned(), port, path })
     }
 
     /// Parses a socket address and returns it as `HOST:PORT`. Port 0, meaning any free port, is allowed only if
@@ -228,6 +233,7 @@ mod tests {
             ("10.0.0.2:7001", "10.0.0.2:7001"),
             (" tcp://10.0.0.2:7001/ ", "10.0.0.2:7001"),
             ("\u{feff}10.0.0.2:7001\r\n", "10.0.0.2:7001"),
+            ("10.0.0.2:7001/\u{feff}/", "10.0.0.2:7001"),
             ("TCP://node-b.example:7001", "node-b.example:7001"),
             ("[::1]:7001", "[::1]:7001"),
             ("[fe80::1%eth0]:7001", "[fe80::1%eth0]:7001"),
@@ -272,6 +278,9 @@ mod tests {
             ("[::1:7001", "the host is invalid"),
             ("[node-b]:7001", "the host is invalid"),
             ("“node”:7001", "the host is invalid"),
+            (", node-b:7001", "the host is invalid"),
+            (", /", "the host is invalid"),
+            ("tcp://\u{feff}node-b:7001", "the host is invalid"),
             ("http://node-b:7001", "http:// is not supported here: write tcp://node-b:7001, or"),
             ("node-b:7001 node-c:7001", "more than one address"),
             ("node-b:7001;node-c:7001", "more than one address"),
