@@ -1,6 +1,7 @@
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::{GLOBAL, is_quiet, rewrite};
+use crate::base::stopwatch::Stopwatch;
 
 /// Returns the rewritten text, with `$` standing for the global.
 fn rewritten(text: &str) -> String {
@@ -125,7 +126,6 @@ fn rewritten_functions_map_back_to_their_source() {
 }
 
 #[test]
-#[expect(clippy::disallowed_methods, reason = "it measures")]
 fn odd_texts_take_linear_time() {
     let bundle = include_str!("../../../tests/fixtures/redux-toolkit.bundle.js");
     assert!(rewritten(bundle).len() > bundle.len());
@@ -159,9 +159,9 @@ fn odd_texts_take_linear_time() {
             format!("...{}", close.repeat(DEPTH)),
             format!("x = [...a]; x = {}1{}", open.repeat(DEPTH), close.repeat(DEPTH)),
         ] {
-            let started = Instant::now();
+            let stopwatch = Stopwatch::start();
             let _ = rewrite(&text, true);
-            assert!(started.elapsed() < Duration::from_secs(5), "{open} {:?}", started.elapsed());
+            assert!(!stopwatch.has_worked(Duration::from_secs(5)), "{open} {:?}", stopwatch.elapsed());
         }
     }
 }
