@@ -11,8 +11,9 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-/// How long anything is waited for that has no limit of its own.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+/// How long anything is waited for that has no limit of its own. Stopping an endless `migrate` takes 10 s of CPU time,
+/// which can be a minute on a busy machine.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
 
 /// Words, each put at the end of the list.
 pub(crate) const WORDS: &str = "
