@@ -47,6 +47,10 @@ const PASSED: Passed = Passed {
             "crates/script/src",
             "patches",
             "xtask/src/instructions.rs",
+            // The measured programs contain no tests.
+            ":!*/tests.rs",
+            ":!*/tests/*",
+            ":!*_tests.rs",
         ],
     )],
 };
