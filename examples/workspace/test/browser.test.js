@@ -76,7 +76,13 @@ const deliver = ({ site }, { body, headers }) => fetch(`${site}/api/stripe`, { m
 
 function filesWith(directory, text) {
   const files = readdirSync(directory, { recursive: true, withFileTypes: true }).filter((entry) => entry.isFile())
-  return files.map((entry) => path.join(entry.parentPath, entry.name)).filter((file) => readFileSync(file).includes(text))
+  try {
+    return files.map((entry) => path.join(entry.parentPath, entry.name)).filter((file) => readFileSync(file).includes(text))
+  } catch (error) {
+    if (error.code !== 'ENOENT') throw error
+    // A node has replaced a file during the search, so the text may be in one that was not listed.
+    return filesWith(directory, text)
+  }
 }
 
 test('a team works through two killed leaders, and a deleted account leaves no text', async (t) => {

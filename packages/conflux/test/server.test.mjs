@@ -25,8 +25,16 @@ const allowed = ({ headers }) => ['origin', 'methods', 'headers', 'credentials']
 const answering = (text) => ({ 'text.ts': `export const text: string = ${text}` })
 
 /** Returns the files under a directory that contain a text. */
-const holding = (directory, text) => fs.readdirSync(directory, { recursive: true })
-  .filter((name) => fs.statSync(path.join(directory, name)).isFile() && fs.readFileSync(path.join(directory, name)).includes(text))
+function holding(directory, text) {
+  const holds = (name) => fs.statSync(path.join(directory, name)).isFile() && fs.readFileSync(path.join(directory, name)).includes(text)
+  try {
+    return fs.readdirSync(directory, { recursive: true }).filter(holds)
+  } catch (error) {
+    if (error.code !== 'ENOENT' || !fs.existsSync(directory)) throw error
+    // A node has replaced a file during the search, so the text may be in one that was not listed.
+    return holding(directory, text)
+  }
+}
 
 async function member(programs, address, name, options) {
   const client = programs.connect(address, { token: tokenOf(claimsOf(name)), ...options })
@@ -332,7 +340,7 @@ describe('three processes', { concurrency: true }, () => {
     assert.deepEqual([...new Set(holding(programs.directory, 'erase-me').map((file) => file[0]))], ['c'])
     assert.doesNotMatch(programs.run('log', '--at', operator[0]), /erase-me/)
     await start(2)
-    await programs.until(() => { try { return holding(programs.directory, 'erase-me').length === 0 } catch { return false } })
+    await programs.until(() => holding(programs.directory, 'erase-me').length === 0)
     assert.throws(note, { status: 4, stderr: /no longer known/ })
     assert.equal(await anna.query('note'), null)
 
@@ -357,9 +365,9 @@ describe('three processes', { concurrency: true }, () => {
     const { nodes } = await cluster(programs, ['--forget-after', '10s'])
     const anna = await member(programs, nodes[0].users, 'anna')
     await anna.perform('note', ['erase-me'])
-    await anna.perform('note', ['keep-me'])
     assert.notDeepEqual(holding(programs.directory, 'erase-me'), [])
-    await programs.until(() => { try { return holding(programs.directory, 'erase-me').length === 0 } catch { return false } })
+    await anna.perform('note', ['keep-me'])
+    await programs.until(() => holding(programs.directory, 'erase-me').length === 0)
     assert.equal(await anna.query('note'), 'keep-me')
   })
 
@@ -374,7 +382,7 @@ describe('three processes', { concurrency: true }, () => {
     await node.stop('SIGKILL')
     await sleep(8000)
     await programs.node(flags)
-    await programs.until(() => { try { return holding(programs.directory, 'erase-me').length === 0 } catch { return false } })
+    await programs.until(() => holding(programs.directory, 'erase-me').length === 0)
   })
 })
 
