@@ -76,17 +76,24 @@ test('a person makes a dry run, performs as a caller, cuts the leader off and he
   assert.deepEqual((await read('/nodes/a/state?linearizable=true')).state, [{ word: MARKUP, caller: 'anna', team: 'red' }])
   assert.equal(await page.$('main img'), null)
 
-  const [, old] = await until('a leader', async () => /Node (\w) leads/.exec(await textOf(page, NODES)))
-  await click(page, `Cut off node ${old}`)
-  await shows(page, NODES, new RegExp(`Node [^${old}] leads in term \\d+\\s+Node ${old} is cut off`))
-  await page.select('#drawer .pair > :last-child select', old)
-  await type(page, 'Arguments', 'late')
-  await click(page, 'Perform', '#drawer form button')
+  // A leader that is cut off stops deciding calls if it fails to append a batch of its own. The next leader is tried then.
+  const heal = () => click(page, 'Heal').then(() => shows(page, NODES, /leads in term \d+\s+A commit needs 2 of 3 voters/))
+  let attempts = 0
+  await until('a provisional outcome at a leader that is cut off', async () => {
+    if (attempts++ > 0) await heal()
+    const [, old] = await until('a leader', async () => /Node (\w) leads/.exec(await textOf(page, NODES)))
+    await page.select('#drawer .pair > :last-child select', old)
+    await type(page, 'Arguments', `late${attempts}`)
+    await click(page, `Cut off node ${old}`)
+    await shows(page, NODES, new RegExp(`Node [^${old}] leads in term \\d+\\s+Node ${old} is cut off`))
+    await click(page, 'Perform', '#drawer form button')
+    await shows(page, '.last-perform', new RegExp(`late${attempts}[^]*(Provisional|Not performed|Unknown)`))
+    return (await textOf(page, '.last-perform')).includes('Provisional')
+  })
   await shows(page, '.last-perform', /Provisional[^]*It may not be in any log/)
   await shows(page, '.card.node', /leader, cut off[^]*stops appending them to its log/)
   await assertAccessible(page)
-  await click(page, 'Heal')
-  await shows(page, NODES, /leads in term \d+\s+A commit needs 2 of 3 voters/)
+  await heal()
   assertNoExceptions(errors)
 })
 
