@@ -1,6 +1,7 @@
 //! Runs each command on two clusters with the same rooms. In one of them, the rooms sleep. The results must be the same.
 
 use std::fs;
+use std::io::ErrorKind;
 use std::path::Path;
 
 use serde_json::{Value, json};
@@ -31,9 +32,12 @@ const ROOMS: usize = 12;
 pub(crate) fn files_with(directory: &Path, text: &str) -> Vec<String> {
     let mut found = Vec::new();
     for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
-        found.extend(files_with(&entry.path(), text));
-        if fs::read(entry.path()).is_ok_and(|bytes| String::from_utf8_lossy(&bytes).contains(text)) {
-            found.push(entry.path().display().to_string());
+        let path = entry.path();
+        match fs::read(&path) {
+            Ok(bytes) if String::from_utf8_lossy(&bytes).contains(text) => found.push(path.display().to_string()),
+            // A node has replaced a file during the search, so the text may be in one that was not listed.
+            Err(error) if error.kind() == ErrorKind::NotFound => return files_with(directory, text),
+            _ => found.extend(files_with(&path, text)),
         }
     }
     found

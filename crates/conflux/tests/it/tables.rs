@@ -149,9 +149,16 @@ fn replace_in(file: &Path, old: &[u8], new: &[u8]) {
 }
 
 fn files_with(directory: &Path, text: &str) -> Vec<String> {
-    let files = std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
-    let has_it = |bytes: Vec<u8>| bytes.windows(text.len()).any(|it| it == text.as_bytes());
-    files.filter(|file| std::fs::read(file).is_ok_and(has_it)).map(|file| file.display().to_string()).collect()
+    let mut found = Vec::new();
+    for file in std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()) {
+        match std::fs::read(&file) {
+            Ok(bytes) if String::from_utf8_lossy(&bytes).contains(text) => found.push(file.display().to_string()),
+            // The node has replaced a file during the search, so the text may be in one that was not listed.
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return files_with(directory, text),
+            _ => {}
+        }
+    }
+    found
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -129,17 +129,17 @@ export async function drained() {
   round += 1
 }
 
-/** Returns the files of the nodes that contain a text. @param {string} text */
+/** Returns the files of the nodes that contain a text. @param {string} text @returns {string[]} */
 function filesWith(text) {
   const entries = settings.directories.flatMap((directory) => readdirSync(directory, { recursive: true, withFileTypes: true }))
-  return entries.map((entry) => `${entry.parentPath}/${entry.name}`).filter((file) => {
-    try {
-      return readFileSync(file).includes(text)
-    } catch {
-      // It is a directory, or the node has just deleted it.
-      return false
-    }
-  })
+  const files = entries.filter((entry) => entry.isFile()).map((entry) => `${entry.parentPath}/${entry.name}`)
+  try {
+    return files.filter((file) => readFileSync(file).includes(text))
+  } catch (error) {
+    if (/** @type {NodeJS.ErrnoException} */ (error).code !== 'ENOENT') throw error
+    // A node has replaced a file during the search, so the text may be in one that was not listed.
+    return filesWith(text)
+  }
 }
 
 export async function healed() {
