@@ -1,4 +1,4 @@
-//! The file of an incident: an error or an incident that is written again as it was, never a panic.
+//! The file of an incident: an error, or an incident that is the same after it is written and read again.
 #![no_main]
 
 use bytes::Bytes;
@@ -21,7 +21,8 @@ fn part(kind: u8, content: &[u8]) -> Vec<u8> {
 fn read_incident(bytes: Vec<u8>) {
     let bytes = Bytes::from(bytes);
     if let Ok(incident) = Incident::decode(&bytes) {
-        assert_eq!(incident.encode(), bytes);
+        // The bytes may differ, because the reader accepts a length that is not in its shortest form.
+        assert_eq!(Incident::decode(&incident.encode().into()).as_ref(), Ok(&incident));
         let _ = incident.batches().count();
     }
 }
