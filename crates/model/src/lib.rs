@@ -4,7 +4,7 @@
 //! *promises*) hold in each.
 //!
 //! ```sh
-//! cargo nextest run -p conflux-model --profile long                 # within the bounds of the tests
+//! cargo nextest run -p conflux-model --profile full                 # within the bounds of the tests
 //! cargo run --release -p conflux-model -- leaders --terms 4         # further
 //! cargo run --release -p conflux-model -- pipeline --mutant ChainUnchecked
 //! ```

@@ -231,14 +231,6 @@ fn live_views_equal_fresh_runs() {
     assert!(skipped > runs / 2, "only {skipped} of {runs} runs were skipped");
 }
 
-#[test]
-fn each_planted_missed_read_is_found() {
-    for access in [Access::Value, Access::Existence, Access::Length, Access::Scan, Access::Copy, Access::Conversion] {
-        MISSED.set(Some(access));
-        assert!((0..40).any(|seed| compare(seed).is_err()), "{access:?}");
-    }
-}
-
 const CHAT: &str = "
     export const initialState = { messages: Array.from({ length: 500 }, (_, n) => ({ text: 'message ' + n })), read: {} }
     export const methods = { go: (_, n) => ({ n }) }
@@ -283,4 +275,17 @@ fn another_script_runs_every_view_again() {
     let (state, users) = (old.initial(), new.users());
     open(&users, "search", &state, &anna);
     assert!(!is_current(&users, &open(&old.users(), "search", &state, &anna), &state, &anna));
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn each_planted_missed_read_is_found() {
+        for access in [Access::Value, Access::Existence, Access::Length, Access::Scan, Access::Copy, Access::Conversion]
+        {
+            MISSED.set(Some(access));
+            assert!((0..40).any(|seed| compare(seed).is_err()), "{access:?}");
+        }
+    }
 }

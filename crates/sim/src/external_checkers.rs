@@ -186,17 +186,6 @@ fn judge(events: &[Event]) -> Result<Seen, Refusal> {
 
 const SEEDS: std::ops::Range<u64> = 500..512;
 
-#[test]
-fn the_model_accepts_simulated_traces() {
-    let (mut skipped, mut reported, mut voids) = (0, 0, 0);
-    for seed in SEEDS {
-        let seen: Result<Seen, Refusal> = after(seed, |world| judge(&events(world)));
-        let seen = seen.unwrap_or_else(|refusal| panic!("seed {seed}: {refusal}"));
-        (skipped, reported, voids) = (skipped + seen.skipped, reported + seen.told, voids + seen.voids);
-    }
-    assert!(skipped > 0 && reported > 1000 && voids > 0, "{skipped} skipped, {reported} told, {voids} voids");
-}
-
 /// Validates the seeds of the test with the same name in `tests/seeds.rs`, with this module's run length.
 #[test]
 fn selected_seeds_pass() {
@@ -204,29 +193,6 @@ fn selected_seeds_pass() {
         let seen = after(seed, |world| judge(&events(world)));
         seen.unwrap_or_else(|refusal| panic!("seed {seed}: {refusal}"));
     }
-}
-
-/// The model refuses a tampered run: one with a wrong answer, and one with a wrong verdict on a batch.
-#[test]
-fn the_model_rejects_invalid_traces() {
-    let good = after(SEEDS.start, events);
-    assert!(judge(&good).is_ok());
-    let position = |wanted: fn(&Event) -> bool| good.iter().rposition(wanted).expect("it happened");
-    let mut other = good.clone();
-    let reported = position(|event| matches!(event, Event::Told { answer: Answer::Done { .. }, .. }));
-    if let Event::Told { answer: Answer::Done { place }, .. } = &mut other[reported] {
-        *place += 1;
-    }
-    assert_eq!(judge(&other).map_err(|refusal| refusal.at), Err(reported));
-    let mut other = good.clone();
-    let applied = position(|event| matches!(event, Event::Applied { .. }));
-    if let Event::Applied { verdict, .. } = &mut other[applied] {
-        *verdict = match verdict {
-            trace::Applied::Applied => trace::Applied::Skipped,
-            trace::Applied::Skipped => trace::Applied::Applied,
-        };
-    }
-    assert_eq!(judge(&other).map_err(|refusal| refusal.at), Err(applied));
 }
 
 /// The history as a subset of callers sees it: indexes increase, with gaps for the actions of other callers.
@@ -297,29 +263,67 @@ fn is_linearizable(intervals: &[Interval]) -> bool {
 /// The number of calls that the search can handle at once. One window in three is checked.
 const WINDOW: usize = 24;
 
-#[test]
-fn simulated_histories_are_linearizable() {
-    let mut windows = 0;
-    for seed in SEEDS {
-        let intervals = after(seed, intervals);
-        for window in intervals.windows(WINDOW).step_by(3 * WINDOW) {
-            assert!(is_linearizable(window), "seed {seed}: {window:?}");
-            windows += 1;
-        }
-    }
-    assert!(windows > 20, "{windows} windows");
-}
+mod full {
+    use super::*;
 
-#[test]
-fn an_early_call_seen_late_is_not_linearizable() {
-    let intervals = after(SEEDS.start, intervals);
-    let mut window = intervals[..WINDOW].to_vec();
-    let apart = |one: &Interval, other: &Interval| {
-        one.1 < other.0 && matches!((one.2, other.2), (Seeing::Takes(_), Seeing::Takes(_)))
-    };
-    let pairs = (0..WINDOW).flat_map(|one| (one + 1..WINDOW).map(move |other| (one, other)));
-    let (one, other) =
-        pairs.into_iter().find(|(one, other)| apart(&window[*one], &window[*other])).expect("some are apart");
-    (window[one].2, window[other].2) = (window[other].2, window[one].2);
-    assert!(!is_linearizable(&window), "{window:?}");
+    #[test]
+    fn the_model_accepts_simulated_traces() {
+        let (mut skipped, mut reported, mut voids) = (0, 0, 0);
+        for seed in SEEDS {
+            let seen: Result<Seen, Refusal> = after(seed, |world| judge(&events(world)));
+            let seen = seen.unwrap_or_else(|refusal| panic!("seed {seed}: {refusal}"));
+            (skipped, reported, voids) = (skipped + seen.skipped, reported + seen.told, voids + seen.voids);
+        }
+        assert!(skipped > 0 && reported > 1000 && voids > 0, "{skipped} skipped, {reported} told, {voids} voids");
+    }
+
+    /// The model refuses a tampered run: one with a wrong answer, and one with a wrong verdict on a batch.
+    #[test]
+    fn the_model_rejects_invalid_traces() {
+        let good = after(SEEDS.start, events);
+        assert!(judge(&good).is_ok());
+        let position = |wanted: fn(&Event) -> bool| good.iter().rposition(wanted).expect("it happened");
+        let mut other = good.clone();
+        let reported = position(|event| matches!(event, Event::Told { answer: Answer::Done { .. }, .. }));
+        if let Event::Told { answer: Answer::Done { place }, .. } = &mut other[reported] {
+            *place += 1;
+        }
+        assert_eq!(judge(&other).map_err(|refusal| refusal.at), Err(reported));
+        let mut other = good.clone();
+        let applied = position(|event| matches!(event, Event::Applied { .. }));
+        if let Event::Applied { verdict, .. } = &mut other[applied] {
+            *verdict = match verdict {
+                trace::Applied::Applied => trace::Applied::Skipped,
+                trace::Applied::Skipped => trace::Applied::Applied,
+            };
+        }
+        assert_eq!(judge(&other).map_err(|refusal| refusal.at), Err(applied));
+    }
+
+    #[test]
+    fn simulated_histories_are_linearizable() {
+        let mut windows = 0;
+        for seed in SEEDS {
+            let intervals = after(seed, intervals);
+            for window in intervals.windows(WINDOW).step_by(3 * WINDOW) {
+                assert!(is_linearizable(window), "seed {seed}: {window:?}");
+                windows += 1;
+            }
+        }
+        assert!(windows > 20, "{windows} windows");
+    }
+
+    #[test]
+    fn an_early_call_seen_late_is_not_linearizable() {
+        let intervals = after(SEEDS.start, intervals);
+        let mut window = intervals[..WINDOW].to_vec();
+        let apart = |one: &Interval, other: &Interval| {
+            one.1 < other.0 && matches!((one.2, other.2), (Seeing::Takes(_), Seeing::Takes(_)))
+        };
+        let pairs = (0..WINDOW).flat_map(|one| (one + 1..WINDOW).map(move |other| (one, other)));
+        let (one, other) =
+            pairs.into_iter().find(|(one, other)| apart(&window[*one], &window[*other])).expect("some are apart");
+        (window[one].2, window[other].2) = (window[other].2, window[one].2);
+        assert!(!is_linearizable(&window), "{window:?}");
+    }
 }

@@ -221,21 +221,6 @@ fn an_edit_waits_for_nodes_that_are_down_or_cut_off() {
 }
 
 #[test]
-fn an_endless_loop_does_not_block_later_edits() {
-    let mut dev = Dev::start("watched-loop", &[]);
-    assert_eq!(dev.ask("append \"foo\"")["index"], 1);
-    dev.place.write("app.js", format!("{BEFORE}\nwhile (true) {{}}"));
-    dev.wait_for("an endless loop?");
-    dev.place.write("app.js", format!("{BEFORE}\nexport const migrate = () => {{ while (true) {{}} }}"));
-    dev.wait_for("migrate ran longer than 10s and was stopped: an endless loop?");
-    assert_eq!(dev.ask("append \"bar\"")["index"], 2);
-    dev.place.write("tag.js", TAG);
-    dev.place.write("app.js", AFTER);
-    dev.wait_for("continuing with the state at index 2");
-    dev.end();
-}
-
-#[test]
 fn an_edit_keeps_disk_data_and_a_copy() {
     let mut dev = Dev::start("watched-data", &["--nodes", "1", "--data", "DATA"]);
     assert_eq!(dev.ask("append \"foo\"")["index"], 1);
@@ -244,4 +229,23 @@ fn an_edit_keeps_disk_data_and_a_copy() {
     dev.wait_for("a.aside-1");
     assert_eq!(dev.ask("tag \"t\"")["index"], 2);
     assert_eq!(dev.end().names("data"), ["a", "a.aside-1"]);
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn an_endless_loop_does_not_block_later_edits() {
+        let mut dev = Dev::start("watched-loop", &[]);
+        assert_eq!(dev.ask("append \"foo\"")["index"], 1);
+        dev.place.write("app.js", format!("{BEFORE}\nwhile (true) {{}}"));
+        dev.wait_for("an endless loop?");
+        dev.place.write("app.js", format!("{BEFORE}\nexport const migrate = () => {{ while (true) {{}} }}"));
+        dev.wait_for("migrate ran longer than 10s and was stopped: an endless loop?");
+        assert_eq!(dev.ask("append \"bar\"")["index"], 2);
+        dev.place.write("tag.js", TAG);
+        dev.place.write("app.js", AFTER);
+        dev.wait_for("continuing with the state at index 2");
+        dev.end();
+    }
 }

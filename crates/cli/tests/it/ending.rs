@@ -76,25 +76,6 @@ fn address(line: &str, word: &str) -> String {
     rest.split(',').next().expect("a split has a part").to_owned()
 }
 
-/// As in a container, where the system gives that process no default.
-#[test]
-fn the_first_process_of_a_container_exits_on_signals() {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
-    let at = listener.local_addr().expect("it is bound").to_string();
-    // Root needs no user namespace.
-    let ways: [&[&str]; 2] = [&["--user", "--map-root-user", "--pid", "--fork"], &["--pid", "--fork"]];
-    let works = |way: &&[&str]| Command::new("unshare").args(*way).arg("true").status().is_ok_and(|it| it.success());
-    let unshare = ways.into_iter().find(works).expect("this test needs `unshare`, and the right to create namespaces");
-    let mut command = Command::new("unshare");
-    let mut outer = Running::start(command.args(unshare).args([env!("CARGO_BIN_EXE_conflux"), "watch", "--at", &at]));
-    // It has come far enough to ask.
-    let _asked = listener.accept().expect("it connects");
-    let id = outer.0.id();
-    let inner = std::fs::read_to_string(format!("/proc/{id}/task/{id}/children")).expect("it runs");
-    signal("-TERM", inner.trim());
-    assert_eq!(outer.end(), Some(143));
-}
-
 #[test]
 fn a_file_size_limit_acts_like_a_full_disk() {
     let place = TestDir::new("limited");
@@ -174,4 +155,30 @@ fn shutdown_reports_and_abandons_a_hanging_request() {
     // Not before.
     assert!(node.line_with("exiting").ends_with("Z a: exiting"));
     assert!(node.lines.recv_timeout(PATIENCE).is_err(), "that is its last word");
+}
+
+mod slow {
+    use super::*;
+
+    /// As in a container, where the system gives that process no default.
+    #[test]
+    fn the_first_process_of_a_container_exits_on_signals() {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
+        let at = listener.local_addr().expect("it is bound").to_string();
+        // Root needs no user namespace.
+        let ways: [&[&str]; 2] = [&["--user", "--map-root-user", "--pid", "--fork"], &["--pid", "--fork"]];
+        let works =
+            |way: &&[&str]| Command::new("unshare").args(*way).arg("true").status().is_ok_and(|it| it.success());
+        let unshare =
+            ways.into_iter().find(works).expect("this test needs `unshare`, and the right to create namespaces");
+        let mut command = Command::new("unshare");
+        let mut outer =
+            Running::start(command.args(unshare).args([env!("CARGO_BIN_EXE_conflux"), "watch", "--at", &at]));
+        // It has come far enough to ask.
+        let _asked = listener.accept().expect("it connects");
+        let id = outer.0.id();
+        let inner = std::fs::read_to_string(format!("/proc/{id}/task/{id}/children")).expect("it runs");
+        signal("-TERM", inner.trim());
+        assert_eq!(outer.end(), Some(143));
+    }
 }

@@ -2,11 +2,7 @@
 //!
 //! They form a single test binary, so their shared code is built only once.
 
-mod bench;
-mod changed;
-mod check;
 mod common;
-mod dev;
 mod dev_server;
 mod edits;
 #[cfg(target_os = "linux")]
@@ -15,7 +11,6 @@ mod history;
 mod import;
 mod input;
 mod keep;
-mod leaks;
 mod node;
 #[cfg(target_os = "linux")]
 mod output;
@@ -26,12 +21,9 @@ mod regression;
 mod relay;
 mod released;
 mod released_rooms;
-mod remote;
-mod replay;
 mod rooms;
-mod sim;
 mod sleep;
+mod slow;
 mod time;
 mod tls;
-mod upgrade;
 mod users;

@@ -226,18 +226,6 @@ fn a_cluster_on_a_relay_survives_any_kill() {
 }
 
 #[test]
-fn a_cluster_on_a_redis_server_survives_any_kill() {
-    let (place, [address]) = (TestDir::new("node-redis"), free());
-    let port = address.rsplit_once(':').expect("it has a port").1;
-    let directory = place.0.clone();
-    let start = || {
-        let quiet = ["--port", port, "--bind", "127.0.0.1", "--save", "", "--appendonly", "no"];
-        server(Command::new("redis-server").args(quiet).current_dir(&directory))
-    };
-    assert_survives_kills(place, &format!("redis://{address}/?channel=words"), start(), start);
-}
-
-#[test]
 fn an_unreachable_node_is_reported_with_address_and_cause() {
     let mut cluster = Cluster::new("node-gone");
     append(&cluster.client(0), "first");
@@ -391,27 +379,6 @@ fn a_node_that_cannot_apply_an_entry_rejoins_empty() {
 }
 
 #[test]
-fn a_majority_that_cannot_apply_an_entry_recovers_from_the_survivor() {
-    let mut cluster = Cluster::failing("unapplied-most", "if (word === 'last' && !isLeader) throw Error('planted')");
-    append(&cluster.client(0), "one");
-    (0..3).for_each(|at| assert_eq!(cluster.words(at), ["one"]));
-    // Only the next leader runs a method after this restart.
-    (0..3).for_each(|at| cluster.kill(at));
-    (0..3).for_each(|at| cluster.start(at));
-    (0..3).for_each(|at| assert_eq!(cluster.words(at), ["one"]));
-    conflux(&["perform", "append", "\"last\"", "--at", &cluster.http[0]], "");
-    let has_applied = |at: &usize| {
-        let client = Client::new([&*cluster.http[*at]]).expect("the address is good");
-        client.state(false).is_ok_and(|read| read.state == json!(["one", "last"]))
-    };
-    let survivor = within(|| (0..3).find(has_applied).ok_or("no node has applied the entry"));
-    (0..3).filter(|at| *at != survivor).for_each(|at| cluster.assert_stopped_at_entry(at));
-    cluster.snapshot(survivor);
-    cluster.recover(survivor, &[]);
-    cluster.assert_continues();
-}
-
-#[test]
 fn an_entry_that_no_node_can_apply_is_recovered_with_a_corrected_reducer() {
     let mut cluster = Cluster::failing("unapplied-all", "if (word === 'last' && reduced === 0) throw Error('planted')");
     append(&cluster.client(0), "one");
@@ -429,4 +396,42 @@ fn an_entry_that_no_node_can_apply_is_recovered_with_a_corrected_reducer() {
     cluster.app = container("words.js");
     cluster.recover(0, &["--changed"]);
     cluster.assert_continues();
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn a_cluster_on_a_redis_server_survives_any_kill() {
+        let (place, [address]) = (TestDir::new("node-redis"), free());
+        let port = address.rsplit_once(':').expect("it has a port").1;
+        let directory = place.0.clone();
+        let start = || {
+            let quiet = ["--port", port, "--bind", "127.0.0.1", "--save", "", "--appendonly", "no"];
+            server(Command::new("redis-server").args(quiet).current_dir(&directory))
+        };
+        assert_survives_kills(place, &format!("redis://{address}/?channel=words"), start(), start);
+    }
+
+    #[test]
+    fn a_majority_that_cannot_apply_an_entry_recovers_from_the_survivor() {
+        let mut cluster =
+            Cluster::failing("unapplied-most", "if (word === 'last' && !isLeader) throw Error('planted')");
+        append(&cluster.client(0), "one");
+        (0..3).for_each(|at| assert_eq!(cluster.words(at), ["one"]));
+        // Only the next leader runs a method after this restart.
+        (0..3).for_each(|at| cluster.kill(at));
+        (0..3).for_each(|at| cluster.start(at));
+        (0..3).for_each(|at| assert_eq!(cluster.words(at), ["one"]));
+        conflux(&["perform", "append", "\"last\"", "--at", &cluster.http[0]], "");
+        let has_applied = |at: &usize| {
+            let client = Client::new([&*cluster.http[*at]]).expect("the address is good");
+            client.state(false).is_ok_and(|read| read.state == json!(["one", "last"]))
+        };
+        let survivor = within(|| (0..3).find(has_applied).ok_or("no node has applied the entry"));
+        (0..3).filter(|at| *at != survivor).for_each(|at| cluster.assert_stopped_at_entry(at));
+        cluster.snapshot(survivor);
+        cluster.recover(survivor, &[]);
+        cluster.assert_continues();
+    }
 }

@@ -162,19 +162,23 @@ mod awake {
     }
 
     #[test]
-    fn recovered_directory_continues_its_open_work() {
-        assert_continues(&AWAKE.recovered());
-    }
-
-    #[test]
-    fn restored_backup_continues_its_open_work() {
-        assert_continues(&AWAKE.restored());
-    }
-
-    #[test]
     fn incident_replays_to_its_state() {
         let expected = AWAKE.expected();
         assert_eq!(AWAKE.replayed(), json!({"index": expected["index"], "state": expected["state"]}));
+    }
+
+    mod slow {
+        use super::*;
+
+        #[test]
+        fn recovered_directory_continues_its_open_work() {
+            assert_continues(&AWAKE.recovered());
+        }
+
+        #[test]
+        fn restored_backup_continues_its_open_work() {
+            assert_continues(&AWAKE.restored());
+        }
     }
 }
 
@@ -227,20 +231,24 @@ mod asleep {
     }
 
     #[test]
-    fn recovered_directory_continues_its_open_work() {
-        assert_continues(&ASLEEP.recovered());
-    }
-
-    #[test]
-    fn restored_backup_continues_its_open_work() {
-        assert_continues(&ASLEEP.restored());
-    }
-
-    #[test]
     fn incident_replays_to_its_state() {
         let expected = ASLEEP.expected();
         let names = expected["replayed"].as_array().expect("it is a list").iter().filter_map(Value::as_str);
         let rooms: Map<_, _> = names.map(|name| (name.to_owned(), expected["state"][name].clone())).collect();
         assert_eq!(ASLEEP.replayed()["state"], Value::Object(rooms));
+    }
+
+    mod slow {
+        use super::*;
+
+        #[test]
+        fn recovered_directory_continues_its_open_work() {
+            assert_continues(&ASLEEP.recovered());
+        }
+
+        #[test]
+        fn restored_backup_continues_its_open_work() {
+            assert_continues(&ASLEEP.restored());
+        }
     }
 }

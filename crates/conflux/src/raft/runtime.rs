@@ -174,8 +174,12 @@ impl<T: Send + Sync> WatchReceiver<NodeWatch, T> for watch::Receiver<T> {
 mod tests {
     use super::*;
 
-    #[test]
-    fn the_runtime_passes_the_engines_suite() {
-        openraft_rt::testing::Suite::<NodeRuntime>::test_all();
+    mod slow {
+        use super::*;
+
+        #[test]
+        fn the_runtime_passes_the_engines_suite() {
+            openraft_rt::testing::Suite::<NodeRuntime>::test_all();
+        }
     }
 }

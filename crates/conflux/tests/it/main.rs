@@ -6,12 +6,11 @@ mod backlog;
 mod batching;
 mod cluster;
 mod common;
-mod comparison;
 mod deploy;
 mod disk;
 mod disks;
 mod effects;
-mod far;
+mod full;
 mod incident;
 #[cfg(feature = "keep")]
 mod keep;
@@ -30,6 +29,7 @@ mod scenarios;
 mod script_deploys;
 mod skipping;
 mod sleep;
+mod slow;
 mod slow_users;
 mod snapshots;
 #[cfg(feature = "tables")]

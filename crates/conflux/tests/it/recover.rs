@@ -164,68 +164,6 @@ fn recover_from(files: &SimulatedFiles) -> Result<Recovered, RecoverError> {
     recover(Words, "a", &simulated(files), false)
 }
 
-#[tokio::test(start_paused = true)]
-async fn an_interrupted_recovery_is_safe_and_can_be_repeated() {
-    // How often it was all there although the disk said no.
-    let mut began = 0;
-    for keep in KEPT {
-        let mut cut_off = 0;
-        for nth in 1.. {
-            let (files, words, _) = used(nth).await;
-            let before = served(simulated(&files)).await.expect("it serves alone");
-            files.crash_at(nth, keep);
-            if recover_from(&files).is_ok() {
-                break;
-            }
-            cut_off += 1;
-            let context = format!("{keep:?} at operation {nth}");
-            // As it was, as it is to be, or not at all.
-            let between = served(simulated(&files)).await;
-            if let Some((state, generation)) = &between {
-                assert_eq!(*state, words, "{context}");
-                began += u32::from(*generation != before.1);
-            }
-            let done = recover_from(&files).unwrap_or_else(|error| panic!("{context}: {error}"));
-            assert_eq!(done.index, Index(5), "{context}");
-            files.crash(Keep::Nothing);
-            let again = served(simulated(&files)).await;
-            assert_eq!(again, Some((words, done.generation)), "{context}");
-        }
-        assert!(cut_off > 5, "{keep:?}: {cut_off} operations only");
-    }
-    assert!(began > 0, "no cut came late enough");
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_interrupted_restore_is_atomic_and_can_be_repeated() {
-    for keep in KEPT {
-        let mut cut_off = 0;
-        for nth in 1.. {
-            let (_, words, backup) = used(nth).await;
-            let files = SimulatedFiles::new(nth);
-            let begin = || restore(Words, "a", &simulated(&files), &backup);
-            files.crash_at(nth, keep);
-            if begin().is_ok() {
-                break;
-            }
-            cut_off += 1;
-            let context = format!("{keep:?} at operation {nth}");
-            // Whoever opened a disk that is still empty would found a cluster on it: as on any empty one.
-            let done = begin();
-            files.crash(Keep::Nothing);
-            let (state, generation) = served(simulated(&files)).await.unwrap_or_else(|| panic!("{context}: {done:?}"));
-            assert_eq!(state, words, "{context}");
-            match done {
-                Ok(done) => assert_eq!(generation, done.generation, "{context}"),
-                // It was all there.
-                Err(RecoverError::NotEmpty(_)) => assert!(generation > 0, "{context}"),
-                Err(error) => panic!("{context}: {error}"),
-            }
-        }
-        assert!(cut_off > 5, "{keep:?}: {cut_off} operations only");
-    }
-}
-
 async fn open_loud(channel: &MemoryChannel, name: &str, disk: impl Disk) -> Result<Node<LoudWords>, OpenError> {
     Node::builder(LoudWords::default(), name).cluster_size(3).channel(channel.clone()).disk(disk).open().await
 }
@@ -345,4 +283,71 @@ async fn recovery_closes_the_disk_on_any_outcome() {
     closed(4);
     recover(Words, "a", &disk, false).expect("it holds a cluster");
     closed(5);
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn an_interrupted_recovery_is_safe_and_can_be_repeated() {
+        // How often it was all there although the disk said no.
+        let mut began = 0;
+        for keep in KEPT {
+            let mut cut_off = 0;
+            for nth in 1.. {
+                let (files, words, _) = used(nth).await;
+                let before = served(simulated(&files)).await.expect("it serves alone");
+                files.crash_at(nth, keep);
+                if recover_from(&files).is_ok() {
+                    break;
+                }
+                cut_off += 1;
+                let context = format!("{keep:?} at operation {nth}");
+                // As it was, as it is to be, or not at all.
+                let between = served(simulated(&files)).await;
+                if let Some((state, generation)) = &between {
+                    assert_eq!(*state, words, "{context}");
+                    began += u32::from(*generation != before.1);
+                }
+                let done = recover_from(&files).unwrap_or_else(|error| panic!("{context}: {error}"));
+                assert_eq!(done.index, Index(5), "{context}");
+                files.crash(Keep::Nothing);
+                let again = served(simulated(&files)).await;
+                assert_eq!(again, Some((words, done.generation)), "{context}");
+            }
+            assert!(cut_off > 5, "{keep:?}: {cut_off} operations only");
+        }
+        assert!(began > 0, "no cut came late enough");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_interrupted_restore_is_atomic_and_can_be_repeated() {
+        for keep in KEPT {
+            let mut cut_off = 0;
+            for nth in 1.. {
+                let (_, words, backup) = used(nth).await;
+                let files = SimulatedFiles::new(nth);
+                let begin = || restore(Words, "a", &simulated(&files), &backup);
+                files.crash_at(nth, keep);
+                if begin().is_ok() {
+                    break;
+                }
+                cut_off += 1;
+                let context = format!("{keep:?} at operation {nth}");
+                // Whoever opened a disk that is still empty would found a cluster on it: as on any empty one.
+                let done = begin();
+                files.crash(Keep::Nothing);
+                let (state, generation) =
+                    served(simulated(&files)).await.unwrap_or_else(|| panic!("{context}: {done:?}"));
+                assert_eq!(state, words, "{context}");
+                match done {
+                    Ok(done) => assert_eq!(generation, done.generation, "{context}"),
+                    // It was all there.
+                    Err(RecoverError::NotEmpty(_)) => assert!(generation > 0, "{context}"),
+                    Err(error) => panic!("{context}: {error}"),
+                }
+            }
+            assert!(cut_off > 5, "{keep:?}: {cut_off} operations only");
+        }
+    }
 }

@@ -74,63 +74,6 @@ impl Machines {
     }
 }
 
-/// Only a command, a restore, or new files on all nodes may change the code. `DEPLOY_SEEDS=1000` runs more seeds.
-#[tokio::test(start_paused = true)]
-async fn reboots_deploys_commands_and_restores_work_in_any_order() {
-    let seeds = std::env::var("DEPLOY_SEEDS").map_or(6, |seeds| seeds.parse().expect("DEPLOY_SEEDS is a number"));
-    for seed in 0..seeds {
-        let mut random = Random::new(seed);
-        let mut machines = Machines::founded_by(1).await;
-        let (mut files, mut edition, mut sum, mut is_deploy_open) = ([1; 3], 1, 0, false);
-        let (mut backups, mut steps) = (Vec::new(), Vec::new());
-        for next in 2..14 {
-            let at = random.below(3) as usize;
-            backups.push((machines.nodes[at].backup().await.expect("it serves"), edition, sum));
-            match random.below(6) {
-                0 => {
-                    steps.push(format!("reboot from node {at} on"));
-                    for (at, files) in files.into_iter().enumerate().skip(at) {
-                        machines.restart([at], files).await;
-                    }
-                }
-                1 | 2 => {
-                    steps.push(format!("files {next} up to node {at}"));
-                    machines.restart(0..=at, next).await;
-                    files[..=at].fill(next);
-                    is_deploy_open = true;
-                }
-                3 => {
-                    steps.push(format!("files {} on all nodes", files[0]));
-                    files = [files[0]; 3];
-                    machines.restart(0..3, files[0]).await;
-                }
-                4 => {
-                    steps.push(format!("command for {next} at node {at}"));
-                    machines.nodes[at].upgrade(to(next)).await.expect("it loads");
-                    (edition, is_deploy_open) = (next, false);
-                }
-                _ => {
-                    let nth = random.below(backups.len() as u64) as usize;
-                    steps.push(format!("restore of backup {nth}"));
-                    (edition, sum, is_deploy_open) = (backups[nth].1, backups[nth].2, false);
-                    machines.restore(&backups[nth].0, edition, files).await;
-                }
-            }
-            if is_deploy_open && files == [files[0]; 3] {
-                (edition, is_deploy_open) = (files[0], false);
-            }
-            sleep(LONG).await;
-            machines.nodes[at].perform(1).await.expect("it serves");
-            sum += u64::from(edition);
-            for node in &machines.nodes {
-                let state = node.linearizable_state().await.expect("it serves");
-                assert_eq!((node.container().0, state.0), (edition, sum), "seed {seed}: {steps:?}");
-            }
-        }
-        close(&machines.nodes).await;
-    }
-}
-
 #[tokio::test(start_paused = true)]
 async fn old_files_do_not_undo_a_command() {
     let mut machines = Machines::founded_by(1).await;
@@ -259,4 +202,65 @@ async fn newer_features_wait_for_the_format_level() {
     machines.nodes[0].raise_format_level().await.expect("all run this release");
     sleep(LONG * 6).await;
     machines.stay_with(NEWER).await;
+}
+
+mod slow {
+    use super::*;
+
+    /// Only a command, a restore, or new files on all nodes may change the code. `DEPLOY_SEEDS=1000` runs more seeds.
+    #[tokio::test(start_paused = true)]
+    async fn reboots_deploys_commands_and_restores_work_in_any_order() {
+        let seeds = std::env::var("DEPLOY_SEEDS").map_or(6, |seeds| seeds.parse().expect("DEPLOY_SEEDS is a number"));
+        for seed in 0..seeds {
+            let mut random = Random::new(seed);
+            let mut machines = Machines::founded_by(1).await;
+            let (mut files, mut edition, mut sum, mut is_deploy_open) = ([1; 3], 1, 0, false);
+            let (mut backups, mut steps) = (Vec::new(), Vec::new());
+            for next in 2..14 {
+                let at = random.below(3) as usize;
+                backups.push((machines.nodes[at].backup().await.expect("it serves"), edition, sum));
+                match random.below(6) {
+                    0 => {
+                        steps.push(format!("reboot from node {at} on"));
+                        for (at, files) in files.into_iter().enumerate().skip(at) {
+                            machines.restart([at], files).await;
+                        }
+                    }
+                    1 | 2 => {
+                        steps.push(format!("files {next} up to node {at}"));
+                        machines.restart(0..=at, next).await;
+                        files[..=at].fill(next);
+                        is_deploy_open = true;
+                    }
+                    3 => {
+                        steps.push(format!("files {} on all nodes", files[0]));
+                        files = [files[0]; 3];
+                        machines.restart(0..3, files[0]).await;
+                    }
+                    4 => {
+                        steps.push(format!("command for {next} at node {at}"));
+                        machines.nodes[at].upgrade(to(next)).await.expect("it loads");
+                        (edition, is_deploy_open) = (next, false);
+                    }
+                    _ => {
+                        let nth = random.below(backups.len() as u64) as usize;
+                        steps.push(format!("restore of backup {nth}"));
+                        (edition, sum, is_deploy_open) = (backups[nth].1, backups[nth].2, false);
+                        machines.restore(&backups[nth].0, edition, files).await;
+                    }
+                }
+                if is_deploy_open && files == [files[0]; 3] {
+                    (edition, is_deploy_open) = (files[0], false);
+                }
+                sleep(LONG).await;
+                machines.nodes[at].perform(1).await.expect("it serves");
+                sum += u64::from(edition);
+                for node in &machines.nodes {
+                    let state = node.linearizable_state().await.expect("it serves");
+                    assert_eq!((node.container().0, state.0), (edition, sum), "seed {seed}: {steps:?}");
+                }
+            }
+            close(&machines.nodes).await;
+        }
+    }
 }

@@ -15,40 +15,6 @@ use conflux::{FileDisk, MemoryChannel, Node, Status};
 /// Longer than the ten seconds that the answer to a piece may take.
 const LONG: Duration = Duration::from_secs(12);
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 3)]
-async fn a_state_that_takes_long_to_read_is_sent_once() {
-    let directory = tempfile::tempdir().expect("there is a place for temporary files");
-    let channel = MemoryChannel::new();
-    let times = Arc::new(AtomicUsize::new(0));
-    let builder = |name: &str, path: &str| {
-        let (times, is_slow) = (times.clone(), path == "another");
-        let read_slowly = move || {
-            if is_slow {
-                times.fetch_add(1, Ordering::Relaxed);
-                std::thread::sleep(LONG);
-            }
-        };
-        // More than one piece.
-        let initial = vec![u64::MAX; 60_000];
-        let numbers = Numbers { initial, before_restore: Box::new(read_slowly), ..Numbers::new(|number, _| number) };
-        let builder = Node::builder(numbers, name).cluster_size(3).channel(channel.clone()).compaction(16, 1 << 20);
-        builder.disk(FileDisk::new(directory.path().join(path)))
-    };
-    let nodes = open_each(&["a", "b", "c"], |name| builder(name, name)).await;
-    for n in 0..100 {
-        nodes[0].perform(n).await.expect("the cluster serves");
-    }
-    nodes[2].close().await;
-    // On an empty disk, so that it needs a snapshot.
-    let wiped = builder("c", "another").open().await.expect("the options are good");
-    let mut watch = wiped.watch_status();
-    let caught_up = watch.find(|status| (status.index.0 >= 100).then_some(()));
-    tokio::time::timeout(LONG * 4, caught_up).await.expect("it is not sent for ever").expect("it is open");
-    assert_eq!(wiped.state().len(), 60_100);
-    assert_eq!(times.load(Ordering::Relaxed), 1, "it was sent again while it was being read");
-    close([&nodes[0], &nodes[1], &wiped]).await;
-}
-
 /// Holds up what comes to it until it is opened; for a minute at most, if a test fails.
 #[derive(Default)]
 struct Gate {
@@ -209,4 +175,43 @@ async fn callers_are_answered_while_a_state_is_written_to_memory() {
     assert_eq!(compacted.await.expect("nothing panics").expect("it is open").index.0, 1);
     assert_eq!(*node.state(), [1, 2]);
     node.close().await;
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
+    async fn a_state_that_takes_long_to_read_is_sent_once() {
+        let directory = tempfile::tempdir().expect("there is a place for temporary files");
+        let channel = MemoryChannel::new();
+        let times = Arc::new(AtomicUsize::new(0));
+        let builder = |name: &str, path: &str| {
+            let (times, is_slow) = (times.clone(), path == "another");
+            let read_slowly = move || {
+                if is_slow {
+                    times.fetch_add(1, Ordering::Relaxed);
+                    std::thread::sleep(LONG);
+                }
+            };
+            // More than one piece.
+            let initial = vec![u64::MAX; 60_000];
+            let numbers =
+                Numbers { initial, before_restore: Box::new(read_slowly), ..Numbers::new(|number, _| number) };
+            let builder = Node::builder(numbers, name).cluster_size(3).channel(channel.clone()).compaction(16, 1 << 20);
+            builder.disk(FileDisk::new(directory.path().join(path)))
+        };
+        let nodes = open_each(&["a", "b", "c"], |name| builder(name, name)).await;
+        for n in 0..100 {
+            nodes[0].perform(n).await.expect("the cluster serves");
+        }
+        nodes[2].close().await;
+        // On an empty disk, so that it needs a snapshot.
+        let wiped = builder("c", "another").open().await.expect("the options are good");
+        let mut watch = wiped.watch_status();
+        let caught_up = watch.find(|status| (status.index.0 >= 100).then_some(()));
+        tokio::time::timeout(LONG * 4, caught_up).await.expect("it is not sent for ever").expect("it is open");
+        assert_eq!(wiped.state().len(), 60_100);
+        assert_eq!(times.load(Ordering::Relaxed), 1, "it was sent again while it was being read");
+        close([&nodes[0], &nodes[1], &wiped]).await;
+    }
 }

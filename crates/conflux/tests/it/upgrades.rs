@@ -107,21 +107,6 @@ async fn a_refused_upgrade_changes_nothing() {
     close(&nodes).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn pages_stay_connected_during_a_slow_migration() {
-    let nodes = opened(&MemoryChannel::new(), &["a", "b", "c"], 1).await;
-    serving(&nodes).await;
-    nodes[0].perform(1).await.unwrap();
-    let open = async |node: &Node<Adding>| open_page(&Pages::new(Arc::new(node.clone())), None, 1, 1).await;
-    let mut pages = join_all(nodes.iter().map(open)).await;
-    nodes[0].upgrade(to(SLOW_MIGRATION)).await.unwrap();
-    join_all(nodes.iter().map(|node| runs(node, SLOW_MIGRATION.into()))).await;
-    for page in &mut pages {
-        assert_eq!(page.next().now_or_never(), None);
-    }
-    close(&nodes).await;
-}
-
 /// Memory is all that these nodes have: each comes back as a new one.
 #[tokio::test(start_paused = true)]
 async fn a_cluster_upgrades_once_all_nodes_have_new_files() {
@@ -260,5 +245,24 @@ async fn a_resent_request_does_not_undo_a_rollback() {
     assert_eq!(again.map(|edition| edition.index.0), Ok(1));
     for node in [leader, asking] {
         assert_eq!(node.editions().iter().map(|edition| edition.version).collect::<Vec<_>>(), [1, 2, 1]);
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+    async fn pages_stay_connected_during_a_slow_migration() {
+        let nodes = opened(&MemoryChannel::new(), &["a", "b", "c"], 1).await;
+        serving(&nodes).await;
+        nodes[0].perform(1).await.unwrap();
+        let open = async |node: &Node<Adding>| open_page(&Pages::new(Arc::new(node.clone())), None, 1, 1).await;
+        let mut pages = join_all(nodes.iter().map(open)).await;
+        nodes[0].upgrade(to(SLOW_MIGRATION)).await.unwrap();
+        join_all(nodes.iter().map(|node| runs(node, SLOW_MIGRATION.into()))).await;
+        for page in &mut pages {
+            assert_eq!(page.next().now_or_never(), None);
+        }
+        close(&nodes).await;
     }
 }

@@ -1,4 +1,4 @@
-// Run by the Rust test `javascript::the_client_works_in_node`, which starts a cluster and says where it is.
+// Run by the Rust test `slow::javascript::the_client_works_in_node`, which starts a cluster and says where it is.
 //   CONFLUX_AT     addresses of the nodes of one cluster, with commas
 //   CONFLUX_TOKEN  the address of a server that wants a token, a comma, and a token for reading
 //   CONFLUX_FORGETFUL  the address of a node that forgets request ids after a moment

@@ -132,17 +132,6 @@ async fn a_hanging_address_delays_requests_only_briefly() {
     world.close().await;
 }
 
-/// The same where there is no other: reads and backups may rightly take long, but not at a node that says nothing at all.
-#[tokio::test]
-async fn the_only_address_is_given_up_soon_when_it_hangs() {
-    let (_hung, url) = hung().await;
-    let client = Client::new([url]).expect("the address is good");
-    let begun = Instant::now();
-    let error = aside(move || client.backup()).await.expect_err("nobody answers");
-    assert!(error.to_string().contains("did not answer within 10"), "{error}");
-    assert!(begun.elapsed() < Duration::from_secs(20), "{:?}", begun.elapsed());
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_partitioned_node_does_not_block_the_client() {
     let world = World::open(3, Options::default()).await;
@@ -294,4 +283,19 @@ async fn events_continue_on_another_server() {
     assert_eq!(received, ["four"]);
     again.end().await;
     world.close().await;
+}
+
+mod slow {
+    use super::*;
+
+    /// Reads and backups may rightly take long, but not at a node that sends nothing at all.
+    #[tokio::test]
+    async fn the_only_address_is_given_up_soon_when_it_hangs() {
+        let (_hung, url) = hung().await;
+        let client = Client::new([url]).expect("the address is good");
+        let begun = Instant::now();
+        let error = aside(move || client.backup()).await.expect_err("nobody answers");
+        assert!(error.to_string().contains("did not answer within 10"), "{error}");
+        assert!(begun.elapsed() < Duration::from_secs(20), "{:?}", begun.elapsed());
+    }
 }

@@ -263,52 +263,6 @@ fn generated_programs() -> impl Iterator<Item = (u64, Vec<String>)> {
     (seed..seed + programs).step_by(200).map(move |seed| (seed, bodies(seed)))
 }
 
-#[test]
-fn any_program_does_the_same_on_a_draft() {
-    for (_, bodies) in generated_programs() {
-        assert!(compare(&bodies) < bodies.len() / 5, "most of them are compared");
-    }
-}
-
-/// Each program continues from the previous one's state, and must behave the same on that state restored from JSON.
-#[test]
-fn any_program_does_the_same_on_a_restored_state() {
-    for (seed, bodies) in generated_programs() {
-        let container = programs(&bodies, "return bodies[nth](state)");
-        let mut grown = container.initial();
-        for (nth, body) in bodies.iter().enumerate() {
-            if nth % 10 == 0 {
-                grown = container.initial();
-            }
-            let mut restored = container.restore(&mut grown.json().unwrap().as_bytes()).unwrap();
-            let outcome = [&mut grown, &mut restored].map(|state| {
-                let outcome = crate::common::decide(&container, state, "go", &json!([nth]));
-                format!("{outcome:?} {}", state.json().unwrap())
-            });
-            assert!(outcome[0] == outcome[1], "{body}\n     grown: {}\n  restored: {}", outcome[0], outcome[1]);
-        }
-        // The same in batches, and as a follower applies them.
-        for ten in 0..20 {
-            let (mut state, mut actions) = (container.initial(), Vec::new());
-            let mut calls: Vec<_> =
-                (ten * 10..ten * 10 + 10).map(|nth| call(&container, "go", &json!([nth]))).collect();
-            while !calls.is_empty() {
-                let decided = container.decide_batch(&mut state, &crate::common::batch(0), calls.clone()).decisions;
-                calls.drain(..decided.len());
-                actions.extend(decided.into_iter().filter_map(|decision| match decision {
-                    Decision::Action(action) => Some(action),
-                    _ => None,
-                }));
-            }
-            let mut followed = container.restore(&mut container.initial().json().unwrap().as_bytes()).unwrap();
-            let (first, rest) = actions.split_at(actions.len() / 3);
-            crate::common::apply(&container, &mut followed, first, 0).unwrap();
-            crate::common::apply(&container, &mut followed, rest, first.len() as u64).unwrap();
-            assert!(state.json().unwrap() == followed.json().unwrap(), "seeds {seed} + {ten} * 10");
-        }
-    }
-}
-
 fn container(initial: &str, reduce: &str) -> ScriptContainer {
     let text = format!(
         "let kept\nexport const initialState = {initial}\nexport const methods = {{ go: (_, n = 0) => n }}\nexport const reduce = {reduce}"
@@ -451,5 +405,55 @@ fn large_copies_for_small_changes_are_reported() {
             crate::common::action(crate::common::decide(&container, &mut state, "go", &json!([how, n])));
         }
         assert_eq!(container.advice().join("; "), advice, "{how}");
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn any_program_does_the_same_on_a_draft() {
+        for (_, bodies) in generated_programs() {
+            assert!(compare(&bodies) < bodies.len() / 5, "most of them are compared");
+        }
+    }
+
+    /// Each program continues from the previous one's state, and must behave the same on that state restored from JSON.
+    #[test]
+    fn any_program_does_the_same_on_a_restored_state() {
+        for (seed, bodies) in generated_programs() {
+            let container = programs(&bodies, "return bodies[nth](state)");
+            let mut grown = container.initial();
+            for (nth, body) in bodies.iter().enumerate() {
+                if nth % 10 == 0 {
+                    grown = container.initial();
+                }
+                let mut restored = container.restore(&mut grown.json().unwrap().as_bytes()).unwrap();
+                let outcome = [&mut grown, &mut restored].map(|state| {
+                    let outcome = crate::common::decide(&container, state, "go", &json!([nth]));
+                    format!("{outcome:?} {}", state.json().unwrap())
+                });
+                assert!(outcome[0] == outcome[1], "{body}\n     grown: {}\n  restored: {}", outcome[0], outcome[1]);
+            }
+            // The same in batches, and as a follower applies them.
+            for ten in 0..20 {
+                let (mut state, mut actions) = (container.initial(), Vec::new());
+                let mut calls: Vec<_> =
+                    (ten * 10..ten * 10 + 10).map(|nth| call(&container, "go", &json!([nth]))).collect();
+                while !calls.is_empty() {
+                    let decided = container.decide_batch(&mut state, &crate::common::batch(0), calls.clone()).decisions;
+                    calls.drain(..decided.len());
+                    actions.extend(decided.into_iter().filter_map(|decision| match decision {
+                        Decision::Action(action) => Some(action),
+                        _ => None,
+                    }));
+                }
+                let mut followed = container.restore(&mut container.initial().json().unwrap().as_bytes()).unwrap();
+                let (first, rest) = actions.split_at(actions.len() / 3);
+                crate::common::apply(&container, &mut followed, first, 0).unwrap();
+                crate::common::apply(&container, &mut followed, rest, first.len() as u64).unwrap();
+                assert!(state.json().unwrap() == followed.json().unwrap(), "seeds {seed} + {ten} * 10");
+            }
+        }
     }
 }

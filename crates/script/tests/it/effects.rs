@@ -60,37 +60,6 @@ impl Known {
 }
 
 #[test]
-fn listed_changes_add_up_to_a_plain_model() {
-    let script = load("state.outbox");
-    for seed in 0..8 {
-        let random = &mut Random::new(seed);
-        let (mut state, mut model, mut known) = (script.initial(), BTreeMap::new(), Known::default());
-        for step in 0..40 {
-            let from = random.below(1500);
-            let to = from + [1, 5, 20, 1500][random.below(4) as usize];
-            let (args, is_cleared) = ((random.below(3) > 0).then(|| random.below(10)), random.below(10) == 0);
-            change(&script, &mut state, json!({"from": from, "to": to, "args": args, "isCleared": is_cleared}));
-            model.retain(|_, _| !is_cleared);
-            for id in (from..to).map(|id| format!("e{id}")) {
-                match args {
-                    Some(args) => model.insert(id, (args != 9).then(|| args.to_string())),
-                    None => model.remove(&id),
-                };
-            }
-            if random.below(8) == 0 {
-                state = script.restore(&mut &*saved(&script, &state)).unwrap();
-            }
-            // The state may change again before all parts are listed.
-            if known.follow(&script, &state).1 && random.below(2) == 0 {
-                continue;
-            }
-            while known.follow(&script, &state).1 {}
-            assert!(known.effects == model, "seed {seed}, step {step}");
-        }
-    }
-}
-
-#[test]
 fn a_backlog_is_listed_in_parts_and_then_only_its_changes() {
     let (script, mut known) = (load("state.outbox"), Known::default());
     let mut state = script.initial();
@@ -129,5 +98,40 @@ fn an_invalid_effect_is_listed_apart_from_the_others() {
         let Agenda { effects, listing, .. } = list(&script, &state, None);
         assert_eq!(Vec::from_iter(effects.unwrap().iter().map(|effect| &*effect.id)), ["good"]);
         assert_eq!(Vec::from_iter(listing.invalid.iter().map(|effect| &effect.failure.message)), expected[..count]);
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn listed_changes_add_up_to_a_plain_model() {
+        let script = load("state.outbox");
+        for seed in 0..8 {
+            let random = &mut Random::new(seed);
+            let (mut state, mut model, mut known) = (script.initial(), BTreeMap::new(), Known::default());
+            for step in 0..40 {
+                let from = random.below(1500);
+                let to = from + [1, 5, 20, 1500][random.below(4) as usize];
+                let (args, is_cleared) = ((random.below(3) > 0).then(|| random.below(10)), random.below(10) == 0);
+                change(&script, &mut state, json!({"from": from, "to": to, "args": args, "isCleared": is_cleared}));
+                model.retain(|_, _| !is_cleared);
+                for id in (from..to).map(|id| format!("e{id}")) {
+                    match args {
+                        Some(args) => model.insert(id, (args != 9).then(|| args.to_string())),
+                        None => model.remove(&id),
+                    };
+                }
+                if random.below(8) == 0 {
+                    state = script.restore(&mut &*saved(&script, &state)).unwrap();
+                }
+                // The state may change again before all parts are listed.
+                if known.follow(&script, &state).1 && random.below(2) == 0 {
+                    continue;
+                }
+                while known.follow(&script, &state).1 {}
+                assert!(known.effects == model, "seed {seed}, step {step}");
+            }
+        }
     }
 }

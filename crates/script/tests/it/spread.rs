@@ -354,17 +354,6 @@ impl Generator {
 }
 
 #[test]
-fn random_nested_copies_behave_like_the_originals() {
-    for seed in 0..15 {
-        let mut generated = Generator(seed);
-        let functions: Vec<_> = (0..100).map(|nth| format!("() => ({})", generated.any(1 + nth % 4))).collect();
-        assert_same(&functions);
-        let quiet: Vec<_> = functions.iter().map(|function| function.replace("toString", "text")).collect();
-        assert_same_in(QUIET, &quiet);
-    }
-}
-
-#[test]
 fn errors_name_the_value_that_cannot_be_spread() {
     // The error must name the spread's own line. The engine names the previous one.
     let functions = ["() => [1, ...5]", "() => [1, 2, 3, ...{}]", "() => [...[], ...{}]"];
@@ -398,5 +387,20 @@ fn syntax_errors_refer_to_the_original_source() {
         let message =
             |text: &str| ScriptContainer::from_source("t.js", text).err().expect("it does not load").to_string();
         assert_eq!(message(text), message(&format!("{text} // __conflux_spread")), "{text}");
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn random_nested_copies_behave_like_the_originals() {
+        for seed in 0..15 {
+            let mut generated = Generator(seed);
+            let functions: Vec<_> = (0..100).map(|nth| format!("() => ({})", generated.any(1 + nth % 4))).collect();
+            assert_same(&functions);
+            let quiet: Vec<_> = functions.iter().map(|function| function.replace("toString", "text")).collect();
+            assert_same_in(QUIET, &quiet);
+        }
     }
 }

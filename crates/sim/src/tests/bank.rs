@@ -240,20 +240,24 @@ fn broken(bug: Option<Bug>, (awake, fault): (usize, FaultKind), seed: u64) -> Op
     Some(run.join().expect("it does not panic").expect("it can be run").wrong?.promise)
 }
 
-/// Prints the seed that finds each bug. Enter it in `FOUND` if it is not the first that is tried.
-#[test]
-fn each_planted_bug_is_found_by_its_checker() {
-    let is_missed = |&(bug, awake, fault, from, promises): &(Bug, usize, FaultKind, u64, &[Promise])| {
-        let finds = |seed: &u64| broken(Some(bug), (awake, fault), *seed).is_some_and(|it| promises.contains(&it));
-        let Some(seed) = (from..from + SEEDS_MAX).find(finds) else { return true };
-        println!("{bug:?} is found by seed {seed}");
-        assert_eq!(broken(None, (awake, fault), seed), None, "seed {seed} with {fault} fails without {bug:?}");
-        false
-    };
-    assert_eq!(Vec::from_iter(FOUND.into_iter().filter(is_missed).map(|(bug, ..)| bug)), []);
-}
-
 #[test]
 fn selected_seeds_pass() {
     run_selected_seeds(bank(2).with_upgrades());
+}
+
+mod slow {
+    use super::*;
+
+    /// Prints the seed that finds each bug. Enter it in `FOUND` if it is not the first that is tried.
+    #[test]
+    fn each_planted_bug_is_found_by_its_checker() {
+        let is_missed = |&(bug, awake, fault, from, promises): &(Bug, usize, FaultKind, u64, &[Promise])| {
+            let finds = |seed: &u64| broken(Some(bug), (awake, fault), *seed).is_some_and(|it| promises.contains(&it));
+            let Some(seed) = (from..from + SEEDS_MAX).find(finds) else { return true };
+            println!("{bug:?} is found by seed {seed}");
+            assert_eq!(broken(None, (awake, fault), seed), None, "seed {seed} with {fault} fails without {bug:?}");
+            false
+        };
+        assert_eq!(Vec::from_iter(FOUND.into_iter().filter(is_missed).map(|(bug, ..)| bug)), []);
+    }
 }

@@ -1,6 +1,7 @@
 //! Shows that the simulation can fail: each planted bug is detected with a known seed.
 //!
-//! `BUGS=all cargo nextest run -p conflux-sim --no-capture each_bug_is_found` counts the seeds needed to find each bug.
+//! `BUGS=all cargo nextest run -p conflux-sim --profile slow --no-capture each_bug_is_found` counts the seeds needed to
+//! find each bug.
 //! `BUGS=StaleRead,NoChainCheck` selects bugs, and `BUGS_FROM=20` sets the first seed. `users.rs` has the bugs that need
 //! users, rooms or effects.
 
@@ -58,26 +59,6 @@ const FOUND: [(Bug, u64, Promise); 23] = [
     (Bug::IdleTimeLost, 30, Promise::Timers),
 ];
 
-#[test]
-fn each_bug_is_found() {
-    if let Ok(wanted) = std::env::var("BUGS") {
-        return count_seeds(&wanted);
-    }
-    for (bug, seed, promise) in FOUND {
-        let wrong = found(Some(bug), seed).map(|wrong| wrong.map(|wrong| wrong.promise));
-        assert_eq!(wrong, Some(Ok(promise)), "{bug:?} by seed {seed}");
-    }
-}
-
-/// The same seeds pass without a planted bug, so the bugs cause the violations.
-#[test]
-fn nothing_is_found_without_a_planted_bug() {
-    let seeds: std::collections::BTreeSet<u64> = FOUND.iter().map(|(_, seed, _)| *seed).collect();
-    for seed in seeds {
-        assert_eq!(found(None, seed), None, "seed {seed}");
-    }
-}
-
 /// Searches for a seed that finds each of the `wanted` bugs, and prints a table.
 fn count_seeds(wanted: &str) {
     let is_known = |name| name == "all" || FOUND.iter().any(|(bug, ..)| format!("{bug:?}") == name);
@@ -95,6 +76,34 @@ fn count_seeds(wanted: &str) {
         match by {
             Some((seed, wrong)) => println!("| `{name}` | {} | {wrong:?} |", seed + 1),
             None => panic!("no seed from {from} to 99 finds {name}"),
+        }
+    }
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn each_bug_is_found() {
+        if let Ok(wanted) = std::env::var("BUGS") {
+            return count_seeds(&wanted);
+        }
+        for (bug, seed, promise) in FOUND {
+            let wrong = found(Some(bug), seed).map(|wrong| wrong.map(|wrong| wrong.promise));
+            assert_eq!(wrong, Some(Ok(promise)), "{bug:?} by seed {seed}");
+        }
+    }
+}
+
+mod full {
+    use super::*;
+
+    /// The same seeds pass without a planted bug, so the bugs cause the violations.
+    #[test]
+    fn nothing_is_found_without_a_planted_bug() {
+        let seeds: std::collections::BTreeSet<u64> = FOUND.iter().map(|(_, seed, _)| *seed).collect();
+        for seed in seeds {
+            assert_eq!(found(None, seed), None, "seed {seed}");
         }
     }
 }

@@ -31,30 +31,38 @@ fn broken(bug: Option<Bug>, seed: u64) -> Option<Promise> {
     Some(run.join().expect("it does not panic").expect("it can be run").wrong?.promise)
 }
 
-/// Prints the seed that finds each bug. Enter it in `FOUND` if it is not the first that is tried.
-#[test]
-fn each_planted_bug_is_found_by_its_checker() {
-    let seeds = FOUND.map(|(bug, from, promise)| {
-        let seed = (from..from + SEEDS_MAX).find(|seed| broken(Some(bug), *seed) == Some(promise));
-        seed.inspect(|seed| println!("{bug:?} is found by seed {seed}"))
-            .unwrap_or_else(|| panic!("{bug:?} is not found"))
-    });
-    for seed in std::collections::BTreeSet::from(seeds) {
-        assert_eq!(broken(None, seed), None, "seed {seed} fails without a planted bug");
-    }
-}
-
-#[test]
-fn seeds_cover_every_event() {
-    let simulation = sleeping_games(1).with_upgrades().with_bucket().seeds(0..20);
-    let passed = simulation.try_run().unwrap_or_else(|failed| panic!("{failed}"));
-    println!("{passed}");
-    for what in ["time restored", "base compared", "gap in the backup", "bucket purged", "room loaded"] {
-        assert!(passed.tally.get(what) > 0, "{what} never happened:\n{passed}");
-    }
-}
-
 #[test]
 fn selected_seeds_pass() {
     run_selected_seeds(sleeping_games(1).with_upgrades().with_bucket());
+}
+
+mod slow {
+    use super::*;
+
+    /// Prints the seed that finds each bug. Enter it in `FOUND` if it is not the first that is tried.
+    #[test]
+    fn each_planted_bug_is_found_by_its_checker() {
+        let seeds = FOUND.map(|(bug, from, promise)| {
+            let seed = (from..from + SEEDS_MAX).find(|seed| broken(Some(bug), *seed) == Some(promise));
+            seed.inspect(|seed| println!("{bug:?} is found by seed {seed}"))
+                .unwrap_or_else(|| panic!("{bug:?} is not found"))
+        });
+        for seed in std::collections::BTreeSet::from(seeds) {
+            assert_eq!(broken(None, seed), None, "seed {seed} fails without a planted bug");
+        }
+    }
+}
+
+mod full {
+    use super::*;
+
+    #[test]
+    fn seeds_cover_every_event() {
+        let simulation = sleeping_games(1).with_upgrades().with_bucket().seeds(0..20);
+        let passed = simulation.try_run().unwrap_or_else(|failed| panic!("{failed}"));
+        println!("{passed}");
+        for what in ["time restored", "base compared", "gap in the backup", "bucket purged", "room loaded"] {
+            assert!(passed.tally.get(what) > 0, "{what} never happened:\n{passed}");
+        }
+    }
 }

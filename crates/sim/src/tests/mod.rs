@@ -5,11 +5,11 @@
 mod bank;
 mod bugs;
 mod charges;
+mod full;
 mod game;
 mod keep;
 mod leaks;
 pub(crate) mod ledger;
-mod metronome;
 mod seeds;
 mod signals;
 mod sleep;

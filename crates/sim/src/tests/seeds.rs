@@ -32,38 +32,6 @@ const THAT_FAILED: [u64; 39] = [
     5000011, 5000270, 6001214, 6007188, 6008570, 940295115,
 ];
 
-/// Runs a fifth of the seeds, which the start of `SIM_SEEDS` selects. Without optimization, all take a quarter of an hour.
-#[test]
-fn some_regression_seeds_pass() {
-    let first = (seeds_of_the_environment().start % 5) as usize;
-    assert_pass(&Vec::from_iter(THAT_FAILED.into_iter().skip(first).step_by(5)));
-}
-
-#[test]
-fn all_regression_seeds_pass() {
-    assert_pass(&THAT_FAILED);
-}
-
-fn assert_pass(seeds: &[u64]) {
-    for &seed in seeds {
-        let run =
-            ledger(0..0).without_purges().run_one(seed, &Kept::default(), Looked::default()).expect("it can be run");
-        assert_eq!(run.wrong, None, "seed {seed}; its end:\n{}", run.tail.join("\n"));
-        assert!(run.tally.get("perform") >= PERFORMS_MIN, "seed {seed}:\n{}", run.tally);
-    }
-}
-
-/// Uses enough seeds for every fault to happen, and fails if one does not.
-#[test]
-fn seeds_cover_every_event() {
-    let passed = ledger(1060..1090).faults(FaultKind::ALL.iter().copied()).run();
-    println!("{passed}");
-    for what in WANTED {
-        assert!(passed.tally.get(what) > 0, "{what} never happened:\n{passed}");
-    }
-    assert!(passed.performs_min >= PERFORMS_MIN, "{} performs in a seed", passed.performs_min);
-}
-
 /// The events, besides faults, that the seeds must exercise.
 const WANTED: [&str; 39] = [
     "another version at the door",
@@ -107,14 +75,6 @@ const WANTED: [&str; 39] = [
     "write torn",
 ];
 
-#[test]
-fn a_seed_repeats_its_trace() {
-    let run = || ledger(0..0).run_one(7, &Kept::default(), Looked::default()).expect("it can be run").hash;
-    let first = run();
-    // A second run on the same thread must not be affected by thread-local state.
-    assert_eq!(first, run());
-}
-
 /// The trace follows the Trace Event Format.
 #[test]
 fn an_exported_trace_has_the_viewer_format() {
@@ -145,32 +105,6 @@ fn an_exported_trace_has_the_viewer_format() {
     assert!(begin.len() > 100 && begin == end, "each arrow has both ends");
     let spans = |phase| of(phase).map(|event| event["id2"].to_string()).collect::<BTreeSet<_>>();
     assert!(!spans("b").is_empty() && spans("b") == spans("e"), "what begins ends");
-}
-
-#[test]
-fn a_seed_repeats_its_trace_in_another_process() {
-    // Use the running executable: a rebuild may have replaced the file at its path with one that behaves differently.
-    let running = std::path::PathBuf::from("/proc/self/exe");
-    let program =
-        if running.exists() { running } else { std::env::current_exe().expect("the system says what it runs") };
-    for seed in [3, 17] {
-        let output = Command::new(&program)
-            .args(["--exact", "tests::seeds::selected_seeds_pass", "--nocapture"])
-            .env("SIM_SEED", seed.to_string())
-            .env("SIM_MESSAGES", "")
-            .output()
-            .expect("what runs here runs once more");
-        let output = String::from_utf8_lossy(&output.stdout).into_owned();
-        let there = output.lines().find_map(|line| line.strip_prefix(HASH)).map(str::to_owned);
-        let run = |seed| {
-            // With every message.
-            let looked = Looked { messages: true, ..Looked::default() };
-            ledger(0..0).run_one(seed, &Kept::default(), looked).expect("it can be run").hash
-        };
-        // Run another seed first, to show that process-wide state does not affect a run.
-        let _ = run(seed + 1);
-        assert_eq!(there, Some(format!("{:016x}", run(seed))), "seed {seed}");
-    }
 }
 
 /// The prefix of the hash in the output for one seed.
@@ -237,4 +171,69 @@ pub(super) fn run_seeds<C: Container>(
     println!("{many} seeds in {:?}, {fewest} performs in each at least; {broken} break a promise", begun.elapsed());
     assert!(fewest >= performs_min || many == 0, "too few");
     assert_eq!(broken, 0, "`SIM_SEED=N` shows one, and `SIM_SEEDS=N..N+1` shrinks it");
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn a_seed_repeats_its_trace() {
+        let run = || ledger(0..0).run_one(7, &Kept::default(), Looked::default()).expect("it can be run").hash;
+        let first = run();
+        // A second run on the same thread must not be affected by thread-local state.
+        assert_eq!(first, run());
+    }
+}
+
+mod full {
+    use super::*;
+
+    #[test]
+    fn all_regression_seeds_pass() {
+        for seed in THAT_FAILED {
+            let run = ledger(0..0)
+                .without_purges()
+                .run_one(seed, &Kept::default(), Looked::default())
+                .expect("it can be run");
+            assert_eq!(run.wrong, None, "seed {seed}; its end:\n{}", run.tail.join("\n"));
+            assert!(run.tally.get("perform") >= PERFORMS_MIN, "seed {seed}:\n{}", run.tally);
+        }
+    }
+
+    /// Uses enough seeds for every fault to happen, and fails if one does not.
+    #[test]
+    fn seeds_cover_every_event() {
+        let passed = ledger(1060..1090).faults(FaultKind::ALL.iter().copied()).run();
+        println!("{passed}");
+        for what in WANTED {
+            assert!(passed.tally.get(what) > 0, "{what} never happened:\n{passed}");
+        }
+        assert!(passed.performs_min >= PERFORMS_MIN, "{} performs in a seed", passed.performs_min);
+    }
+
+    #[test]
+    fn a_seed_repeats_its_trace_in_another_process() {
+        // Use the running executable: a rebuild may have replaced the file at its path with one that behaves differently.
+        let running = std::path::PathBuf::from("/proc/self/exe");
+        let program =
+            if running.exists() { running } else { std::env::current_exe().expect("the system says what it runs") };
+        for seed in [3, 17] {
+            let output = Command::new(&program)
+                .args(["--exact", "tests::seeds::selected_seeds_pass", "--nocapture"])
+                .env("SIM_SEED", seed.to_string())
+                .env("SIM_MESSAGES", "")
+                .output()
+                .expect("what runs here runs once more");
+            let output = String::from_utf8_lossy(&output.stdout).into_owned();
+            let there = output.lines().find_map(|line| line.strip_prefix(HASH)).map(str::to_owned);
+            let run = |seed| {
+                // With every message.
+                let looked = Looked { messages: true, ..Looked::default() };
+                ledger(0..0).run_one(seed, &Kept::default(), looked).expect("it can be run").hash
+            };
+            // Run another seed first, to show that process-wide state does not affect a run.
+            let _ = run(seed + 1);
+            assert_eq!(there, Some(format!("{:016x}", run(seed))), "seed {seed}");
+        }
+    }
 }

@@ -62,23 +62,6 @@ const FOUND: [(Bug, FaultKind, u64, Promise); 5] = [
 ];
 
 #[test]
-#[expect(clippy::disallowed_methods, reason = "a bug is planted on a thread of its own")]
-fn each_planted_bug_of_signals_and_purges_is_found() {
-    for (bug, fault, from, promise) in FOUND {
-        let finds = |seed: &u64| {
-            let seed = *seed;
-            let run = std::thread::spawn(move || {
-                plant(Some(bug));
-                sums(false).nodes(3).faults([fault]).run_one(seed, &Kept::default(), Looked::default())
-            });
-            run.join().unwrap().unwrap().wrong.is_some_and(|wrong| wrong.promise == promise)
-        };
-        let seed = (from..).filter(|seed| purges(*seed) == purges(from)).take(40).find(finds);
-        println!("{bug:?} is found by seed {}", seed.unwrap_or_else(|| panic!("{bug:?} is not found")));
-    }
-}
-
-#[test]
 fn signals_and_purges_keep_their_rules_under_all_faults() {
     let seeds = std::env::var("CONFLUX_SIGNAL_SEEDS").map_or(2, |count| count.parse().unwrap());
     for seed in (0..).filter(|seed| purges(*seed)).take(seeds) {
@@ -91,4 +74,25 @@ fn signals_and_purges_keep_their_rules_under_all_faults() {
 fn a_signal_that_gives_a_secret_away_is_a_leak() {
     let failed = sums(true).seeds(0..1).try_run().unwrap_err().to_string();
     assert!(failed.contains("the signal wave"), "{failed}");
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    #[expect(clippy::disallowed_methods, reason = "a bug is planted on a thread of its own")]
+    fn each_planted_bug_of_signals_and_purges_is_found() {
+        for (bug, fault, from, promise) in FOUND {
+            let finds = |seed: &u64| {
+                let seed = *seed;
+                let run = std::thread::spawn(move || {
+                    plant(Some(bug));
+                    sums(false).nodes(3).faults([fault]).run_one(seed, &Kept::default(), Looked::default())
+                });
+                run.join().unwrap().unwrap().wrong.is_some_and(|wrong| wrong.promise == promise)
+            };
+            let seed = (from..).filter(|seed| purges(*seed) == purges(from)).take(40).find(finds);
+            println!("{bug:?} is found by seed {}", seed.unwrap_or_else(|| panic!("{bug:?} is not found")));
+        }
+    }
 }

@@ -54,43 +54,53 @@ fn broken(bug: Option<Bug>, fault: FaultKind, seed: u64) -> Option<Promise> {
     Some(run.join().expect("it does not panic").expect("it can be run").wrong?.promise)
 }
 
-/// Prints the seed that finds each bug. Enter it in `FOUND` if it is not the first that is tried.
-#[test]
-fn each_planted_bug_is_found_by_its_checker() {
-    // `BUGS=Name,Name` selects some.
-    let selected = std::env::var("BUGS").ok();
-    let is_selected =
-        |bug: Bug| selected.as_ref().is_none_or(|names| names.split(',').any(|it| it == format!("{bug:?}")));
-    for (bug, fault, from, promises) in FOUND.into_iter().filter(|found| is_selected(found.0)) {
-        let finds = |seed: &u64| {
-            let found = broken(Some(bug), fault, *seed).inspect(|promise| println!("seed {seed} breaks {promise:?}"));
-            found.is_some_and(|promise| promises.contains(&promise))
-        };
-        let seed = (from..from + SEEDS_MAX).find(finds).unwrap_or_else(|| panic!("{bug:?} is not found"));
-        println!("{bug:?} is found by seed {seed}");
-        assert_eq!(broken(None, fault, seed), None, "seed {seed} with {fault} fails without {bug:?}");
-    }
-}
-
-#[test]
-fn a_seed_repeats_its_trace() {
-    let hash = |seed| sleeping_games(2).run_one(seed, &Kept::default(), Looked::default()).expect("it can be run").hash;
-    (0..2).for_each(|seed| assert_eq!(hash(seed), hash(seed), "seed {seed}"));
-}
-
-#[test]
-fn seeds_cover_every_event() {
-    let passed = sleeping_games(2)
-        .faults([FaultKind::KillAtDisk])
-        .seeds(0..30)
-        .try_run()
-        .unwrap_or_else(|failed| panic!("{failed}"));
-    for what in ["room loaded", "died in the middle of a snapshot", "woken", "waited for a turn"] {
-        assert!(passed.tally.get(what) > 0, "{what} never happened:\n{passed}");
-    }
-}
-
 #[test]
 fn selected_seeds_pass() {
     run_selected_seeds(sleeping_games(1).with_upgrades());
+}
+
+mod slow {
+    use super::*;
+
+    /// Prints the seed that finds each bug. Enter it in `FOUND` if it is not the first that is tried.
+    #[test]
+    fn each_planted_bug_is_found_by_its_checker() {
+        // `BUGS=Name,Name` selects some.
+        let selected = std::env::var("BUGS").ok();
+        let is_selected =
+            |bug: Bug| selected.as_ref().is_none_or(|names| names.split(',').any(|it| it == format!("{bug:?}")));
+        for (bug, fault, from, promises) in FOUND.into_iter().filter(|found| is_selected(found.0)) {
+            let finds = |seed: &u64| {
+                let found =
+                    broken(Some(bug), fault, *seed).inspect(|promise| println!("seed {seed} breaks {promise:?}"));
+                found.is_some_and(|promise| promises.contains(&promise))
+            };
+            let seed = (from..from + SEEDS_MAX).find(finds).unwrap_or_else(|| panic!("{bug:?} is not found"));
+            println!("{bug:?} is found by seed {seed}");
+            assert_eq!(broken(None, fault, seed), None, "seed {seed} with {fault} fails without {bug:?}");
+        }
+    }
+
+    #[test]
+    fn a_seed_repeats_its_trace() {
+        let hash =
+            |seed| sleeping_games(2).run_one(seed, &Kept::default(), Looked::default()).expect("it can be run").hash;
+        (0..2).for_each(|seed| assert_eq!(hash(seed), hash(seed), "seed {seed}"));
+    }
+}
+
+mod full {
+    use super::*;
+
+    #[test]
+    fn seeds_cover_every_event() {
+        let passed = sleeping_games(2)
+            .faults([FaultKind::KillAtDisk])
+            .seeds(0..30)
+            .try_run()
+            .unwrap_or_else(|failed| panic!("{failed}"));
+        for what in ["room loaded", "died in the middle of a snapshot", "woken", "waited for a turn"] {
+            assert!(passed.tally.get(what) > 0, "{what} never happened:\n{passed}");
+        }
+    }
 }

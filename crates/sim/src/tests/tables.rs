@@ -103,34 +103,43 @@ fn broken(bug: Option<Bug>, fault: FaultKind, seed: u64) -> Option<Promise> {
     Some(run.join().expect("it does not panic").expect("it can be run").wrong?.promise)
 }
 
-/// Prints the seed that finds each bug. Enter it in `FOUND` if it is not the first that is tried.
-#[test]
-fn each_planted_bug_is_found_by_its_checker() {
-    let is_expected = |promise| matches!(promise, Promise::Tables | Promise::Views | Promise::ViewsBeforeAnswers);
-    let missed = FOUND.into_iter().filter(|(bug, fault, from)| {
-        let seed = (*from..from + SEEDS_MAX).find(|seed| broken(Some(*bug), *fault, *seed).is_some_and(is_expected));
-        println!("{bug:?} is found by seed {seed:?}");
-        seed.is_none()
-    });
-    assert_eq!(Vec::from_iter(missed), []);
-}
-
-#[test]
-fn nothing_is_found_without_a_planted_bug() {
-    for (fault, seed) in std::collections::BTreeSet::from(FOUND.map(|(_, fault, seed)| (fault, seed))) {
-        assert_eq!(broken(None, fault, seed), None, "seed {seed} with {fault}");
-    }
-}
-
-#[test]
-fn a_seed_repeats_its_trace() {
-    let run = || boards().run_one(1, &Kept::default(), Looked::default()).expect("it can be run");
-    let (first, second) = (run(), run());
-    assert_eq!(first.hash, second.hash);
-    assert!(first.tally.get("table compared") > 0);
-}
-
 #[test]
 fn selected_seeds_pass() {
     run_selected_seeds(boards());
+}
+
+mod slow {
+    use super::*;
+
+    /// Prints the seed that finds each bug. Enter it in `FOUND` if it is not the first that is tried.
+    #[test]
+    fn each_planted_bug_is_found_by_its_checker() {
+        let is_expected = |promise| matches!(promise, Promise::Tables | Promise::Views | Promise::ViewsBeforeAnswers);
+        let missed = FOUND.into_iter().filter(|(bug, fault, from)| {
+            let seed =
+                (*from..from + SEEDS_MAX).find(|seed| broken(Some(*bug), *fault, *seed).is_some_and(is_expected));
+            println!("{bug:?} is found by seed {seed:?}");
+            seed.is_none()
+        });
+        assert_eq!(Vec::from_iter(missed), []);
+    }
+
+    #[test]
+    fn a_seed_repeats_its_trace() {
+        let run = || boards().run_one(1, &Kept::default(), Looked::default()).expect("it can be run");
+        let (first, second) = (run(), run());
+        assert_eq!(first.hash, second.hash);
+        assert!(first.tally.get("table compared") > 0);
+    }
+}
+
+mod full {
+    use super::*;
+
+    #[test]
+    fn nothing_is_found_without_a_planted_bug() {
+        for (fault, seed) in std::collections::BTreeSet::from(FOUND.map(|(_, fault, seed)| (fault, seed))) {
+            assert_eq!(broken(None, fault, seed), None, "seed {seed} with {fault}");
+        }
+    }
 }

@@ -54,23 +54,6 @@ fn broken(bug: Option<Bug>, fault: FaultKind, seed: u64) -> Option<Promise> {
     Some(run.join().expect("it does not panic").expect("it can be run").wrong?.promise)
 }
 
-/// Prints the seed that finds each bug. Enter it in `FOUND` if it is not the first that is tried.
-#[test]
-fn each_planted_bug_is_found_by_its_checker() {
-    for (bug, fault, from, promises) in FOUND {
-        let finds = |seed: &u64| broken(Some(bug), fault, *seed).is_some_and(|promise| promises.contains(&promise));
-        let seed = (from..from + SEEDS_MAX).find(finds).unwrap_or_else(|| panic!("{bug:?} is not found"));
-        println!("{bug:?} is found by seed {seed}");
-    }
-}
-
-#[test]
-fn nothing_is_found_without_a_planted_bug() {
-    for (fault, seed) in std::collections::BTreeSet::from(FOUND.map(|(_, fault, seed, _)| (fault, seed))) {
-        assert_eq!(broken(None, fault, seed), None, "seed {seed} with {fault}");
-    }
-}
-
 /// In this run a room is removed, and created again just before the grace period of its viewers ends.
 #[test]
 fn a_room_that_is_created_again_gets_no_earlier_users() {
@@ -91,46 +74,6 @@ fn a_former_leader_completes_its_purge() {
 fn a_purge_removes_a_snapshot_that_an_error_has_left() {
     let kept = "faults=0-1,5,7;asks=2-3,13,17,22-23".parse().unwrap();
     assert_eq!(games(false).run_one(1_798_715_665_173, &kept, Looked::default()).unwrap().wrong, None);
-}
-
-#[test]
-fn seeds_cover_every_event() {
-    let passed = games(false).seeds(0..100).try_run().unwrap_or_else(|failed| panic!("{failed}"));
-    let wanted = [
-        "effect: final error after receipt",
-        "effect: leader killed after receipt",
-        "effect: received again",
-        "page: claims renewed",
-        "page: ended by its node",
-        "page: internal method",
-        "page: moved with open calls",
-        "page: slept",
-        "page: view closed",
-        "woken",
-    ];
-    for what in wanted {
-        assert!(passed.tally.get(what) > 0, "{what} never happened:\n{passed}");
-    }
-}
-
-/// The leader gathers calls only after a batch with calls from many users.
-#[test]
-fn many_users_call_at_once() {
-    let users = (4..=40).map(|nth| Caller::new(&format!("u{nth}")).expect("it is a valid id"));
-    let simulation = users.fold(games(false), Simulation::user);
-    simulation.seeds(0..6).try_run().unwrap_or_else(|failed| panic!("{failed}"));
-}
-
-/// In about one run of thirty, a founder is unreachable when the first leader chooses the format level.
-#[test]
-fn seeds_cover_every_event_without_rooms() {
-    let draw = |random: &mut conflux::Random| match Method::draw(random).value() {
-        Some(Method::Visit(_)) | None => Method::Mail,
-        Some(method) => method.clone(),
-    };
-    let simulation =
-        crate::check(Game { leaks: false }).calls(draw).length(Duration::from_secs(16)).adjusted(make_cheap);
-    simulation.seeds(100..200).try_run().unwrap_or_else(|failed| panic!("{failed}"));
 }
 
 #[test]
@@ -173,4 +116,69 @@ pub(super) fn run_selected_seeds<C: Container>(simulation: Simulation<C>) {
         return run_seeds(&simulation, seeds, std::time::Instant::now() + Duration::from_secs_f64(minutes * 60.0), 1);
     }
     println!("{}", simulation.seeds(seeds).try_run().unwrap_or_else(|failed| panic!("{failed}")));
+}
+
+mod slow {
+    use super::*;
+
+    /// Prints the seed that finds each bug. Enter it in `FOUND` if it is not the first that is tried.
+    #[test]
+    fn each_planted_bug_is_found_by_its_checker() {
+        for (bug, fault, from, promises) in FOUND {
+            let finds = |seed: &u64| broken(Some(bug), fault, *seed).is_some_and(|promise| promises.contains(&promise));
+            let seed = (from..from + SEEDS_MAX).find(finds).unwrap_or_else(|| panic!("{bug:?} is not found"));
+            println!("{bug:?} is found by seed {seed}");
+        }
+    }
+}
+
+mod full {
+    use super::*;
+
+    #[test]
+    fn nothing_is_found_without_a_planted_bug() {
+        for (fault, seed) in std::collections::BTreeSet::from(FOUND.map(|(_, fault, seed, _)| (fault, seed))) {
+            assert_eq!(broken(None, fault, seed), None, "seed {seed} with {fault}");
+        }
+    }
+
+    #[test]
+    fn seeds_cover_every_event() {
+        let passed = games(false).seeds(0..100).try_run().unwrap_or_else(|failed| panic!("{failed}"));
+        let wanted = [
+            "effect: final error after receipt",
+            "effect: leader killed after receipt",
+            "effect: received again",
+            "page: claims renewed",
+            "page: ended by its node",
+            "page: internal method",
+            "page: moved with open calls",
+            "page: slept",
+            "page: view closed",
+            "woken",
+        ];
+        for what in wanted {
+            assert!(passed.tally.get(what) > 0, "{what} never happened:\n{passed}");
+        }
+    }
+
+    /// The leader gathers calls only after a batch with calls from many users.
+    #[test]
+    fn many_users_call_at_once() {
+        let users = (4..=40).map(|nth| Caller::new(&format!("u{nth}")).expect("it is a valid id"));
+        let simulation = users.fold(games(false), Simulation::user);
+        simulation.seeds(0..6).try_run().unwrap_or_else(|failed| panic!("{failed}"));
+    }
+
+    /// In about one run of thirty, a founder is unreachable when the first leader chooses the format level.
+    #[test]
+    fn seeds_cover_every_event_without_rooms() {
+        let draw = |random: &mut conflux::Random| match Method::draw(random).value() {
+            Some(Method::Visit(_)) | None => Method::Mail,
+            Some(method) => method.clone(),
+        };
+        let simulation =
+            crate::check(Game { leaks: false }).calls(draw).length(Duration::from_secs(16)).adjusted(make_cheap);
+        simulation.seeds(100..200).try_run().unwrap_or_else(|failed| panic!("{failed}"));
+    }
 }

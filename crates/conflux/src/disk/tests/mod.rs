@@ -1,10 +1,8 @@
 //! Runs the conformance checks on all disks, and tests `FileDisk` against file system faults.
 
-mod damage;
 mod golden;
-mod hostile;
 mod places;
-mod torture;
+mod slow;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -59,23 +59,27 @@ impl<D: Disk, G: Send + Sync + 'static, F: Fn() -> (G, D) + Send + Sync> StoreBu
     }
 }
 
-#[tokio::test]
-async fn memory_storage_passes_the_engines_suite() {
-    Suite::test_all(Fresh(|| ((), MemoryDisk::new()))).await.expect("our storage does what the engine expects");
-}
+mod slow {
+    use super::*;
 
-#[tokio::test]
-async fn file_storage_passes_the_engines_suite() {
-    let fresh = || {
-        let directory = tempfile::tempdir().expect("there is a place for temporary files");
-        let disk = FileDisk::new(directory.path());
-        (directory, disk)
-    };
-    Suite::test_all(Fresh(fresh)).await.expect("our storage does what the engine expects");
-}
+    #[tokio::test]
+    async fn memory_storage_passes_the_engines_suite() {
+        Suite::test_all(Fresh(|| ((), MemoryDisk::new()))).await.expect("our storage does what the engine expects");
+    }
 
-#[tokio::test(start_paused = true)]
-async fn simulated_file_storage_passes_the_engines_suite() {
-    let fresh = || ((), FileDisk::simulated(SimulatedFiles::new(0), "/a", Duration::from_millis(1)));
-    Suite::test_all(Fresh(fresh)).await.expect("our storage does what the engine expects");
+    #[tokio::test]
+    async fn file_storage_passes_the_engines_suite() {
+        let fresh = || {
+            let directory = tempfile::tempdir().expect("there is a place for temporary files");
+            let disk = FileDisk::new(directory.path());
+            (directory, disk)
+        };
+        Suite::test_all(Fresh(fresh)).await.expect("our storage does what the engine expects");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn simulated_file_storage_passes_the_engines_suite() {
+        let fresh = || ((), FileDisk::simulated(SimulatedFiles::new(0), "/a", Duration::from_millis(1)));
+        Suite::test_all(Fresh(fresh)).await.expect("our storage does what the engine expects");
+    }
 }

@@ -35,7 +35,7 @@ fn the_list_is_complete() {
     for file in std::fs::read_dir(scenarios).expect("this is one of them") {
         let path = file.expect("it is there").path();
         let text = read(path.clone());
-        let mut lines = text.lines();
+        let mut lines = text.lines().map(str::trim_start);
         while let Some(line) = lines.next() {
             if line.starts_with("#[tokio::test") || line == "#[test]" {
                 let name = lines.find_map(|line| line.split_once("fn ")?.1.split('(').next());

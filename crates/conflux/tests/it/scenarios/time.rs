@@ -97,33 +97,6 @@ async fn an_idle_leader_expires_old_request_ids() {
     assert_eq!(perform().await, Index(2));
 }
 
-/// The caller slept, or its clock went back: it does not know how long ago its first try was.
-#[tokio::test(start_paused = true)]
-async fn a_retry_takes_no_effect_once_its_id_may_be_forgotten() {
-    let retention = Retention { chosen_id: Duration::from_secs(5), ..Retention::default() };
-    let cluster = Cluster::with(&["a", "b", "c"], move |_, builder| builder.retention(retention)).await;
-    let perform = async |node: &str, id: &str, first_try: ClusterTime| {
-        cluster.node(node).perform(say(id)).request_id(id).first_tried(first_try).await
-    };
-    let first_try = cluster.node("b").time();
-    for node in ["b", "c", "a"] {
-        assert_eq!(perform(node, "order", first_try).await.expect("they serve").index, Index(1));
-    }
-    pass_ms(10_000).await;
-    for node in ["a", "b", "c"] {
-        let answer = perform(node, "order", first_try).await;
-        assert!(matches!(&answer, Err(PerformError::Unknown { request_id }) if request_id.to_string() == "order"));
-        // Of the time of another cluster, nothing is known here.
-        let elsewhere = "1-99999999999999".parse().expect("it is a time");
-        assert!(matches!(perform(node, "order", elsewhere).await, Err(PerformError::Unknown { .. })));
-    }
-    // A call that never arrived may come as late as it likes, where nothing was forgotten since.
-    let first_try = cluster.node("c").time();
-    pass_ms(600_000).await;
-    assert_eq!(perform("b", "late", first_try).await.expect("they serve").index, Index(2));
-    assert_eq!(cluster.words().await, ["order", "late"]);
-}
-
 /// Readers compare it with what methods wrote of it.
 #[tokio::test(start_paused = true)]
 async fn readers_know_the_time_while_the_cluster_is_idle() {
@@ -155,4 +128,35 @@ async fn method_and_reducer_share_a_stamp_but_not_randomness() {
     }
     let draws: BTreeSet<u64> = state.told.iter().flat_map(|(method, reducer)| [method.draw, reducer.draw]).collect();
     assert_eq!(draws.len(), 40);
+}
+
+mod slow {
+    use super::*;
+
+    /// The caller slept, or its clock went back: it does not know how long ago its first try was.
+    #[tokio::test(start_paused = true)]
+    async fn a_retry_takes_no_effect_once_its_id_may_be_forgotten() {
+        let retention = Retention { chosen_id: Duration::from_secs(5), ..Retention::default() };
+        let cluster = Cluster::with(&["a", "b", "c"], move |_, builder| builder.retention(retention)).await;
+        let perform = async |node: &str, id: &str, first_try: ClusterTime| {
+            cluster.node(node).perform(say(id)).request_id(id).first_tried(first_try).await
+        };
+        let first_try = cluster.node("b").time();
+        for node in ["b", "c", "a"] {
+            assert_eq!(perform(node, "order", first_try).await.expect("they serve").index, Index(1));
+        }
+        pass_ms(10_000).await;
+        for node in ["a", "b", "c"] {
+            let answer = perform(node, "order", first_try).await;
+            assert!(matches!(&answer, Err(PerformError::Unknown { request_id }) if request_id.to_string() == "order"));
+            // Of the time of another cluster, nothing is known here.
+            let elsewhere = "1-99999999999999".parse().expect("it is a time");
+            assert!(matches!(perform(node, "order", elsewhere).await, Err(PerformError::Unknown { .. })));
+        }
+        // A call that never arrived may come as late as it likes, where nothing was forgotten since.
+        let first_try = cluster.node("c").time();
+        pass_ms(600_000).await;
+        assert_eq!(perform("b", "late", first_try).await.expect("they serve").index, Index(2));
+        assert_eq!(cluster.words().await, ["order", "late"]);
+    }
 }

@@ -312,20 +312,6 @@ async fn a_slow_reader_skips_states_and_delays_no_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_without_a_leader_closes_its_sockets() {
-    let cluster = Cluster::open(3, UserOptions::default()).await;
-    let (mut cut_off, mut closed) =
-        (Page::of(cluster.ports[0], "anna").await, Page::of(cluster.ports[1], "anna").await);
-    cluster.nodes[1].close().await;
-    cluster.nodes[2].close().await;
-    assert_eq!(closed.error().await, "unavailable");
-    assert_eq!(cut_off.error().await, "unavailable");
-    let mut new = Page::connect(cluster.ports[0]).await;
-    new.send(json!({"type": "hello", "page": "1", "token": "anna user 3600000"})).await;
-    assert_eq!(new.next().await["code"], "unavailable");
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn control_frames_are_answered_and_a_close_has_a_code() {
     let cluster = Cluster::open(1, UserOptions::default()).await;
     let mut page = Page::connect(cluster.ports[0]).await;
@@ -369,4 +355,22 @@ async fn a_page_learns_of_an_upgrade_before_its_new_values() {
     cluster.nodes[0].upgrade(NewEdition::new(edition(2))).await.unwrap();
     assert_eq!(anna.next().await["views"][0]["value"], 2);
     assert!(anna.received.iter().any(|text| text.contains("release") && !text.contains(&first)), "{:?}", anna.received);
+}
+
+mod slow {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_node_without_a_leader_closes_its_sockets() {
+        let cluster = Cluster::open(3, UserOptions::default()).await;
+        let (mut cut_off, mut closed) =
+            (Page::of(cluster.ports[0], "anna").await, Page::of(cluster.ports[1], "anna").await);
+        cluster.nodes[1].close().await;
+        cluster.nodes[2].close().await;
+        assert_eq!(closed.error().await, "unavailable");
+        assert_eq!(cut_off.error().await, "unavailable");
+        let mut new = Page::connect(cluster.ports[0]).await;
+        new.send(json!({"type": "hello", "page": "1", "token": "anna user 3600000"})).await;
+        assert_eq!(new.next().await["code"], "unavailable");
+    }
 }

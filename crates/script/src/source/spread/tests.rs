@@ -125,43 +125,47 @@ fn rewritten_functions_map_back_to_their_source() {
     assert_eq!(edited.written("s => [...t]"), None);
 }
 
-#[test]
-fn odd_texts_take_linear_time() {
-    let bundle = include_str!("../../../tests/fixtures/redux-toolkit.bundle.js");
-    assert!(rewritten(bundle).len() > bundle.len());
-    for cut in (0..bundle.len()).step_by(2503) {
-        let cut = bundle.ceil_char_boundary(cut);
-        let _ = (rewrite(&bundle[..cut], false), rewrite(&bundle[cut..], true));
-    }
-    const DEPTH: usize = 10_000;
-    for (open, close) in [
-        ("[", "]"),
-        ("(", ")"),
-        ("{", "}"),
-        ("[...", "]"),
-        ("{...a, b:", "}"),
-        ("`${", "}`"),
-        ("(a,", ")"),
-        ("({a,", "})"),
-        ("a=>", ""),
-        ("!", ""),
-        ("a+", ""),
-        ("a?b:", ""),
-        ("if(a){", "}"),
-        ("{...", "}.x"),
-        ("new ", ""),
-        ("'", ""),
-        ("/", ""),
-        ("é) ", ""),
-    ] {
-        for text in [
-            format!("...{}", open.repeat(DEPTH)),
-            format!("...{}", close.repeat(DEPTH)),
-            format!("x = [...a]; x = {}1{}", open.repeat(DEPTH), close.repeat(DEPTH)),
+mod slow {
+    use super::*;
+
+    #[test]
+    fn odd_texts_take_linear_time() {
+        let bundle = include_str!("../../../tests/fixtures/redux-toolkit.bundle.js");
+        assert!(rewritten(bundle).len() > bundle.len());
+        for cut in (0..bundle.len()).step_by(2503) {
+            let cut = bundle.ceil_char_boundary(cut);
+            let _ = (rewrite(&bundle[..cut], false), rewrite(&bundle[cut..], true));
+        }
+        const DEPTH: usize = 10_000;
+        for (open, close) in [
+            ("[", "]"),
+            ("(", ")"),
+            ("{", "}"),
+            ("[...", "]"),
+            ("{...a, b:", "}"),
+            ("`${", "}`"),
+            ("(a,", ")"),
+            ("({a,", "})"),
+            ("a=>", ""),
+            ("!", ""),
+            ("a+", ""),
+            ("a?b:", ""),
+            ("if(a){", "}"),
+            ("{...", "}.x"),
+            ("new ", ""),
+            ("'", ""),
+            ("/", ""),
+            ("é) ", ""),
         ] {
-            let stopwatch = Stopwatch::start();
-            let _ = rewrite(&text, true);
-            assert!(!stopwatch.has_worked(Duration::from_secs(5)), "{open} {:?}", stopwatch.elapsed());
+            for text in [
+                format!("...{}", open.repeat(DEPTH)),
+                format!("...{}", close.repeat(DEPTH)),
+                format!("x = [...a]; x = {}1{}", open.repeat(DEPTH), close.repeat(DEPTH)),
+            ] {
+                let stopwatch = Stopwatch::start();
+                let _ = rewrite(&text, true);
+                assert!(!stopwatch.has_worked(Duration::from_secs(5)), "{open} {:?}", stopwatch.elapsed());
+            }
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Tests of trees. `objects` and `lists` compare them with plain models over long sequences of changes.
 
-mod lists;
 mod objects;
+mod slow;
 
 use std::ops::Range;
 

@@ -183,14 +183,6 @@ fn small_objects_agree_with_a_plain_model() {
 }
 
 #[test]
-fn objects_with_several_levels_agree_with_a_plain_model() {
-    for_seeds(0..6, |seed, random| {
-        let (size, height, rounds) = if seed % 6 == 0 { (4500, 3, 1) } else { (400, 2, 3) };
-        assert!(grow_and_empty(random, size, u32::MAX, rounds) >= height);
-    });
-}
-
-#[test]
 fn objects_with_colliding_hashes_agree_with_a_plain_model() {
     for_seeds(0..10, |seed, random| {
         let (size, mask) = [(40, 0), (60, 1), (100, 0x8000_0003), (400, 0x1f), (400, 0xff00_0000)][seed as usize % 5];
@@ -229,4 +221,16 @@ fn slots_agree_with_a_vector_and_release_their_values() {
         }
         assert_eq!(Rc::strong_count(&counted), 1);
     });
+}
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn objects_with_several_levels_agree_with_a_plain_model() {
+        for_seeds(0..6, |seed, random| {
+            let (size, height, rounds) = if seed % 6 == 0 { (4500, 3, 1) } else { (400, 2, 3) };
+            assert!(grow_and_empty(random, size, u32::MAX, rounds) >= height);
+        });
+    }
 }

@@ -5,10 +5,10 @@ use std::path::Path;
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use super::super::contract::Plain;
-use super::super::record::{self, HEADER_BYTES, Header, RecordKind};
-use super::super::{Disk, Files, SimulatedFiles};
-use super::{DIRECTORY, simulated};
+use crate::disk::contract::Plain;
+use crate::disk::record::{self, HEADER_BYTES, Header, RecordKind};
+use crate::disk::tests::{DIRECTORY, simulated};
+use crate::disk::{Disk, Files, SimulatedFiles};
 
 /// A disk that is new, and its id.
 fn fresh() -> (SimulatedFiles, u128) {

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use conflux_core::Random;
 
-use super::super::contract::{Plain, keep, random_change};
-use super::super::{Change, Disk, DiskError, EntryId, Files, Keep, SimulatedFiles};
-use super::{DIRECTORY, simulated, step_size};
+use crate::disk::contract::{Plain, keep, random_change};
+use crate::disk::tests::{DIRECTORY, simulated, step_size};
+use crate::disk::{Change, Disk, DiskError, EntryId, Files, Keep, SimulatedFiles};
 
 fn open(files: &SimulatedFiles) -> Result<Plain, DiskError> {
     let (contents, journal) = simulated(files).segment_bytes(900).open("a")?;

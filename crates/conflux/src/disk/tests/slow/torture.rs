@@ -7,9 +7,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use conflux_core::Random;
 
-use super::super::contract::{Plain, random_change};
-use super::super::{Change, Disk, DiskError, EntryId, FileDisk, Journal, Keep, SimulatedFiles, SnapshotHead};
-use super::{simulated, step_size};
+use crate::disk::contract::{Plain, random_change};
+use crate::disk::tests::{simulated, step_size};
+use crate::disk::{Change, Disk, DiskError, EntryId, FileDisk, Journal, Keep, SimulatedFiles, SnapshotHead};
 
 /// What a disk may hold: what it held, and each state since then.
 struct Story {

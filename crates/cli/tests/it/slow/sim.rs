@@ -237,7 +237,7 @@ fn an_interrupt_reports_the_progress_so_far() {
 
 #[test]
 fn the_container_of_the_guide_to_rooms_is_simulated_with_sleeping_rooms() {
-    let guide = include_str!("../../../../docs/guide/rooms.md");
+    let guide = include_str!("../../../../../docs/guide/rooms.md");
     let script = guide.split("```js\n").nth(1).and_then(|rest| rest.split("```").next()).expect("it has a container");
     let place = TestDir::new("sim-sleep");
     let app = place.write("app.js", format!("{script}export const sample = () => ['say', 'hello']"));

@@ -5,7 +5,7 @@ use std::process::{Child, Command, Stdio};
 
 use ::redis::Client;
 
-use super::*;
+use crate::channel::redis::*;
 use crate::channel::shared::tests::{WithServer, key, wait_for_frame};
 use crate::channel::testing::ports::free_port;
 use crate::channel::testing::{PATIENCE, attach, reach, until};

@@ -97,7 +97,7 @@ async fn the_client_works_in_chromium() {
             .to_string();
     let options = Options::default();
     let application = Router::new()
-        .route("/", get(|| async { axum::response::Html(include_str!("../client/page.html")) }))
+        .route("/", get(|| async { axum::response::Html(include_str!("../../client/page.html")) }))
         .route("/where", get(move || async move { place }))
         .route(
             "/verdict",

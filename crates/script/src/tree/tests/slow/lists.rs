@@ -3,8 +3,8 @@
 use conflux_core::Random;
 use serde_json::Value;
 
-use super::{Model, Versions, below, for_seeds, number, number_in, pick, read, shown, value_of};
 use crate::tree::Tree;
+use crate::tree::tests::{Model, Versions, below, for_seeds, number, number_in, pick, read, shown, value_of};
 
 /// Numbers of items around the size of a row, and of one chunk or two of a vector.
 const COUNTS: [usize; 16] = [0, 0, 1, 1, 1, 2, 3, 31, 32, 33, 63, 64, 65, 128, 129, 300];

@@ -1,0 +1,11 @@
+//! Slow tests, which `cargo xtask check` runs.
+
+mod bench;
+mod changed;
+mod check;
+mod dev;
+mod leaks;
+mod remote;
+mod replay;
+mod sim;
+mod upgrade;

@@ -1,0 +1,3 @@
+//! Tests of the Redis channel.
+
+mod slow;

@@ -1,0 +1,5 @@
+//! Slow tests, which `cargo xtask check` runs.
+
+mod damage;
+mod hostile;
+mod torture;

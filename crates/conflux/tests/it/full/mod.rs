@@ -1,0 +1,3 @@
+//! Tests that run only in the full tier.
+
+mod far;

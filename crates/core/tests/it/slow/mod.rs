@@ -1,0 +1,4 @@
+//! Slow tests, which `cargo xtask check` runs.
+
+mod hostile;
+mod model;

@@ -1,0 +1,3 @@
+//! Tests that need Node or Chromium, which `cargo xtask check` runs.
+
+mod javascript;

@@ -1,0 +1,3 @@
+//! Slow tests, which `cargo xtask check` runs.
+
+mod lists;

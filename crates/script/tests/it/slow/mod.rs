@@ -1,0 +1,4 @@
+//! Slow tests, which `cargo xtask check` runs.
+
+mod drafts_more;
+mod limits;
