@@ -1,6 +1,6 @@
 //! Tests of the devtools server of `conflux dev`.
 
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{Read, Write};
 use std::net::TcpStream;
 
 use serde_json::{Value, json};
@@ -27,8 +27,8 @@ fn controls_work_during_and_after_piped_input() {
     let app = container("words.js");
     let mut dev = Running::start(&mut program(&["dev", &app, "--devtools", "127.0.0.1:0", "--deadline", "2m"]));
     let mut input = dev.0.stdin.take().expect("it is piped");
-    let mut answers = BufReader::new(dev.0.stdout.take().expect("it is piped")).lines().map_while(Result::ok);
-    let mut log = BufReader::new(dev.0.stderr.take().expect("it is piped")).lines().map_while(Result::ok);
+    let mut answers = dev.stdout_lines();
+    let mut log = dev.stderr_lines();
     let address = log
         .find_map(|line| Some(line.strip_prefix("devtools: http://")?.strip_suffix("/devtools/")?.to_owned()))
         .expect("dev prints the address");

@@ -1,9 +1,10 @@
 //! Tests of editing a script while `conflux dev --watch` runs it.
 
-use std::io::{BufRead, BufReader, Lines, Write};
-use std::process::{ChildStderr, ChildStdin, ChildStdout};
+use std::io::Write;
+use std::process::ChildStdin;
 
 use crate::common::{Running, TestDir, program};
+use conflux_testkit::Lines;
 use serde_json::{Value, json};
 
 const BEFORE: &str = "
@@ -27,8 +28,8 @@ struct Dev {
     place: TestDir,
     running: Running,
     input: ChildStdin,
-    answers: Lines<BufReader<ChildStdout>>,
-    stderr: Lines<BufReader<ChildStderr>>,
+    answers: Lines,
+    stderr: Lines,
 }
 
 impl Dev {
@@ -43,30 +44,25 @@ impl Dev {
         let flags: Vec<&str> = flags.iter().map(|flag| if *flag == "DATA" { &*data } else { flag }).collect();
         let mut running = Running::start(&mut program(&[&["dev", &app, "--watch"], &*flags].concat()));
         let input = running.0.stdin.take().expect("it is piped");
-        let answers = BufReader::new(running.0.stdout.take().expect("it is piped")).lines();
-        let stderr = BufReader::new(running.0.stderr.take().expect("it is piped")).lines();
+        let answers = running.stdout_lines();
+        let stderr = running.stderr_lines();
         Dev { place, running, input, answers, stderr }
     }
 
     fn ask(&mut self, line: &str) -> Value {
         writeln!(self.input, "{line}").expect("it reads");
-        let answer = self.answers.next().expect("it runs").expect("it is text");
+        let answer = self.answers.next().expect("it runs");
         serde_json::from_str(&answer).expect("answers are JSON")
     }
 
     /// Waits until it says this, and gives what it said on the way.
     fn wait_for(&mut self, text: &str) -> String {
-        let mut stderr = String::new();
-        while !stderr.contains(text) {
-            stderr += &self.stderr.next().unwrap_or_else(|| panic!("no {text:?} in\n{stderr}")).expect("it is text");
-            stderr.push('\n');
-        }
-        stderr
+        self.stderr.text_through(text)
     }
 
     fn end(mut self) -> TestDir {
         drop(self.input);
-        let stderr: Vec<String> = self.stderr.map(|line| line.expect("it is text")).collect();
+        let stderr: Vec<String> = self.stderr.collect();
         assert_eq!(self.running.end(), Some(0), "{stderr:#?}");
         self.place
     }

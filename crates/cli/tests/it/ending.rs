@@ -1,13 +1,14 @@
 //! Tests of how a standalone node shuts down: on a signal, when its terminal closes, and with a request in progress.
 
 use std::fs::File;
-use std::io::{BufRead, BufReader, Write};
+use std::io::Write;
 use std::net::{TcpListener, TcpStream};
 use std::process::{Command, Stdio};
-use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
-use crate::common::{PATIENCE, Running, TestDir, conflux, container, signal, terminal};
+use conflux_testkit::{Lines, signal};
+
+use crate::common::{Running, TestDir, conflux, container, terminal};
 
 /// Docker kills 10 s after it has told a program to end.
 const END_MAX: Duration = Duration::from_secs(8);
@@ -15,32 +16,14 @@ const END_MAX: Duration = Duration::from_secs(8);
 /// A program, and what it says.
 struct Watched {
     process: Running,
-    lines: Receiver<String>,
+    lines: Lines,
 }
 
 impl Watched {
     fn start(command: &mut Command) -> Watched {
         let mut process = Running::start(command.stderr(Stdio::piped()));
-        let stderr = process.0.stderr.take().expect("it is piped");
-        let (send, lines) = channel();
-        std::thread::spawn(move || {
-            for line in BufReader::new(stderr).lines().map_while(Result::ok) {
-                let _ = send.send(line);
-            }
-        });
+        let lines = process.stderr_lines();
         Watched { process, lines }
-    }
-
-    /// The next line with that in it.
-    fn line_with(&self, part: &str) -> String {
-        let mut before = Vec::new();
-        loop {
-            match self.lines.recv_timeout(PATIENCE) {
-                Ok(line) if line.contains(part) => return line,
-                Ok(line) => before.push(line),
-                Err(_) => panic!("no {part:?} in {before:#?}"),
-            }
-        }
     }
 
     /// Its exit status, which comes in good time.
@@ -70,12 +53,6 @@ fn on_a_terminal(options: &[&str]) -> (Watched, File) {
     (Watched::start(node(&["setsid", "--ctty"], options).stdin(clone()).stdout(clone())), keys)
 }
 
-/// The address behind this word.
-fn address(line: &str, word: &str) -> String {
-    let rest = line.split_once(word).unwrap_or_else(|| panic!("no {word:?} in {line:?}")).1;
-    rest.split(',').next().expect("a split has a part").to_owned()
-}
-
 #[test]
 fn a_file_size_limit_acts_like_a_full_disk() {
     let place = TestDir::new("limited");
@@ -88,15 +65,15 @@ fn a_file_size_limit_acts_like_a_full_disk() {
     limited.args(["-c", "ulimit -f 100; exec \"$0\" \"$@\"", env!("CARGO_BIN_EXE_conflux")]);
     limited.args(["recover", &app, "--id", "a", "--data", &place.path("a"), "--yes"]).stdout(Stdio::null());
     let mut limited = Watched::start(&mut limited);
-    limited.line_with("make room");
+    limited.lines.line_with("make room");
     assert_eq!(limited.end(), Some(2));
 }
 
 /// Reserved memory counts towards `ulimit -d`, and a node warns when it is close to that limit.
 #[test]
 fn an_idle_node_reserves_little_memory() {
-    let node = Watched::start(&mut node(&["env", "TOKIO_WORKER_THREADS=2"], &[]));
-    node.line_with("leader");
+    let mut node = Watched::start(&mut node(&["env", "TOKIO_WORKER_THREADS=2"], &[]));
+    node.lines.line_with("leader");
     let status = std::fs::read_to_string(format!("/proc/{}/status", node.process.0.id())).expect("it runs");
     let data = status.lines().find_map(|line| line.strip_prefix("VmData:")?.strip_suffix("kB")).expect("Linux has it");
     assert!(data.trim().parse::<u64>().expect("it is a number") < 256 << 10, "{data} kB");
@@ -105,8 +82,8 @@ fn an_idle_node_reserves_little_memory() {
 #[test]
 fn losing_the_terminal_stops_a_node_and_frees_its_port() {
     let (mut node, terminal) = on_a_terminal(&[]);
-    let listens = address(&node.line_with("listens at"), "listens at ");
-    node.line_with("leader");
+    let listens = node.lines.value_after("listens at ");
+    node.lines.line_with("leader");
     drop(terminal);
     assert_eq!(node.end(), Some(0));
     TcpListener::bind(&listens).expect("nobody has the port any more");
@@ -118,9 +95,9 @@ fn a_node_reloads_certificates_until_its_terminal_closes() {
     conflux(&["tls", "init", &tls.path(""), "--names", "a"], "").ended_with(0);
     let (cert, key, ca) = (tls.path("a.pem"), tls.path("a-key.pem"), tls.path("ca.pem"));
     let (mut node, terminal) = on_a_terminal(&["--tls-cert", &cert, "--tls-key", &key, "--tls-ca", &ca]);
-    node.line_with("leader");
+    node.lines.line_with("leader");
     node.process.signal("-HUP");
-    node.line_with("the certificates were reloaded");
+    node.lines.line_with("the certificates were reloaded");
     drop(terminal);
     assert_eq!(node.end(), Some(0));
 }
@@ -128,7 +105,7 @@ fn a_node_reloads_certificates_until_its_terminal_closes() {
 #[test]
 fn behind_nohup_a_node_outlives_its_terminal() {
     let mut node = Watched::start(&mut node(&["nohup"], &[]));
-    let http = address(&node.line_with("serves http://"), "serves http://");
+    let http = node.lines.value_after("serves http://");
     node.process.signal("-HUP");
     // Signals that wait together are taken in any order: it must have taken this one.
     let asked = conflux(&["perform", "append", "\"still here\"", "--at", &http], "").ended_with(0);
@@ -141,8 +118,8 @@ fn behind_nohup_a_node_outlives_its_terminal() {
 #[test]
 fn shutdown_reports_and_abandons_a_hanging_request() {
     let mut node = Watched::start(&mut node(&[], &[]));
-    let http = address(&node.line_with("serves http://"), "serves http://");
-    node.line_with("leader");
+    let http = node.lines.value_after("serves http://");
+    node.lines.line_with("leader");
     let mut request = TcpStream::connect(&http).expect("it serves");
     let head =
         "POST /perform HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\ncontent-length: 100\r\n\r\n{";
@@ -151,10 +128,10 @@ fn shutdown_reports_and_abandons_a_hanging_request() {
     conflux(&["status", "--at", &http], "").ended_with(0);
     node.process.signal("-TERM");
     assert_eq!(node.end(), Some(0));
-    node.line_with("shutting down, waiting for requests in progress");
+    node.lines.line_with("shutting down, waiting for requests in progress");
     // Not before.
-    assert!(node.line_with("exiting").ends_with("Z a: exiting"));
-    assert!(node.lines.recv_timeout(PATIENCE).is_err(), "that is its last word");
+    assert!(node.lines.line_with("exiting").ends_with("Z a: exiting"));
+    assert_eq!(node.lines.next(), None, "that is its last line");
 }
 
 mod slow {

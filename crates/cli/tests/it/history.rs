@@ -1,6 +1,6 @@
 //! Tests of `log`, `state --index`, `diff` and `perform --dry-run`, and of `--history` and `--audit`.
 
-use std::io::{self, BufRead, BufReader};
+use std::io;
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::thread;
@@ -81,15 +81,12 @@ fn follow_continues_across_a_restart_without_repeats() {
     let gateway = Gateway::new();
     gateway.switch(Some(&node.at));
     let mut follower = Running::start(&mut program(&["log", "--follow", "--json", "--at", &gateway.at]));
-    let mut lines = BufReader::new(follower.0.stdout.take().expect("it is piped")).lines();
-    let mut next = || -> Value {
-        serde_json::from_str(&lines.next().expect("it follows").expect("it is text")).expect("it is JSON")
-    };
+    let mut lines = follower.stdout_lines();
+    let mut next = || -> Value { serde_json::from_str(&lines.next().expect("it follows")).expect("it is JSON") };
     assert_eq!(next()["action"]["word"], "one");
     gateway.switch(None);
     drop(node);
-    let mut notes = BufReader::new(follower.0.stderr.take().expect("it is piped")).lines();
-    assert!(notes.any(|note| note.expect("it is text").ends_with("reconnecting")));
+    assert!(follower.stderr_lines().any(|note| note.ends_with("reconnecting")));
 
     let node = Node::start(&app, &["--data", &data, "--audit"]);
     node.ask(&["perform", "append", "\"two\"", "--as", "u1", "--claims", "{\"role\": \"chef\"}"]).ended_with(0);

@@ -2,10 +2,10 @@
 
 use std::fs;
 
+use conflux_testkit::files_with;
 use serde_json::{Value, json};
 
 use crate::common::{Node, Ran, TestDir, WORDS, conflux, within};
-use crate::sleep::files_with;
 
 const NOTES: &str = "export const rooms = true, initialState = { notes: [] }
 export const methods = { note: (context, text) => ({ text }) }

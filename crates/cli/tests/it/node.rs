@@ -1,7 +1,7 @@
 //! Tests of `conflux node` with clusters of real processes that get killed.
 
 use std::fs::File;
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -184,8 +184,7 @@ fn random_kills_neither_lose_nor_repeat_acknowledged_calls() {
 
 /// Starts the server of a channel.
 fn server(command: &mut Command) -> Running {
-    let started = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-    Running(started.unwrap_or_else(|error| panic!("this test needs {:?}: {error}", command.get_program())))
+    Running::start(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()))
 }
 
 /// Nodes and the server they talk by are killed, each while the others run and all at once.
@@ -333,8 +332,7 @@ fn a_node_awaiting_its_relay_is_alive_but_not_ready() {
     });
     assert_eq!(get(&http, "/state").0, "503");
     let mut watch = Running::start(&mut program(&["watch", "--at", &http]));
-    let mut why = String::new();
-    BufReader::new(watch.0.stderr.take().expect("it is piped")).read_line(&mut why).expect("it is text");
+    let why = watch.stderr_lines().next().expect("it says why it waits");
     assert!(why.contains("waiting for it") && why.contains("not connected yet"), "{why}");
 }
 

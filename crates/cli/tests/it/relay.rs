@@ -1,9 +1,8 @@
 //! End-to-end tests of `conflux relay`.
 
-use std::io::{BufRead, BufReader};
 use std::time::Duration;
 
-use crate::common::{Running, TestDir, conflux, program};
+use crate::common::{PATIENCE, Running, TestDir, conflux, program};
 use conflux::Channel;
 use conflux::channel::websocket::{WebsocketChannel, WebsocketOptions};
 
@@ -12,8 +11,7 @@ fn nodes_with_a_token_connect_through_the_relay() {
     let tokens = TestDir::new("relay").write("rooms.txt", "words open-sesame-all-of-you\n");
     let arguments = ["relay", "--listen", "ws://127.0.0.1:0/", "--token-file", &tokens];
     let mut relay = Running::start(&mut program(&arguments));
-    let mut line = String::new();
-    BufReader::new(relay.0.stdout.take().expect("it is piped")).read_line(&mut line).expect("it says where it listens");
+    let line = relay.stdout_lines().next().expect("it says where it listens");
     let address = line.trim().strip_prefix("relays at ").and_then(|line| line.strip_suffix("/ROOM"));
     let group = format!("{}/words", address.unwrap_or_else(|| panic!("{line:?} has no address")));
 
@@ -33,7 +31,7 @@ fn nodes_with_a_token_connect_through_the_relay() {
                 }
             }
         };
-        tokio::time::timeout(Duration::from_secs(30), received).await.expect("it comes");
+        tokio::time::timeout(PATIENCE, received).await.expect("it comes");
         let error = channel("guess").attach("c".into()).await.err().expect("the token is wrong").to_string();
         assert!(error.contains("401"), "{error}");
     });

@@ -146,8 +146,7 @@ fn dev_names_the_flag_for_a_stuck_effect() {
     let app = TestDir::new("rooms-stuck").write("tables.js", TABLES);
     let mut dev = Running::start(&mut program(&["dev", &app, "--nodes", "1"]));
     dev.0.stdin.as_mut().expect("it is piped").write_all(b":room a\nmail \"ann\"\n").expect("it reads");
-    let mut log = BufReader::new(dev.0.stderr.take().expect("it is piped")).lines().map_while(Result::ok);
-    let line = log.find(|line| line.contains("stuck")).expect("it is reported");
+    let line = dev.stderr_lines().line_with("stuck");
     assert!(line.ends_with("--effect mail=URL"), "{line}");
 }
 
@@ -196,8 +195,8 @@ fn remote_commands_and_upgrades_support_rooms() {
     assert_eq!(node.ask(&["rooms", "--prefix", "b"]).stdout, "b c\n");
     node.ask(&["status"]).prints(&["\nrooms: 2"]);
     let mut watch = Running::start(&mut program(&["watch", "--from", "0", "--room", "b c", "--at", &node.at]));
-    let first = BufReader::new(watch.0.stdout.take().expect("it is piped")).lines().next();
-    assert!(first.expect("it prints").expect("it is text").starts_with("{\"index\":2,"));
+    let first = watch.stdout_lines().next();
+    assert!(first.expect("it prints").starts_with("{\"index\":2,"));
     let incident = place.path("rooms.incident");
     node.ask(&["incident", "-o", &incident]).ended_with(0);
     assert_eq!(conflux(&["replay", &incident, "--room", "a"], "").ended_with(0).answers().len(), 1);

@@ -1,14 +1,12 @@
 //! Runs each command on two clusters with the same rooms. In one of them, the rooms sleep. The results must be the same.
 
-use std::fs;
-use std::io::ErrorKind;
-use std::path::Path;
-
 use serde_json::{Value, json};
 
 use crate::common::{Node, Ran, TestDir, conflux, within};
 use crate::released::recover;
 use crate::rooms::{Receiver, SECRET};
+
+pub(crate) use conflux_testkit::files_with;
 
 const APP: &str = "export const rooms = true
 export const initialState = { notes: [], due: null }
@@ -27,21 +25,6 @@ export function reduce(state, { text, due }) {
 ";
 
 const ROOMS: usize = 12;
-
-/// Returns the paths of the files in or below `directory` that contain `text`.
-pub(crate) fn files_with(directory: &Path, text: &str) -> Vec<String> {
-    let mut found = Vec::new();
-    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
-        let path = entry.path();
-        match fs::read(&path) {
-            Ok(bytes) if String::from_utf8_lossy(&bytes).contains(text) => found.push(path.display().to_string()),
-            // A node has replaced a file during the search, so the text may be in one that was not listed.
-            Err(error) if error.kind() == ErrorKind::NotFound => return files_with(directory, text),
-            _ => found.extend(files_with(&path, text)),
-        }
-    }
-    found
-}
 
 /// Returns a command's output as one value, or null. `state` prints a line for each room while rooms sleep.
 pub(crate) fn document(ran: &Ran) -> Value {

@@ -1,9 +1,9 @@
 //! Tests of users at the command line: `--users`, and lines with `as` and `:view`.
 
-use std::io::{BufRead, BufReader, Lines, Read, Write};
+use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
-use std::process::{ChildStderr, ChildStdout};
 
+use conflux_testkit::Lines;
 use serde_json::{Value, json};
 use tokio_tungstenite::tungstenite::{self, Message, WebSocket};
 
@@ -26,33 +26,21 @@ const ALONE: [&str; 6] = ["--id", "a", "--cluster-size", "1", "--listen", "127.0
 /// A running `node` or `dev`.
 struct Program {
     running: Running,
-    answers: Lines<BufReader<ChildStdout>>,
-    log: Lines<BufReader<ChildStderr>>,
+    answers: Lines,
+    log: Lines,
 }
 
 impl Program {
     fn start(arguments: &[&str]) -> Program {
         let mut running = Running::start(&mut program(arguments));
-        let answers = BufReader::new(running.0.stdout.take().expect("it is piped")).lines();
-        let log = BufReader::new(running.0.stderr.take().expect("it is piped")).lines();
+        let answers = running.stdout_lines();
+        let log = running.stderr_lines();
         Program { running, answers, log }
-    }
-
-    /// Waits for `text` in the log, and returns what follows it up to a comma.
-    fn logged_after(&mut self, text: &str) -> String {
-        let mut earlier = Vec::new();
-        for line in self.log.by_ref().map(|line| line.expect("it is text")) {
-            if let Some((_, rest)) = line.split_once(text) {
-                return rest.split(',').next().unwrap_or_default().to_owned();
-            }
-            earlier.push(line);
-        }
-        panic!("no {text:?} in {earlier:#?}");
     }
 
     fn ask(&mut self, line: &str) -> Value {
         writeln!(self.running.0.stdin.as_mut().expect("it is piped"), "{line}").expect("it reads");
-        serde_json::from_str(&self.answers.next().expect("it runs").expect("it is text")).expect("answers are JSON")
+        serde_json::from_str(&self.answers.next().expect("it runs")).expect("answers are JSON")
     }
 }
 
@@ -250,7 +238,7 @@ fn dev_serves_users_across_restarts_and_edits() {
     let place = TestDir::new("users-dev");
     let (app, vite) = (place.write("seats.js", SEATS), "http://localhost:5173");
     let mut dev = Program::start(&["dev", &app, "--watch", "--users", "127.0.0.1:0", "--origin", vite]);
-    let [a, b] = ["a", "b"].map(|name| dev.logged_after(&format!("node {name} serves users at http://")));
+    let [a, b] = ["a", "b"].map(|name| dev.log.value_after(&format!("node {name} serves users at http://")));
     assert_eq!((status_for(&a, vite), status_for(&a, "http://localhost:5174")), (101, 403));
     assert_eq!(Page::open(&a, "first").book(1), "done");
 
@@ -260,7 +248,7 @@ fn dev_serves_users_across_restarts_and_edits() {
     assert_eq!(Page::open(&b, "second").mine(), json!(["1"]));
 
     place.write("seats.js", SEATS.replace("=== caller)", "=== caller).map(Number)"));
-    dev.logged_after("was edited and reloaded");
+    dev.log.value_after("was edited and reloaded");
     assert_eq!(Page::open(&b, "third").mine(), json!([1]));
 }
 
@@ -275,7 +263,7 @@ fn a_node_serves_users_across_a_restart_and_an_upgrade() {
     let start = [&port[..], &ALONE[..], &tokens[..]].concat();
 
     let mut node = Program::start(&start);
-    let users = node.logged_after("serves users at http://");
+    let users = node.log.value_after("serves users at http://");
     assert!(get(&users, "/").ends_with("<h1>Seats</h1>"));
     for path in ["/state", "/status"] {
         assert!(get(&users, path).starts_with("HTTP/1.1 404"), "{path}");
@@ -284,12 +272,12 @@ fn a_node_serves_users_across_a_restart_and_an_upgrade() {
     assert_eq!(page.book(1), "done");
     // An open socket does not delay the shutdown until its time limit.
     node.running.signal("-TERM");
-    assert_eq!(node.logged_after("a: exiting"), "");
+    assert_eq!(node.log.value_after("a: exiting"), "");
     assert_eq!(node.running.end(), Some(0));
 
     let mut node = Program::start(&[&start[..], &["--http", "127.0.0.1:0"]].concat());
-    let http = node.logged_after("serves http://");
-    let users = node.logged_after("serves users at http://");
+    let http = node.log.value_after("serves http://");
+    let users = node.log.value_after("serves users at http://");
     assert_eq!(Page::open(&users, "second").book(2), "done");
 
     let closed = SEATS.replace("{ book }, internal = { clear }", "{ clear }, internal = { book }");
@@ -304,8 +292,8 @@ fn dev_logs_and_lists_each_invalid_call_of_a_page() {
     let place = TestDir::new("users-invalid");
     let app = place.write("seats.js", format!("{SEATS}export const rooms = true"));
     let mut dev = Program::start(&["dev", &app, "--nodes", "1", "--users", "127.0.0.1:0", "--http", "127.0.0.1:0"]);
-    let at = dev.logged_after("serves http://");
-    let mut page = Page::open(&dev.logged_after("serves users at http://"), "old");
+    let at = dev.log.value_after("serves http://");
+    let mut page = Page::open(&dev.log.value_after("serves users at http://"), "old");
     let calls = [
         ("typing", json!("r"), "there is no method \"typing\""),
         ("book", Value::Null, "room"),
@@ -313,7 +301,7 @@ fn dev_logs_and_lists_each_invalid_call_of_a_page() {
     ];
     for (method, room, reason) in &calls {
         assert_eq!(page.perform(json!({"method": method, "room": room})), "failed");
-        let logged = dev.logged_after("a user's call failed: ");
+        let logged = dev.log.value_after("a user's call failed: ");
         assert!(logged.contains(reason), "{logged}");
     }
     let listed = conflux(&["log", "--json", "--at", &at], "").ended_with(0).answers();

@@ -6,7 +6,7 @@
 #![expect(clippy::disallowed_methods, reason = "a process that is real is killed after a real time")]
 
 use std::collections::VecDeque;
-use std::io::{BufRead, BufReader, Write};
+use std::io::Write;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::mpsc;
@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use conflux::disk::{Change, Contents, Disk, EntryId, Journal, LogEntry, SnapshotHead};
 use conflux::{FileDisk, Random};
+use conflux_testkit::Running;
 
 const DIRECTORY: &str = "CONFLUX_TEST_DISK";
 const ROUNDS: u64 = 25;
@@ -89,36 +90,36 @@ struct Durable {
     snapshots: u64,
 }
 
-fn run_and_kill(path: &Path, after: Duration) -> Durable {
-    let mut child = Command::new(std::env::current_exe().expect("the test is a program"))
-        .args(["--exact", "killed::acknowledged_writes_survive_a_kill_at_any_moment", "--nocapture"])
-        .env(DIRECTORY, path)
-        .stdout(Stdio::piped())
-        .spawn()
-        .expect("it runs as this does");
-    let stdout = child.stdout.take().expect("it is piped");
-    let (begun, begins) = mpsc::channel();
-    let reader = std::thread::spawn(move || {
-        let mut reported = Durable::default();
-        for line in BufReader::new(stdout).lines() {
-            let line = line.expect("it is text");
-            let mut words = line.split(' ');
-            let (Some(what), Some(Ok(number))) = (words.next(), words.next().map(str::parse)) else { continue };
-            match what {
-                "next" => reported.next = number,
-                "vote" => reported.votes = number,
-                "snapshot" => reported.snapshots = number,
-                _ => continue,
-            }
-            let _ = begun.send(());
+impl Durable {
+    /// Records a line of the process. Returns false if the line is not a report.
+    fn record(&mut self, line: &str) -> bool {
+        let Some((what, number)) = line.split_once(' ') else { return false };
+        let Ok(number) = number.parse::<u64>() else { return false };
+        match what {
+            "next" => self.next = number,
+            "vote" => self.votes = number,
+            "snapshot" => self.snapshots = number,
+            _ => return false,
         }
-        reported
-    });
-    begins.recv_timeout(Duration::from_secs(60)).expect("it writes");
+        true
+    }
+}
+
+fn run_and_kill(path: &Path, after: Duration) -> Durable {
+    let mut command = Command::new(std::env::current_exe().expect("the test is a program"));
+    command.args(["--exact", "killed::acknowledged_writes_survive_a_kill_at_any_moment", "--nocapture"]);
+    let mut writer = Running::start(command.env(DIRECTORY, path).stdout(Stdio::piped()));
+    let mut lines = writer.stdout_lines();
+    let mut reported = Durable::default();
+    // The time until the kill starts with the first report.
+    let has_reported = lines.any(|line| reported.record(&line));
+    assert!(has_reported, "the process ended before its first write");
     std::thread::sleep(after);
-    child.kill().expect("it is running");
-    child.wait().expect("it was started");
-    reader.join().expect("what it says can be read")
+    drop(writer);
+    for line in lines {
+        reported.record(&line);
+    }
+    reported
 }
 
 /// Says what is durable.

@@ -1,10 +1,12 @@
 //! Purges of a cluster that is idle afterwards. The simulation purges busy ones.
 
+use std::ffi::OsString;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use conflux::{InRoom, MemoryChannel, MemoryDisk, Node, PerformError};
+use conflux_testkit::until;
 
 use crate::common::table::{room, say, three};
 use crate::common::{Words, append, close, leading, open_each};
@@ -48,22 +50,18 @@ async fn a_purge_by_age_keeps_the_history_of_a_call_after_an_idle_time() {
             directory.path().read_dir().unwrap().map(|file| file.unwrap().file_name()).filter(|name| name != "lock"),
         )
     };
-    let until = async |holds: &dyn Fn() -> bool| {
-        while !holds() {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
     node.perform(append("old")).await.unwrap();
-    until(&|| !segments().is_empty()).await;
+    until(segments, |names| !names.is_empty()).await;
     node.purge().await.unwrap();
     assert_eq!(segments().len(), 0);
 
     now_ms.fetch_add(60_000, Ordering::Relaxed);
     node.perform(append("new")).await.unwrap();
     tokio::time::sleep(Duration::from_secs(2)).await;
-    let has_word =
-        |name| std::fs::read(directory.path().join(name)).is_ok_and(|bytes| bytes.windows(3).any(|it| it == b"new"));
-    until(&|| segments().into_iter().any(has_word)).await;
+    let has_word = |name: &OsString| {
+        std::fs::read(directory.path().join(name)).is_ok_and(|bytes| bytes.windows(3).any(|it| it == b"new"))
+    };
+    until(segments, |names| names.iter().any(has_word)).await;
     node.close().await;
 }
 

@@ -12,6 +12,7 @@ use conflux::{
     After, Caller, ColumnType, Container, Context, Disk, FileDisk, InRoom, MemoryChannel, MemoryDisk, Node,
     NodeBuilder, Random, Reject, Rooms, Select, SqlError, Table, Users,
 };
+use conflux_testkit::{files_with, within_async};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use tokio::time::{sleep, timeout};
@@ -148,19 +149,6 @@ fn replace_in(file: &Path, old: &[u8], new: &[u8]) {
     std::fs::write(file, bytes).unwrap();
 }
 
-fn files_with(directory: &Path, text: &str) -> Vec<String> {
-    let mut found = Vec::new();
-    for file in std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()) {
-        match std::fs::read(&file) {
-            Ok(bytes) if String::from_utf8_lossy(&bytes).contains(text) => found.push(file.display().to_string()),
-            // The node has replaced a file during the search, so the text may be in one that was not listed.
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return files_with(directory, text),
-            _ => {}
-        }
-    }
-    found
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tables_equal_the_model_through_restarts_snapshots_and_lost_files() {
     let (directory, channel) = (tempfile::tempdir().unwrap(), MemoryChannel::new());
@@ -265,12 +253,7 @@ async fn a_changed_value_in_the_file_causes_a_rebuild() {
     // The index changes, too, so SQLite's own check passes.
     replace_in(&directory.path().join("tables"), b"owner-a", b"owner-A");
     let node = open().await;
-    let repaired = async {
-        while compare(&node, &model).await.is_err() {
-            sleep(Duration::from_millis(20)).await;
-        }
-    };
-    timeout(Duration::from_secs(60), repaired).await.expect("the check finds the change");
+    within_async(async || compare(&node, &model).await).await;
     node.close().await;
 }
 

@@ -9,6 +9,7 @@ use conflux::runtime::Reader;
 use conflux::{
     Caller, Container, Context, InRoom, JsonNode, JsonOutcome, JsonPerform, MemoryChannel, Never, Node, Rooms, Users,
 };
+use conflux_testkit::until;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -311,9 +312,7 @@ async fn calls_commit_while_a_room_is_being_measured() {
     let container = Rooms::new(Program::new(State(false), |state, is_huge: &bool| state.0 = *is_huge));
     let node = Node::builder(container, "a").cluster_size(1).channel(MemoryChannel::new()).open().await.unwrap();
     node.perform(InRoom::new(&room("huge"), true)).await.unwrap();
-    while !IS_WRITING.load(Ordering::Relaxed) {
-        sleep(SLOW).await;
-    }
+    until(|| IS_WRITING.load(Ordering::Relaxed), |is_writing| *is_writing).await;
     let outcome = node.perform(InRoom::new(&room("quiet"), false)).await;
     MAY_END.store(true, Ordering::Relaxed);
     outcome.unwrap();

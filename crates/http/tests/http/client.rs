@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use conflux::{Index, JsonChange, JsonEvent, MemoryChannel, Node, PastOutcome, RequestId, Retention, Status};
 use conflux_http::client::{Client, ClientError, Events, PerformOptions, Performed};
 use conflux_http::{Options, router};
+use conflux_testkit::within_async;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
@@ -178,9 +179,11 @@ async fn a_call_that_is_performed_again_later_takes_effect_once() {
     let (done, first_try) = ask("append", first_try).await;
     assert_eq!(done.expect("it serves").index, Index(1));
     assert!(first_try.is_some());
-    while !matches!(node.outcome(&RequestId::parse("order")).await, Ok(PastOutcome::Undecided)) {
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    within_async(async || match node.outcome(&RequestId::parse("order")).await {
+        Ok(PastOutcome::Undecided) => Ok(()),
+        _ => Err("the node has not forgotten the request id"),
+    })
+    .await;
     let (again, kept) = ask("append", first_try.clone()).await;
     assert!(matches!(&again, Err(ClientError::Unknown { request_id, .. }) if request_id == "order"), "{again:?}");
     assert_eq!(kept, first_try);

@@ -1,11 +1,10 @@
 //! Tests of the log of calls, past states, dry runs and vitals.
 
-use std::time::{Duration, Instant};
-
 use conflux::timeline::{CallOutcome, DryRunQuery, LogQuery};
 use conflux::{Caller, Index, MemoryChannel, Node};
 use conflux_http::Options;
 use conflux_http::client::{Client, PerformOptions};
+use conflux_testkit::within_async;
 use serde_json::{Value, json};
 
 use crate::users::support::Notes;
@@ -111,15 +110,15 @@ async fn the_leader_reports_lag_and_round_trips() {
     let world = World::open(2, Options::default()).await;
     world.append("foo").await;
     let is_measured = |member: &Value| member["behind"] == 0 && member["leads"] != member["round_trip_ms"].is_f64();
-    let deadline = Instant::now() + Duration::from_secs(60);
-    for server in world.servers.iter().cycle() {
+    // Only the leader measures, and either node may lead.
+    let mut servers = world.servers.iter().cycle();
+    within_async(async || {
+        let server = servers.next().expect("a cycle has no end");
         let vitals = server.get("/inspect/vitals").await.json(200);
         let members = vitals["members"].as_array().expect("it is a list");
-        if members.len() == 2 && members.iter().all(is_measured) {
-            break;
-        }
-        assert!(Instant::now() < deadline, "{vitals}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+        let is_complete = members.len() == 2 && members.iter().all(is_measured);
+        if is_complete { Ok(()) } else { Err(vitals) }
+    })
+    .await;
     world.close().await;
 }

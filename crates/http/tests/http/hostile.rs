@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use conflux_http::{Limits, Options};
+use conflux_testkit::{PATIENCE, within_async};
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -11,7 +12,8 @@ use tokio::time::{Instant, timeout};
 use crate::scripted::Scripted;
 use crate::world::{Response, Server, World, request, tight};
 
-const PATIENCE: Duration = Duration::from_secs(20);
+/// The time in which a server with tight limits must close a connection.
+const CLOSE_TIME_MAX: Duration = Duration::from_secs(20);
 
 async fn tight_world() -> World {
     World::open(1, Options { limits: tight(), ..Options::default() }).await
@@ -29,7 +31,7 @@ async fn send(world: &World, bytes: &[u8]) -> Vec<u8> {
     // The server may have hung up before everything is sent.
     let _ = connection.write_all(bytes).await;
     let mut answer = Vec::new();
-    let ended = timeout(PATIENCE, connection.read_to_end(&mut answer)).await;
+    let ended = timeout(CLOSE_TIME_MAX, connection.read_to_end(&mut answer)).await;
     drop(ended.expect("the server ends the connection"));
     answer
 }
@@ -107,7 +109,7 @@ async fn a_slow_sending_client_is_disconnected() {
     // A connection that was used once and then is not.
     let answer = send(&world, kept_alive(world.server(), "/state").as_bytes()).await;
     assert_eq!(status_of(&answer), Some(200));
-    assert!(begun.elapsed() < PATIENCE);
+    assert!(begun.elapsed() < CLOSE_TIME_MAX);
     world.close().await;
 }
 
@@ -128,7 +130,7 @@ async fn an_idle_connection_outlasts_the_header_timeout() {
     // One that has begun is waited for as long as the first one of a connection.
     connection.write_all(b"GET /healthz HTT").await.expect("it is taken");
     let begun = Instant::now();
-    let ended = timeout(PATIENCE, connection.read_to_end(&mut answer)).await;
+    let ended = timeout(CLOSE_TIME_MAX, connection.read_to_end(&mut answer)).await;
     drop(ended.expect("the server ends the connection"));
     assert!((head_time..head_time * 3).contains(&begun.elapsed()), "{:?}", begun.elapsed());
     world.close().await;
@@ -146,7 +148,7 @@ async fn a_client_that_stops_reading_is_disconnected() {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     };
-    timeout(PATIENCE, cut).await.expect("the server hangs up");
+    timeout(CLOSE_TIME_MAX, cut).await.expect("the server hangs up");
     server.end().await;
 }
 
@@ -158,15 +160,11 @@ async fn requests_over_the_concurrency_limit_get_a_retry_response() {
     for _ in 0..4 {
         waiting.push(world.server().post_in_part("/perform", "{\"method\":\"clear\"}").await);
     }
-    let busy = async {
-        loop {
-            let response = world.server().perform(json!({"method": "clear"})).await;
-            if response.status == 503 {
-                return response;
-            }
-        }
-    };
-    let busy = timeout(PATIENCE, busy).await.expect("the four hold the places");
+    let busy = within_async(async || {
+        let response = world.server().perform(json!({"method": "clear"})).await;
+        if response.status == 503 { Ok(response) } else { Err(response.status) }
+    })
+    .await;
     busy.error(503, "busy");
     // Probes are answered all the same, and so is who looks why, and who reads.
     for path in ["/healthz", "/status", "/members", "/state", "/outcome/x", "/metrics"] {
@@ -193,9 +191,11 @@ async fn connections_beyond_the_limit_are_refused_and_probes_pass() {
     server.get("/healthz").await.json(200);
     assert!(server.get("/metrics").await.body.contains("code=\"connections\"}"));
     drop(idle);
-    while server.get("/state").await.status != 200 {
-        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
-    }
+    within_async(async || {
+        let status = server.get("/state").await.status;
+        if status == 200 { Ok(()) } else { Err(status) }
+    })
+    .await;
     server.end().await;
 }
 
@@ -212,7 +212,7 @@ async fn requests_in_flight_at_shutdown_are_answered() {
     connection.write_all(b"}").await.expect("it is taken");
     Response::read(&mut connection).await.json(200);
     let mut rest = Vec::new();
-    drop(timeout(PATIENCE, idle.read_to_end(&mut rest)).await.expect("an idle connection is ended"));
+    drop(timeout(CLOSE_TIME_MAX, idle.read_to_end(&mut rest)).await.expect("an idle connection is ended"));
     server.end().await;
     assert!(TcpStream::connect(address).await.is_err(), "nobody listens any more");
     world.close().await;

@@ -1,8 +1,7 @@
 //! Tests of performing calls and looking up their outcomes over HTTP.
 
-use std::time::Duration;
-
 use conflux::Index;
+use conflux_testkit::PATIENCE;
 use serde_json::{Value, json};
 
 use crate::scripted::Scripted;
@@ -140,7 +139,7 @@ async fn a_perform_completes_after_its_caller_disconnects() {
     let headers = [("content-type", "application/json")];
     let text = request(world.server().address, "POST", "/perform", &headers, &body);
     drop(world.server().send(text.as_bytes()).await);
-    let event = tokio::time::timeout(Duration::from_secs(10), events.next()).await.expect("it takes effect");
+    let event = tokio::time::timeout(PATIENCE, events.next()).await.expect("it takes effect");
     assert!(event.is_some());
     world.close().await;
 }

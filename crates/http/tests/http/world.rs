@@ -1,8 +1,5 @@
 //! A test cluster with a server on each node, and a minimal HTTP client.
 
-#[path = "../../../conflux/src/channel/testing/ports.rs"]
-mod ports;
-
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -10,6 +7,7 @@ use std::time::Duration;
 
 use conflux::{Container, Context, JsonNode, MemoryChannel, Node, Reject};
 use conflux_http::{Access, Limits, Options, ServeError, Tokens, router, serve};
+use conflux_testkit::free_address;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -79,7 +77,7 @@ impl Server {
 
     /// A server of any routes.
     pub(crate) async fn of(router: axum::Router, options: Options) -> Server {
-        let listener = TcpListener::bind(("127.0.0.1", ports::free_port())).await.expect("the port is free");
+        let listener = TcpListener::bind(free_address()).await.expect("the port is free");
         Server::on(listener, router, options)
     }
 

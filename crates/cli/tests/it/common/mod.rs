@@ -1,19 +1,14 @@
 //! Helpers that run the built program.
 
-#[path = "../../../../conflux/src/channel/testing/ports.rs"]
-mod ports;
-
 use std::fs;
-use std::io::{BufRead, BufReader, Write};
+use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Command, Stdio};
 
+use conflux_testkit::free_address;
 use serde_json::Value;
 
-/// How long anything is waited for that has no limit of its own. Stopping an endless `migrate` takes 10 s of CPU time,
-/// which can be a minute on a busy machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
+pub(crate) use conflux_testkit::{PATIENCE, Running, within};
 
 /// Words, each put at the end of the list.
 pub(crate) const WORDS: &str = "
@@ -121,48 +116,6 @@ pub(crate) fn full() -> Stdio {
     Stdio::from(fs::File::options().write(true).open("/dev/full").expect("every Linux has it"))
 }
 
-/// A process that goes with the test.
-pub(crate) struct Running(pub(crate) Child);
-
-impl Running {
-    pub(crate) fn start(command: &mut Command) -> Running {
-        Running(command.spawn().expect("the program was built for this test"))
-    }
-
-    pub(crate) fn signal(&self, name: &str) {
-        signal(name, &self.0.id().to_string());
-    }
-
-    /// Its exit status.
-    pub(crate) fn end(&mut self) -> Option<i32> {
-        self.0.wait().expect("it is this test's child").code()
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        drop(self.0.kill());
-        drop(self.0.wait());
-    }
-}
-
-/// Sends a signal to a process.
-pub(crate) fn signal(name: &str, process: &str) {
-    assert!(Command::new("kill").args([name, process]).status().expect("every Unix has kill").success());
-}
-
-/// Tries until it works, where there is nothing to wait on from outside.
-pub(crate) fn within<T, E: std::fmt::Display>(mut ask: impl FnMut() -> Result<T, E>) -> T {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        match ask() {
-            Ok(answer) => return answer,
-            Err(error) if Instant::now() > deadline => panic!("not within {PATIENCE:?}: {error}"),
-            Err(_) => std::thread::sleep(Duration::from_millis(20)),
-        }
-    }
-}
-
 /// A node in a process of its own, which goes with the test.
 pub(crate) struct Node {
     _process: Running,
@@ -181,14 +134,8 @@ impl Node {
     pub(crate) fn run(app: &str, options: &[&str]) -> Node {
         let arguments = [&["node", app, "--http", "127.0.0.1:0"], options].concat();
         let mut process = Running::start(program(&arguments).stdin(Stdio::null()).stdout(Stdio::null()));
-        let mut lines = BufReader::new(process.0.stderr.take().expect("it is piped")).lines();
-        let stderr = lines.find_map(|line| {
-            let line = line.expect("it is text");
-            Some(line.split_once("serves http://")?.1.split(',').next()?.to_owned())
-        });
-        // What it says later has to go somewhere.
-        std::thread::spawn(move || lines.for_each(drop));
-        Node { _process: process, at: stderr.expect("it says where it serves") }
+        let at = process.stderr_lines().value_after("serves http://");
+        Node { _process: process, at }
     }
 
     pub(crate) fn ask(&self, arguments: &[&str]) -> Ran {
@@ -198,7 +145,7 @@ impl Node {
 
 /// Returns addresses at which a node can listen.
 pub(crate) fn free<const N: usize>() -> [String; N] {
-    [(); N].map(|()| format!("127.0.0.1:{}", ports::free_port()))
+    [(); N].map(|()| free_address())
 }
 
 /// A container that the tests bring along.

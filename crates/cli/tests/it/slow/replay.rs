@@ -1,6 +1,5 @@
 //! End-to-end tests of `conflux replay`.
 
-use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -93,12 +92,11 @@ fn a_live_incident_replays_to_the_same_state() {
     node.ask(&["perform", "append", "\"three\""]).ended_with(0);
     node.ask(&["incident", "-o", &file]).ended_with(0);
     let mut watch = Running::start(&mut program(&["watch", "--from", "2", "--at", &node.at]));
-    let mut watched = String::new();
-    BufReader::new(watch.0.stdout.take().expect("it is piped")).read_line(&mut watched).expect("it is text");
+    let watched = watch.stdout_lines().next().expect("it prints an action");
 
     let ran = replay(&file, &app, &[]).ended_with(0);
     // A line is the same as that of `watch`.
-    assert_eq!(ran.stdout, watched);
+    assert_eq!(ran.stdout, format!("{watched}\n"));
     assert_eq!(printed(&ran), [(3, "three".to_owned())]);
     assert!(!ran.stderr.contains("warning"), "{}", ran.stderr);
     ran.says(&["node \"a\" of cluster ", "taken 20", " UTC by conflux ", "version 1, code ", "it was at index 3"])
@@ -313,8 +311,7 @@ fn an_interrupt_stops_replay_cleanly() {
     let file = keep(&place, &recorded(&place.write("plain.js", WORDS), &words, false));
     let slow = place.write("slow.js", words_after("for (let n = 0; n < 500000; n += 1);"));
     let mut replay = Running::start(program(&["replay", &file, &slow, "--state"]).stdin(Stdio::null()));
-    let stderr = replay.0.stderr.take().expect("it is piped");
-    let mut lines = BufReader::new(stderr).lines().map(|line| line.expect("it is text"));
+    let mut lines = replay.stderr_lines();
     assert!(lines.any(|line| line.starts_with("warning: ")), "it says that it begins");
     replay.signal("-INT");
     let rest: Vec<String> = lines.collect();

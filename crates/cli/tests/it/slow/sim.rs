@@ -1,6 +1,6 @@
 //! End-to-end tests of `conflux sim`.
 
-use std::io::{BufRead, BufReader, Read};
+use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
 use crate::common::{Ran, Running, TestDir, conflux, conflux_into, container, full, program};
@@ -210,26 +210,21 @@ fn an_interrupt_reports_the_progress_so_far() {
 
     // Of many seeds it tells now and then.
     let mut sim = begun(&["--seeds", "100000", "--threads", "1"]);
-    let mut expected = BufReader::new(sim.0.stderr.take().expect("it is piped"));
-    let mut line = String::new();
-    while !line.ends_with(" of 100000 seeds hold\n") {
-        line.clear();
-        assert!(expected.read_line(&mut line).expect("it is text") > 0, "it ended");
-    }
+    let mut log = sim.stderr_lines();
+    log.line_with(" of 100000 seeds hold");
     ended(sim, "-INT", 130);
-    line.clear();
-    expected.read_line(&mut line).expect("it is text");
-    assert!(line.starts_with("interrupted: ") && line.ends_with(" of 100000 seeds hold\n"), "{line}");
+    // More reports of progress may precede the last line.
+    let line = log.line_with("interrupted: ");
+    assert!(line.starts_with("interrupted: ") && line.ends_with(" of 100000 seeds hold"), "{line}");
 
     // One seed is printed as it happens, and its trace is kept as far as it came.
     let mut sim = begun(&["--seed", "1", "--seconds", "3600", "--trace", &place.path("trace.json")]);
-    let mut expected = sim.0.stderr.take().expect("it is piped");
+    let mut log = sim.stderr_lines();
     let mut printed = BufReader::new(sim.0.stdout.take().expect("it is piped"));
-    printed.read_line(&mut line).expect("it is text");
+    printed.read_line(&mut String::new()).expect("it is text");
     sim.0.stdout = Some(printed.into_inner());
     ended(sim, "-TERM", 143);
-    let mut last = String::new();
-    expected.read_to_string(&mut last).expect("it is text");
+    let last = log.next().expect("it reports the interrupt");
     assert!(last.starts_with("interrupted: seed 1 "), "{last}");
     let trace = place.read("trace.json");
     assert!(trace.starts_with("{\"traceEvents\":[") && trace.ends_with("]}\n"), "it is whole");

@@ -1,9 +1,9 @@
+use conflux_testkit::PATIENCE;
 use futures_util::{future, stream};
 use tokio::sync::broadcast;
 
 use super::*;
 use crate::channel::Channel;
-use crate::channel::testing::PATIENCE;
 
 /// A channel together with the server that it needs.
 pub(in crate::channel) struct WithServer<C, S> {

@@ -1,6 +1,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use conflux_testkit::PATIENCE;
 use rustls::version::TLS12;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -8,7 +9,7 @@ use tokio::net::TcpStream;
 use super::*;
 use crate::channel::contract;
 use crate::channel::shared::tests::{WithServer, key, wait_for_frame};
-use crate::channel::testing::{self, PATIENCE, attach, reach};
+use crate::channel::testing::{attach, reach};
 
 const WORDS: &str = "the token of the words";
 const GAMES: &str = "the token of the games";
@@ -27,7 +28,7 @@ fn channel(options: WebsocketOptions) -> WebsocketChannel {
 
 /// Waits until the status of some node satisfies `wanted`.
 async fn until(channel: &WebsocketChannel, wanted: impl Fn(&SharedStatus) -> bool) -> SharedStatus {
-    let status = testing::until(|| channel.status(), |nodes| nodes.iter().any(&wanted)).await;
+    let status = conflux_testkit::until(|| channel.status(), |nodes| nodes.iter().any(&wanted)).await;
     status.into_iter().find(wanted).expect("it was wanted")
 }
 

@@ -10,6 +10,7 @@ use axum::http::StatusCode;
 use axum::routing::{get, post};
 use conflux::{MemoryChannel, Node, Retention};
 use conflux_http::{Cors, Options, router};
+use conflux_testkit::PATIENCE;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::process::Command;
@@ -17,8 +18,6 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use crate::world::{PERFORM, READ, Server, Words, World, with_tokens};
-
-const PATIENCE: Duration = Duration::from_secs(120);
 
 /// Runs to the end, and shows everything when it does not go well.
 async fn run(command: &mut Command) {

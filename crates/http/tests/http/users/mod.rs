@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use conflux::{Caller, NewEdition, PerformError};
 use conflux_http::Options;
 use conflux_http::users::{UserLimits, UserOptions};
+use conflux_testkit::within_async;
 use futures_util::{SinkExt, StreamExt};
 use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -277,12 +278,11 @@ async fn a_call_that_fails_after_its_socket_closed_is_still_counted() {
     let mut anna = Page::of(cluster.ports[0], "anna").await;
     anna.call((1, 1), "crash", json!([])).await;
     anna.socket.close(None).await.unwrap();
-    let counted = async {
-        while !String::from_utf8_lossy(operators.get("/metrics").await.body.as_ref()).contains("user_call") {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(60), counted).await.expect("the failure is counted");
+    within_async(async || {
+        let metrics = operators.get("/metrics").await.body;
+        if metrics.contains("user_call") { Ok(()) } else { Err(metrics) }
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -6,6 +6,7 @@ use axum::body::Body;
 use axum::routing::get;
 use axum::{Extension, Router};
 use conflux_http::users::{UserOptions, Visit};
+use conflux_testkit::within_async;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -67,7 +68,9 @@ async fn an_open_response_counts_like_a_socket_of_its_address() {
     }
     assert!(ask(cluster.ports[0], "accept: */*").await.starts_with("HTTP/1.1 429"));
     drop(streams);
-    while !ask(cluster.ports[0], "accept: */*").await.starts_with("HTTP/1.1 200") {
-        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
-    }
+    within_async(async || {
+        let response = ask(cluster.ports[0], "accept: */*").await;
+        if response.starts_with("HTTP/1.1 200") { Ok(()) } else { Err(response) }
+    })
+    .await;
 }

@@ -1,19 +1,19 @@
 //! Tests against a real Redis server. They need `redis-server` on the `PATH`, so `cargo xtask check` runs them.
 
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 use ::redis::Client;
+use conflux_testkit::{PATIENCE, Running, free_port, until};
 
 use crate::channel::redis::*;
 use crate::channel::shared::tests::{WithServer, key, wait_for_frame};
-use crate::channel::testing::ports::free_port;
-use crate::channel::testing::{PATIENCE, attach, reach, until};
+use crate::channel::testing::{attach, reach};
 use crate::channel::{Trouble, contract};
 
 /// A server on its own port, stopped when dropped.
 struct RunningServer {
-    child: Child,
+    _process: Running,
     port: u16,
 }
 
@@ -28,22 +28,13 @@ impl RunningServer {
 
     /// Starts a server with additional command-line options.
     async fn start_with(port: u16, options: &[&str]) -> RunningServer {
-        let started = Command::new("redis-server")
-            .args(["--bind", "127.0.0.1", "--save", "", "--appendonly", "no"])
-            .args(options)
-            .current_dir(std::env::temp_dir())
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .spawn();
-        let child = started.expect("this test needs redis-server: `apt-get install redis-server`");
-        let running = RunningServer { child, port };
-        let up = async {
-            while tokio::net::TcpStream::connect(("127.0.0.1", port)).await.is_err() {
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
-        };
-        timeout(PATIENCE, up).await.expect("the server comes up");
-        running
+        let mut command = Command::new("redis-server");
+        command.args(["--bind", "127.0.0.1", "--save", "", "--appendonly", "no"]).args(options);
+        command.current_dir(std::env::temp_dir()).stdin(Stdio::null()).stdout(Stdio::null());
+        let process = Running::start(&mut command);
+        let connect_error = || std::net::TcpStream::connect(("127.0.0.1", port)).err();
+        until(connect_error, Option::is_none).await;
+        RunningServer { _process: process, port }
     }
 
     /// A channel in the given database; an empty string means database 0.
@@ -54,13 +45,6 @@ impl RunningServer {
 
     fn channel(&self, channel: &str) -> RedisChannel {
         self.channel_in("", channel)
-    }
-}
-
-impl Drop for RunningServer {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 

@@ -1,13 +1,14 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use conflux_testkit::{PATIENCE, free_address};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::layout::{Hello, OPENING_HEADER_BYTES, Opening, Record, Records};
 use super::*;
-use crate::channel::testing::{self, PATIENCE, attach, reach};
+use crate::channel::testing::{attach, reach};
 
 mod contract;
 mod hostile;
@@ -43,7 +44,7 @@ fn status(channel: &TcpChannel, peer: &str) -> Option<PeerStatus> {
 
 /// Waits until the status of a peer satisfies `wanted`.
 async fn until(channel: &TcpChannel, peer: &str, wanted: impl Fn(&PeerStatus) -> bool) -> PeerStatus {
-    let status = testing::until(|| status(channel, peer), |status| status.as_ref().is_some_and(&wanted)).await;
+    let status = conflux_testkit::until(|| status(channel, peer), |status| status.as_ref().is_some_and(&wanted)).await;
     status.expect("it was wanted")
 }
 

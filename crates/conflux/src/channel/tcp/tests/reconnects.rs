@@ -157,14 +157,9 @@ async fn a_frame_over_the_limit_is_not_sent() {
     assert_eq!(status(&channel_a, "b").map(|status| status.connections), Some(1));
 }
 
-/// A local address at which nothing listens.
-fn nowhere() -> String {
-    format!("127.0.0.1:{}", crate::channel::testing::ports::free_port())
-}
-
 #[tokio::test]
 async fn a_peer_is_reached_on_its_new_port() {
-    let configured = nowhere();
+    let configured = free_address();
     let channel_a = bind(loopback().peer("b", &configured)).await;
     let mut a = attach(&channel_a, "a").await;
     let message = trouble(&channel_a, "b", "refused").await;
@@ -208,7 +203,7 @@ async fn a_refused_impostor_cannot_change_a_peers_address() {
 
 #[tokio::test]
 async fn moved_peers_are_redialled_and_removed_peers_are_not() {
-    let channel_a = bind(loopback().peer("b", nowhere())).await;
+    let channel_a = bind(loopback().peer("b", free_address())).await;
     let a = attach(&channel_a, "a").await;
     trouble(&channel_a, "b", "refused").await;
     let channel_b = bind(loopback()).await;

@@ -1,4 +1,4 @@
-//! Ports for processes that listen later, or that restart. The tests of other crates and `xtask` include this file.
+//! Ports for processes that listen later, or that restart.
 //!
 //! A port that the system has chosen is unsuitable, because it may give the same port to the next program that asks.
 
@@ -21,7 +21,7 @@ fn listen(port: u16) -> Option<TcpListener> {
 /// Returns a free port of the loopback interface that no other caller gets while this process runs.
 ///
 /// Tests run at the same time, so each process claims blocks of ports by listening on their first one.
-pub(crate) fn free_port() -> u16 {
+pub fn free_port() -> u16 {
     let (claims, unused) = &mut *CLAIMED.lock().unwrap_or_else(PoisonError::into_inner);
     let start = u16::try_from(std::process::id() % u32::from(BLOCKS)).expect("it is below the number of blocks");
     let mut blocks = (start..start + BLOCKS).map(|block| FIRST_PORT + block % BLOCKS * BLOCK_PORTS);
@@ -33,4 +33,9 @@ pub(crate) fn free_port() -> u16 {
         claims.push(claim);
         *unused = first + 1..first + BLOCK_PORTS;
     }
+}
+
+/// Returns the loopback address with a port from [`free_port`].
+pub fn free_address() -> String {
+    format!("127.0.0.1:{}", free_port())
 }
