@@ -6,7 +6,7 @@ use std::net::{TcpListener, TcpStream};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use conflux_testkit::{Lines, signal};
+use conflux_testkit::{Lines, free_address, signal};
 
 use crate::common::{Running, TestDir, conflux, container, terminal};
 
@@ -41,7 +41,9 @@ fn node(before: &[&str], options: &[&str]) -> Command {
     let words = [before, &[env!("CARGO_BIN_EXE_conflux"), "node", &app], options].concat();
     let mut command = Command::new(words[0]);
     command.args(&words[1..]).stdin(Stdio::null()).stdout(Stdio::null());
-    command.args(["--id", "a", "--cluster-size", "1", "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"]);
+    // The system could give a port of its own choice to another process as soon as the node has exited.
+    let listen = free_address();
+    command.args(["--id", "a", "--cluster-size", "1", "--listen", listen.as_str(), "--http", "127.0.0.1:0"]);
     command
 }
 

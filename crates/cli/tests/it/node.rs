@@ -236,7 +236,11 @@ fn an_unreachable_node_is_reported_with_address_and_cause() {
         if ran.stdout.contains(&expected) { Ok(ran) } else { Err(ran.stdout) }
     })
     .ended_with(1);
-    assert!(cluster.logs().contains(&expected));
+    // The status may show the trouble before the log does.
+    within(|| {
+        let logs = cluster.logs();
+        if logs.contains(&expected) { Ok(()) } else { Err(logs) }
+    });
     cluster.start(2);
     append(&cluster.client(2), "second");
 }
@@ -251,11 +255,15 @@ fn the_commands_reach_any_node() {
     let ran = conflux(&["state", "--linearizable", "--at", c], "").ended_with(0);
     assert_eq!(ran.answers(), [json!({"index": 2, "state": ["first", "foo"]})]);
     conflux(&["perform", "append", &format!("{:?}", "x".repeat(81)), "--at", a], "").ended_with(3);
-    let status = conflux(&["status", "--at", a, "--at", b, "--at", c], "").ended_with(0);
-    let mut roles: Vec<&str> =
-        status.stdout.lines().filter_map(|line| line.split_whitespace().nth(2)).take(4).collect();
-    roles.sort_unstable();
-    assert_eq!(roles, ["follower", "follower", "leader", "role"], "{}", status.stdout);
+    // The nodes answer at different times, and an election may happen between the answers.
+    within(|| {
+        let status = conflux(&["status", "--at", a, "--at", b, "--at", c], "");
+        let rows = status.stdout.lines();
+        let mut roles: Vec<&str> = rows.filter_map(|row| row.split_whitespace().nth(2)).take(4).collect();
+        roles.sort_unstable();
+        let is_settled = status.status == 0 && roles == ["follower", "follower", "leader", "role"];
+        if is_settled { Ok(()) } else { Err(status.stdout.clone()) }
+    });
 }
 
 #[test]

@@ -128,8 +128,8 @@ async fn an_idle_connection_outlasts_the_header_timeout() {
         tokio::time::sleep(head_time * 2).await;
     }
     // One that has begun is waited for as long as the first one of a connection.
-    connection.write_all(b"GET /healthz HTT").await.expect("it is taken");
     let begun = Instant::now();
+    connection.write_all(b"GET /healthz HTT").await.expect("it is taken");
     let ended = timeout(CLOSE_TIME_MAX, connection.read_to_end(&mut answer)).await;
     drop(ended.expect("the server ends the connection"));
     assert!((head_time..head_time * 3).contains(&begun.elapsed()), "{:?}", begun.elapsed());

@@ -199,8 +199,8 @@ fn signals_stop_dev_cleanly() {
 fn a_slow_container_can_be_interrupted() {
     let (_, stderr, code, took) = ended(Some("-INT"), "slow.js", "append 400000");
     assert!(code == Some(130) && stderr.contains("interrupted: "), "{code:?}: {stderr}");
-    // Two and a half seconds at most, and some for a machine that is busy.
-    assert!(took < Duration::from_secs(4), "{took:?}");
+    // Two and a half seconds at most, and some for a busy machine. A call's deadline would take 10 s.
+    assert!(took < Duration::from_secs(8), "{took:?}");
 }
 
 #[cfg(unix)]

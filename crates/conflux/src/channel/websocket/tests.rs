@@ -1,7 +1,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use conflux_testkit::PATIENCE;
+use conflux_testkit::{PATIENCE, free_address};
 use rustls::version::TLS12;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -42,7 +42,7 @@ contract::test_each_check!(keeps_the_contract, fresh);
 
 #[tokio::test]
 async fn nodes_reconnect_after_a_relay_restart() {
-    let first = relay().await;
+    let first = Relay::bind(RelayOptions::new(free_address())).await.expect("the port is free");
     let address = first.local_address();
     let channel = channel(options(address).key(key()));
     let (mut a, mut b) = (attach(&channel, "a").await, attach(&channel, "b").await);
@@ -53,7 +53,8 @@ async fn nodes_reconnect_after_a_relay_restart() {
     let _second = Relay::bind(RelayOptions::new(address.to_string())).await.expect("the port is free");
     reach(&a, &mut b).await;
     reach(&b, &mut a).await;
-    assert!(channel.status().iter().all(|status| status.connections >= 2 && status.trouble.is_none()));
+    let has_reconnected = |status: &SharedStatus| status.connections >= 2 && status.trouble.is_none();
+    conflux_testkit::until(|| channel.status(), |nodes| nodes.iter().all(has_reconnected)).await;
 }
 
 #[tokio::test]

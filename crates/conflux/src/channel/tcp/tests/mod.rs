@@ -20,6 +20,11 @@ fn loopback() -> TcpOptions {
     TcpOptions::new("127.0.0.1:0")
 }
 
+/// Options with a port that stays free after the channel has closed. The system may reassign a port that it has chosen.
+fn reserved() -> TcpOptions {
+    TcpOptions::new(free_address())
+}
+
 /// Keep-alive times short enough for tests, and long enough for a busy machine.
 fn short_keep_alive() -> TcpOptions {
     loopback().keep_alive(Duration::from_millis(100), Duration::from_millis(500))
@@ -166,7 +171,7 @@ async fn learned_peers_are_bounded_and_idle_ones_evicted() {
 
 #[tokio::test]
 async fn a_channel_serves_one_node_and_is_closed_once() {
-    let channel = bind(loopback()).await;
+    let channel = bind(reserved()).await;
     let a = attach(&channel, "a").await;
     let other = channel.attach("b".into()).await.err().expect("there is one");
     assert!(other.to_string().contains("\"a\" is already attached to it"), "{other}");

@@ -62,7 +62,7 @@ async fn order_holds_while_connections_are_cut() {
 
 #[tokio::test]
 async fn a_restarted_peer_reconnects_immediately() {
-    let ((channel_a, mut a), (channel_b, mut b)) = pair(loopback).await;
+    let ((channel_a, mut a), (channel_b, mut b)) = pair(reserved).await;
     reach(&a, &mut b).await;
     reach(&b, &mut a).await;
     let address = channel_b.local_address().to_string();
