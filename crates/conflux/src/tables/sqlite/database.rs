@@ -117,7 +117,7 @@ impl Database {
         Ok(database)
     }
 
-    fn connect(path: Option<&Path>) -> Result<Database, Fault> {
+    pub(super) fn connect(path: Option<&Path>) -> Result<Database, Fault> {
         let flags = OpenFlags::SQLITE_OPEN_READ_WRITE | OpenFlags::SQLITE_OPEN_NO_MUTEX;
         let mut connection =
             path.map_or_else(Connection::open_in_memory, |path| Connection::open_with_flags(path, flags))?;

@@ -29,7 +29,7 @@ pub(super) struct Used {
 
 #[derive(Default)]
 struct Rules {
-    /// Set while a statement that may only read is compiled.
+    /// Set while only reading is allowed.
     used: Option<Used>,
     /// Set while a statement with a time limit runs: its stopwatch, that limit, and the number of checks that are left.
     limit: Option<(Stopwatch, Duration, u128)>,
@@ -81,11 +81,12 @@ impl Guard {
         *checks_left == 0 || is_late || is_closing.load(Ordering::Relaxed)
     }
 
-    /// Returns what `compile` has used. The caller must still check that the statement is read-only.
-    pub(super) fn compiling<R>(&self, compile: impl FnOnce() -> R) -> (R, Used) {
+    /// Denies pragmas and transactions to the statements that `work` compiles, and returns what they use. The caller must
+    /// still check that they are read-only.
+    pub(super) fn restricted<R>(&self, work: impl FnOnce() -> R) -> (R, Used) {
         self.rules().used = Some(Used::default());
-        let compiled = compile();
-        (compiled, self.rules().used.take().unwrap_or_default())
+        let result = work();
+        (result, self.rules().used.take().unwrap_or_default())
     }
 
     /// Interrupts the statements of `work` after `time`, or when the node closes.

@@ -33,6 +33,13 @@ pub(super) fn definitions(table: &Table) -> String {
     })
 }
 
+/// Returns the columns of a table's search index. The searched ones come first, so that the weights of `bm25` are in their order.
+pub(super) fn search_columns(table: &Table) -> String {
+    let searched = listed(&table.searched, "");
+    let keys = listed(names(&table.keys), " unindexed");
+    format!("{}, _room, room unindexed{keys}", searched.trim_start_matches(", "))
+}
+
 impl Database {
     /// Changes the file to the tables of `schema`. A new table is empty, and must be built. `has_sleepers` is whether an
     /// upgrade may have converted rooms without an action.
@@ -107,12 +114,10 @@ impl Database {
         if present == table.searched || table.searched.is_empty() {
             return Ok(());
         }
-        // The searched columns come first, so that the weights of `bm25` are in their order.
-        let (searched, keys) = (listed(&table.searched, ""), listed(names(&table.keys), " unindexed"));
         self.connection.execute_batch(&format!(
-            r#"create virtual table "{name}_text" using fts5({}, _room, room unindexed{keys},
+            r#"create virtual table "{name}_text" using fts5({},
                    content = '_{name}', content_rowid = '_row', tokenize = 'unicode61 remove_diacritics 2')"#,
-            &searched[2..]
+            search_columns(table)
         ))?;
         self.index_words(table)
     }

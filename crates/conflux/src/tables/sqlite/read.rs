@@ -13,6 +13,7 @@ use crate::tables::results::Fault;
 use crate::tables::schema::{Prepared, Schema, Statement, TABLES_MAX, TableSet, check_table, positions};
 use crate::tables::source::Declarations;
 use crate::tables::sqlite::database::Database;
+use crate::tables::sqlite::decoy::Decoy;
 use crate::tables::sqlite::guard::Used;
 use crate::tables::sqlite::values;
 
@@ -81,7 +82,8 @@ fn skip_comments(mut sql: &str) -> &str {
         } else {
             return sql;
         };
-        sql = sql.split_once(end).map_or("", |(_, rest)| rest);
+        // The characters that open a comment cannot also close it, as in `/*/`.
+        sql = sql[2..].split_once(end).map_or("", |(_, rest)| rest);
     }
 }
 
@@ -103,14 +105,6 @@ fn confined(sql: &str, schema: &Schema, tables: TableSet) -> String {
         Some(rest) => format!("with recursive {own}, {}", after_keyword(rest, "recursive").unwrap_or(rest)),
         None => format!("with {own} {sql}"),
     }
-}
-
-/// Returns whether a statement names a table in a way that [`confined`] does not cover.
-fn bypasses_confinement(sql: &str, schema: &Schema) -> bool {
-    let is_table = |name: &str| schema.tables.iter().any(|table| table.name.eq_ignore_ascii_case(name));
-    let sql = sql.to_lowercase().replace(['"', '`', '[', ']'], "");
-    let mut names = sql.split(|it: char| !it.is_alphanumeric() && !"_.".contains(it));
-    names.any(|name| name.starts_with("main.") || name.strip_prefix('_').is_some_and(is_table))
 }
 
 /// Returns the names of a statement's parameters.
@@ -161,6 +155,7 @@ impl Database {
         }
         let mut database = Database::open(None, (0, 0)).map_err(|fault| fault.message)?;
         database.lay_out(&schema, false).map_err(|fault| fault.message)?;
+        let decoy = Decoy::new(&schema.tables).map_err(|fault| fault.message)?;
         for (kind, name, select) in selects {
             let subject = format!(
                 "the select {name:?}{}",
@@ -173,8 +168,9 @@ impl Database {
             for (which, sql) in &select.statements {
                 let subject =
                     if which.is_empty() { subject.clone() } else { format!("the statement {which:?} of {subject}") };
-                let statement =
-                    database.statement(&schema, &select, sql).map_err(|it| format!("{subject}: {}", it.message))?;
+                let statement = database
+                    .statement(&schema, &decoy, &select, sql)
+                    .map_err(|it| format!("{subject}: {}", it.message))?;
                 schema.warnings.extend(statement.scanned.iter().filter(|_| !select.scans).map(|table| {
                     format!("{subject} reads the whole table {table}, and fails once that takes {SELECT_TIME:?}: add an index, or `scans: true`")
                 }));
@@ -188,7 +184,7 @@ impl Database {
 
     /// Compiles a statement that only reads.
     fn compile(&self, sql: &str) -> Result<(rusqlite::Statement<'_>, Used), Fault> {
-        let (statement, used) = self.guard.compiling(|| self.connection.prepare(sql));
+        let (statement, used) = self.guard.restricted(|| self.connection.prepare(sql));
         let only_reads = || Fault::from("the SQL must be a `select`. To change the rooms, perform a method".to_owned());
         match statement {
             Ok(statement) if statement.column_count() > 0 && statement.readonly() => Ok((statement, used)),
@@ -199,8 +195,20 @@ impl Database {
         }
     }
 
+    /// Confines every table, because SQLite does not report all tables that a statement reads. The exception is a name
+    /// that the statement's own `with` clause defines, which hides the table anyway.
+    fn confine(&self, sql: &str, schema: &Schema) -> String {
+        let is_redefined = |nth: usize| {
+            let compiled = self.connection.prepare(&confined(sql, schema, 1 << nth));
+            compiled.is_err_and(|error| error.to_string().starts_with("duplicate WITH table name"))
+        };
+        let has_with_clause = after_keyword(sql, "with").is_some();
+        let visible = (0..schema.tables.len()).filter(|nth| !(has_with_clause && is_redefined(*nth)));
+        confined(sql, schema, visible.map(|nth| 1 << nth).sum())
+    }
+
     /// Checks one statement of a select.
-    fn statement(&self, schema: &Schema, select: &Select, sql: &str) -> Result<Statement, Fault> {
+    fn statement(&self, schema: &Schema, decoy: &Decoy, select: &Select, sql: &str) -> Result<Statement, Fault> {
         let (statement, used) = self.compile(sql)?;
         let (tables, searches) = (used.tables(schema), used.among(schema, &[("", "_text")]) != 0);
         if let Some(name) = UNSTABLE.iter().find(|name| used.functions.contains(**name)) {
@@ -212,15 +220,15 @@ impl Database {
                 .to_owned()
                 .into());
         }
-        if !select.sees_all_rooms && bypasses_confinement(sql, schema) {
-            let advice = "name tables as they are declared, without `main.` or `_`, or declare `rooms: 'all'`";
+        if !select.sees_all_rooms && !decoy.admits(sql) {
+            let advice = "read only the declared tables, by their plain names, or declare `rooms: 'all'`";
             return Err(format!("the SQL would see other rooms: {advice}").into());
         }
         let mut names = BTreeSet::new();
         if let Some(name) = statement.column_names().find(|name| !names.insert(*name)) {
             return Err(format!("two columns of the result are named {name:?}: rename one with `as`").into());
         }
-        let sql = if select.sees_all_rooms { sql.to_owned() } else { confined(sql, schema, tables) };
+        let sql = if select.sees_all_rooms { sql.to_owned() } else { self.confine(sql, schema) };
         let parameters = parameters_of(&self.compile(&sql)?.0)?;
         let (mut plan, mut scanned) = (self.connection.prepare(&format!("explain query plan {sql}"))?, None);
         let mut steps = plan.raw_query();
@@ -274,7 +282,10 @@ impl Database {
         };
         *self.scope.lock().unwrap_or_else(PoisonError::into_inner) =
             (!sees_all_rooms).then(|| room.map(ToString::to_string).unwrap_or_default());
-        self.within(SELECT_TIME, || each_row(&mut statement, parameters, add_row))?;
+        // A table such as `pragma_page_count` compiles its pragma only when it is read.
+        let run = || self.within(SELECT_TIME, || each_row(&mut statement, parameters, add_row));
+        let (result, _) = self.guard.restricted(run);
+        result?;
         json.push(b']');
         Ok(String::from_utf8(json).expect("JSON is UTF-8"))
     }

@@ -1,0 +1,85 @@
+//! Decides whether a select of one room names anything but the declared tables.
+//!
+//! A `with` clause gives each declared name to the rows of the room, but SQL has other ways to reach rows: a name with a
+//! schema, the node's own tables, and those of SQLite. Instead of parsing SQL, the node lets SQLite compile it in a
+//! *decoy*, an empty database that has only the declared names. They are in a schema that the real database lacks, so no
+//! name with a schema compiles in both.
+
+use std::collections::BTreeSet;
+
+use conflux_core::Table;
+
+use crate::tables::results::Fault;
+use crate::tables::sqlite::database::Database;
+use crate::tables::sqlite::layout::{definitions, search_columns};
+
+/// The built-in tables that read nothing but their arguments.
+const TABLE_FUNCTIONS: [&str; 4] = ["json_each", "json_tree", "jsonb_each", "jsonb_tree"];
+
+/// A table that a compiled statement opens.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Opened {
+    Stored { schema: i64, root_page: i64 },
+    Virtual { address: String },
+}
+
+pub(super) struct Decoy {
+    database: Database,
+    /// Every database also has SQLite's own tables, such as `sqlite_schema`, `dbstat` and the storage of a search index.
+    /// A statement may open only these.
+    allowed: BTreeSet<Opened>,
+}
+
+impl Decoy {
+    pub(super) fn new(tables: &[Table]) -> Result<Decoy, Fault> {
+        let database = Database::connect(None)?;
+        let mut layout = String::from("attach ':memory:' as decoy;");
+        let mut sources = Vec::from(TABLE_FUNCTIONS.map(|name| format!("{name}('[]')")));
+        for table in tables {
+            let name = &table.name;
+            layout += &format!(r#"create table decoy."{name}" ({});"#, definitions(table));
+            sources.push(format!(r#""{name}""#));
+            if !table.searched.is_empty() {
+                layout += &format!(
+                    r#"create virtual table decoy."{name}_text" using fts5({}, content = '');"#,
+                    search_columns(table)
+                );
+                sources.push(format!(r#""{name}_text""#));
+            }
+        }
+        database.connection.execute_batch(&layout)?;
+
+        let mut decoy = Decoy { database, allowed: BTreeSet::new() };
+        for source in sources {
+            let opened = decoy.opened_by(&format!("select * from {source}"))?;
+            // If SQLite renamed an instruction, `admits` would otherwise see no table, and admit every statement.
+            assert_eq!(opened.len(), 1, "reading {source} opens one table");
+            decoy.allowed.extend(opened);
+        }
+        Ok(decoy)
+    }
+
+    /// Returns whether a statement, which compiles in the real database, reaches rows only by their declared names.
+    pub(super) fn admits(&self, sql: &str) -> bool {
+        self.opened_by(sql).is_ok_and(|opened| opened.is_subset(&self.allowed))
+    }
+
+    /// Reads the compiled program, because SQLite's authorizer is not told about a table whose columns occur only in
+    /// `using`.
+    fn opened_by(&self, sql: &str) -> rusqlite::Result<BTreeSet<Opened>> {
+        let mut program = self.database.connection.prepare(&format!("explain {sql}"))?;
+        let mut instructions = program.raw_query();
+        let mut opened = BTreeSet::new();
+        while let Some(instruction) = instructions.next()? {
+            let table = match instruction.get_ref("opcode")?.as_str()? {
+                "OpenRead" | "ReopenIdx" => {
+                    Opened::Stored { schema: instruction.get("p3")?, root_page: instruction.get("p2")? }
+                }
+                "VOpen" => Opened::Virtual { address: instruction.get("p4")? },
+                _ => continue,
+            };
+            opened.insert(table);
+        }
+        Ok(opened)
+    }
+}
