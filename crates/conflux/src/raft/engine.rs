@@ -20,7 +20,8 @@ use super::network::{ClusterId, Peers};
 use super::pace::Pace;
 use super::restart_gate::RestartGate;
 use super::types::{CommittedLeaderId, LogId, Proposal, Types, Verdict};
-use super::view::{View, Watcher, view};
+use super::unflushed::Unflushed;
+use super::view::{ServerMetrics, View, Watcher, view, without_contacts};
 use crate::base::options::Timing;
 use crate::base::watch;
 use crate::disk::{EntryId, KeptSnapshot, LogEntry, Opened};
@@ -42,6 +43,8 @@ pub(crate) struct Recorded {
 /// boxed, because a concrete future type would compile all of openraft into each caller.
 pub(crate) struct Engine {
     pub(super) raft: Raft<Types, Machine>,
+    /// Reports the changes of this node's role, vote and membership.
+    pub(super) changes: watch::Receiver<ServerMetrics>,
     pub(super) me: Member,
     pub(super) log: Log,
     pub(super) position: Arc<Mutex<Position>>,
@@ -57,6 +60,7 @@ pub(crate) struct Engine {
     pub(super) compacting: tokio::sync::Mutex<()>,
     /// Whether a leader has replicated to this member since the flag was last read.
     pub(super) leader_contact: AtomicBool,
+    pub(super) unflushed: Unflushed,
     pub(super) compaction: Compaction,
     pub(super) restart_gate: RestartGate,
 }
@@ -136,6 +140,7 @@ impl Engine {
             let raft = Raft::new(me.clone(), Arc::new(config), peers.clone(), log.clone(), machine);
             let raft = raft.await.map_err(|error| Stop::Engine(error.to_string()))?;
             Ok(Engine {
+                changes: without_contacts(raft.server_metrics()),
                 raft,
                 me,
                 log,
@@ -148,6 +153,7 @@ impl Engine {
                 is_log_full: AtomicBool::new(false),
                 compacting: tokio::sync::Mutex::default(),
                 leader_contact: AtomicBool::new(false),
+                unflushed: Unflushed::new(),
                 compaction,
                 restart_gate: RestartGate::new(!resumes),
             })
@@ -159,7 +165,7 @@ impl Engine {
     }
 
     pub(crate) fn watch(&self) -> Watcher {
-        Watcher(self.raft.server_metrics())
+        Watcher(self.changes.clone())
     }
 
     /// Returns the task that sends commit index updates to followers.
@@ -206,7 +212,7 @@ impl Engine {
 
     /// Returns the term that this node believes it leads.
     pub(crate) fn leading(&self) -> Option<u64> {
-        // Read the same watch that `Watcher` waits on. openraft publishes its metrics channels one after another, so a
+        // Read the source of the watch that `Watcher` waits on. openraft publishes its metrics channels one after another, so a
         // task woken by one and reading another could miss an update permanently.
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow();

@@ -21,7 +21,7 @@ use crate::member::Member;
 
 impl Engine {
     pub(crate) async fn keep_pace(&self) -> Infallible {
-        let mut metrics = self.raft.server_metrics();
+        let mut metrics = self.changes.clone();
         // The term that this node leads, and when it became leader.
         let mut leads: Option<(u64, Instant)> = None;
         loop {

@@ -297,8 +297,14 @@ impl RaftLogReader<Types> for Log {
     }
 
     /// Returns the entries for one message to a follower: up to about [`APPEND_BYTES`], but at least one entry.
+    /// Fails if the entry at `start` has been purged. openraft delays a purge until no reader needs its entries, and would
+    /// otherwise send the later ones with a gap.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
         let mut entries = self.try_get_log_entries(start..end).await?;
+        let is_omitted = entries.first().is_none_or(|first| first.log_id.index != start);
+        if is_omitted && start < end && self.lock().purged.is_some_and(|purged| start <= purged.index) {
+            return Err(io::Error::other(format!("the log entry {start} was purged while a follower needed it")));
+        }
         let mut bytes = 0;
         let fits = entries.iter().take_while(|entry| {
             let first = bytes == 0;

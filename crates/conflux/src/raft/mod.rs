@@ -28,6 +28,7 @@ mod snapshots;
 #[cfg(test)]
 mod tests;
 mod types;
+mod unflushed;
 mod view;
 mod votes;
 

@@ -17,20 +17,20 @@ use futures_util::{FutureExt, StreamExt};
 use openraft::EmptyNode;
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2};
-use openraft::raft::{StreamAppendError, StreamAppendResult, TransferLeaderResponse};
+use openraft::raft::{AppendError, TransferLeaderResponse};
 use tokio::time::{Instant, timeout_at};
 
 use super::commit_updates::CommitUpdates;
 use super::flow::{Flow, Transfers, Window};
 use super::machine::off_task;
 use super::pace::Pace;
-use super::rpc::{Addressed, Message, Piece};
+use super::rpc::{Addressed, Candidacy, Message, Piece};
 use super::runtime::lengthened;
 use super::seen::Seen;
 use super::snapshot_rows::{self, SnapshotRows};
 use super::types::{
-    AppendRequest, AppendResponse, EngineVote, LeaderId, Snapshot, SnapshotData, SnapshotResponse, TransferRequest,
-    Types, VoteRequest, VoteResponse, bytes_of,
+    AppendRequest, AppendResponse, AppendResult, EngineVote, LeaderId, LogId, Snapshot, SnapshotData, SnapshotResponse,
+    TransferRequest, Types, VoteRequest, VoteResponse, bytes_of,
 };
 use crate::disk::{Journal, SnapshotBytes};
 use crate::member::Member;
@@ -99,12 +99,22 @@ pub(super) struct Link {
     beats: Option<Mutex<FuturesUnordered<Beat>>>,
 }
 
-type Beat = BoxFuture<'static, Result<AppendResponse, RpcError>>;
+type Beat = BoxFuture<'static, Result<AppendResult, RpcError>>;
 
 pub(super) type RpcError = RPCError<Types>;
 
 pub(super) fn unreachable(reason: impl ToString) -> RpcError {
     RPCError::Unreachable(Unreachable::from_string(reason))
+}
+
+/// Interprets the response to an append whose entries follow `prev` and end with `last`.
+fn result_of(response: AppendResponse, prev: Option<LogId>, last: Option<LogId>) -> Result<AppendResult, RpcError> {
+    match (response, prev) {
+        (AppendResponse::Success, _) => Ok(Ok(last)),
+        (AppendResponse::HigherVote(vote), _) => Ok(Err(AppendError::HigherVote(vote))),
+        (AppendResponse::Conflict, Some(log_id)) => Ok(Err(AppendError::Conflict { log_id, hint: None })),
+        (AppendResponse::Conflict, None) => Err(unreachable("the member reports a conflict before the first entry")),
+    }
 }
 
 impl Link {
@@ -182,7 +192,7 @@ impl Link {
         let no_leader = LeaderId { term: 0, voted_for: self.target.clone() };
         let nothing = VoteRequest::new(EngineVote { leader_id: no_leader, committed: false }, None);
         let patience = self.peers.pace.timing.patience();
-        let answer = self.ask::<VoteResponse, _>(kind::PRE_VOTE, nothing, patience);
+        let answer = self.ask::<VoteResponse, _>(kind::PRE_VOTE, Candidacy::from(nothing), patience);
         // `ask` has already recorded any response.
         answer.map(drop)
     }
@@ -201,30 +211,24 @@ impl Link {
     /// be sent. A response to an earlier heartbeat therefore counts for this one, so the leader's lease starts when it
     /// gets the response, not when it sent the request. The lease only decides whether the leader accepts batches;
     /// reads confirm their own quorum.
-    async fn beat_on(&mut self, request: AppendRequest) -> Result<StreamAppendResult<Types>, RpcError> {
+    async fn beat_on(&mut self, request: AppendRequest) -> Result<AppendResult, RpcError> {
         let (timing, prev) = (self.peers.pace.timing, request.prev_log_id);
         let until = Instant::now() + timing.heartbeat.mul_f64(0.8);
         let (pace, target, sent) = (self.peers.pace.clone(), self.target.clone(), Instant::now());
         let term = request.vote.leader_id.term;
         let answer = self.ask(kind::APPEND, request, timing.patience());
         let answer = self.unless_older(term, prev, answer);
-        let answer = answer.inspect(move |answer| {
-            if answer.is_ok() {
-                pace.took(&target, sent.elapsed());
-            }
+        let answer = answer.map(move |answer| {
+            let answer = answer?;
+            pace.took(&target, sent.elapsed());
+            result_of(answer, prev, prev)
         });
         let beats = self.beats.as_mut().expect("this connection is for heartbeats");
         let beats = beats.get_mut().unwrap_or_else(PoisonError::into_inner);
         beats.push(answer.boxed());
         loop {
             match timeout_at(until, beats.next()).await {
-                Ok(Some(Ok(answer))) => {
-                    return Ok(match (answer, prev) {
-                        (AppendResponse::HigherVote(vote), _) => Err(StreamAppendError::HigherVote(vote)),
-                        (AppendResponse::Conflict, Some(prev)) => Err(StreamAppendError::Conflict(prev)),
-                        _ => Ok(prev),
-                    });
-                }
+                Ok(Some(Ok(result))) => return Ok(result),
                 // An earlier heartbeat failed. Another one may still succeed.
                 Ok(Some(Err(_))) if !beats.is_empty() => {}
                 Ok(Some(Err(error))) => return Err(error),
@@ -310,7 +314,7 @@ impl Link {
         request: VoteRequest,
         option: &RPCOption,
     ) -> Result<VoteResponse, RpcError> {
-        let answer = self.ask::<VoteResponse, _>(kind, request, lengthened(option.hard_ttl()));
+        let answer = self.ask::<VoteResponse, _>(kind, Candidacy::from(request), lengthened(option.hard_ttl()));
         let answer = answer.await;
         if !answer.as_ref().is_ok_and(|answer| answer.vote_granted) {
             self.peers.pace.refused();
@@ -322,17 +326,20 @@ impl Link {
 impl RaftNetworkV2<Types> for Link {
     type SnapshotData = SnapshotData;
 
-    async fn append_entries(&mut self, rpc: AppendRequest, option: RPCOption) -> Result<AppendResponse, RpcError> {
-        self.ask(kind::APPEND, rpc, lengthened(option.hard_ttl())).await
+    async fn append_entries(&mut self, rpc: AppendRequest, option: RPCOption) -> Result<AppendResult, RpcError> {
+        let prev = rpc.prev_log_id;
+        let last = rpc.last_log_id();
+        let response = self.ask(kind::APPEND, rpc, lengthened(option.hard_ttl())).await?;
+        result_of(response, prev, last)
     }
 
-    /// Pipelines appends and yields the responses in order. The first response that is not a full success ends the
+    /// Pipelines appends and yields the responses in order. The first response that is not a success ends the
     /// stream. Appends that carry only a new commit index go through [`CommitUpdates`].
     fn stream_append<'s, S>(
         &'s mut self,
         mut input: S,
         _: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<Types>, RpcError>>, RpcError>>
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult, RpcError>>, RpcError>>
     where
         S: Stream<Item = AppendRequest> + Send + Unpin + 'static,
     {
@@ -363,7 +370,7 @@ impl RaftNetworkV2<Types> for Link {
         });
         let answers = input.map(move |(request, bytes, place)| {
             let prev = request.prev_log_id;
-            let last = request.entries.last().map(|entry| entry.log_id).or(prev);
+            let last = request.last_log_id();
             let (flow, target) = (link.peers.flow.clone(), link.target.clone());
             let least = link.peers.pace.timing.election_timeout_max;
             let allowance = flow.allowance(&target, place.bytes);
@@ -381,14 +388,11 @@ impl RaftNetworkV2<Types> for Link {
                 if bugs::is(Bug::StaleAcknowledgement) && !matches!(answer, Ok(AppendResponse::HigherVote(_))) {
                     answer = Ok(AppendResponse::Success);
                 }
-                match &answer {
-                    Ok(AppendResponse::Success) => seen.acknowledged(&target, term, last),
-                    Ok(AppendResponse::PartialSuccess(upto)) => seen.acknowledged(&target, term, *upto),
-                    _ => {}
+                if let Ok(AppendResponse::Success) = answer {
+                    seen.acknowledged(&target, term, last);
                 }
-                let partial = matches!(&answer, Ok(AppendResponse::PartialSuccess(upto)) if *upto != last);
-                let result = answer.map(|answer| answer.into_stream_result(prev, last));
-                let ends = partial || !matches!(result, Ok(Ok(_)));
+                let result = answer.and_then(|answer| result_of(answer, prev, last));
+                let ends = !matches!(result, Ok(Ok(_)));
                 (result, ends)
             })
         });

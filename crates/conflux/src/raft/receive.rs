@@ -13,7 +13,7 @@ use super::incoming_snapshot::{Next, Outcome, Receiving, Stage};
 use super::log::head_of;
 use super::machine::off_task;
 use super::rpc::{Piece, Refusal};
-use super::types::{AppendRequest, AppendResponse, EngineVote, Snapshot, SnapshotData, SnapshotMeta, SnapshotResponse};
+use super::types::{EngineVote, Snapshot, SnapshotData, SnapshotMeta, SnapshotResponse};
 use crate::base::{process, watch};
 use crate::disk::{DiskError, Draft};
 use crate::member::Member;
@@ -163,23 +163,8 @@ impl Engine {
             self.replace(meta, draft).await?;
             return Ok(SnapshotResponse::new(vote));
         }
-        // openraft 0.10.0-alpha.37 breaks on a snapshot whose last entry is in its log, uncommitted and followed by
-        // more entries: it treats that entry as the end of the log (`log_progress.submit` in `run_state_machine`). A
-        // new leader may send such a snapshot, so first check with an empty append whether the log matches.
-        let append = AppendRequest {
-            vote: vote.clone(),
-            prev_log_id: meta.last_log_id,
-            entries: Vec::new(),
-            leader_commit: meta.last_log_id,
-        };
-        match self.raft.append_entries(append).await? {
-            AppendResponse::Success => Ok(SnapshotResponse::new(vote)),
-            AppendResponse::HigherVote(vote) => Ok(SnapshotResponse::new(vote)),
-            AppendResponse::Conflict | AppendResponse::PartialSuccess(_) => {
-                let finished = off_task(&self.log.journal, move || draft.finish()).await??;
-                let snapshot = SnapshotData { bytes: finished.bytes(), finished: Some(finished) };
-                Ok(self.raft.install_full_snapshot(vote, Snapshot { meta, snapshot }).await?)
-            }
-        }
+        let finished = off_task(&self.log.journal, move || draft.finish()).await??;
+        let snapshot = SnapshotData { bytes: finished.bytes(), finished: Some(finished) };
+        Ok(self.raft.install_full_snapshot(vote, Snapshot { meta, snapshot }).await?)
     }
 }

@@ -24,7 +24,7 @@ impl Link {
     /// Waits for the response to a just-sent append whose entries follow `prev`.
     ///
     /// If the member lacks an entry that it had acknowledged, this notifies the member and hides the conflict from
-    /// openraft. Version 0.10.0-alpha.37 considers it impossible, and either fails an assertion or resends forever.
+    /// openraft. The engine considers it impossible, and either fails an assertion or resends forever.
     pub(super) fn unless_older<F: Future<Output = Result<AppendResponse, RpcError>> + Send>(
         &self,
         term: u64,

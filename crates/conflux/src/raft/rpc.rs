@@ -1,4 +1,4 @@
-//! The binary encoding of Raft messages. It is custom because openraft's serde formats change between alpha releases.
+//! The binary encoding of Raft messages. It is custom because openraft's serde formats change between its releases.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -192,19 +192,32 @@ impl Message for AppendRequest {
         let prev_log_id = Option::read(reader, body)?;
         let leader_commit = Option::read(reader, body)?;
         let count = reader.count("the entries of an append", 17)?;
-        let entries = (0..count).map(|_| Entry::read(reader, body)).collect::<Result<_, _>>()?;
+        let entries = (0..count).map(|_| Entry::read(reader, body)).collect::<Result<Vec<_>, _>>()?;
+        check_consecutive(prev_log_id, &entries)?;
         Ok(AppendRequest { vote, prev_log_id, entries, leader_commit })
     }
+}
+
+/// Checks that each entry directly follows its predecessor. openraft assumes that, and would store a log with a gap.
+fn check_consecutive(mut previous: Option<LogId>, entries: &[Entry]) -> Result<(), CodecError> {
+    for Entry { log_id, .. } in entries {
+        let next_index = previous.map_or(Some(0), |previous| previous.index.checked_add(1));
+        if Some(log_id.index) != next_index || Some(*log_id) < previous {
+            let previous = previous.map_or_else(|| "the start of the log".to_owned(), |id| id.to_string());
+            return Err(CodecError::invalid(
+                "the entries of an append",
+                format!("{log_id} does not follow {previous}"),
+            ));
+        }
+        previous = Some(*log_id);
+    }
+    Ok(())
 }
 
 impl Message for AppendResponse {
     fn write(&self, bytes: &mut Vec<u8>) {
         match self {
             AppendResponse::Success => bytes.put_u8(0),
-            AppendResponse::PartialSuccess(log_id) => {
-                bytes.put_u8(1);
-                log_id.write(bytes);
-            }
             AppendResponse::Conflict => bytes.put_u8(2),
             AppendResponse::HigherVote(vote) => {
                 bytes.put_u8(3);
@@ -216,7 +229,7 @@ impl Message for AppendResponse {
     fn read(reader: &mut Reader<'_>, body: &Bytes) -> Result<Self, CodecError> {
         Ok(match reader.u8("an answer to an append")? {
             0 => AppendResponse::Success,
-            1 => AppendResponse::PartialSuccess(Option::read(reader, body)?),
+            // 1 was reserved for a partial success, which no release has sent.
             2 => AppendResponse::Conflict,
             3 => AppendResponse::HigherVote(EngineVote::read(reader, body)?),
             other => return Err(CodecError::invalid("an answer to an append", other)),
@@ -224,17 +237,44 @@ impl Message for AppendResponse {
     }
 }
 
-impl Message for VoteRequest {
+/// A request for a vote or a pre-vote, as every release sends it.
+pub(super) struct Candidacy {
+    pub(super) vote: EngineVote,
+    last_log_id: Option<LogId>,
+    /// Whether a leader has asked the candidate to take over.
+    is_transfer: bool,
+}
+
+impl From<VoteRequest> for Candidacy {
+    fn from(VoteRequest { vote, last_log_id, leadership_transfer_from }: VoteRequest) -> Self {
+        Candidacy { vote, last_log_id, is_transfer: leadership_transfer_from.is_some() }
+    }
+}
+
+impl Candidacy {
+    /// Returns the request for a voter whose own vote is `current`.
+    ///
+    /// A transfer overrides the voter's lease only if the voter follows the leader that has asked for it. The message need
+    /// not name that leader: it led the term before the candidate's, and a term has only one leader.
+    pub(super) fn into_request(self, current: &EngineVote) -> VoteRequest {
+        let is_next_term = current.leader_id.term.checked_add(1) == Some(self.vote.leader_id.term);
+        let is_authorized = self.is_transfer && current.committed && is_next_term;
+        let leadership_transfer_from = is_authorized.then(|| current.clone());
+        VoteRequest { vote: self.vote, last_log_id: self.last_log_id, leadership_transfer_from }
+    }
+}
+
+impl Message for Candidacy {
     fn write(&self, bytes: &mut Vec<u8>) {
         self.vote.write(bytes);
         self.last_log_id.write(bytes);
-        bytes.put_u8(u8::from(self.leadership_transfer));
+        bytes.put_u8(u8::from(self.is_transfer));
     }
 
     fn read(reader: &mut Reader<'_>, body: &Bytes) -> Result<Self, CodecError> {
-        let mut request = VoteRequest::new(EngineVote::read(reader, body)?, Option::read(reader, body)?);
-        request.leadership_transfer = reader.flag("a vote request")?;
-        Ok(request)
+        let vote = EngineVote::read(reader, body)?;
+        let last_log_id = Option::read(reader, body)?;
+        Ok(Candidacy { vote, last_log_id, is_transfer: reader.flag("a vote request")? })
     }
 }
 
@@ -363,12 +403,52 @@ mod tests {
         }
     }
 
+    #[test]
+    fn an_append_with_a_gap_is_refused() {
+        let id = |(term, index)| LogId { leader_id: CommittedLeaderId { term }, index };
+        let is_accepted = |previous: Option<(u64, u64)>, entries: &[(u64, u64)]| {
+            let request = AppendRequest {
+                vote: leader(3),
+                prev_log_id: previous.map(id),
+                leader_commit: None,
+                entries: entries.iter().map(|at| Entry { log_id: id(*at), payload: Payload::Blank }).collect(),
+            };
+            AppendRequest::decode(&request.encode()).is_ok()
+        };
+        assert!(is_accepted(None, &[(0, 0), (1, 1)]));
+        assert!(is_accepted(Some((2, 4)), &[(2, 5), (3, 6)]));
+        assert!(!is_accepted(None, &[(1, 1)]));
+        assert!(!is_accepted(Some((2, 4)), &[(2, 6)]));
+        assert!(!is_accepted(Some((2, 4)), &[(2, 5), (2, 7)]));
+        assert!(!is_accepted(Some((2, 4)), &[(2, 5), (2, 5)]));
+        assert!(!is_accepted(Some((2, 4)), &[(1, 5)]));
+        assert!(!is_accepted(Some((2, u64::MAX)), &[(2, 0)]));
+    }
+
+    fn leader(term: u64) -> EngineVote {
+        EngineVote { leader_id: LeaderId { term, voted_for: 1.into() }, committed: true }
+    }
+
+    #[test]
+    fn a_transfer_overrides_only_the_lease_of_its_own_leader() {
+        let authority_at = |voter: EngineVote, is_transfer: bool| {
+            let vote = EngineVote { leader_id: LeaderId { term: 4, voted_for: 2.into() }, committed: false };
+            let sent = Candidacy { vote, last_log_id: None, is_transfer };
+            let received = Candidacy::decode(&sent.encode()).expect("it was just written");
+            received.into_request(&voter).leadership_transfer_from
+        };
+        assert_eq!(authority_at(leader(3), true), Some(leader(3)));
+        assert_eq!(authority_at(leader(3), false), None);
+        assert_eq!(authority_at(leader(2), true), None);
+        assert_eq!(authority_at(leader(4), true), None);
+    }
+
     proptest! {
         #[test]
         fn arbitrary_bytes_cause_no_panic(bytes: Vec<u8>) {
             let bytes = Bytes::from(bytes);
             let _ = Addressed::<AppendRequest>::decode(&bytes);
-            let _ = Addressed::<VoteRequest>::decode(&bytes);
+            let _ = Addressed::<Candidacy>::decode(&bytes);
             let _ = Addressed::<Piece>::decode(&bytes);
             let _ = TransferRequest::decode(&bytes);
         }

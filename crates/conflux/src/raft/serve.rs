@@ -12,7 +12,7 @@ use tokio::task::coop::unconstrained;
 use tokio::time::Instant;
 
 use super::engine::{Engine, NotLeading};
-use super::rpc::{Addressed, Message, Refusal};
+use super::rpc::{Addressed, Candidacy, Message, Refusal};
 use super::types::{AppendRequest, AppendResponse, TransferRequest, VoteRequest};
 use crate::base::responder_pool::{Responder, responding};
 use crate::channel::Name;
@@ -100,17 +100,23 @@ impl Engine {
 
     async fn append(&self, body: &Bytes) -> Result<Bytes, Refusal> {
         let request: AppendRequest = self.addressed(body)?;
-        if !request.entries.is_empty() {
+        let has_entries = !request.entries.is_empty();
+        if has_entries {
             self.check_log_space(request.leader_commit)?;
         }
+        let earlier_appends = self.unflushed.earlier_appends();
+        let _flushing = has_entries.then(|| self.unflushed.receive());
         #[cfg(feature = "bugs")]
         self.truncate_behind(&request).await?;
-        let response = self.raft.append_entries(request).await?;
+        let response = AppendResponse::from(self.raft.append_entries(request).await?);
         #[cfg(feature = "bugs")]
         self.run_ahead()?;
         if !matches!(response, AppendResponse::HigherVote(_)) {
             self.leader_contact.store(true, Ordering::Relaxed);
             self.pace().elections().on_leader_contact(Instant::now());
+        }
+        if !has_entries && matches!(response, AppendResponse::Success) {
+            earlier_appends.await;
         }
         Ok(response.encode())
     }
@@ -118,7 +124,7 @@ impl Engine {
     async fn answer_rare(self: &Arc<Self>, kind: Kind, from: &str, body: &Bytes) -> Result<Bytes, Refusal> {
         Ok(match kind {
             kind::VOTE => {
-                let request: VoteRequest = self.addressed(body)?;
+                let request = self.vote_request(body)?;
                 #[cfg(feature = "bugs")]
                 let request = self.up_to_date(request);
                 self.restart_gate.may_vote(&request, true)?;
@@ -129,7 +135,7 @@ impl Engine {
                 response.encode()
             }
             kind::PRE_VOTE => {
-                let request: VoteRequest = self.addressed(body)?;
+                let request = self.vote_request(body)?;
                 #[cfg(feature = "bugs")]
                 let request = self.up_to_date(request);
                 let candidate = request.vote.leader_id.voted_for.clone();
@@ -159,6 +165,11 @@ impl Engine {
             }
             other => return Err(Refusal(format!("{other:?} is not a message kind of the engine"))),
         })
+    }
+
+    fn vote_request(&self, body: &Bytes) -> Result<VoteRequest, Refusal> {
+        let candidacy: Candidacy = self.addressed(body)?;
+        Ok(candidacy.into_request(&self.raft.server_metrics().borrow().vote))
     }
 
     /// Decodes a message and checks that it is addressed to this node's incarnation, an id that changes when the node

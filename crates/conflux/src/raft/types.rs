@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use openraft::impls::{Vote, leader_id_std};
+use openraft::raft::AppendError;
 
 use super::runtime::NodeRuntime;
 use crate::disk::{Finished, SnapshotBytes};
@@ -76,6 +77,8 @@ impl openraft::RaftTypeConfig for Types {
     // There is at most one leader per term, so the term alone fences a write.
     type LeaderId = LeaderId;
     type Vote = EngineVote;
+    type Membership = Membership;
+    type MembershipEdit = openraft::ChangeMembers<Member, openraft::EmptyNode>;
     type Payload = Payload;
     type Entry = Entry;
     type AsyncRuntime = NodeRuntime;
@@ -94,19 +97,40 @@ pub(crate) type LeaderId = leader_id_std::LeaderId<u64, Member>;
 pub(crate) type CommittedLeaderId = <LeaderId as openraft::vote::RaftLeaderId>::Committed;
 pub(crate) type LogId = openraft::LogId<CommittedLeaderId>;
 pub(crate) type EngineVote = Vote<LeaderId>;
-pub(crate) type Payload = openraft::EntryPayload<Proposal, Member, openraft::EmptyNode>;
+pub(crate) type Payload = openraft::EntryPayload<Proposal, Membership>;
 pub(crate) type Entry = openraft::Entry<CommittedLeaderId, Payload>;
 pub(crate) type Membership = openraft::Membership<Member, openraft::EmptyNode>;
-pub(crate) type StoredMembership = openraft::StoredMembership<CommittedLeaderId, Member, openraft::EmptyNode>;
-pub(crate) type SnapshotMeta = openraft::storage::SnapshotMeta<CommittedLeaderId, Member, openraft::EmptyNode>;
-pub(super) type Snapshot = openraft::storage::Snapshot<CommittedLeaderId, Member, openraft::EmptyNode, SnapshotData>;
+pub(crate) type StoredMembership = openraft::StoredMembership<CommittedLeaderId, Membership>;
+pub(crate) type SnapshotMeta = openraft::storage::SnapshotMeta<CommittedLeaderId, Membership>;
+pub(super) type Snapshot = openraft::storage::Snapshot<CommittedLeaderId, Membership, SnapshotData>;
 
 pub(super) type AppendRequest = openraft::raft::AppendEntriesRequest<Types>;
-pub(super) type AppendResponse = openraft::raft::AppendEntriesResponse<Types>;
+pub(super) type AppendResult = openraft::raft::AppendResult<Types>;
 pub(super) type VoteRequest = openraft::raft::VoteRequest<Types>;
 pub(super) type VoteResponse = openraft::raft::VoteResponse<Types>;
 pub(super) type SnapshotResponse = openraft::raft::SnapshotResponse<Types>;
 pub(super) type TransferRequest = openraft::raft::TransferLeaderRequest<Types>;
+
+/// A member's response to an append, as every release sends it. Unlike an [`AppendResult`], it does not repeat the log ids
+/// of the request.
+#[derive(Debug)]
+pub(super) enum AppendResponse {
+    /// The member has all entries of the request.
+    Success,
+    /// The member lacks the entry that precedes them.
+    Conflict,
+    HigherVote(EngineVote),
+}
+
+impl From<AppendResult> for AppendResponse {
+    fn from(result: AppendResult) -> Self {
+        match result {
+            Ok(_) => AppendResponse::Success,
+            Err(AppendError::Conflict { .. }) => AppendResponse::Conflict,
+            Err(AppendError::HigherVote(vote)) => AppendResponse::HigherVote(vote),
+        }
+    }
+}
 
 /// Returns the size of an entry's batch in bytes, or 0 for other entries.
 pub(super) fn bytes_of(entry: &Entry) -> usize {

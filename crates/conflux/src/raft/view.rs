@@ -7,7 +7,8 @@ use std::task::{Context, Poll};
 use openraft::ServerState;
 
 use super::types::{LogId, Types};
-use crate::base::watch;
+use crate::base::inline_task::InlineTask;
+use crate::base::{process, watch};
 use crate::member::Member;
 
 /// A node's role in its cluster.
@@ -57,7 +58,30 @@ pub(crate) struct View {
     pub(super) membership_id: Option<LogId>,
 }
 
-pub(crate) struct Watcher(pub(super) watch::Receiver<openraft::metrics::RaftServerMetrics<Types>>);
+pub(super) type ServerMetrics = openraft::metrics::RaftServerMetrics<Types>;
+
+/// Returns a channel that follows `source`, except for the time of the last contact with the leader.
+///
+/// That time changes with every heartbeat. Tasks take a change of these metrics as a change of the leader or of the members,
+/// and would start their requests again each time.
+pub(super) fn without_contacts(mut source: watch::Receiver<ServerMetrics>) -> watch::Receiver<ServerMetrics> {
+    let (sender, receiver) = watch::channel(source.borrow_and_update().clone());
+    // The task runs when it is woken, so the two channels change together.
+    process::spawn(InlineTask::new(async move {
+        while source.changed().await.is_ok() {
+            let latest = source.borrow_and_update().clone();
+            sender.modify(|known| {
+                known.last_leader_contact = latest.last_leader_contact;
+                let has_changed = *known != latest;
+                *known = latest;
+                has_changed
+            });
+        }
+    }));
+    receiver
+}
+
+pub(crate) struct Watcher(pub(super) watch::Receiver<ServerMetrics>);
 
 impl Watcher {
     pub(crate) fn view(&mut self) -> View {
@@ -74,7 +98,7 @@ impl Watcher {
     }
 }
 
-pub(super) fn view(metrics: &openraft::metrics::RaftServerMetrics<Types>) -> View {
+pub(super) fn view(metrics: &ServerMetrics) -> View {
     let membership = metrics.membership_config.membership();
     let voters: BTreeSet<Member> = membership.voter_ids().collect();
     let role = match metrics.state {
@@ -89,7 +113,7 @@ pub(super) fn view(metrics: &openraft::metrics::RaftServerMetrics<Types>) -> Vie
         role,
         term: metrics.vote.leader_id.term,
         leader: metrics.current_leader.clone(),
-        learners: membership.learner_ids().collect(),
+        learners: membership.non_write_voter_ids().collect(),
         settled: metrics.membership_config.log_id() == metrics.committed_membership_config.log_id(),
         membership_id: *metrics.membership_config.log_id(),
         joint: membership.get_joint_config().len() > 1,

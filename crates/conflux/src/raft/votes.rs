@@ -6,8 +6,8 @@ use bytes::Bytes;
 use conflux_core::{Incarnation, NodeName};
 
 use super::log;
-use super::rpc::{Addressed, Message};
-use super::types::{EngineVote, Membership, Payload, SnapshotMeta, VoteRequest, VoteResponse};
+use super::rpc::{Addressed, Candidacy, Message};
+use super::types::{EngineVote, Membership, Payload, SnapshotMeta, VoteResponse};
 use crate::disk::LogEntry;
 use crate::member::Member;
 
@@ -38,7 +38,7 @@ fn vote_in_short(vote: EngineVote) -> Vote {
 
 /// Decodes a vote request and returns the candidate's vote for itself.
 pub(crate) fn vote_asked_for(body: &Bytes) -> Option<Vote> {
-    let asked: Addressed<VoteRequest> = Addressed::decode(body).ok()?;
+    let asked: Addressed<Candidacy> = Addressed::decode(body).ok()?;
     Some(vote_in_short(asked.message.vote))
 }
 

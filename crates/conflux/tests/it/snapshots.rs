@@ -10,7 +10,8 @@ use std::time::Duration;
 use crate::common::containers::Numbers;
 use crate::common::wrapped::{Interceptor, Wrapped};
 use crate::common::{Words, append, close, open_each};
-use conflux::{FileDisk, MemoryChannel, Node, Status};
+use conflux::disk::Done;
+use conflux::{FileDisk, MemoryChannel, MemoryDisk, Node, Status};
 
 /// Longer than the ten seconds that the answer to a piece may take.
 const LONG: Duration = Duration::from_secs(12);
@@ -87,6 +88,47 @@ async fn messages_are_handled_while_the_disk_blocks_a_snapshot() {
     let caught_up = |status: &Status| (status.index.0 >= 100).then_some(());
     slow.watch_status().find(caught_up).await.expect("it is open");
     close([&nodes[0], &nodes[1], &slow]).await;
+}
+
+/// A disk that, once it hangs, never reports that a change is durable.
+#[derive(Default)]
+struct Hanging(Mutex<Option<Vec<Done>>>);
+
+impl Interceptor for Hanging {
+    fn done(&self, done: Done) -> Done {
+        let mut held = self.0.lock().expect("nothing panics");
+        let Some(held) = held.as_mut() else { return done };
+        held.push(done);
+        Box::new(drop)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_with_a_hanging_disk_falls_silent() {
+    let channel = MemoryChannel::new();
+    let hanging: Arc<Hanging> = Arc::default();
+    let builder = |name: &str| {
+        let interceptor = if name == "c" { hanging.clone() } else { Arc::default() };
+        let disk = Wrapped::new(MemoryDisk::new(), &interceptor);
+        Node::builder(Words, name).cluster_size(3).channel(channel.clone()).disk(disk)
+    };
+    let nodes = open_each(&["a", "b", "c"], builder).await;
+    nodes[0].linearizable_state().await.expect("they serve");
+    nodes[0].transfer_leadership(Some("a")).await.expect("it has caught up");
+    let silence_of_c = || nodes[0].members().into_iter().find(|member| &*member.name == "c")?.silent;
+
+    *hanging.0.lock().expect("nothing panics") = Some(Vec::new());
+    nodes[0].perform(append("word")).await.expect("two of three serve");
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    assert!(silence_of_c() > Some(Duration::from_secs(9)), "{:?}", silence_of_c());
+
+    let held = hanging.0.lock().expect("nothing panics").take();
+    for done in held.expect("the disk was hanging") {
+        done(Ok(()));
+    }
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    assert!(silence_of_c().is_some_and(|silence| silence < Duration::from_secs(1)), "{:?}", silence_of_c());
+    close(nodes).await;
 }
 
 /// Three that a leads; b waits for the gate, which is shut.

@@ -36,20 +36,20 @@ fn found(bug: Option<Bug>, seed: u64) -> Option<Result<Wrong, String>> {
 const FOUND: [(Bug, u64, Promise); 23] = [
     (Bug::NoChainCheck, 0, Promise::ExactValidation),
     (Bug::SessionsLostInSnapshot, 0, Promise::Liveness),
-    (Bug::SessionsExpireByLocalClock, 0, Promise::NothingByHand),
+    (Bug::SessionsExpireByLocalClock, 0, Promise::Liveness),
     (Bug::DoubleApplyAfterRestart, 0, Promise::OneHistory),
     (Bug::RejectionBeforeItsBatch, 0, Promise::HonestRejections),
     (Bug::VoteBeforeSync, 2, Promise::OneVote),
     (Bug::VoteBehindLog, 0, Promise::OneVote),
     (Bug::AppendBeforeSync, 1, Promise::QuorumDurability),
     (Bug::HoleAfterTruncate, 3, Promise::OrderOfIndexes),
-    (Bug::StaleAppendTruncates, 0, Promise::OrderOfIndexes),
+    (Bug::StaleAppendTruncates, 2, Promise::OrderOfIndexes),
     (Bug::DamageTakenForTear, 3, Promise::WholeDisks),
     (Bug::SnapshotWithoutMembership, 0, Promise::Liveness),
     (Bug::SnapshotIndexAhead, 1, Promise::Reads),
-    (Bug::OlderSnapshotOverNewer, 0, Promise::OrderOfIndexes),
-    (Bug::StaleRead, 3, Promise::Reads),
-    (Bug::ProvisionalWithoutTail, 2, Promise::Provisional),
+    (Bug::OlderSnapshotOverNewer, 12, Promise::OrderOfIndexes),
+    (Bug::StaleRead, 3, Promise::HonestRejections),
+    (Bug::ProvisionalWithoutTail, 6, Promise::Provisional),
     (Bug::UnknownSentAnew, 2, Promise::ExactlyOnce),
     (Bug::GapAtSnapshot, 0, Promise::Subscriptions),
     (Bug::NoUpToDateCheck, 0, Promise::LeaderCompleteness),
@@ -88,10 +88,15 @@ mod slow {
         if let Ok(wanted) = std::env::var("BUGS") {
             return count_seeds(&wanted);
         }
+        // A change to the engine's timing moves several bugs to other seeds, so the test names all of them.
+        let mut missed = Vec::new();
         for (bug, seed, promise) in FOUND {
             let wrong = found(Some(bug), seed).map(|wrong| wrong.map(|wrong| wrong.promise));
-            assert_eq!(wrong, Some(Ok(promise)), "{bug:?} by seed {seed}");
+            if wrong != Some(Ok(promise)) {
+                missed.push(format!("{bug:?} by seed {seed}: expected {promise:?}, got {wrong:?}"));
+            }
         }
+        assert!(missed.is_empty(), "{}", missed.join("\n"));
     }
 }
 

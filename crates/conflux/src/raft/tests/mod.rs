@@ -8,14 +8,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conflux_core::Incarnation;
-use openraft::StorageError;
+use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::testing::log::{StoreBuilder, Suite};
+use openraft::{RaftLogReader, StorageError};
 
-use super::log::Log;
+use super::log::{Log, log_id};
 use super::machine::{Install, Machine, Replica, Saved};
-use super::types::{Proposal, Types, Verdict};
+use super::types::{Entry, Payload, Proposal, Types, Verdict};
 use crate::base::watch;
-use crate::disk::{Disk, FileDisk, MemoryDisk, SimulatedFiles};
+use crate::disk::{Disk, EntryId, FileDisk, MemoryDisk, SimulatedFiles};
 use crate::member::Member;
 use crate::stop::Stop;
 
@@ -82,4 +83,18 @@ mod slow {
         let fresh = || ((), FileDisk::simulated(SimulatedFiles::new(0), "/a", Duration::from_millis(1)));
         Suite::test_all(Fresh(fresh)).await.expect("our storage does what the engine expects");
     }
+}
+
+#[tokio::test]
+async fn reading_purged_entries_for_a_follower_fails() {
+    let id = |index| log_id(EntryId { term: 1, index });
+    let (contents, journal) = MemoryDisk::new().open("n0").expect("an empty disk opens");
+    let mut log = Log::open(contents, journal).expect("an empty disk opens");
+    let entries = Vec::from_iter((0..4).map(|index| Entry { log_id: id(index), payload: Payload::Blank }));
+    log.append(entries, IOFlushed::noop()).await.expect("the disk has space");
+    log.purge(id(1)).await.expect("the disk works");
+
+    assert_eq!(log.limited_get_log_entries(2, 4).await.expect("these entries are kept").len(), 2);
+    let error = log.limited_get_log_entries(1, 4).await.expect_err("the first entry is gone");
+    assert!(error.to_string().contains("entry 1 was purged"), "{error}");
 }

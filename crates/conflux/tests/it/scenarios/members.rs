@@ -36,7 +36,8 @@ async fn a_wiped_node_does_not_elect_a_stale_candidate() {
     let words = cluster.words().await;
     assert_eq!((&*words[0], words.last().map(String::as_str)), ("x", Some("z")));
     until(cluster.node("b"), |status| matches!(status.role, Role::Follower | Role::Leader).then_some(())).await;
-    assert_eq!(cluster.node("b").status().voters.len(), 3);
+    // While the seat changes hands, the voters include both incarnations of b.
+    until(cluster.node("b"), |status| (status.voters.len() == 3).then_some(())).await;
 }
 
 /// Two of three come back blank, and a third that is new with them: as many as found a cluster. What a holds would be
