@@ -4,19 +4,16 @@
 default:
     @just --list
 
-# Runs all CI checks.
+# Runs the first tier, as CI does.
 verify:
     cargo xtask test
     cargo xtask check
-
-# Checks formatting, and runs lints and unit tests.
-quick:
-    cargo xtask test --quick
 
 # Formats, and applies what clippy suggests.
 fix:
     cargo clippy --fix --workspace --all-targets --allow-dirty --allow-staged
     cargo fmt --all
+    npm --prefix packages/conflux run format
 
 # Saves the examples' current output as their expected output.
 bless:

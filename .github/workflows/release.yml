@@ -1,4 +1,4 @@
-# Builds the packages on each system, and tests them there. The result is an artifact; nothing is published.
+# Runs both tiers of checks, builds the packages on each system, and tests them there. The result is an artifact; nothing is published.
 name: release
 
 on:
@@ -10,7 +10,31 @@ permissions:
   contents: read
 
 jobs:
+  check:
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { tier: first, command: .ci/run }
+          - { tier: full, command: cargo xtask full }
+    name: ${{ matrix.tier }} tier
+    runs-on: ubuntu-24.04
+    timeout-minutes: 300
+    # The checks install Debian's packages, and boot machines in namespaces.
+    container: { image: 'node:22-bookworm', options: --privileged --init }
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+          # Chaos builds the last release from the history.
+          fetch-depth: 0
+      - uses: mamba-org/setup-micromamba@v2
+      - uses: dtolnay/rust-toolchain@1.96.0
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: ${{ matrix.command }}
+
   build:
+    needs: check
     strategy:
       fail-fast: false
       matrix:

@@ -1,5 +1,5 @@
 //! Counts the instructions of the core's hot paths, and the work of one move at a table. Unlike timings on a shared machine, the counts are stable, so they
-//! reveal regressions regardless of load. The optimized build takes ten minutes, so `lint` skips it until the sources change.
+//! reveal regressions regardless of load.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use crate::examples::target;
-use crate::passed::Passed;
 use crate::steps::{Failure, run, typed};
 use crate::tools::{on_path, package};
 
@@ -30,36 +29,6 @@ const KNOWN: &str = "crates/core/benches/instructions.txt";
 /// releases and processors.
 const PERCENT_MAX: u64 = 8;
 
-const PASSED: Passed = Passed {
-    name: "instructions",
-    inputs: &[(
-        "",
-        &[
-            ".cargo",
-            "Cargo.toml",
-            "crates/*/Cargo.toml",
-            "Cargo.lock",
-            "crates/cli/examples/one_move.rs",
-            "crates/conflux/src",
-            "crates/core/benches",
-            "crates/core/src",
-            "crates/http/src",
-            "crates/script/src",
-            "patches",
-            "xtask/src/instructions.rs",
-            // The measured programs contain no tests.
-            ":!*/tests.rs",
-            ":!*/tests/*",
-            ":!*_tests.rs",
-        ],
-    )],
-};
-
-/// Counts instructions, unless that has passed with the same sources.
-pub(crate) fn check_if_changed(root: &Path) -> Result<(), Failure> {
-    PASSED.run_if_changed(root, |root| check(root, false))
-}
-
 /// Counts instructions, and fails if a count exceeds its baseline. Saves the lower counts as the new baseline or, with `bless`, all.
 pub(crate) fn check(root: &Path, bless: bool) -> Result<(), Failure> {
     package(root, "valgrind", on_path("valgrind"), "counting instructions needs it: `sudo apt-get install valgrind`")?;
@@ -78,8 +47,7 @@ pub(crate) fn check(root: &Path, bless: bool) -> Result<(), Failure> {
     let failed = |error: std::io::Error| format!("{}: {error}", file.display());
     let known = if bless { counted.clone() } else { known(&std::fs::read_to_string(&file).map_err(failed)?)? };
     let text = next_baseline(&known, &counted)?;
-    std::fs::write(&file, text).map_err(failed)?;
-    PASSED.record(root)
+    std::fs::write(&file, text).map_err(failed)
 }
 
 /// Returns the text of the baseline after a run that has `counted`, or the counts that are too high.

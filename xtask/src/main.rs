@@ -8,10 +8,11 @@ mod bench;
 mod builds;
 #[cfg(unix)]
 mod chaos;
-mod checks;
-mod components;
 mod documents;
 mod examples;
+mod first_project;
+mod first_tier;
+mod full_tier;
 mod imports;
 mod instructions;
 #[cfg(test)]
@@ -19,9 +20,7 @@ mod json_readers;
 mod licenses;
 mod npm;
 mod packing;
-mod passed;
-#[path = "../../crates/conflux/src/channel/testing/ports.rs"]
-mod ports;
+mod parts;
 mod production;
 mod reference;
 mod release;
@@ -31,73 +30,80 @@ mod site;
 mod soak;
 mod steps;
 mod tools;
-mod variants;
 mod words;
+mod workspace;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use crate::components::Scope;
+use crate::examples::Compare;
+use crate::parts::Suite;
+use crate::steps::Steps;
 
 const HELP: &str = "\
 Developer commands of conflux.
 
 Usage: cargo xtask COMMAND
 
-Commands:
-  test [--quick] [--keep-going]
-          test every promise and the documents; needs only Rust
-          --quick         only format, lints, imports and unit tests
-          --keep-going    do not stop at the first step that fails
-  check [--all] [--keep-going]
-          the examples, chaos, slow tests and those that need browsers, servers or packages, and beside them `lint`;
-          CI runs `test`, then `check`
-          --all           include the slow checks of components that have not changed
-  lint [--keep-going]
-          format, lints, the API's documentation, and the crates' packages; and instruction counts, feature sets, macOS,
-          Windows, bench/ and fuzz/ if their inputs have changed
+Check a change:
+  test [--keep-going]
+          the quick tests and the documents; needs only Rust
+  check [--keep-going]
+          the rest of what CI runs on every change: slow tests, planted bugs, browsers, the npm package, chaos and lints
+  full [--only PART,...]
+          what a release requires in addition; see `cargo xtask full --help`
+
+Build:
+  init DIR
+          write a project into DIR, with an unoptimized package to try it; it reuses the build of `cargo run`
+  npm     build the optimized npm package for this platform, as a .tgz for `npm install`
+  release [PLATFORM,...]
+          build the npm packages and archives for Linux, macOS and Windows; see `cargo xtask release --help`
+  bless   regenerate the expected output of the examples, and the command reference
+
+Search for bugs, and measure:
   chaos [--apps NAME,...] [--minutes N] [--seed N] [--channel tcp|redis|relay] [--faults KIND,...]
           kill, pause, partition, wipe, upgrade and restore real nodes while clients use real applications;
           see `cargo xtask chaos --help`
   soak [--only PART,...] [--minutes N] [--from SEED]
-          everything that is too slow for CI: many seeds, earlier releases, long chaos; see `cargo xtask soak --help`
-  bench [compare|transfer|users|cards|neighbours|large|sleep|scale|server|tables|devtools|npm|alone]
-          benchmark conflux against its peers, the machine's limits and databases, and alone; see `cargo xtask bench --help`
-  instructions [--bless]
-          count the instructions of the core's hot paths and the work of a move in optimized code; lower counts become the baseline
-          --bless         save higher counts, too
-  documents
-          check the links of all pages, and run the README's commands; a step of `test`
-  site    build the manual as a static site in target/site, and check its links; a step of `check`
-  npm [--check]
-          build the npm package for this platform, as a .tgz for `npm install`
-          --check         test the package after `cargo build --workspace --lib --bins --examples`; a step of `check`
-  release [PLATFORM,...]
-          build the npm packages and archives for Linux, macOS and Windows; see `cargo xtask release --help`
-  imports check that files import downward only; a step of `test`
+          many seeds, long chaos, earlier releases and other platforms; see `cargo xtask soak --help`
   sanitize
           test script states, which contain most of the unsafe code, under AddressSanitizer; x86-64 Linux only
-  bless   regenerate the expected output of the examples, and the command reference
-  help    this text";
+  bench [compare|transfer|users|cards|neighbours|large|sleep|scale|server|tables|devtools|npm|alone]
+          benchmark conflux against its peers, the machine's limits and databases, and alone; see `cargo xtask bench --help`
+
+Repeat one step:
+  imports       check that files import downward only
+  documents     check the links of all pages, and run the README's commands
+  lint          format, lints, the API's documentation, and the crates' packages
+  site          build the manual as a static site in target/site, and check its links
+  npm --check   test the npm package, after `cargo build --workspace --lib --bins --examples`
+  instructions [--bless]
+                count the instructions of the hot paths. Lower counts become the baseline, and with --bless higher ones, too";
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     let done = match arguments.as_slice() {
-        ["test", flags @ ..] if flags.iter().all(|flag| matches!(*flag, "--quick" | "--keep-going")) => {
-            checks::test(&root(), flags.contains(&"--quick"), flags.contains(&"--keep-going"))
+        ["test"] => first_tier::test(&root(), false),
+        ["test", "--keep-going"] => first_tier::test(&root(), true),
+        ["check"] => first_tier::check(&root(), false),
+        ["check", "--keep-going"] => first_tier::check(&root(), true),
+        ["full", words @ ..] => return suite(&full_tier::FULL_TIER, words),
+        ["init", directory] if !directory.starts_with('-') => {
+            report(first_project::write(&root(), Path::new(directory)))
         }
-        ["check", flags @ ..] if flags.iter().all(|flag| matches!(*flag, "--all" | "--keep-going")) => {
-            let scope = if flags.contains(&"--all") { Scope::All } else { Scope::Changed };
-            checks::check(&root(), scope, flags.contains(&"--keep-going"))
+        ["init"] => {
+            eprintln!("xtask: init needs a directory for the project, as in `cargo xtask init ../my-app`");
+            return ExitCode::from(2);
         }
-        ["lint"] => checks::lints(&root(), false),
-        ["lint", "--keep-going"] => checks::lints(&root(), true),
-        ["bless"] => checks::bless(&root()),
+        ["lint"] => first_tier::lints(&root(), false),
+        ["lint", "--keep-going"] => first_tier::lints(&root(), true),
+        ["bless"] => bless(&root()),
         ["documents"] => report(documents::check(&root())),
         ["site"] => report(site::build(&root())),
         ["npm"] => report(npm::pack(&root())),
-        ["npm", "--check"] => report(npm::check(&root(), Scope::All)),
+        ["npm", "--check"] => report(npm::check(&root())),
         ["release", "--help" | "-h"] => {
             println!("{}", release::HELP);
             return ExitCode::SUCCESS;
@@ -105,7 +111,7 @@ fn main() -> ExitCode {
         ["release", words @ ..] => report(release::release(&root(), words)),
         ["imports"] => report(imports::check(&root())),
         ["chaos", words @ ..] => return chaos(words),
-        ["soak", words @ ..] => return soak(words),
+        ["soak", words @ ..] => return suite(&soak::SOAK, words),
         ["sanitize"] => report(sanitize::sanitize(&root())),
         ["instructions"] => report(instructions::check(&root(), false)),
         ["instructions", "--bless"] => report(instructions::check(&root(), true)),
@@ -116,8 +122,8 @@ fn main() -> ExitCode {
         ["bench", words @ ..] => report(bench::bench(&root(), words)),
         ["help" | "--help" | "-h"]
         | [
-            "test" | "check" | "lint" | "bless" | "documents" | "imports" | "instructions" | "npm" | "sanitize"
-            | "site",
+            "test" | "check" | "lint" | "bless" | "documents" | "imports" | "init" | "instructions" | "npm"
+            | "sanitize" | "site",
             "--help" | "-h",
         ] => {
             println!("{HELP}");
@@ -169,18 +175,28 @@ fn chaos(_: &[&str]) -> ExitCode {
     ExitCode::from(2)
 }
 
-fn soak(words: &[&str]) -> ExitCode {
+fn suite(suite: &Suite, words: &[&str]) -> ExitCode {
     if words.iter().any(|word| matches!(*word, "--help" | "-h")) {
-        println!("{}", soak::HELP);
+        println!("{}", suite.help());
         return ExitCode::SUCCESS;
     }
-    match soak::Options::parse(words) {
-        Ok(options) => ExitCode::from(u8::from(!soak::soak(&root(), &options))),
+    match suite.parse(words) {
+        Ok(options) => ExitCode::from(u8::from(!suite.run(&root(), &options))),
         Err(wrong) => {
-            eprintln!("xtask: {wrong} (see `cargo xtask soak --help`)");
+            eprintln!("xtask: {wrong} (see `cargo xtask {} --help`)", suite.name);
             ExitCode::from(2)
         }
     }
+}
+
+/// Saves the current output of the examples as their expected output.
+fn bless(root: &Path) -> bool {
+    let mut steps = Steps::new(root, 3, false);
+    steps.step("build", workspace::build);
+    steps.step("examples", |root| examples::all(root, Compare::Write));
+    steps.step("reference", |root| reference::commands(root, Compare::Write));
+    println!("\nLook at what changed in {} before you keep it.", steps.root().join("examples").display());
+    steps.finish()
 }
 
 /// The directory of the workspace.

@@ -5,10 +5,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use crate::components::{self, Scope};
-use crate::examples::{read, target};
+use crate::examples::read;
 use crate::packing::{
-    PACKAGE, VERSION, build_javascript, copy_binaries, create_directory, machine, pack_at, write, write_licenses,
+    PACKAGE, VERSION, create_directory, machine, pack_at, pack_placed, place_built, strip, write, write_licenses,
 };
 use crate::steps::{Failure, feed, run};
 
@@ -24,100 +23,91 @@ pub(crate) fn file() -> String {
 pub(crate) fn pack(root: &Path) -> Result<(), Failure> {
     run(root, "cargo build --profile dist -p conflux-napi -p conflux-cli", &[])?;
     place_built(root, "dist")?;
-    let file = packed(root, root)?;
+    let file = pack_placed(root, root)?;
     let file = file.display();
     println!("\nbuilt {file}\nto start an application: npx --package {file} conflux init my-app");
     println!("to install it in a project: npm install {file}");
     Ok(())
 }
 
-/// Packs the files that [`place_built`] copied, and returns the archive.
-fn packed(root: &Path, into: &Path) -> Result<PathBuf, Failure> {
-    let package = root.join(PACKAGE);
-    write_licenses(root, None, &package)?;
-    pack_at(&package, into)
-}
-
-/// Builds the package's JavaScript and copies a profile's binaries into the package.
-fn place_built(root: &Path, profile: &str) -> Result<(), Failure> {
-    build_javascript(root)?;
-    let platform = machine()?;
-    copy_binaries(&platform, &target(root).join(profile), &root.join(PACKAGE).join("native").join(&platform))
-}
-
 /// Runs the type checker, linter and tests. Then installs the package in a temporary directory and runs the
-/// documentation's examples and the example applications.
-pub(crate) fn check(root: &Path, scope: Scope) -> Result<(), Failure> {
+/// documentation's examples and the team chat.
+pub(crate) fn check(root: &Path) -> Result<(), Failure> {
     let package = root.join(PACKAGE);
     place_built(root, "debug")?;
     run(&package, "npm run --silent check", &[])?;
     run(&package, "npm run --silent test", &[])?;
-    with_package(root, |elsewhere, file| {
+    with_placed_package(root, |elsewhere, file| {
         installed(root, &elsewhere.join("whole"))?;
-        let test = |project| test_project(&package.join("tools").join(project), elsewhere, file);
-        scope.check(root, &components::TOOLS, |_| test("quick"))?;
-        scope.check(root, &components::TEMPLATES, |_| test("template"))?;
-        scope.check(root, &components::DEPLOYS, |_| test_operations(root, elsewhere, file, "test"))?;
-        test_project(&root.join(TEAM_CHAT), elsewhere, file)?;
-        scope.check(root, &components::EXAMPLES, |_| test_other_examples(root, elsewhere, file))
+        test_project(&root.join(TEAM_CHAT), elsewhere, file)
     })
 }
 
-/// The example that uses the most features, and is therefore tested after every change.
+/// The example that uses the most features, and is therefore in the first tier.
 const TEAM_CHAT: &str = "examples/workspace";
 
-fn test_other_examples(root: &Path, elsewhere: &Path, file: &Path) -> Result<(), Failure> {
+/// Tests the example applications, except the team chat.
+pub(crate) fn test_examples(root: &Path) -> Result<(), Failure> {
+    let mut projects = Vec::new();
     for directory in EXAMPLES {
         for entry in fs::read_dir(root.join(directory)).map_err(|error| format!("{directory}: {error}"))? {
-            let from = entry.map_err(|error| format!("{directory}: {error}"))?.path();
-            if from.join("package.json").exists() && !from.ends_with(TEAM_CHAT) {
-                test_project(&from, elsewhere, file)?;
+            let project = entry.map_err(|error| format!("{directory}: {error}"))?.path();
+            if project.join("package.json").exists() && !project.ends_with(TEAM_CHAT) {
+                projects.push(project);
             }
         }
     }
-    Ok(())
+    projects.sort();
+    test_projects(root, &projects)
 }
 
-/// Runs the slow tests of the package: generated programs and requests from `first_seed` on, real sign-in providers,
-/// the usual packages in a script, and tools that take long to build.
-pub(crate) fn soak(root: &Path, first_seed: u32) -> Result<(), Failure> {
+/// Tests the projects of these names in the package's folder `tools`.
+pub(crate) fn test_tools(root: &Path, names: &[&str]) -> Result<(), Failure> {
+    let tools = root.join(PACKAGE).join("tools");
+    test_projects(root, &Vec::from_iter(names.iter().map(|name| tools.join(name))))
+}
+
+/// Tests every project, even if one fails.
+fn test_projects(root: &Path, projects: &[PathBuf]) -> Result<(), Failure> {
+    with_package(root, |elsewhere, file| {
+        let mut failures = Vec::new();
+        for project in projects {
+            if let Err(failure) = test_project(project, elsewhere, file) {
+                failures.push(format!("{}: {failure}", project.display()));
+            }
+        }
+        if failures.is_empty() { Ok(()) } else { Err(failures.join("\n")) }
+    })
+}
+
+/// Tests the package with generated programs and requests, from `first_seed` on.
+pub(crate) fn test_generated(root: &Path, first_seed: u64) -> Result<(), Failure> {
     let package = root.join(PACKAGE);
     place_built(root, "debug")?;
-    let seeds = format!("{first_seed}..{}", u64::from(first_seed) + 50);
+    // The generators have 32 bits of state.
+    let first_seed = first_seed % 1_000_000_007;
+    let seeds = format!("{first_seed}..{}", first_seed + 50);
     run(
         &package,
         "node --test --test-name-pattern=generated test/conformance.test.mjs test/generated.test.mjs",
         &[("CONFORMANCE_SEEDS", &seeds)],
     )?;
-    let seeds = format!("{first_seed}..{}", u64::from(first_seed) + 1000);
+    let seeds = format!("{first_seed}..{}", first_seed + 1000);
     run(&package, "node --test --test-name-pattern=generated test/users-model.test.mjs", &[("USERS_SEEDS", &seeds)])?;
-    run(&package, "node --test test/routes.test.mjs", &[("ROUTE_SEEDS", &seeds)])?;
-    with_package(root, |elsewhere, file| {
-        for project in ["sign-in", "packages", "framework", "slow"] {
-            test_project(&package.join("tools").join(project), elsewhere, file)?;
-        }
-        Ok(())
-    })
+    run(&package, "node --test test/routes.test.mjs", &[("ROUTE_SEEDS", &seeds)])
 }
 
 /// Runs the team chat with its files in SeaweedFS.
-pub(crate) fn soak_files(root: &Path) -> Result<(), Failure> {
+pub(crate) fn test_files(root: &Path) -> Result<(), Failure> {
     let path = path_with_seaweedfs(root)?;
-    place_built(root, "debug")?;
     with_package(root, |elsewhere, file| {
         let project = install_project(&root.join(TEAM_CHAT), elsewhere, file)?;
         run(&project, "npm run --silent test:s3", &[("PATH", &path)])
     })
 }
 
-/// Runs the whole scenario of `npm run deploy`.
-pub(crate) fn soak_machines(root: &Path) -> Result<(), Failure> {
-    place_built(root, "debug")?;
-    with_package(root, |elsewhere, file| test_operations(root, elsewhere, file, "soak"))
-}
-
-/// Runs a script of the project that tests deploys and alerts, with real machines in namespaces, a bucket and Prometheus.
-fn test_operations(root: &Path, elsewhere: &Path, file: &Path, script: &str) -> Result<(), Failure> {
+/// Tests deploys and alerts, with real machines in namespaces, a bucket and Prometheus.
+pub(crate) fn test_machines(root: &Path) -> Result<(), Failure> {
     let needed = [
         ("systemd", "/lib/systemd/systemd"),
         ("dbus", "/usr/bin/dbus-daemon"),
@@ -130,8 +120,11 @@ fn test_operations(root: &Path, elsewhere: &Path, file: &Path, script: &str) -> 
         let hint = format!("the tests of deploys and alerts need it: `sudo apt-get install {name}`");
         crate::tools::package(root, name, Path::new(program).exists(), &hint)?;
     }
-    let project = install_project(&root.join(PACKAGE).join("tools/operations"), elsewhere, file)?;
-    run(&project, &format!("npm run --silent {script}"), &[("PATH", &path_with_seaweedfs(root)?)])
+    let path = path_with_seaweedfs(root)?;
+    with_package(root, |elsewhere, file| {
+        let project = install_project(&root.join(PACKAGE).join("tools/operations"), elsewhere, file)?;
+        run(&project, "npm run --silent soak", &[("PATH", &path)])
+    })
 }
 
 /// Installs SeaweedFS, which is an S3 server, and returns a `PATH` that has it.
@@ -140,11 +133,17 @@ pub(crate) fn path_with_seaweedfs(root: &Path) -> Result<String, Failure> {
     Ok(format!("{}:{}", std::env::var("PATH").unwrap_or_default(), programs.display()))
 }
 
+/// Calls [`with_placed_package`] with the package of the unoptimized build.
+fn with_package(root: &Path, check: impl FnOnce(&Path, &Path) -> Result<(), Failure>) -> Result<(), Failure> {
+    place_built(root, "debug")?;
+    with_placed_package(root, check)
+}
+
 /// Calls `check` with a temporary directory and the package's file in it.
 ///
 /// As in a release, that file lacks the binaries, which take long to unpack. The projects in the directory share them
 /// as the package of the platform.
-fn with_package(root: &Path, check: impl FnOnce(&Path, &Path) -> Result<(), Failure>) -> Result<(), Failure> {
+fn with_placed_package(root: &Path, check: impl FnOnce(&Path, &Path) -> Result<(), Failure>) -> Result<(), Failure> {
     let elsewhere = std::env::temp_dir().join(format!("conflux-npm-{}", std::process::id()));
     let (package, platform, shared) = (root.join(PACKAGE), machine()?, elsewhere.join("node_modules"));
     create_directory(&shared)?;
@@ -175,9 +174,8 @@ const EXAMPLES: [&str; 2] = ["examples", "examples/node"];
 /// Installs the whole package in a new directory, and runs the examples of the documentation there.
 fn installed(root: &Path, elsewhere: &Path) -> Result<(), Failure> {
     create_directory(elsewhere)?;
-    // Symbols are a third of an unoptimized package.
-    run(&root.join(PACKAGE).join("native").join(machine()?), "strip conflux conflux.node", &[])?;
-    let file = packed(root, elsewhere)?;
+    strip(&root.join(PACKAGE).join("native").join(machine()?))?;
+    let file = pack_placed(root, elsewhere)?;
     run(elsewhere, "npm init -y --silent", &[])?;
     // Some examples need Redux Toolkit.
     run(elsewhere, &format!("npm install --no-audit --no-fund {} @reduxjs/toolkit", file.display()), &[])?;

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::examples::target;
 use crate::licenses;
 use crate::steps::{Failure, run, typed};
 
@@ -11,6 +12,33 @@ pub(crate) const PACKAGE: &str = "packages/conflux";
 
 /// The version in `package.json`.
 pub(crate) const VERSION: &str = "2.2.0";
+
+/// The file whose presence marks a package as unoptimized. `lib/native.js` looks for it.
+pub(crate) const UNOPTIMIZED: &str = "native/UNOPTIMIZED";
+
+/// Builds the package's JavaScript, and copies a profile's binaries into the package. Returns their new directory.
+pub(crate) fn place_built(root: &Path, profile: &str) -> Result<PathBuf, Failure> {
+    build_javascript(root)?;
+    let package = root.join(PACKAGE);
+    // An interrupted `cargo xtask init` may have left the mark.
+    let _ = fs::remove_file(package.join(UNOPTIMIZED));
+    let platform = machine()?;
+    let binaries = package.join("native").join(&platform);
+    copy_binaries(&platform, &target(root).join(profile), &binaries)?;
+    Ok(binaries)
+}
+
+/// Removes the symbols, which are a third of unoptimized binaries. It does so only on Linux, because the tools of other systems differ.
+pub(crate) fn strip(binaries: &Path) -> Result<(), Failure> {
+    if cfg!(target_os = "linux") { run(binaries, "strip conflux conflux.node", &[]) } else { Ok(()) }
+}
+
+/// Packs the files of [`place_built`], and returns the archive.
+pub(crate) fn pack_placed(root: &Path, into: &Path) -> Result<PathBuf, Failure> {
+    let package = root.join(PACKAGE);
+    write_licenses(root, None, &package)?;
+    pack_at(&package, into)
+}
 
 /// Runs `npm pack` in a directory and returns the archive.
 pub(crate) fn pack_at(package: &Path, into: &Path) -> Result<PathBuf, Failure> {

@@ -4,8 +4,9 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
+use conflux_testkit::free_port;
+
 use crate::examples::{built, read, target};
-use crate::ports::free_port;
 use crate::steps::{Failure, feed};
 use crate::tools::{on_path, package};
 

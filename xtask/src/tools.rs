@@ -13,6 +13,7 @@ const NODE_MIN: u32 = 20;
 
 /// Installs missing tools where possible, or fails with instructions.
 pub(crate) fn set_up(root: &Path) -> Result<(), Failure> {
+    install_nextest(root)?;
     match node() {
         Some(version) if version >= NODE_MIN => println!("     found node"),
         Some(version) => return Err(format!("node is version {version}: install {NODE_MIN} or newer, for client.js")),
@@ -25,6 +26,31 @@ pub(crate) fn set_up(root: &Path) -> Result<(), Failure> {
     package(root, "redis-server", on_path("redis-server"), hint)?;
     package(root, "caddy", on_path("caddy"), "for the recipes in the documents: `sudo apt-get install caddy`")?;
     package(root, "nginx", on_path("nginx"), "for the recipes in the documents: `sudo apt-get install nginx`")
+}
+
+pub(crate) fn install_nextest(root: &Path) -> Result<(), Failure> {
+    if cargo_has("nextest") {
+        println!("     found cargo-nextest");
+        return Ok(());
+    }
+    println!("     cargo-nextest is missing; installing it");
+    run(root, "cargo install --locked cargo-nextest", &[])
+}
+
+pub(crate) fn install_lints(root: &Path) -> Result<(), Failure> {
+    for (component, subcommand) in [("rustfmt", "fmt"), ("clippy", "clippy")] {
+        if !cargo_has(subcommand) {
+            println!("     {component} is missing; installing it");
+            run(root, &format!("rustup component add {component}"), &[])?;
+        }
+    }
+    Ok(())
+}
+
+fn cargo_has(subcommand: &str) -> bool {
+    let mut command = Command::new("cargo");
+    command.args([subcommand, "--version"]).stdout(Stdio::null()).stderr(Stdio::null());
+    command.status().is_ok_and(|status| status.success())
 }
 
 /// Installs a Debian package unless it is already `there`. Fails with `hint` without root or `apt-get`.

@@ -1,8 +1,8 @@
 //! A mock registry with some packages, for trying the site without the real one:
 //!
 //! ```text
-//! cargo run -p pkg-stats --example registry                 names its address
-//! cargo run -p pkg-stats -- --registry ADDRESS --downloads ADDRESS
+//! cargo run --example registry                 names its address
+//! cargo run -- --registry ADDRESS --downloads ADDRESS
 //! ```
 
 #[allow(dead_code, missing_docs, unreachable_pub, reason = "the tests need more of it")]

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 
+use conflux_testkit::free_port;
+
 use super::application::Application;
 use super::client::Client;
 use super::medium::Medium;
@@ -17,7 +19,6 @@ use super::programs::Programs;
 use super::record::{Ending, Life, Record};
 use super::users;
 use super::world::{POLL_INTERVAL, Slot, World};
-use crate::ports::free_port;
 
 const NAMES: [&str; 8] = ["a", "b", "c", "d", "e", "f", "g", "h"];
 

@@ -11,19 +11,6 @@ use crate::steps::{Failure, execute, run, typed};
 
 const CRATES: &str = "--locked -p conflux-cli -p conflux-napi";
 
-/// Declares the functions that chrono, a dependency of openraft, takes from macOS. With this, linking needs no SDK.
-const CORE_FOUNDATION: &str = "\
---- !tapi-tbd
-tbd-version: 4
-targets: [ x86_64-macos, arm64-macos ]
-install-name: '/System/Library/Frameworks/CoreFoundation.framework/Versions/A/CoreFoundation'
-exports:
-  - targets: [ x86_64-macos, arm64-macos ]
-    symbols: [ _CFRelease, _CFStringGetBytes, _CFStringGetCStringPtr, _CFStringGetLength, _CFTimeZoneCopySystem,
-               _CFTimeZoneGetName, _CFTimeZoneResetSystem ]
-...
-";
-
 /// Builds the binaries, and returns their directory.
 pub(super) fn build(root: &Path, platform: Platform) -> Result<PathBuf, Failure> {
     let directory = toolchain::directory(root);
@@ -59,12 +46,7 @@ fn with_zig(root: &Path, platform: Platform) -> Result<Command, Failure> {
     }
     let (mut target, mut flag) = (platform.target.to_owned(), String::new());
     match platform.parts() {
-        ["darwin", ..] => {
-            let frameworks = toolchain::directory(root).join("frameworks");
-            create_directory(&frameworks.join("CoreFoundation.framework"))?;
-            write(&frameworks.join("CoreFoundation.framework/CoreFoundation.tbd"), CORE_FOUNDATION)?;
-            flag = format!("-Lframework={}", frameworks.display());
-        }
+        ["darwin", ..] => {}
         ["win32", ..] => {
             // napi's build insists on this library, although the addon looks Node's functions up when it loads.
             let node = toolchain::directory(root).join("libnode");
