@@ -89,12 +89,14 @@ const APPLICATIONS: [&str; 3] = [
     "--apps ledger,cards --learners 3",
 ];
 
-const RELEASES: [&str; 5] = [
-    "--old --apps ledger,cards",
+const RELEASES: [&str; 7] = [
+    "--old --apps ledger,cards,bank",
     "--old --apps rooms --rooms-awake 20 --size 200",
-    "--third --apps ledger,cards",
-    "--older",
-    "--oldest",
+    "--release 7f9c41fe --apps ledger,cards",
+    "--release 7f9c41fe --apps rooms --rooms-awake 20 --size 200",
+    "--release fa43cd89 --apps ledger,cards",
+    "--release b5819b3",
+    "--release d724e57",
 ];
 
 const NETWORKS: [&str; 5] = [

@@ -141,7 +141,7 @@ fn again(options: &Options) -> String {
     let faults: Vec<&str> = faults.iter().map(|kind| kind.word()).collect();
     let (minutes, medium, faults) = (length.as_secs_f64() / 60.0, medium.word(), faults.join(","));
     let (application, weather) = (options.application.word(), options.weather.word());
-    let release = options.release.map(|release| format!(" {}", release.flag())).unwrap_or_default();
+    let release = options.release.map(|release| format!(" --release {}", release.word())).unwrap_or_default();
     let (learners, awake) =
         (options.learners, options.rooms_awake.map(|rooms| format!(" --rooms-awake {rooms}")).unwrap_or_default());
     let program = options.program.as_ref().map(|file| format!(" --program {}", file.display())).unwrap_or_default();

@@ -31,7 +31,7 @@ and grown again.
 Usage: cargo xtask chaos [--apps NAME,...] [--size N] [--minutes N] [--seed N] [--nodes N] [--callers N]
                          [--channel tcp|redis|relay] [--weather calm|far|slow|one-way] [--faults KIND,...]
                          [--learners N] [--rooms-awake N]
-                         [--old | --third | --older | --oldest] [--program FILE] [--keep] [--plan]
+                         [--old | --release COMMIT] [--program FILE] [--keep] [--plan]
 
   --apps NAME,... run only these applications [all to which the other options apply]
   --size N        how far the collections grow [2000]
@@ -59,19 +59,23 @@ Usage: cargo xtask chaos [--apps NAME,...] [--size N] [--minutes N] [--seed N] [
                   members    a node is added, and one is removed. For the ledger only, without learners
                   transfer   leadership is handed over
                   purge      all members forget the past, also during other faults
-                  upgrade    the cluster upgrades to another script. Not with --older or --oldest
+                  upgrade    the cluster upgrades to another script
                   restore    a backup is taken, all nodes lose their data, the backup is restored, and its effects are
-                             released. Not for the ledger, and not with a release
+                             released. Not for the ledger
                   damage     bits flip in the file of sleeping rooms of all nodes but one. For rooms and chat only, with
-                             rooms that sleep, and not with a release
+                             rooms that sleep
                   server     the redis-server or the relay is killed
-  --old           found the cluster with the last release (7f9c41f), and restart nodes with that release or the current
-                  build. A release is built from the git history, and needs --channel tcp
-  --third         like --old, but with fa43cd8, and without learners, sleeping rooms or purges. --size is at most 12, because
-                  that release aborts on a large object that was emptied
-  --older         like --third, but with b5819b3, and for the ledger only, without users. Then restart all nodes with the
-                  current build, raise the format level, and repeat the faults
-  --oldest        like --older, but with the first release, and without raising the level
+  --release COMMIT
+                  found the cluster with that release, and restart nodes with the release or the current build. A release
+                  is built from the git history, and needs --channel tcp. Each also has the limits of the later ones:
+                  47574abc   has the format level of the current build, and runs all applications with all faults
+                  7f9c41fe   has no bank, chat, restore or damage
+                  fa43cd89   has no learners, sleeping rooms or purges. --size is at most 12, because that release aborts
+                             on a large object that was emptied
+                  b5819b3    runs only the ledger, without users or upgrades. Afterwards all nodes restart with the
+                             current build, the format level is raised, and the faults are repeated
+                  d724e57    runs no stores, and the format level is not raised
+  --old           the same as --release with the newest release
   --program FILE  test this program instead of target/debug/conflux
   --keep          keep the run's directory even if the run passes
   --plan          print the fault plan and exit
@@ -148,15 +152,13 @@ impl Options {
         let (mut faults, mut applications, mut size) = (None, None, None);
         let mut words = words.iter();
         while let Some(&word) = words.next() {
-            if let Some(release) = Release::ALL.into_iter().find(|release| release.flag() == word) {
-                options.release = Some(release);
-                continue;
-            }
             let (name, inline) = word.split_once('=').map_or((word, None), |(name, value)| (name, Some(value)));
             let mut value = || inline.or_else(|| words.next().copied()).ok_or_else(|| format!("{name} needs a value"));
             match name {
                 "--keep" if inline.is_none() => options.keep = true,
                 "--plan" if inline.is_none() => options.plan = true,
+                "--old" if inline.is_none() => options.release = Some(Release::NEWEST),
+                "--release" => options.release = Some(Release::parse(value()?)?),
                 "--apps" => applications = Some(value()?.split(',').map(Application::parse).collect::<Result<_, _>>()?),
                 "--size" => size = Some(value()?),
                 "--minutes" => options.length = minutes(value()?)?,
@@ -182,7 +184,7 @@ impl Options {
             ));
         }
         if let Some(release) = options.release.filter(|_| options.medium != Medium::Tcp) {
-            return Err(format!("{} needs --channel tcp", release.flag()));
+            return Err(format!("the release {} needs --channel tcp", release.word()));
         }
         if options.members() > NODES_MAX {
             return Err(format!(
@@ -192,7 +194,7 @@ impl Options {
         }
         let needs_level_4 = options.learners > 0 || options.rooms_awake.is_some();
         if let Some(release) = options.release.filter(|_| needs_level_4 && !options.has_level_4()) {
-            return Err(format!("the release of {} has neither --learners nor --rooms-awake", release.flag()));
+            return Err(format!("the release {} has neither --learners nor --rooms-awake", release.word()));
         }
         let size_max = if options.has_level_4() { SIZE_MAX } else { RELEASED_SIZE_MAX };
         options.size = size.map_or(Ok(SIZE.min(size_max)), |size| count("--size", size, 4, size_max))?;
@@ -208,8 +210,8 @@ impl Options {
             let mut run = Options { application, ..self.clone() };
             let reaches_rooms = matches!(application, Application::Bank | Application::Chat);
             run.rooms_awake = run.rooms_awake.or(reaches_rooms.then_some(ROOMS_AWAKE));
-            // No earlier release has `also`.
-            let is_known = !reaches_rooms || run.release.is_none();
+            // `also` needs format level 5.
+            let is_known = !reaches_rooms || run.has_level_5();
             run.faults = run.applicable(faults);
             let can_sleep = run.rooms_awake.is_none() || (application.has_rooms() && run.has_level_4());
             if !run.faults.is_empty()
@@ -244,11 +246,11 @@ impl Options {
             // An upgrade would raise the format level.
             Kind::Upgrade => self.has_level_3(),
             // The ledger's checks need one history. A restored cluster has the current build's format level.
-            Kind::Restore => !is_ledger && self.release.is_none(),
+            Kind::Restore => !is_ledger && self.has_level_5(),
             Kind::Purge => self.has_level_4(),
             Kind::Damage => {
                 let has_key = matches!(self.application, Application::Rooms | Application::Chat);
-                has_key && self.rooms_awake.is_some() && self.release.is_none()
+                has_key && self.rooms_awake.is_some() && self.has_level_5()
             }
             _ => true,
         };
@@ -262,12 +264,22 @@ impl Options {
 
     /// Returns whether the cluster starts at format level 3, which sockets, users and rooms need.
     pub(super) fn has_level_3(&self) -> bool {
-        self.has_level_4() || self.release == Some(Release::Third)
+        self.has_features_of(Release::Third)
     }
 
     /// Returns whether all nodes support format level 4, and the features that were released with it.
     pub(super) fn has_level_4(&self) -> bool {
-        matches!(self.release, None | Some(Release::Last))
+        self.has_features_of(Release::Fourth)
+    }
+
+    /// Returns whether all nodes support format level 5, and the features that were released with it.
+    fn has_level_5(&self) -> bool {
+        self.has_features_of(Release::Fifth)
+    }
+
+    /// Returns whether no node runs a release before `oldest`.
+    fn has_features_of(&self, oldest: Release) -> bool {
+        self.release.is_none_or(|release| release >= oldest)
     }
 }
 
@@ -315,7 +327,16 @@ mod tests {
         assert_eq!(all[7], ("chat", APPLICATION_FAULTS.into()));
         let some = runs(&["--apps", "ledger,cards", "--faults", "members,restore"]);
         assert_eq!(some, [("ledger", vec![Kind::Members]), ("cards", vec![Kind::Restore])]);
-        assert_eq!(runs(&["--older", "--faults", "kill"]), [("ledger", vec![Kind::Kill])]);
+        assert_eq!(runs(&["--release", "b5819b3", "--faults", "kill"]), [("ledger", vec![Kind::Kill])]);
+        assert_eq!(runs(&["--old"]), all);
+    }
+
+    #[test]
+    fn a_commit_or_its_prefix_selects_a_release() {
+        let release = |words: &[&str]| Options::parse(words).expect("they are good").remove(0).release;
+        assert_eq!(release(&["--old"]), release(&["--release", "47574abc"]));
+        assert_eq!(release(&["--release=7f9c41f"]), Some(Release::Fourth));
+        assert_eq!(release(&["--release", "d724e57d594006e521a7da01641f633ee0bb0aa0"]), Some(Release::First));
     }
 
     #[test]
@@ -332,10 +353,11 @@ mod tests {
         assert!(error(&["--channel", "relay", "--weather", "one-way"]).contains("--channel tcp"));
         assert!(error(&["--apps", "chess"]).contains("ledger, effects"));
         assert!(error(&["--apps", "ledger", "--faults", "kill,restore"]).contains("--faults restore does not apply"));
-        assert!(error(&["--apps", "cards", "--oldest"]).contains("--apps cards cannot run"));
-        assert!(error(&["--apps", "chat", "--old"]).contains("--apps chat cannot run"));
-        assert!(error(&["--older", "--faults", "upgrade"]).contains("--faults upgrade does not apply"));
-        assert!(error(&["--size", "100", "--third"]).contains("from 4 to 12"));
+        assert!(error(&["--apps", "cards", "--release", "d724e57"]).contains("--apps cards cannot run"));
+        assert!(error(&["--apps", "chat", "--release", "7f9c41fe"]).contains("--apps chat cannot run"));
+        assert!(error(&["--release=b5819b3", "--faults", "upgrade"]).contains("--faults upgrade does not apply"));
+        assert!(error(&["--size", "100", "--release", "fa43cd89"]).contains("from 4 to 12"));
+        assert!(error(&["--release", "4757"]).contains("one of the released commits d724e57, b5819b3"));
         assert_eq!(error(&["--keep=1"]), "unknown option \"--keep=1\"");
     }
 }

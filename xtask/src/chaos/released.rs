@@ -8,49 +8,65 @@ use crate::examples;
 use crate::steps::{Failure, run};
 
 /// A release whose nodes can serve among those of the current build.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+///
+/// Releases are ordered by age, and each has the features of the earlier ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Release {
-    /// It has format level 4, kinds of room, purges, learners and sleeping rooms.
-    Last,
-    /// It has format level 3, users, rooms and effects.
-    Third,
-    /// It has format level 2, and no sockets.
-    Second,
-    /// It also lacks `/follow`.
+    /// It has format level 2, and neither sockets nor `/follow`.
     First,
+    /// It adds `/follow`.
+    Second,
+    /// It adds format level 3, users, rooms and effects.
+    Third,
+    /// It adds format level 4, kinds of room, purges, learners and sleeping rooms.
+    Fourth,
+    /// It adds format level 5, calls across rooms, tables, and the repair of a damaged file of rooms.
+    Fifth,
 }
 
-impl Release {
-    pub(super) const ALL: [Release; 4] = [Release::Last, Release::Third, Release::Second, Release::First];
+/// The fewest digits that name a commit.
+const DIGITS_MIN: usize = 7;
 
-    /// Returns the option that selects this release.
-    pub(super) fn flag(self) -> &'static str {
-        match self {
-            Release::Last => "--old",
-            Release::Third => "--third",
-            Release::Second => "--older",
-            Release::First => "--oldest",
-        }
+impl Release {
+    const ALL: [Release; 5] = [Release::First, Release::Second, Release::Third, Release::Fourth, Release::Fifth];
+
+    /// The release that `--old` selects.
+    pub(super) const NEWEST: Release = Release::Fifth;
+
+    /// Parses the value of `--release`, which is a commit or its first digits.
+    pub(super) fn parse(word: &str) -> Result<Release, String> {
+        let is_named = |release: &Release| word.len() >= DIGITS_MIN && release.commit().starts_with(word);
+        Release::ALL.into_iter().find(is_named).ok_or_else(|| {
+            let known = Release::ALL.map(Release::word).join(", ");
+            format!("--release must be one of the released commits {known}, not {word:?}")
+        })
+    }
+
+    /// Returns the abbreviated commit, which names the release in options and messages.
+    pub(super) fn word(self) -> &'static str {
+        &self.commit()[..DIGITS_MIN]
     }
 
     fn commit(self) -> &'static str {
         match self {
-            Release::Last => "7f9c41fec14896552fdaf883afdc99a11ce8bd64",
-            Release::Third => "fa43cd8956e7847d4772c67a3d6db720640b2ddd",
-            Release::Second => "b5819b3fb102959f2bfc487065734a9be70b0d89",
             Release::First => "d724e57d594006e521a7da01641f633ee0bb0aa0",
+            Release::Second => "b5819b3fb102959f2bfc487065734a9be70b0d89",
+            Release::Third => "fa43cd8956e7847d4772c67a3d6db720640b2ddd",
+            Release::Fourth => "7f9c41fec14896552fdaf883afdc99a11ce8bd64",
+            Release::Fifth => "47574abc5e6aca54c071f0eef9801bff964659eb",
         }
     }
 
     /// Returns the release's program, and builds it unless it is cached.
     pub(super) fn program(self, root: &Path) -> Result<PathBuf, Failure> {
-        let (commit, shared) = (self.commit(), examples::target(root));
+        let commit = self.commit();
+        let shared = examples::target(root);
         let place = shared.join("released");
-        let built = place.join(format!("conflux-{}", &commit[..7]));
+        let built = place.join(format!("conflux-{}", self.word()));
         if built.exists() {
             return Ok(built);
         }
-        let source = place.join(format!("source-{}", &commit[..7]));
+        let source = place.join(format!("source-{}", self.word()));
         let failed = |error: std::io::Error| format!("{}: {error}", source.display());
         fs::create_dir_all(&source).map_err(failed)?;
         let archive = place.join("source.tar").display().to_string();
@@ -59,22 +75,22 @@ impl Release {
         if !packed.status.success() {
             let stderr = String::from_utf8_lossy(&packed.stderr);
             let help = "it needs a full clone (`git fetch --unshallow`)";
-            return Err(format!("{} cannot read the commit {commit}; {help}: {}", self.flag(), stderr.trim()));
+            return Err(format!("git cannot read the released commit {commit}; {help}: {}", stderr.trim()));
         }
         run(root, &format!("tar -x -m -f {archive} -C {}", source.display()), &[])?;
-        let (target, shared) = (place.display().to_string(), shared.display().to_string());
-        match self {
-            Release::Last => {
-                run(&source, SHARED_BUILD, &[("CARGO_TARGET_DIR", &target), ("CARGO_BUILD_BUILD_DIR", &shared)])?;
-            }
-            _ => run(&source, "cargo build -p conflux-cli", &[("CARGO_TARGET_DIR", &target)])?,
+        let target = place.display().to_string();
+        if self >= Release::Fourth {
+            let shared = shared.display().to_string();
+            run(&source, SHARED_BUILD, &[("CARGO_TARGET_DIR", &target), ("CARGO_BUILD_BUILD_DIR", &shared)])?;
+        } else {
+            run(&source, "cargo build -p conflux-cli", &[("CARGO_TARGET_DIR", &target)])?;
         }
         fs::rename(place.join("debug").join("conflux"), &built).map_err(failed)?;
         Ok(built)
     }
 }
 
-/// Builds the last release with the dependencies that the workspace has already compiled.
+/// Builds a recent release with the dependencies that the workspace has already compiled.
 ///
 /// `--workspace` and a benchmark give the dependencies the same features as the workspace's tests do. Cargo identifies a
 /// member by its version and relative path. One member has the same version in both, so another profile keeps it apart.

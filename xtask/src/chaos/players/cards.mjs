@@ -8,7 +8,7 @@ import { count, expectEqual } from './report.mjs'
 /** @typedef {import('./cluster.mjs').Page} Page */
 
 const LOBBY = 'lobby'
-/** The last release runs the game's first version, which has one container for all rooms. */
+/** The release fa43cd89 runs the game's first version, which has one container for all rooms. */
 const [lobbyKind, tableKind, PREFIX] = app.rooms === true ? [app, app, ''] : [app.rooms.lobby, app.rooms.table, 'table/']
 /** The game closes a table that was idle for ten minutes. */
 const IDLE_MS = 540_000
