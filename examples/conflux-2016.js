@@ -7,12 +7,12 @@ module.exports = {
       if (typeof thing !== 'string') return new Error('a word is a string')
       if (words[words.length - 1] === thing) return null
       return thing
-    }
+    },
   },
 
   reduce: function (state, action) {
     // Asked with no state and no action, a reducer gives the state to begin with.
     if (state === undefined) return []
     return state.concat(action)
-  }
+  },
 }

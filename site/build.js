@@ -19,7 +19,9 @@ function writeFiles(folder, files) {
   }
 }
 
-const problems = unlistedPages().map((file) => `${file} is not listed: add a line to ${INDEX}, or for a decision record to the README beside it`)
+const problems = unlistedPages().map(
+  (file) => `${file} is not listed: add a line to ${INDEX}, or for a decision record to the README beside it`,
+)
 const pages = collectPages(await generateReference(problems), problems)
 for (const folder of [SOURCE, SITE]) fs.rmSync(folder, { recursive: true, force: true })
 writeFiles(SOURCE, pages)
@@ -32,5 +34,7 @@ if (problems.length > 0) {
   console.error(`\n${[...new Set(problems)].join('\n')}\n\nthe site in ${SITE} has the problems above`)
   process.exitCode = 1
 } else {
-  console.log(`     built ${SITE}, and its ${links} links are valid\n     to read it: npm --prefix site run preview`)
+  console.log(
+    `     built ${SITE}, and its ${links} links are valid\n     to read it: npm --prefix site run preview`,
+  )
 }

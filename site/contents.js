@@ -18,10 +18,16 @@ const typesOf = (target) => target.types ?? target.default?.types
 
 /** The modules of the JavaScript reference: the package's entry points, and the types that have none. */
 export const MODULES = [
-  ...Object.entries(manifest.exports).filter(([, target]) => typesOf(target)).map(([name, target]) => {
-    const title = path.posix.join('conflux', name)
-    return { title, file: path.posix.join('packages/conflux', String(typesOf(target))), name: title.replaceAll('/', '-') }
-  }),
+  ...Object.entries(manifest.exports)
+    .filter(([, target]) => typesOf(target))
+    .map(([name, target]) => {
+      const title = path.posix.join('conflux', name)
+      return {
+        title,
+        file: path.posix.join('packages/conflux', String(typesOf(target))),
+        name: title.replaceAll('/', '-'),
+      }
+    }),
   { title: '/client.js', file: 'packages/conflux/browser/client.d.ts', name: 'http-client' },
   { title: 'History types', file: 'packages/conflux/types/timeline.d.ts', name: 'history' },
   { title: 'conflux.d.ts', file: 'crates/commands/templates/conflux.d.ts', name: 'script' },
@@ -30,7 +36,10 @@ export const MODULES = [
 /** Returns the path of a file's page in the site. A file of types has its generated page, and a hidden folder loses its dot, because VitePress skips it. @param {string} file */
 export function pageOf(file) {
   if (file.startsWith('docs/')) return file.slice('docs/'.length)
-  return MODULES.find((module) => module.file === file)?.page ?? `repository/${file.replace(/\.md$/, '').replace(/(^|\/)\./g, '$1')}.md`
+  return (
+    MODULES.find((module) => module.file === file)?.page ??
+    `repository/${file.replace(/\.md$/, '').replace(/(^|\/)\./g, '$1')}.md`
+  )
 }
 
 /** @param {string} file */
@@ -46,12 +55,19 @@ export function linkedFiles(page, markdown) {
 
 /** Returns the sections of the index, each with its lines `- [title](path): description`. @returns {{ title: string, entries: Entry[] }[]} */
 export function sections() {
-  return read(INDEX).split(/^## /m).slice(1).map((section) => ({
-    title: section.slice(0, section.indexOf('\n')),
-    entries: [...section.matchAll(/^- \[(.+?)\]\((.+?)\): (.+)$/gm)].map(([, title, target, description]) => (
-      { title, file: path.posix.join('docs', target), description }
-    )).filter(({ file }) => exists(file)),
-  }))
+  return read(INDEX)
+    .split(/^## /m)
+    .slice(1)
+    .map((section) => ({
+      title: section.slice(0, section.indexOf('\n')),
+      entries: [...section.matchAll(/^- \[(.+?)\]\((.+?)\): (.+)$/gm)]
+        .map(([, title, target, description]) => ({
+          title,
+          file: path.posix.join('docs', target),
+          description,
+        }))
+        .filter(({ file }) => exists(file)),
+    }))
 }
 
 /** The path under which a host serves the site. It starts and ends with a slash. */

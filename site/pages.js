@@ -9,12 +9,18 @@ const DECISIONS = 'docs/internals/decisions/README.md'
 const IMAGE = /\.(png|jpe?g|gif|svg|webp)$/
 
 /** Returns the path of a page or an image in the site. @param {string} file */
-const placeOf = (file) => (IMAGE.test(file) && !file.startsWith('docs/') ? `repository/${file}` : pageOf(file))
+const placeOf = (file) =>
+  IMAGE.test(file) && !file.startsWith('docs/') ? `repository/${file}` : pageOf(file)
 
 /** Returns the pages of `docs/` that no list has. */
 export function unlistedPages() {
-  const listed = new Set([INDEX, ...sections().flatMap(({ entries }) => entries.map(({ file }) => file)), ...linkedFiles(DECISIONS, read(DECISIONS))
-    .filter((file) => path.posix.dirname(file) === path.posix.dirname(DECISIONS))])
+  const listed = new Set([
+    INDEX,
+    ...sections().flatMap(({ entries }) => entries.map(({ file }) => file)),
+    ...linkedFiles(DECISIONS, read(DECISIONS)).filter(
+      (file) => path.posix.dirname(file) === path.posix.dirname(DECISIONS),
+    ),
+  ])
   return filesIn('docs').filter((file) => file.endsWith('.md') && !listed.has(file))
 }
 
@@ -46,7 +52,11 @@ export function collectPages(reference, problems) {
     const file = link.file === 'docs' ? INDEX : isFolder ? path.posix.join(link.file, 'README.md') : link.file
     if (!exists(file)) return unlinked(link)
     files.add(file)
-    return linkOn(placeOf(from), { ...link, file: placeOf(file), hash: /^#L\d/.test(link.hash) ? '' : link.hash })
+    return linkOn(placeOf(from), {
+      ...link,
+      file: placeOf(file),
+      hash: /^#L\d/.test(link.hash) ? '' : link.hash,
+    })
   }
 
   for (const file of files) {
@@ -57,16 +67,32 @@ export function collectPages(reference, problems) {
     })
     if (generated) pages.set(placeOf(file), generated)
     else if (IMAGE.test(file)) pages.set(placeOf(file), fs.readFileSync(path.join(ROOT, file)))
-    else pages.set(placeOf(file), file.endsWith('.md') ? withLinks(file, read(file), (link) => follow(file, link)) : sourcePage(file))
+    else
+      pages.set(
+        placeOf(file),
+        file.endsWith('.md') ? withLinks(file, read(file), (link) => follow(file, link)) : sourcePage(file),
+      )
   }
   return pages
 }
 
 /** Returns the list of the Markdown pages for coding assistants, in the format of llmstxt.org. */
 export function llmsText() {
-  const lists = sections().map(({ title, entries }) => `## ${title}\n\n${entries.flatMap((entry) => [
-    `- [${entry.title}](${pageOf(entry.file)}): ${entry.description}\n`,
-    ...entry.file === API ? MODULES.map((module) => `- [${module.title}](${module.page}): the generated reference of this module\n`) : [],
-  ]).join('')}`)
-  return [`# conflux\n\n> ${manifest.description}. This is the manual of version ${manifest.version}.\n`, ...lists].join('\n')
+  const lists = sections().map(
+    ({ title, entries }) =>
+      `## ${title}\n\n${entries
+        .flatMap((entry) => [
+          `- [${entry.title}](${pageOf(entry.file)}): ${entry.description}\n`,
+          ...(entry.file === API
+            ? MODULES.map(
+                (module) => `- [${module.title}](${module.page}): the generated reference of this module\n`,
+              )
+            : []),
+        ])
+        .join('')}`,
+  )
+  return [
+    `# conflux\n\n> ${manifest.description}. This is the manual of version ${manifest.version}.\n`,
+    ...lists,
+  ].join('\n')
 }

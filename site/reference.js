@@ -41,8 +41,15 @@ function noteDeclaration(context, reflection, node) {
   }
   visit(node)
   const { character } = node.getSourceFile().getLineAndCharacterOfPosition(node.getStart())
-  const text = node.getText().replace(/^(export |declare |default )+/, '').replaceAll(`\n${' '.repeat(character)}`, '\n')
-  written.set(reflection, { node, text, types: () => [...symbols].flatMap((symbol) => context.getReflectionFromSymbol(symbol) ?? []) })
+  const text = node
+    .getText()
+    .replace(/^(export |declare |default )+/, '')
+    .replaceAll(`\n${' '.repeat(character)}`, '\n')
+  written.set(reflection, {
+    node,
+    text,
+    types: () => [...symbols].flatMap((symbol) => context.getReflectionFromSymbol(symbol) ?? []),
+  })
 }
 
 /** Shows each declaration as it is written, without the sections that only repeat it. */
@@ -53,7 +60,9 @@ class Theme extends MarkdownTheme {
     /** @param {Reflection} model */
     const declaration = (model) => {
       const { text, types } = written.get(model) ?? { text: model.name, types: () => [] }
-      const links = types().filter((type) => type !== model && type.parent?.kindOf(ReflectionKind.Module)).map((type) => `[${type.name}](${context.urlTo(type)})`)
+      const links = types()
+        .filter((type) => type !== model && type.parent?.kindOf(ReflectionKind.Module))
+        .map((type) => `[${type.name}](${context.urlTo(type)})`)
       return `\`\`\`ts\n${text}\n\`\`\`${links.length > 0 ? `\n\n*Types: ${links.join(', ')}*` : ''}`
     }
     context.partials.signature = (model, { multipleSignatures }) => {
@@ -61,7 +70,9 @@ class Theme extends MarkdownTheme {
       return `${comment ? context.partials.comment(comment) : ''}\n\n${declaration(model)}`
     }
     context.partials.declaration = (model) => {
-      const comment = model.comment ?? (model.type?.type === 'reflection' ? model.type.declaration.signatures?.[0].comment : undefined)
+      const comment =
+        model.comment ??
+        (model.type?.type === 'reflection' ? model.type.declaration.signatures?.[0].comment : undefined)
       return `${comment ? context.partials.comment(comment) : ''}\n\n${declaration(model)}`
     }
     context.partials.declarationTitle = declaration
@@ -77,7 +88,8 @@ function flattenMainModule(project) {
     else child.name = 'conflux'
   }
   // TypeDoc has found each type of the namespace twice.
-  for (const reference of main.getChildrenByKind(ReflectionKind.Reference)) project.removeReflection(reference)
+  for (const reference of main.getChildrenByKind(ReflectionKind.Reference))
+    project.removeReflection(reference)
   main.children?.sort((a, b) => Number(b.name === 'conflux') - Number(a.name === 'conflux'))
 }
 
@@ -89,7 +101,11 @@ function flattenMainModule(project) {
  */
 function isHidden(node, { name, parent }) {
   if (parent?.kindOf(ReflectionKind.Module)) {
-    return name !== 'export=' && !ts.isModuleBlock(node.parent) && !(ts.getCombinedModifierFlags(node) & ts.ModifierFlags.Export)
+    return (
+      name !== 'export=' &&
+      !ts.isModuleBlock(node.parent) &&
+      !(ts.getCombinedModifierFlags(node) & ts.ModifierFlags.Export)
+    )
   }
   if (!parent?.kindOf(ReflectionKind.ClassOrInterface)) return false
   return written.get(parent)?.node !== node.parent
@@ -97,11 +113,16 @@ function isHidden(node, { name, parent }) {
 
 /** Returns the names of the exports and of their members that have no doc comment. @param {DeclarationReflection} parent @returns {string[]} */
 function undocumented(parent) {
-  const hasComment = parent.comment?.summary.length || parent.signatures?.every((signature) => signature.comment)
-    || (parent.type?.type === 'reflection' && parent.type.declaration.signatures?.every((signature) => signature.comment))
-  const members = parent.kindOf([ReflectionKind.Module, ReflectionKind.Interface, ReflectionKind.Class]) ? parent.children ?? [] : []
+  const hasComment =
+    parent.comment?.summary.length ||
+    parent.signatures?.every((signature) => signature.comment) ||
+    (parent.type?.type === 'reflection' &&
+      parent.type.declaration.signatures?.every((signature) => signature.comment))
+  const members = parent.kindOf([ReflectionKind.Module, ReflectionKind.Interface, ReflectionKind.Class])
+    ? (parent.children ?? [])
+    : []
   const own = members.filter((member) => !member.inheritedFrom && !member.kindOf(ReflectionKind.Constructor))
-  return [...hasComment ? [] : [parent.getFriendlyFullName()], ...own.flatMap(undocumented)]
+  return [...(hasComment ? [] : [parent.getFriendlyFullName()]), ...own.flatMap(undocumented)]
 }
 
 /**
@@ -116,14 +137,24 @@ function readPages(folder) {
   const pages = MODULES.map(({ file, page }) => {
     const [name, slugger] = [path.posix.basename(page), new Slugger()]
     const text = fs.readFileSync(path.join(folder, name), 'utf8').replace(/^#+ Call Signature\n\n/gm, '')
-    return { file, name, text: text.replace(/^(#+) (.*?)(?: \{#(.+)\})?$/gm, (_, level, title, anchor) => {
-      anchors.set(`${name}#${anchor}`, slugger.slug(title))
-      return `${level} ${title}`
-    }) }
+    return {
+      file,
+      name,
+      text: text.replace(/^(#+) (.*?)(?: \{#(.+)\})?$/gm, (_, level, title, anchor) => {
+        anchors.set(`${name}#${anchor}`, slugger.slug(title))
+        return `${level} ${title}`
+      }),
+    }
   })
-  return new Map(pages.map(({ file, name, text }) => [
-    file, text.replace(/\]\(([\w.-]*)#(.+?)\)/g, (_, page, anchor) => `](${page}#${anchors.get(`${page || name}#${anchor}`) ?? anchor})`),
-  ]))
+  return new Map(
+    pages.map(({ file, name, text }) => [
+      file,
+      text.replace(
+        /\]\(([\w.-]*)#(.+?)\)/g,
+        (_, page, anchor) => `](${page}#${anchors.get(`${page || name}#${anchor}`) ?? anchor})`,
+      ),
+    ]),
+  )
 }
 
 /** Returns the Markdown of each module by its file of types, and adds what is wrong to `problems`. @param {string[]} problems */
@@ -136,11 +167,31 @@ export async function generateReference(problems) {
     tsconfig: path.join(ROOT, 'site/tsconfig.reference.json'),
     // The package's own `npm run check` checks the types, with its version of TypeScript.
     skipErrorChecking: true,
-    name: 'conflux', readme: 'none', out, theme: 'conflux', router: 'conflux', logLevel: 'Warn',
-    disableSources: true, excludeExternals: true, excludeInternal: true, sort: [],
-    groupOrder: ['Functions', 'Classes', 'Interfaces', 'Type Aliases', 'Properties', 'Methods', '*', 'Helper types'],
+    name: 'conflux',
+    readme: 'none',
+    out,
+    theme: 'conflux',
+    router: 'conflux',
+    logLevel: 'Warn',
+    disableSources: true,
+    excludeExternals: true,
+    excludeInternal: true,
+    sort: [],
+    groupOrder: [
+      'Functions',
+      'Classes',
+      'Interfaces',
+      'Type Aliases',
+      'Properties',
+      'Methods',
+      '*',
+      'Helper types',
+    ],
     validation: { notExported: false, invalidLink: true },
-    hideBreadcrumbs: true, hidePageHeader: true, parametersFormat: 'none', useCustomAnchors: true,
+    hideBreadcrumbs: true,
+    hidePageHeader: true,
+    parametersFormat: 'none',
+    useCustomAnchors: true,
   }
   try {
     const typedoc = await Application.bootstrapWithPlugins(options, [new TSConfigReader()])
@@ -153,9 +204,13 @@ export async function generateReference(problems) {
       if (!node || reflection.kindOf(ReflectionKind.SomeModule)) return
       if (isHidden(node, reflection)) hidden.push(reflection)
       else noteDeclaration(context, reflection, node)
-      if (reflection.name === 'default') reflection.name = ts.getNameOfDeclaration(node)?.getText() ?? 'default'
+      if (reflection.name === 'default')
+        reflection.name = ts.getNameOfDeclaration(node)?.getText() ?? 'default'
     })
-    typedoc.converter.on(Converter.EVENT_CREATE_SIGNATURE, (context, reflection, node) => node && noteDeclaration(context, reflection, node))
+    typedoc.converter.on(
+      Converter.EVENT_CREATE_SIGNATURE,
+      (context, reflection, node) => node && noteDeclaration(context, reflection, node),
+    )
     typedoc.converter.on(Converter.EVENT_RESOLVE_BEGIN, ({ project }) => {
       for (const reflection of hidden) project.removeReflection(reflection)
       flattenMainModule(project)
@@ -163,9 +218,14 @@ export async function generateReference(problems) {
     const project = await typedoc.convert()
     if (!project) throw new Error('TypeDoc cannot read the types: see its messages above')
     typedoc.validate(project)
-    problems.push(...(project.children ?? []).flatMap(undocumented).map((name) => `${name} has no doc comment: write one in its .d.ts file`))
+    problems.push(
+      ...(project.children ?? [])
+        .flatMap(undocumented)
+        .map((name) => `${name} has no doc comment: write one in its .d.ts file`),
+    )
     await typedoc.generateOutputs(project)
-    if (typedoc.logger.hasErrors() || typedoc.logger.hasWarnings()) problems.push('TypeDoc has printed warnings: see above')
+    if (typedoc.logger.hasErrors() || typedoc.logger.hasWarnings())
+      problems.push('TypeDoc has printed warnings: see above')
     return readPages(out)
   } finally {
     fs.rmSync(out, { recursive: true, force: true })

@@ -11,11 +11,12 @@ export const dealt = (seat) => Array.from({ length: 13 }, (_, slot) => seat * 13
  *
  * @param {number} nth
  */
-export const played = (nth) => (nth % 4 * 13 + nth % 13 + Math.floor(nth / 52)) % 52
+export const played = (nth) => ((nth % 4) * 13 + (nth % 13) + Math.floor(nth / 52)) % 52
 
 /** Returns a seat's hand after a number of moves. @param {number} seat @param {number} moves */
 export function handAfter(seat, moves) {
   const hand = dealt(seat)
-  for (let nth = Math.max(0, moves - 52); nth < moves; nth++) if (nth % 4 === seat) hand[nth % 13] = (played(nth) + 1) % 52
+  for (let nth = Math.max(0, moves - 52); nth < moves; nth++)
+    if (nth % 4 === seat) hand[nth % 13] = (played(nth) + 1) % 52
   return hand
 }

@@ -27,17 +27,28 @@ function enter(controller, name, pid, limits) {
   try {
     mkdirSync(group, { recursive: true })
     groups.add(group)
-    for (const [file, value] of Object.entries({ ...limits, 'cgroup.procs': pid })) writeFileSync(`${group}/${file}`, String(value))
+    for (const [file, value] of Object.entries({ ...limits, 'cgroup.procs': pid }))
+      writeFileSync(`${group}/${file}`, String(value))
   } catch (error) {
-    fail(`cannot limit the ${controller} of a node; run this as root on Linux: ${/** @type {Error} */ (error).message}`)
+    fail(
+      `cannot limit the ${controller} of a node; run this as root on Linux: ${/** @type {Error} */ (error).message}`,
+    )
   }
 }
 
 /** Adds a process to the group `name`, whose memory includes its page cache. @param {string} name @param {number} pid @param {number} bytes */
-export const limitMemory = (name, pid, bytes) => enter('memory', name, pid, { [IS_UNIFIED ? 'memory.max' : 'memory.limit_in_bytes']: bytes })
+export const limitMemory = (name, pid, bytes) =>
+  enter('memory', name, pid, { [IS_UNIFIED ? 'memory.max' : 'memory.limit_in_bytes']: bytes })
 
 /** Adds a process to the group `name`, which gets a share of one core in each period. @param {string} name @param {number} pid @param {number} cores */
 export function limitCpu(name, pid, cores) {
   const quota = Math.round(cores * PERIOD_US)
-  enter('cpu', name, pid, IS_UNIFIED ? { 'cpu.max': `${quota} ${PERIOD_US}` } : { 'cpu.cfs_period_us': PERIOD_US, 'cpu.cfs_quota_us': quota })
+  enter(
+    'cpu',
+    name,
+    pid,
+    IS_UNIFIED
+      ? { 'cpu.max': `${quota} ${PERIOD_US}` }
+      : { 'cpu.cfs_period_us': PERIOD_US, 'cpu.cfs_quota_us': quota },
+  )
 }

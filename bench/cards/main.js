@@ -24,9 +24,11 @@ async function measure(job) {
   const child = fork(new URL('measure.js', import.meta.url), [JSON.stringify(job)])
   /** @type {object | undefined} */
   let result
-  child.once('message', (message) => { result = /** @type {object} */ (message) })
+  child.once('message', (message) => {
+    result = /** @type {object} */ (message)
+  })
   const [code, signal] = await once(child, 'close')
-  return { job, ...result ?? { error: `the generator ended with ${code ?? signal}` } }
+  return { job, ...(result ?? { error: `the generator ended with ${code ?? signal}` }) }
 }
 
 const { jobs, skipped, isFull, isCheck, isHelp } = checkedOptions()
@@ -34,14 +36,17 @@ if (isHelp) console.log(HELP)
 if (isHelp || isCheck) process.exit()
 for (const { subject, conflux, server } of jobs) {
   const program = { rust: server, script: conflux, one: conflux, single: server }[subject]
-  if (program && !existsSync(program)) refuse(`${program} does not exist; \`cargo xtask bench cards\` builds it`)
+  if (program && !existsSync(program))
+    refuse(`${program} does not exist; \`cargo xtask bench cards\` builds it`)
 }
 
 for (const note of skipped) console.log(note)
 const results = []
 for (const [nth, job] of jobs.entries()) {
   const size = job.kind === 'load' ? `, ${job.connections} connections` : ''
-  console.log(`${nth + 1} of ${jobs.length}, after ${Math.round(process.uptime())} s: ${job.kind}${size}, ${job.subject}, round ${job.round + 1}`)
+  console.log(
+    `${nth + 1} of ${jobs.length}, after ${Math.round(process.uptime())} s: ${job.kind}${size}, ${job.subject}, round ${job.round + 1}`,
+  )
   const result = await measure(job)
   const figures = Object.entries(result.figures ?? {}).map(([name, value]) => `${name} ${shown(value)}`)
   console.log(`  ${result.error ? `failed: ${result.error}` : figures.join('  ')}`)

@@ -59,7 +59,11 @@ function sizeOf(text) {
   const [first, ...rest] = text.split(':')
   const connections = integer('--connections', first, 4, 48_000)
   if (connections % 4 !== 0) throw new Error(`--connections must be a multiple of 4, got ${connections}`)
-  if (rest.length > 0) return { connections, active: integer('the active rooms of --connections', rest.join(':'), 1, connections / 4) }
+  if (rest.length > 0)
+    return {
+      connections,
+      active: integer('the active rooms of --connections', rest.join(':'), 1, connections / 4),
+    }
   return { connections, active: connections === 3000 ? 100 : Math.ceil(connections / 20) }
 }
 
@@ -70,16 +74,31 @@ const built = (path) => fileURLToPath(new URL(`../../target/dist/${path}`, impor
 export function parseOptions() {
   const [text, flag] = /** @type {const} */ ([{ type: 'string' }, { type: 'boolean' }])
   const { values } = parseArgs({
-    options: { only: text, subjects: text, rounds: text, seconds: text, connections: text, rooms: text, conflux: text, server: text, check: flag, help: flag },
+    options: {
+      only: text,
+      subjects: text,
+      rounds: text,
+      seconds: text,
+      connections: text,
+      rooms: text,
+      conflux: text,
+      server: text,
+      check: flag,
+      help: flag,
+    },
   })
   const sections = names('--only', values.only, SECTIONS)
   const subjects = names('--subjects', values.subjects, SUBJECTS)
   const seconds = Number(values.seconds ?? 5)
-  if (!(seconds > 0 && seconds <= 3600)) throw new Error(`--seconds must be above 0 and at most 3600, got "${values.seconds}"`)
+  if (!(seconds > 0 && seconds <= 3600))
+    throw new Error(`--seconds must be above 0 and at most 3600, got "${values.seconds}"`)
   const rounds = values.rounds === undefined ? undefined : integer('--rounds', values.rounds, 1, 1000)
   const sizes = (values.connections ?? '3000,10000').split(',').map(sizeOf)
   const rooms = integer('--rooms', values.rooms ?? '100000', 200, 10_000_000)
-  const [conflux, server] = [resolve(values.conflux ?? built('conflux')), resolve(values.server ?? built('examples/bench_server'))]
+  const [conflux, server] = [
+    resolve(values.conflux ?? built('conflux')),
+    resolve(values.server ?? built('examples/bench_server')),
+  ]
 
   /** @type {Job[]} */
   const jobs = []
@@ -89,11 +108,31 @@ export function parseOptions() {
   const add = (kind, parts, settings) => {
     if (!parts.some((part) => sections.includes(part))) return
     const hasPeers = kind === 'load' || kind === 'quiet'
-    const skips = subjects.filter((subject) => ONE_PROCESS.includes(subject) && (settings?.connections ?? 0) > SINGLE_CONNECTIONS_MAX)
-    for (const subject of skips) skipped.push(`${subject} is not run with ${settings?.connections} connections, because it admits at most ${SINGLE_CONNECTIONS_MAX}`)
-    const turns = subjects.filter((subject) => subject === 'rust' || subject === 'script' || (hasPeers && !skips.includes(subject)))
+    const skips = subjects.filter(
+      (subject) => ONE_PROCESS.includes(subject) && (settings?.connections ?? 0) > SINGLE_CONNECTIONS_MAX,
+    )
+    for (const subject of skips)
+      skipped.push(
+        `${subject} is not run with ${settings?.connections} connections, because it admits at most ${SINGLE_CONNECTIONS_MAX}`,
+      )
+    const turns = subjects.filter(
+      (subject) => subject === 'rust' || subject === 'script' || (hasPeers && !skips.includes(subject)),
+    )
     for (let round = 0; round < (rounds ?? (hasPeers ? 5 : 1)); round++) {
-      for (const subject of turns) jobs.push({ kind, subject, round, seconds, connections: 0, active: 0, rooms, sections, conflux, server, ...settings })
+      for (const subject of turns)
+        jobs.push({
+          kind,
+          subject,
+          round,
+          seconds,
+          connections: 0,
+          active: 0,
+          rooms,
+          sections,
+          conflux,
+          server,
+          ...settings,
+        })
     }
   }
   for (const size of sizes) add('load', ['load'], size)
@@ -102,8 +141,11 @@ export function parseOptions() {
   add('timers', ['timers'])
   add('webhooks', ['webhooks'])
   if (jobs.length === 0 && skipped.length > 0) throw new Error(`${skipped[0]}; lower --connections`)
-  if (jobs.length === 0) throw new Error(`${sections.join(', ')} can measure only conflux; add rust or script to --subjects`)
-  const isFull = [values.only, values.subjects, values.connections, values.rooms].every((value) => value === undefined)
+  if (jobs.length === 0)
+    throw new Error(`${sections.join(', ')} can measure only conflux; add rust or script to --subjects`)
+  const isFull = [values.only, values.subjects, values.connections, values.rooms].every(
+    (value) => value === undefined,
+  )
   return { jobs, skipped, isFull, isCheck: values.check, isHelp: values.help }
 }
 
@@ -118,10 +160,13 @@ export function parseOptions() {
 export function parseRun(benchmark, sections) {
   try {
     const text = /** @type {const} */ ({ type: 'string' })
-    const { values } = parseArgs({ options: { conflux: text, rounds: text, only: text, scale: text, check: { type: 'boolean' } } })
+    const { values } = parseArgs({
+      options: { conflux: text, rounds: text, only: text, scale: text, check: { type: 'boolean' } },
+    })
     const rounds = integer('--rounds', values.rounds ?? '3', 1, 1000)
     const scale = Number(values.scale ?? 1)
-    if (!(scale >= 0.01 && scale <= 10)) throw new Error(`--scale must be from 0.01 to 10, got "${values.scale}"`)
+    if (!(scale >= 0.01 && scale <= 10))
+      throw new Error(`--scale must be from 0.01 to 10, got "${values.scale}"`)
     const chosen = /** @type {Section[]} */ (names('--only', values.only, [...sections]))
     if (values.check) process.exit()
     const conflux = resolve(values.conflux ?? built('conflux'))
@@ -130,7 +175,9 @@ export function parseRun(benchmark, sections) {
     for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => process.exit(1))
     return { conflux, rounds, scale, chosen }
   } catch (error) {
-    console.error(`bench ${benchmark}: ${/** @type {Error} */ (error).message} (see \`cargo xtask bench --help\`)`)
+    console.error(
+      `bench ${benchmark}: ${/** @type {Error} */ (error).message} (see \`cargo xtask bench --help\`)`,
+    )
     return process.exit(2)
   }
 }

@@ -24,7 +24,12 @@ function move(table) {
  */
 export async function openTables(join, count, mayMerge) {
   /** @type {Table[]} */
-  const tables = Array.from({ length: count }, () => ({ players: [], seen: [0, 0, 0, 0], moves: 0, movedAt: 0 }))
+  const tables = Array.from({ length: count }, () => ({
+    players: [],
+    seen: [0, 0, 0, 0],
+    moves: 0,
+    movedAt: 0,
+  }))
   /** @type {number[]} */
   let latencies = []
   let [updates, merged, isPlaying] = [0, 0, false]
@@ -32,8 +37,10 @@ export async function openTables(join, count, mayMerge) {
   /** @param {Table} table @param {number} seat @param {number} counter @param {number} top */
   function see(table, seat, counter, top) {
     const step = counter - table.seen[seat]
-    if (step < 1 || counter > table.moves || (step > 1 && !mayMerge)) fail(`a player saw move ${counter} after move ${table.seen[seat]}`)
-    if (top !== played(counter - 1)) fail(`a player saw the card ${top} after move ${counter}, instead of ${played(counter - 1)}`)
+    if (step < 1 || counter > table.moves || (step > 1 && !mayMerge))
+      fail(`a player saw move ${counter} after move ${table.seen[seat]}`)
+    if (top !== played(counter - 1))
+      fail(`a player saw the card ${top} after move ${counter}, instead of ${played(counter - 1)}`)
     table.seen[seat] = counter
     updates += 1
     merged += step - 1
@@ -43,11 +50,14 @@ export async function openTables(join, count, mayMerge) {
   }
 
   const unseated = tables.entries()
-  await Promise.all(Array.from({ length: CONNECTING }, async () => {
-    for (const [room, table] of unseated) {
-      for (const seat of SEATS) table.players.push(await join(room, seat, (counter, top) => see(table, seat, counter, top)))
-    }
-  }))
+  await Promise.all(
+    Array.from({ length: CONNECTING }, async () => {
+      for (const [room, table] of unseated) {
+        for (const seat of SEATS)
+          table.players.push(await join(room, seat, (counter, top) => see(table, seat, counter, top)))
+      }
+    }),
+  )
 
   /**
    * Lets the first `active` tables play, and checks what all players see afterwards.
@@ -65,16 +75,19 @@ export async function openTables(join, count, mayMerge) {
     isPlaying = false
     const moves = latencies.length || fail(`no move was made in ${seconds} s`)
     const figures = {
-      rate: moves / (performance.now() - begun) * 1000,
+      rate: (moves / (performance.now() - begun)) * 1000,
       used: usage().map((counter, nth) => (counter - before[nth]) / moves),
-      merged: 100 * merged / (updates + merged),
+      merged: (100 * merged) / (updates + merged),
       ...percentiles(latencies),
     }
-    await until('all players to see the last move', () => tables.every((table) => table.seen.every((counter) => counter === table.moves)))
+    await until('all players to see the last move', () =>
+      tables.every((table) => table.seen.every((counter) => counter === table.moves)),
+    )
     for (const [room, table] of tables.entries()) {
       for (const seat of SEATS) {
         const [cards, expected] = [table.players[seat].cards().join(), handAfter(seat, table.moves).join()]
-        if (cards !== expected) fail(`seat ${seat} at table ${room} sees the cards ${cards} instead of ${expected}`)
+        if (cards !== expected)
+          fail(`seat ${seat} at table ${room} sees the cards ${cards} instead of ${expected}`)
       }
     }
     return figures
@@ -90,6 +103,9 @@ export async function play(job) {
   const measure = await openTables(join, connections / 4, !['ws', 'colyseus', 'objects'].includes(subject))
   const connectionBytes = (ofServers(memoryOf) - emptyBytes) / connections / 1000
   console.log('  measuring')
-  const { used: [serverCpu, generatorCpu], ...figures } = await measure(active, seconds, () => [ofServers(cpuOf), cpuOf(process.pid)])
+  const {
+    used: [serverCpu, generatorCpu],
+    ...figures
+  } = await measure(active, seconds, () => [ofServers(cpuOf), cpuOf(process.pid)])
   return { ...figures, serverCpu, generatorCpu, connectionBytes }
 }

@@ -17,13 +17,15 @@ const servers = new Map()
 const logs = new Map()
 let started = 0
 
-const isRunning = (/** @type {number} */ pid) => !/^State:\s+Z/m.test(readFileSync(`/proc/${pid}/status`, 'utf8'))
+const isRunning = (/** @type {number} */ pid) =>
+  !/^State:\s+Z/m.test(readFileSync(`/proc/${pid}/status`, 'utf8'))
 
 /** Stops the servers cleanly, and blocks until they have ended, for at most a minute. */
 function stopServers() {
   for (const server of servers.values()) server.kill('SIGTERM')
   const deadline = performance.now() + 60_000
-  while ([...servers.keys()].some(isRunning) && performance.now() < deadline) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 50)
+  while ([...servers.keys()].some(isRunning) && performance.now() < deadline)
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 50)
 }
 
 process.on('exit', () => {
@@ -53,7 +55,10 @@ export async function start(program, args, variables) {
   servers.set(pid, server)
   logs.set(pid, log)
   server.on('exit', (code, signal) => {
-    if (servers.delete(pid)) fail(`${basename(program)} ended with ${code ?? signal}: ${readFileSync(log, 'utf8').slice(-1000).trim()}`)
+    if (servers.delete(pid))
+      fail(
+        `${basename(program)} ended with ${code ?? signal}: ${readFileSync(log, 'utf8').slice(-1000).trim()}`,
+      )
   })
   return pid
 }
@@ -84,7 +89,7 @@ export async function freePorts(count) {
 /** Polls until `test` holds, for a limited time. @param {string} what @param {() => unknown} test */
 export async function until(what, test, seconds = 60) {
   const deadline = performance.now() + seconds * 1000
-  while (!await test()) {
+  while (!(await test())) {
     if (performance.now() > deadline) fail(`waited ${seconds} s for ${what}`)
     await sleep(10)
   }
@@ -93,12 +98,16 @@ export async function until(what, test, seconds = 60) {
 /** Returns the CPU time of a process in microseconds, with a resolution of 10 ms. @param {number} pid */
 export function cpuOf(pid) {
   const stat = readFileSync(`/proc/${pid}/stat`, 'utf8')
-  const [user, system] = stat.slice(stat.lastIndexOf(')') + 2).split(' ').slice(11)
+  const [user, system] = stat
+    .slice(stat.lastIndexOf(')') + 2)
+    .split(' ')
+    .slice(11)
   return (Number(user) + Number(system)) * 10_000
 }
 
 /** Returns the resident bytes of a process, or their peak for `VmHWM`. @param {number} pid */
-export const memoryOf = (pid, field = 'VmRSS') => Number(readFileSync(`/proc/${pid}/status`, 'utf8').match(`\n${field}:\\s+(\\d+)`)?.[1]) * 1024
+export const memoryOf = (pid, field = 'VmRSS') =>
+  Number(readFileSync(`/proc/${pid}/status`, 'utf8').match(`\n${field}:\\s+(\\d+)`)?.[1]) * 1024
 
 /** Sums a figure over the running servers. @param {(pid: number) => number} of */
 export const ofServers = (of) => [...servers.keys()].reduce((sum, pid) => sum + of(pid), 0)

@@ -7,21 +7,38 @@ import { availableParallelism, cpus, release } from 'node:os'
 
 /** @type {Record<string, string>} */
 const TITLES = {
-  ws: 'plain `ws`', colyseus: 'Colyseus', objects: 'Durable Objects',
-  rust: 'conflux in Rust', script: 'conflux as a script', one: 'one synced node', single: 'one node in memory',
+  ws: 'plain `ws`',
+  colyseus: 'Colyseus',
+  objects: 'Durable Objects',
+  rust: 'conflux in Rust',
+  script: 'conflux as a script',
+  one: 'one synced node',
+  single: 'one node in memory',
 }
 
 /** The subjects whose ratios are reported, by peer. */
-const COMPARED = { objects: ['rust', 'script', 'one'], colyseus: ['rust', 'script', 'one', 'single'], ws: ['rust', 'script'] }
+const COMPARED = {
+  objects: ['rust', 'script', 'one'],
+  colyseus: ['rust', 'script', 'one', 'single'],
+  ws: ['rust', 'script'],
+}
 
 /** @type {Columns} */
 const PLAY = [
-  ['rate', 'moves a second'], ['p50', 'p50', 'ms'], ['p99', 'p99', 'ms'], ['serverCpu', 'server CPU a move', 'us'],
-  ['generatorCpu', 'generator CPU a move', 'us'], ['merged', 'merged', '%'],
+  ['rate', 'moves a second'],
+  ['p50', 'p50', 'ms'],
+  ['p99', 'p99', 'ms'],
+  ['serverCpu', 'server CPU a move', 'us'],
+  ['generatorCpu', 'generator CPU a move', 'us'],
+  ['merged', 'merged', '%'],
 ]
 
 /** @param {number} value */
-export const shown = (value) => value.toLocaleString('en-US', Math.abs(value) >= 100 ? { maximumFractionDigits: 0 } : { maximumSignificantDigits: 3 })
+export const shown = (value) =>
+  value.toLocaleString(
+    'en-US',
+    Math.abs(value) >= 100 ? { maximumFractionDigits: 0 } : { maximumSignificantDigits: 3 },
+  )
 
 /** @param {number[]} values */
 export function median(values) {
@@ -54,21 +71,30 @@ export function table(head, rows) {
 /** Shows one row for each subject that has the first column's figure. @param {Result[]} results @param {Columns} columns */
 function bySubject(results, columns) {
   /** @param {string} subject @param {string} figure */
-  const values = (subject, figure) => results.flatMap(({ job, figures }) => job.subject === subject ? figures?.[figure] ?? [] : [])
+  const values = (subject, figure) =>
+    results.flatMap(({ job, figures }) => (job.subject === subject ? (figures?.[figure] ?? []) : []))
   const subjects = Object.keys(TITLES).filter((subject) => values(subject, columns[0][0]).length > 0)
-  const rows = subjects.map((subject) => [TITLES[subject]].concat(columns.map(([figure, , unit]) => spread(values(subject, figure), unit))))
+  const rows = subjects.map((subject) =>
+    [TITLES[subject]].concat(columns.map(([figure, , unit]) => spread(values(subject, figure), unit))),
+  )
   return table(['', ...columns.map(([, title]) => title)], rows)
 }
 
 /** Shows the ratios of conflux to its peers within each round. @param {Result[]} results */
 function ratios(results) {
   const rows = []
-  for (const [subject, peer] of Object.entries(COMPARED).flatMap(([other, own]) => own.map((name) => [name, other]))) {
+  for (const [subject, peer] of Object.entries(COMPARED).flatMap(([other, own]) =>
+    own.map((name) => [name, other]),
+  )) {
     const pairs = results.flatMap(({ job, figures }) => {
-      const other = results.find((result) => result.job.subject === peer && result.job.round === job.round)?.figures
+      const other = results.find(
+        (result) => result.job.subject === peer && result.job.round === job.round,
+      )?.figures
       return job.subject === subject && figures && other ? [[figures, other]] : []
     })
-    const cells = ['rate', 'p50', 'serverCpu'].map((figure) => spread(pairs.map(([own, other]) => own[figure] / other[figure])))
+    const cells = ['rate', 'p50', 'serverCpu'].map((figure) =>
+      spread(pairs.map(([own, other]) => own[figure] / other[figure])),
+    )
     if (pairs.length > 0) rows.push([`${TITLES[subject]} to ${TITLES[peer]}`, ...cells])
   }
   return table(['ratio', 'moves a second', 'p50', 'server CPU a move'], rows)
@@ -107,31 +133,49 @@ export function sections(results) {
   for (const size of new Set(of('load').map(({ job }) => sizeOf(job)))) {
     const own = of('load').filter(({ job }) => sizeOf(job) === size)
     const text = `Rounds: ${Math.max(...own.map(({ job }) => job.round)) + 1}, of ${own[0].job.seconds} s each.`
-    parts.push([size, text, bySubject(own, [...PLAY, ['connectionBytes', 'memory a connection', 'KB']]) + ratios(own)])
+    parts.push([
+      size,
+      text,
+      bySubject(own, [...PLAY, ['connectionBytes', 'memory a connection', 'KB']]) + ratios(own),
+    ])
   }
   parts.push(
-    ['A quiet cluster', 'One game is played, and no other player is connected.', bySubject(of('quiet'), PLAY)],
+    [
+      'A quiet cluster',
+      'One game is played, and no other player is connected.',
+      bySubject(of('quiet'), PLAY),
+    ],
     [
       'The cost of one action',
       `Users increment a counter in rooms of 2 KB that no page views. The figures are the nodes' CPU for each action, between snapshots.
 A cluster with 100 rooms and a full one take turns, so that changes in the machine's speed affect both alike. The small cluster is measured again for the second ratio.`,
       bySubject(of('manyRooms'), [
-        ['fewCpu', '100 rooms', 'us'], ['idleCpu', `${rooms} rooms, 100 in use`, 'us'], ['idleRatio', 'ratio'],
-        ['allCpu', `${rooms} rooms, all in use`, 'us'], ['allRatio', 'ratio'], ['allRate', 'actions a second, all in use'],
+        ['fewCpu', '100 rooms', 'us'],
+        ['idleCpu', `${rooms} rooms, 100 in use`, 'us'],
+        ['idleRatio', 'ratio'],
+        ['allCpu', `${rooms} rooms, all in use`, 'us'],
+        ['allRatio', 'ratio'],
+        ['allRate', 'actions a second, all in use'],
       ]),
     ],
     [
       `The size of ${rooms} rooms`,
       'A room has four hands and 30 lines of chat. Memory is the growth of resident memory while the rooms are created. A follower takes the snapshot.',
       bySubject(of('manyRooms'), [
-        ['jsonBytes', 'JSON of a room', 'KB'], ['leaderBytes', 'a room on the leader', 'KB'], ['followerBytes', 'a room on a follower', 'KB'],
-        ['snapshotMs', 'snapshot time', 'ms'], ['snapshotBytes', 'snapshot size', 'MB'],
+        ['jsonBytes', 'JSON of a room', 'KB'],
+        ['leaderBytes', 'a room on the leader', 'KB'],
+        ['followerBytes', 'a room on a follower', 'KB'],
+        ['snapshotMs', 'snapshot time', 'ms'],
+        ['snapshotBytes', 'snapshot size', 'MB'],
       ]),
     ],
     [
       `A new leader with ${rooms} rooms`,
       'The leader is killed, and a user at a follower calls at once. The time includes the election.',
-      bySubject(of('manyRooms'), [['failoverMs', 'first answer', 'ms'], ['slowestMs', 'slowest call in the next 2 s', 'ms']]),
+      bySubject(of('manyRooms'), [
+        ['failoverMs', 'first answer', 'ms'],
+        ['slowestMs', 'slowest call in the next 2 s', 'ms'],
+      ]),
     ],
     [
       `${tenth} timers`,
@@ -141,12 +185,25 @@ A cluster with 100 rooms and a full one take turns, so that changes in the machi
     [
       `${tenth} webhooks`,
       'Each webhook is in a new room, and goes to a receiver on loopback. The time runs from the first call until the last result is committed.',
-      bySubject(of('webhooks'), [['hookRate', 'webhooks a second'], ['hookCpu', 'server CPU a webhook', 'us'], ['repeats', 'repeated deliveries']]),
+      bySubject(of('webhooks'), [
+        ['hookRate', 'webhooks a second'],
+        ['hookCpu', 'server CPU a webhook', 'us'],
+        ['repeats', 'repeated deliveries'],
+      ]),
     ],
   )
-  const failures = results.filter(({ error }) => error).map(({ job, error }) => `- ${TITLES[job.subject]}, ${job.kind === 'load' ? sizeOf(job) : job.kind}: ${error}\n`)
-  if (failures.length > 0) parts.push(['Failures', 'These measurements have no figures.', `\n${failures.join('')}`])
-  return parts.filter(([, , tables]) => tables !== '').map(([title, text, tables]) => `\n## ${title}\n\n${text}\n${tables}`).join('')
+  const failures = results
+    .filter(({ error }) => error)
+    .map(
+      ({ job, error }) =>
+        `- ${TITLES[job.subject]}, ${job.kind === 'load' ? sizeOf(job) : job.kind}: ${error}\n`,
+    )
+  if (failures.length > 0)
+    parts.push(['Failures', 'These measurements have no figures.', `\n${failures.join('')}`])
+  return parts
+    .filter(([, , tables]) => tables !== '')
+    .map(([title, text, tables]) => `\n## ${title}\n\n${text}\n${tables}`)
+    .join('')
 }
 
 /** @param {Result[]} results */

@@ -18,8 +18,16 @@ import { directory, fail, freePorts, start, until } from './processes.js'
 /** Starts a server in Node, and returns its URL and process id. @param {string} file */
 export async function startNode(file) {
   const [port] = await freePorts(1)
-  const pid = await start(process.execPath, [fileURLToPath(new URL(`servers/${file}`, import.meta.url)), `${port}`])
-  await until(file, () => fetch(`http://127.0.0.1:${port}/matchmake/`, { method: 'OPTIONS' }).then(() => true, () => false))
+  const pid = await start(process.execPath, [
+    fileURLToPath(new URL(`servers/${file}`, import.meta.url)),
+    `${port}`,
+  ])
+  await until(file, () =>
+    fetch(`http://127.0.0.1:${port}/matchmake/`, { method: 'OPTIONS' }).then(
+      () => true,
+      () => false,
+    ),
+  )
   console.log(`  process id: ${pid}; generator ${process.pid}`)
   return { url: `ws://127.0.0.1:${port}`, pid }
 }
@@ -33,10 +41,23 @@ export async function startColyseus() {
 const ws = async () => joinPlain((await startNode('ws.js')).url)
 
 async function objects() {
-  const [[port], config] = [await freePorts(1), fileURLToPath(new URL('servers/objects.capnp', import.meta.url))]
+  const [[port], config] = [
+    await freePorts(1),
+    fileURLToPath(new URL('servers/objects.capnp', import.meta.url)),
+  ]
   const workerd = createRequire(import.meta.url)('workerd').default
-  const pid = await start(workerd, ['serve', config, `--socket-addr=http=127.0.0.1:${port}`, `--directory-path=disk=${directory}`])
-  await until('workerd', () => fetch(`http://127.0.0.1:${port}/`).then(({ ok }) => ok, () => false))
+  const pid = await start(workerd, [
+    'serve',
+    config,
+    `--socket-addr=http=127.0.0.1:${port}`,
+    `--directory-path=disk=${directory}`,
+  ])
+  await until('workerd', () =>
+    fetch(`http://127.0.0.1:${port}/`).then(
+      ({ ok }) => ok,
+      () => false,
+    ),
+  )
   console.log(`  process id: ${pid}; generator ${process.pid}`)
   return joinPlain(`ws://127.0.0.1:${port}`)
 }
@@ -63,11 +84,12 @@ async function colyseus() {
   /** @type {string[]} */
   const ids = []
   return async (room, seat, see) => {
-    const table = seat === 0 ? await client.create('table', { seat }) : await client.joinById(ids[room], { seat })
+    const table =
+      seat === 0 ? await client.create('table', { seat }) : await client.joinById(ids[room], { seat })
     ids[room] = table.roomId
     table.onLeave(() => fail('a player lost the connection'))
     await new Promise((resolve) => {
-      table.onStateChange(({ counter, top }) => counter > 0 ? see(counter, top) : resolve(undefined))
+      table.onStateChange(({ counter, top }) => (counter > 0 ? see(counter, top) : resolve(undefined)))
     })
     const cards = () => [...table.state.seats.values()].flatMap(({ hand }) => Array.from(hand ?? []))
     return { move: (slot, card) => table.send('move', [slot, card]), cards }
@@ -84,7 +106,9 @@ async function conflux(job) {
 export function joinAs(signIn) {
   return async (room, seat, see) => {
     const client = await signIn(room)
-    client.subscribe(() => client.status() === 'closed' || fail(`a player's client became ${client.status()}`))
+    client.subscribe(
+      () => client.status() === 'closed' || fail(`a player's client became ${client.status()}`),
+    )
     const table = client.room(`table-${room}`)
     await table.perform('sit', [seat])
     const view = table.view('table', [])
@@ -94,9 +118,20 @@ export function joinAs(signIn) {
       const { counter, top } = view.get() ?? fail(view.error())
       see(counter, top)
     })
-    return { move: (slot, card) => void table.perform('move', [slot, card]).catch(fail), cards: () => view.get().hand }
+    return {
+      move: (slot, card) => void table.perform('move', [slot, card]).catch(fail),
+      cards: () => view.get().hand,
+    }
   }
 }
 
 /** @type {Record<string, (job: import('./options.js').Job) => Promise<Join>>} */
-export const subjects = { ws, colyseus, objects, rust: conflux, script: conflux, one: conflux, single: conflux }
+export const subjects = {
+  ws,
+  colyseus,
+  objects,
+  rust: conflux,
+  script: conflux,
+  one: conflux,
+  single: conflux,
+}

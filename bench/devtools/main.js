@@ -2,7 +2,10 @@
 import { parseRun } from '../cards/options.js'
 import { spread, table } from '../cards/report.js'
 
-const { conflux, rounds, scale, chosen } = parseRun('devtools', /** @type {const} */ (['load', 'audit', 'history', 'past', 'large']))
+const { conflux, rounds, scale, chosen } = parseRun(
+  'devtools',
+  /** @type {const} */ (['load', 'audit', 'history', 'past', 'large']),
+)
 
 // `--check` runs before the dependencies of this module are installed.
 const sections = await import('./sections.js')
@@ -11,7 +14,8 @@ const figures = new Map()
 for (const name of chosen) {
   console.log(`${name}, after ${Math.round(process.uptime())} s`)
   /** @param {string} figure @param {number} value */
-  const record = (figure, value) => void figures.set(`${name}: ${figure}`, [...figures.get(`${name}: ${figure}`) ?? [], value])
+  const record = (figure, value) =>
+    void figures.set(`${name}: ${figure}`, [...(figures.get(`${name}: ${figure}`) ?? []), value])
   await sections[name]({ conflux, rounds, scale, record }).catch((error) => {
     console.error(`  failed: ${error.stack}`)
     process.exitCode = 1
@@ -19,5 +23,10 @@ for (const name of chosen) {
 }
 
 console.log(`\n${conflux}, scale ${scale}, rounds ${rounds}, ${Math.round(process.uptime())} s`)
-console.log(table(['section: figure', 'median, and range'], [...figures].map(([name, values]) => [name, spread(values)])))
+console.log(
+  table(
+    ['section: figure', 'median, and range'],
+    [...figures].map(([name, values]) => [name, spread(values)]),
+  ),
+)
 process.exit()

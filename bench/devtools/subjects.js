@@ -4,7 +4,9 @@ import { startCluster } from '../cards/cluster.js'
 import { cpuOf, kill } from '../cards/processes.js'
 
 /** The helpers of the page's tests. They are not type-checked, so the compiler must not follow this import. */
-export const browsing = await import(new URL('../../packages/conflux/test/devtools.mjs', import.meta.url).href)
+export const browsing = await import(
+  new URL('../../packages/conflux/test/devtools.mjs', import.meta.url).href
+)
 
 const [SOCKETS, WINDOW, ITEMS_PER_FILL] = [24, 16, 5000]
 let started = 0
@@ -12,27 +14,34 @@ let started = 0
 /** Starts a node whose state has `items` items. @param {string} conflux @param {number} items */
 export async function startNode(conflux, items, flags = ['--audit', '--history', '1h']) {
   const job = /** @type {const} */ ({ subject: 'script', conflux, server: '' })
-  const { nodes: [{ pid, http }], ask, signIn } = await startCluster(job, 'items.js', ['--cluster-size', '1', ...flags], [`d${started++}`])
+  const {
+    nodes: [{ pid, http }],
+    ask,
+    signIn,
+  } = await startCluster(job, 'items.js', ['--cluster-size', '1', ...flags], [`d${started++}`])
   const clients = await Promise.all(Array.from({ length: SOCKETS }, () => signIn()))
-  for (let left = Math.ceil(items); left > 0; left -= ITEMS_PER_FILL) await ask('/perform', { method: 'fill', args: [Math.min(left, ITEMS_PER_FILL)] })
+  for (let left = Math.ceil(items); left > 0; left -= ITEMS_PER_FILL)
+    await ask('/perform', { method: 'fill', args: [Math.min(left, ITEMS_PER_FILL)] })
 
   /** Performs calls while `hasMore` holds, at most `rate` a second. @param {(calls: number) => boolean} hasMore */
   async function perform(hasMore, rate = Infinity) {
     const [begun, cpu] = [performance.now(), cpuOf(pid)]
     let [calls, longest] = [0, 0]
     // A caller reserves its next turn, so their number bounds the time by which a paced run overshoots its end.
-    await Promise.all(Array.from({ length: Math.min(SOCKETS * WINDOW, Math.ceil(rate / 10)) }, async (_, caller) => {
-      while (hasMore(calls)) {
-        const nth = calls++
-        const wait = begun + nth / rate * 1000 - performance.now()
-        if (wait > 0) await sleep(wait)
-        const sent = performance.now()
-        await clients[caller % SOCKETS].perform('count', [`note ${nth}`])
-        longest = Math.max(longest, performance.now() - sent)
-      }
-    }))
+    await Promise.all(
+      Array.from({ length: Math.min(SOCKETS * WINDOW, Math.ceil(rate / 10)) }, async (_, caller) => {
+        while (hasMore(calls)) {
+          const nth = calls++
+          const wait = begun + (nth / rate) * 1000 - performance.now()
+          if (wait > 0) await sleep(wait)
+          const sent = performance.now()
+          await clients[caller % SOCKETS].perform('count', [`note ${nth}`])
+          longest = Math.max(longest, performance.now() - sent)
+        }
+      }),
+    )
     const [ms, micros] = [performance.now() - begun, cpuOf(pid) - cpu]
-    return { rate: calls / ms * 1000, cpu: micros / calls, percent: micros / ms / 10, longest }
+    return { rate: (calls / ms) * 1000, cpu: micros / calls, percent: micros / ms / 10, longest }
   }
 
   function stop() {
@@ -52,14 +61,21 @@ function observe() {
     requestAnimationFrame(next)
   })
   new PerformanceObserver((list) => {
-    for (const entry of /** @type {PerformanceResourceTiming[]} */ (list.getEntries())) work += entry.serverTiming[0]?.duration ?? 0
+    for (const entry of /** @type {PerformanceResourceTiming[]} */ (list.getEntries()))
+      work += entry.serverTiming[0]?.duration ?? 0
   }).observe({ type: 'resource' })
-  Object.assign(window, { takeFigures() {
-    const sorted = [...gaps, performance.now() - frame].toSorted((a, b) => a - b)
-    const figures = { longest: sorted.at(-1), p99: sorted[Math.floor(sorted.length * 0.99)], work: 100 * work / (performance.now() - since) }
-    ;[gaps, work, since] = [[], 0, performance.now()]
-    return { ...figures, elements: document.querySelectorAll('*').length }
-  } })
+  Object.assign(window, {
+    takeFigures() {
+      const sorted = [...gaps, performance.now() - frame].toSorted((a, b) => a - b)
+      const figures = {
+        longest: sorted.at(-1),
+        p99: sorted[Math.floor(sorted.length * 0.99)],
+        work: (100 * work) / (performance.now() - since),
+      }
+      ;[gaps, work, since] = [[], 0, performance.now()]
+      return { ...figures, elements: document.querySelectorAll('*').length }
+    },
+  })
 }
 
 /** Opens an empty window. @param {import('puppeteer-core').Browser} browser */
@@ -68,6 +84,9 @@ export async function openWindow(browser) {
   const { page, errors } = await browsing.openPage({ after() {} }, browser, 'about:blank')
   await page.evaluateOnNewDocument(observe)
   /** Returns the figures since the last call. @returns {Promise<Record<'longest' | 'p99' | 'work' | 'elements', number>>} */
-  const figures = () => errors.length > 0 ? Promise.reject(new Error(errors.join('\n'))) : /** @type {any} */ (page.evaluate('takeFigures()'))
+  const figures = () =>
+    errors.length > 0
+      ? Promise.reject(new Error(errors.join('\n')))
+      : /** @type {any} */ (page.evaluate('takeFigures()'))
   return { page, figures }
 }

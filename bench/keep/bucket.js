@@ -15,11 +15,34 @@ export const KEY_FILE = join(directory, 'keep.key')
 writeFileSync(KEY_FILE, '0123456789abcdef'.repeat(4), { mode: 0o600 })
 
 // The anonymous identity creates the bucket.
-const identities = [{ name: 'anonymous', actions: ['Admin'] }, { name: 'bench', credentials: [{ accessKey: 'bench', secretKey: 'bench' }], actions: ['Admin'] }]
+const identities = [
+  { name: 'anonymous', actions: ['Admin'] },
+  { name: 'bench', credentials: [{ accessKey: 'bench', secretKey: 'bench' }], actions: ['Admin'] },
+]
 writeFileSync(join(directory, 's3.json'), JSON.stringify({ identities }))
 
 /** The process id of SeaweedFS. */
-export const bucket = await start(PROGRAM, ['server', '-s3', '-s3.config=s3.json', `-dir=${directory}`, '-ip=127.0.0.1', '-ip.bind=127.0.0.1', '-volume.max=20', '-master.volumeSizeLimitMB=1000', ...flags])
-for (const path of ['/bench', '/bench/first']) await until('the bucket', () => fetch(endpoint + path, { method: 'PUT', body: '' }).then(({ ok }) => ok, () => false))
+export const bucket = await start(PROGRAM, [
+  'server',
+  '-s3',
+  '-s3.config=s3.json',
+  `-dir=${directory}`,
+  '-ip=127.0.0.1',
+  '-ip.bind=127.0.0.1',
+  '-volume.max=20',
+  '-master.volumeSizeLimitMB=1000',
+  ...flags,
+])
+for (const path of ['/bench', '/bench/first'])
+  await until('the bucket', () =>
+    fetch(endpoint + path, { method: 'PUT', body: '' }).then(
+      ({ ok }) => ok,
+      () => false,
+    ),
+  )
 
-Object.assign(process.env, { AWS_ENDPOINT_URL: endpoint, AWS_ACCESS_KEY_ID: 'bench', AWS_SECRET_ACCESS_KEY: 'bench' })
+Object.assign(process.env, {
+  AWS_ENDPOINT_URL: endpoint,
+  AWS_ACCESS_KEY_ID: 'bench',
+  AWS_SECRET_ACCESS_KEY: 'bench',
+})

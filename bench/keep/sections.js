@@ -31,8 +31,15 @@ let clusters = 0
 async function startNodes({ conflux }, size, keeps, rooms = ROOMS) {
   const name = `c${clusters++}`
   const source = [`s3://bench/${name}`, '--keep-key-file', KEY_FILE]
-  const flags = [...keeps ? ['--keep', ...source] : [], ...rooms > AWAKE ? ['--rooms-awake', `${AWAKE}`] : []]
-  const cluster = await prepare({ subject: 'script', conflux, server: '', rooms }, flags, Array.from({ length: size }, (_, nth) => `${name}-${nth}`))
+  const flags = [
+    ...(keeps ? ['--keep', ...source] : []),
+    ...(rooms > AWAKE ? ['--rooms-awake', `${AWAKE}`] : []),
+  ]
+  const cluster = await prepare(
+    { subject: 'script', conflux, server: '', rooms },
+    flags,
+    Array.from({ length: size }, (_, nth) => `${name}-${nth}`),
+  )
   await cluster.fill(0, rooms)
   const { leader } = await cluster.roles()
   const backup = async () => (await cluster.ask('/status', undefined, leader)).backup
@@ -44,14 +51,19 @@ async function startNodes({ conflux }, size, keeps, rooms = ROOMS) {
     /** @type {number[]} */
     const latencies = []
     const begun = performance.now()
-    await cluster.perform(() => performance.now() < begun + seconds * 1000, (nth) => [nth * 7 % ROOMS, 'count'], latencies)
+    await cluster.perform(
+      () => performance.now() < begun + seconds * 1000,
+      (nth) => [(nth * 7) % ROOMS, 'count'],
+      latencies,
+    )
     return { calls: latencies.length, ms: performance.now() - begun, p99: percentiles(latencies).p99 }
   }
 
   function end() {
     for (const { pid } of cluster.nodes) kill(pid)
     for (const client of cluster.clients) client.close()
-    for (const { id } of cluster.nodes) rmSync(join(directory, id), { recursive: true, force: true, maxRetries: 10 })
+    for (const { id } of cluster.nodes)
+      rmSync(join(directory, id), { recursive: true, force: true, maxRetries: 10 })
   }
   return { ...cluster, source, leader, backup, uploaded, load, end }
 }
@@ -59,13 +71,24 @@ async function startNodes({ conflux }, size, keeps, rooms = ROOMS) {
 /** Restores a cluster's backup. @param {Run} run @param {Cluster} cluster */
 async function restoreOnce({ conflux }, { source }) {
   const [data, begun] = [join(directory, 'restored'), performance.now()]
-  const child = spawn(conflux, ['restore', ...source, '--id', 'a', '--data', data], { stdio: ['ignore', 'pipe', 'inherit'] })
+  const child = spawn(conflux, ['restore', ...source, '--id', 'a', '--data', data], {
+    stdio: ['ignore', 'pipe', 'inherit'],
+  })
   let bytes = 0
-  const watch = setInterval(() => { bytes = (child.exitCode === null && memoryOf(Number(child.pid), 'VmHWM')) || bytes }, 10)
-  const [output] = await Promise.all([text(child.stdout), once(child, 'exit').finally(() => clearInterval(watch))])
+  const watch = setInterval(() => {
+    bytes = (child.exitCode === null && memoryOf(Number(child.pid), 'VmHWM')) || bytes
+  }, 10)
+  const [output] = await Promise.all([
+    text(child.stdout),
+    once(child, 'exit').finally(() => clearInterval(watch)),
+  ])
   const seconds = (performance.now() - begun) / 1000
   rmSync(data, { recursive: true, force: true })
-  return { seconds, bytes, index: Number(/at index (\d+)/.exec(output)?.[1] ?? fail(`the restore has failed: ${output}`)) }
+  return {
+    seconds,
+    bytes,
+    index: Number(/at index (\d+)/.exec(output)?.[1] ?? fail(`the restore has failed: ${output}`)),
+  }
 }
 
 /** Returns the ratios of two clusters that take turns. @param {Cluster[]} pair @param {() => Promise<unknown>} pause */
@@ -77,19 +100,34 @@ async function compare(pair, pause) {
     Object.assign(side, { calls: side.calls + count, ms: side.ms + ms, p99: side.p99 + p99 })
     await pause()
   }
-  const [kept, plain] = sides.map(({ cluster, calls: count, ms, p99, cpu }) => ({ rate: count / ms * 1000, p99, cpu: (cluster.cpu() - cpu) / count }))
-  return { calls: kept.rate, rate: kept.rate / plain.rate, p99: kept.p99 / plain.p99, cpu: kept.cpu / plain.cpu }
+  const [kept, plain] = sides.map(({ cluster, calls: count, ms, p99, cpu }) => ({
+    rate: (count / ms) * 1000,
+    p99,
+    cpu: (cluster.cpu() - cpu) / count,
+  }))
+  return {
+    calls: kept.rate,
+    rate: kept.rate / plain.rate,
+    p99: kept.p99 / plain.p99,
+    cpu: kept.cpu / plain.cpu,
+  }
 }
 
 /** @param {Run} run */
 async function calls(run) {
   const rows = []
-  for (const [size, title] of /** @type {const} */ ([[1, 'one node'], [3, 'three nodes']])) {
+  for (const [size, title] of /** @type {const} */ ([
+    [1, 'one node'],
+    [3, 'three nodes'],
+  ])) {
     const pair = [await startNodes(run, size, true), await startNodes(run, size, false)]
     const rounds = []
     for (let round = 0; round < run.rounds; round++) rounds.push(await compare(pair, pair[0].uploaded))
     rows.push(
-      [`${title}: calls a second, to a cluster without a backup`, `${spread(rounds.map(({ rate }) => rate))}, at ${shown(rounds[0].calls)}`],
+      [
+        `${title}: calls a second, to a cluster without a backup`,
+        `${spread(rounds.map(({ rate }) => rate))}, at ${shown(rounds[0].calls)}`,
+      ],
       [`${title}: the nodes' CPU for a call, to that cluster`, spread(rounds.map(({ cpu }) => cpu))],
     )
     for (const cluster of pair) cluster.end()
@@ -106,11 +144,16 @@ async function loss(run) {
     const before = await cluster.index()
     /** @type {number[]} */
     const answers = []
-    const calling = cluster.clients.flatMap((client) => Array.from({ length: 16 }, async (_, room) => {
-      for (;;) await client.perform('count', [], { room: `room-${room}` }).then(() => answers.push(performance.now()))
-    }))
+    const calling = cluster.clients.flatMap((client) =>
+      Array.from({ length: 16 }, async (_, room) => {
+        for (;;)
+          await client
+            .perform('count', [], { room: `room-${room}` })
+            .then(() => answers.push(performance.now()))
+      }),
+    )
     // The kills are spread over the interval between uploads.
-    await sleep(2000 + 1000 * nth / kills)
+    await sleep(2000 + (1000 * nth) / kills)
     const killed = performance.now()
     cluster.end()
     await Promise.allSettled(calling)
@@ -124,17 +167,22 @@ async function outage(run) {
   const pair = [await startNodes(run, 1, true), await startNodes(run, 1, false)]
   const begun = performance.now()
   process.kill(bucket, 'SIGSTOP')
-  while ((await pair[0].backup()).queued_bytes < 0.99 * QUEUE_BYTES) await Promise.all(pair.map((cluster) => cluster.load(TURN_SECONDS)))
+  while ((await pair[0].backup()).queued_bytes < 0.99 * QUEUE_BYTES)
+    await Promise.all(pair.map((cluster) => cluster.load(TURN_SECONDS)))
   const rounds = []
   for (let round = 0; round < run.rounds; round++) rounds.push(await compare(pair, async () => {}))
   const [[kept, plain], back] = [pair.map(({ leader }) => memoryOf(leader.pid) / 1e6), performance.now()]
   process.kill(bucket, 'SIGCONT')
   await pair[0].uploaded()
   const seconds = (performance.now() - back) / 1000
-  if ((await restoreOnce(run, pair[0])).index !== await pair[0].index()) fail('the backup lacks calls after the outage')
+  if ((await restoreOnce(run, pair[0])).index !== (await pair[0].index()))
+    fail('the backup lacks calls after the outage')
   for (const cluster of pair) cluster.end()
   return [
-    [`a bucket that hangs for ${shown((back - begun) / 1000)} s: calls a second, to a node without a backup`, spread(rounds.map(({ rate }) => rate))],
+    [
+      `a bucket that hangs for ${shown((back - begun) / 1000)} s: calls a second, to a node without a backup`,
+      spread(rounds.map(({ rate }) => rate)),
+    ],
     ['their p99, to that node', spread(rounds.map(({ p99 }) => p99))],
     ['resident memory with a full queue, and of that node', `${shown(kept)} and ${shown(plain)} MB`],
     ['the time to catch up afterwards', `${shown(seconds)} s`],
@@ -151,7 +199,16 @@ async function restore(run) {
     const measure = async (source) => {
       const rounds = []
       for (let round = 0; round < run.rounds; round++) rounds.push(await restoreOnce(run, cluster))
-      rows.push([`restoring ${shown(rooms)} rooms of 2 KB, ${source}`, `${spread(rounds.map(({ seconds }) => seconds), 's')}, ${spread(rounds.map(({ bytes }) => bytes / 1e6), 'MB')}`])
+      rows.push([
+        `restoring ${shown(rooms)} rooms of 2 KB, ${source}`,
+        `${spread(
+          rounds.map(({ seconds }) => seconds),
+          's',
+        )}, ${spread(
+          rounds.map(({ bytes }) => bytes / 1e6),
+          'MB',
+        )}`,
+      ])
     }
     await measure('mostly from batches')
     // A purge makes the leader upload a base.

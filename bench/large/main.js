@@ -20,21 +20,34 @@ const FILL = 10_000
 
 /** Starts a cluster with one room of this size, and connects its viewers. @param {number} size */
 async function prepare(size) {
-  const { ask, nodes, signIn } = await startCluster({ subject: 'script', conflux, server: '' }, 'chat.js', [], [0, 1, 2].map((nth) => `n${size}-${nth}`))
-  const resize = (/** @type {number} */ length) => ask('/perform', { room: 'chat', method: 'resize', args: [length] })
+  const { ask, nodes, signIn } = await startCluster(
+    { subject: 'script', conflux, server: '' },
+    'chat.js',
+    [],
+    [0, 1, 2].map((nth) => `n${size}-${nth}`),
+  )
+  const resize = (/** @type {number} */ length) =>
+    ask('/perform', { room: 'chat', method: 'resize', args: [length] })
   for (let length = 0; length < size; length += FILL) await resize(Math.min(size, length + FILL))
   /** @type {{ text: string, missing: Set<object>, done: (value?: unknown) => void }} */
   let awaited = { text: '', missing: new Set(), done() {} }
-  const viewers = await Promise.all(Array.from({ length: VIEWERS }, async () => {
-    const room = (await signIn()).room('chat')
-    await room.perform('markRead')
-    const viewer = { room, latest: room.view('latest'), unread: room.view('unread') }
-    await Promise.all([viewer.latest.ready(), viewer.unread.ready()])
-    viewer.latest.subscribe(() => {
-      if (viewer.latest.get().at(-1).text === awaited.text && awaited.missing.delete(viewer) && awaited.missing.size === 0) awaited.done()
-    })
-    return viewer
-  }))
+  const viewers = await Promise.all(
+    Array.from({ length: VIEWERS }, async () => {
+      const room = (await signIn()).room('chat')
+      await room.perform('markRead')
+      const viewer = { room, latest: room.view('latest'), unread: room.view('unread') }
+      await Promise.all([viewer.latest.ready(), viewer.unread.ready()])
+      viewer.latest.subscribe(() => {
+        if (
+          viewer.latest.get().at(-1).text === awaited.text &&
+          awaited.missing.delete(viewer) &&
+          awaited.missing.size === 0
+        )
+          awaited.done()
+      })
+      return viewer
+    }),
+  )
   let posted = 0
   const cpu = () => nodes.reduce((sum, { pid }) => sum + cpuOf(pid), 0) / 1000
 
@@ -42,12 +55,15 @@ async function prepare(size) {
   async function turn() {
     const [begun, cpuBefore] = [performance.now(), cpu()]
     for (let nth = 0; nth < POSTS; nth++) {
-      const text = `post ${posted += 1} `.padEnd(80, '.')
-      const seen = new Promise((done) => { awaited = { text, missing: new Set(viewers), done } })
+      const text = `post ${(posted += 1)} `.padEnd(80, '.')
+      const seen = new Promise((done) => {
+        awaited = { text, missing: new Set(viewers), done }
+      })
       await Promise.all([viewers[posted % VIEWERS].room.perform('post', [text]), seen])
     }
     const figures = { cpu: (cpu() - cpuBefore) / POSTS, ms: (performance.now() - begun) / POSTS }
-    if (viewers.some(({ unread, latest }) => unread.get() !== POSTS || latest.get().length !== 50)) fail('a viewer has a wrong value')
+    if (viewers.some(({ unread, latest }) => unread.get() !== POSTS || latest.get().length !== 50))
+      fail('a viewer has a wrong value')
     await resize(size)
     return figures
   }
@@ -69,10 +85,24 @@ for (let round = 0; round < rounds; round++) {
 }
 
 const rows = []
-for (const [figure, title] of /** @type {const} */ ([['cpu', 'server CPU a post'], ['ms', 'until all viewers have it']])) {
+for (const [figure, title] of /** @type {const} */ ([
+  ['cpu', 'server CPU a post'],
+  ['ms', 'until all viewers have it'],
+])) {
   const pairs = results.map((means) => means.map((mean) => mean[figure]))
-  rows.push([title, ...SIZES.map((_, side) => spread(pairs.map((pair) => pair[side]), 'ms')), spread(pairs.map(([small, large]) => large / small))])
+  rows.push([
+    title,
+    ...SIZES.map((_, side) =>
+      spread(
+        pairs.map((pair) => pair[side]),
+        'ms',
+      ),
+    ),
+    spread(pairs.map(([small, large]) => large / small)),
+  ])
 }
-console.log(`\n${conflux}: three synced nodes, ${VIEWERS} viewers of the last 50 messages and of their unread count`)
+console.log(
+  `\n${conflux}: three synced nodes, ${VIEWERS} viewers of the last 50 messages and of their unread count`,
+)
 console.log(table(['', ...SIZES.map((size) => `${shown(size)} messages`), 'ratio'], rows))
 process.exit()

@@ -8,7 +8,8 @@ const EFFECTS = 500_000
 
 /** Waits until `count` reaches `goal`, and fails if it stands still for a minute. @param {string} what @param {() => number} count @param {number} goal */
 async function reach(what, count, goal) {
-  for (let last = count(); last < goal; last = count()) await until(`more than ${last} of ${goal} ${what}`, () => count() > last)
+  for (let last = count(); last < goal; last = count())
+    await until(`more than ${last} of ${goal} ${what}`, () => count() > last)
 }
 
 /** @param {import('../cards/options.js').Run} run @returns {Promise<import('./report.js').Backlog>} */
@@ -45,7 +46,9 @@ export async function drainBacklog({ conflux, scale }) {
     /** Measures the quiet room until `goal` outcomes are committed. @param {number} goal */
     async function drainTo(goal) {
       const [begun, before] = [performance.now(), welcomed.get()]
-      const rate = reach('outcomes', () => welcomed.get(), goal).then(() => (welcomed.get() - before) / (performance.now() - begun) * 1000)
+      const rate = reach('outcomes', () => welcomed.get(), goal).then(
+        () => ((welcomed.get() - before) / (performance.now() - begun)) * 1000,
+      )
       // A failure is reported through `rate`.
       return { turn: measure(rate.catch(() => {})), rate: await rate }
     }
@@ -60,9 +63,23 @@ export async function drainBacklog({ conflux, scale }) {
     const failoverMs = performance.now() - killedAt
     const after = await drainTo(count)
     const drainMs = performance.now() - begun
-    if (keys.size !== count || welcomed.get() !== count) fail(`of ${count} effects, ${keys.size} were received and ${welcomed.get()} were recorded`)
-    const halves = [{ quiet, busy: await before.turn, rate: before.rate }, { quiet, busy: await after.turn, rate: after.rate }]
-    return { count, fillMs, leaderBytes, drainMs, openAtKill, failoverMs, pauseMs, repeats: requests - count, halves }
+    if (keys.size !== count || welcomed.get() !== count)
+      fail(`of ${count} effects, ${keys.size} were received and ${welcomed.get()} were recorded`)
+    const halves = [
+      { quiet, busy: await before.turn, rate: before.rate },
+      { quiet, busy: await after.turn, rate: after.rate },
+    ]
+    return {
+      count,
+      fillMs,
+      leaderBytes,
+      drainMs,
+      openAtKill,
+      failoverMs,
+      pauseMs,
+      repeats: requests - count,
+      halves,
+    }
   } finally {
     rooms.stop()
   }

@@ -29,10 +29,12 @@ const [PAGES, HTTP_CALLERS, VIEWERS, MESSAGES, EFFECTS] = [30, 64, 300, 10_000, 
 /** Repeats each of `calls`, one at a time. @param {(() => Promise<unknown>)[]} calls @returns {Start} */
 export const repeating = (calls) => async () => {
   const stopped = new AbortController()
-  const done = Promise.all(calls.map(async (call) => {
-    // A saturated cluster may refuse the busy room's calls or let them time out. That only lowers its throughput.
-    while (!stopped.signal.aborted) await call().catch(() => sleep(10))
-  }))
+  const done = Promise.all(
+    calls.map(async (call) => {
+      // A saturated cluster may refuse the busy room's calls or let them time out. That only lowers its throughput.
+      while (!stopped.signal.aborted) await call().catch(() => sleep(10))
+    }),
+  )
   return () => {
     stopped.abort()
     return done
@@ -50,7 +52,8 @@ export async function calibrate({ roles, perform }) {
   }
   const overhead = await msOf(0)
   let steps = 100_000
-  for (let pass = 0; pass < 2; pass++) steps = Math.ceil(steps * METHOD_MS / Math.max(await msOf(steps) - overhead, 1))
+  for (let pass = 0; pass < 2; pass++)
+    steps = Math.ceil((steps * METHOD_MS) / Math.max((await msOf(steps)) - overhead, 1))
   return steps
 }
 
@@ -64,33 +67,42 @@ async function openPages({ open }, count, address) {
 /** @param {(scale: number) => number} pagesOf @returns {Load['prepare']} */
 const callingPages = (pagesOf) => async (rooms, scale, count) => {
   const [steps, pages] = [await calibrate(rooms), await openPages(rooms, pagesOf(scale))]
-  return repeating(pages.flatMap((page) => Array.from({ length: WINDOW }, () => () => page.perform('work', [steps]).then(count))))
+  return repeating(
+    pages.flatMap((page) =>
+      Array.from({ length: WINDOW }, () => () => page.perform('work', [steps]).then(count)),
+    ),
+  )
 }
 
 /** @param {import('./rooms.js').Answer} answer @returns {Load['prepare']} */
-const failingEffects = (answer) => async ({ receiver, fill, perform }, scale, count) => async () => {
-  /** @type {Set<import('node:http').ServerResponse>} */
-  const unanswered = new Set()
-  let attempts = 0
-  receiver.answer = (response, key) => {
-    attempts += 1
-    count()
-    unanswered.add(response.on('close', () => unanswered.delete(response)))
-    answer(response, key)
+const failingEffects =
+  (answer) =>
+  async ({ receiver, fill, perform }, scale, count) =>
+  async () => {
+    /** @type {Set<import('node:http').ServerResponse>} */
+    const unanswered = new Set()
+    let attempts = 0
+    receiver.answer = (response, key) => {
+      attempts += 1
+      count()
+      unanswered.add(response.on('close', () => unanswered.delete(response)))
+      answer(response, key)
+    }
+    await fill(scaled(EFFECTS, scale), 'signUp', 'nobody@example.com')
+    await until('the first attempt of the busy room', () => attempts > 0)
+    return async () => {
+      await perform('cancel', [])
+      receiver.answer = (response) => response.end()
+      for (const response of unanswered) response.end()
+    }
   }
-  await fill(scaled(EFFECTS, scale), 'signUp', 'nobody@example.com')
-  await until('the first attempt of the busy room', () => attempts > 0)
-  return async () => {
-    await perform('cancel', [])
-    receiver.answer = (response) => response.end()
-    for (const response of unanswered) response.end()
-  }
-}
 
 /** @param {number} viewers @param {string} [address] @returns {Load['prepare']} */
 export const viewing = (viewers, address) => async (rooms, scale, count) => {
   await rooms.fill(scaled(MESSAGES, scale), 'say')
-  const views = (await openPages(rooms, scaled(viewers, scale), address)).map((page) => page.view('unread', []))
+  const views = (await openPages(rooms, scaled(viewers, scale), address)).map((page) =>
+    page.view('unread', []),
+  )
   await Promise.all(views.map((view) => view.ready()))
   for (const view of views) view.subscribe(count)
   const start = repeating([() => rooms.perform('say', [1]).then(() => sleep(100))])
@@ -99,7 +111,9 @@ export const viewing = (viewers, address) => async (rooms, scale, count) => {
     return async () => {
       await stop()
       const { state } = await rooms.ask('/state?linearizable=true&room=busy')
-      await until('all viewers to see the last message', () => views.every((view) => view.get() === state.messages.length))
+      await until('all viewers to see the last message', () =>
+        views.every((view) => view.get() === state.messages.length),
+      )
     }
   }
 }
@@ -124,7 +138,12 @@ export const LOADS = [
     unit: 'calls',
     async prepare(rooms, scale, count) {
       const [{ nodes, perform }, steps] = [rooms, await calibrate(rooms)]
-      return repeating(Array.from({ length: scaled(HTTP_CALLERS, scale) }, (_, nth) => () => perform('work', [steps], nodes[nth % nodes.length]).then(count)))
+      return repeating(
+        Array.from(
+          { length: scaled(HTTP_CALLERS, scale) },
+          (_, nth) => () => perform('work', [steps], nodes[nth % nodes.length]).then(count),
+        ),
+      )
     },
   },
   {
@@ -156,7 +175,12 @@ export async function measureLoad({ conflux, rounds, scale }, load) {
   const rooms = await startRooms(conflux, load.flags)
   try {
     let work = 0
-    const [measure, start] = [await rooms.openQuietRoom(rooms.nodes, load.quiet), await load.prepare(rooms, scale, () => { work += 1 })]
+    const [measure, start] = [
+      await rooms.openQuietRoom(rooms.nodes, load.quiet),
+      await load.prepare(rooms, scale, () => {
+        work += 1
+      }),
+    ]
     /** @type {import('./report.js').Round[]} */
     const results = []
     while (results.length < rounds) {
@@ -165,7 +189,9 @@ export async function measureLoad({ conflux, rounds, scale }, load) {
       const stop = await start()
       await sleep(turnMs(scale) / 5)
       const [before, begun] = [work, performance.now()]
-      const rate = sleep(turnMs(scale) * (load.turns ?? 1)).then(() => (work - before) / (performance.now() - begun) * 1000)
+      const rate = sleep(turnMs(scale) * (load.turns ?? 1)).then(
+        () => ((work - before) / (performance.now() - begun)) * 1000,
+      )
       // The load continues until the last call is answered and the last effect has started.
       results.push({ quiet, busy: await measure(rate), rate: await rate })
       await stop()

@@ -8,7 +8,11 @@ const SECTIONS = /** @type {const} */ (['methods', 'views', 'effects', 'payers',
 const { chosen, ...run } = parseRun('neighbours', SECTIONS)
 
 // `--check` runs before the dependencies of these modules are installed.
-const [{ drainBacklog }, { LOADS, measureLoad }, { PAYER_LOADS }] = await Promise.all([import('./backlog.js'), import('./loads.js'), import('./payers.js')])
+const [{ drainBacklog }, { LOADS, measureLoad }, { PAYER_LOADS }] = await Promise.all([
+  import('./backlog.js'),
+  import('./loads.js'),
+  import('./payers.js'),
+])
 
 /** @type {Record<'loads' | 'backlog', string[][]>} */
 const rows = { loads: [], backlog: [] }

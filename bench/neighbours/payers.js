@@ -10,7 +10,10 @@ import { scaled } from './report.js'
 /** @typedef {import('./rooms.js').Rooms} Rooms */
 
 const SLEEP = ['--rooms-awake', '50']
-const SERVER = ['--server', fileURLToPath(new URL('../cards/containers/neighbours-server.js', import.meta.url))]
+const SERVER = [
+  '--server',
+  fileURLToPath(new URL('../cards/containers/neighbours-server.js', import.meta.url)),
+]
 
 const [STRANGER, OFFICE] = ['127.2.0.1', '127.2.0.2']
 
@@ -18,14 +21,18 @@ const [STRANGER, OFFICE] = ['127.2.0.1', '127.2.0.2']
 const HOMES = { homes: 300 }
 
 const [LARGE_ROOMS, LARGE_MESSAGES, MESSAGES] = [300, 2000, 10_000]
-const [TIMERS, STUCK_ROOMS, REQUESTS, STREAMS, COLLEAGUES, SIGNAL_PAGES, SLOW_MS] = [6000, 1000, 40, 4096, 300, 20, 300]
+const [TIMERS, STUCK_ROOMS, REQUESTS, STREAMS, COLLEAGUES, SIGNAL_PAGES, SLOW_MS] = [
+  6000, 1000, 40, 4096, 300, 20, 300,
+]
 
 /** Calls a method in the rooms `busy-0` and following. @param {Rooms} rooms @param {number} count @param {string} method @param {unknown[]} args */
 async function inEach({ ask }, count, method, args) {
   const numbers = Array.from({ length: count }).keys()
-  await Promise.all(Array.from({ length: WINDOW }, async () => {
-    for (const nth of numbers) await ask('/perform', { room: `busy-${nth}`, method, args })
-  }))
+  await Promise.all(
+    Array.from({ length: WINDOW }, async () => {
+      for (const nth of numbers) await ask('/perform', { room: `busy-${nth}`, method, args })
+    }),
+  )
 }
 
 /** @param {() => void} count @returns {(error: { code?: string }) => void} */
@@ -39,16 +46,27 @@ const inLargeRooms = (method, args) => async (rooms, scale, count) => {
   const [total, guest] = [scaled(LARGE_ROOMS, scale), await rooms.guest()]
   await inEach(rooms, total, 'say', [LARGE_MESSAGES])
   let calls = 0
-  return repeating(Array.from({ length: WINDOW }, () => () => guest.room(`busy-${calls++ % total}`).perform(method, args).then(count, countRejection(count))))
+  return repeating(
+    Array.from(
+      { length: WINDOW },
+      () => () =>
+        guest
+          .room(`busy-${calls++ % total}`)
+          .perform(method, args)
+          .then(count, countRejection(count)),
+    ),
+  )
 }
 
 /** Requests a route from the stranger's address. @param {Rooms} rooms @param {string} path @returns {Promise<import('node:http').IncomingMessage>} */
-const request = ({ nodes }, path) => new Promise((resolve, reject) => {
-  get(`http://${nodes[0].users}/api/${path}`, { localAddress: STRANGER }, resolve).on('error', reject)
-})
+const request = ({ nodes }, path) =>
+  new Promise((resolve, reject) => {
+    get(`http://${nodes[0].users}/api/${path}`, { localAddress: STRANGER }, resolve).on('error', reject)
+  })
 
 /** @param {Rooms} rooms */
-const untilServed = (rooms) => until('the server functions', async () => (await request(rooms, 'query')).resume().statusCode === 200)
+const untilServed = (rooms) =>
+  until('the server functions', async () => (await request(rooms, 'query')).resume().statusCode === 200)
 
 /** @type {Omit<Load, 'section'>[]} */
 const loads = [
@@ -81,7 +99,8 @@ const loads = [
       // A room with a timer in the next minute stays awake.
       const due = Date.now() + 85_000
       await inEach(rooms, total, 'remind', [due])
-      if (due - Date.now() < 61_000) throw new Error('the timers were set too slowly for their rooms to sleep: lower --scale')
+      if (due - Date.now() < 61_000)
+        throw new Error('the timers were set too slowly for their rooms to sleep: lower --scale')
       await sleep(due - Date.now() - 1000)
       return () => until('all mails', () => keys.size >= total, 300)
     },
@@ -105,7 +124,7 @@ const loads = [
     unit: 'rejections',
     turns: 13,
     async prepare(rooms, _, count) {
-      const [steps, page] = [await calibrate(rooms) * SLOW_MS / METHOD_MS, await rooms.open('busy')]
+      const [steps, page] = [((await calibrate(rooms)) * SLOW_MS) / METHOD_MS, await rooms.open('busy')]
       return repeating([() => page.perform('refuse', [steps]).catch(countRejection(count))])
     },
   },
@@ -116,7 +135,13 @@ const loads = [
     async prepare(rooms, scale, count) {
       await rooms.fill(scaled(MESSAGES, scale), 'say')
       await untilServed(rooms)
-      return repeating(Array.from({ length: REQUESTS }, () => async () => ((await request(rooms, 'query')).resume().statusCode === 200 ? count() : sleep(10))))
+      return repeating(
+        Array.from(
+          { length: REQUESTS },
+          () => async () =>
+            (await request(rooms, 'query')).resume().statusCode === 200 ? count() : sleep(10),
+        ),
+      )
     },
   },
   {
@@ -127,11 +152,14 @@ const loads = [
       await untilServed(rooms)
       /** @type {import('node:http').IncomingMessage[]} */
       const streams = []
-      const start = repeating(Array.from({ length: 4 }, () => async () => {
-        const response = streams.length < scaled(STREAMS, scale) ? await request(rooms, 'stream') : undefined
-        count()
-        return response?.resume().statusCode === 200 ? streams.push(response) : sleep(10)
-      }))
+      const start = repeating(
+        Array.from({ length: 4 }, () => async () => {
+          const response =
+            streams.length < scaled(STREAMS, scale) ? await request(rooms, 'stream') : undefined
+          count()
+          return response?.resume().statusCode === 200 ? streams.push(response) : sleep(10)
+        }),
+      )
       return async () => {
         const stop = await start()
         return () => stop().then(() => streams.splice(0).forEach((stream) => stream.destroy()))
@@ -148,13 +176,17 @@ const loads = [
     title: () => `${SIGNAL_PAGES} pages of one address send signals of 4 KB to new rooms`,
     unit: 'signals',
     async prepare(rooms, _, count) {
-      const guests = await Promise.all(Array.from({ length: SIGNAL_PAGES }, () => rooms.guest(rooms.nodes[0], STRANGER, () => {})))
+      const guests = await Promise.all(
+        Array.from({ length: SIGNAL_PAGES }, () => rooms.guest(rooms.nodes[0], STRANGER, () => {})),
+      )
       let sent = 0
-      return repeating(guests.map((guest) => async () => {
-        guest.room(`busy-${sent++ % 1000}`).signal('cursor', [String(sent).padEnd(4000)])
-        count()
-        await sleep(25)
-      }))
+      return repeating(
+        guests.map((guest) => async () => {
+          guest.room(`busy-${sent++ % 1000}`).signal('cursor', [String(sent).padEnd(4000)])
+          count()
+          await sleep(25)
+        }),
+      )
     },
   },
 ]

@@ -24,45 +24,85 @@ quiet cluster in the same round. Figures are medians over the rounds, with their
 `
 
 export const LOAD_HEAD = [
-  'the busy room', 'quiet median', 'quiet p99', `delay at the median (target ${TARGET_MS.median} ms)`, `delay at p99 (target ${TARGET_MS.p99} ms)`,
-  `a new effect starts (target ${shown(TARGET_MS.effect)} ms)`, 'the busy room\'s work a second', 'targets',
+  'the busy room',
+  'quiet median',
+  'quiet p99',
+  `delay at the median (target ${TARGET_MS.median} ms)`,
+  `delay at p99 (target ${TARGET_MS.p99} ms)`,
+  `a new effect starts (target ${shown(TARGET_MS.effect)} ms)`,
+  "the busy room's work a second",
+  'targets',
 ]
 
 export const BACKLOG_HEAD = ['backlog, measured once', '']
 
 /** @param {Turn} turn @param {number} share */
-const percentile = ({ calls }, share) => calls.toSorted((one, other) => one - other)[Math.floor(calls.length * share)]
+const percentile = ({ calls }, share) =>
+  calls.toSorted((one, other) => one - other)[Math.floor(calls.length * share)]
 
 /** @param {string} title @param {string} unit @param {Round[]} rounds */
 export function loadRow(title, unit, rounds) {
   /** @param {number} share */
-  const delays = (share) => rounds.map(({ quiet, busy }) => percentile(busy, share) - percentile(quiet, share))
-  const figures = { median: delays(0.5), p99: delays(0.99), effect: rounds.map(({ busy }) => Math.max(...busy.starts)) }
-  const missed = /** @type {const} */ (['median', 'p99', 'effect']).filter((name) => median(figures[name]) > TARGET_MS[name])
+  const delays = (share) =>
+    rounds.map(({ quiet, busy }) => percentile(busy, share) - percentile(quiet, share))
+  const figures = {
+    median: delays(0.5),
+    p99: delays(0.99),
+    effect: rounds.map(({ busy }) => Math.max(...busy.starts)),
+  }
+  const missed = /** @type {const} */ (['median', 'p99', 'effect']).filter(
+    (name) => median(figures[name]) > TARGET_MS[name],
+  )
   const failures = rounds.reduce((sum, { quiet, busy }) => sum + quiet.failures + busy.failures, 0)
-  const problems = [...missed, ...failures > 0 ? [`${failures} failed calls`] : []]
+  const problems = [...missed, ...(failures > 0 ? [`${failures} failed calls`] : [])]
   const late = figures.effect.filter((ms) => ms === Infinity).length
   return [
     title,
-    ...[0.5, 0.99].map((share) => spread(rounds.map(({ quiet }) => percentile(quiet, share)), 'ms')),
+    ...[0.5, 0.99].map((share) =>
+      spread(
+        rounds.map(({ quiet }) => percentile(quiet, share)),
+        'ms',
+      ),
+    ),
     spread(figures.median, 'ms'),
     spread(figures.p99, 'ms'),
-    late > 0 ? `not within ${EFFECT_WAIT_MS / 1000} s in ${late} of ${rounds.length} rounds` : spread(figures.effect, 'ms'),
-    spread(rounds.map(({ rate }) => rate), unit),
+    late > 0
+      ? `not within ${EFFECT_WAIT_MS / 1000} s in ${late} of ${rounds.length} rounds`
+      : spread(figures.effect, 'ms'),
+    spread(
+      rounds.map(({ rate }) => rate),
+      unit,
+    ),
     problems.length > 0 ? `missed: ${problems.join(', ')}` : 'met',
   ]
 }
 
 /** Returns the rows of both tables. @param {Backlog} backlog */
-export const backlogRows = ({ count, fillMs, leaderBytes, drainMs, openAtKill, failoverMs, pauseMs, repeats, halves }) => ({
-  loads: halves.map((half, nth) => loadRow(`backlog: ${shown(count)} effects drain, ${['before', 'after'][nth]} the leader is killed`, 'outcomes', [half])),
+export const backlogRows = ({
+  count,
+  fillMs,
+  leaderBytes,
+  drainMs,
+  openAtKill,
+  failoverMs,
+  pauseMs,
+  repeats,
+  halves,
+}) => ({
+  loads: halves.map((half, nth) =>
+    loadRow(
+      `backlog: ${shown(count)} effects drain, ${['before', 'after'][nth]} the leader is killed`,
+      'outcomes',
+      [half],
+    ),
+  ),
   backlog: [
     [`open ${shown(count)} effects while the receiver is down`, `${shown(fillMs / 1000)} s`],
-    ['the leader\'s memory then', `${shown(leaderBytes / 1e6)} MB`],
+    ["the leader's memory then", `${shown(leaderBytes / 1e6)} MB`],
     ['send and record all, including the election', `${shown(drainMs / 1000)} s`],
-    ['effects a second', shown(count / drainMs * 1000)],
+    ['effects a second', shown((count / drainMs) * 1000)],
     ['open when the leader is killed', shown(openAtKill)],
-    ['from the kill to another room\'s first answer', `${shown(failoverMs)} ms`],
+    ["from the kill to another room's first answer", `${shown(failoverMs)} ms`],
     ['the longest pause between two webhooks', `${shown(pauseMs)} ms`],
     ['repeated deliveries', shown(repeats)],
   ],

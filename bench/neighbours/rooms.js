@@ -31,14 +31,27 @@ export async function startRooms(conflux, moreFlags = []) {
   const receiver = { answer: (response) => response.end() }
   const server = createServer(async (request, response) => {
     // A leader that is killed may leave a request incomplete.
-    const body = /** @type {{ room: string, data: { to: string } } | undefined} */ (await json(request).catch(() => {}))
+    const body = /** @type {{ room: string, data: { to: string } } | undefined} */ (
+      await json(request).catch(() => {})
+    )
     if (body?.room.startsWith('busy')) return receiver.answer(response, String(request.headers['webhook-id']))
     if (body) awaited.get(body.data.to)?.()
     response.end()
   })
-  const flags = ['--effect', `mail=http://127.0.0.1:${await listen(server)}/hook`, '--room-bytes-max', `${2 ** 31}`, ...moreFlags]
+  const flags = [
+    '--effect',
+    `mail=http://127.0.0.1:${await listen(server)}/hook`,
+    '--room-bytes-max',
+    `${2 ** 31}`,
+    ...moreFlags,
+  ]
   const prefix = `c${started++}`
-  const cluster = await startCluster({ subject: 'script', conflux, server: '' }, 'neighbours.js', flags, ['a', 'b', 'c'].map((id) => prefix + id))
+  const cluster = await startCluster(
+    { subject: 'script', conflux, server: '' },
+    'neighbours.js',
+    flags,
+    ['a', 'b', 'c'].map((id) => prefix + id),
+  )
   /** @type {Awaited<ReturnType<typeof cluster.signIn>>[]} */
   const clients = []
 
@@ -57,7 +70,8 @@ export async function startRooms(conflux, moreFlags = []) {
 
   /** Adds `count` items to the busy room, with a method whose last argument is their number. @param {number} count @param {string} method @param {unknown[]} args */
   async function fill(count, method, ...args) {
-    for (let left = count; left > 0; left -= ITEMS_PER_ACTION) await perform(method, [...args, Math.min(left, ITEMS_PER_ACTION)])
+    for (let left = count; left > 0; left -= ITEMS_PER_ACTION)
+      await perform(method, [...args, Math.min(left, ITEMS_PER_ACTION)])
   }
 
   let effects = 0
@@ -65,7 +79,9 @@ export async function startRooms(conflux, moreFlags = []) {
   /** Returns the time from the call that opens an effect until its first attempt. @param {Awaited<ReturnType<typeof open>>} page */
   async function timeEffect(page) {
     const [address, begun] = [`user-${effects++}@example.com`, performance.now()]
-    const attempted = new Promise((resolve) => { awaited.set(address, () => resolve(performance.now() - begun)) })
+    const attempted = new Promise((resolve) => {
+      awaited.set(address, () => resolve(performance.now() - begun))
+    })
     // An effect that a failed call did not open counts as late.
     page.perform('signUp', [address, 1]).catch(() => {})
     const ms = await Promise.race([attempted, sleep(EFFECT_WAIT_MS, Infinity)])
@@ -93,7 +109,12 @@ export async function startRooms(conflux, moreFlags = []) {
         const [page, begun] = [pages[calls.length % pages.length], performance.now()]
         if (calls.length % CALLS_PER_EFFECT === 0) starts.push(timeEffect(page))
         const room = homes ? guests[calls.length % pages.length].room(`home-${visits++ % homes}`) : page
-        calls.push(room.perform('count', []).catch(() => failures++).then(() => performance.now() - begun))
+        calls.push(
+          room
+            .perform('count', [])
+            .catch(() => failures++)
+            .then(() => performance.now() - begun),
+        )
       }, CALL_EVERY_MS)
       await Promise.all([ended, sleep(2 * CALL_EVERY_MS)]).finally(() => clearInterval(timer))
       return { calls: await Promise.all(calls), starts: await Promise.all(starts), failures }

@@ -21,17 +21,35 @@ const urls = IDS.map((_, nth) => `http://127.0.0.1:${21_720 + nth}`)
 function start(nth) {
   const peers = IDS.map((id, other) => `${id}=127.0.0.1:${21_710 + other}`).join(',')
   // The table has room for few more ids than there are clients, so growth with the calls would show at once.
-  const flags = ['--id', IDS[nth], '--data', IDS[nth], '--listen', `127.0.0.1:${21_710 + nth}`, '--peers', peers, '--request-ids-max', '1000']
-  return spawn(path.resolve(program), ['node', 'app.js', ...flags, '--http', urls[nth].slice(7)], { cwd: directory, stdio: 'ignore' })
+  const flags = [
+    '--id',
+    IDS[nth],
+    '--data',
+    IDS[nth],
+    '--listen',
+    `127.0.0.1:${21_710 + nth}`,
+    '--peers',
+    peers,
+    '--request-ids-max',
+    '1000',
+  ]
+  return spawn(path.resolve(program), ['node', 'app.js', ...flags, '--http', urls[nth].slice(7)], {
+    cwd: directory,
+    stdio: 'ignore',
+  })
 }
 
 /** @param {{ pid?: number }} node */
-const megabytesOf = ({ pid }) => Math.round(Number(/VmRSS:\s+(\d+)/.exec(fs.readFileSync(`/proc/${pid}/status`, 'latin1'))?.[1]) / 1024)
+const megabytesOf = ({ pid }) =>
+  Math.round(Number(/VmRSS:\s+(\d+)/.exec(fs.readFileSync(`/proc/${pid}/status`, 'latin1'))?.[1]) / 1024)
 
 async function main() {
-  fs.writeFileSync(path.join(directory, 'app.js'), `export const initialState = Array(${CLIENTS}).fill(0)
+  fs.writeFileSync(
+    path.join(directory, 'app.js'),
+    `export const initialState = Array(${CLIENTS}).fill(0)
     export const methods = { add: (context, client) => ({ client }) }
-    export function reduce(counts, { client }) { counts[client] += 1 }`)
+    export function reduce(counts, { client }) { counts[client] += 1 }`,
+  )
   const conflux = (await import('../../packages/conflux/browser/client.js')).default
   const nodes = IDS.map((_, nth) => start(nth))
   process.on('exit', () => {
@@ -40,13 +58,17 @@ async function main() {
   })
   const counts = Array.from({ length: CLIENTS }, () => 0)
   const end = Date.now() + 60_000 * Number(minutes)
-  const load = Promise.all(counts.map(async (_, nth) => {
-    const client = conflux([...urls.slice(nth % 3), ...urls.slice(0, nth % 3)], { timeout: 60_000 })
-    for (; Date.now() < end; counts[nth] += 1) await client.perform('add', [nth])
-  }))
+  const load = Promise.all(
+    counts.map(async (_, nth) => {
+      const client = conflux([...urls.slice(nth % 3), ...urls.slice(0, nth % 3)], { timeout: 60_000 })
+      for (; Date.now() < end; counts[nth] += 1) await client.perform('add', [nth])
+    }),
+  )
   for (let round = 0; Date.now() < end; round++) {
     await Promise.race([load, sleep(KILL_MS)])
-    console.log(`${counts.reduce((sum, count) => sum + count)} calls; MB: ${nodes.map(megabytesOf).join(', ')}`)
+    console.log(
+      `${counts.reduce((sum, count) => sum + count)} calls; MB: ${nodes.map(megabytesOf).join(', ')}`,
+    )
     // The last node is never killed, so its memory shows the trend.
     nodes[round % 2].kill('SIGKILL')
     await once(nodes[round % 2], 'exit')

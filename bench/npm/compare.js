@@ -75,10 +75,12 @@ function options() {
   /** @type {{ [name: string]: any }} */
   let values
   try {
-    ({ values } = parseArgs({
+    ;({ values } = parseArgs({
       options: {
-        rounds: { type: 'string', default: '5' }, seconds: { type: 'string', default: '3' },
-        package: { type: 'string', default: BUILT }, help: { type: 'boolean', short: 'h' },
+        rounds: { type: 'string', default: '5' },
+        seconds: { type: 'string', default: '3' },
+        package: { type: 'string', default: BUILT },
+        help: { type: 'boolean', short: 'h' },
       },
     }))
   } catch (error) {
@@ -91,7 +93,9 @@ function options() {
   const rounds = positive('rounds', values.rounds)
   if (!Number.isInteger(rounds)) throw new UsageError(`--rounds is ${rounds}; it must be a whole number`)
   const given = path.resolve(values.package)
-  const isThere = given.endsWith('.tgz') ? fs.existsSync(given) : fs.existsSync(path.join(given, 'package.json'))
+  const isThere = given.endsWith('.tgz')
+    ? fs.existsSync(given)
+    : fs.existsSync(path.join(given, 'package.json'))
   if (!isThere) throw new UsageError(`--package: ${given} is not a package; build one by \`cargo xtask npm\``)
   return { rounds, seconds: positive('seconds', values.seconds), given }
 }
@@ -109,7 +113,8 @@ function subjects(given) {
   const file = installed(given)
   const { version } = JSON.parse(fs.readFileSync(path.join(file, 'package.json'), 'utf8'))
   const first = path.join(__dirname, 'node_modules', 'conflux-1')
-  if (!fs.existsSync(first)) throw new UsageError('conflux 1.1.8 is not installed: run `npm install --prefix bench/npm`')
+  if (!fs.existsSync(first))
+    throw new UsageError('conflux 1.1.8 is not installed: run `npm install --prefix bench/npm`')
   return [
     { name: `conflux ${version}`, file, hasDisk: true },
     { name: 'conflux 1.1.8', file: first, hasDisk: false },
@@ -124,13 +129,22 @@ async function startRedis() {
   const { port } = /** @type {net.AddressInfo} */ (probe.address())
   probe.close()
   await once(probe, 'close')
-  const redis = spawn('redis-server', ['--port', `${port}`, '--bind', '127.0.0.1', '--save', '', '--dir', temporary], { stdio: 'ignore' })
+  const redis = spawn(
+    'redis-server',
+    ['--port', `${port}`, '--bind', '127.0.0.1', '--save', '', '--dir', temporary],
+    { stdio: 'ignore' },
+  )
   running.add(redis)
-  await once(redis, 'spawn').catch((error) => { throw new UsageError(`cannot start redis-server: ${error.message}; install Redis`) })
+  await once(redis, 'spawn').catch((error) => {
+    throw new UsageError(`cannot start redis-server: ${error.message}; install Redis`)
+  })
   for (;;) {
     if (redis.exitCode !== null) throw new Error(`redis-server ended with exit code ${redis.exitCode}`)
     const socket = net.connect(port, '127.0.0.1')
-    const isThere = await once(socket, 'connect').then(() => true, () => false)
+    const isThere = await once(socket, 'connect').then(
+      () => true,
+      () => false,
+    )
     socket.destroy()
     if (isThere) return `redis://127.0.0.1:${port}`
     await sleep(10)
@@ -150,25 +164,41 @@ async function measured({ file, heartbeatInterval, hasDisk }, { channel, callers
   const disk = path.join(temporary, `disks-${measurements}`)
   /** @type {Load} */
   const load = {
-    file, callers, seconds, parts,
-    channel: channel === 'memory' ? { name: channel } : { name: channel, connectionString: redis, channelName: `bench-${measurements}` },
+    file,
+    callers,
+    seconds,
+    parts,
+    channel:
+      channel === 'memory'
+        ? { name: channel }
+        : { name: channel, connectionString: redis, channelName: `bench-${measurements}` },
     ...(heartbeatInterval === undefined ? {} : { heartbeatInterval }),
     ...(channel === 'redis' && hasDisk ? { disk } : {}),
   }
   // Version 1 adds a listener for each call, and Node warns of that.
   const child = fork(path.join(__dirname, 'load.js'), {
-    execArgv: ['--no-warnings'], env: { ...process.env, NODE_ENV: 'production' }, stdio: ['ignore', 'ignore', 'pipe', 'ipc'],
+    execArgv: ['--no-warnings'],
+    env: { ...process.env, NODE_ENV: 'production' },
+    stdio: ['ignore', 'ignore', 'pipe', 'ipc'],
   })
   running.add(child)
   let said = ''
-  child.stderr?.on('data', (text) => { said = `${said}${text}`.slice(-2000) })
+  child.stderr?.on('data', (text) => {
+    said = `${said}${text}`.slice(-2000)
+  })
   const timer = setTimeout(() => child.kill('SIGKILL'), 1000 * seconds * parts + GRACE_MS)
   try {
     return await new Promise((resolve, reject) => {
       child.once('message', resolve)
       child.once('error', reject)
       child.once('close', (code, signal) => {
-        reject(new Error(signal === null ? `exit code ${code}: ${/^\w*Error: .*/m.exec(said)?.[0] ?? said}` : 'no answer in time'))
+        reject(
+          new Error(
+            signal === null
+              ? `exit code ${code}: ${/^\w*Error: .*/m.exec(said)?.[0] ?? said}`
+              : 'no answer in time',
+          ),
+        )
       })
       child.send(load)
     })
@@ -211,12 +241,20 @@ async function main() {
       }
     }
   }
-  const text = report(results, failures, { rounds, seconds, rows: ROWS, subjects: compared.map(({ name }) => name) })
+  const text = report(results, failures, {
+    rounds,
+    seconds,
+    rows: ROWS,
+    subjects: compared.map(({ name }) => name),
+  })
   fs.writeFileSync(REPORT, text)
   console.log(text)
 }
 
-main().then(() => process.exit(), (error) => {
-  console.error(error instanceof UsageError ? `error: ${error.message}` : error)
-  process.exit(error instanceof UsageError ? 2 : 1)
-})
+main().then(
+  () => process.exit(),
+  (error) => {
+    console.error(error instanceof UsageError ? `error: ${error.message}` : error)
+    process.exit(error instanceof UsageError ? 2 : 1)
+  },
+)

@@ -26,8 +26,22 @@ module.exports = {
 
 /** @param {string} host @param {string} directory @param {string} file */
 function start(host, directory, file) {
-  const flags = ['--id', 'a', '--cluster-size', '1', '--listen', '127.0.0.1:0', '--http', ADDRESS, '--data', `${file}.data`]
-  if (host === 'script') return spawn(require(`${directory}/lib/native`).built('conflux'), ['node', file, ...flags], { stdio: 'ignore' })
+  const flags = [
+    '--id',
+    'a',
+    '--cluster-size',
+    '1',
+    '--listen',
+    '127.0.0.1:0',
+    '--http',
+    ADDRESS,
+    '--data',
+    `${file}.data`,
+  ]
+  if (host === 'script')
+    return spawn(require(`${directory}/lib/native`).built('conflux'), ['node', file, ...flags], {
+      stdio: 'ignore',
+    })
   const program = `const [, directory, file, port] = process.argv
     require(directory)({ ...require(file), id: 'a', clusterSize: 1, channel: { name: 'memory' }, disk: file + '.data', check: false }).listen({ port: +port })`
   return spawn(process.execPath, ['-e', program, directory, file, ADDRESS.split(':')[1]], { stdio: 'ignore' })
@@ -35,7 +49,11 @@ function start(host, directory, file) {
 
 /** @param {string} method @param {number[]} args */
 async function perform(method, ...args) {
-  const request = { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify({ method, args }) }
+  const request = {
+    method: 'POST',
+    headers: { 'content-type': 'application/json' },
+    body: JSON.stringify({ method, args }),
+  }
   const answer = await fetch(`http://${ADDRESS}/perform`, request)
   const text = await answer.text()
   if (!answer.ok) throw new Error(text)
@@ -64,24 +82,39 @@ async function measured(host, items, directory) {
   const node = start(host, directory, file)
   const ended = once(node, 'exit')
   try {
-    while (node.exitCode === null && !(await fetch(`http://${ADDRESS}/readyz`).catch(() => null))?.ok) await sleep(20)
+    while (node.exitCode === null && !(await fetch(`http://${ADDRESS}/readyz`).catch(() => null))?.ok)
+      await sleep(20)
     for (let from = 0; from < ENTRIES; from += 5000) await perform('fill', from, from + 5000)
     let value = 0
-    const [alone] = await repeated(node.pid, () => perform('touch', value += 1))
+    const [alone] = await repeated(node.pid, () => perform('touch', (value += 1)))
     // A store in this process would compete with the node for the processor.
-    const stream = /** @type {ReadableStream<Uint8Array>} */ ((await fetch(`http://${ADDRESS}/follow`)).body).getReader()
+    const stream = /** @type {ReadableStream<Uint8Array>} */ (
+      (await fetch(`http://${ADDRESS}/follow`)).body
+    ).getReader()
     const [followed] = await repeated(node.pid, async () => {
-      await perform('touch', value += 1)
-      for (let text = ''; !text.includes(`"/touched","value":${value}}`) && !text.includes(`"touched":${value}}`);) {
+      await perform('touch', (value += 1))
+      for (
+        let text = '';
+        !text.includes(`"/touched","value":${value}}`) && !text.includes(`"touched":${value}}`);
+      ) {
         text = text.slice(-100) + Buffer.from((await stream.read()).value ?? []).toString('latin1')
       }
     })
     await stream.cancel()
-    const store = (await import(`${directory}/browser/store.js`)).connect(`http://${ADDRESS}`, { timeout: 60_000 })
+    const store = (await import(`${directory}/browser/store.js`)).connect(`http://${ADDRESS}`, {
+      timeout: 60_000,
+    })
     await store.ready()
-    const [, seen] = await repeated(node.pid, () => Promise.all([perform('touch', value += 1), new Promise((resolve) => {
-      const unsubscribe = store.subscribe(() => store.getState().touched === value && resolve(unsubscribe()))
-    })]))
+    const [, seen] = await repeated(node.pid, () =>
+      Promise.all([
+        perform('touch', (value += 1)),
+        new Promise((resolve) => {
+          const unsubscribe = store.subscribe(
+            () => store.getState().touched === value && resolve(unsubscribe()),
+          )
+        }),
+      ]),
+    )
     const all = store.getState().items
     const [, copy] = await repeated(node.pid, () => (Array.isArray(all) ? [...all] : { ...all }))
     await store.close()
@@ -101,18 +134,27 @@ function summary(figures) {
 
 async function main() {
   const directories = process.argv.slice(2).map((directory) => path.resolve(directory))
-  if (directories.length === 0) throw new Error('name the directory of a built package, such as packages/conflux after `cargo xtask npm`')
-  console.log('| milliseconds | CPU, no follower | CPU, one follower | until the store has it | one shallow copy |\n|-|-|-|-|-|')
+  if (directories.length === 0)
+    throw new Error('name the directory of a built package, such as packages/conflux after `cargo xtask npm`')
+  console.log(
+    '| milliseconds | CPU, no follower | CPU, one follower | until the store has it | one shallow copy |\n|-|-|-|-|-|',
+  )
   for (const host of ['script', 'Node']) {
-    for (const [shape, items] of [['object', '{}'], ['list', '[]']]) {
+    for (const [shape, items] of [
+      ['object', '{}'],
+      ['list', '[]'],
+    ]) {
       /** @type {number[][][]} */
       const results = directories.map(() => [])
       for (let round = 0; round < ROUNDS; round++) {
-        for (const [nth, directory] of directories.entries()) results[nth].push(await measured(host, items, directory))
+        for (const [nth, directory] of directories.entries())
+          results[nth].push(await measured(host, items, directory))
       }
       for (const [nth, rounds] of results.entries()) {
         const columns = rounds[0].map((_, column) => summary(rounds.map((figures) => figures[column])))
-        console.log(`| ${host}, ${shape}${directories.length > 1 ? `, package ${nth + 1}` : ''} | ${columns.join(' | ')} |`)
+        console.log(
+          `| ${host}, ${shape}${directories.length > 1 ? `, package ${nth + 1}` : ''} | ${columns.join(' | ')} |`,
+        )
       }
     }
   }

@@ -33,7 +33,8 @@ const container = {
 const WARM_UP_MS = 2000
 
 /** Version 1 has no public function that names the leader. @param {any} node */
-const leads = async (node) => (node.status === undefined ? node._gaggle.isLeader() : (await node.status()).role === 'leader')
+const leads = async (node) =>
+  node.status === undefined ? node._gaggle.isLeader() : (await node.status()).role === 'leader'
 
 /** @param {any[]} nodes */
 async function leaderOf(nodes) {
@@ -55,7 +56,10 @@ function commitsOf(node) {
   /** @type {(() => void)[]} */
   const waiting = []
   node.subscribe(() => waiting.shift()?.())
-  return () => new Promise((resolve) => { waiting.push(resolve) })
+  return () =>
+    new Promise((resolve) => {
+      waiting.push(resolve)
+    })
 }
 
 /** @param {Float64Array} sorted @param {number} share */
@@ -64,9 +68,15 @@ const quantile = (sorted, share) => sorted[Math.floor((sorted.length - 1) * shar
 /** @param {Load} load @returns {Promise<Figures>} */
 async function measured({ file, disk, callers, seconds, parts, ...options }) {
   const conflux = require(file)
-  const nodes = ['a', 'b', 'c'].map((id) => (
-    conflux({ id, clusterSize: 3, ...container, ...options, ...(disk === undefined ? {} : { disk: path.join(disk, id) }) })
-  ))
+  const nodes = ['a', 'b', 'c'].map((id) =>
+    conflux({
+      id,
+      clusterSize: 3,
+      ...container,
+      ...options,
+      ...(disk === undefined ? {} : { disk: path.join(disk, id) }),
+    }),
+  )
   const leader = await leaderOf(nodes)
   const nextCommit = commitsOf(leader)
   let count = 0
@@ -101,8 +111,11 @@ async function measured({ file, disk, callers, seconds, parts, ...options }) {
   if (counts.includes(0)) throw new Error(`no call was committed for ${seconds} s`)
   const times = Float64Array.from(committed).toSorted()
   return {
-    rates: counts.map((part) => part / seconds), p50: quantile(times, 0.5), p99: quantile(times, 0.99),
-    resolved: quantile(Float64Array.from(resolved).toSorted(), 0.5), count,
+    rates: counts.map((part) => part / seconds),
+    p50: quantile(times, 0.5),
+    p99: quantile(times, 0.99),
+    resolved: quantile(Float64Array.from(resolved).toSorted(), 0.5),
+    count,
   }
 }
 

@@ -22,7 +22,8 @@ export function reduce({ items }, { from }) {
 `
 
 /** @param {string[]} words */
-const command = (...words) => execFileSync(program, [...words, '--at', AT], { cwd: directory, stdio: 'ignore' })
+const command = (...words) =>
+  execFileSync(program, [...words, '--at', AT], { cwd: directory, stdio: 'ignore' })
 
 /** @param {string} route @param {(chunk: Buffer) => boolean} [isEnd] */
 async function download(route, isEnd = () => false) {
@@ -44,10 +45,28 @@ const READS = {
 
 /** @template T @param {(pid: number) => Promise<T>} work */
 async function withNode(work) {
-  const flags = ['--id', 'a', '--data', 'a', '--cluster-size', '1', '--listen', '127.0.0.1:21731', '--http', AT.slice(7)]
+  const flags = [
+    '--id',
+    'a',
+    '--data',
+    'a',
+    '--cluster-size',
+    '1',
+    '--listen',
+    '127.0.0.1:21731',
+    '--http',
+    AT.slice(7),
+  ]
   const node = spawn(program, ['node', 'app.js', ...flags], { cwd: directory, stdio: 'ignore' })
   try {
-    while (node.exitCode === null && !await fetch(`${AT}/readyz`).then(({ ok }) => ok, () => false)) await sleep(100)
+    while (
+      node.exitCode === null &&
+      !(await fetch(`${AT}/readyz`).then(
+        ({ ok }) => ok,
+        () => false,
+      ))
+    )
+      await sleep(100)
     await sleep(1000)
     return await work(Number(node.pid))
   } finally {
@@ -56,14 +75,16 @@ async function withNode(work) {
 }
 
 /** Returns the time of a read in milliseconds, and the growth of the node's peak memory in MB. @param {() => Promise<unknown>} read */
-const measure = (read) => withNode(async (pid) => {
-  const peak = () => Number(/VmHWM:\s+(\d+)/.exec(fs.readFileSync(`/proc/${pid}/status`, 'latin1'))?.[1]) / 1024
-  // This resets the peak to the present size.
-  fs.writeFileSync(`/proc/${pid}/clear_refs`, '5')
-  const [before, start] = [peak(), performance.now()]
-  await read()
-  return [performance.now() - start, peak() - before]
-})
+const measure = (read) =>
+  withNode(async (pid) => {
+    const peak = () =>
+      Number(/VmHWM:\s+(\d+)/.exec(fs.readFileSync(`/proc/${pid}/status`, 'latin1'))?.[1]) / 1024
+    // This resets the peak to the present size.
+    fs.writeFileSync(`/proc/${pid}/clear_refs`, '5')
+    const [before, start] = [peak(), performance.now()]
+    await read()
+    return [performance.now() - start, peak() - before]
+  })
 
 /** @param {number[]} values */
 function spread(values) {

@@ -22,7 +22,8 @@ const whole = (number) => Math.round(number).toLocaleString('en-US')
 const time = (ms) => (ms < 1 ? `${(1000 * ms).toFixed(0)} us` : `${ms.toFixed(2)} ms`)
 
 /** The median, the least and the greatest, as cells of a table. @param {number[]} ratios */
-const spread = (ratios) => [median(ratios), Math.min(...ratios), Math.max(...ratios)].map((ratio) => ratio.toFixed(2)).join(' | ')
+const spread = (ratios) =>
+  [median(ratios), Math.min(...ratios), Math.max(...ratios)].map((ratio) => ratio.toFixed(2)).join(' | ')
 
 /** @param {Row} row */
 const load = ({ channel, callers }) => `${channel} | ${callers}`
@@ -32,9 +33,8 @@ function report(results, failures, { rounds, seconds, rows, subjects }) {
   const [one] = subjects
 
   /** The figures of each round. @param {Row} row @param {string} subject */
-  const of = (row, subject) => (
+  const of = (row, subject) =>
     results.filter((result) => result.row === row && result.subject === subject).map(({ figures }) => figures)
-  )
 
   /** The ratios within each round. @param {Row} row @param {string} other @param {(one: Figures, other: Figures) => number} ratio */
   const ratios = (row, other, ratio) => {
@@ -42,31 +42,44 @@ function report(results, failures, { rounds, seconds, rows, subjects }) {
     return of(row, one).map((figures, round) => ratio(figures, others[round]))
   }
 
-  const compared = rows.flatMap((row) => subjects.slice(1).map((other) => {
-    const times = ratios(row, other, (figures, beside) => beside.p50 / figures.p50)
-    const rates = ratios(row, other, (figures, beside) => figures.rates[0] / beside.rates[0])
-    return row.callers === 1
-      ? `| p50 of ${other} to ${one} | ${load(row)} | ${spread(times)} |`
-      : `| a second, ${one} to ${other} | ${load(row)} | ${spread(rates)} |`
-  }))
+  const compared = rows.flatMap((row) =>
+    subjects.slice(1).map((other) => {
+      const times = ratios(row, other, (figures, beside) => beside.p50 / figures.p50)
+      const rates = ratios(row, other, (figures, beside) => figures.rates[0] / beside.rates[0])
+      return row.callers === 1
+        ? `| p50 of ${other} to ${one} | ${load(row)} | ${spread(times)} |`
+        : `| a second, ${one} to ${other} | ${load(row)} | ${spread(rates)} |`
+    }),
+  )
 
-  const all = rows.flatMap((row) => subjects.map((subject) => {
-    const figures = of(row, subject)
-    /** @param {(figures: Figures) => number} pick */
-    const middle = (pick) => median(figures.map(pick))
-    const times = [middle(({ p50 }) => p50), middle(({ p99 }) => p99), middle(({ resolved }) => resolved)].map(time)
-    return `| ${subject} | ${load(row)} | ${whole(middle(({ rates }) => rates[0]))} | ${times.join(' | ')} |`
-  }))
+  const all = rows.flatMap((row) =>
+    subjects.map((subject) => {
+      const figures = of(row, subject)
+      /** @param {(figures: Figures) => number} pick */
+      const middle = (pick) => median(figures.map(pick))
+      const times = [
+        middle(({ p50 }) => p50),
+        middle(({ p99 }) => p99),
+        middle(({ resolved }) => resolved),
+      ].map(time)
+      return `| ${subject} | ${load(row)} | ${whole(middle(({ rates }) => rates[0]))} | ${times.join(' | ')} |`
+    }),
+  )
 
   const long = /** @type {Row} */ (rows.find(({ parts }) => parts > 1))
   const growing = subjects.map((subject) => {
     const figures = of(long, subject)
-    const [first, last] = [0, -1].map((part) => whole(median(figures.map(({ rates }) => /** @type {number} */ (rates.at(part))))))
+    const [first, last] = [0, -1].map((part) =>
+      whole(median(figures.map(({ rates }) => /** @type {number} */ (rates.at(part))))),
+    )
     const falls = figures.map(({ rates }) => /** @type {number} */ (rates.at(-1)) / rates[0])
     return `| ${subject} | ${first} | ${last} | ${spread(falls)} | ${whole(median(figures.map(({ count }) => count)))} |`
   })
 
-  const { length: cores, 0: { model } } = os.cpus()
+  const {
+    length: cores,
+    0: { model },
+  } = os.cpus()
   return `# The npm package beside conflux 1.1.8
 
 \`node bench/npm/compare.js\` writes this page. It compares the package with the first version, which npm has had since 2016.

@@ -30,9 +30,27 @@ export const LAYOUTS = [
   { title: '3 voters', logs: 1, nodes: 3, entry: 'any', workloads: ['cards', 'calls'] },
   { title: '3 voters and 3 learners', logs: 1, nodes: 6, entry: 'any', workloads: ['cards'] },
   { title: '3 voters and 6 learners', logs: 1, nodes: 9, entry: 'any', workloads: ['cards'] },
-  { title: '3 voters, and 6 learners that have all users', logs: 1, nodes: 9, entry: 'learner', workloads: ['cards', 'calls'] },
-  { title: '3 logs of 3 nodes, forwarded', logs: 3, nodes: 3, entry: 'forwarded', workloads: ['cards', 'calls'] },
-  { title: '3 logs of 3 nodes, with a perfect router', logs: 3, nodes: 3, entry: 'any', workloads: ['cards', 'calls'] },
+  {
+    title: '3 voters, and 6 learners that have all users',
+    logs: 1,
+    nodes: 9,
+    entry: 'learner',
+    workloads: ['cards', 'calls'],
+  },
+  {
+    title: '3 logs of 3 nodes, forwarded',
+    logs: 3,
+    nodes: 3,
+    entry: 'forwarded',
+    workloads: ['cards', 'calls'],
+  },
+  {
+    title: '3 logs of 3 nodes, with a perfect router',
+    logs: 3,
+    nodes: 3,
+    entry: 'any',
+    workloads: ['cards', 'calls'],
+  },
 ]
 
 let started = 0
@@ -40,13 +58,27 @@ let started = 0
 /** Starts nginx, which forwards sockets to each of `targets`. Returns its addresses for them. @param {string} id @param {string[]} targets */
 async function startForwarder(id, targets) {
   const [ports, prefix] = [await freePorts(targets.length), join(directory, `${id}-nginx`)]
-  const headers = 'proxy_http_version 1.1; proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection upgrade; proxy_set_header Host $http_host;'
-  const servers = targets.map((target, nth) => `server { listen 127.0.0.1:${ports[nth]}; location / { proxy_pass http://${target}; ${headers} } }`)
-  const temporary = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map((name) => `${name}_temp_path ${name};`).join(' ')
+  const headers =
+    'proxy_http_version 1.1; proxy_set_header Upgrade $http_upgrade; proxy_set_header Connection upgrade; proxy_set_header Host $http_host;'
+  const servers = targets.map(
+    (target, nth) =>
+      `server { listen 127.0.0.1:${ports[nth]}; location / { proxy_pass http://${target}; ${headers} } }`,
+  )
+  const temporary = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi']
+    .map((name) => `${name}_temp_path ${name};`)
+    .join(' ')
   mkdirSync(prefix)
-  writeFileSync(join(prefix, 'nginx.conf'), `daemon off; master_process off; pid pid; events { worker_connections 4096; } http { access_log off; ${temporary} ${servers.join(' ')} }`)
+  writeFileSync(
+    join(prefix, 'nginx.conf'),
+    `daemon off; master_process off; pid pid; events { worker_connections 4096; } http { access_log off; ${temporary} ${servers.join(' ')} }`,
+  )
   const pid = await start('nginx', ['-p', prefix, '-c', 'nginx.conf', '-e', 'stderr'])
-  await until('nginx', () => fetch(`http://127.0.0.1:${ports[0]}/`).then(() => true, () => false))
+  await until('nginx', () =>
+    fetch(`http://127.0.0.1:${ports[0]}/`).then(
+      () => true,
+      () => false,
+    ),
+  )
   return { pid, addresses: ports.map((port) => `127.0.0.1:${port}`) }
 }
 
@@ -56,18 +88,40 @@ export async function measure({ conflux, scale }, { logs, nodes: size, entry }, 
   const script = workload === 'cards' ? 'table.js' : 'limits.js'
   /** @type {Awaited<ReturnType<typeof startCluster>>[]} */
   const clusters = []
-  while (clusters.length < logs) clusters.push(await startCluster({ subject: 'script', conflux, server: '' }, script, ['--address-sockets', '10000'], idsOf()))
+  while (clusters.length < logs)
+    clusters.push(
+      await startCluster(
+        { subject: 'script', conflux, server: '' },
+        script,
+        ['--address-sockets', '10000'],
+        idsOf(),
+      ),
+    )
 
   /** Each is a node and its forwarder. @type {{ id: string, own: number, pids: number[], addresses: (string | undefined)[], takesUsers: boolean }[]} */
   const machines = []
   for (const [own, { nodes }] of clusters.entries()) {
     for (const [nth, { id, pid, users }] of nodes.entries()) {
-      const forwarder = entry === 'forwarded' ? await startForwarder(id, clusters.map((cluster) => cluster.nodes[nth].users)) : null
-      const addresses = clusters.map((_, log) => log === own ? users : forwarder?.addresses[log])
-      machines.push({ id, own, pids: forwarder ? [pid, forwarder.pid] : [pid], addresses, takesUsers: entry !== 'learner' || nth >= 3 })
+      const forwarder =
+        entry === 'forwarded'
+          ? await startForwarder(
+              id,
+              clusters.map((cluster) => cluster.nodes[nth].users),
+            )
+          : null
+      const addresses = clusters.map((_, log) => (log === own ? users : forwarder?.addresses[log]))
+      machines.push({
+        id,
+        own,
+        pids: forwarder ? [pid, forwarder.pid] : [pid],
+        addresses,
+        takesUsers: entry !== 'learner' || nth >= 3,
+      })
     }
   }
-  const entries = clusters.map((_, log) => machines.filter(({ addresses, takesUsers }) => takesUsers && addresses[log]))
+  const entries = clusters.map((_, log) =>
+    machines.filter(({ addresses, takesUsers }) => takesUsers && addresses[log]),
+  )
   const [turns, clients] = [clusters.map(() => 0), /** @type {{ close: () => void }[]} */ ([])]
   let forwarded = 0
 
@@ -83,12 +137,23 @@ export async function measure({ conflux, scale }, { logs, nodes: size, entry }, 
 
   /** Returns the number of calls and of batches that the leaders have proposed. */
   async function batches() {
-    const texts = await Promise.all(clusters.flatMap(({ nodes }) => nodes.slice(0, 3).map(async ({ http }) => (await fetch(`http://${http}/metrics`)).text())))
-    return ['sum', 'count'].map((part) => texts.reduce((sum, text) => sum + Number(text.match(new RegExp(`^conflux_batch_calls_${part}\\S* (.+)`, 'm'))?.[1]), 0))
+    const texts = await Promise.all(
+      clusters.flatMap(({ nodes }) =>
+        nodes.slice(0, 3).map(async ({ http }) => (await fetch(`http://${http}/metrics`)).text()),
+      ),
+    )
+    return ['sum', 'count'].map((part) =>
+      texts.reduce(
+        (sum, text) =>
+          sum + Number(text.match(new RegExp(`^conflux_batch_calls_${part}\\S* (.+)`, 'm'))?.[1]),
+        0,
+      ),
+    )
   }
 
   const most = Math.max(...LOADS[workload])
-  const step = workload === 'cards' ? await openTables(joinAs(signIn), most, true) : await openCallers(signIn, most)
+  const step =
+    workload === 'cards' ? await openTables(joinAs(signIn), most, true) : await openCallers(signIn, most)
   const usage = () => machines.map(({ pids }) => pids.reduce((sum, pid) => sum + cpuOf(pid), 0))
   for (const { id, pids } of machines) for (const pid of pids) limitCpu(id, pid, CORES)
   let best = null
@@ -97,7 +162,15 @@ export async function measure({ conflux, scale }, { logs, nodes: size, entry }, 
     const { rate, p99, used } = await step(load, 2.5 * scale, usage)
     const [calls, count] = (await batches()).map((sum, nth) => sum - before[nth])
     if (p99 > P99_MS && best) break
-    if (rate > (best?.rate ?? 0)) best = { rate, p99, load, busiestCpu: Math.max(...used), batch: calls / count, forwarded: 100 * forwarded / clients.length }
+    if (rate > (best?.rate ?? 0))
+      best = {
+        rate,
+        p99,
+        load,
+        busiestCpu: Math.max(...used),
+        batch: calls / count,
+        forwarded: (100 * forwarded) / clients.length,
+      }
   }
   for (const client of clients) client.close()
   for (const { pids } of machines) pids.forEach(kill)
@@ -116,13 +189,15 @@ async function openCallers(signIn, count) {
     /** @type {number[]} */
     const latencies = []
     const [begun, before] = [performance.now(), usage()]
-    await Promise.all(Array.from({ length: active }, async (_, caller) => {
-      for (let now = begun; now < begun + seconds * 1000; now = performance.now()) {
-        await clients[caller % clients.length].perform('count', [], { room: `room-${caller}` })
-        latencies.push(performance.now() - now)
-      }
-    }))
+    await Promise.all(
+      Array.from({ length: active }, async (_, caller) => {
+        for (let now = begun; now < begun + seconds * 1000; now = performance.now()) {
+          await clients[caller % clients.length].perform('count', [], { room: `room-${caller}` })
+          latencies.push(performance.now() - now)
+        }
+      }),
+    )
     const used = usage().map((counter, nth) => (counter - before[nth]) / latencies.length)
-    return { rate: latencies.length / (performance.now() - begun) * 1000, used, ...percentiles(latencies) }
+    return { rate: (latencies.length / (performance.now() - begun)) * 1000, used, ...percentiles(latencies) }
   }
 }

@@ -18,16 +18,38 @@ for (const workload of chosen) {
     rounds.push([])
     for (const layout of layouts) {
       const figures = await measure(run, layout, workload)
-      console.log(`${workload}, round ${round + 1}, ${layout.title}: ${Object.entries(figures).map(([name, value]) => `${name} ${shown(value)}`).join('  ')}`)
+      console.log(
+        `${workload}, round ${round + 1}, ${layout.title}: ${Object.entries(figures)
+          .map(([name, value]) => `${name} ${shown(value)}`)
+          .join('  ')}`,
+      )
       rounds[round].push(figures)
     }
   }
   const rows = layouts.map(({ title }, nth) => {
-    const cell = (/** @type {keyof typeof rounds[0][0]} */ figure, unit = '') => spread(rounds.map((round) => round[nth][figure]), unit)
+    const cell = (/** @type {keyof typeof rounds[0][0]} */ figure, unit = '') =>
+      spread(
+        rounds.map((round) => round[nth][figure]),
+        unit,
+      )
     const ratio = spread(rounds.map((round) => round[nth].rate / round[0].rate))
     return [title, cell('rate'), ratio, cell('busiestCpu', 'us'), cell('batch'), cell('forwarded', '%')]
   })
-  console.log(`\n${run.conflux}: ${workload}, ${CORES} cores for each node, the best rate with a p99 of at most ${P99_MS} ms`)
-  console.log(table(['', `${workload === 'cards' ? 'moves' : 'calls'} a second`, 'ratio', 'CPU of the busiest node for each', 'calls in a batch', 'sockets forwarded'], rows))
+  console.log(
+    `\n${run.conflux}: ${workload}, ${CORES} cores for each node, the best rate with a p99 of at most ${P99_MS} ms`,
+  )
+  console.log(
+    table(
+      [
+        '',
+        `${workload === 'cards' ? 'moves' : 'calls'} a second`,
+        'ratio',
+        'CPU of the busiest node for each',
+        'calls in a batch',
+        'sockets forwarded',
+      ],
+      rows,
+    ),
+  )
 }
 process.exit()

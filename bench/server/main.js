@@ -5,12 +5,12 @@ import { table } from '../cards/report.js'
 const run = parseRun('server', ['signals', 'routes', 'effects'])
 
 // `--check` runs before the dependencies of these modules are installed.
-const sections = { ...await import('./signals.js'), ...await import('./functions.js') }
+const sections = { ...(await import('./signals.js')), ...(await import('./functions.js')) }
 
 const rows = []
 for (const name of run.chosen) {
   console.log(`${name}, after ${Math.round(process.uptime())} s`)
-  rows.push(...await sections[name](run))
+  rows.push(...(await sections[name](run)))
 }
 console.log(`\n${run.conflux}: medians over ${run.rounds} rounds, with their range`)
 console.log(table(['', 'conflux', 'peer', 'comparison', 'target'], rows))

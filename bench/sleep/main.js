@@ -12,7 +12,8 @@ const sections = chosen.filter((name) => name !== 'small')
 const sizes = []
 if (sections.length > 0) sizes.push(['rooms of 2 KB', 2_000_000, 'fill', sections])
 // This size takes longer than all the rest, so it runs only by name.
-if (chosen.includes('small') && process.argv.includes('--only')) sizes.push(['small rooms', 10_000_000, 'count', ['calls', 'restart', 'away', 'repair']])
+if (chosen.includes('small') && process.argv.includes('--only'))
+  sizes.push(['small rooms', 10_000_000, 'count', ['calls', 'restart', 'away', 'repair']])
 
 for (const [title, rooms, method, names] of sizes) {
   const { full, rows } = await fillCluster(run, Math.round(rooms * run.scale), method)

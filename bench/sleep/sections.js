@@ -41,32 +41,51 @@ async function timed(work) {
 async function startRooms({ conflux }, rooms, method, sleeps = true) {
   const ids = [0, 1, 2].map((nth) => `c${clusters}-${nth}`)
   clusters += 1
-  const cluster = await prepare({ subject: 'script', conflux, server: '', rooms }, sleeps ? ['--rooms-awake', `${AWAKE}`] : [], ids, MEMORY_BYTES)
+  const cluster = await prepare(
+    { subject: 'script', conflux, server: '', rooms },
+    sleeps ? ['--rooms-awake', `${AWAKE}`] : [],
+    ids,
+    MEMORY_BYTES,
+  )
   const begun = performance.now()
-  await cluster.perform((nth) => nth < rooms, (nth) => {
-    if (nth % 200_000 === 199_999) console.log(`  ${shown(nth + 1)} rooms after ${shown((performance.now() - begun) / 1000)} s`)
-    return [nth, method, nth]
-  })
+  await cluster.perform(
+    (nth) => nth < rooms,
+    (nth) => {
+      if (nth % 200_000 === 199_999)
+        console.log(`  ${shown(nth + 1)} rooms after ${shown((performance.now() - begun) / 1000)} s`)
+      return [nth, method, nth]
+    },
+  )
   const fillSeconds = (performance.now() - begun) / 1000
   let position = 0
 
   /** Returns a room that sleeps. The prime stride reaches all others before it repeats one. */
-  const cold = () => WARM + (position += 1) * 104_729 % (rooms - WARM)
+  const cold = () => WARM + (((position += 1) * 104_729) % (rooms - WARM))
 
   /** Calls for some seconds, with a share of the calls in sleeping rooms. @param {number} share @param {number} seconds */
   async function load(share, seconds) {
     /** @type {number[]} */
     const latencies = []
     const deadline = performance.now() + seconds * 1000
-    const ms = await timed(() => cluster.perform(() => performance.now() < deadline, (nth) => [nth % 100 < share ? cold() : nth * 7 % WARM, 'count'], latencies))
-    return { rate: latencies.length / ms * 1000, ...percentiles(latencies) }
+    const ms = await timed(() =>
+      cluster.perform(
+        () => performance.now() < deadline,
+        (nth) => [nth % 100 < share ? cold() : (nth * 7) % WARM, 'count'],
+        latencies,
+      ),
+    )
+    return { rate: (latencies.length / ms) * 1000, ...percentiles(latencies) }
   }
 
   /** Kills a follower, after its users have moved to the leader. */
   async function killFollower() {
     const { leader, follower } = await cluster.roles()
     for (const client of cluster.clients) client.close()
-    cluster.clients.splice(0, Infinity, ...await Promise.all(cluster.clients.map(() => cluster.signIn(leader))))
+    cluster.clients.splice(
+      0,
+      Infinity,
+      ...(await Promise.all(cluster.clients.map(() => cluster.signIn(leader)))),
+    )
     kill(follower.pid)
     await sleep(200)
     return follower
@@ -91,8 +110,11 @@ export async function fillCluster(run, rooms, method) {
   const rows = [
     ['rooms', `${shown(rooms)} of ${shown(JSON.stringify(state).length)} bytes, ${shown(AWAKE)} awake`],
     ['rooms created a second', shown(rooms / full.fillSeconds)],
-    ['resident memory, leader and follower', `${[leader, follower].map(({ pid }) => shown(memoryOf(pid) / 1e6)).join(' and ')} MB`],
-    ['the file `rooms`', `${shown(statSync(join(directory, leader.id, 'rooms')).blocks * 512 / 1e6)} MB`],
+    [
+      'resident memory, leader and follower',
+      `${[leader, follower].map(({ pid }) => shown(memoryOf(pid) / 1e6)).join(' and ')} MB`,
+    ],
+    ['the file `rooms`', `${shown((statSync(join(directory, leader.id, 'rooms')).blocks * 512) / 1e6)} MB`],
   ]
   for (const row of rows) console.log(`  ${row.join(': ')}`)
   return { full, rows }
@@ -105,32 +127,59 @@ async function calls(run, full) {
   await full.load(0, 2)
   for (let round = 0; round < run.rounds; round++) {
     const rates = [0, 0]
-    for (let turn = 0; turn < 2 * TURNS; turn++) rates[turn % 2] += (await [full, plain][turn % 2].load(0, 0.75)).rate
+    for (let turn = 0; turn < 2 * TURNS; turn++)
+      rates[turn % 2] += (await [full, plain][turn % 2].load(0, 0.75)).rate
     ratios.push(rates[0] / rates[1])
   }
   plain.end()
-  const rows = [[`warm calls a second, to a cluster of ${shown(AWAKE)} rooms that never sleep`, spread(ratios)]]
+  const rows = [
+    [`warm calls a second, to a cluster of ${shown(AWAKE)} rooms that never sleep`, spread(ratios)],
+  ]
   for (const share of [0, 1, 10, 100]) {
     const results = []
-    for (let round = 0; round < run.rounds; round++) results.push(await full.load(share, share === 100 ? COLD_SECONDS : 3))
-    rows.push([`calls a second, ${share} % cold`, `${spread(results.map(({ rate }) => rate))}, p99 ${spread(results.map(({ p99 }) => p99), 'ms')}`])
+    for (let round = 0; round < run.rounds; round++)
+      results.push(await full.load(share, share === 100 ? COLD_SECONDS : 3))
+    rows.push([
+      `calls a second, ${share} % cold`,
+      `${spread(results.map(({ rate }) => rate))}, p99 ${spread(
+        results.map(({ p99 }) => p99),
+        'ms',
+      )}`,
+    ])
   }
   const { leader, follower } = await full.roles()
-  rows.push(['peak resident memory, leader and follower', `${[leader, follower].map(({ pid }) => shown(memoryOf(pid, 'VmHWM') / 1e6)).join(' and ')} MB`])
+  rows.push([
+    'peak resident memory, leader and follower',
+    `${[leader, follower].map(({ pid }) => shown(memoryOf(pid, 'VmHWM') / 1e6)).join(' and ')} MB`,
+  ])
   // A snapshot ends after the running flush.
   for (const node of full.nodes) await full.ask('/snapshot', {}, node)
   await sleep(3000)
   const firsts = []
   for (let nth = 0; nth < 200; nth++) {
-    firsts.push(await timed(() => full.clients[nth % full.clients.length].perform('count', [], { room: nameOf(full.cold()) })))
+    firsts.push(
+      await timed(() =>
+        full.clients[nth % full.clients.length].perform('count', [], { room: nameOf(full.cold()) }),
+      ),
+    )
     await sleep(5)
   }
-  return [...rows, ['the first call in a sleeping room', `${shown(median(firsts))} ms, p99 ${shown(percentiles(firsts).p99)} ms`]]
+  return [
+    ...rows,
+    [
+      'the first call in a sleeping room',
+      `${shown(median(firsts))} ms, p99 ${shown(percentiles(firsts).p99)} ms`,
+    ],
+  ]
 }
 
 /** Returns the times of a snapshot and of a restart, each after the same number of changes. @param {Cluster} cluster */
 async function timeRestart(cluster) {
-  const change = () => cluster.perform((nth) => nth < CHANGES, () => [cluster.cold(), 'count'])
+  const change = () =>
+    cluster.perform(
+      (nth) => nth < CHANGES,
+      () => [cluster.cold(), 'count'],
+    )
   for (const node of cluster.nodes) await cluster.ask('/snapshot', {}, node)
   await change()
   const { took_ms: snapshot } = await cluster.ask('/snapshot', {}, (await cluster.roles()).follower)
@@ -143,13 +192,25 @@ async function timeRestart(cluster) {
 async function restart(run, full) {
   const few = await startRooms(run, FEW, full.method)
   const pairs = []
-  for (let round = 0; round < run.rounds; round++) pairs.push([await timeRestart(few), await timeRestart(full)])
+  for (let round = 0; round < run.rounds; round++)
+    pairs.push([await timeRestart(few), await timeRestart(full)])
   few.end()
   const rows = []
-  for (const [figure, title] of /** @type {const} */ ([['restart', 'a restart after `kill -9`'], ['snapshot', `a snapshot after ${shown(CHANGES)} cold calls`]])) {
+  for (const [figure, title] of /** @type {const} */ ([
+    ['restart', 'a restart after `kill -9`'],
+    ['snapshot', `a snapshot after ${shown(CHANGES)} cold calls`],
+  ])) {
     const times = pairs.map((pair) => pair.map((side) => side[figure]))
-    const [small, large] = [0, 1].map((side) => spread(times.map((pair) => pair[side]), 'ms'))
-    rows.push([title, `${large}; with ${shown(FEW)} rooms ${small}; ratio ${spread(times.map(([one, other]) => other / one))}`])
+    const [small, large] = [0, 1].map((side) =>
+      spread(
+        times.map((pair) => pair[side]),
+        'ms',
+      ),
+    )
+    rows.push([
+      title,
+      `${large}; with ${shown(FEW)} rooms ${small}; ratio ${spread(times.map(([one, other]) => other / one))}`,
+    ])
   }
   return rows
 }
@@ -159,21 +220,34 @@ const logsOf = (full) => full.nodes.map(({ pid }) => logOf(pid))
 
 /** Describes the snapshots that a follower was sent after the logs `before`. @param {Cluster} full @param {{ id: string }} follower @param {string[]} before */
 function transfersTo(full, follower, before) {
-  const log = logsOf(full).map((text, nth) => text.slice(before[nth].length)).join('')
-  const sent = [...log.matchAll(new RegExp(`sending (all|the changes).* to ${follower.id}: (\\d+) bytes`, 'g'))]
+  const log = logsOf(full)
+    .map((text, nth) => text.slice(before[nth].length))
+    .join('')
+  const sent = [
+    ...log.matchAll(new RegExp(`sending (all|the changes).* to ${follower.id}: (\\d+) bytes`, 'g')),
+  ]
   return sent.map(([, what, bytes]) => `${what}, ${shown(Number(bytes) / 1e6)} MB`).join('; ')
 }
 
 /** @param {Run} run @param {Cluster} full */
 async function away(run, full) {
-  const [follower, before, seconds] = [await full.killFollower(), logsOf(full), Math.max(10, 60 * Math.min(1, run.scale))]
+  const [follower, before, seconds] = [
+    await full.killFollower(),
+    logsOf(full),
+    Math.max(10, 60 * Math.min(1, run.scale)),
+  ]
   const { rate } = await full.load(10, seconds)
   const catchingUp = timed(async () => {
     await full.launch(follower)
     await full.ask(`/state?linearizable=true&room=${nameOf(0)}`, undefined, follower)
   })
   const [ms] = await Promise.all([catchingUp, full.load(1, 5)])
-  return [[`a follower that missed ${shown(rate * seconds)} calls in ${seconds} s, a tenth of them cold`, `caught up in ${shown(ms / 1000)} s by ${transfersTo(full, follower, before) || 'the log'}`]]
+  return [
+    [
+      `a follower that missed ${shown(rate * seconds)} calls in ${seconds} s, a tenth of them cold`,
+      `caught up in ${shown(ms / 1000)} s by ${transfersTo(full, follower, before) || 'the log'}`,
+    ],
+  ]
 }
 
 /** Deletes a follower's file, and calls until it has caught up again. @param {Run} _run @param {Cluster} full */
@@ -192,26 +266,50 @@ async function repair(_run, full) {
   while (!isRepaired) results.push(await full.load(REPAIR_COLD_SHARE, 5))
   const { leader } = await full.roles()
   return [
-    ['a follower that lost its file', `caught up in ${shown(await repairing / 1000)} s by ${transfersTo(full, follower, before)}`],
-    [`calls a second meanwhile, ${REPAIR_COLD_SHARE} % cold`, `${spread(results.map(({ rate }) => rate))}, p99 ${spread(results.map(({ p99 }) => p99), 'ms')}`],
-    ['peak resident memory, leader and that follower', `${[leader, follower].map(({ pid }) => shown(memoryOf(pid, 'VmHWM') / 1e6)).join(' and ')} MB`],
+    [
+      'a follower that lost its file',
+      `caught up in ${shown((await repairing) / 1000)} s by ${transfersTo(full, follower, before)}`,
+    ],
+    [
+      `calls a second meanwhile, ${REPAIR_COLD_SHARE} % cold`,
+      `${spread(results.map(({ rate }) => rate))}, p99 ${spread(
+        results.map(({ p99 }) => p99),
+        'ms',
+      )}`,
+    ],
+    [
+      'peak resident memory, leader and that follower',
+      `${[leader, follower].map(({ pid }) => shown(memoryOf(pid, 'VmHWM') / 1e6)).join(' and ')} MB`,
+    ],
   ]
 }
 
-const read = (/** @type {string} */ file) => readFileSync(new URL(`../cards/containers/${file}`, import.meta.url), 'utf8')
+const read = (/** @type {string} */ file) =>
+  readFileSync(new URL(`../cards/containers/${file}`, import.meta.url), 'utf8')
 
 /** Upgrades with a `migrate` that changes every room, while one user calls. @param {Run} run @param {Cluster} full */
 async function upgrade(run, full) {
-  const next = 'export const version = 2\nexport const migrate = (state) => ({ ...state, chat: state.chat.toReversed(), top: 1 })'
+  const next =
+    'export const version = 2\nexport const migrate = (state) => ({ ...state, chat: state.chat.toReversed(), top: 1 })'
   const files = { 'limits.js': `${read('limits.js')}\n${next}\n`, 'table.js': read('table.js') }
   let [slowest, isCalling] = [0, true]
   const calling = (async () => {
     // oxlint-disable-next-line no-unmodified-loop-condition
-    for (; isCalling; await sleep(10)) slowest = Math.max(slowest, await timed(() => full.clients[0].perform('count', [], { room: nameOf(full.cold()) })))
+    for (; isCalling; await sleep(10))
+      slowest = Math.max(
+        slowest,
+        await timed(() => full.clients[0].perform('count', [], { room: nameOf(full.cold()) })),
+      )
   })()
   const ask = () => full.ask('/editions', { edition: { entry: 'limits.js', files, rules: 4 } })
   // A request ends before a long trial does, and the next one continues it.
-  const trial = await timed(() => until('the upgrade', () => ask().catch((error) => error.message === 'fetch failed' ? false : fail(error)), 3600))
+  const trial = await timed(() =>
+    until(
+      'the upgrade',
+      () => ask().catch((error) => (error.message === 'fetch failed' ? false : fail(error))),
+      3600,
+    ),
+  )
   const [{ index }, seconds] = [await full.ask('/status'), 15]
   await sleep(seconds * 1000)
   const swept = ((await full.ask('/status')).index - index) / 2 / seconds

@@ -13,7 +13,8 @@ export const methods = {
     also(room, 'receive', [amount])
     return { from: 0, amount }
   },
-  holds: ({ state, reject }, account, balance) => (state.balances[account] === balance ? null : reject('it has another balance')),
+  holds: ({ state, reject }, account, balance) =>
+    state.balances[account] === balance ? null : reject('it has another balance'),
 }
 
 export const internal = { receive: (context, amount) => ({ to: 0, amount }) }

@@ -17,18 +17,26 @@ const stop = (/** @type {Started} */ { cluster }) => cluster.nodes.forEach(({ pi
 /** Counts the calls a second of 64 users, which change a field that is not a column. @param {Run} run */
 export async function calls({ conflux, rounds }) {
   const projects = projectsOf(100)
-  const subjects = await Promise.all([true, false].map((hasTables) => startConflux(conflux, projects, { size: 3, hasTables })))
-  const users = await Promise.all(subjects.map(({ cluster }) => Promise.all(Array.from({ length: 64 }, () => cluster.signIn()))))
+  const subjects = await Promise.all(
+    [true, false].map((hasTables) => startConflux(conflux, projects, { size: 3, hasTables })),
+  )
+  const users = await Promise.all(
+    subjects.map(({ cluster }) => Promise.all(Array.from({ length: 64 }, () => cluster.signIn()))),
+  )
   const rates = Array.from({ length: rounds + 1 }, () => [0, 0])
   // The subjects take turns of a second, and the first round warms them up.
   for (let turn = 0; turn < 8 * rates.length; turn++) {
     const end = performance.now() + 1000
-    await Promise.all(users[turn % 2].map(async (client) => {
-      while (performance.now() < end) {
-        await client.room(projects[Math.floor(Math.random() * projects.length)].room).perform('open', [1 + Math.floor(Math.random() * 475)])
-        rates[Math.floor(turn / 8)][turn % 2] += 1 / 4
-      }
-    }))
+    await Promise.all(
+      users[turn % 2].map(async (client) => {
+        while (performance.now() < end) {
+          await client
+            .room(projects[Math.floor(Math.random() * projects.length)].room)
+            .perform('open', [1 + Math.floor(Math.random() * 475)])
+          rates[Math.floor(turn / 8)][turn % 2] += 1 / 4
+        }
+      }),
+    )
     await sleep(200)
   }
   for (const client of users.flat()) client.close()
@@ -43,12 +51,26 @@ export async function calls({ conflux, rounds }) {
 /** Imports a CSV file into five projects, until the tables of all nodes have its issues. @param {Run} run */
 export async function imports({ conflux, rounds, scale }) {
   const [count, seconds] = [Math.round(50_000 * scale), /** @type {number[]} */ ([])]
-  const lines = Array.from({ length: count }, (_, nth) => issueOf('import', nth)).map(({ title, status, priority }, nth) => `${nth % 5},${title},${status},${priority}\n`)
+  const lines = Array.from({ length: count }, (_, nth) => issueOf('import', nth)).map(
+    ({ title, status, priority }, nth) => `${nth % 5},${title},${status},${priority}\n`,
+  )
   for (let round = 0; round < rounds; round++) {
-    const [file, subject] = [join(directory, `issues${round}.csv`), await startConflux(conflux, [], { size: 3 })]
+    const [file, subject] = [
+      join(directory, `issues${round}.csv`),
+      await startConflux(conflux, [], { size: 3 }),
+    ]
     writeFileSync(file, `project,title,status,priority\n${lines.join('')}`)
     const begun = performance.now()
-    await promisify(execFile)(conflux, ['import', file, '--method', 'add', '--room', 'org/{project}', '--at', subject.cluster.nodes.map(({ http }) => http).join()])
+    await promisify(execFile)(conflux, [
+      'import',
+      file,
+      '--method',
+      'add',
+      '--room',
+      'org/{project}',
+      '--at',
+      subject.cluster.nodes.map(({ http }) => http).join(),
+    ])
     await subject.untilRows(count)
     seconds.push((performance.now() - begun) / 1000)
     stop(subject)
@@ -63,11 +85,18 @@ export async function rebuild({ cluster, untilRows }, projects, rounds) {
   for (let round = 0; round < rounds; round++) {
     kill(node.pid)
     await sleep(1000)
-    for (const name of readdirSync(join(directory, node.id))) if (name.startsWith('tables')) rmSync(join(directory, node.id, name))
+    for (const name of readdirSync(join(directory, node.id)))
+      if (name.startsWith('tables')) rmSync(join(directory, node.id, name))
     await cluster.launch(node)
-    const [begun, before, latencies] = [performance.now(), memoryOf(node.pid, 'RssAnon'), /** @type {number[]} */ ([])]
+    const [begun, before, latencies] = [
+      performance.now(),
+      memoryOf(node.pid, 'RssAnon'),
+      /** @type {number[]} */ ([]),
+    ]
     const build = { isDone: false, peak: before }
-    untilRows(rows).then(() => { build.isDone = true })
+    untilRows(rows).then(() => {
+      build.isDone = true
+    })
     while (!build.isDone) {
       const asked = performance.now()
       await cluster.ask('/perform', { room: projects[1].room, method: 'open', args: [1] })
@@ -75,11 +104,33 @@ export async function rebuild({ cluster, untilRows }, projects, rounds) {
       build.peak = Math.max(build.peak, memoryOf(node.pid, 'RssAnon'))
       await sleep(20)
     }
-    results.push({ seconds: (performance.now() - begun) / 1000, megabytes: (build.peak - before) / 1e6, p99: percentiles(latencies).p99 })
+    results.push({
+      seconds: (performance.now() - begun) / 1000,
+      megabytes: (build.peak - before) / 1e6,
+      p99: percentiles(latencies).p99,
+    })
   }
   return [
-    [`rebuilding ${shown(rows)} rows`, spread(results.map(({ seconds }) => seconds), 's')],
-    ['the growth of memory meanwhile', spread(results.map(({ megabytes }) => megabytes), 'MB')],
-    ['a call meanwhile, at p99', spread(results.map(({ p99 }) => p99), 'ms')],
+    [
+      `rebuilding ${shown(rows)} rows`,
+      spread(
+        results.map(({ seconds }) => seconds),
+        's',
+      ),
+    ],
+    [
+      'the growth of memory meanwhile',
+      spread(
+        results.map(({ megabytes }) => megabytes),
+        'MB',
+      ),
+    ],
+    [
+      'a call meanwhile, at p99',
+      spread(
+        results.map(({ p99 }) => p99),
+        'ms',
+      ),
+    ],
   ]
 }

@@ -11,17 +11,20 @@ const { projectsOf, startConflux, startPeer } = await import('./subjects.js')
 const [pages, costs] = [await import('./pages.js'), await import('./costs.js')]
 
 const TITLES = {
-  boards: 'an edit reaches 20 filtered boards', page: 'a page of a board', search: 'a search in one organisation', live: 'an edit reaches its assignee, among 10,000 selects',
+  boards: 'an edit reaches 20 filtered boards',
+  page: 'a page of a board',
+  search: 'a search in one organisation',
+  live: 'an edit reaches its assignee, among 10,000 selects',
 }
 const report = (/** @type {string} */ step) => console.log(`${step}, after ${Math.round(process.uptime())} s`)
-const sizeOf = (/** @type {number} */ projects) => projectsOf(10 * Math.ceil(projects * scale / 10))
+const sizeOf = (/** @type {number} */ projects) => projectsOf(10 * Math.ceil((projects * scale) / 10))
 
 const [compared, alone] = [/** @type {string[][]} */ ([]), /** @type {string[][]} */ ([])]
-if (chosen.includes('calls')) alone.push(...await costs.calls(run))
-if (chosen.includes('import')) alone.push(...await costs.imports(run))
+if (chosen.includes('calls')) alone.push(...(await costs.calls(run)))
+if (chosen.includes('import')) alone.push(...(await costs.imports(run)))
 if (chosen.includes('rebuild')) {
   const small = await startConflux(conflux, sizeOf(200))
-  alone.push(...await costs.rebuild(small, sizeOf(200), rounds))
+  alone.push(...(await costs.rebuild(small, sizeOf(200), rounds)))
   kill(small.cluster.nodes[0].pid)
 }
 
@@ -29,25 +32,43 @@ const sections = /** @type {(keyof typeof TITLES)[]} */ (chosen.filter((section)
 if (sections.length > 0 || chosen.includes('rebuild')) {
   report('filling')
   const projects = sizeOf(2000)
-  const [own, peer] = await Promise.all([startConflux(conflux, projects), sections.length > 0 ? startPeer(projects) : null])
+  const [own, peer] = await Promise.all([
+    startConflux(conflux, projects),
+    sections.length > 0 ? startPeer(projects) : null,
+  ])
   for (const section of sections) {
     const results = []
     for (let round = 0; round < rounds; round++) {
       report(`${section}: round ${round + 1} of ${rounds}`)
-      const measure = async (/** @type {any} */ subject) => percentiles(await pages[section](subject, projects, scale))
+      const measure = async (/** @type {any} */ subject) =>
+        percentiles(await pages[section](subject, projects, scale))
       results.push([await measure(own), await measure(peer)])
     }
-    for (const [figure, name] of /** @type {const} */ ([['p50', 'median'], ['p99', 'p99']])) {
+    for (const [figure, name] of /** @type {const} */ ([
+      ['p50', 'median'],
+      ['p99', 'p99'],
+    ])) {
       const pairs = results.map((pair) => pair.map((result) => result[figure]))
-      compared.push([`${TITLES[section]}: ${name}`, ...[0, 1].map((side) => spread(pairs.map((pair) => pair[side]), 'ms')), spread(pairs.map(([one, other]) => one / other))])
+      compared.push([
+        `${TITLES[section]}: ${name}`,
+        ...[0, 1].map((side) =>
+          spread(
+            pairs.map((pair) => pair[side]),
+            'ms',
+          ),
+        ),
+        spread(pairs.map(([one, other]) => one / other)),
+      ])
     }
   }
   if (chosen.includes('rebuild')) {
     report('rebuilding')
-    alone.push(...await costs.rebuild(own, projects, rounds))
+    alone.push(...(await costs.rebuild(own, projects, rounds)))
   }
 }
 
 report(`\n${conflux}`)
-console.log(table(['', 'one synced node', 'PostgreSQL and Node', 'ratio'], compared) + table(['', 'conflux'], alone))
+console.log(
+  table(['', 'one synced node', 'PostgreSQL and Node', 'ratio'], compared) + table(['', 'conflux'], alone),
+)
 process.exit()

@@ -26,27 +26,48 @@ const FILL = 2000
 const here = (/** @type {string} */ name) => fileURLToPath(new URL(name, import.meta.url))
 
 /** Returns projects with 500 issues on average. The first has a twentieth of all. @param {number} count @returns {Project[]} */
-export const projectsOf = (count) => Array.from({ length: count }, (_, nth) => ({
-  room: `org${Math.floor(nth / PROJECTS_PER_ORG)}/${nth % PROJECTS_PER_ORG}`, size: nth === 0 ? 25 * count + 475 : 475,
-}))
+export const projectsOf = (count) =>
+  Array.from({ length: count }, (_, nth) => ({
+    room: `org${Math.floor(nth / PROJECTS_PER_ORG)}/${nth % PROJECTS_PER_ORG}`,
+    size: nth === 0 ? 25 * count + 475 : 475,
+  }))
 
 let clusters = 0
 
 /** @param {string} conflux @param {Project[]} projects @param {{ size?: number, hasTables?: boolean }} [options] */
 export async function startConflux(conflux, projects, { size = 1, hasTables = true } = {}) {
-  const script = join(directory, `issues${clusters += 1}.js`)
+  const script = join(directory, `issues${(clusters += 1)}.js`)
   const source = readFileSync(here('issues.js'), 'utf8')
   writeFileSync(script, hasTables ? source : source.slice(0, source.indexOf('// The subject without tables')))
-  const cluster = await startCluster({ subject: 'script', conflux, server: '' }, script, [], Array.from({ length: size }, (_, nth) => `n${clusters}-${nth}`))
+  const cluster = await startCluster(
+    { subject: 'script', conflux, server: '' },
+    script,
+    [],
+    Array.from({ length: size }, (_, nth) => `n${clusters}-${nth}`),
+  )
 
   /** Waits until the tables of all nodes have this many issues. @param {number} issues */
-  const untilRows = (issues) => Promise.all(cluster.nodes.map(({ http }) => until('the tables', async () => {
-    const response = await fetch(`http://${http}/sql`, { method: 'POST', headers: { 'content-type': 'application/json' }, body: '{"sql":"select count(*) from issues"}' })
-    return (await response.json()).rows?.[0][0] === issues
-  }, 1800)))
+  const untilRows = (issues) =>
+    Promise.all(
+      cluster.nodes.map(({ http }) =>
+        until(
+          'the tables',
+          async () => {
+            const response = await fetch(`http://${http}/sql`, {
+              method: 'POST',
+              headers: { 'content-type': 'application/json' },
+              body: '{"sql":"select count(*) from issues"}',
+            })
+            return (await response.json()).rows?.[0][0] === issues
+          },
+          1800,
+        ),
+      ),
+    )
 
   for (const { room, size: issues } of projects) {
-    for (let left = issues; left > 0; left -= FILL) await cluster.ask('/perform', { room, method: 'fill', args: [Math.min(left, FILL)] })
+    for (let left = issues; left > 0; left -= FILL)
+      await cluster.ask('/perform', { room, method: 'fill', args: [Math.min(left, FILL)] })
   }
   if (hasTables) await untilRows(projects.reduce((sum, project) => sum + project.size, 0))
 
@@ -71,15 +92,46 @@ export async function startConflux(conflux, projects, { size = 1, hasTables = tr
 /** Starts PostgreSQL with synced commits, and returns its port. */
 async function startPostgres() {
   const root = '/usr/lib/postgresql'
-  const programs = join(root, readdirSync(root).toSorted().at(-1) ?? fail('PostgreSQL is missing: `sudo apt-get install postgresql`'), 'bin')
+  const programs = join(
+    root,
+    readdirSync(root).toSorted().at(-1) ?? fail('PostgreSQL is missing: `sudo apt-get install postgresql`'),
+    'bin',
+  )
   const [port] = await freePorts(1)
   const data = join(directory, 'postgres')
   // PostgreSQL refuses to run as root.
-  const prefix = process.getuid?.() === 0 ? ['setpriv', '--reuid=postgres', '--regid=postgres', '--clear-groups'] : ['env']
+  const prefix =
+    process.getuid?.() === 0 ? ['setpriv', '--reuid=postgres', '--regid=postgres', '--clear-groups'] : ['env']
   chmodSync(directory, 0o777)
-  execFileSync(prefix[0], [...prefix.slice(1), join(programs, 'initdb'), '--username=postgres', '--auth=trust', '--no-locale', '--encoding=UTF8', data], { cwd: directory })
-  const settings = ['listen_addresses=127.0.0.1', `port=${port}`, 'unix_socket_directories=', 'shared_buffers=1GB', 'max_wal_size=4GB', 'random_page_cost=1.1', 'jit=off']
-  await start(prefix[0], [...prefix.slice(1), join(programs, 'postgres'), '-D', data, ...settings.flatMap((setting) => ['-c', setting])])
+  execFileSync(
+    prefix[0],
+    [
+      ...prefix.slice(1),
+      join(programs, 'initdb'),
+      '--username=postgres',
+      '--auth=trust',
+      '--no-locale',
+      '--encoding=UTF8',
+      data,
+    ],
+    { cwd: directory },
+  )
+  const settings = [
+    'listen_addresses=127.0.0.1',
+    `port=${port}`,
+    'unix_socket_directories=',
+    'shared_buffers=1GB',
+    'max_wal_size=4GB',
+    'random_page_cost=1.1',
+    'jit=off',
+  ]
+  await start(prefix[0], [
+    ...prefix.slice(1),
+    join(programs, 'postgres'),
+    '-D',
+    data,
+    ...settings.flatMap((setting) => ['-c', setting]),
+  ])
   return port
 }
 
@@ -93,7 +145,10 @@ export async function startPeer(projects) {
   for (const { room, size } of projects) {
     const rows = Array.from({ length: size }, (_, nth) => ({ room, id: nth + 1, ...issueOf(room, nth + 1) }))
     const columns = 'room, id, title, status, priority, assignee, position'
-    await database.query(`insert into issues (${columns}) select ${columns} from json_populate_recordset(null::issues, $1)`, [JSON.stringify(rows)])
+    await database.query(
+      `insert into issues (${columns}) select ${columns} from json_populate_recordset(null::issues, $1)`,
+      [JSON.stringify(rows)],
+    )
   }
   await database.query(`${INDEXES.map((columns) => `create index on issues (${columns});`).join('')} create index on issues using gin (words);
     create function announce() returns trigger language plpgsql as $$ begin perform pg_notify('issues', concat_ws(' ', new.room, new.assignee, nullif(old.assignee, new.assignee))); return null; end $$;
@@ -108,7 +163,7 @@ export async function startPeer(projects) {
 
   /** @returns {Promise<User>} */
   async function signIn() {
-    const [socket, caller] = [new WebSocket(`ws://127.0.0.1:${port}`), `guest${users += 1}`]
+    const [socket, caller] = [new WebSocket(`ws://127.0.0.1:${port}`), `guest${(users += 1)}`]
     /** @type {((rows: any[]) => void)[]} */
     const listeners = []
     socket.on('message', (/** @type {Buffer} */ data) => {
@@ -117,11 +172,24 @@ export async function startPeer(projects) {
     })
     await once(socket, 'open')
     /** @param {string} room @param {string} name @param {object} params @param {(rows: any[]) => void} [onValue] */
-    const ask = (room, name, params, onValue) => new Promise((resolve) => {
-      const id = listeners.push((rows) => { resolve(rows); onValue?.(rows) }) - 1
-      socket.send(JSON.stringify({ id, name, params: { ...params, room, caller }, isLive: onValue !== undefined }))
-    })
-    return { caller, edit: (room, id, patch) => ask(room, 'edit', { id, patch }), query: ask, watch: ask, close: () => socket.close() }
+    const ask = (room, name, params, onValue) =>
+      new Promise((resolve) => {
+        const id =
+          listeners.push((rows) => {
+            resolve(rows)
+            onValue?.(rows)
+          }) - 1
+        socket.send(
+          JSON.stringify({ id, name, params: { ...params, room, caller }, isLive: onValue !== undefined }),
+        )
+      })
+    return {
+      caller,
+      edit: (room, id, patch) => ask(room, 'edit', { id, patch }),
+      query: ask,
+      watch: ask,
+      close: () => socket.close(),
+    }
   }
   return { signIn }
 }

@@ -4,7 +4,8 @@ import { createServer } from 'node:http'
 import { text } from 'node:stream/consumers'
 import { Webhook } from 'standardwebhooks'
 
-if (!process.env.CONFLUX_EFFECT_SECRET) throw new Error('set CONFLUX_EFFECT_SECRET to the secret that `conflux dev` printed')
+if (!process.env.CONFLUX_EFFECT_SECRET)
+  throw new Error('set CONFLUX_EFFECT_SECRET to the secret that `conflux dev` printed')
 const webhook = new Webhook(process.env.CONFLUX_EFFECT_SECRET)
 // A real receiver stores the id in the same transaction as the result.
 const seen = new Set()

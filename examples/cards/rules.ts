@@ -19,10 +19,12 @@ export const isTableName = (name: string) => /^[a-z0-9-]{1,40}$/.test(name)
 export const tableRoom = (name: string) => `table/${name}` as const
 
 /** `suit` is the suit of `top`, or the suit that the player of an eight chose. */
-export const fits = (card: Card, top: Card, suit: Suit) => isEight(card) || suitOf(card) === suit || rankOf(card) === rankOf(top)
+export const fits = (card: Card, top: Card, suit: Suit) =>
+  isEight(card) || suitOf(card) === suit || rankOf(card) === rankOf(top)
 
 /** Returns the penalty for the cards that a player still holds at the end. */
-export const penalty = (hand: Card[]) => hand.reduce((sum, card) => sum + (isEight(card) ? 50 : Math.min(RANKS.indexOf(rankOf(card)) + 1, 10)), 0)
+export const penalty = (hand: Card[]) =>
+  hand.reduce((sum, card) => sum + (isEight(card) ? 50 : Math.min(RANKS.indexOf(rankOf(card)) + 1, 10)), 0)
 
 export const sorted = (cards: Card[]) => DECK.filter((card) => cards.includes(card))
 

@@ -13,7 +13,13 @@ const transport = nodemailer.createTransport(SMTP_URL)
 export async function sendMail({ to, subject, text }, { key }) {
   try {
     // SMTP cannot drop a repeat, but many mailboxes drop one with a known Message-ID.
-    await transport.sendMail({ from: MAIL_FROM, to, subject, text, messageId: `<${key}@${MAIL_FROM.split('@')[1]}>` })
+    await transport.sendMail({
+      from: MAIL_FROM,
+      to,
+      subject,
+      text,
+      messageId: `<${key}@${MAIL_FROM.split('@')[1]}>`,
+    })
   } catch (error) {
     // A refused login or sender is a mistake in the settings, and must not turn all jobs into dead letters.
     error.permanent = error.responseCode >= 500 && ['RCPT TO', 'DATA'].includes(error.command)

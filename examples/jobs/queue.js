@@ -16,19 +16,32 @@ export const methods = {
   /** @param {Context} context @param {Mail} mail @param {number} [seconds] how long to keep trying */
   enqueue({ state, uuid, elapsed, reject }, mail, seconds = HOUR_SECONDS) {
     const { to, subject, text } = mail ?? {}
-    if (typeof to !== 'string' || to.length > 254 || !/^[^\s@,;<>]+@[^\s@,;<>]+$/.test(to)) return reject(`"to" must be one mail address, got ${JSON.stringify(to)}`)
-    if (typeof subject !== 'string' || typeof text !== 'string' || subject.length + text.length > TEXT_LENGTH_MAX) {
+    if (typeof to !== 'string' || to.length > 254 || !/^[^\s@,;<>]+@[^\s@,;<>]+$/.test(to))
+      return reject(`"to" must be one mail address, got ${JSON.stringify(to)}`)
+    if (
+      typeof subject !== 'string' ||
+      typeof text !== 'string' ||
+      subject.length + text.length > TEXT_LENGTH_MAX
+    ) {
       return reject(`"subject" and "text" must be strings of at most ${TEXT_LENGTH_MAX} characters together`)
     }
     const unknown = Object.keys(mail).find((key) => !['to', 'subject', 'text'].includes(key))
-    if (unknown !== undefined) return reject(`a mail has only "to", "subject" and "text", got ${JSON.stringify(unknown)}`)
-    if (!Number.isInteger(seconds) || seconds < 1 || seconds > 168 * HOUR_SECONDS) return reject(`a job lasts from 1 second to a week, got ${JSON.stringify(seconds)}`)
-    if (Object.keys(state.pending).length + Object.keys(state.dead).length >= JOBS_MAX) return reject(`the queue has ${JOBS_MAX} jobs; wait, or discard dead letters`)
+    if (unknown !== undefined)
+      return reject(`a mail has only "to", "subject" and "text", got ${JSON.stringify(unknown)}`)
+    if (!Number.isInteger(seconds) || seconds < 1 || seconds > 168 * HOUR_SECONDS)
+      return reject(`a job lasts from 1 second to a week, got ${JSON.stringify(seconds)}`)
+    if (Object.keys(state.pending).length + Object.keys(state.dead).length >= JOBS_MAX)
+      return reject(`the queue has ${JOBS_MAX} jobs; wait, or discard dead letters`)
     return { type: 'ENQUEUED', id: uuid(), mail, until: elapsed + seconds * 1000 }
   },
 
   /** The job gets a new id, so that a late outcome of the old effect cannot end it. @param {Context} context @param {string} id */
-  retry: (context, id) => ({ type: 'RETRIED', old: deadLetter(context, id), id: context.uuid(), until: context.elapsed + HOUR_SECONDS * 1000 }),
+  retry: (context, id) => ({
+    type: 'RETRIED',
+    old: deadLetter(context, id),
+    id: context.uuid(),
+    until: context.elapsed + HOUR_SECONDS * 1000,
+  }),
 
   /** @param {Context} context @param {string} id */
   discard: (context, id) => ({ type: 'DISCARDED', id: deadLetter(context, id) }),
@@ -36,12 +49,18 @@ export const methods = {
 
 export const internal = {
   /** The leader calls this with a job's outcome, only while the job is pending. @param {Context} _ @param {string} id @param {{ error?: string }} outcome */
-  finished: (_, id, { error }) => (error === undefined ? { type: 'SENT', id } : { type: 'FAILED', id, error }),
+  finished: (_, id, { error }) =>
+    error === undefined ? { type: 'SENT', id } : { type: 'FAILED', id, error },
 }
 
 /** @param {State} state */
 export function effects({ pending }) {
-  return Object.fromEntries(Object.entries(pending).map(([id, { mail, until }]) => [id, { run: 'mail', args: mail, method: 'finished', until }]))
+  return Object.fromEntries(
+    Object.entries(pending).map(([id, { mail, until }]) => [
+      id,
+      { run: 'mail', args: mail, method: 'finished', until },
+    ]),
+  )
 }
 
 /** @param {State} state @param {any} action */
@@ -56,8 +75,14 @@ export function reduce(state, { type, id, old, mail, until, error }) {
 
 /** @param {Context} context @param {string} id */
 function deadLetter({ state, reject }, id) {
-  return typeof id === 'string' && Object.hasOwn(state.dead, id) ? id : reject(`there is no dead letter ${JSON.stringify(id)}`)
+  return typeof id === 'string' && Object.hasOwn(state.dead, id)
+    ? id
+    : reject(`there is no dead letter ${JSON.stringify(id)}`)
 }
 
 /** Generates calls for `conflux sim`. @param {{ random: () => number }} context */
-export const sample = ({ random }) => ['enqueue', { to: 'anna@example.com', subject: 'Hello', text: 'Hello' }, 1 + Math.floor(random() * 10)]
+export const sample = ({ random }) => [
+  'enqueue',
+  { to: 'anna@example.com', subject: 'Hello', text: 'Hello' },
+  1 + Math.floor(random() * 10),
+]

@@ -1,7 +1,10 @@
 // A lock with a lease and a queue. Waiters do not poll: they subscribe, and a PASSED action names the next holder.
 export const initialState = { holder: null, queue: [] }
 
-const passed = (next, elapsed) => ({ type: 'PASSED', holder: next ? { owner: next.owner, until: elapsed + next.ms } : null })
+const passed = (next, elapsed) => ({
+  type: 'PASSED',
+  holder: next ? { owner: next.owner, until: elapsed + next.ms } : null,
+})
 
 export const methods = {
   acquire({ state, elapsed, reject }, owner, ms) {
@@ -16,7 +19,9 @@ export const methods = {
 }
 
 export function reduce(state, { type, holder, owner, ms }) {
-  return type === 'QUEUED' ? { ...state, queue: [...state.queue, { owner, ms }] } : { holder, queue: state.queue.slice(1) }
+  return type === 'QUEUED'
+    ? { ...state, queue: [...state.queue, { owner, ms }] }
+    : { holder, queue: state.queue.slice(1) }
 }
 
 // When the lease ends, the cluster releases the lock for its holder.

@@ -8,5 +8,7 @@ import * as site from './kinds/site.ts'
 export const rooms = { auth: authKind(), org, project, site }
 
 declare module 'conflux' {
-  interface Register { rooms: typeof rooms }
+  interface Register {
+    rooms: typeof rooms
+  }
 }

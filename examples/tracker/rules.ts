@@ -9,11 +9,11 @@ export const ROLES = ['viewer', 'member', 'admin', 'owner'] as const
 export const SLUG = /^[a-z0-9-]{2,30}$/
 export const KEY = /^[A-Z][A-Z0-9]{1,5}$/
 
-export type Status = typeof STATUSES[number]
-export type Priority = typeof PRIORITIES[number]
-export type Role = typeof ROLES[number]
-export type Member = { name: string, role: Role }
-export type Attachment = { name: string, bytes: number }
+export type Status = (typeof STATUSES)[number]
+export type Priority = (typeof PRIORITIES)[number]
+export type Role = (typeof ROLES)[number]
+export type Member = { name: string; role: Role }
+export type Attachment = { name: string; bytes: number }
 
 export const hasRights = (role: Role, needed: Role) => ROLES.indexOf(role) >= ROLES.indexOf(needed)
 export const orgRoom = (slug: string) => `org/${slug}` as const

@@ -17,17 +17,38 @@ const PATH = /^\/api\/files\/([a-z0-9-]{2,30})\/([A-Z0-9]{2,6})\/(\d{1,15})(?:\/
 const refuse = (status: number, message: string) => new Response(message, { status })
 
 const { SITES, BETTER_AUTH_SECRET: secret } = process.env
-if (!SITES || !secret) throw new Error('set SITES to the addresses of the page, separated by commas, and BETTER_AUTH_SECRET to a random text')
-const auth = authServer((database) => betterAuth({
-  database, secret, baseURL: SITES.split(',')[0], trustedOrigins: SITES.split(','), emailAndPassword: { enabled: true },
-  plugins: [jwt({ disableSettingJwtHeader: true, jwt: { issuer: 'tracker', audience: 'tracker', definePayload: () => ({}) } })],
-}))
+if (!SITES || !secret)
+  throw new Error(
+    'set SITES to the addresses of the page, separated by commas, and BETTER_AUTH_SECRET to a random text',
+  )
+const auth = authServer((database) =>
+  betterAuth({
+    database,
+    secret,
+    baseURL: SITES.split(',')[0],
+    trustedOrigins: SITES.split(','),
+    emailAndPassword: { enabled: true },
+    plugins: [
+      jwt({
+        disableSettingJwtHeader: true,
+        jwt: { issuer: 'tracker', audience: 'tracker', definePayload: () => ({}) },
+      }),
+    ],
+  }),
+)
 
-export const routes: Routes = { '/api/auth/': { bodyBytes: 8192 }, '/api/files/': { bodyBytes: FILE_BYTES_MAX } }
+export const routes: Routes = {
+  '/api/auth/': { bodyBytes: 8192 },
+  '/api/files/': { bodyBytes: FILE_BYTES_MAX },
+}
 export const effects: Effects<typeof app> = { erase: ({ file }: { file: string }) => store.remove(file) }
 
 async function upload(request: Request, { caller, asUser, asOperator }: SignedIn, room: Room, id: number) {
-  const [file, name, bytes] = [crypto.randomUUID(), new URL(request.url).searchParams.get('name'), Number(request.headers.get('content-length'))]
+  const [file, name, bytes] = [
+    crypto.randomUUID(),
+    new URL(request.url).searchParams.get('name'),
+    Number(request.headers.get('content-length')),
+  ]
   if (!name || name.length > 255) return refuse(400, 'A file needs a name of up to 255 characters.')
   if (!(bytes > 0)) return refuse(411, 'The file is empty.')
   // The id is recorded first, so that a crash leaves no bytes that the state does not know.
@@ -48,7 +69,13 @@ async function download({ asUser }: SignedIn, room: Room, id: number, file: stri
   await asUser.room(room).query('file', [id, file])
   const body = await store.read(file)
   if (!body) return refuse(404, 'The upload has not finished.')
-  return new Response(body, { headers: { 'content-type': 'application/octet-stream', 'content-disposition': 'attachment', 'x-content-type-options': 'nosniff' } })
+  return new Response(body, {
+    headers: {
+      'content-type': 'application/octet-stream',
+      'content-disposition': 'attachment',
+      'x-content-type-options': 'nosniff',
+    },
+  })
 }
 
 export const fetch: Fetch<typeof app> = async (request, context) => {
@@ -58,6 +85,7 @@ export const fetch: Fetch<typeof app> = async (request, context) => {
   if (!id || request.method !== (file ? 'GET' : 'POST')) return refuse(404, 'There is no such route.')
   if (context.caller === null) return refuse(401, 'Sign in first.')
   const room = projectRoom(slug, key)
-  return (file ? download(context, room, Number(id), file) : upload(request, context, room, Number(id)))
-    .catch((error) => (error.code === 'rejected' ? refuse(403, error.message) : Promise.reject(error)))
+  return (
+    file ? download(context, room, Number(id), file) : upload(request, context, room, Number(id))
+  ).catch((error) => (error.code === 'rejected' ? refuse(403, error.message) : Promise.reject(error)))
 }

@@ -8,5 +8,7 @@ import * as workspace from './kinds/workspace.ts'
 export const rooms = { account, auth, login, workspace }
 
 declare module 'conflux' {
-  interface Register { rooms: typeof rooms }
+  interface Register {
+    rooms: typeof rooms
+  }
 }

@@ -22,14 +22,25 @@ export const callerOf = (userId: string) => `app:${userId}`
 export const accountRoom = (caller: string) => `account/${caller}` as const
 export const workspaceRoom = (slug: string) => `workspace/${slug}` as const
 
-export const isSlug = (text: unknown): text is string => typeof text === 'string' && /^[a-z0-9][a-z0-9-]{1,29}$/.test(text)
-export const slugOf = (name: string) => name.toLowerCase().replace(/[^a-z0-9]+/g, '-').slice(0, 30).replace(/^-|-$/g, '')
+export const isSlug = (text: unknown): text is string =>
+  typeof text === 'string' && /^[a-z0-9][a-z0-9-]{1,29}$/.test(text)
+export const slugOf = (name: string) =>
+  name
+    .toLowerCase()
+    .replace(/[^a-z0-9]+/g, '-')
+    .slice(0, 30)
+    .replace(/^-|-$/g, '')
 
 /** Names that differ only in their case or their accents count as the same. */
-export const nameKeyOf = (name: string) => name.normalize('NFD').replace(/[\u0300-\u036f]/g, '').toLowerCase()
+export const nameKeyOf = (name: string) =>
+  name
+    .normalize('NFD')
+    .replace(/[\u0300-\u036f]/g, '')
+    .toLowerCase()
 
 /** Other alphabets have letters that look the same, and loose accents could be piled up. */
-export const isUserName = (name: string) => /^(?!bot$)[a-z0-9_ßæøœðþłđ]{2,20}$/.test(nameKeyOf(name)) && !/\p{M}/u.test(name.normalize())
+export const isUserName = (name: string) =>
+  /^(?!bot$)[a-z0-9_ßæøœðþłđ]{2,20}$/.test(nameKeyOf(name)) && !/\p{M}/u.test(name.normalize())
 
 /** Removes control characters other than tabs and line breaks. Each takes six characters in JSON, so a page of them would exceed the limit of a view. */
 export const printable = (text: string) => text.replace(/[^\P{Cc}\t\n]/gu, '')

@@ -7,7 +7,15 @@ import { HTTPException } from 'hono/http-exception'
 import OpenAI from 'openai'
 import { Stripe } from 'stripe'
 import type * as app from './app.ts'
-import { IMAGE_BYTES_MAX, IMAGE_TYPES, PRO_PRICE, SERVER, TEXT_MAX, callerOf, workspaceRoom } from './rules.ts'
+import {
+  IMAGE_BYTES_MAX,
+  IMAGE_TYPES,
+  PRO_PRICE,
+  SERVER,
+  TEXT_MAX,
+  callerOf,
+  workspaceRoom,
+} from './rules.ts'
 import { auth } from './server/auth.ts'
 import { env } from './server/env.ts'
 import { sendMail } from './server/mail.ts'
@@ -16,21 +24,36 @@ import { publicPage } from './server/public-page.ts'
 const site = env('SITE')
 const store = process.env.FILES_DIRECTORY
   ? directoryStore(process.env.FILES_DIRECTORY)
-  : s3Store(env('S3_BUCKET_URL'), { accessKeyId: env('S3_KEY_ID'), secretAccessKey: env('S3_SECRET'), region: env('S3_REGION', 'us-east-1') })
+  : s3Store(env('S3_BUCKET_URL'), {
+      accessKeyId: env('S3_KEY_ID'),
+      secretAccessKey: env('S3_SECRET'),
+      region: env('S3_REGION', 'us-east-1'),
+    })
 // conflux retries effects, so the SDK does not. It also reads OPENAI_BASE_URL.
 const openai = new OpenAI({ apiKey: env('OPENAI_API_KEY'), maxRetries: 0 })
 const stripeApi = new URL(env('STRIPE_URL', 'https://api.stripe.com'))
-const stripe = new Stripe(env('STRIPE_KEY'), { host: stripeApi.hostname, port: stripeApi.port || 443, protocol: stripeApi.protocol === 'http:' ? 'http' : 'https' })
+const stripe = new Stripe(env('STRIPE_KEY'), {
+  host: stripeApi.hostname,
+  port: stripeApi.port || 443,
+  protocol: stripeApi.protocol === 'http:' ? 'http' : 'https',
+})
 const stripeSecret = env('STRIPE_WEBHOOK_SECRET')
 
 export const effectTimeouts = { reply: 120_000 }
 
 export const effects: Effects<typeof app> = {
-  async reply({ id, question }: { id: number, question: string }, { signal, publish }) {
-    const stream = await openai.chat.completions.create({
-      model: env('OPENAI_MODEL', 'gpt-4.1-mini'), stream: true,
-      messages: [{ role: 'system', content: 'You are a member of a team chat. Answer briefly, in plain text.' }, { role: 'user', content: question }],
-    }, { signal })
+  async reply({ id, question }: { id: number; question: string }, { signal, publish }) {
+    const stream = await openai.chat.completions.create(
+      {
+        model: env('OPENAI_MODEL', 'gpt-4.1-mini'),
+        stream: true,
+        messages: [
+          { role: 'system', content: 'You are a member of a team chat. Answer briefly, in plain text.' },
+          { role: 'user', content: question },
+        ],
+      },
+      { signal },
+    )
     let text = ''
     for await (const { choices } of stream) {
       text += choices[0]?.delta.content ?? ''
@@ -40,18 +63,37 @@ export const effects: Effects<typeof app> = {
     throw new Error('the reply of the model broke off')
   },
 
-  digest({ to, workspace, slug, channels }: { to: string, workspace: string, slug: string, channels: { channel: string, unread: number }[] }, { key, signal }) {
-    const text = [...channels.map(({ channel, unread }) => `${channel}: ${unread} unread`), '', `${site}/#/${slug}`].join('\n')
+  digest(
+    {
+      to,
+      workspace,
+      slug,
+      channels,
+    }: { to: string; workspace: string; slug: string; channels: { channel: string; unread: number }[] },
+    { key, signal },
+  ) {
+    const text = [
+      ...channels.map(({ channel, unread }) => `${channel}: ${unread} unread`),
+      '',
+      `${site}/#/${slug}`,
+    ].join('\n')
     return sendMail({ to, subject: `New messages in ${workspace}`, text }, key, signal)
   },
 
   /** Unlike the effect `room`, this also reaches a room that is full, and is retried until it succeeds. */
-  operate: ({ room, method, args }: { room: string, method: string, args: unknown[] }, { asOperator }: EffectContext) => asOperator.room(room).perform(method, args),
+  operate: (
+    { room, method, args }: { room: string; method: string; args: unknown[] },
+    { asOperator }: EffectContext,
+  ) => asOperator.room(room).perform(method, args),
 
   removeFile: ({ id }: { id: string }) => store.remove(id),
 }
 
-export const routes: Routes = { '/api/auth/': { bodyBytes: 8192 }, '/api/files/': { bodyBytes: IMAGE_BYTES_MAX }, '/w/': {} }
+export const routes: Routes = {
+  '/api/auth/': { bodyBytes: 8192 },
+  '/api/files/': { bodyBytes: IMAGE_BYTES_MAX },
+  '/w/': {},
+}
 
 const api = new Hono<{ Bindings: Context<typeof app> }>()
 export default api
@@ -70,8 +112,14 @@ let isMoved = false
 
 api.all('/api/auth/*', async (c) => {
   // A stranger could otherwise take an address whose user is still in the room of an earlier version. That version lacks the view.
-  isMoved ||= await c.env.asOperator.room('auth').as(SERVER).query('isMoved').catch(() => false)
-  return isMoved ? auth.fetch(c.req.raw, c.env) : c.json({ message: 'The accounts are not available. Try again in a minute.' }, 503)
+  isMoved ||= await c.env.asOperator
+    .room('auth')
+    .as(SERVER)
+    .query('isMoved')
+    .catch(() => false)
+  return isMoved
+    ? auth.fetch(c.req.raw, c.env)
+    : c.json({ message: 'The accounts are not available. Try again in a minute.' }, 503)
 })
 
 api.post('/api/files/:slug', async (c) => {
@@ -83,9 +131,17 @@ api.post('/api/files/:slug', async (c) => {
   if (!(bytes > 0)) refuse(411, 'The image is empty.')
   await asOperator.room(room).perform('upload', [id, { user: caller, type, bytes }])
   // An upload that breaks off must not keep its share of the storage.
-  await store.write(id, c.req.raw.body!, bytes).catch((error) => asOperator.room(room).perform('expireUpload', [id]).then(() => Promise.reject(error)))
+  await store.write(id, c.req.raw.body!, bytes).catch((error) =>
+    asOperator
+      .room(room)
+      .perform('expireUpload', [id])
+      .then(() => Promise.reject(error)),
+  )
   // The account may have been deleted during the upload.
-  await asUser.room(room).query('file', [id]).catch((error) => store.remove(id).then(() => Promise.reject(error)))
+  await asUser
+    .room(room)
+    .query('file', [id])
+    .catch((error) => store.remove(id).then(() => Promise.reject(error)))
   return c.json({ id })
 })
 
@@ -95,45 +151,71 @@ api.get('/api/files/:slug/:id', async (c) => {
   const session = await auth.of(c.env.asOperator).api.getSession({ headers: c.req.raw.headers })
   const caller = c.env.caller ?? callerOf(session?.user.id ?? refuse(401, 'Sign in first.'))
   const { type, bytes } = await c.env.as(caller).room(workspaceRoom(slug)).query('file', [id])
-  return c.body(await store.read(id) ?? refuse(404, 'The upload has not finished.'), 200, {
-    'content-type': type, 'content-length': String(bytes), 'cache-control': 'private, max-age=300',
-    'x-content-type-options': 'nosniff', 'content-security-policy': 'sandbox',
+  return c.body((await store.read(id)) ?? refuse(404, 'The upload has not finished.'), 200, {
+    'content-type': type,
+    'content-length': String(bytes),
+    'cache-control': 'private, max-age=300',
+    'x-content-type-options': 'nosniff',
+    'content-security-policy': 'sandbox',
   })
 })
 
 api.post('/api/checkout/:slug', async (c) => {
   const slug = c.req.param('slug')
-  const { id, name, role } = await (c.env.asUser ?? refuse(401, 'Sign in first.')).room(workspaceRoom(slug)).query('summary')
+  const { id, name, role } = await (c.env.asUser ?? refuse(401, 'Sign in first.'))
+    .room(workspaceRoom(slug))
+    .query('summary')
   if (role !== 'owner') refuse(403, 'Only an owner may pay.')
   const { url } = await stripe.checkout.sessions.create({
     // Only this server can set the metadata. A buyer can choose the `client_reference_id` of any Payment Link.
     metadata: { product: 'pro', slug, workspace: id },
-    mode: 'payment', success_url: `${site}/#/${slug}/~settings`, cancel_url: `${site}/#/${slug}/~settings`,
-    line_items: [{ quantity: 1, price_data: { currency: PRO_PRICE.currency, unit_amount: PRO_PRICE.cents, product_data: { name: `30 days of Pro for ${name}` } } }],
+    mode: 'payment',
+    success_url: `${site}/#/${slug}/~settings`,
+    cancel_url: `${site}/#/${slug}/~settings`,
+    line_items: [
+      {
+        quantity: 1,
+        price_data: {
+          currency: PRO_PRICE.currency,
+          unit_amount: PRO_PRICE.cents,
+          product_data: { name: `30 days of Pro for ${name}` },
+        },
+      },
+    ],
   })
   return c.json({ url })
 })
 
 /** Stripe repeats an event until it gets a 2xx, so the answer waits for the commit. */
 api.post('/api/stripe', async (c) => {
-  const event = await stripe.webhooks.constructEventAsync(await c.req.text(), c.req.header('stripe-signature') ?? '', stripeSecret)
+  const event = await stripe.webhooks
+    .constructEventAsync(await c.req.text(), c.req.header('stripe-signature') ?? '', stripeSecret)
     .catch(() => refuse(400, 'The signature is wrong.'))
-  if (event.type === 'checkout.session.completed' || event.type === 'checkout.session.async_payment_succeeded') {
+  if (
+    event.type === 'checkout.session.completed' ||
+    event.type === 'checkout.session.async_payment_succeeded'
+  ) {
     // The account may sell other things, too.
     const { id, metadata, payment_status: status } = event.data.object
     if (metadata?.product === 'pro' && status === 'paid') {
       // Stripe leaves out an empty value, such as the id of a workspace from before ids.
-      await c.env.asOperator.room(workspaceRoom(metadata.slug)).perform('paid', [id, metadata.workspace ?? '']).catch((error) => {
-        if (error.code !== 'rejected') throw error
-        console.error(`refund the payment ${id}: its workspace is closed`)
-      })
+      await c.env.asOperator
+        .room(workspaceRoom(metadata.slug))
+        .perform('paid', [id, metadata.workspace ?? ''])
+        .catch((error) => {
+          if (error.code !== 'rejected') throw error
+          console.error(`refund the payment ${id}: its workspace is closed`)
+        })
     } else if (status === 'paid') console.log(`the payment ${id} is not for Pro`)
   }
   return c.body(null, 204)
 })
 
 api.get('/w/:slug{[a-z0-9-]{2,30}}', async (c) => {
-  const workspace = await c.env.as(SERVER).room(workspaceRoom(c.req.param('slug'))).query('publicPage')
+  const workspace = await c.env
+    .as(SERVER)
+    .room(workspaceRoom(c.req.param('slug')))
+    .query('publicPage')
     .catch((error) => (error.code === 'rejected' ? refuse(404, error.message) : Promise.reject(error)))
   return c.html(publicPage(workspace))
 })

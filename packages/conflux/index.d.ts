@@ -14,7 +14,11 @@ import type * as timeline from './types/timeline.js'
 type Functions = Record<string, (...args: any[]) => unknown>
 
 /** The action that a method returns. */
-type ActionOf<Method> = 0 extends 1 & Method ? any : Method extends (...args: any[]) => infer Said ? Exclude<Said, null | undefined | void | Error> : never
+type ActionOf<Method> = 0 extends 1 & Method
+  ? any
+  : Method extends (...args: any[]) => infer Said
+    ? Exclude<Said, null | undefined | void | Error>
+    : never
 
 /** The value of a view that returns `Result`. */
 type ValueOf<Result> = Result extends undefined | void ? null : Result
@@ -25,39 +29,61 @@ type Same<Type> = [Type][Type extends any ? 0 : never]
 /** The methods' signatures for callers, without the context parameter. */
 type Performed<Methods extends Functions, HasContext> = {
   [Name in keyof Methods]: HasContext extends true
-    ? Methods[Name] extends (context: any, ...args: infer Args) => infer Said ? (...args: Args) => Said : never
+    ? Methods[Name] extends (context: any, ...args: infer Args) => infer Said
+      ? (...args: Args) => Said
+      : never
     : Methods[Name]
 }
 
 /** The node of a container whose option `rooms` has the type `HasRooms`. */
-type NodeOf<HasRooms, State, Methods extends Functions, Views extends Functions = {}> =
-  true extends HasRooms ? conflux.RoomsNode<State, Methods, Views> : conflux.Node<State, Methods, Views>
+type NodeOf<HasRooms, State, Methods extends Functions, Views extends Functions = {}> = true extends HasRooms
+  ? conflux.RoomsNode<State, Methods, Views>
+  : conflux.Node<State, Methods, Views>
 
 type Kinds = Record<string, conflux.Container & { initialState: unknown }>
 
 /** The kind of the room `Name`. For a plain `string`, it is any kind. */
-type KindOf<All, Name extends string> = All[string extends Name ? keyof All : (Name extends `${infer Kind}/${string}` ? Kind : Name) & keyof All]
+type KindOf<All, Name extends string> = All[string extends Name
+  ? keyof All
+  : (Name extends `${infer Kind}/${string}` ? Kind : Name) & keyof All]
 
 type StateOf<Kind> = Kind extends { initialState: infer State } ? State : never
 
-type PartOf<Kind, Part extends string> = Kind extends Record<Part, infer Table extends Functions> ? Performed<Table, true> : {}
+type PartOf<Kind, Part extends string> =
+  Kind extends Record<Part, infer Table extends Functions> ? Performed<Table, true> : {}
 
-type RoomOf<Kind> = Kind extends unknown ? conflux.Room<StateOf<Kind>, PartOf<Kind, 'methods'> & PartOf<Kind, 'internal'>, PartOf<Kind, 'views'>> : never
+type RoomOf<Kind> = Kind extends unknown
+  ? conflux.Room<StateOf<Kind>, PartOf<Kind, 'methods'> & PartOf<Kind, 'internal'>, PartOf<Kind, 'views'>>
+  : never
 
 /** The kinds of room that the application has registered, or its only container. */
 type Registered = conflux.Register extends { rooms: infer All } ? All : any
 
 /** The container of the room `Name`, as the application has registered it. */
-type Target<Name extends string> = 0 extends 1 & Registered ? any : Registered extends { initialState: unknown } ? Registered : KindOf<Registered, Name>
+type Target<Name extends string> = 0 extends 1 & Registered
+  ? any
+  : Registered extends { initialState: unknown }
+    ? Registered
+    : KindOf<Registered, Name>
 
 /** The names that `read` and `also` accept. A plain `string` is checked only by the node. */
-type Reachable<Name extends string> = [Target<Name>] extends [never] ? `${keyof Registered & string}/${string}` : Name
+type Reachable<Name extends string> = [Target<Name>] extends [never]
+  ? `${keyof Registered & string}/${string}`
+  : Name
 
-type MethodsOf<Kind> = 0 extends 1 & Kind ? Record<string, (...args: any[]) => unknown> : Kind extends unknown ? PartOf<Kind, 'methods'> & PartOf<Kind, 'internal'> : never
+type MethodsOf<Kind> = 0 extends 1 & Kind
+  ? Record<string, (...args: any[]) => unknown>
+  : Kind extends unknown
+    ? PartOf<Kind, 'methods'> & PartOf<Kind, 'internal'>
+    : never
 
 type MethodName<Kind> = Kind extends unknown ? keyof MethodsOf<Kind> & string : never
 
-type ArgumentsOf<Kind, Method> = Kind extends unknown ? (MethodsOf<Kind> extends Record<Method & string, (...args: infer Args) => unknown> ? Args : never) : never
+type ArgumentsOf<Kind, Method> = Kind extends unknown
+  ? MethodsOf<Kind> extends Record<Method & string, (...args: infer Args) => unknown>
+    ? Args
+    : never
+  : never
 
 declare namespace conflux {
   /**
@@ -75,11 +101,19 @@ declare namespace conflux {
      * Returns the state of another room, or its initial state if the room does not exist. The result is read-only, and in a method it is
      * the provisional state. No permission is checked, so build the name from the state.
      */
-    read<Name extends string>(room: Reachable<Name>): 0 extends 1 & Registered ? any : Readonly<StateOf<Target<Name>>>
+    read<Name extends string>(
+      room: Reachable<Name>,
+    ): 0 extends 1 & Registered ? any : Readonly<StateOf<Target<Name>>>
   }
 
   /** A JSON value. */
-  type Json = null | boolean | number | string | readonly Json[] | { readonly [name: string]: Json | undefined }
+  type Json =
+    | null
+    | boolean
+    | number
+    | string
+    | readonly Json[]
+    | { readonly [name: string]: Json | undefined }
 
   /** The third argument of the reducer, and a part of a method's context. Its values are the same on every node. */
   interface World {
@@ -121,8 +155,11 @@ declare namespace conflux {
      * then applied together. If one method rejects or fails, so does the call. A call runs at most one method in each room.
      */
     also<Name extends string, Method extends MethodName<Target<Name>>>(
-      room: Reachable<Name>, method: Method,
-      ...more: [] extends ArgumentsOf<Target<Name>, Method> ? [args?: ArgumentsOf<Target<Name>, Method>] : [args: ArgumentsOf<Target<Name>, Method>]
+      room: Reachable<Name>,
+      method: Method,
+      ...more: [] extends ArgumentsOf<Target<Name>, Method>
+        ? [args?: ArgumentsOf<Target<Name>, Method>]
+        : [args: ArgumentsOf<Target<Name>, Method>]
     ): void
     /** Rejects the call, and does not return. The caller gets `message`, and the optional JSON in `data`. */
     reject(message?: string, data?: Json): never
@@ -168,7 +205,7 @@ declare namespace conflux {
     /** A directory with a single-page application to serve, too. */
     www?: string
     /** The paths of the PEM files with which the port speaks TLS. They are read again when they change. */
-    tls?: { cert: string, key: string }
+    tls?: { cert: string; key: string }
     /** Gives pages the text and location of each failure, as `conflux dev` does. These can hold secrets. */
     revealErrors?: boolean
     /** Admits pages without a token. */
@@ -240,21 +277,30 @@ declare namespace conflux {
    */
   type Channel =
     /** Connects nodes within this process. */
-    | { name: 'memory', channelName?: string }
+    | { name: 'memory'; channelName?: string }
     /** Connects through a Redis server, by default `REDIS_URL` or else localhost. `cert` and `key` are the files of a client certificate. */
-    | ({ name: 'redis', connectionString?: string, channelName?: string, cert?: string, key?: string } & Signed)
+    | ({
+        name: 'redis'
+        connectionString?: string
+        channelName?: string
+        cert?: string
+        key?: string
+      } & Signed)
     /** Connects through a relay, such as a server with `attachRelay`: `ws://HOST:PORT/ROOM`. */
-    | ({ name: 'relay', url: string, token?: string } & Signed)
+    | ({ name: 'relay'; url: string; token?: string } & Signed)
     /** The relay channel in the syntax of conflux 1. */
-    | ({ name: 'socket.io', host: string, channel?: string, token?: string } & Signed)
+    | ({ name: 'socket.io'; host: string; channel?: string; token?: string } & Signed)
     /** Connects nodes directly. Each node listens, and knows at least one peer. */
     | {
-      name: 'tcp', listen: string, peers?: Record<string, string>, advertise?: string
-      /** Paths of PEM files. */
-      tls?: { cert: string, key: string, ca: string }
-      /** Allows running without certificates even if other machines can reach the node. */
-      insecure?: boolean
-    }
+        name: 'tcp'
+        listen: string
+        peers?: Record<string, string>
+        advertise?: string
+        /** Paths of PEM files. */
+        tls?: { cert: string; key: string; ca: string }
+        /** Allows running without certificates even if other machines can reach the node. */
+        insecure?: boolean
+      }
 
   /** The options of the channels that pass through a server. */
   interface Signed {
@@ -291,7 +337,7 @@ declare namespace conflux {
      * How long a leader must be silent before another node takes over, in milliseconds. Default: 300 to 500.
      * `docs/reference/node-options.md` explains the timing.
      */
-    electionTimeout?: { min: number, max: number }
+    electionTimeout?: { min: number; max: number }
     /** The interval between an idle leader's heartbeats, in milliseconds. Default: 50. */
     heartbeatInterval?: number
     /** The timeout of a perform that does not set its own, in milliseconds. Default: 10,000. */
@@ -373,7 +419,9 @@ declare namespace conflux {
   }
 
   /** How an effect ended. After an `error`, an earlier attempt may still have succeeded. */
-  type EffectOutcome<Result = Json> = { result: Result, error?: undefined } | { result?: undefined, error: string }
+  type EffectOutcome<Result = Json> =
+    | { result: Result; error?: undefined }
+    | { result?: undefined; error: string }
 
   /**
    * Makes one attempt at an effect. It is a function of `runEffects`, or of a server's `effects`. It runs at the leader, and may be async.
@@ -461,9 +509,17 @@ declare namespace conflux {
     /** Returns a random call `[name, ...args]` for `conflux sim`, or `null`. A node does not use it. */
     sample?: (context: { random(): number }) => readonly unknown[] | null
     /** Changes all that a user must not know, for the leak check of `conflux sim`. A node does not use it. */
-    disguise?: (state: State, caller: string, random: () => number, claims: Claims, real: Reading & { room: string | null }) => State | void
+    disguise?: (
+      state: State,
+      caller: string,
+      random: () => number,
+      claims: Claims,
+      real: Reading & { room: string | null },
+    ) => State | void
     /** Like `invariant`, for all rooms by name. Only `conflux/testing`, `conflux sim` and `conflux check` call it. */
-    invariantOfAll?: (rooms: Readonly<Record<string, State>>) => boolean | string | Error | null | undefined | void
+    invariantOfAll?: (
+      rooms: Readonly<Record<string, State>>,
+    ) => boolean | string | Error | null | undefined | void
     /** The parts of the state that each node copies into SQLite. */
     tables?: Readonly<Record<string, Table>>
     /** Views whose values come from fixed SQL over the tables. A page opens or queries a select as it does a view. */
@@ -504,7 +560,10 @@ declare namespace conflux {
   }
 
   /** An application with kinds of room. The part of a room's name before the first `/` selects its container. */
-  interface Application<All extends Kinds = Kinds> extends Pick<NodeOptions, 'version' | 'code' | 'previous'> {
+  interface Application<All extends Kinds = Kinds> extends Pick<
+    NodeOptions,
+    'version' | 'code' | 'previous'
+  > {
     /** The container of each kind. Of a container's other exports, only `version`, `sortRoom` and `invariantOfAll` may stand beside it. */
     rooms: All
     /** In an upgrade from `rooms: true`, returns a room's new name, or `null` to drop the room. */
@@ -537,16 +596,17 @@ declare namespace conflux {
     /** The voters of the old cluster. They vote again once they have joined with empty directories. */
     voters: string[]
     /** With `changed`: the types of stored actions that have no effect with this code. */
-    ignored: { type: string, count: number }[]
+    ignored: { type: string; count: number }[]
   }
 
   /** A continuous backup. The other options of a node are accepted, too. */
-  type BackupOptions = (Container | Application) & Partial<NodeOptions> & {
-    keep: string
-    keepKeyFile: string
-    /** The directory in which sleeping rooms are stored meanwhile. Default: beside `disk` for a restore, and otherwise the system's. */
-    scratch?: string
-  }
+  type BackupOptions = (Container | Application) &
+    Partial<NodeOptions> & {
+      keep: string
+      keepKeyFile: string
+      /** The directory in which sleeping rooms are stored meanwhile. Default: beside `disk` for a restore, and otherwise the system's. */
+      scratch?: string
+    }
 
   /** A `Date`, milliseconds since 1970, a time with its zone, or an age such as `'24h'`. */
   type PastTime = Date | number | string
@@ -555,18 +615,31 @@ declare namespace conflux {
    * Starts a new cluster of one node from the continuous backup, as of `time` or with its latest state. Open the node afterwards. `time` in
    * the result is the time of the last restored change.
    */
-  function restore(options: BackupOptions & { id: string, disk: string, time?: PastTime }): Promise<Recovered & { time: number }>
+  function restore(
+    options: BackupOptions & { id: string; disk: string; time?: PastTime },
+  ): Promise<Recovered & { time: number }>
   /** Starts a new cluster of one node from a backup, in an empty directory. Open the node afterwards. */
   function restore(options: (RecoveryOptions | KindsRecoveryOptions) & { backup: string }): Promise<Recovered>
   /** Reads the state, or one room, from the continuous backup. The state is migrated for the given container, and `time` is that of its last change. */
-  function readBackup(options: BackupOptions & { time?: PastTime, room?: string }): Promise<{ index: number, time: number, state: any }>
+  function readBackup(
+    options: BackupOptions & { time?: PastTime; room?: string },
+  ): Promise<{ index: number; time: number; state: any }>
   /**
    * Replays the calls between the last two bases, or with `all` between all bases, and compares the digests. Rejects if the latest state cannot be restored.
    * The backup is good if `problems` is empty.
    */
-  function verifyBackup(options: BackupOptions & { all?: boolean }): Promise<{ index: number, time: number, earliest: number, compared: number[], notes: string[], problems: string[] }>
+  function verifyBackup(options: BackupOptions & { all?: boolean }): Promise<{
+    index: number
+    time: number
+    earliest: number
+    compared: number[]
+    notes: string[]
+    problems: string[]
+  }>
   /** Starts a new cluster of one node from its directory, after the majority is lost for good. Open the node afterwards. */
-  function recover(options: (RecoveryOptions | KindsRecoveryOptions) & { dryRun?: boolean, ignoreActions?: boolean }): Promise<Recovered>
+  function recover(
+    options: (RecoveryOptions | KindsRecoveryOptions) & { dryRun?: boolean; ignoreActions?: boolean },
+  ): Promise<Recovered>
 
   /** An error with a machine-readable `code`. */
   interface ConfluxError extends Error {
@@ -576,8 +649,21 @@ declare namespace conflux {
      * `not_held` means that the node does not retain the requested state. `history_failed` means that the node could not read its history,
      * or could not reduce it again.
      */
-    code: 'rejected' | 'failed' | 'unknown_method' | 'never_proposed' | 'unknown' | 'not_visible' | 'conflict' | 'closed' | 'undecided'
-      | 'forgotten' | 'not_possible' | 'not_held' | 'history_failed' | 'invalid'
+    code:
+      | 'rejected'
+      | 'failed'
+      | 'unknown_method'
+      | 'never_proposed'
+      | 'unknown'
+      | 'not_visible'
+      | 'conflict'
+      | 'closed'
+      | 'undecided'
+      | 'forgotten'
+      | 'not_possible'
+      | 'not_held'
+      | 'history_failed'
+      | 'invalid'
     /** For a rejection: the index of the state that the method saw. */
     index?: number
     /** For a rejection: the data that the method passed with the message. */
@@ -610,9 +696,9 @@ declare namespace conflux {
    * `{ index, state, reset: true }`, and you continue from that state.
    */
   type Change<State, Action> =
-    | { index: number, action: Action, state: State, reset?: undefined }
+    | { index: number; action: Action; state: State; reset?: undefined }
     /** Actions were missed: continue from this state. */
-    | { index: number, action?: undefined, state: State, reset: true }
+    | { index: number; action?: undefined; state: State; reset: true }
 
   /**
    * An event of `subscribe` and `changes` in a container with rooms. `state` has all rooms, and reading it takes time in proportion to
@@ -625,21 +711,51 @@ declare namespace conflux {
    * | `{ index, room, removed: true, state }` | The leader removed a room that had ended. |
    * | `{ index, reset: true, state }` | Actions were missed. Continue from this state. |
    */
-  type RoomChange<State, Action> = { index: number, readonly state: Record<string, State> } & (
+  type RoomChange<State, Action> = { index: number; readonly state: Record<string, State> } &
     /** `roomState` is the state of this room after the action. If the call has changed other rooms, `parts` has all, and `action` may be `null`. */
-    | { room: string, action: Action, roomState: State, parts?: { room: string, action: Action, roomState: State }[], removed?: undefined, reset?: undefined }
-    | { room: string, action?: undefined, roomState?: undefined, parts?: undefined, removed: true, reset?: undefined }
-    /** Actions were missed: continue from this state. */
-    | { room?: undefined, action?: undefined, roomState?: undefined, parts?: undefined, removed?: undefined, reset: true }
-  )
+    (
+      | {
+          room: string
+          action: Action
+          roomState: State
+          parts?: { room: string; action: Action; roomState: State }[]
+          removed?: undefined
+          reset?: undefined
+        }
+      | {
+          room: string
+          action?: undefined
+          roomState?: undefined
+          parts?: undefined
+          removed: true
+          reset?: undefined
+        }
+      /** Actions were missed: continue from this state. */
+      | {
+          room?: undefined
+          action?: undefined
+          roomState?: undefined
+          parts?: undefined
+          removed?: undefined
+          reset: true
+        }
+    )
 
   /**
    * With `roomsAwake`, a room has left `state` to sleep (`asleep: true`), or has returned to it (`loaded: true`). The room's own state is
    * unchanged. To get this type for the events, call `subscribe<SleepChange<State>>`. See `docs/guide/sleeping-rooms.md`.
    */
-  type SleepChange<State> = { index: number, readonly state: Record<string, State>, room: string, action?: undefined, parts?: undefined, removed?: undefined, reset?: undefined } & (
-    | { asleep: true, loaded?: undefined, roomState?: undefined }
-    | { asleep?: undefined, loaded: true, roomState: State }
+  type SleepChange<State> = {
+    index: number
+    readonly state: Record<string, State>
+    room: string
+    action?: undefined
+    parts?: undefined
+    removed?: undefined
+    reset?: undefined
+  } & (
+    | { asleep: true; loaded?: undefined; roomState?: undefined }
+    | { asleep?: undefined; loaded: true; roomState: State }
   )
 
   /** The counters of one kind of effect. Only the leader has open effects. */
@@ -671,7 +787,7 @@ declare namespace conflux {
     /** Its share of the elapsed time. 1 equals one processor. */
     share: number
     /** For a view: how often it ran, how often a run was skipped, and the mean time of a run. */
-    runs?: { count: number, skipped: number, mean_ms: number }
+    runs?: { count: number; skipped: number; mean_ms: number }
   }
 
   /** The status of a node and of its cluster, as that node sees it. */
@@ -721,13 +837,13 @@ declare namespace conflux {
     /** Whether this node's file of sleeping rooms is damaged, and not yet repaired. `notice` has the details. */
     roomsDamaged: boolean
     /** The conditions in which this node needs a person. */
-    troubles: { kind: string, problem: string, nextStep: string }[]
+    troubles: { kind: string; problem: string; nextStep: string }[]
     /** The continuous backup. `lag` is the age of the oldest call that it lacks, in milliseconds, and `null` unless this node leads. */
-    backup: { location: string, lag: number | null } | null
+    backup: { location: string; lag: number | null } | null
     /** The counters of each kind of effect. */
     effects: EffectStatus[]
     /** Up to five rooms and methods, and 64 views, that took the most time on this node in the last five to ten seconds, the busiest first. Only the leader runs methods. */
-    busiest: { rooms: Busy[], methods: Busy[], views: Busy[] }
+    busiest: { rooms: Busy[]; methods: Busy[]; views: Busy[] }
   }
 
   /** One member of the cluster. See `docs/operating/cluster.md`. */
@@ -754,7 +870,7 @@ declare namespace conflux {
    * With `caller`, the call is a user's, and fails if the method is internal. A `caller` that is present must be a string: `undefined` or
    * `null` is a `TypeError`. All callers share the request ids, so prefix one that a user chose with the user's id.
    */
-  type PerformOptions = number | ({ timeout?: number, requestId?: string } & Partial<User>)
+  type PerformOptions = number | ({ timeout?: number; requestId?: string } & Partial<User>)
 
   /** A callback in Node's style, which gets an error or a value. */
   type Callback<Value> = (error: ConfluxError | null, value?: Value) => void
@@ -773,25 +889,42 @@ declare namespace conflux {
     linearizableState(): Promise<State>
     /** Performs a method on the leader. Resolves with its action, or `null`, once that is committed and applied on this node. */
     perform<Name extends keyof Methods & string>(
-      name: Name, args: Parameters<Methods[Name]>, callback: Callback<ActionOf<Methods[Name]> | null>,
+      name: Name,
+      args: Parameters<Methods[Name]>,
+      callback: Callback<ActionOf<Methods[Name]> | null>,
     ): Promise<ActionOf<Methods[Name]> | null>
     /**
      * Performs a method on the leader, with a timeout or other options. Resolves with its action, or `null`, once that is committed and
      * applied on this node.
      */
     perform<Name extends keyof Methods & string>(
-      name: Name, ...more: [] extends Parameters<Methods[Name]>
-        ? [args?: Parameters<Methods[Name]>, options?: PerformOptions, callback?: Callback<ActionOf<Methods[Name]> | null>]
-        : [args: Parameters<Methods[Name]>, options?: PerformOptions, callback?: Callback<ActionOf<Methods[Name]> | null>]
+      name: Name,
+      ...more: [] extends Parameters<Methods[Name]>
+        ? [
+            args?: Parameters<Methods[Name]>,
+            options?: PerformOptions,
+            callback?: Callback<ActionOf<Methods[Name]> | null>,
+          ]
+        : [
+            args: Parameters<Methods[Name]>,
+            options?: PerformOptions,
+            callback?: Callback<ActionOf<Methods[Name]> | null>,
+          ]
     ): Promise<ActionOf<Methods[Name]> | null>
     /** Runs a view or a select for a user, on this node's committed state. Rejects with the code `rejected` or `failed`. */
-    view<Name extends keyof Views & string>(name: Name, args: Parameters<Views[Name]>, user: User): Promise<ValueOf<ReturnType<Views[Name]>>>
+    view<Name extends keyof Views & string>(
+      name: Name,
+      args: Parameters<Views[Name]>,
+      user: User,
+    ): Promise<ValueOf<ReturnType<Views[Name]>>>
     /** Resolves with the outcome of the perform with this request id. */
     outcome(requestId: string): Promise<ActionOf<Methods[keyof Methods]> | null>
     /** Calls back with every action that is committed from now on. Returns a function that unsubscribes. */
     subscribe(callback: (change: Change<State, ActionOf<Methods[keyof Methods]>>) => void): () => void
     /** Yields every action that is committed after the index `from`, or from now on, each with its state. */
-    changes(options?: { from?: number }): AsyncGenerator<Change<State, ActionOf<Methods[keyof Methods]>>, void, void>
+    changes(options?: {
+      from?: number
+    }): AsyncGenerator<Change<State, ActionOf<Methods[keyof Methods]>>, void, void>
     /** Resolves with how far back this node's history reaches. */
     history(): Promise<History>
     /** Resolves with the newest decided calls that match the query, including rejected and failed ones. */
@@ -808,7 +941,8 @@ declare namespace conflux {
     diff(from: number, to: number): Promise<StateDiff>
     /** Resolves with what a method would answer now. A rejection is a result here, not an error. Nothing is committed. */
     dryRun<Name extends keyof Methods & string>(
-      name: Name, ...more: [] extends Parameters<Methods[Name]>
+      name: Name,
+      ...more: [] extends Parameters<Methods[Name]>
         ? [args?: Parameters<Methods[Name]>, options?: Partial<User>]
         : [args: Parameters<Methods[Name]>, options?: Partial<User>]
     ): Promise<DryRun<ActionOf<Methods[Name]>>>
@@ -820,9 +954,9 @@ declare namespace conflux {
      * Makes all members forget what is not in the present state. A member whose `pending` is not `null` purges when it can. `left` lists
      * the paths in a member's data directory that a purge does not touch. See `docs/operating/backups.md`.
      */
-    purge(): Promise<{ before: number, members: { name: string, pending: string | null, left: string[] }[] }>
+    purge(): Promise<{ before: number; members: { name: string; pending: string | null; left: string[] }[] }>
     /** Sends a signal with the caller `null`, for `ttl` milliseconds (10,000 by default, at most 60,000). `null` withdraws it. */
-    publish(name: string, value: unknown, options?: { room?: string, ttl?: number }): Promise<void>
+    publish(name: string, value: unknown, options?: { room?: string; ttl?: number }): Promise<void>
     /**
      * Raises the format level now, and resolves with it. Earlier releases cannot run the cluster after that. See
      * `docs/operating/releases.md`.
@@ -842,12 +976,18 @@ declare namespace conflux {
      * Serves the node over HTTP until it is closed, including the page `/devtools/`. The defaults are 127.0.0.1 and a free port. Resolves
      * with the address.
      */
-    listen(options?: { host?: string, port?: number, tokens?: string, cors?: string | string[], www?: string }): Promise<{ host: string, port: number }>
+    listen(options?: {
+      host?: string
+      port?: number
+      tokens?: string
+      cors?: string | string[]
+      www?: string
+    }): Promise<{ host: string; port: number }>
     /**
      * Opens the users' port until the node is closed, and resolves with its address. The container needs views. Refusals are logged to
      * standard error.
      */
-    listenForUsers(options: UsersOptions): Promise<{ host: string, port: number }>
+    listenForUsers(options: UsersOptions): Promise<{ host: string; port: number }>
     /** Resolves with the reason when the node stops by itself. The process should then exit and be restarted. */
     stopped(): Promise<string>
     /** Closes the node, so that the process can exit. It first waits up to two seconds for the node's pending calls. */
@@ -855,7 +995,10 @@ declare namespace conflux {
   }
 
   /** One room of a node. The first action in it creates it. */
-  interface Room<State, Methods extends Functions, Views extends Functions = {}> extends Pick<Node<State, Methods, Views>, 'perform' | 'view'> {
+  interface Room<State, Methods extends Functions, Views extends Functions = {}> extends Pick<
+    Node<State, Methods, Views>,
+    'perform' | 'view'
+  > {
     /** The name of the room. */
     readonly name: string
     /** Returns the room's committed state on this node, or the initial state if the room does not exist. */
@@ -868,20 +1011,26 @@ declare namespace conflux {
    * The node's own states are objects `{ [room]: state }`. Building such an object takes time in proportion to the number of rooms, so the
    * node builds it only when you read it. `room(name).getState()` does not build it.
    */
-  interface RoomsNode<State, Methods extends Functions, Views extends Functions = {}>
-    extends Omit<Node<Record<string, State>, Methods, Views>, 'perform' | 'view' | 'subscribe' | 'changes' | 'stateAt' | 'diff' | 'dryRun'> {
+  interface RoomsNode<State, Methods extends Functions, Views extends Functions = {}> extends Omit<
+    Node<Record<string, State>, Methods, Views>,
+    'perform' | 'view' | 'subscribe' | 'changes' | 'stateAt' | 'diff' | 'dryRun'
+  > {
     /** Returns a handle for one room. A name has 1 to 128 bytes, without control characters. */
     room(name: string): Room<State, Methods, Views>
     /** Returns the names of the rooms in the committed state, sorted. With sleeping rooms, it reads all of them from the disk. */
     rooms(): string[]
     /** Performs a method in a room. Resolves with its action, or `null`, once that is committed and applied on this node. */
     perform<Name extends keyof Methods & string>(
-      name: Name, args: Parameters<Methods[Name]>, options: Exclude<PerformOptions, number> & { room: string },
+      name: Name,
+      args: Parameters<Methods[Name]>,
+      options: Exclude<PerformOptions, number> & { room: string },
       callback?: Callback<ActionOf<Methods[Name]> | null>,
     ): Promise<ActionOf<Methods[Name]> | null>
     /** Runs a view of a room for a user, on this node's committed state. */
     view<Name extends keyof Views & string>(
-      name: Name, args: Parameters<Views[Name]>, options: User & { room: string },
+      name: Name,
+      args: Parameters<Views[Name]>,
+      options: User & { room: string },
     ): Promise<ValueOf<ReturnType<Views[Name]>>>
     /** Resolves with the state of one room after the action with this index. */
     stateAt(index: number, options: { room: string }): Promise<PastState<State>>
@@ -891,20 +1040,33 @@ declare namespace conflux {
     diff(from: number, to: number, options?: { room?: string }): Promise<StateDiff>
     /** Resolves with what a method would answer now in a room. Nothing is committed. */
     dryRun<Name extends keyof Methods & string>(
-      name: Name, args: Parameters<Methods[Name]>, options: Partial<User> & { room: string },
+      name: Name,
+      args: Parameters<Methods[Name]>,
+      options: Partial<User> & { room: string },
     ): Promise<DryRun<ActionOf<Methods[Name]>>>
     /** Calls back with every action that is committed from now on, in any room. Returns a function that unsubscribes. With `roomsAwake`, pass `SleepChange` as `More`. */
-    subscribe<More extends SleepChange<State> = never>(callback: (change: RoomChange<State, ActionOf<Methods[keyof Methods]>> | More) => void): () => void
+    subscribe<More extends SleepChange<State> = never>(
+      callback: (change: RoomChange<State, ActionOf<Methods[keyof Methods]>> | More) => void,
+    ): () => void
     /** Yields every action that is committed after the index `from`, or from now on, in any room. */
-    changes<More extends SleepChange<State> = never>(options?: { from?: number }): AsyncGenerator<RoomChange<State, ActionOf<Methods[keyof Methods]>> | More, void, void>
+    changes<More extends SleepChange<State> = never>(options?: {
+      from?: number
+    }): AsyncGenerator<RoomChange<State, ActionOf<Methods[keyof Methods]>> | More, void, void>
   }
 
   /** A node whose rooms are of several kinds. `room` returns a handle with the types of its kind. */
-  interface KindsNode<All extends Kinds> extends Omit<RoomsNode<StateOf<All[keyof All]>, Record<string, any>, Record<string, any>>, 'room'> {
+  interface KindsNode<All extends Kinds> extends Omit<
+    RoomsNode<StateOf<All[keyof All]>, Record<string, any>, Record<string, any>>,
+    'room'
+  > {
     /** Returns a handle for one room, with the types of the kind that its name begins with. */
-    room<Name extends (keyof All & string) | `${keyof All & string}/${string}`>(name: Name): RoomOf<KindOf<All, Name>>
+    room<Name extends (keyof All & string) | `${keyof All & string}/${string}`>(
+      name: Name,
+    ): RoomOf<KindOf<All, Name>>
     /** Returns a handle for a room whose name is a plain `string`, and whose kind is therefore unknown. */
-    room<Name extends string>(name: string extends Name ? Name : never): Room<StateOf<All[keyof All]>, Record<string, any>, Record<string, any>>
+    room<Name extends string>(
+      name: string extends Name ? Name : never,
+    ): Room<StateOf<All[keyof All]>, Record<string, any>, Record<string, any>>
   }
 
   /** The part of Node's `http.Server` that a relay needs. */
@@ -919,42 +1081,54 @@ declare namespace conflux {
    * Adds a relay to the application's server, and returns the server. Nodes connect to it with the channel
    * `{ name: 'relay', url: 'ws://HOST:PORT/ROOM' }`. The option `rooms` maps each room of the relay to its token.
    */
-  function attachRelay<Server extends HttpServer>(server: Server, options?: { rooms?: Record<string, string> }): Server
+  function attachRelay<Server extends HttpServer>(
+    server: Server,
+    options?: { rooms?: Record<string, string> },
+  ): Server
   /** Adds a relay, as in conflux 1. Returns a function that closes the server. */
   function enhanceServerForSocketIOChannel(server: HttpServer): (callback?: (error?: Error) => void) => void
 }
 
 /** Opens a node with kinds of room, and returns it at once. */
-declare function conflux<All extends Kinds>(options: conflux.NodeOptions & conflux.Application<All>): conflux.KindsNode<All>
+declare function conflux<All extends Kinds>(
+  options: conflux.NodeOptions & conflux.Application<All>,
+): conflux.KindsNode<All>
 
 /** Opens a node, and returns it at once. With `initialState`, methods get a context before their arguments. */
 declare function conflux<
-  State, Methods extends Record<string, (context: conflux.Context<State>, ...args: any[]) => unknown>,
+  State,
+  Methods extends Record<string, (context: conflux.Context<State>, ...args: any[]) => unknown>,
   Internal extends Record<string, (context: conflux.Context<State>, ...args: any[]) => unknown> = {},
   Views extends Record<string, (context: conflux.ViewContext<State>, ...args: any[]) => unknown> = {},
   HasRooms extends boolean = false,
->(options: conflux.NodeOptions & conflux.Hooks<Same<State>> & {
-  /** Gives each room a state of its own. An upgrade cannot change this. */
-  rooms?: HasRooms
-  initialState: State
-  /** If there are views, users may call all of these. */
-  methods: Methods
-  /** The methods that users may not call. They need `views` or `effects`. */
-  internal?: Internal & Record<string, (context: conflux.Context<State>, ...args: any[]) => unknown>
-  /** Pure functions that return what a user may see. They run on this thread, so a slow view delays calls. */
-  views?: Views & Record<string, (context: conflux.ViewContext<State>, ...args: any[]) => unknown>
-  reduce: (state: State, action: any, world: conflux.World) => Same<State> | void
-}): NodeOf<HasRooms, State, Performed<Methods, true> & Performed<Internal, true>, Performed<Views, true>>
+>(
+  options: conflux.NodeOptions &
+    conflux.Hooks<Same<State>> & {
+      /** Gives each room a state of its own. An upgrade cannot change this. */
+      rooms?: HasRooms
+      initialState: State
+      /** If there are views, users may call all of these. */
+      methods: Methods
+      /** The methods that users may not call. They need `views` or `effects`. */
+      internal?: Internal & Record<string, (context: conflux.Context<State>, ...args: any[]) => unknown>
+      /** Pure functions that return what a user may see. They run on this thread, so a slow view delays calls. */
+      views?: Views & Record<string, (context: conflux.ViewContext<State>, ...args: any[]) => unknown>
+      reduce: (state: State, action: any, world: conflux.World) => Same<State> | void
+    },
+): NodeOf<HasRooms, State, Performed<Methods, true> & Performed<Internal, true>, Performed<Views, true>>
 
 /**
  * Opens a node. Without `initialState`, `reduce(undefined, null)` returns the initial state, and methods use `this.getProvisionalState()`.
  * The state's type is inferred from the reducer, so annotate its parameters.
  */
-declare function conflux<State, Methods extends Functions, HasRooms extends boolean = false>(options: conflux.NodeOptions & conflux.Hooks<Same<State>> & {
-  rooms?: HasRooms
-  initialState?: undefined
-  methods: Methods & ThisType<conflux.Judging<State>>
-  reduce: (state: State | undefined, action: any, world: conflux.World) => State
-}): NodeOf<HasRooms, State, Performed<Methods, false>>
+declare function conflux<State, Methods extends Functions, HasRooms extends boolean = false>(
+  options: conflux.NodeOptions &
+    conflux.Hooks<Same<State>> & {
+      rooms?: HasRooms
+      initialState?: undefined
+      methods: Methods & ThisType<conflux.Judging<State>>
+      reduce: (state: State | undefined, action: any, world: conflux.World) => State
+    },
+): NodeOf<HasRooms, State, Performed<Methods, false>>
 
 export = conflux

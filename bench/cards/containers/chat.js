@@ -29,6 +29,7 @@ export function reduce({ messages, read }, { from, text = '', reader, length }) 
   if (from !== undefined) messages.push({ from, text })
   if (reader !== undefined) read[reader] = messages.length
   if (length === undefined) return
-  for (let nth = messages.length; nth < length; nth++) messages.push({ from: `user ${nth % 300}`, text: `message ${nth} `.padEnd(80, '.') })
+  for (let nth = messages.length; nth < length; nth++)
+    messages.push({ from: `user ${nth % 300}`, text: `message ${nth} `.padEnd(80, '.') })
   messages.length = length
 }

@@ -9,7 +9,9 @@ export const methods = {
 export const internal = { done: (context, id, { result }) => ({ id, result }) }
 export const views = { done: ({ state }) => state.done }
 export const effects = (state) => state.outbox
-export const signals = { cursor: ({ state, caller, reject }, x, y) => (caller in state.members ? { x, y } : reject('not a member')) }
+export const signals = {
+  cursor: ({ state, caller, reject }, x, y) => (caller in state.members ? { x, y } : reject('not a member')),
+}
 export const audience = ({ state, caller }) => caller in state.members
 
 export function reduce(state, { user, ids = [], id, result }) {

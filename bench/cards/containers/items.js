@@ -11,6 +11,8 @@ export const views = { counter: ({ state }) => state.counter }
 export function reduce(state, { type, count }) {
   const { items } = state
   state.counter += 1
-  if (type === 'COUNTED') items[state.counter * 7919 % items.length].seen = state.counter
-  else for (let nth = 0; nth < count; nth++) items.push({ id: items.length, seen: 0, title: `item ${items.length}`.padEnd(68, '.') })
+  if (type === 'COUNTED') items[(state.counter * 7919) % items.length].seen = state.counter
+  else
+    for (let nth = 0; nth < count; nth++)
+      items.push({ id: items.length, seen: 0, title: `item ${items.length}`.padEnd(68, '.') })
 }

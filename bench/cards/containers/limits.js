@@ -24,7 +24,11 @@ export const wake = ({ due }) => due && { time: due, method: 'ring' }
 export const effects = ({ outbox }) => outbox
 
 export function reduce(state, { type, seed, time, id }) {
-  if (type === 'FILLED') state.chat = Array.from({ length: 30 }, (_, nth) => ({ seat: nth % 4, text: `${seed} ${nth}`.padEnd(40, '.') }))
+  if (type === 'FILLED')
+    state.chat = Array.from({ length: 30 }, (_, nth) => ({
+      seat: nth % 4,
+      text: `${seed} ${nth}`.padEnd(40, '.'),
+    }))
   else if (type === 'ARMED') state.due = time
   else if (type === 'QUEUED') state.outbox[id] = { run: 'hook', args: { winner: 0 }, method: 'sent' }
   else {

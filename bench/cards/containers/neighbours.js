@@ -11,7 +11,12 @@ export const methods = {
     return { type: 'COUNTED', sum }
   },
   say: ({ caller }, count) => ({ type: 'SAID', from: caller, count }),
-  signUp: ({ elapsed }, address, count) => ({ type: 'SIGNED_UP', address, count, until: elapsed + 86_400_000 }),
+  signUp: ({ elapsed }, address, count) => ({
+    type: 'SIGNED_UP',
+    address,
+    count,
+    until: elapsed + 86_400_000,
+  }),
   cancel: () => ({ type: 'CANCELLED' }),
   remind: (context, due) => ({ type: 'REMINDED', due }),
   refuse: (context, steps) => context.reject(String(methods.work(context, steps).sum)),
@@ -37,8 +42,12 @@ export const effects = ({ outbox }) => outbox
 export function reduce(state, { type, from, count, address, until, id, due }, { uuid }) {
   if (due !== undefined) state.due = due
   if (type === 'COUNTED') state.counter += 1
-  if (type === 'SAID') for (let nth = 0; nth < count; nth++) state.messages.push({ from, text: 'See you at the table at eight.' })
-  if (type === 'SIGNED_UP') for (let nth = 0; nth < count; nth++) state.outbox[uuid()] = { run: 'mail', args: { to: address }, method: 'sent', until }
+  if (type === 'SAID')
+    for (let nth = 0; nth < count; nth++)
+      state.messages.push({ from, text: 'See you at the table at eight.' })
+  if (type === 'SIGNED_UP')
+    for (let nth = 0; nth < count; nth++)
+      state.outbox[uuid()] = { run: 'mail', args: { to: address }, method: 'sent', until }
   if (type === 'CANCELLED') state.outbox = {}
   if (type === 'SENT') {
     state.welcomed.push(state.outbox[id].args.to)

@@ -8,11 +8,14 @@ export function fetch(request) {
   if (pathname !== '/api/stream') return Response.json({ hello: searchParams.get('name') })
   /** @type {NodeJS.Timeout} */
   let timer
-  return new Response(new ReadableStream({
-    start(stream) {
-      stream.enqueue(Buffer.from('first'))
-      timer = setTimeout(() => stream.close(), 20)
-    },
-    cancel: () => clearTimeout(timer),
-  }), { headers: { 'content-type': 'text/event-stream' } })
+  return new Response(
+    new ReadableStream({
+      start(stream) {
+        stream.enqueue(Buffer.from('first'))
+        timer = setTimeout(() => stream.close(), 20)
+      },
+      cancel: () => clearTimeout(timer),
+    }),
+    { headers: { 'content-type': 'text/event-stream' } },
+  )
 }

@@ -25,7 +25,8 @@ export class Table extends DurableObject {
     table.hands[seat][slot] = card
     this.ctx.storage.kv.put('table', table)
     const forOthers = JSON.stringify(update)
-    for (const player of this.ctx.getWebSockets()) player.send(player === socket ? JSON.stringify([...update, slot, card]) : forOthers)
+    for (const player of this.ctx.getWebSockets())
+      player.send(player === socket ? JSON.stringify([...update, slot, card]) : forOthers)
   }
 }
 

@@ -20,8 +20,10 @@ export const initialState = { next: 1, todos: [] }
  */
 export const methods = {
   add({ state, reject }, /** @type {string} */ title) {
-    if (typeof title !== 'string' || title.trim() === '') reject('a todo needs a title, as in: add "buy milk"')
-    if (state.todos.some((todo) => !todo.done && todo.title === title)) reject(`"${title}" is on the list already`)
+    if (typeof title !== 'string' || title.trim() === '')
+      reject('a todo needs a title, as in: add "buy milk"')
+    if (state.todos.some((todo) => !todo.done && todo.title === title))
+      reject(`"${title}" is on the list already`)
     return { type: 'ADDED', title }
   },
 

@@ -5,7 +5,13 @@
  */
 
 /** A JSON value. Actions and states consist of these. */
-export type Json = null | boolean | number | string | readonly Json[] | { readonly [key: string]: Json | undefined }
+export type Json =
+  | null
+  | boolean
+  | number
+  | string
+  | readonly Json[]
+  | { readonly [key: string]: Json | undefined }
 
 /** A read-only value, such as the state in a method or the action in a reducer. Changing it throws. */
 export type Frozen<T> = T extends object ? { readonly [K in keyof T]: Frozen<T[K]> } : T
@@ -48,7 +54,10 @@ export interface MethodContext<State> extends Context {
 }
 
 /** Returns an action, or nothing if there is nothing to do. Throwing an `Error` rejects, too. */
-export type Method<State, Action> = (context: MethodContext<State>, ...args: any[]) => Action | null | undefined
+export type Method<State, Action> = (
+  context: MethodContext<State>,
+  ...args: any[]
+) => Action | null | undefined
 
 /** The methods by their names. */
 export type Methods<State, Action> = { readonly [name: string]: Method<State, Action> }
@@ -83,20 +92,30 @@ export type Views<State> = { readonly [name: string]: View<State> }
  * `conflux sim` reports a leak if the user's views or rejections differ between the two states.
  */
 export type Disguise<State> = (
-  state: State, caller: string, random: () => number, claims: Claims, real: Pick<ViewContext<State>, 'room' | 'read'>,
+  state: State,
+  caller: string,
+  random: () => number,
+  claims: Claims,
+  real: Pick<ViewContext<State>, 'room' | 'read'>,
 ) => State | Frozen<State> | void
 
 /** The names of the methods whose rejections reveal a secret on purpose. The leak check skips them. */
 export type Revealing = readonly string[]
 
 /** Either changes the state in place and returns nothing, or returns the new state. */
-export type Reducer<State, Action> = (state: State, action: Frozen<Action>, context: Context) => State | Frozen<State> | void
+export type Reducer<State, Action> = (
+  state: State,
+  action: Frozen<Action>,
+  context: Context,
+) => State | Frozen<State> | void
 
 /** Returns `false`, a reason or an `Error` for an invalid state. */
 export type Invariant<State> = (state: Frozen<State>) => boolean | string | Error | null | undefined | void
 
 /** Returns the call that the leader performs once `elapsed` reaches `at`, or the wall clock reaches `time`. */
-export type Wake<State> = (state: Frozen<State>) => (({ at: number } | { time: number }) & { method: string, args?: readonly Json[] }) | null | undefined
+export type Wake<State> = (
+  state: Frozen<State>,
+) => (({ at: number } | { time: number }) & { method: string; args?: readonly Json[] }) | null | undefined
 
 /** With `export const rooms = true`, returns whether the leader may remove the room. */
 export type Ended<State> = (state: Frozen<State>) => boolean
@@ -117,7 +136,9 @@ export interface Effect {
 }
 
 /** How an effect ended. After an `error`, an earlier attempt may still have succeeded. */
-export type EffectOutcome<Result = Json> = { result: Result, error?: undefined } | { result?: undefined, error: string }
+export type EffectOutcome<Result = Json> =
+  | { result: Result; error?: undefined }
+  | { result?: undefined; error: string }
 
 /** Returns the open effects by their ids, which must be UUIDs. */
 export type Effects<State> = (state: Frozen<State>) => { readonly [id: string]: Effect }

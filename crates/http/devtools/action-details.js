@@ -2,10 +2,35 @@
 
 import { poll } from './api.js'
 import { app, editAction, may, reachableNodes, subscribe, travel } from './app.js'
-import { button, code, facts, failure, field, fill, form, h, icon, iconButton, link, muted, notice, render } from './dom.js'
+import {
+  button,
+  code,
+  facts,
+  failure,
+  field,
+  fill,
+  form,
+  h,
+  icon,
+  iconButton,
+  link,
+  muted,
+  notice,
+  render,
+} from './dom.js'
 import { advances, callerOf, outcomeBadge } from './log-entry.js'
 import { createTree } from './tree.js'
-import { claimsText, clip, dateTime, differences, duration, json, jsonBlock, parseAction, pretty } from './values.js'
+import {
+  claimsText,
+  clip,
+  dateTime,
+  differences,
+  duration,
+  json,
+  jsonBlock,
+  parseAction,
+  pretty,
+} from './values.js'
 
 /** @typedef {import('./app.js').Call} Call */
 
@@ -19,7 +44,10 @@ async function findCall(api, index) {
     const page = await api.get('/inspect/log', { query: { index, before, limit } })
     const call = page.calls.find((one) => one.index === index && advances(one))
     if (call) return call
-    if (!page.more || page.calls[0]?.index < index) throw new Error(`This node does not retain the call at index ${index}. Another node may have it.${app.reach?.on_disk ? '' : ' --history keeps more calls.'}`)
+    if (!page.more || page.calls[0]?.index < index)
+      throw new Error(
+        `This node does not retain the call at index ${index}. Another node may have it.${app.reach?.on_disk ? '' : ' --history keeps more calls.'}`,
+      )
     before = page.next
   }
 }
@@ -28,21 +56,40 @@ async function findCall(api, index) {
 async function findNotes(api, call) {
   if (call.duration_us !== undefined) return call
   const query = { index: call.index, method: call.method, limit: 100 }
-  const pages = await Promise.allSettled(reachableNodes().filter((node) => node !== app.node).map((node) => api.get('/inspect/log', { node, query })))
-  return pages.flatMap((page) => (page.status === 'fulfilled' ? page.value.calls : [])).find((one) => one.id === call.id && one.duration_us !== undefined)
+  const pages = await Promise.allSettled(
+    reachableNodes()
+      .filter((node) => node !== app.node)
+      .map((node) => api.get('/inspect/log', { node, query })),
+  )
+  return pages
+    .flatMap((page) => (page.status === 'fulfilled' ? page.value.calls : []))
+    .find((one) => one.id === call.id && one.duration_us !== undefined)
 }
 
 /** @param {Call | undefined} noted */
-const runOf = (noted) => part('Run', noted?.duration_us === undefined
-  ? muted('Only the node that was the leader has the duration and the console’s output, and only for recent calls.')
-  : [muted(`It took ${duration(noted.duration_us / 1000)} on the leader.`), noted.console && h('pre', { class: 'block console' }, noted.console.join('\n'))])
+const runOf = (noted) =>
+  part(
+    'Run',
+    noted?.duration_us === undefined
+      ? muted(
+          'Only the node that was the leader has the duration and the console’s output, and only for recent calls.',
+        )
+      : [
+          muted(`It took ${duration(noted.duration_us / 1000)} on the leader.`),
+          noted.console && h('pre', { class: 'block console' }, noted.console.join('\n')),
+        ],
+  )
 
 /** @param {Call} call */
 function argumentsOf(call) {
   if (call.args) return call.args.length > 0 && part('Arguments', jsonBlock(call.args))
   if (call.outcome === 'upgrade') return null
-  const reason = call.method === null ? ['Methods and arguments are recorded only with ', code('--audit'), '.']
-    : may('admin') ? 'The arguments were too large to record.' : ['Only the role ', code('admin'), ' sees arguments and claims.']
+  const reason =
+    call.method === null
+      ? ['Methods and arguments are recorded only with ', code('--audit'), '.']
+      : may('admin')
+        ? 'The arguments were too large to record.'
+        : ['Only the role ', code('admin'), ' sees arguments and claims.']
   return part('Arguments', muted(reason))
 }
 
@@ -69,19 +116,52 @@ function editor(call) {
     }
   }
   const there = button([icon('clock'), 'Travel here'], () => travel(app.index === index ? null : index))
-  const skip = button([icon('skip'), 'Leave out'], () => editAction(index, edit()?.action === null ? undefined : null))
-  const opener = button([icon('edit'), 'Edit'], () => setOpen(Boolean(editing.hidden)), { 'aria-expanded': false })
-  const editing = form({ class: 'stack', hidden: true }, apply, field('Action to apply instead', text), problem,
-    h('div', { class: 'row' }, h('button', { class: 'primary' }, 'Apply to a copy'), button('Cancel', () => setOpen(false))))
+  const skip = button([icon('skip'), 'Leave out'], () =>
+    editAction(index, edit()?.action === null ? undefined : null),
+  )
+  const opener = button([icon('edit'), 'Edit'], () => setOpen(Boolean(editing.hidden)), {
+    'aria-expanded': false,
+  })
+  const editing = form(
+    { class: 'stack', hidden: true },
+    apply,
+    field('Action to apply instead', text),
+    problem,
+    h(
+      'div',
+      { class: 'row' },
+      h('button', { class: 'primary' }, 'Apply to a copy'),
+      button('Cancel', () => setOpen(false)),
+    ),
+  )
   function show() {
     const instead = edit()?.action
     there.ariaPressed = String(app.index === index)
     skip.ariaPressed = String(instead === null)
-    render(state, [instead, app.edits.length > 0], () => app.edits.length > 0 && notice('what-if',
-      instead === undefined ? null : instead === null ? 'The what-if leaves this action out. ' : ['The what-if applies ', json(instead), ' instead. '],
-      'These details show what really happened.'))
+    render(
+      state,
+      [instead, app.edits.length > 0],
+      () =>
+        app.edits.length > 0 &&
+        notice(
+          'what-if',
+          instead === undefined
+            ? null
+            : instead === null
+              ? 'The what-if leaves this action out. '
+              : ['The what-if applies ', json(instead), ' instead. '],
+          'These details show what really happened.',
+        ),
+    )
   }
-  return { show, elements: [h('div', { class: 'row' }, there, call.outcome === 'action' && [skip, may('admin') && opener]), editing, state] }
+  return {
+    show,
+    elements: [
+      h('div', { class: 'row' }, there, call.outcome === 'action' && [skip, may('admin') && opener]),
+      editing,
+      state,
+    ],
+  }
 }
 
 /**
@@ -99,20 +179,50 @@ export function mountDetails(root, close) {
   let noted = null
 
   const title = h('h2', { class: 'row grow' })
-  const [errors, top, run, diff, rest] = [h('div'), h('div', { class: 'stack' }), h('div'), h('div', { class: 'stack' }), h('div', { class: 'stack' })]
+  const [errors, top, run, diff, rest] = [
+    h('div'),
+    h('div', { class: 'stack' }),
+    h('div'),
+    h('div', { class: 'stack' }),
+    h('div', { class: 'stack' }),
+  ]
   const trees = ['State before', 'State after'].map((label) => createTree(label, () => refresh()))
-  const states = h('div', { class: 'stack' }, part('State before', trees[0].element), part('State after', trees[1].element))
+  const states = h(
+    'div',
+    { class: 'stack' },
+    part('State before', trees[0].element),
+    part('State after', trees[1].element),
+  )
   root.append(
     h('div', { class: 'row pane-title' }, title, iconButton('close', 'Close the details', close)),
-    h('div', { class: 'pane-body stack', tabindex: 0, role: 'group', 'aria-label': 'Details' }, top, errors, run, diff, rest, states))
-  root.addEventListener('keydown', (event) => event.key === 'Escape' && !(event.target instanceof HTMLTextAreaElement) && close())
+    h(
+      'div',
+      { class: 'pane-body stack', tabindex: 0, role: 'group', 'aria-label': 'Details' },
+      top,
+      errors,
+      run,
+      diff,
+      rest,
+      states,
+    ),
+  )
+  root.addEventListener(
+    'keydown',
+    (event) => event.key === 'Escape' && !(event.target instanceof HTMLTextAreaElement) && close(),
+  )
 
   /** @param {Call} call */
   function describe(call) {
     controls = advances(call) ? editor(call) : null
     controls?.show()
-    fill(title, advances(call) && h('span', { class: 'muted' }, call.index), call.method !== null && code(clip(call.method, 60)), outcomeBadge(call))
-    fill(top,
+    fill(
+      title,
+      advances(call) && h('span', { class: 'muted' }, call.index),
+      call.method !== null && code(clip(call.method, 60)),
+      outcomeBadge(call),
+    )
+    fill(
+      top,
       controls?.elements,
       facts([
         ['Time', dateTime(call.time_ms)],
@@ -122,45 +232,76 @@ export function mountDetails(root, close) {
         [call.outcome === 'upgrade' ? 'By' : 'Node', call.node],
         ['Ran on', !advances(call) && link(`the state at index ${call.index}`, () => travel(call.index))],
       ]),
-      call.reason ? notice(call.outcome === 'failed' ? 'bad' : call.outcome === 'rejected' ? 'warn' : 'info', clip(call.reason, 20_000)) : null,
-      call.outcome === 'nothing' && muted('The method accepted the call, and returned no action. The state did not change.'))
-    fill(rest,
-      call.parts ? call.parts.map(({ room, action }) => part(`Action in room ${room}`, jsonBlock(action))) : call.outcome === 'action' && part('Action', jsonBlock(call.action)),
-      typeof call.rejection === 'object' && call.rejection !== null && part('Rejection', jsonBlock(call.rejection)),
+      call.reason
+        ? notice(
+            call.outcome === 'failed' ? 'bad' : call.outcome === 'rejected' ? 'warn' : 'info',
+            clip(call.reason, 20_000),
+          )
+        : null,
+      call.outcome === 'nothing' &&
+        muted('The method accepted the call, and returned no action. The state did not change.'),
+    )
+    fill(
+      rest,
+      call.parts
+        ? call.parts.map(({ room, action }) => part(`Action in room ${room}`, jsonBlock(action)))
+        : call.outcome === 'action' && part('Action', jsonBlock(call.action)),
+      typeof call.rejection === 'object' &&
+        call.rejection !== null &&
+        part('Rejection', jsonBlock(call.rejection)),
       argumentsOf(call),
-      claimsText(call.claims) !== '' && part('Claims', jsonBlock(call.claims)))
+      claimsText(call.claims) !== '' && part('Claims', jsonBlock(call.claims)),
+    )
   }
 
-  const refresh = poll(root, async (api) => {
-    if (typeof shown === 'number') {
-      const found = await findCall(api, shown)
-      if (shown === found.index) show(found)
-      return
-    }
-    const call = shown
-    if (call && call.method !== null && noted !== call) {
-      const found = await findNotes(api, call)
-      if (shown !== call) return
-      fill(run, runOf(found))
-      noted = call
-    }
-    if (!call || !advances(call)) return
-    const [from, to] = [call.index - 1, call.index].map((index) => ({ index, room: call.room ?? app.room, what_if: [] }))
-    const stamp = JSON.stringify([app.node, app.epoch, to])
-    if (compared !== stamp) {
-      fill(diff)
-      states.hidden = true
-      compared = ''
-      const rooms = call.parts?.map(({ room }) => room) ?? [to.room]
-      const answers = await Promise.all(rooms.map((room) => api.post('/inspect/diff', { from: { ...from, room }, to: { ...to, room } })))
-      if (shown !== call) return
-      fill(diff, answers.map((answer, nth) => part(rooms[nth] === null ? 'Difference' : `Difference in the state of room ${rooms[nth]}`, differences(answer.differences, answer.more))))
-      compared = stamp
-    }
-    await trees[0].load(api, from)
-    await trees[1].load(api, to)
-    if (shown === call) states.hidden = false
-  }, { every: Infinity, on: ['room'], errors })
+  const refresh = poll(
+    root,
+    async (api) => {
+      if (typeof shown === 'number') {
+        const found = await findCall(api, shown)
+        if (shown === found.index) show(found)
+        return
+      }
+      const call = shown
+      if (call && call.method !== null && noted !== call) {
+        const found = await findNotes(api, call)
+        if (shown !== call) return
+        fill(run, runOf(found))
+        noted = call
+      }
+      if (!call || !advances(call)) return
+      const [from, to] = [call.index - 1, call.index].map((index) => ({
+        index,
+        room: call.room ?? app.room,
+        what_if: [],
+      }))
+      const stamp = JSON.stringify([app.node, app.epoch, to])
+      if (compared !== stamp) {
+        fill(diff)
+        states.hidden = true
+        compared = ''
+        const rooms = call.parts?.map(({ room }) => room) ?? [to.room]
+        const answers = await Promise.all(
+          rooms.map((room) => api.post('/inspect/diff', { from: { ...from, room }, to: { ...to, room } })),
+        )
+        if (shown !== call) return
+        fill(
+          diff,
+          answers.map((answer, nth) =>
+            part(
+              rooms[nth] === null ? 'Difference' : `Difference in the state of room ${rooms[nth]}`,
+              differences(answer.differences, answer.more),
+            ),
+          ),
+        )
+        compared = stamp
+      }
+      await trees[0].load(api, from)
+      await trees[1].load(api, to)
+      if (shown === call) states.hidden = false
+    },
+    { every: Infinity, on: ['room'], errors },
+  )
   subscribe(['index', 'edits'], () => controls?.show())
 
   /** @param {Call | number | null} next */

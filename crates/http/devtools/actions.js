@@ -17,21 +17,36 @@ const LOOKAHEAD = 8
 const COLUMNS = ['Index', 'Time', 'Room', 'Call', 'Result', 'Caller', 'Node']
 
 /** @param {string} role @param {import('./dom.js').Child[]} contents */
-const cells = (role, contents) => contents.map((content, column) => h('div', { role, class: `c-${COLUMNS[column].toLowerCase()}` }, content))
+const cells = (role, contents) =>
+  contents.map((content, column) => h('div', { role, class: `c-${COLUMNS[column].toLowerCase()}` }, content))
 
 /** @param {Call} call */
-const rowOf = (call) => h('div', { role: 'row', class: `call ${call.outcome}`, tabindex: -1 }, cells('gridcell', [
-  advances(call) ? call.index : h('span', { title: `Ran on the state at index ${call.index}` }, '–'),
-  h('span', { title: dateTime(call.time_ms) }, clock(call.time_ms)),
-  call.room,
-  signature(call),
-  result(call),
-  h('span', { class: call.caller === null ? 'muted' : null, title: call.caller }, shortIds(callerOf(call))),
-  call.node,
-]))
+const rowOf = (call) =>
+  h(
+    'div',
+    { role: 'row', class: `call ${call.outcome}`, tabindex: -1 },
+    cells('gridcell', [
+      advances(call) ? call.index : h('span', { title: `Ran on the state at index ${call.index}` }, '–'),
+      h('span', { title: dateTime(call.time_ms) }, clock(call.time_ms)),
+      call.room,
+      signature(call),
+      result(call),
+      h(
+        'span',
+        { class: call.caller === null ? 'muted' : null, title: call.caller },
+        shortIds(callerOf(call)),
+      ),
+      call.node,
+    ]),
+  )
 
 /** The action that leads out of a gap is missing too. @param {[number, number]} gap @returns {HTMLElement} */
-const gapRow = ([from, to]) => h('div', { role: 'row', class: 'gap' }, h('div', { role: 'gridcell' }, `Gap: calls from index ${from} to ${to + 1} are missing`))
+const gapRow = ([from, to]) =>
+  h(
+    'div',
+    { role: 'row', class: 'gap' },
+    h('div', { role: 'gridcell' }, `Gap: calls from index ${from} to ${to + 1} are missing`),
+  )
 
 /** @param {HTMLElement} root */
 export function mount(root) {
@@ -56,14 +71,39 @@ export function mount(root) {
   let counted = { index: 0, ms: 0 }
 
   const typed = debounce(reload, 200)
-  const search = input({ type: 'search', class: 'grow', placeholder: 'Search calls', 'aria-label': 'Search calls', oninput: typed })
-  const method = input({ type: 'search', placeholder: 'Method', 'aria-label': 'Only this method', oninput: typed })
-  const caller = input({ type: 'search', placeholder: 'Caller', 'aria-label': 'Only this caller', oninput: typed })
+  const search = input({
+    type: 'search',
+    class: 'grow',
+    placeholder: 'Search calls',
+    'aria-label': 'Search calls',
+    oninput: typed,
+  })
+  const method = input({
+    type: 'search',
+    placeholder: 'Method',
+    'aria-label': 'Only this method',
+    oninput: typed,
+  })
+  const caller = input({
+    type: 'search',
+    placeholder: 'Caller',
+    'aria-label': 'Only this caller',
+    oninput: typed,
+  })
   const rejected = h('input', { type: 'checkbox', onchange: reload })
   const pause = button(null, () => setPaused(!isPaused), { class: 'pause' })
-  const body = h('div', { role: 'rowgroup', onclick: (event) => choose(callAt(event.target)), onkeydown, onfocusin: (event) => setTabStop(event.target) })
-  const grid = h('div', { role: 'grid', class: 'calls', 'aria-label': 'Calls, newest first' },
-    h('div', { role: 'rowgroup', class: 'head' }, h('div', { role: 'row' }, cells('columnheader', COLUMNS))), body)
+  const body = h('div', {
+    role: 'rowgroup',
+    onclick: (event) => choose(callAt(event.target)),
+    onkeydown,
+    onfocusin: (event) => setTabStop(event.target),
+  })
+  const grid = h(
+    'div',
+    { role: 'grid', class: 'calls', 'aria-label': 'Calls, newest first' },
+    h('div', { role: 'rowgroup', class: 'head' }, h('div', { role: 'row' }, cells('columnheader', COLUMNS))),
+    body,
+  )
   const [errors, nothing, status] = [h('div', { class: 'errors' }), h('div'), h('div', { class: 'grow' })]
   const scroller = h('div', { class: 'scroll grow' }, grid, nothing)
   const pager = [
@@ -71,14 +111,33 @@ export function mount(root) {
     button('Newer', () => turn(turned.slice(0, -1)), { class: 'small' }),
     button('Older', () => older !== null && turn([...turned, older]), { class: 'small' }),
   ]
-  const pane = h('section', { class: 'pane', id: 'details', 'aria-label': 'Details of the call', hidden: true })
+  const pane = h('section', {
+    class: 'pane',
+    id: 'details',
+    'aria-label': 'Details of the call',
+    hidden: true,
+  })
 
   root.classList.add('split')
   root.append(
-    h('div', { class: 'primary-pane' },
-      h('div', { class: 'row toolbar' }, search, method, caller, h('label', { class: 'row' }, rejected, 'Rejected or failed'), pause),
-      errors, scroller, h('div', { class: 'row footer' }, status, pager)),
-    pane)
+    h(
+      'div',
+      { class: 'primary-pane' },
+      h(
+        'div',
+        { class: 'row toolbar' },
+        search,
+        method,
+        caller,
+        h('label', { class: 'row' }, rejected, 'Rejected or failed'),
+        pause,
+      ),
+      errors,
+      scroller,
+      h('div', { class: 'row footer' }, status, pager),
+    ),
+    pane,
+  )
 
   const showDetails = mountDetails(pane, () => {
     const row = rows.get(chosen ?? '') ?? rows.values().next().value ?? search
@@ -145,12 +204,25 @@ export function mount(root) {
     turn([])
   }
 
-  const filters = () => ({ search: search.value.trim(), method: method.value.trim(), caller: caller.value.trim(), rejected: rejected.checked, room: app.room })
+  const filters = () => ({
+    search: search.value.trim(),
+    method: method.value.trim(),
+    caller: caller.value.trim(),
+    rejected: rejected.checked,
+    room: app.room,
+  })
   const isFiltered = () => Object.values(filters()).some(Boolean)
 
   function lostCalls() {
-    const where = [missed && 'in a gap', isLoaded && older === null && app.reach?.calls_first && `up to index ${app.reach.calls_first}`].filter(Boolean).join(' and ')
-    return where ? `Calls ${where} are not retained${isFiltered() ? ', and were not searched' : ''}. Another node may have them.` : null
+    const where = [
+      missed && 'in a gap',
+      isLoaded && older === null && app.reach?.calls_first && `up to index ${app.reach.calls_first}`,
+    ]
+      .filter(Boolean)
+      .join(' and ')
+    return where
+      ? `Calls ${where} are not retained${isFiltered() ? ', and were not searched' : ''}. Another node may have them.`
+      : null
   }
 
   /** @param {import('./api.js').Api} api */
@@ -165,7 +237,9 @@ export function mount(root) {
     // A search ends early at the node's time limit. The user has just asked for it, so continue a few times.
     for (let rounds = after === null ? 8 : 0; rounds > 0 && page.more && found.length < PAGE; rounds -= 1) {
       if (started !== version) return
-      page = await api.get('/inspect/log', { query: { ...query, before: page.next, limit: PAGE - found.length } })
+      page = await api.get('/inspect/log', {
+        query: { ...query, before: page.next, limit: PAGE - found.length },
+      })
       found.push(...page.calls.toReversed())
       skipped += page.unrecorded
       hasHole ||= page.missed
@@ -189,8 +263,11 @@ export function mount(root) {
   /** Reloads the list if it lacks the index that the page shows. */
   function follow() {
     const { index } = app
-    const isListed = index === null ? ceiling === null
-      : ceiling === index + LOOKAHEAD || ((ceiling ?? Infinity) >= index && (older === null || (calls.at(-1)?.index ?? Infinity) <= index))
+    const isListed =
+      index === null
+        ? ceiling === null
+        : ceiling === index + LOOKAHEAD ||
+          ((ceiling ?? Infinity) >= index && (older === null || (calls.at(-1)?.index ?? Infinity) <= index))
     if (!isListed && turned.length === 0) reload()
   }
 
@@ -198,8 +275,15 @@ export function mount(root) {
     const hadFocus = body.contains(document.activeElement)
     rows = new Map(calls.map((call) => [call.id, rows.get(call.id) ?? rowOf(call)]))
     const gaps = (missed && app.reach?.gaps.toReversed()) || []
-    arrange(body, [...rows.values()].flatMap((row, n) =>
-      gaps.filter(([from, to]) => calls[n].index < from && to < (calls[n - 1]?.index ?? ceiling ?? Infinity)).map(gapRow).concat(row)))
+    arrange(
+      body,
+      [...rows.values()].flatMap((row, n) =>
+        gaps
+          .filter(([from, to]) => calls[n].index < from && to < (calls[n - 1]?.index ?? ceiling ?? Infinity))
+          .map(gapRow)
+          .concat(row),
+      ),
+    )
     for (const call of calls) {
       const row = /** @type {HTMLElement} */ (rows.get(call.id))
       const edit = advances(call) ? app.edits.find(({ index }) => index === call.index) : undefined
@@ -213,22 +297,50 @@ export function mount(root) {
     if (!body.querySelector('[tabindex="0"]')) setTabStop(first)
     if (hadFocus && !body.contains(document.activeElement)) first?.focus({ preventScroll: true })
     grid.hidden = calls.length === 0
-    for (const [position, control] of pager.entries()) control.ariaDisabled = String(position < 2 ? turned.length === 0 : older === null)
-    render(nothing, [isLoaded && calls.length === 0, isFiltered(), older !== null, turned.length, lostCalls()], () => isLoaded && calls.length === 0 && (
-      older !== null ? empty('No match so far', 'The search has not reached the oldest call. Continue it with Older.')
-      : turned.length > 0 ? empty('No older calls')
-      : isFiltered() ? empty('No call matches', lostCalls() ?? 'Change the search, the filters or the room.')
-      : lostCalls() ? empty('No retained calls', lostCalls())
-      : empty('No calls yet', 'Calls appear here as the cluster decides them. Make one with Perform, or with ', code('conflux perform'), '.')))
+    for (const [position, control] of pager.entries())
+      control.ariaDisabled = String(position < 2 ? turned.length === 0 : older === null)
+    render(
+      nothing,
+      [isLoaded && calls.length === 0, isFiltered(), older !== null, turned.length, lostCalls()],
+      () =>
+        isLoaded &&
+        calls.length === 0 &&
+        (older !== null
+          ? empty('No match so far', 'The search has not reached the oldest call. Continue it with Older.')
+          : turned.length > 0
+            ? empty('No older calls')
+            : isFiltered()
+              ? empty('No call matches', lostCalls() ?? 'Change the search, the filters or the room.')
+              : lostCalls()
+                ? empty('No retained calls', lostCalls())
+                : empty(
+                    'No calls yet',
+                    'Calls appear here as the cluster decides them. Make one with Perform, or with ',
+                    code('conflux perform'),
+                    '.',
+                  )),
+    )
     showStatus()
   }
 
   function showStatus() {
     const speed = rate >= 2 ? `${count(rate)} actions/s` : null
-    const amount = turned.length > 0 ? `Page ${turned.length + 1}` : older === null ? plural(calls.length, 'call') : `The newest ${plural(calls.length, 'call')}`
-    const summary = isSampling() ? `Sampling: only the newest ${PAGE} calls of each refresh` : `${isPaused ? 'Paused · ' : ''}${amount}${ceiling !== null && ceiling < (app.reach?.last ?? 0) ? ` up to index ${ceiling}` : ''}`
-    const audit = unrecorded > 0 ? `The filter skipped ${plural(unrecorded, 'call')} recorded without `
-      : app.reach?.audit === false || calls.some((call) => call.method === null && call.outcome !== 'upgrade') ? 'Methods, arguments and callers are recorded only with ' : null
+    const amount =
+      turned.length > 0
+        ? `Page ${turned.length + 1}`
+        : older === null
+          ? plural(calls.length, 'call')
+          : `The newest ${plural(calls.length, 'call')}`
+    const summary = isSampling()
+      ? `Sampling: only the newest ${PAGE} calls of each refresh`
+      : `${isPaused ? 'Paused · ' : ''}${amount}${ceiling !== null && ceiling < (app.reach?.last ?? 0) ? ` up to index ${ceiling}` : ''}`
+    const audit =
+      unrecorded > 0
+        ? `The filter skipped ${plural(unrecorded, 'call')} recorded without `
+        : app.reach?.audit === false ||
+            calls.some((call) => call.method === null && call.outcome !== 'upgrade')
+          ? 'Methods, arguments and callers are recorded only with '
+          : null
     const lost = lostCalls()
     render(status, [summary, speed, lost, audit], () => [
       h('span', { class: isSampling() ? 'warn toned' : null }, summary, speed && ` · ${speed}`),
@@ -243,11 +355,16 @@ export function mount(root) {
     show()
   }
 
-  const refresh = poll(root, (api) => load(api).catch((error) => {
-    // The previous list must not pass for the requested one.
-    if (end === null && !app.offline) clear()
-    throw error
-  }), { every: 400, errors })
+  const refresh = poll(
+    root,
+    (api) =>
+      load(api).catch((error) => {
+        // The previous list must not pass for the requested one.
+        if (end === null && !app.offline) clear()
+        throw error
+      }),
+    { every: 400, errors },
+  )
   setPaused(false)
   subscribe(['node', 'epoch', 'room', 'role'], () => {
     counted = { index: 0, ms: 0 }
@@ -266,7 +383,8 @@ export function mount(root) {
   subscribe(['selected'], () => {
     const call = calls.find((one) => advances(one) && one.index === app.selected)
     if (app.selected !== null) chosen = call?.id ?? null
-    if (app.selected !== null || !calls.some((one) => one.id === chosen && !advances(one))) showDetails(call ?? app.selected)
+    if (app.selected !== null || !calls.some((one) => one.id === chosen && !advances(one)))
+      showDetails(call ?? app.selected)
     show()
   })
   subscribe(['vitals'], () => {

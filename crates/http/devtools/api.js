@@ -28,7 +28,8 @@ export class ApiError extends Error {
 }
 
 /** Keeps the token until the browser's tab closes. @param {string | null} token */
-export const setToken = (token) => (token === null ? sessionStorage.removeItem(TOKEN_KEY) : sessionStorage.setItem(TOKEN_KEY, token))
+export const setToken = (token) =>
+  token === null ? sessionStorage.removeItem(TOKEN_KEY) : sessionStorage.setItem(TOKEN_KEY, token)
 
 /**
  * @typedef {object} Options
@@ -47,16 +48,23 @@ export const setToken = (token) => (token === null ? sessionStorage.removeItem(T
  * @returns {Promise<{status: number, headers: Headers, body: any}>}
  * @throws {ApiError} if there is no response, or it is not JSON
  */
-export async function request(path, { node = app.node, query = {}, body, signal, timeout = 60_000, onWork } = {}) {
+export async function request(
+  path,
+  { node = app.node, query = {}, body, signal, timeout = 60_000, onWork } = {},
+) {
   const url = new URL(`.${node === null ? '' : `/nodes/${encodeURIComponent(node)}`}${path}`, ROOT)
-  for (const [name, value] of Object.entries(query)) if (value || value === 0) url.searchParams.set(name, String(value))
+  for (const [name, value] of Object.entries(query))
+    if (value || value === 0) url.searchParams.set(name, String(value))
   const token = sessionStorage.getItem(TOKEN_KEY)
   const timer = AbortSignal.timeout(timeout)
   let response, text
   try {
     response = await fetch(url, {
       cache: 'no-store',
-      headers: { ...(token && { authorization: `Bearer ${token}` }), ...(body !== undefined && { 'content-type': 'application/json' }) },
+      headers: {
+        ...(token && { authorization: `Bearer ${token}` }),
+        ...(body !== undefined && { 'content-type': 'application/json' }),
+      },
       signal: AbortSignal.any(signal ? [signal, timer] : [timer]),
       ...(body !== undefined && { method: 'POST', body: JSON.stringify(body) }),
     })
@@ -64,13 +72,19 @@ export async function request(path, { node = app.node, query = {}, body, signal,
   } catch {
     signal?.throwIfAborted()
     const what = timer.aborted ? `did not answer within ${timeout / 1000} s` : 'is unreachable'
-    throw new ApiError(0, { code: 'unreachable', message: `${node === null ? url.host : `Node ${node}`} ${what}.` })
+    throw new ApiError(0, {
+      code: 'unreachable',
+      message: `${node === null ? url.host : `Node ${node}`} ${what}.`,
+    })
   }
   const { status, headers } = response
   onWork?.(Number(/work;dur=([\d.]+)/.exec(headers.get('server-timing') ?? '')?.[1] ?? 0))
   if (status === 401) update({ role: null, tokens: true })
   if (!headers.get('content-type')?.includes('json')) {
-    throw new ApiError(status, { code: 'not_json', message: `${url.pathname} answered ${status} without JSON. Check the proxy in front of the node.` })
+    throw new ApiError(status, {
+      code: 'not_json',
+      message: `${url.pathname} answered ${status} without JSON. Check the proxy in front of the node.`,
+    })
   }
   return { status, headers, body: parseJson(text) }
 }
@@ -78,7 +92,8 @@ export async function request(path, { node = app.node, query = {}, body, signal,
 /** Returns the body of a response without an `error`. @param {string} path @param {Options} [options] @returns {Promise<any>} @throws {ApiError} */
 export async function get(path, options) {
   const { status, body } = await request(path, options)
-  if (body?.error || status >= 400) throw new ApiError(status, body?.error ?? { code: 'failed', message: `${path} answered ${status}.` })
+  if (body?.error || status >= 400)
+    throw new ApiError(status, body?.error ?? { code: 'failed', message: `${path} answered ${status}.` })
   return body
 }
 
@@ -145,7 +160,10 @@ export function poll(root, task, { every = 1000, on = [], errors } = {}) {
     const restMax = due === 0 ? 2000 : Infinity
     due = Infinity
     try {
-      await task({ get: (path, options) => get(path, { ...options, ...own }), post: (path, body, options) => post(path, body, { ...options, ...own }) })
+      await task({
+        get: (path, options) => get(path, { ...options, ...own }),
+        post: (path, body, options) => post(path, body, { ...options, ...own }),
+      })
     } catch (error) {
       if (!signal.aborted) problem = error
       if (problem && !errors && !(problem instanceof ApiError)) reportError(problem)
@@ -161,7 +179,11 @@ export function poll(root, task, { every = 1000, on = [], errors } = {}) {
     }
     if (work > 0) working.set(task, root)
     else working.delete(task)
-    due = Math.min(due, performance.now() + Math.max(transient ? Math.min(every, 1000) : every, Math.min(restMax, restFactor() * work)))
+    due = Math.min(
+      due,
+      performance.now() +
+        Math.max(transient ? Math.min(every, 1000) : every, Math.min(restMax, restFactor() * work)),
+    )
     schedule()
   }
 

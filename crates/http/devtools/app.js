@@ -50,8 +50,23 @@
 
 /** @type {Readonly<App>} */
 export const app = {
-  node: null, cluster: null, role: null, tokens: false, offline: null, vitals: null, reach: null, history: null, epoch: 0,
-  index: null, room: null, edits: [], offered: [], selected: null, hasTables: false, tab: 'actions', drawer: false,
+  node: null,
+  cluster: null,
+  role: null,
+  tokens: false,
+  offline: null,
+  vitals: null,
+  reach: null,
+  history: null,
+  epoch: 0,
+  index: null,
+  room: null,
+  edits: [],
+  offered: [],
+  selected: null,
+  hasTables: false,
+  tab: 'actions',
+  drawer: false,
 }
 
 /** The keys that determine {@link moment}. @type {(keyof App)[]} */
@@ -68,7 +83,8 @@ export function update(changes) {
   const given = /** @type {(keyof App)[]} */ (Object.keys(changes))
   const changed = new Set(given.filter((key) => JSON.stringify(changes[key]) !== JSON.stringify(app[key])))
   Object.assign(app, changes)
-  for (const { keys, listener } of Array.from(subscribers)) if (keys.some((key) => changed.has(key))) listener()
+  for (const { keys, listener } of Array.from(subscribers))
+    if (keys.some((key) => changed.has(key))) listener()
 }
 
 /** Calls `listener` now, and after each change of one of `keys`. @param {(keyof App)[]} keys @param {() => void} listener */
@@ -87,7 +103,8 @@ export function moment(changes) {
 export const isLive = () => app.index === null && app.edits.length === 0
 
 /** Returns the nodes that the page can ask: those of `conflux dev` that are up, or else its own. */
-export const reachableNodes = () => app.cluster?.nodes.filter(({ up }) => up).map(({ name }) => name) ?? [null]
+export const reachableNodes = () =>
+  app.cluster?.nodes.filter(({ up }) => up).map(({ name }) => name) ?? [null]
 
 /** Whether the container has rooms. */
 export const hasRooms = () => typeof app.vitals?.status.rooms === 'number'
@@ -116,7 +133,10 @@ export const showAction = (index) => update({ tab: 'actions', selected: index })
 /** Replaces an action in the what-if. `null` leaves it out, and `undefined` restores it. @param {number} index @param {unknown} action */
 export function editAction(index, action) {
   const others = app.edits.filter((edit) => edit.index !== index)
-  update({ edits: action === undefined ? others : [...others, { index, action }].toSorted((a, b) => a.index - b.index) })
+  update({
+    edits:
+      action === undefined ? others : [...others, { index, action }].toSorted((a, b) => a.index - b.index),
+  })
 }
 
 /** @typedef {{name: string, version: number, methods: string[], views: string[]}} RoomKind */

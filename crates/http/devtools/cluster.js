@@ -46,14 +46,22 @@ function notify() {
 }
 
 function start() {
-  if (!app.cluster) return subscribe(['vitals', 'offline'], () => accept(app.vitals && !app.offline ? [app.vitals] : []))
-  const refresh = poll(document.body, async ({ get }) => {
-    const asked = (app.cluster?.nodes ?? []).filter((node) => node.up).map(({ name }) =>
-      get('/inspect/vitals', { node: name, timeout: 3000 }).catch((error) => {
-        if (!(error instanceof ApiError)) throw error
-      }))
-    accept((await Promise.all(asked)).filter(Boolean))
-  }, { every: 400 })
+  if (!app.cluster)
+    return subscribe(['vitals', 'offline'], () => accept(app.vitals && !app.offline ? [app.vitals] : []))
+  const refresh = poll(
+    document.body,
+    async ({ get }) => {
+      const asked = (app.cluster?.nodes ?? [])
+        .filter((node) => node.up)
+        .map(({ name }) =>
+          get('/inspect/vitals', { node: name, timeout: 3000 }).catch((error) => {
+            if (!(error instanceof ApiError)) throw error
+          }),
+        )
+      accept((await Promise.all(asked)).filter(Boolean))
+    },
+    { every: 400 },
+  )
   subscribe(['cluster'], () => {
     notify()
     refresh()
@@ -101,7 +109,8 @@ function measure() {
 const isDown = (name) => app.cluster?.nodes.some((node) => node.name === name && !node.up) ?? false
 
 /** Whether no partition separates two nodes. @param {string} a @param {string} b */
-export const connected = (a, b) => !app.cluster?.groups || app.cluster.groups.some((group) => group.includes(a) && group.includes(b))
+export const connected = (a, b) =>
+  !app.cluster?.groups || app.cluster.groups.some((group) => group.includes(a) && group.includes(b))
 
 /** @param {string} name */
 function isCut(name) {
@@ -122,14 +131,29 @@ export function peers() {
   const leading = leader()
   const own = app.cluster ? undefined : reports.values().next().value
   const members = (reports.get(leading ?? '') ?? own)?.members ?? []
-  const names = app.cluster?.nodes.map((node) => node.name) ?? Array.from(new Set([...reports.keys(), ...members.map((member) => member.name)])).toSorted()
+  const names =
+    app.cluster?.nodes.map((node) => node.name) ??
+    Array.from(new Set([...reports.keys(), ...members.map((member) => member.name)])).toSorted()
   return names.map((name) => {
     const vitals = (!isDown(name) && reports.get(name)) || null
     const member = members.find((other) => other.name === name) ?? null
     const role = isDown(name) ? 'down' : (vitals?.status.role ?? reportedRole(member))
     const cut = isCut(name)
-    const troubled = cut || ['silent', 'candidate', 'waiting'].includes(role) || vitals?.status.quorum === false || (role === 'leader' && name !== leading)
-    const tone = role === 'down' || role === 'stopped' ? 'bad' : troubled ? 'warn' : role === 'leader' ? 'info' : vitals || typeof member?.silent_ms === 'number' ? 'ok' : 'plain'
+    const troubled =
+      cut ||
+      ['silent', 'candidate', 'waiting'].includes(role) ||
+      vitals?.status.quorum === false ||
+      (role === 'leader' && name !== leading)
+    const tone =
+      role === 'down' || role === 'stopped'
+        ? 'bad'
+        : troubled
+          ? 'warn'
+          : role === 'leader'
+            ? 'info'
+            : vitals || typeof member?.silent_ms === 'number'
+              ? 'ok'
+              : 'plain'
     return { name, role, tone, cut, vitals, member, sync: (vitals && syncTimes.get(name)) ?? null }
   })
 }
@@ -137,15 +161,28 @@ export function peers() {
 /** @param {import('./app.js').Member | null} member */
 function reportedRole(member) {
   if (app.cluster || !member || isSilent(member)) return 'silent'
-  return member.leads ? 'leader' : !member.votes ? 'learner' : member.silent_ms === null ? 'voter' : 'follower'
+  return member.leads
+    ? 'leader'
+    : !member.votes
+      ? 'learner'
+      : member.silent_ms === null
+        ? 'voter'
+        : 'follower'
 }
 
 /** @param {import('./app.js').Member | null} member */
 export const isSilent = (member) => (member?.silent_ms ?? 0) > SILENT_MS
 
 /** Shortens a name in the middle, because the names of a cluster often differ only at the end. @param {string} name @param {number} length */
-export const shortName = (name, length) => (name.length > length ? `${name.slice(0, length - 5)}…${name.slice(-4)}` : name)
+export const shortName = (name, length) =>
+  name.length > length ? `${name.slice(0, length - 5)}…${name.slice(-4)}` : name
 
 /** Returns the role in words, such as `leader, cut off`. @param {Peer} peer */
 export const roleText = ({ role, cut, vitals }) =>
-  role === 'down' ? role : cut ? `${role}, cut off` : role === 'leader' && vitals?.status.quorum === false ? 'leader, no majority' : role
+  role === 'down'
+    ? role
+    : cut
+      ? `${role}, cut off`
+      : role === 'leader' && vitals?.status.quorum === false
+        ? 'leader, no majority'
+        : role

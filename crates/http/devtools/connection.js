@@ -12,7 +12,13 @@ async function askAccess() {
   if (body.error) throw new ApiError(status, body.error)
   /** @type {import('./app.js').DevCluster | null} */
   const cluster = headers.has('conflux-dev') ? await get('/dev/cluster', { node: null }) : null
-  update({ cluster, node: cluster && livingNode(cluster), tokens: body.tokens, role: body.role, offline: null })
+  update({
+    cluster,
+    node: cluster && livingNode(cluster),
+    tokens: body.tokens,
+    role: body.role,
+    offline: null,
+  })
 }
 
 /** Prefers the chosen node. @param {import('./app.js').DevCluster} cluster */
@@ -26,9 +32,14 @@ async function refresh(api) {
   const options = { timeout: 10_000 }
   try {
     if (app.cluster) await loadCluster(api.get)
-    if (app.cluster?.nodes.every(({ up }) => !up)) return update({ offline: 'All nodes are down. Restart one under Nodes.' })
-    const [vitals, reach] = await Promise.all([api.get('/inspect/vitals', options), api.get('/inspect/history', options)])
-    const history = vitals.status.cluster === null ? app.history : `${vitals.status.cluster}-${reach.generation}`
+    if (app.cluster?.nodes.every(({ up }) => !up))
+      return update({ offline: 'All nodes are down. Restart one under Nodes.' })
+    const [vitals, reach] = await Promise.all([
+      api.get('/inspect/vitals', options),
+      api.get('/inspect/history', options),
+    ])
+    const history =
+      vitals.status.cluster === null ? app.history : `${vitals.status.cluster}-${reach.generation}`
     const isNew = app.history !== null && app.history !== history
     update({ vitals, reach, history, offline: null, ...(isNew && { epoch: app.epoch + 1, ...NO_INDEXES }) })
     if (isNew) announce('The history has started again.')
@@ -69,10 +80,12 @@ export function mountSignIn(root) {
   const problem = h('div')
   async function submit() {
     try {
-      if (!/^[!-~]+$/.test(token.value.trim())) throw new Error('A token is one word of ASCII characters. Enter it without its role.')
+      if (!/^[!-~]+$/.test(token.value.trim()))
+        throw new Error('A token is one word of ASCII characters. Enter it without its role.')
       setToken(token.value.trim())
       await askAccess()
-      if (app.role === null) throw new Error('The node does not accept this token. Check it against the node’s token file.')
+      if (app.role === null)
+        throw new Error('The node does not accept this token. Check it against the node’s token file.')
       token.value = ''
       fill(problem)
       document.getElementById(`tab-${app.tab}`)?.focus()
@@ -81,11 +94,25 @@ export function mountSignIn(root) {
       fill(problem, failure(error))
     }
   }
-  root.append(card('This node needs a token', form({ class: 'stack' }, submit,
-    muted('Use one from its ', code('--token-file'), '. The role ', code('read'), ' is enough to inspect the node.'),
-    field('Token', token, 'The browser keeps it until this tab closes.'),
-    problem,
-    h('button', { class: 'primary' }, 'Sign in'))))
+  root.append(
+    card(
+      'This node needs a token',
+      form(
+        { class: 'stack' },
+        submit,
+        muted(
+          'Use one from its ',
+          code('--token-file'),
+          '. The role ',
+          code('read'),
+          ' is enough to inspect the node.',
+        ),
+        field('Token', token, 'The browser keeps it until this tab closes.'),
+        problem,
+        h('button', { class: 'primary' }, 'Sign in'),
+      ),
+    ),
+  )
   subscribe(['role', 'tokens'], () => {
     root.hidden = app.role !== null || !app.tokens
     if (!root.hidden) token.focus()

@@ -12,7 +12,13 @@
 
 /** @param {Child[]} children @returns {(Node | string)[]} */
 const nodes = (children) =>
-  children.flat(2).flatMap((child) => (child === false || child === null || child === undefined ? [] : [child instanceof Node ? child : String(child)]))
+  children
+    .flat(2)
+    .flatMap((child) =>
+      child === false || child === null || child === undefined
+        ? []
+        : [child instanceof Node ? child : String(child)],
+    )
 
 /** @template {Element} E @param {E} element @param {Attributes | null | undefined} attributes @param {Child[]} children */
 function build(element, attributes, children) {
@@ -30,18 +36,23 @@ function build(element, attributes, children) {
 export const h = (tag, attributes, ...children) => build(document.createElement(tag), attributes, children)
 
 /** @template {keyof SVGElementTagNameMap} K @param {K} tag @param {Attributes | null} [attributes] @param {Child[]} children */
-export const svg = (tag, attributes, ...children) => build(document.createElementNS('http://www.w3.org/2000/svg', tag), attributes, children)
+export const svg = (tag, attributes, ...children) =>
+  build(document.createElementNS('http://www.w3.org/2000/svg', tag), attributes, children)
 
 /** If `change` removes the focused element, focuses the new one with its `data-key`. @param {Element} parent @param {() => void} change */
 function keepingFocus(parent, change) {
   const active = document.activeElement
   const key = parent.contains(active) && active?.getAttribute('data-key')
   change()
-  if (key && !active?.isConnected) /** @type {HTMLElement | null} */ (parent.querySelector(`[data-key="${CSS.escape(key)}"]`))?.focus({ preventScroll: true })
+  if (key && !active?.isConnected)
+    /** @type {HTMLElement | null} */ (parent.querySelector(`[data-key="${CSS.escape(key)}"]`))?.focus({
+      preventScroll: true,
+    })
 }
 
 /** Replaces the children. @param {Element} parent @param {Child[]} children */
-export const fill = (parent, ...children) => keepingFocus(parent, () => parent.replaceChildren(...nodes(children)))
+export const fill = (parent, ...children) =>
+  keepingFocus(parent, () => parent.replaceChildren(...nodes(children)))
 
 /**
  * Like {@link fill}, but keeps each node whose position, tag and `data-key` match, so that a refresh interrupts no click.
@@ -49,7 +60,8 @@ export const fill = (parent, ...children) => keepingFocus(parent, () => parent.r
  *
  * @param {Element} parent @param {Child[]} children
  */
-export const patch = (parent, ...children) => keepingFocus(parent, () => merge(parent, h('div', null, ...children)))
+export const patch = (parent, ...children) =>
+  keepingFocus(parent, () => merge(parent, h('div', null, ...children)))
 
 /** @param {Node} parent @param {Node} model */
 function merge(parent, model) {
@@ -59,9 +71,15 @@ function merge(parent, model) {
     if (!old) parent.appendChild(next)
     else if (old instanceof Text && next instanceof Text) {
       if (old.data !== next.data) old.data = next.data
-    } else if (old instanceof Element && next instanceof Element && old.tagName === next.tagName && old.getAttribute('data-key') === next.getAttribute('data-key')) {
+    } else if (
+      old instanceof Element &&
+      next instanceof Element &&
+      old.tagName === next.tagName &&
+      old.getAttribute('data-key') === next.getAttribute('data-key')
+    ) {
       for (const name of old.getAttributeNames()) if (!next.hasAttribute(name)) old.removeAttribute(name)
-      for (const { name, value } of Array.from(next.attributes)) if (old.getAttribute(name) !== value) old.setAttribute(name, value)
+      for (const { name, value } of Array.from(next.attributes))
+        if (old.getAttribute(name) !== value) old.setAttribute(name, value)
       merge(old, next)
     } else old.replaceWith(next)
   })
@@ -102,7 +120,14 @@ export function offer(select, names) {
 
 /** Returns the item of a list to which a key moves, if it is such a key. @template T @param {T[]} items @param {number} at @param {string} key */
 export function movedTo(items, at, key) {
-  const to = { ArrowDown: at + 1, ArrowUp: at - 1, PageDown: at + 10, PageUp: at - 10, Home: 0, End: Infinity }[key]
+  const to = {
+    ArrowDown: at + 1,
+    ArrowUp: at - 1,
+    PageDown: at + 10,
+    PageUp: at - 10,
+    Home: 0,
+    End: Infinity,
+  }[key]
   return to === undefined ? to : items[Math.max(0, Math.min(items.length - 1, to))]
 }
 
@@ -116,7 +141,8 @@ export function debounce(action, ms) {
 }
 
 /** A form that stays on the page. @param {Attributes} attributes @param {() => unknown} submit @param {Child[]} children */
-export const form = (attributes, submit, ...children) => h('form', { ...attributes, onsubmit: (event) => (event.preventDefault(), submit()) }, ...children)
+export const form = (attributes, submit, ...children) =>
+  h('form', { ...attributes, onsubmit: (event) => (event.preventDefault(), submit()) }, ...children)
 
 const ICONS = {
   back: 'M10 3.5 5.5 8 10 12.5',
@@ -132,15 +158,18 @@ const ICONS = {
 }
 
 /** @param {keyof typeof ICONS} name */
-export const icon = (name) => svg('svg', { class: 'icon', viewBox: '0 0 16 16', 'aria-hidden': true }, svg('path', { d: ICONS[name] }))
+export const icon = (name) =>
+  svg('svg', { class: 'icon', viewBox: '0 0 16 16', 'aria-hidden': true }, svg('path', { d: ICONS[name] }))
 
 /** @typedef {'ok' | 'warn' | 'bad' | 'info' | 'what-if' | 'plain'} Tone */
 
 /** Useful classes: `primary`, `danger`, `quiet`, `small`. @param {Child} label @param {(event: MouseEvent) => unknown} onclick @param {Attributes} [attributes] */
-export const button = (label, onclick, attributes) => h('button', { type: 'button', onclick, ...attributes }, label)
+export const button = (label, onclick, attributes) =>
+  h('button', { type: 'button', onclick, ...attributes }, label)
 
 /** @param {keyof typeof ICONS} name @param {string} label @param {(event: MouseEvent) => unknown} onclick @param {Attributes} [attributes] */
-export const iconButton = (name, label, onclick, attributes) => button(icon(name), onclick, { class: 'quiet square', 'aria-label': label, title: label, ...attributes })
+export const iconButton = (name, label, onclick, attributes) =>
+  button(icon(name), onclick, { class: 'quiet square', 'aria-label': label, title: label, ...attributes })
 
 /** @param {Child} label @param {() => unknown} onclick @param {string} [key] its `data-key` */
 export const link = (label, onclick, key) => button(label, onclick, { class: 'link', 'data-key': key })
@@ -152,19 +181,23 @@ export const badge = (text, tone = 'plain') => h('span', { class: `badge ${tone}
 export const notice = (tone, ...children) => h('div', { class: `notice ${tone}` }, ...children)
 
 /** @param {unknown} error */
-export const failure = (error) => h('div', { class: 'notice bad', role: 'alert' }, error instanceof Error ? error.message : String(error))
+export const failure = (error) =>
+  h('div', { class: 'notice bad', role: 'alert' }, error instanceof Error ? error.message : String(error))
 
 /** @param {string} title @param {Child[]} hint */
-export const empty = (title, ...hint) => h('div', { class: 'empty' }, h('strong', null, title), hint.length > 0 && h('p', null, ...hint))
+export const empty = (title, ...hint) =>
+  h('div', { class: 'empty' }, h('strong', null, title), hint.length > 0 && h('p', null, ...hint))
 
 /** @param {Child} title @param {Child[]} children */
 export const card = (title, ...children) => h('section', { class: 'card' }, h('h2', null, title), ...children)
 
 /** @param {string} label @param {HTMLElement} control @param {Child} [hint] */
-export const field = (label, control, hint) => h('label', { class: 'field' }, h('span', null, label), control, hint ? h('small', null, hint) : null)
+export const field = (label, control, hint) =>
+  h('label', { class: 'field' }, h('span', null, label), control, hint ? h('small', null, hint) : null)
 
 /** @param {Attributes} [attributes] */
-export const input = (attributes) => h('input', { autocomplete: 'off', autocapitalize: 'off', spellcheck: 'false', ...attributes })
+export const input = (attributes) =>
+  h('input', { autocomplete: 'off', autocapitalize: 'off', spellcheck: 'false', ...attributes })
 
 /** @param {Child} text */
 export const code = (text) => h('code', null, text)
@@ -177,14 +210,45 @@ export const muted = (...text) => h('p', { class: 'muted' }, ...text)
 
 /** Lists labelled values, without those that are `null` or `false`. @param {[string, Child][]} pairs */
 export const facts = (pairs) =>
-  h('dl', { class: 'facts' }, pairs.map(([name, value]) => value !== null && value !== false && h('div', null, h('dt', null, name), h('dd', null, value))))
+  h(
+    'dl',
+    { class: 'facts' },
+    pairs.map(
+      ([name, value]) =>
+        value !== null && value !== false && h('div', null, h('dt', null, name), h('dd', null, value)),
+    ),
+  )
 
 /** Each cell knows its column, so that a narrow screen can stack them. @param {string} label @param {string[]} columns @param {Child[][]} rows */
 export const table = (label, columns, rows) =>
-  h('div', { class: 'scroll', role: 'group', 'aria-label': label, tabindex: 0, 'data-key': `table ${label}` },
-    h('table', null,
-      h('thead', null, h('tr', null, columns.map((name) => h('th', { scope: 'col' }, name)))),
-      h('tbody', null, rows.map((cells) => h('tr', null, cells.map((cell, at) => h('td', { 'data-column': columns[at] }, h('div', null, cell))))))))
+  h(
+    'div',
+    { class: 'scroll', role: 'group', 'aria-label': label, tabindex: 0, 'data-key': `table ${label}` },
+    h(
+      'table',
+      null,
+      h(
+        'thead',
+        null,
+        h(
+          'tr',
+          null,
+          columns.map((name) => h('th', { scope: 'col' }, name)),
+        ),
+      ),
+      h(
+        'tbody',
+        null,
+        rows.map((cells) =>
+          h(
+            'tr',
+            null,
+            cells.map((cell, at) => h('td', { 'data-column': columns[at] }, h('div', null, cell))),
+          ),
+        ),
+      ),
+    ),
+  )
 
 /** Reports a result to screen readers, and shows it briefly. @param {string} text */
 export function announce(text) {

@@ -10,8 +10,12 @@ const indexOf = (text) => (text !== null && /^\d{1,15}$/.test(text) ? Number(tex
 /** @param {string | null} text @returns {import('./app.js').Edit[]} */
 function editsOf(text) {
   try {
-    const edits = /** @type {any[]} */ (parseJson(text ?? '[]')).map(({ index, action = null }) => ({ index, action }))
-    if (edits.every(({ index }) => Number.isSafeInteger(index) && index > 0)) return edits.toSorted((a, b) => a.index - b.index)
+    const edits = /** @type {any[]} */ (parseJson(text ?? '[]')).map(({ index, action = null }) => ({
+      index,
+      action,
+    }))
+    if (edits.every(({ index }) => Number.isSafeInteger(index) && index > 0))
+      return edits.toSorted((a, b) => a.index - b.index)
   } catch {
     // Reported below.
   }
@@ -39,11 +43,13 @@ export function syncFragment(tabs) {
     const node = given.get('node')
     const edits = editsOf(given.get('edits'))
     // A replacement runs the reducer on arbitrary input. The entry's state survives a reload, and no link can set it.
-    const offered = history.state === JSON.stringify(edits) ? [] : edits.filter(({ action }) => action !== null)
+    const offered =
+      history.state === JSON.stringify(edits) ? [] : edits.filter(({ action }) => action !== null)
     linked = given.get('history')
     update({
       tab: tabs.find((tab) => tab === given.get('tab')) ?? tabs[0],
-      node: app.role === null || app.cluster?.nodes.some(({ name, up }) => up && name === node) ? node : app.node,
+      node:
+        app.role === null || app.cluster?.nodes.some(({ name, up }) => up && name === node) ? node : app.node,
       index: indexOf(given.get('index')),
       room: given.get('room') || null,
       selected: indexOf(given.get('action')),
@@ -59,13 +65,18 @@ export function syncFragment(tabs) {
     const edits = [...app.edits, ...app.offered]
     const hasIndexes = index !== null || selected !== null || edits.length > 0
     const values = {
-      tab, node, room, index,
+      tab,
+      node,
+      room,
+      index,
       action: selected,
       edits: edits.length > 0 ? JSON.stringify(edits) : null,
-      history: hasIndexes ? linked ?? app.history : null,
+      history: hasIndexes ? (linked ?? app.history) : null,
       perform: drawer ? 'open' : null,
     }
-    const pairs = Object.entries(values).flatMap(([name, value]) => (value === null ? [] : [[name, String(value)]]))
+    const pairs = Object.entries(values).flatMap(([name, value]) =>
+      value === null ? [] : [[name, String(value)]],
+    )
     history.replaceState(JSON.stringify(app.edits), '', `#${new URLSearchParams(pairs)}`)
   }
 
@@ -74,8 +85,14 @@ export function syncFragment(tabs) {
   subscribe(['history'], checkHistory)
   subscribe(['role'], () => {
     if (app.role === null || may('admin')) return
-    update({ edits: app.edits.filter(({ action }) => action === null), offered: [...app.offered, ...app.edits.filter(({ action }) => action !== null)] })
+    update({
+      edits: app.edits.filter(({ action }) => action === null),
+      offered: [...app.offered, ...app.edits.filter(({ action }) => action !== null)],
+    })
   })
   // Browsers limit the rate of `replaceState`, which a drag of the slider would exceed.
-  subscribe(['tab', 'node', 'index', 'room', 'selected', 'edits', 'offered', 'drawer', 'history'], debounce(write, 150))
+  subscribe(
+    ['tab', 'node', 'index', 'room', 'selected', 'edits', 'offered', 'drawer', 'history'],
+    debounce(write, 150),
+  )
 }

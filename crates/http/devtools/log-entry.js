@@ -12,13 +12,25 @@ export const advances = (call) => call.outcome === 'action' || call.outcome === 
 export const callerOf = (call) => call.caller ?? call.source ?? ''
 
 /** @param {Call} call */
-const request = (call) => (call.method === null ? h('span', { class: 'muted' }, call.outcome === 'upgrade' ? 'new code' : 'not recorded') : callCode(call, 120))
+const request = (call) =>
+  call.method === null
+    ? h('span', { class: 'muted' }, call.outcome === 'upgrade' ? 'new code' : 'not recorded')
+    : callCode(call, 120)
 
 /** @param {Call} call */
-export const signature = (call) => [call.from !== undefined && h('span', { class: 'muted' }, `from ${shortIds(call.from)} `), request(call)]
+export const signature = (call) => [
+  call.from !== undefined && h('span', { class: 'muted' }, `from ${shortIds(call.from)} `),
+  request(call),
+]
 
 /** @type {Record<string, [string, import('./dom.js').Tone]>} */
-const OUTCOMES = { action: ['committed', 'ok'], nothing: ['no action', 'plain'], rejected: ['rejected', 'warn'], failed: ['failed', 'bad'], upgrade: ['upgrade', 'info'] }
+const OUTCOMES = {
+  action: ['committed', 'ok'],
+  nothing: ['no action', 'plain'],
+  rejected: ['rejected', 'warn'],
+  failed: ['failed', 'bad'],
+  upgrade: ['upgrade', 'info'],
+}
 
 /** @param {Call} call */
 export const outcomeBadge = (call) => badge(...(OUTCOMES[call.outcome] ?? [call.outcome]))
@@ -29,7 +41,11 @@ export function result(call) {
   if (call.parts === undefined) return actionLine(call.action)
   // The log of one room has that room's part in `action`.
   if (call.from !== undefined) return actionLine(call.action)
-  return call.parts.flatMap(({ room, action }, nth) => [nth > 0 && ' · ', room !== call.room && h('span', { class: 'muted' }, `${shortIds(room)} `), h('span', {}, actionLine(action))])
+  return call.parts.flatMap(({ room, action }, nth) => [
+    nth > 0 && ' · ',
+    room !== call.room && h('span', { class: 'muted' }, `${shortIds(room)} `),
+    h('span', {}, actionLine(action)),
+  ])
 }
 
 /** @param {any} action */

@@ -37,8 +37,19 @@ function mountTabs() {
     tab,
     mount,
     isMounted: false,
-    control: button(label, () => update({ tab }), { role: 'tab', id: `tab-${tab}`, 'aria-controls': `panel-${tab}` }),
-    panel: h('div', { class: 'panel', role: 'tabpanel', id: `panel-${tab}`, 'aria-labelledby': `tab-${tab}`, tabindex: 0, hidden: true }),
+    control: button(label, () => update({ tab }), {
+      role: 'tab',
+      id: `tab-${tab}`,
+      'aria-controls': `panel-${tab}`,
+    }),
+    panel: h('div', {
+      class: 'panel',
+      role: 'tabpanel',
+      id: `panel-${tab}`,
+      'aria-labelledby': `tab-${tab}`,
+      tabindex: 0,
+      hidden: true,
+    }),
   }))
   /** @param {KeyboardEvent} event */
   function onkeydown(event) {
@@ -50,7 +61,13 @@ function mountTabs() {
     offered.at(to)?.control.click()
     offered.at(to)?.control.focus()
   }
-  byId('tabs').append(h('div', { role: 'tablist', 'aria-label': 'Panels', onkeydown }, tabs.map(({ control }) => control)))
+  byId('tabs').append(
+    h(
+      'div',
+      { role: 'tablist', 'aria-label': 'Panels', onkeydown },
+      tabs.map(({ control }) => control),
+    ),
+  )
   byId('panels').append(...tabs.map(({ panel }) => panel))
   subscribe(['tab', 'hasTables'], () => {
     for (const one of tabs) {
@@ -70,15 +87,28 @@ function mountTabs() {
 function mountDrawer() {
   const drawer = byId('drawer')
   const body = h('div', { class: 'drawer-body' })
-  const opener = button('Perform', () => {
-    update({ drawer: !app.drawer })
-    if (app.drawer) /** @type {HTMLElement | null} */ (body.querySelector('select, input, textarea'))?.focus()
-  }, { id: 'open-perform', class: 'primary', 'aria-controls': 'drawer' })
+  const opener = button(
+    'Perform',
+    () => {
+      update({ drawer: !app.drawer })
+      if (app.drawer)
+        /** @type {HTMLElement | null} */ (body.querySelector('select, input, textarea'))?.focus()
+    },
+    { id: 'open-perform', class: 'primary', 'aria-controls': 'drawer' },
+  )
   function close() {
     update({ drawer: false })
     opener.focus()
   }
-  drawer.append(h('div', { class: 'row pane-title' }, h('h2', { class: 'grow' }, 'Perform'), iconButton('close', 'Close Perform', close)), body)
+  drawer.append(
+    h(
+      'div',
+      { class: 'row pane-title' },
+      h('h2', { class: 'grow' }, 'Perform'),
+      iconButton('close', 'Close Perform', close),
+    ),
+    body,
+  )
   drawer.addEventListener('keydown', (event) => event.key === 'Escape' && close())
   let isMounted = false
   subscribe(['drawer', 'role'], () => {
@@ -97,7 +127,9 @@ function nodeChooser() {
   const select = h('select', { onchange: () => update({ node: select.value }) })
   subscribe(['cluster', 'node'], () => {
     const all = app.cluster?.nodes ?? []
-    render(select, all, () => all.map(({ name, up }) => h('option', { value: name, disabled: !up }, up ? name : `${name} (down)`)))
+    render(select, all, () =>
+      all.map(({ name, up }) => h('option', { value: name, disabled: !up }, up ? name : `${name} (down)`)),
+    )
     select.value = app.node ?? ''
   })
   return h('label', { class: 'row muted' }, 'Node', select)
@@ -105,11 +137,13 @@ function nodeChooser() {
 
 function identity() {
   const root = h('div', { class: 'row' })
-  subscribe(['role', 'vitals'], () => render(root, [app.role, app.vitals?.node], () => [
-    app.vitals && h('span', { class: 'muted' }, 'Node ', h('strong', null, app.vitals.node)),
-    app.tokens && badge(may('perform') ? `role: ${app.role}` : 'role: read (cannot perform)'),
-    app.tokens && button('Sign out', signOut, { class: 'quiet', 'data-key': 'sign-out' }),
-  ]))
+  subscribe(['role', 'vitals'], () =>
+    render(root, [app.role, app.vitals?.node], () => [
+      app.vitals && h('span', { class: 'muted' }, 'Node ', h('strong', null, app.vitals.node)),
+      app.tokens && badge(may('perform') ? `role: ${app.role}` : 'role: read (cannot perform)'),
+      app.tokens && button('Sign out', signOut, { class: 'quiet', 'data-key': 'sign-out' }),
+    ]),
+  )
   return root
 }
 
@@ -120,7 +154,9 @@ function mountWorkspace() {
   whatIf.mount(byId('what-if'))
   whatIf.mountOffer(byId('offered'))
   nodes.mountStrip(byId('strip'))
-  const own = app.cluster ? [nodeChooser(), button('Tour', () => startTour(byId('tour')), { id: 'start-tour' })] : [identity()]
+  const own = app.cluster
+    ? [nodeChooser(), button('Tour', () => startTour(byId('tour')), { id: 'start-tour' })]
+    : [identity()]
   byId('controls').append(...own, mountDrawer())
 }
 
@@ -128,13 +164,24 @@ subscribe(['offline', 'vitals', 'reach', 'room', 'tab'], () => {
   const status = app.offline ? undefined : app.vitals?.status
   const problems = [
     status?.stopped && `This node has stopped: ${status.stopped}`,
-    status?.mending && 'This node’s state diverged from that of the majority, and is being replaced. Do not rely on it.',
-    status?.quorum === false && `Node ${status.id} does not reach a majority, so its state may be out of date.`,
+    status?.mending &&
+      'This node’s state diverged from that of the majority, and is being replaced. Do not rely on it.',
+    status?.quorum === false &&
+      `Node ${status.id} does not reach a majority, so its state may be out of date.`,
     app.reach?.notice,
-    app.tab === 'state' && app.room === null && status?.rooms_asleep > 0 && 'Rooms that sleep are missing from this state. Choose a room to see it.',
+    app.tab === 'state' &&
+      app.room === null &&
+      status?.rooms_asleep > 0 &&
+      'Rooms that sleep are missing from this state. Choose a room to see it.',
   ].filter(Boolean)
   render(byId('notices'), [app.offline, problems], () => [
-    app.offline && notice('bad', h('strong', null, 'Offline. '), app.offline, ' The page shows old data, and keeps trying.'),
+    app.offline &&
+      notice(
+        'bad',
+        h('strong', null, 'Offline. '),
+        app.offline,
+        ' The page shows old data, and keeps trying.',
+      ),
     problems.map((problem) => notice('warn', prose(String(problem)))),
   ])
 })

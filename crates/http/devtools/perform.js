@@ -3,8 +3,33 @@
 
 import { poll, post } from './api.js'
 import { MOMENT, app, hasRooms, isLive, kindOfRoom, moment, subscribe } from './app.js'
-import { badge, button, code, failure, field, fill, form, h, input, muted, notice, offer, patch } from './dom.js'
-import { TONES, askAgain, draftLine, isOpen, perform, performs, sendAgain, stageList, stageOf, watchPerforms } from './performs.js'
+import {
+  badge,
+  button,
+  code,
+  failure,
+  field,
+  fill,
+  form,
+  h,
+  input,
+  muted,
+  notice,
+  offer,
+  patch,
+} from './dom.js'
+import {
+  TONES,
+  askAgain,
+  draftLine,
+  isOpen,
+  perform,
+  performs,
+  sendAgain,
+  stageList,
+  stageOf,
+  watchPerforms,
+} from './performs.js'
 import { claimsText, count, differences, jsonBlock, oneLine, parseArguments, parseClaims } from './values.js'
 
 /** @typedef {import('./performs.js').Draft} Draft */
@@ -22,24 +47,53 @@ function checked(control, parse) {
 const stageBadge = (call) => badge(stageOf(call), TONES[stageOf(call)])
 
 /** @param {Draft} draft @param {any} answer @param {boolean} whatIf */
-function dryResult(draft, { index, outcome, action, reason, rejection, differences: changes, changed_rooms: rooms }, whatIf) {
+function dryResult(
+  draft,
+  { index, outcome, action, reason, rejection, differences: changes, changed_rooms: rooms },
+  whatIf,
+) {
   const tone = outcome === 'rejected' ? 'warn' : outcome === 'failed' ? 'bad' : 'ok'
-  const verdict = { action: 'would be accepted', nothing: 'would do nothing', rejected: 'would be rejected' }[String(outcome)] ?? 'would fail'
-  return h('section', { class: 'card dry-run' },
+  const verdict =
+    { action: 'would be accepted', nothing: 'would do nothing', rejected: 'would be rejected' }[
+      String(outcome)
+    ] ?? 'would fail'
+  return h(
+    'section',
+    { class: 'card dry-run' },
     h('h3', { class: 'row' }, 'Dry run', badge(verdict, tone)),
     draftLine(draft),
     tone !== 'ok' && notice(tone, reason),
     typeof rejection === 'object' && rejection !== null && jsonBlock(rejection),
-    outcome === 'action' && [!rooms && jsonBlock(action), differences(changes, changes.length >= 100), rooms && jsonBlock(action)],
-    muted(`On the state at index ${count(index)}${whatIf ? ' of the what-if' : ''}. Nothing was committed. A real call has its own time and random numbers.`))
+    outcome === 'action' && [
+      !rooms && jsonBlock(action),
+      differences(changes, changes.length >= 100),
+      rooms && jsonBlock(action),
+    ],
+    muted(
+      `On the state at index ${count(index)}${whatIf ? ' of the what-if' : ''}. Nothing was committed. A real call has its own time and random numbers.`,
+    ),
+  )
 }
 
 /** @param {HTMLElement} root */
 export function mount(root) {
   const [method, node] = [h('select', { class: 'mono' }), h('select')]
-  const args = h('textarea', { rows: 2, spellcheck: 'false', autocapitalize: 'off', placeholder: '"text", 1, { key: true }' })
-  const [room, caller, claims] = [input(), input({ placeholder: 'none: an operator' }), input({ class: 'mono', placeholder: '{ role: "admin" }' })]
-  const [roomField, nodeField, claimsField] = [field('Room', room), field('Send to node', node), field('Claims', claims)]
+  const args = h('textarea', {
+    rows: 2,
+    spellcheck: 'false',
+    autocapitalize: 'off',
+    placeholder: '"text", 1, { key: true }',
+  })
+  const [room, caller, claims] = [
+    input(),
+    input({ placeholder: 'none: an operator' }),
+    input({ class: 'mono', placeholder: '{ role: "admin" }' }),
+  ]
+  const [roomField, nodeField, claimsField] = [
+    field('Room', room),
+    field('Send to node', node),
+    field('Claims', claims),
+  ]
   const [errors, when] = [h('div'), h('div')]
   const preview = h('div', { class: 'block preview' })
   const result = h('div', { 'aria-live': 'polite' })
@@ -51,7 +105,8 @@ export function mount(root) {
 
   /** @returns {Draft} @throws an error whose `cause` is the field at fault */
   function read() {
-    if (method.value === '') throw new Error('Method: the container has no methods to choose from.', { cause: method })
+    if (method.value === '')
+      throw new Error('Method: the container has no methods to choose from.', { cause: method })
     return {
       method: method.value,
       args: checked(args, () => parseArguments(args.value)),
@@ -66,7 +121,14 @@ export function mount(root) {
     try {
       fill(preview, draftLine(read()))
     } catch (error) {
-      fill(preview, h('span', { class: 'muted' }, method.value === '' ? 'No method' : /** @type {Error} */ (error).message))
+      fill(
+        preview,
+        h(
+          'span',
+          { class: 'muted' },
+          method.value === '' ? 'No method' : /** @type {Error} */ (error).message,
+        ),
+      )
     }
   }
 
@@ -75,8 +137,15 @@ export function mount(root) {
     const own = ++turn
     try {
       const draft = read()
-      if (hasRooms() && draft.room === null) throw new Error('Room: this container has rooms, so a call needs the name of one. Any new name creates a room.', { cause: room })
-      if (draft.caller === null && Object.keys(draft.claims).length > 0) throw new Error('Caller: claims belong to a user. Enter a caller, or clear the claims.', { cause: caller })
+      if (hasRooms() && draft.room === null)
+        throw new Error(
+          'Room: this container has rooms, so a call needs the name of one. Any new name creates a room.',
+          { cause: room },
+        )
+      if (draft.caller === null && Object.keys(draft.claims).length > 0)
+        throw new Error('Caller: claims belong to a user. Enter a caller, or clear the claims.', {
+          cause: caller,
+        })
       if (isReal) {
         fill(result)
         await perform(draft, target())
@@ -111,15 +180,27 @@ export function mount(root) {
   /** @param {import('./performs.js').Perform} call */
   function progress(call) {
     /** @param {string} label @param {() => unknown} run */
-    const tool = (label, run, disabled = false) => button(label, run, { class: 'small', 'data-key': `${label} ${call.id}`, 'aria-disabled': disabled })
+    const tool = (label, run, disabled = false) =>
+      button(label, run, { class: 'small', 'data-key': `${label} ${call.id}`, 'aria-disabled': disabled })
     const wasOpen = call.stages.some((stage) => stage.kind === 'unknown')
     const isIdle = call.busy || !isOpen(call)
     return [
       stageList(call),
-      h('div', { class: 'row' },
-        wasOpen && [tool('Ask again', () => askAgain(call, target()), isIdle), tool('Send again', () => sendAgain(call, target()), isIdle)],
-        tool('Copy to the form', () => load(call.draft))),
-      muted('Request id ', code(call.id), isOpen(call) && '. The cluster performs a call with this id at most once, so it is safe to send again.'),
+      h(
+        'div',
+        { class: 'row' },
+        wasOpen && [
+          tool('Ask again', () => askAgain(call, target()), isIdle),
+          tool('Send again', () => sendAgain(call, target()), isIdle),
+        ],
+        tool('Copy to the form', () => load(call.draft)),
+      ),
+      muted(
+        'Request id ',
+        code(call.id),
+        isOpen(call) &&
+          '. The cluster performs a call with this id at most once, so it is safe to send again.',
+      ),
     ]
   }
 
@@ -127,34 +208,69 @@ export function mount(root) {
   let expanded = ''
   function showPerforms() {
     const [last, ...earlier] = performs
-    patch(latest, last && h('section', { class: 'card last-perform' }, h('h3', { class: 'row' }, 'Last perform', stageBadge(last)), draftLine(last.draft), ...progress(last)))
-    patch(recent, earlier.length > 0 && [h('h3', null, 'Earlier performs'), h('ul', { class: 'recent' }, earlier.map((call) =>
-      h('li', null,
-        button([draftLine(call.draft, 60), stageBadge(call)], () => {
-          expanded = expanded === call.id ? '' : call.id
-          showPerforms()
-        }, { class: 'quiet', 'aria-expanded': expanded === call.id, 'data-key': call.id }),
-        expanded === call.id && h('div', { class: 'stack' }, ...progress(call)))))])
+    patch(
+      latest,
+      last &&
+        h(
+          'section',
+          { class: 'card last-perform' },
+          h('h3', { class: 'row' }, 'Last perform', stageBadge(last)),
+          draftLine(last.draft),
+          ...progress(last),
+        ),
+    )
+    patch(
+      recent,
+      earlier.length > 0 && [
+        h('h3', null, 'Earlier performs'),
+        h(
+          'ul',
+          { class: 'recent' },
+          earlier.map((call) =>
+            h(
+              'li',
+              null,
+              button(
+                [draftLine(call.draft, 60), stageBadge(call)],
+                () => {
+                  expanded = expanded === call.id ? '' : call.id
+                  showPerforms()
+                },
+                { class: 'quiet', 'aria-expanded': expanded === call.id, 'data-key': call.id },
+              ),
+              expanded === call.id && h('div', { class: 'stack' }, ...progress(call)),
+            ),
+          ),
+        ),
+      ],
+    )
   }
 
-  const real = button('Perform', () => submit(true), { class: 'primary', title: 'Ctrl+Enter', 'aria-keyshortcuts': 'Control+Enter' })
-  const fields = form({
-    class: 'stack',
-    'aria-label': 'Call',
-    oninput: showPreview,
-    onkeydown: (event) => {
-      if (event.key !== 'Enter' || !(event.ctrlKey || event.metaKey)) return
-      event.preventDefault()
-      submit(true)
+  const real = button('Perform', () => submit(true), {
+    class: 'primary',
+    title: 'Ctrl+Enter',
+    'aria-keyshortcuts': 'Control+Enter',
+  })
+  const fields = form(
+    {
+      class: 'stack',
+      'aria-label': 'Call',
+      oninput: showPreview,
+      onkeydown: (event) => {
+        if (event.key !== 'Enter' || !(event.ctrlKey || event.metaKey)) return
+        event.preventDefault()
+        submit(true)
+      },
     },
-  }, () => submit(false),
+    () => submit(false),
     h('div', { class: 'pair' }, field('Method', method), nodeField),
     field('Arguments', args, 'Between commas. Quotes are optional.'),
     roomField,
     h('div', { class: 'pair' }, field('Caller', caller), claimsField),
     preview,
     when,
-    h('div', { class: 'pair' }, h('button', { type: 'submit' }, 'Dry run'), real))
+    h('div', { class: 'pair' }, h('button', { type: 'submit' }, 'Dry run'), real),
+  )
   root.append(h('div', { class: 'stack perform' }, errors, fields, result, latest, recent))
 
   subscribe(['cluster'], () => {
@@ -170,7 +286,15 @@ export function mount(root) {
   subscribe(MOMENT, () => {
     const shown = `${app.edits.length > 0 ? 'the what-if' : 'the state'}${app.index === null ? '' : ` at index ${count(app.index)}`}`
     real.textContent = isLive() ? 'Perform' : 'Perform in the present'
-    fill(when, !isLive() && notice(app.edits.length > 0 ? 'what-if' : 'warn', `A dry run uses ${shown}. `, h('strong', null, 'A real perform acts on the present.')))
+    fill(
+      when,
+      !isLive() &&
+        notice(
+          app.edits.length > 0 ? 'what-if' : 'warn',
+          `A dry run uses ${shown}. `,
+          h('strong', null, 'A real perform acts on the present.'),
+        ),
+    )
   })
   watchPerforms(showPerforms)
   subscribe(['epoch'], () => {
@@ -178,13 +302,20 @@ export function mount(root) {
     fill(result)
     showPerforms()
   })
-  poll(root, async (api) => {
-    /** @type {string[]} */
-    const present = (await api.get('/methods')).methods
-    // A dry run in the past can call a method that an upgrade has since removed. It reports its own errors.
-    const past = app.index === null && app.room === null ? null : await api.post('/inspect/agendas', { at: { index: app.index }, limit: 0 }).catch(() => null)
-    const before = method.value
-    offer(method, kindOfRoom(past)?.methods ?? Array.from(new Set([...present, ...(past?.methods ?? [])])))
-    if (method.value !== before) showPreview()
-  }, { every: 3000, on: ['index', 'room'], errors })
+  poll(
+    root,
+    async (api) => {
+      /** @type {string[]} */
+      const present = (await api.get('/methods')).methods
+      // A dry run in the past can call a method that an upgrade has since removed. It reports its own errors.
+      const past =
+        app.index === null && app.room === null
+          ? null
+          : await api.post('/inspect/agendas', { at: { index: app.index }, limit: 0 }).catch(() => null)
+      const before = method.value
+      offer(method, kindOfRoom(past)?.methods ?? Array.from(new Set([...present, ...(past?.methods ?? [])])))
+      if (method.value !== before) showPreview()
+    },
+    { every: 3000, on: ['index', 'room'], errors },
+  )
 }

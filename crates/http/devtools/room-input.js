@@ -11,7 +11,11 @@ export function roomInput(id, placeholder) {
     const prefix = control.value
     // The field works without suggestions.
     const { rooms = [] } = await get('/rooms', { query: { prefix, limit: 50 } }).catch(() => ({}))
-    if (prefix === control.value) fill(list, rooms.map((/** @type {string} */ value) => h('option', { value })))
+    if (prefix === control.value)
+      fill(
+        list,
+        rooms.map((/** @type {string} */ value) => h('option', { value })),
+      )
   }, 150)
   const control = input({
     type: 'search',
@@ -19,7 +23,10 @@ export function roomInput(id, placeholder) {
     placeholder,
     onfocus: suggest,
     onchange: () => update({ room: control.value || null }),
-    oninput: (event) => (control.value === '' || !event.inputType || event.inputType === 'insertReplacementText' ? update({ room: control.value || null }) : suggest()),
+    oninput: (event) =>
+      control.value === '' || !event.inputType || event.inputType === 'insertReplacementText'
+        ? update({ room: control.value || null })
+        : suggest(),
   })
   subscribe(['room'], () => void (control.value = app.room ?? ''))
   return { control, list }

@@ -25,51 +25,123 @@ function due(exact) {
 }
 
 /** @param {string[]} names @param {number} all */
-const users = (names, all) => h('div', { class: 'row users' }, names.map((name) => badge(clip(shortIds(name), 60), 'ok')), all > names.length && `and ${count(all - names.length)} more`)
+const users = (names, all) =>
+  h(
+    'div',
+    { class: 'row users' },
+    names.map((name) => badge(clip(shortIds(name), 60), 'ok')),
+    all > names.length && `and ${count(all - names.length)} more`,
+  )
 
 /** @param {Agenda} agenda */
-function row({ room, timer, effects, effect_count: open, present, present_count: here, ended, asleep, failure }) {
+function row({
+  room,
+  timer,
+  effects,
+  effect_count: open,
+  present,
+  present_count: here,
+  ended,
+  asleep,
+  failure,
+}) {
   const stuck = effects.filter((effect) => effect.problem !== null)
   return [
-    [link(room, () => update({ room }), `room ${room}`), ' ', ended && badge('ended'), asleep && badge('asleep'), failure !== null && h('p', { class: 'bad toned' }, clip(failure, 160))],
+    [
+      link(room, () => update({ room }), `room ${room}`),
+      ' ',
+      ended && badge('ended'),
+      asleep && badge('asleep'),
+      failure !== null && h('p', { class: 'bad toned' }, clip(failure, 160)),
+    ],
     present?.length ? users(present.slice(0, 3), here) : none(),
     timer ? [callCode(timer, 40), ' ', due(timer.due_in_ms)] : none(),
-    open === 0 ? none() : [
-      `${count(open)} open `,
-      stuck.length > 0 && badge(`${count(stuck.length)}${stuck.length === effects.length && open > stuck.length ? ' or more' : ''} stuck`, 'bad'),
-      stuck.length > 0 && muted(clip(stuck[0].problem ?? '', 160)),
-    ],
+    open === 0
+      ? none()
+      : [
+          `${count(open)} open `,
+          stuck.length > 0 &&
+            badge(
+              `${count(stuck.length)}${stuck.length === effects.length && open > stuck.length ? ' or more' : ''} stuck`,
+              'bad',
+            ),
+          stuck.length > 0 && muted(clip(stuck[0].problem ?? '', 160)),
+        ],
   ]
 }
 
 /** @param {Agenda} agenda */
-const details = ({ timer, effects, effect_count: open, present, present_count: here, ended, asleep, failure }) => [
+const details = ({
+  timer,
+  effects,
+  effect_count: open,
+  present,
+  present_count: here,
+  ended,
+  asleep,
+  failure,
+}) => [
   failure !== null && notice('bad', h('strong', null, 'The container’s code fails. '), failure),
   asleep && notice('plain', 'This room sleeps on disk. A call, a timer or an arriving user loads it.'),
   ended && notice('plain', 'This room has ended. The leader removes it once it has no open effects.'),
-  h('div', { class: 'grid' },
-    card('Next timer', timer ? h('p', null, callCode(timer), ' ', due(timer.due_in_ms)) : muted('No timer is set. A container sets one by exporting ', code('wake'), '.')),
-    card(['Present', present && badge(count(here))],
-      present?.length ? users(present, here) : present ? muted('No user is present.') : muted('The state does not track presence. A container does so by exporting ', code('present'), '.'))),
-  card(['Open effects', badge(count(open))],
+  h(
+    'div',
+    { class: 'grid' },
+    card(
+      'Next timer',
+      timer
+        ? h('p', null, callCode(timer), ' ', due(timer.due_in_ms))
+        : muted('No timer is set. A container sets one by exporting ', code('wake'), '.'),
+    ),
+    card(
+      ['Present', present && badge(count(here))],
+      present?.length
+        ? users(present, here)
+        : present
+          ? muted('No user is present.')
+          : muted(
+              'The state does not track presence. A container does so by exporting ',
+              code('present'),
+              '.',
+            ),
+    ),
+  ),
+  card(
+    ['Open effects', badge(count(open))],
     open === 0
       ? muted('No effect is open. A container lists work such as mail by exporting ', code('effects'), '.')
-      : table('Open effects', ['Kind', 'Arguments', 'Attempts', 'Status'], effects.map(({ id, kind, args, attempts, problem }) => [
-          [h('strong', null, kind), h('p', { class: 'muted effect-id' }, code(id))],
-          json(args),
-          attempts === null ? '–' : count(attempts),
-          problem === null ? badge('open', 'info') : [badge('stuck', 'bad'), ' ', problem],
-        ])),
-    open > effects.length && muted(`These are the first ${count(effects.length)}, with stuck ones first.`)),
+      : table(
+          'Open effects',
+          ['Kind', 'Arguments', 'Attempts', 'Status'],
+          effects.map(({ id, kind, args, attempts, problem }) => [
+            [h('strong', null, kind), h('p', { class: 'muted effect-id' }, code(id))],
+            json(args),
+            attempts === null ? '–' : count(attempts),
+            problem === null ? badge('open', 'info') : [badge('stuck', 'bad'), ' ', problem],
+          ]),
+        ),
+    open > effects.length && muted(`These are the first ${count(effects.length)}, with stuck ones first.`),
+  ),
 ]
 
 /** The leader's counters reveal a stuck effect in a room that is not on this page of the list. @param {Kind[]} kinds */
 const totals = (kinds) =>
-  kinds.length > 0 && card('Effects of all rooms, under this leader',
-    table('Effects by kind', ['Kind', 'Open', 'Running', 'Succeeded', 'Given up', 'Stuck'], kinds.map((kind) => [
-      h('strong', null, kind.kind), count(kind.open), count(kind.running), count(kind.succeeded), count(kind.given_up),
-      kind.stuck > 0 ? [badge(`${count(kind.stuck)} stuck`, 'bad'), ' ', kind.problem] : '0',
-    ])))
+  kinds.length > 0 &&
+  card(
+    'Effects of all rooms, under this leader',
+    table(
+      'Effects by kind',
+      ['Kind', 'Open', 'Running', 'Succeeded', 'Given up', 'Stuck'],
+      kinds.map((kind) => [
+        h('strong', null, kind.kind),
+        count(kind.open),
+        count(kind.running),
+        count(kind.succeeded),
+        count(kind.given_up),
+        kind.stuck > 0 ? [badge(`${count(kind.stuck)} stuck`, 'bad'), ' ', kind.problem] : '0',
+      ]),
+    ),
+  )
 
 /** @param {HTMLElement} root */
 export function mount(root) {
@@ -78,7 +150,12 @@ export function mount(root) {
   /** The `after` of the next page, once the current one has loaded. @type {string | null} */
   let next = null
   const [errors, title, content] = [h('div'), h('div', { class: 'row grow' }), h('div', { class: 'stack' })]
-  const prefix = input({ type: 'search', placeholder: 'Name starts with…', 'aria-label': 'Room name starts with', oninput: () => turn([]) })
+  const prefix = input({
+    type: 'search',
+    placeholder: 'Name starts with…',
+    'aria-label': 'Room name starts with',
+    oninput: () => turn([]),
+  })
   const previous = button([icon('back'), 'Previous'], () => trail.length > 0 && turn(trail.slice(0, -1)))
   const following = button(['Next', icon('forward')], () => next !== null && turn([...trail, next]))
   const tools = h('div', { class: 'row', hidden: true }, prefix, previous, following)
@@ -96,55 +173,113 @@ export function mount(root) {
     turn([])
   }
 
-  const query = () => ({ at: moment(), limit: PAGE_ROOMS, ...(app.room === null && { prefix: prefix.value, after: trail.at(-1) ?? '' }) })
+  const query = () => ({
+    at: moment(),
+    limit: PAGE_ROOMS,
+    ...(app.room === null && { prefix: prefix.value, after: trail.at(-1) ?? '' }),
+  })
 
-  const refresh = poll(root, async ({ get, post }) => {
-    const [asked, live] = [query(), isLive()]
-    const node = (live && app.cluster && leader()) || app.node
-    /** @type {[Agendas, import('./app.js').Status | null]} */
-    const [answer, status] = await Promise.all([
-      post('/inspect/agendas', asked, { node }).catch((error) => {
-        patch(content)
-        patch(title)
-        throw error
-      }),
-      live ? get('/status', { node }) : null,
-    ])
-    if (JSON.stringify(asked) !== JSON.stringify(query())) return
-    const { index, room_count: rooms, agendas, more, kinds = [] } = answer
-    const { room } = asked.at
-    const lists = rooms !== null && room === null
-    const leads = status?.role === 'leader'
-    next = more ? (agendas.at(-1)?.room ?? null) : null
-    tools.hidden = !lists
-    previous.hidden = following.hidden = !more && trail.length === 0
-    previous.ariaDisabled = String(trail.length === 0)
-    following.ariaDisabled = String(!more)
+  const refresh = poll(
+    root,
+    async ({ get, post }) => {
+      const [asked, live] = [query(), isLive()]
+      const node = (live && app.cluster && leader()) || app.node
+      /** @type {[Agendas, import('./app.js').Status | null]} */
+      const [answer, status] = await Promise.all([
+        post('/inspect/agendas', asked, { node }).catch((error) => {
+          patch(content)
+          patch(title)
+          throw error
+        }),
+        live ? get('/status', { node }) : null,
+      ])
+      if (JSON.stringify(asked) !== JSON.stringify(query())) return
+      const { index, room_count: rooms, agendas, more, kinds = [] } = answer
+      const { room } = asked.at
+      const lists = rooms !== null && room === null
+      const leads = status?.role === 'leader'
+      next = more ? (agendas.at(-1)?.room ?? null) : null
+      tools.hidden = !lists
+      previous.hidden = following.hidden = !more && trail.length === 0
+      previous.ariaDisabled = String(trail.length === 0)
+      following.ariaDisabled = String(!more)
 
-    patch(title,
-      room !== null && button([icon('back'), 'All rooms'], () => update({ room: null }), { 'data-key': 'all rooms' }),
-      h('h2', { class: 'headline' }, room !== null ? `Room ${room}` : lists ? plural(rooms, 'room') : 'Timer, effects and presence'),
-      h('span', { class: 'muted' },
-        lists && !previous.hidden && `page ${count(trail.length + 1)}, `,
-        `at index ${count(index)}`, asked.at.what_if.length > 0 && ' of the what-if', node !== app.node && ` on the leader, node ${node}`, rooms === null && '. This container has no rooms.'))
-    patch(content,
-      lists && kinds.length > 0 && card('Kinds of room', table('Kinds of room', ['Kind', 'Version', 'Methods', 'Views'], kinds.map((kind) => [
-        link(kind.name, () => showKind(kind.name), `kind ${kind.name}`), String(kind.version), kind.methods.join(', '), kind.views.join(', ') || none(),
-      ]))),
-      lists && leads && totals(status.effects.filter((/** @type {Kind} */ kind) => kind.open + kind.succeeded + kind.given_up > 0)),
-      agendas.length === 0
-        ? room !== null
-          ? empty('This room does not exist at this index', 'Its first action creates it.')
-          : empty(asked.prefix || asked.after ? 'No room matches' : 'No rooms at this index', asked.prefix ? `No further name starts with “${asked.prefix}”.` : 'The first action in a room creates it.')
-        : lists ? h('div', { class: 'card room-list' }, table('Rooms', ['Room', 'Present', 'Next timer', 'Effects'], agendas.map(row))) : details(agendas[0]),
-      !leads && agendas.some((agenda) => agenda.effect_count > 0) && muted(live
-        ? `Only the leader knows which effects are stuck${status?.leader && !app.cluster ? `: open the page of node ${status.leader}` : ''}.`
-        : 'Attempts and failures of effects are not part of the state, so only the live page shows them.'),
-      asked.at.index !== null && agendas.some((agenda) => agenda.timer) && muted('Timers count from the time of this state.'))
-    // The button that changed the room is gone.
-    if (moved && document.activeElement === document.body) root.querySelector('button')?.focus()
-    moved = false
-  }, { on: MOMENT, errors })
+      patch(
+        title,
+        room !== null &&
+          button([icon('back'), 'All rooms'], () => update({ room: null }), { 'data-key': 'all rooms' }),
+        h(
+          'h2',
+          { class: 'headline' },
+          room !== null ? `Room ${room}` : lists ? plural(rooms, 'room') : 'Timer, effects and presence',
+        ),
+        h(
+          'span',
+          { class: 'muted' },
+          lists && !previous.hidden && `page ${count(trail.length + 1)}, `,
+          `at index ${count(index)}`,
+          asked.at.what_if.length > 0 && ' of the what-if',
+          node !== app.node && ` on the leader, node ${node}`,
+          rooms === null && '. This container has no rooms.',
+        ),
+      )
+      patch(
+        content,
+        lists &&
+          kinds.length > 0 &&
+          card(
+            'Kinds of room',
+            table(
+              'Kinds of room',
+              ['Kind', 'Version', 'Methods', 'Views'],
+              kinds.map((kind) => [
+                link(kind.name, () => showKind(kind.name), `kind ${kind.name}`),
+                String(kind.version),
+                kind.methods.join(', '),
+                kind.views.join(', ') || none(),
+              ]),
+            ),
+          ),
+        lists &&
+          leads &&
+          totals(
+            status.effects.filter(
+              (/** @type {Kind} */ kind) => kind.open + kind.succeeded + kind.given_up > 0,
+            ),
+          ),
+        agendas.length === 0
+          ? room !== null
+            ? empty('This room does not exist at this index', 'Its first action creates it.')
+            : empty(
+                asked.prefix || asked.after ? 'No room matches' : 'No rooms at this index',
+                asked.prefix
+                  ? `No further name starts with “${asked.prefix}”.`
+                  : 'The first action in a room creates it.',
+              )
+          : lists
+            ? h(
+                'div',
+                { class: 'card room-list' },
+                table('Rooms', ['Room', 'Present', 'Next timer', 'Effects'], agendas.map(row)),
+              )
+            : details(agendas[0]),
+        !leads &&
+          agendas.some((agenda) => agenda.effect_count > 0) &&
+          muted(
+            live
+              ? `Only the leader knows which effects are stuck${status?.leader && !app.cluster ? `: open the page of node ${status.leader}` : ''}.`
+              : 'Attempts and failures of effects are not part of the state, so only the live page shows them.',
+          ),
+        asked.at.index !== null &&
+          agendas.some((agenda) => agenda.timer) &&
+          muted('Timers count from the time of this state.'),
+      )
+      // The button that changed the room is gone.
+      if (moved && document.activeElement === document.body) root.querySelector('button')?.focus()
+      moved = false
+    },
+    { on: MOMENT, errors },
+  )
 
   let moved = false
   subscribe(['room'], () => (moved = root.contains(document.activeElement)))
@@ -154,5 +289,7 @@ export function mount(root) {
     if (leading !== leader() && app.cluster) refresh()
     leading = leader()
   })
-  root.append(h('div', { class: 'stack cluster-panel' }, h('div', { class: 'row' }, title, tools), errors, content))
+  root.append(
+    h('div', { class: 'stack cluster-panel' }, h('div', { class: 'row' }, title, tools), errors, content),
+  )
 }

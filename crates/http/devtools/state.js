@@ -2,7 +2,21 @@
 
 import { poll } from './api.js'
 import { MOMENT, app, moment, subscribe } from './app.js'
-import { announce, badge, button, code, debounce, empty, form, h, icon, input, link, muted, render } from './dom.js'
+import {
+  announce,
+  badge,
+  button,
+  code,
+  debounce,
+  empty,
+  form,
+  h,
+  icon,
+  input,
+  link,
+  muted,
+  render,
+} from './dom.js'
 import { PAGE, createTree, pathText, preview } from './tree.js'
 import { bytes, clip, count, jsonText, plural, shortIds, spaced } from './values.js'
 import { mountWatches } from './watch.js'
@@ -11,7 +25,10 @@ import { mountWatches } from './watch.js'
 
 /** @param {string} text @param {string} what */
 async function copy(text, what) {
-  let isCopied = await navigator.clipboard?.writeText(text).then(() => true, () => false)
+  let isCopied = await navigator.clipboard?.writeText(text).then(
+    () => true,
+    () => false,
+  )
   if (!isCopied) {
     // A page on plain HTTP has no `navigator.clipboard`, except on this machine.
     const [focused, area] = [document.activeElement, h('textarea', { class: 'sr-only' }, text)]
@@ -21,7 +38,11 @@ async function copy(text, what) {
     area.remove()
     if (focused instanceof HTMLElement) focused.focus()
   }
-  announce(isCopied ? `Copied the ${what}.` : `The browser refused to copy the ${what}. Select the text, and copy it by hand.`)
+  announce(
+    isCopied
+      ? `Copied the ${what}.`
+      : `The browser refused to copy the ${what}. Select the text, and copy it by hand.`,
+  )
 }
 
 /** Indents JSON text, which may be cut. Unlike parsing, this keeps every number and the order of keys. @param {string} text */
@@ -29,8 +50,8 @@ function indented(text) {
   let depth = 0
   const line = () => `\n${'  '.repeat(depth)}`
   return text.replace(/"(?:[^"\\]|\\.)*"?|\[(?:[\w.,+-]|"\w{0,11}")*\]|\{\}|[[\]{},:]/g, (token) => {
-    if (token === '{' || token === '[') return (depth += 1), token + line()
-    if (token === '}' || token === ']') return (depth -= 1), line() + token
+    if (token === '{' || token === '[') return ((depth += 1), token + line())
+    if (token === '}' || token === ']') return ((depth -= 1), line() + token)
     return token === ',' ? token + line() : spaced(token)
   })
 }
@@ -56,19 +77,49 @@ export function mount(root) {
     selected = path
     loadMore()
   })
-  const search = input({ type: 'search', class: 'grow', placeholder: 'Search keys and values', 'aria-label': 'Search the state', oninput: debounce(loadMore, 250) })
-  const [errors, matches, where] = [h('div', { class: 'errors' }), h('div', { class: 'matches' }), h('span', { class: 'muted' })]
-  const [title, tools, value, watches] = [h('h2'), h('div', { class: 'row' }), h('div', { class: 'stack' }), h('div', { class: 'stack' })]
+  const search = input({
+    type: 'search',
+    class: 'grow',
+    placeholder: 'Search keys and values',
+    'aria-label': 'Search the state',
+    oninput: debounce(loadMore, 250),
+  })
+  const [errors, matches, where] = [
+    h('div', { class: 'errors' }),
+    h('div', { class: 'matches' }),
+    h('span', { class: 'muted' }),
+  ]
+  const [title, tools, value, watches] = [
+    h('h2'),
+    h('div', { class: 'row' }),
+    h('div', { class: 'stack' }),
+    h('div', { class: 'stack' }),
+  ]
   const start = input({ type: 'number', min: 0, required: true, class: 'mono position' })
-  const paging = form({ class: 'row', hidden: true }, () => tree.turn(selected, start.valueAsNumber),
-    h('label', { class: 'row muted' }, 'List from entry', start), h('button', null, 'Go'))
+  const paging = form(
+    { class: 'row', hidden: true },
+    () => tree.turn(selected, start.valueAsNumber),
+    h('label', { class: 'row muted' }, 'List from entry', start),
+    h('button', null, 'Go'),
+  )
   const inspector = h('div', { class: 'stack' }, title, tools, paging, value)
   const watching = mountWatches(watches, () => refresh())
 
   root.classList.add('split', 'stacks')
   root.append(
-    h('div', { class: 'primary-pane' }, h('div', { class: 'row toolbar' }, search, where), errors, h('div', { class: 'scroll grow' }, tree.element, matches)),
-    h('section', { class: 'pane', 'aria-label': 'Selected value and watches' }, h('div', { class: 'pane-body stack' }, inspector, watches)))
+    h(
+      'div',
+      { class: 'primary-pane' },
+      h('div', { class: 'row toolbar' }, search, where),
+      errors,
+      h('div', { class: 'scroll grow' }, tree.element, matches),
+    ),
+    h(
+      'section',
+      { class: 'pane', 'aria-label': 'Selected value and watches' },
+      h('div', { class: 'pane-body stack' }, inspector, watches),
+    ),
+  )
 
   /** @param {string[]} path @param {{value: Outline | null, count: number}} answer */
   function showValue(path, { value: outline, count: children }) {
@@ -78,26 +129,68 @@ export function mount(root) {
     render(tools, [name, outline], () => [
       button([icon('eye'), 'Watch'], () => watching.add(path), { 'data-key': 'watch' }),
       button([icon('copy'), 'Copy path'], () => copy(name, 'path'), { 'data-key': 'path' }),
-      outline?.whole && button([icon('copy'), 'Copy value'], () => copy(indented(outline.text), 'value'), { 'data-key': 'value' }),
+      outline?.whole &&
+        button([icon('copy'), 'Copy value'], () => copy(indented(outline.text), 'value'), {
+          'data-key': 'value',
+        }),
     ])
     paging.hidden = children <= PAGE
     start.max = String(children - 1)
-    render(value, [outline, children], () => !outline ? muted('This state has no value at this path.') : [
-      h('div', { class: 'row muted' }, badge(outline.kind), isCollection && `${plural(children, outline.kind === 'array' ? 'item' : 'key')} · `, bytes(outline.bytes)),
-      h('pre', { class: 'block scroll value-text', tabindex: 0, role: 'group', 'aria-label': 'Value', 'data-key': 'text' }, jsonText(clip(indented(outline.text), 8000))),
-      !outline.whole && muted('The value is too large to copy here. Open its parts in the tree, or use ', code('conflux state'), '.'),
-    ])
+    render(value, [outline, children], () =>
+      !outline
+        ? muted('This state has no value at this path.')
+        : [
+            h(
+              'div',
+              { class: 'row muted' },
+              badge(outline.kind),
+              isCollection && `${plural(children, outline.kind === 'array' ? 'item' : 'key')} · `,
+              bytes(outline.bytes),
+            ),
+            h(
+              'pre',
+              {
+                class: 'block scroll value-text',
+                tabindex: 0,
+                role: 'group',
+                'aria-label': 'Value',
+                'data-key': 'text',
+              },
+              jsonText(clip(indented(outline.text), 8000)),
+            ),
+            !outline.whole &&
+              muted(
+                'The value is too large to copy here. Open its parts in the tree, or use ',
+                code('conflux state'),
+                '.',
+              ),
+          ],
+    )
   }
 
   /** @param {string} text @param {{matches: {path: string[], value: Outline}[], more: boolean}} answer */
   function showMatches(text, answer) {
-    render(matches, [text, answer.matches, answer.more], () => answer.matches.length === 0 ? empty('No match', `No key or value contains “${text}”.`) : [
-      muted(answer.more ? `The first ${count(answer.matches.length)} matches` : `${count(answer.matches.length)} found`),
-      answer.matches.map(({ path, value: outline }) => button([code(shortIds(pathText(path))), ' ', preview(outline)], () => {
-        search.value = ''
-        tree.reveal(path)
-      }, { class: 'quiet', 'data-key': pathText(path) })),
-    ])
+    render(matches, [text, answer.matches, answer.more], () =>
+      answer.matches.length === 0
+        ? empty('No match', `No key or value contains “${text}”.`)
+        : [
+            muted(
+              answer.more
+                ? `The first ${count(answer.matches.length)} matches`
+                : `${count(answer.matches.length)} found`,
+            ),
+            answer.matches.map(({ path, value: outline }) =>
+              button(
+                [code(shortIds(pathText(path))), ' ', preview(outline)],
+                () => {
+                  search.value = ''
+                  tree.reveal(path)
+                },
+                { class: 'quiet', 'data-key': pathText(path) },
+              ),
+            ),
+          ],
+    )
   }
 
   /** @param {import('./api.js').Api} api */
@@ -106,14 +199,18 @@ export function mount(root) {
     // The live state has no fixed index, because a busy node may forget an index before the request arrives.
     const last = answers.values().next().value?.index
     const isLive = at.index === null
-    if (isLive && (last === app.reach?.last || (keepsIndex && shown?.isLive && last >= (app.reach?.first ?? 0)))) at.index = last ?? null
+    if (
+      isLive &&
+      (last === app.reach?.last || (keepsIndex && shown?.isLive && last >= (app.reach?.first ?? 0)))
+    )
+      at.index = last ?? null
     keepsIndex = false
     const stamp = () => JSON.stringify([app.node, app.epoch, at])
     const [previous, current] = [stamp() === answered ? answers : null, new Map()]
     /** @param {string} route @param {object} query */
     async function ask(route, query) {
       const key = JSON.stringify(query)
-      const answer = previous?.get(key) ?? await api.post(route, { at, ...query })
+      const answer = previous?.get(key) ?? (await api.post(route, { at, ...query }))
       current.set(key, answer)
       at.index = answer.index
       return answer
@@ -135,7 +232,11 @@ export function mount(root) {
     tree.element.hidden = text !== ''
     matches.hidden = text === ''
     inspector.hidden = where.hidden = false
-    shown = { at, isLive, since: shown?.at.index === at.index && at.index !== app.reach?.last ? shown.since : performance.now() }
+    shown = {
+      at,
+      isLive,
+      since: shown?.at.index === at.index && at.index !== app.reach?.last ? shown.since : performance.now(),
+    }
     showWhere()
     await watching.load(api)
   }
@@ -146,8 +247,12 @@ export function mount(root) {
     if (at.index === app.reach?.last) shown.since = performance.now()
     const behind = isLive && performance.now() - since > 3000 ? (app.reach?.last ?? 0) - (at.index ?? 0) : 0
     render(where, [at, behind], () => [
-      at.room !== null && `Room ${at.room} · `, `${at.what_if.length > 0 ? 'What-if state' : 'State'} at index ${at.index}`,
-      behind > 0 && [`, ${plural(behind, 'action')} behind, to spare the node. `, link('Refresh', () => refresh(), 'refresh')],
+      at.room !== null && `Room ${at.room} · `,
+      `${at.what_if.length > 0 ? 'What-if state' : 'State'} at index ${at.index}`,
+      behind > 0 && [
+        `, ${plural(behind, 'action')} behind, to spare the node. `,
+        link('Refresh', () => refresh(), 'refresh'),
+      ],
     ])
   }
 

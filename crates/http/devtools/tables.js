@@ -2,7 +2,22 @@
 
 import { poll, post } from './api.js'
 import { app, isLive, subscribe, update } from './app.js'
-import { badge, card, code, empty, failure, field, fill, form, h, link, muted, notice, patch, table } from './dom.js'
+import {
+  badge,
+  card,
+  code,
+  empty,
+  failure,
+  field,
+  fill,
+  form,
+  h,
+  link,
+  muted,
+  notice,
+  patch,
+  table,
+} from './dom.js'
 import { clip, count, duration, json, plural } from './values.js'
 
 /**
@@ -21,18 +36,31 @@ const isEmpty = ({ tables, selects }) => tables.length + selects.length === 0
 /** Sets `app.hasTables`. An upgrade can add tables, so it asks until there are some. */
 export function detect() {
   subscribe(['epoch'], () => update({ hasTables: false }))
-  poll(document.body, async ({ get }) => {
-    if (!app.hasTables && !app.offline && app.vitals) update({ hasTables: !isEmpty(await get('/tables')) })
-  }, { every: 5000, on: ['history', 'offline'] })
+  poll(
+    document.body,
+    async ({ get }) => {
+      if (!app.hasTables && !app.offline && app.vitals) update({ hasTables: !isEmpty(await get('/tables')) })
+    },
+    { every: 5000, on: ['history', 'offline'] },
+  )
 }
 
 /** @param {unknown} value */
-const cell = (value) => (typeof value === 'string' ? h('bdi', null, clip(value, CELL_LENGTH)) : json(value, CELL_LENGTH))
+const cell = (value) =>
+  typeof value === 'string' ? h('bdi', null, clip(value, CELL_LENGTH)) : json(value, CELL_LENGTH)
 
 /** @param {Result} result @param {number} ms */
 const resultOf = ({ index, columns, rows }, ms) => [
-  muted(`${plural(rows.length, 'row')} at index ${count(index)}, in ${duration(ms)}.`, rows.length > ROWS_SHOWN && ` Only the first ${ROWS_SHOWN} are shown.`),
-  rows.length > 0 && table('Result', columns, rows.slice(0, ROWS_SHOWN).map((row) => row.map(cell))),
+  muted(
+    `${plural(rows.length, 'row')} at index ${count(index)}, in ${duration(ms)}.`,
+    rows.length > ROWS_SHOWN && ` Only the first ${ROWS_SHOWN} are shown.`,
+  ),
+  rows.length > 0 &&
+    table(
+      'Result',
+      columns,
+      rows.slice(0, ROWS_SHOWN).map((row) => row.map(cell)),
+    ),
 ]
 
 /** @param {Table[]} tables @param {(name: string) => void} choose */
@@ -40,36 +68,67 @@ function tableCard(tables, choose) {
   const hasKinds = tables.some(({ kind }) => kind)
   const rows = tables.map(({ name, kind, from, columns, search, building }) => [
     link(name, () => choose(name), `choose ${name}`),
-    ...hasKinds ? [kind] : [],
+    ...(hasKinds ? [kind] : []),
     from === '' ? 'the whole state' : code(from),
-    [code('room'), ...columns.flatMap((column) => [', ', code(column.name), h('span', { class: 'muted' }, ` ${column.type}${search.includes(column.name) ? ' (searched)' : ''}`)])],
+    [
+      code('room'),
+      ...columns.flatMap((column) => [
+        ', ',
+        code(column.name),
+        h('span', { class: 'muted' }, ` ${column.type}${search.includes(column.name) ? ' (searched)' : ''}`),
+      ]),
+    ],
     building ? badge('being built', 'warn') : badge('ready', 'ok'),
   ])
-  return card('Tables', table('Declared tables', ['Table', ...hasKinds ? ['Kind'] : [], 'From', 'Columns', 'State'], rows))
+  return card(
+    'Tables',
+    table('Declared tables', ['Table', ...(hasKinds ? ['Kind'] : []), 'From', 'Columns', 'State'], rows),
+  )
 }
 
 /** @param {Select[]} selects */
 function selectCard(selects) {
-  if (selects.length === 0) return card('Selects', muted('There are none. A select lets a page read the tables.'))
+  if (selects.length === 0)
+    return card('Selects', muted('There are none. A select lets a page read the tables.'))
   const hasKinds = selects.some(({ kind }) => kind)
   const rows = selects.map(({ name, kind, all_rooms: seesAll, runs, micros, scans }) => [
     code(name),
-    ...hasKinds ? [kind] : [],
+    ...(hasKinds ? [kind] : []),
     seesAll ? 'all' : 'its own',
     count(runs),
     runs > 0 ? duration(micros / runs / 1000) : '–',
     scans === null ? 'no' : badge(`all of ${scans}`, 'warn'),
   ])
-  return card('Selects', table('Selects', ['Select', ...hasKinds ? ['Kind'] : [], 'Rooms', 'Runs', 'Mean time', 'Scans'], rows), muted('The runs are those of this node.'))
+  return card(
+    'Selects',
+    table('Selects', ['Select', ...(hasKinds ? ['Kind'] : []), 'Rooms', 'Runs', 'Mean time', 'Scans'], rows),
+    muted('The runs are those of this node.'),
+  )
 }
 
 /** @param {HTMLElement} root */
 export function mount(root) {
-  const [errors, past, result, content] = [h('div'), h('div'), h('div', { id: 'sql-result', class: 'stack' }), h('div', { class: 'stack' })]
+  const [errors, past, result, content] = [
+    h('div'),
+    h('div'),
+    h('div', { id: 'sql-result', class: 'stack' }),
+    h('div', { class: 'stack' }),
+  ]
   const statement = h('textarea', { rows: 3, required: true, spellcheck: 'false', onkeydown })
-  const prompt = card('SQL', form({ class: 'stack' }, run,
-    field('Statement', statement, 'One statement that only reads. It sees the rows of all rooms. Ctrl+Enter runs it.'),
-    h('div', { class: 'row' }, h('button', { class: 'primary' }, 'Run'))), result)
+  const prompt = card(
+    'SQL',
+    form(
+      { class: 'stack' },
+      run,
+      field(
+        'Statement',
+        statement,
+        'One statement that only reads. It sees the rows of all rooms. Ctrl+Enter runs it.',
+      ),
+      h('div', { class: 'row' }, h('button', { class: 'primary' }, 'Run')),
+    ),
+    result,
+  )
   /** @type {AbortController | undefined} */
   let running
 
@@ -102,17 +161,31 @@ export function mount(root) {
 
   prompt.hidden = true
   root.append(h('div', { class: 'stack cluster-panel' }, errors, past, prompt, content))
-  subscribe(['index', 'edits'], () => fill(past, !isLive() && notice('info', 'Tables have no past, so this tab always shows the present.')))
+  subscribe(['index', 'edits'], () =>
+    fill(past, !isLive() && notice('info', 'Tables have no past, so this tab always shows the present.')),
+  )
   subscribe(['epoch'], () => {
     running?.abort()
     fill(result)
   })
-  poll(root, async ({ get }) => {
-    /** @type {Description} */
-    const description = await get('/tables')
-    prompt.hidden = isEmpty(description)
-    patch(content, prompt.hidden
-      ? empty('This container has no tables', 'A table copies a part of each room for SQL. Export ', code('tables'), ' to add one.')
-      : [tableCard(description.tables, choose), selectCard(description.selects)])
-  }, { errors })
+  poll(
+    root,
+    async ({ get }) => {
+      /** @type {Description} */
+      const description = await get('/tables')
+      prompt.hidden = isEmpty(description)
+      patch(
+        content,
+        prompt.hidden
+          ? empty(
+              'This container has no tables',
+              'A table copies a part of each room for SQL. Export ',
+              code('tables'),
+              ' to add one.',
+            )
+          : [tableCard(description.tables, choose), selectCard(description.selects)],
+      )
+    },
+    { errors },
+  )
 }

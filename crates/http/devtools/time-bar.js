@@ -46,18 +46,25 @@ let stepping = Promise.resolve()
 
 /** Travels by one action of the chosen room, or of all rooms. @param {number} direction */
 function step(direction) {
-  stepping = stepping.then(async () => {
-    const { room, index, epoch } = app
-    // The polled reach may lack actions that the page already shows.
-    /** @type {import('./app.js').Reach} */
-    const reach = await get('/inspect/history')
-    const from = Math.min(index ?? reach.last, reach.last)
-    const to = room === null ? from + direction : await neighbour(room, from, direction)
-    if (room === app.room && index === app.index && epoch === app.epoch && reach.generation === app.reach?.generation) {
-      update({ reach })
-      seek(to, direction)
-    }
-  }).catch((error) => announce(`Cannot find the next action: ${error.message}`))
+  stepping = stepping
+    .then(async () => {
+      const { room, index, epoch } = app
+      // The polled reach may lack actions that the page already shows.
+      /** @type {import('./app.js').Reach} */
+      const reach = await get('/inspect/history')
+      const from = Math.min(index ?? reach.last, reach.last)
+      const to = room === null ? from + direction : await neighbour(room, from, direction)
+      if (
+        room === app.room &&
+        index === app.index &&
+        epoch === app.epoch &&
+        reach.generation === app.reach?.generation
+      ) {
+        update({ reach })
+        seek(to, direction)
+      }
+    })
+    .catch((error) => announce(`Cannot find the next action: ${error.message}`))
 }
 
 /** @param {number} index */
@@ -65,7 +72,10 @@ const isHeld = (index) => !!app.reach && index >= app.reach.first && index <= ap
 
 /** @param {import('./app.js').Reach} reach */
 function describe({ first, last, gaps, first_time_ms: since, calls_first: callsFirst, on_disk: onDisk }) {
-  const age = since !== null && callsFirst === first && app.vitals ? ` (${duration(Math.max(1000, Math.round((app.vitals.time_ms - since) / 1000) * 1000))})` : ''
+  const age =
+    since !== null && callsFirst === first && app.vitals
+      ? ` (${duration(Math.max(1000, Math.round((app.vitals.time_ms - since) / 1000) * 1000))})`
+      : ''
   const extent = last === first ? `Only index ${last} is retained` : `Reaches back to index ${first}${age}`
   return `${extent}${gaps.length > 0 ? `, with ${plural(gaps.length, 'gap')}` : ''}, ${onDisk ? 'on disk' : 'in memory'}. `
 }
@@ -86,12 +96,21 @@ export function mount(root) {
   const slider = h('input', {
     type: 'range',
     'aria-label': 'Index in the history',
-    oninput: () => seek(slider.value === slider.max ? Infinity : slider.valueAsNumber, slider.valueAsNumber - shownIndex()),
+    oninput: () =>
+      seek(
+        slider.value === slider.max ? Infinity : slider.valueAsNumber,
+        slider.valueAsNumber - shownIndex(),
+      ),
     onpointerdown: () => (isDragging = true),
   })
   for (const name of ['pointerup', 'pointercancel']) addEventListener(name, () => (isDragging = false))
   const marks = h('div', { class: 'marks', 'aria-hidden': true })
-  const jump = input({ class: 'mono', inputmode: 'numeric', onfocus: () => jump.select(), onblur: () => show() })
+  const jump = input({
+    class: 'mono',
+    inputmode: 'numeric',
+    onfocus: () => jump.select(),
+    onblur: () => show(),
+  })
   const room = roomInput('bar-rooms', 'all rooms')
   const roomLabel = h('label', { class: 'row muted room' }, 'Room', room.control)
   const [extent, position] = [h('span'), h('span')]
@@ -100,7 +119,9 @@ export function mount(root) {
   function jumpTo() {
     const text = jump.value.trim()
     if (/^\d+$/.test(text) && isHeld(Number(text))) return travel(Number(text))
-    announce(`“${text}” is not a retained index. Enter one from ${app.reach?.first} to ${app.reach?.last}${app.reach?.gaps.length ? ', outside the gaps' : ''}.`)
+    announce(
+      `“${text}” is not a retained index. Enter one from ${app.reach?.first} to ${app.reach?.last}${app.reach?.gaps.length ? ', outside the gaps' : ''}.`,
+    )
   }
 
   /** @param {string} kind @param {number} from @param {number} to @param {string} title */
@@ -114,7 +135,14 @@ export function mount(root) {
 
   function show() {
     const { reach, index, edits } = app
-    const [tone, name] = edits.length > 0 ? ['what-if', 'What if'] : index !== null ? ['warn', 'Past'] : app.offline ? ['plain', 'Offline'] : ['ok', 'Live']
+    const [tone, name] =
+      edits.length > 0
+        ? ['what-if', 'What if']
+        : index !== null
+          ? ['warn', 'Past']
+          : app.offline
+            ? ['plain', 'Offline']
+            : ['ok', 'Live']
     root.className = tone
     render(mode, name, () => [h('span', { class: 'dot' }), name])
     toLive.ariaDisabled = forward.ariaDisabled = String(index === null)
@@ -136,31 +164,54 @@ export function mount(root) {
     ])
     const reachText = describe(reach)
     render(extent, reachText, () => reachText)
-    render(hint, reach.on_disk, () => [code('--history'), reach.on_disk ? ' sets the limit.' : ' keeps more, on disk.'])
-    const where = index === null ? '' : !isHeld(index) ? `Index ${index} is not retained on this node`
-      : `${plural(reach.last - index, 'action')} ago${app.room === null ? '' : ', in all rooms'}${time?.index === index ? ` · ${dateTime(time.ms)}` : ''}`
+    render(hint, reach.on_disk, () => [
+      code('--history'),
+      reach.on_disk ? ' sets the limit.' : ' keeps more, on disk.',
+    ])
+    const where =
+      index === null
+        ? ''
+        : !isHeld(index)
+          ? `Index ${index} is not retained on this node`
+          : `${plural(reach.last - index, 'action')} ago${app.room === null ? '' : ', in all rooms'}${time?.index === index ? ` · ${dateTime(time.ms)}` : ''}`
     render(position, where, () => h('strong', { class: 'toned' }, where))
   }
 
   root.append(
     mode,
     h('div', { class: 'steps' }, back, forward),
-    h('div', { class: 'track' }, h('div', { class: 'slider' }, slider, marks), h('div', { class: 'caption' }, h('span', null, extent, hint), position)),
+    h(
+      'div',
+      { class: 'track' },
+      h('div', { class: 'slider' }, slider, marks),
+      h('div', { class: 'caption' }, h('span', null, extent, hint), position),
+    ),
     form({ class: 'jump' }, jumpTo, h('label', { class: 'row muted' }, 'Index', jump)),
-    toLive, roomLabel, room.list)
+    toLive,
+    roomLabel,
+    room.list,
+  )
   subscribe(['reach', 'vitals', 'index', 'edits', 'room', 'offline'], show)
 
-  poll(root, async (api) => {
-    const { editions } = await api.get('/editions')
-    upgrades = editions.map((/** @type {{index: number}} */ edition) => edition.index)
-  }, { every: 5000 })
-  poll(root, async (api) => {
-    const { index } = app
-    if (index === null || !isHeld(index)) return
-    /** @type {{calls: import('./app.js').Call[]}} */
-    const { calls } = await api.get('/inspect/log', { query: { index, limit: 10 } })
-    const call = calls.find((one) => one.index === index && advances(one))
-    time = call ? { index, ms: call.time_ms } : null
-    show()
-  }, { every: Infinity, on: ['index', 'history'] })
+  poll(
+    root,
+    async (api) => {
+      const { editions } = await api.get('/editions')
+      upgrades = editions.map((/** @type {{index: number}} */ edition) => edition.index)
+    },
+    { every: 5000 },
+  )
+  poll(
+    root,
+    async (api) => {
+      const { index } = app
+      if (index === null || !isHeld(index)) return
+      /** @type {{calls: import('./app.js').Call[]}} */
+      const { calls } = await api.get('/inspect/log', { query: { index, limit: 10 } })
+      const call = calls.find((one) => one.index === index && advances(one))
+      time = call ? { index, ms: call.time_ms } : null
+      show()
+    },
+    { every: Infinity, on: ['index', 'history'] },
+  )
 }

@@ -49,7 +49,9 @@ const isDecided = (call) => ['committed', 'rejected', 'failed'].includes(stageOf
 /** @param {(peer: import('./cluster.js').Peer) => unknown} test */
 const nodeWith = (test) => peers().find(test)?.name
 
-const needsThree = () => peers().length < 3 && 'This step needs three nodes, so that two remain as a majority. Start conflux dev with --nodes 3.'
+const needsThree = () =>
+  peers().length < 3 &&
+  'This step needs three nodes, so that two remain as a majority. Start conflux dev with --nodes 3.'
 
 /** @param {string} label @param {(call: Perform, visit: Visit) => unknown} test @returns {Task} */
 const performing = (label, test) => ({
@@ -85,7 +87,8 @@ async function settledLeader() {
   await control({ op: 'heal' })
   for (const deadline = performance.now() + 30_000; performance.now() < deadline;) {
     const all = await Promise.all(peers().map(({ name }) => get('/status', { node: name }).catch(() => ({}))))
-    if (all.every((status) => status.quorum && status.leader && status.leader === all[0].leader)) return all[0].leader
+    if (all.every((status) => status.quorum && status.leader && status.leader === all[0].leader))
+      return all[0].leader
     await new Promise((resolve) => setTimeout(resolve, 100))
   }
   throw new Error('The nodes do not agree on a leader. Repair them in the Nodes tab, and try again.')
@@ -101,36 +104,52 @@ export const STEPS = [
     tab: 'actions',
     wants: ['action'],
     text: () => [
-      'Each node is a Redux store with your reducer. Instead of dispatching, you ', term('perform'), ' a method. One node, the ', term('leader'),
-      ', runs it and appends the resulting action to a log. The action is ', term('committed'), ' once most nodes have stored it. Then every node reduces it.',
+      'Each node is a Redux store with your reducer. Instead of dispatching, you ',
+      term('perform'),
+      ' a method. One node, the ',
+      term('leader'),
+      ', runs it and appends the resulting action to a log. The action is ',
+      term('committed'),
+      ' once most nodes have stored it. Then every node reduces it.',
     ],
     tasks: [performing('Perform the call', (call) => stageOf(call) === 'committed')],
-    lesson: () => 'Committed is final. The action has the same index on every node, so all nodes reach the same state.',
+    lesson: () =>
+      'Committed is final. The action has the same index on every node, so all nodes reach the same state.',
   },
   {
     title: 'Rejected: the method refuses the call',
     tab: 'actions',
     wants: ['rejected'],
     text: () => [
-      'A reducer cannot refuse an action, but a method can: it looks at the newest state and calls ', code('reject'), '. The leader runs one method at a time, so two callers never both get the last seat. A ',
-      term('rejected'), ' call creates no action.',
+      'A reducer cannot refuse an action, but a method can: it looks at the newest state and calls ',
+      code('reject'),
+      '. The leader runs one method at a time, so two callers never both get the last seat. A ',
+      term('rejected'),
+      ' call creates no action.',
     ],
     tasks: [performing('Perform a call that is rejected', (call) => stageOf(call) === 'rejected')],
-    lesson: () => 'Rejected is final too. The state and its index are unchanged, and the list of actions shows the reason.',
+    lesson: () =>
+      'Rejected is final too. The state and its index are unchanged, and the list of actions shows the reason.',
   },
   {
     title: 'Provisional: decided, but not yet safe',
     tab: 'nodes',
     wants: ['action', 'rejected'],
     text: () => [
-      'The leader knows the result before any other node has stored it. That result is ', term('provisional'),
+      'The leader knows the result before any other node has stored it. That result is ',
+      term('provisional'),
       ': like an optimistic update, it lets a page respond at once, but it can still be lost. On one machine the gap is too short to see, so delay every message by 100 ms.',
     ],
     tasks: [
-      { label: 'Slow the network', run: () => control({ op: 'delay', ms: 100 }), isDone: () => (app.cluster?.delay_ms ?? 0) >= 50 },
+      {
+        label: 'Slow the network',
+        run: () => control({ op: 'delay', ms: 100 }),
+        isDone: () => (app.cluster?.delay_ms ?? 0) >= 50,
+      },
       performing('Perform the call', (call) => passed(call, 'provisional') && isDecided(call)),
     ],
-    lesson: () => 'Compare the two times. The leader decided at once, but the final answer had to wait for messages to a follower and back.',
+    lesson: () =>
+      'Compare the two times. The leader decided at once, but the final answer had to wait for messages to a follower and back.',
   },
   {
     title: 'Unknown: the call may have taken effect',
@@ -138,8 +157,11 @@ export const STEPS = [
     wants: ['action', 'rejected'],
     obstacle: needsThree,
     text: () => [
-      'A leader that is cut off still decides calls, but it cannot commit them, and soon stops appending them to its log. The other nodes are a majority, so they elect a new leader for a new ', term('term'),
-      '. A caller at the old leader waits until its deadline, and then the outcome is ', term('unknown'), '.',
+      'A leader that is cut off still decides calls, but it cannot commit them, and soon stops appending them to its log. The other nodes are a majority, so they elect a new leader for a new ',
+      term('term'),
+      '. A caller at the old leader waits until its deadline, and then the outcome is ',
+      term('unknown'),
+      '.',
     ],
     tasks: [
       {
@@ -152,18 +174,25 @@ export const STEPS = [
         isDone: (visit) => (visit.node = nodeWith((peer) => peer.cut && peer.role === 'leader')),
       },
       { ...performing('Perform at the old leader', (call) => passed(call, 'unknown')), run: performCutOff },
-      { label: 'The others elect a new leader', isDone: (visit) => leader() !== null && leader() !== visit.node },
+      {
+        label: 'The others elect a new leader',
+        isDone: (visit) => leader() !== null && leader() !== visit.node,
+      },
     ],
-    lesson: ({ node }) => `The caller got no outcome from node ${node}, and cannot tell a lost call from a lost reply. So it must not treat unknown as a failure.`,
+    lesson: ({ node }) =>
+      `The caller got no outcome from node ${node}, and cannot tell a lost call from a lost reply. So it must not treat unknown as a failure.`,
   },
   {
     title: 'Ask again, by request id',
     tab: 'nodes',
     wants: [],
     keepsFaults: true,
-    obstacle: () => !lost() && 'This step needs a call whose outcome is unknown. Go back one step to make one.',
+    obstacle: () =>
+      !lost() && 'This step needs a call whose outcome is unknown. Go back one step to make one.',
     text: () => [
-      'Every call has a ', term('request id'), ', and the cluster performs each id at most once. After an unknown, never repeat the call under a new id: it could take effect twice. Ask for the outcome of the old id, or send the call again with it.',
+      'Every call has a ',
+      term('request id'),
+      ', and the cluster performs each id at most once. After an unknown, never repeat the call under a new id: it could take effect twice. Ask for the outcome of the old id, or send the call again with it.',
     ],
     tasks: [
       {
@@ -195,35 +224,58 @@ export const STEPS = [
     wants: ['action', 'rejected'],
     obstacle: needsThree,
     text: () => [
-      'A commit needs a ', term('majority'), ', not every node. So the cluster keeps working while one node is down. When that node returns, the leader sends it the actions that it missed, and it reduces them in order.',
+      'A commit needs a ',
+      term('majority'),
+      ', not every node. So the cluster keeps working while one node is down. When that node returns, the leader sends it the actions that it missed, and it reduces them in order.',
     ],
     tasks: [
       {
         label: 'Kill a follower',
-        run: () => control({ op: 'kill', node: nodeWith(({ name }) => name !== leader() && name !== app.node) }),
+        run: () =>
+          control({ op: 'kill', node: nodeWith(({ name }) => name !== leader() && name !== app.node) }),
         isDone: (visit) => (visit.node = nodeWith((peer) => peer.role === 'down')),
       },
       performing('Perform without it', isDecided),
-      { label: 'Restart the node', run: ({ node }) => control({ op: 'restart', node }), isDone: ({ node }) => nodeWith((peer) => peer.name === node && peer.role !== 'down') },
+      {
+        label: 'Restart the node',
+        run: ({ node }) => control({ op: 'restart', node }),
+        isDone: ({ node }) => nodeWith((peer) => peer.name === node && peer.role !== 'down'),
+      },
       {
         label: 'It catches up',
-        isDone: ({ node, call }) => nodeWith(({ name, vitals }) => name === node && vitals?.status.leader && vitals.status.index >= (call?.stages.at(-1)?.index ?? 0)),
+        isDone: ({ node, call }) =>
+          nodeWith(
+            ({ name, vitals }) =>
+              name === node &&
+              vitals?.status.leader &&
+              vitals.status.index >= (call?.stages.at(-1)?.index ?? 0),
+          ),
       },
     ],
-    lesson: ({ node }) => `Node ${node} has caught up, and no call was lost. Without a majority, the cluster would wait rather than disagree.`,
+    lesson: ({ node }) =>
+      `Node ${node} has caught up, and no call was lost. Without a majority, the cluster would wait rather than disagree.`,
   },
   {
     title: 'Time travel: the log holds the past',
     tab: 'state',
     wants: [],
-    obstacle: () => app.reach?.first === app.reach?.last && 'There is no earlier state yet. Perform a call that returns an action first.',
+    obstacle: () =>
+      app.reach?.first === app.reach?.last &&
+      'There is no earlier state yet. Perform a call that returns an action first.',
     text: () => [
       'As in Redux, the state is the result of its actions, so the page can show any retained index. Travel happens on a copy: the cluster keeps serving the present. Only committed actions are in this history.',
     ],
     tasks: [
-      { label: 'Travel back', run: () => app.reach && travel(Math.max(app.reach.first, (app.reach.gaps.at(-1)?.[1] ?? -1) + 1, app.reach.last - 3)), isDone: () => app.index !== null },
+      {
+        label: 'Travel back',
+        run: () =>
+          app.reach &&
+          travel(Math.max(app.reach.first, (app.reach.gaps.at(-1)?.[1] ?? -1) + 1, app.reach.last - 3)),
+        isDone: () => app.index !== null,
+      },
       { label: 'Return to the present', run: () => travel(null), isDone: () => app.index === null },
     ],
-    lesson: () => 'Committed and rejected are final. Provisional is a forecast. Unknown means: ask again with the same request id.',
+    lesson: () =>
+      'Committed and rejected are final. Provisional is a forecast. Unknown means: ask again with the same request id.',
   },
 ]

@@ -27,13 +27,19 @@ const idOf = (path) => JSON.stringify(path)
 const canOpen = (value) => !!value && (value.kind === 'object' || value.kind === 'array') && value.bytes > 2
 
 /** @param {string} key */
-const step = (key) => (/^[A-Za-z_$][\w$]*$/.test(key) ? `.${key}` : /^(0|[1-9]\d*)$/.test(key) ? `[${key}]` : `[${JSON.stringify(key)}]`)
+const step = (key) =>
+  /^[A-Za-z_$][\w$]*$/.test(key)
+    ? `.${key}`
+    : /^(0|[1-9]\d*)$/.test(key)
+      ? `[${key}]`
+      : `[${JSON.stringify(key)}]`
 
 /** Writes a path in JavaScript notation. @param {string[]} path */
 export const pathText = (path) => `state${path.map(step).join('')}`
 
 /** @param {Outline} value */
-export const preview = (value) => jsonText(shortIds(spaced(value.text.slice(0, 200))) + (value.whole && value.text.length <= 200 ? '' : '…'))
+export const preview = (value) =>
+  jsonText(shortIds(spaced(value.text.slice(0, 200))) + (value.whole && value.text.length <= 200 ? '' : '…'))
 
 /** @param {Item} item */
 function contents({ value, branch, page, path }) {
@@ -41,7 +47,11 @@ function contents({ value, branch, page, path }) {
   const size = branch && (value.kind === 'array' ? `[${count(branch.count)}]` : `{${count(branch.count)}}`)
   return [
     h('span', { class: 'twisty' }, canOpen(value) && icon('forward')),
-    h('code', { class: 'key', title: path.at(-1) }, path.length === 0 ? 'state' : shortIds(path.at(-1) || '""')),
+    h(
+      'code',
+      { class: 'key', title: path.at(-1) },
+      path.length === 0 ? 'state' : shortIds(path.at(-1) || '""'),
+    ),
     ' ',
     h('span', { class: 'value' }, size ? h('code', { class: 'muted' }, size) : preview(value)),
     ' ',
@@ -84,11 +94,13 @@ export function createTree(label, reload, onSelect) {
     async function branchAt(path, offset, known) {
       const key = `${offset} ${idOf(path)}`
       let branch = cache.get(key)
-      const isCurrent = (at.index !== null && cached === stamp()) || (known?.whole && branch?.value?.text === known.text)
+      const isCurrent =
+        (at.index !== null && cached === stamp()) || (known?.whole && branch?.value?.text === known.text)
       if (!branch || !isCurrent) {
         const answer = await api.post('/inspect/tree', { at, path, offset, limit: PAGE })
         at.index = answer.index
-        if (offset > 0 && offset >= answer.count) return branchAt(path, Math.max(0, Math.ceil(answer.count / PAGE) - 1) * PAGE)
+        if (offset > 0 && offset >= answer.count)
+          return branchAt(path, Math.max(0, Math.ceil(answer.count / PAGE) - 1) * PAGE)
         branch = { value: answer.value, count: answer.count, children: answer.children, offset }
       }
       used.set(key, branch)
@@ -99,20 +111,29 @@ export function createTree(label, reload, onSelect) {
     async function visit(path, known, position) {
       const [id, level] = [idOf(path), path.length + 1]
       const isOpen = open.has(id)
-      const branch = !known || (isOpen && canOpen(known)) ? await branchAt(path, open.get(id) ?? 0, known) : undefined
+      const branch =
+        !known || (isOpen && canOpen(known)) ? await branchAt(path, open.get(id) ?? 0, known) : undefined
       const value = known ?? branch?.value
       if (!value) return
       if (!branch || !isOpen || !canOpen(value)) return void found.push({ id, path, level, value, position })
       found.push({ id, path, level, value, position, branch })
       const { offset, children, count: total } = branch
       /** @param {string} kind @param {number} to @param {string} text */
-      const pager = (kind, to, text) => found.push({ id: `${id} ${kind}`, path, level: level + 1, page: { offset: to, label: text } })
+      const pager = (kind, to, text) =>
+        found.push({ id: `${id} ${kind}`, path, level: level + 1, page: { offset: to, label: text } })
       const extra = idOf(revealed.slice(0, path.length)) === id ? revealed[path.length] : undefined
       if (extra !== undefined && !children.some(({ key }) => key === extra)) await visit([...path, extra])
-      if (offset > 0) pager('previous', Math.max(0, offset - PAGE), `Previous ${Math.min(PAGE, offset)} (${count(offset)} before)`)
-      for (const [nth, child] of children.entries()) await visit([...path, child.key], child, [offset + nth + 1, total])
+      if (offset > 0)
+        pager(
+          'previous',
+          Math.max(0, offset - PAGE),
+          `Previous ${Math.min(PAGE, offset)} (${count(offset)} before)`,
+        )
+      for (const [nth, child] of children.entries())
+        await visit([...path, child.key], child, [offset + nth + 1, total])
       const left = total - offset - children.length
-      if (left > 0) pager('next', offset + children.length, `Next ${Math.min(PAGE, left)} (${count(left)} more)`)
+      if (left > 0)
+        pager('next', offset + children.length, `Next ${Math.min(PAGE, left)} (${count(left)} more)`)
     }
 
     await visit([])
@@ -123,25 +144,37 @@ export function createTree(label, reload, onSelect) {
 
   function show() {
     const hadFocus = element.contains(document.activeElement)
-    rows = new Map(items.map((item) => {
-      const before = rows.get(item.id)
-      const row = before?.row ?? h('div', { role: 'treeitem', 'aria-level': item.level })
-      const stamp = JSON.stringify([item.branch?.count ?? item.value?.text.slice(0, 201), item.value?.bytes, item.page])
-      if (stamp !== before?.stamp) fill(row, contents(item))
-      row.style.setProperty('--level', String(item.level - 1))
-      row.ariaExpanded = canOpen(item.value) ? String(!!item.branch) : null
-      ;[row.ariaPosInSet, row.ariaSetSize] = item.position?.map(String) ?? [null, null]
-      return [item.id, { row, stamp }]
-    }))
-    arrange(element, [...rows.values()].map(({ row }) => row))
+    rows = new Map(
+      items.map((item) => {
+        const before = rows.get(item.id)
+        const row = before?.row ?? h('div', { role: 'treeitem', 'aria-level': item.level })
+        const stamp = JSON.stringify([
+          item.branch?.count ?? item.value?.text.slice(0, 201),
+          item.value?.bytes,
+          item.page,
+        ])
+        if (stamp !== before?.stamp) fill(row, contents(item))
+        row.style.setProperty('--level', String(item.level - 1))
+        row.ariaExpanded = canOpen(item.value) ? String(!!item.branch) : null
+        ;[row.ariaPosInSet, row.ariaSetSize] = item.position?.map(String) ?? [null, null]
+        return [item.id, { row, stamp }]
+      }),
+    )
+    arrange(
+      element,
+      [...rows.values()].map(({ row }) => row),
+    )
     // If the active row is gone, its nearest ancestor takes the focus.
-    const shown = rows.has(active) ? active : items.findLast(({ id, value }) => value && active.startsWith(id.slice(0, -1)))?.id
+    const shown = rows.has(active)
+      ? active
+      : items.findLast(({ id, value }) => value && active.startsWith(id.slice(0, -1)))?.id
     for (const [id, { row }] of rows) {
       row.tabIndex = id === shown ? 0 : -1
       row.ariaSelected = String(id === active && !!onSelect)
     }
     const isLost = hadFocus && !element.contains(document.activeElement)
-    if (isLost || (wantsFocus && rows.has(active))) rows.get(shown ?? '')?.row.focus({ preventScroll: !wantsFocus })
+    if (isLost || (wantsFocus && rows.has(active)))
+      rows.get(shown ?? '')?.row.focus({ preventScroll: !wantsFocus })
     if (rows.has(active)) wantsFocus = false
   }
 
@@ -189,7 +222,8 @@ export function createTree(label, reload, onSelect) {
     const next = movedTo(items, at, key)
     if (next) activate(next)
     else if (key === 'ArrowRight' && item.branch) activate(items[at + 1])
-    else if (key === 'ArrowLeft' && !item.branch) activate(items.slice(0, at).findLast(({ level }) => level < item.level))
+    else if (key === 'ArrowLeft' && !item.branch)
+      activate(items.slice(0, at).findLast(({ level }) => level < item.level))
     else if (['ArrowRight', 'ArrowLeft', 'Enter', ' '].includes(key)) toggle(item)
     else return
     event.preventDefault()
@@ -197,7 +231,8 @@ export function createTree(label, reload, onSelect) {
 
   /** Opens the ancestors of a path, and selects it. @param {string[]} path */
   function reveal(path) {
-    for (const depth of path.keys()) if (!open.has(idOf(path.slice(0, depth)))) open.set(idOf(path.slice(0, depth)), 0)
+    for (const depth of path.keys())
+      if (!open.has(idOf(path.slice(0, depth)))) open.set(idOf(path.slice(0, depth)), 0)
     ;[revealed, active, wantsFocus] = [path, idOf(path), true]
     onSelect?.(path)
     reload()

@@ -15,12 +15,33 @@ function scaled(value, units) {
 }
 
 /** @param {number} value */
-export const bytes = (value) => scaled(value, [[1, 'B'], [1e3, 'kB'], [1e6, 'MB'], [1e9, 'GB']])
+export const bytes = (value) =>
+  scaled(value, [
+    [1, 'B'],
+    [1e3, 'kB'],
+    [1e6, 'MB'],
+    [1e9, 'GB'],
+  ])
 
 /** @param {number} ms */
-export const duration = (ms) => (ms === 0 ? '0 ms' : scaled(ms, [[0.001, 'µs'], [1, 'ms'], [1e3, 's'], [6e4, 'min'], [36e5, 'h'], [864e5, 'd']]))
+export const duration = (ms) =>
+  ms === 0
+    ? '0 ms'
+    : scaled(ms, [
+        [0.001, 'µs'],
+        [1, 'ms'],
+        [1e3, 's'],
+        [6e4, 'min'],
+        [36e5, 'h'],
+        [864e5, 'd'],
+      ])
 
-const CLOCK = new Intl.DateTimeFormat('en-GB', { hour: '2-digit', minute: '2-digit', second: '2-digit', fractionalSecondDigits: 3 })
+const CLOCK = new Intl.DateTimeFormat('en-GB', {
+  hour: '2-digit',
+  minute: '2-digit',
+  second: '2-digit',
+  fractionalSecondDigits: 3,
+})
 
 /** Formats the local time of day. @param {number} ms since 1970 */
 export const clock = (ms) => CLOCK.format(ms)
@@ -43,7 +64,8 @@ export function parseJson(text) {
   if (!/\d{16}/.test(text)) return JSON.parse(text)
   return JSON.parse(text, (_, value, /** @type {{source?: string} | undefined} */ context = undefined) => {
     if (!Number.isInteger(value) || Number.isSafeInteger(value)) return value
-    if (!context?.source) throw new Error(`This browser rounds integers such as ${value}. Use a current browser.`)
+    if (!context?.source)
+      throw new Error(`This browser rounds integers such as ${value}. Use a current browser.`)
     return /** @type {any} */ (JSON).rawJSON(context.source)
   })
 }
@@ -54,7 +76,14 @@ const LOOSE = /"(?:[^"\\]|\\.)*"|'((?:[^'\\]|\\.)*)'|([A-Za-z_$][\w$]*)(?=\s*:)|
 /** Rewrites a JavaScript literal as JSON. @param {string} text */
 const strict = (text) =>
   text.replace(LOOSE, (token, single, key) =>
-    single !== undefined ? `"${single.replace(/\\.|"/g, (/** @type {string} */ part) => (part === "\\'" ? "'" : part === '"' ? '\\"' : part))}"` : key ? `"${key}"` : token === ',' ? '' : token)
+    single !== undefined
+      ? `"${single.replace(/\\.|"/g, (/** @type {string} */ part) => (part === "\\'" ? "'" : part === '"' ? '\\"' : part))}"`
+      : key
+        ? `"${key}"`
+        : token === ','
+          ? ''
+          : token,
+  )
 
 /** Returns `undefined` for invalid JSON. @param {string} text */
 function tryJson(text) {
@@ -67,14 +96,19 @@ function tryJson(text) {
 
 /** @param {string} label @param {string} text @param {string} kind @param {string} example @returns {never} */
 function refuse(label, text, kind, example) {
-  throw new Error(`${label}: ${clip(text.trim(), 60) || 'an empty text'} is not ${kind}. Write it like ${example}.`)
+  throw new Error(
+    `${label}: ${clip(text.trim(), 60) || 'an empty text'} is not ${kind}. Write it like ${example}.`,
+  )
 }
 
 /** Parses JSON or a JavaScript literal. @param {string} text */
-export const parseAction = (text) => tryJson(strict(text)) ?? refuse('Action', text, 'JSON other than null', '{"type": "add"}')
+export const parseAction = (text) =>
+  tryJson(strict(text)) ?? refuse('Action', text, 'JSON other than null', '{"type": "add"}')
 
 /** Like {@link parseAction}, for an object that may be omitted. @param {string} text @returns {object} */
-export const parseClaims = (text) => (/^\s*(\{|$)/.test(text) && tryJson(strict(text.trim()) || '{}')) || refuse('Claims', text, 'a JSON object', '{"role": "admin"}')
+export const parseClaims = (text) =>
+  (/^\s*(\{|$)/.test(text) && tryJson(strict(text.trim()) || '{}')) ||
+  refuse('Claims', text, 'a JSON object', '{"role": "admin"}')
 
 /** Accepts literals or plain words between commas. @param {string} text @returns {unknown[]} */
 export function parseArguments(text) {
@@ -99,7 +133,16 @@ export function jsonText(text) {
   for (const match of text.slice(0, COLOURED_MAX).matchAll(TOKEN)) {
     const kind = match[2] ? 'key' : match[1] ? 'string' : match[3] ? 'number' : 'word'
     const token = match[1] ?? match[0]
-    element.append(text.slice(end, match.index), h('span', { class: `j-${kind}` }, /^"guest:[0-9a-f]{64}"$/.test(token) ? ['"', h('span', { class: 'j-guest', title: token }, token.slice(1, -1)), '"'] : token))
+    element.append(
+      text.slice(end, match.index),
+      h(
+        'span',
+        { class: `j-${kind}` },
+        /^"guest:[0-9a-f]{64}"$/.test(token)
+          ? ['"', h('span', { class: 'j-guest', title: token }, token.slice(1, -1)), '"']
+          : token,
+      ),
+    )
     end = match.index + token.length
   }
   element.append(text.slice(end))
@@ -110,22 +153,31 @@ export function jsonText(text) {
 export const oneLine = (value) => spaced(JSON.stringify(value) ?? '')
 
 /** Adds a space after each separator of compact JSON text. @param {string} text */
-export const spaced = (text) => text.replace(/"(?:[^"\\]|\\.)*"?|[,:]/g, (token) => (token[0] === '"' ? token : `${token} `))
+export const spaced = (text) =>
+  text.replace(/"(?:[^"\\]|\\.)*"?|[,:]/g, (token) => (token[0] === '"' ? token : `${token} `))
 
 /** Shows a value on one line, cut at `length`. @param {unknown} value */
 export const json = (value, length = 200) => jsonText(clip(shortIds(oneLine(value)), length))
 
 /** Shows a call as in source code. @param {{method: string | null, args: unknown[] | null}} call */
 export const callCode = ({ method, args }, length = 200) =>
-  code([h('strong', null, method), '(', args ? jsonText(clip(shortIds(oneLine(args)).slice(1, -1), length)) : '…', ')'])
+  code([
+    h('strong', null, method),
+    '(',
+    args ? jsonText(clip(shortIds(oneLine(args)).slice(1, -1), length)) : '…',
+    ')',
+  ])
 
 /** Indents a value, and keeps short parts on one line. @param {any} value @returns {string} */
 export function pretty(value, indent = '') {
   const line = JSON.stringify(value) ?? ''
-  const isFlat = Array.isArray(value) && value.every((item) => typeof item !== 'object' && String(item).length < 12)
+  const isFlat =
+    Array.isArray(value) && value.every((item) => typeof item !== 'object' && String(item).length < 12)
   if (isFlat || line.length + indent.length <= 48 || !'[{'.includes(line[0])) return spaced(line)
   const inner = `${indent}  `
-  const parts = Object.entries(value).map(([key, part]) => inner + (line[0] === '{' ? `${JSON.stringify(key)}: ` : '') + pretty(part, inner))
+  const parts = Object.entries(value).map(
+    ([key, part]) => inner + (line[0] === '{' ? `${JSON.stringify(key)}: ` : '') + pretty(part, inner),
+  )
   return `${line[0]}\n${parts.join(',\n')}\n${indent}${line.at(-1)}`
 }
 
@@ -141,7 +193,10 @@ function abridged(a, b) {
   while (head < shortest && a[head] === b[head]) head += 1
   while (head + tail < shortest && a.at(-1 - tail) === b.at(-1 - tail)) tail += 1
   if (a === b) return [a, b]
-  return [a, b].map((text) => `${head > 40 ? '…' : ''}${text.slice(head > 40 ? head - 24 : 0, tail > 40 ? 16 - tail : undefined)}${tail > 40 ? '…' : ''}`)
+  return [a, b].map(
+    (text) =>
+      `${head > 40 ? '…' : ''}${text.slice(head > 40 ? head - 24 : 0, tail > 40 ? 16 - tail : undefined)}${tail > 40 ? '…' : ''}`,
+  )
 }
 
 /** A text whose start the node has cut may begin inside a string, so it gets no spaces. @param {string} text */
@@ -150,15 +205,28 @@ const changedText = (text) => shortIds(text.startsWith('…') ? text : spaced(te
 /** Shows the old and the new value of one change. @param {{before: string | null, after: string | null}} change */
 export function beforeAfter({ before, after }) {
   const [old, now] = abridged(changedText(before ?? ''), changedText(after ?? ''))
-  return h('div', { class: 'values' },
+  return h(
+    'div',
+    { class: 'values' },
     before !== null && h('div', { class: 'removed' }, h('span', { class: 'sr-only' }, 'before: '), code(old)),
-    after !== null && h('div', { class: 'added' }, h('span', { class: 'sr-only' }, 'after: '), code(now)))
+    after !== null && h('div', { class: 'added' }, h('span', { class: 'sr-only' }, 'after: '), code(now)),
+  )
 }
 
 /** @param {PathChange[]} changes @param {boolean} [more] whether the list is incomplete */
 export const differences = (changes, more = false) =>
   changes.length === 0
     ? muted(more ? 'The comparison ended early, before it found a difference.' : 'No difference.')
-    : h('ul', { class: 'diff' },
-        changes.map((change) => h('li', null, h('code', { class: 'path', title: `state${change.path}` }, `state${shortIds(change.path)}`), beforeAfter(change))),
-        more && h('li', { class: 'muted' }, 'There may be more differences.'))
+    : h(
+        'ul',
+        { class: 'diff' },
+        changes.map((change) =>
+          h(
+            'li',
+            null,
+            h('code', { class: 'path', title: `state${change.path}` }, `state${shortIds(change.path)}`),
+            beforeAfter(change),
+          ),
+        ),
+        more && h('li', { class: 'muted' }, 'There may be more differences.'),
+      )

@@ -34,13 +34,26 @@ function watchOf(path, room, lookback = LOOKBACK) {
   const { first = 0, last = 0 } = app.reach ?? {}
   const from = outsideGaps(Math.max(first, last - lookback), -1)
   const wholeUntil = lookback === Infinity ? last : from
-  return { path, room, from, until: from, changes: [], total: 0, skipped: false, sampled: false, wholeUntil, isNew: true, error: null }
+  return {
+    path,
+    room,
+    from,
+    until: from,
+    changes: [],
+    total: 0,
+    skipped: false,
+    sampled: false,
+    wholeUntil,
+    isNew: true,
+    error: null,
+  }
 }
 
 /** Compares the two sides of a gap. @param {import('./api.js').Api} api @param {Watch} watch @param {[number, number]} gap */
 async function compareAcross(api, { room, path }, [start, end]) {
   /** @param {number} index @returns {Promise<import('./tree.js').Outline | null>} */
-  const valueAt = async (index) => (await api.post('/inspect/tree', { at: { index, room }, path, limit: 0 })).value
+  const valueAt = async (index) =>
+    (await api.post('/inspect/tree', { at: { index, room }, path, limit: 0 })).value
   const until = end + 1
   const [old, now] = [await valueAt(start - 1), await valueAt(until)]
   const differs = old?.text !== now?.text || old?.bytes !== now?.bytes
@@ -53,14 +66,17 @@ async function compareAcross(api, { room, path }, [start, end]) {
 async function advance(api, watch) {
   if (!app.reach) return false
   const { first, last, gaps } = app.reach
-  if (!watch.isNew && watch.until >= watch.wholeUntil && last - watch.until > LOOKBACK) Object.assign(watch, { until: last - SAMPLE, sampled: true })
+  if (!watch.isNew && watch.until >= watch.wholeUntil && last - watch.until > LOOKBACK)
+    Object.assign(watch, { until: last - SAMPLE, sampled: true })
   const from = Math.max(watch.until, first)
   const gap = gapAt(from) ?? gapAt(from + 1)
   watch.skipped ||= from > watch.until || gap !== undefined
   watch.until = from
   if (from >= last) return false
   const to = (gaps.find(([start]) => start > from)?.[0] ?? last + 1) - 1
-  const { changes, until } = await (gap ? compareAcross(api, watch, gap) : api.post('/inspect/watch', { room: watch.room, path: watch.path, from, to }))
+  const { changes, until } = await (gap
+    ? compareAcross(api, watch, gap)
+    : api.post('/inspect/watch', { room: watch.room, path: watch.path, from, to }))
   watch.changes = [...changes.toReversed(), ...watch.changes].slice(0, CHANGES_MAX)
   watch.total += changes.length
   watch.until = until
@@ -83,33 +99,71 @@ export function mountWatches(root, reload) {
   function view(watch) {
     const { path, room, from, until, changes, total } = watch
     const name = shortIds(pathText(path)) + (room === null ? '' : ` in ${room}`)
-    return h('div', { class: 'watch' },
-      h('div', { class: 'row' }, h('h3', { class: 'grow' }, code(name)), iconButton('close', `Stop watching ${name}`, () => {
-        set(watches.filter((one) => one !== watch))
-        const next = root.parentElement?.querySelector('button')
-        next?.focus()
-      }, { 'data-key': name })),
-      h('p', { class: 'muted' },
-        watch.isNew ? 'Searching…' : `${plural(total, 'change')} between index ${from} and ${until}${total > changes.length ? `; these are the last ${changes.length}` : ''}. `,
-        watch.skipped && 'This node lacks some actions in that range, so there may be more. Another node may have them. ',
+    return h(
+      'div',
+      { class: 'watch' },
+      h(
+        'div',
+        { class: 'row' },
+        h('h3', { class: 'grow' }, code(name)),
+        iconButton(
+          'close',
+          `Stop watching ${name}`,
+          () => {
+            set(watches.filter((one) => one !== watch))
+            const next = root.parentElement?.querySelector('button')
+            next?.focus()
+          },
+          { 'data-key': name },
+        ),
+      ),
+      h(
+        'p',
+        { class: 'muted' },
+        watch.isNew
+          ? 'Searching…'
+          : `${plural(total, 'change')} between index ${from} and ${until}${total > changes.length ? `; these are the last ${changes.length}` : ''}. `,
+        watch.skipped &&
+          'This node lacks some actions in that range, so there may be more. Another node may have them. ',
         watch.sampled && 'The cluster is too busy to examine every action, so this is a sample. ',
         app.edits.length > 0 && 'A watch ignores the what-if. ',
-        (watch.sampled || from > (app.reach?.first ?? 0)) && link('Search the whole history', () => {
-          set(watches.map((one) => (one === watch ? watchOf(path, room, Infinity) : one)))
-        }, `${name} all`)),
+        (watch.sampled || from > (app.reach?.first ?? 0)) &&
+          link(
+            'Search the whole history',
+            () => {
+              set(watches.map((one) => (one === watch ? watchOf(path, room, Infinity) : one)))
+            },
+            `${name} all`,
+          ),
+      ),
       watch.error !== null && failure(watch.error),
-      changes.length > 0 && h('ul', { class: 'diff' }, changes.map((change) => h('li', null,
-        change.gap ?? link(`Action ${change.index}`, () => showAction(change.index), `${name} ${change.index}`),
-        app.index !== null && change.index > app.index && badge('later'),
-        beforeAfter(change),
-        iconButton('clock', `Travel to index ${change.index}`, () => travel(change.index), { 'data-key': `${name} to ${change.index}` })))))
+      changes.length > 0 &&
+        h(
+          'ul',
+          { class: 'diff' },
+          changes.map((change) =>
+            h(
+              'li',
+              null,
+              change.gap ??
+                link(`Action ${change.index}`, () => showAction(change.index), `${name} ${change.index}`),
+              app.index !== null && change.index > app.index && badge('later'),
+              beforeAfter(change),
+              iconButton('clock', `Travel to index ${change.index}`, () => travel(change.index), {
+                'data-key': `${name} to ${change.index}`,
+              }),
+            ),
+          ),
+        ),
+    )
   }
 
-  const show = () => render(root, [watches, app.index, app.edits.length], () => [
-    h('h2', { class: 'ruled' }, 'Watches'),
-    watches.length === 0 && muted('Select a value and choose Watch to see which actions changed it.'),
-    watches.map(view),
-  ])
+  const show = () =>
+    render(root, [watches, app.index, app.edits.length], () => [
+      h('h2', { class: 'ruled' }, 'Watches'),
+      watches.length === 0 && muted('Select a value and choose Watch to see which actions changed it.'),
+      watches.map(view),
+    ])
   subscribe(['index', 'edits'], show)
   subscribe(['epoch'], () => {
     watches = watches.map(({ path, room }) => watchOf(path, room))
@@ -118,13 +172,17 @@ export function mountWatches(root, reload) {
 
   return {
     /** @param {string[]} path */
-    add: (path) => set([watchOf(path, app.room), ...watches.filter((one) => one.room !== app.room || pathText(one.path) !== pathText(path))]),
+    add: (path) =>
+      set([
+        watchOf(path, app.room),
+        ...watches.filter((one) => one.room !== app.room || pathText(one.path) !== pathText(path)),
+      ]),
 
     /** @param {import('./api.js').Api} api */
     async load(api) {
       for (const watch of watches) {
         try {
-          for (let rounds = watch.isNew ? 8 : 1; rounds > 0 && await advance(api, watch);) rounds -= 1
+          for (let rounds = watch.isNew ? 8 : 1; rounds > 0 && (await advance(api, watch));) rounds -= 1
           watch.error = null
         } catch (error) {
           if (!(error instanceof ApiError)) throw error

@@ -54,24 +54,30 @@ function isTableOfFunctions(table) {
 /** Returns a timer, or `null` for none. @param {any} wake @param {Reader} reader */
 function readWake(wake, { names, show }) {
   if (wake === null) return null
-  const expected = 'it must return null, or { at, method, args }: milliseconds of `elapsed`, a name and an array. `time` in place of `at` is in milliseconds since 1970'
+  const expected =
+    'it must return null, or { at, method, args }: milliseconds of `elapsed`, a name and an array. `time` in place of `at` is in milliseconds since 1970'
   const invalid = (/** @type {string} */ what) => new InvalidResult(`returned ${what}; ${expected}`)
   if (typeof wake !== 'object') throw invalid(show(wake))
   const { at, time, method, args = [] } = wake
   const isWall = at === undefined && time !== undefined
   const due = isWall ? time : at
-  if (!(typeof due === 'number' && due > -Infinity && due <= ELAPSED_MAX)) throw invalid(`${show(due)} as \`${isWall ? 'time' : 'at'}\``)
+  if (!(typeof due === 'number' && due > -Infinity && due <= ELAPSED_MAX))
+    throw invalid(`${show(due)} as \`${isWall ? 'time' : 'at'}\``)
   if (typeof method !== 'string') throw invalid(`${show(method)} as \`method\``)
   if (!isArray(args)) throw invalid(`${show(args)} as \`args\``)
-  if (!names.includes(method)) throw new InvalidResult(`names the unknown method ${show(method)}; the methods are ${names.join(', ')}`)
+  if (!names.includes(method))
+    throw new InvalidResult(`names the unknown method ${show(method)}; the methods are ${names.join(', ')}`)
   return { at: due > 0 ? due : 0, isWall, method, args: [...args] }
 }
 
 /** Returns the open effects by their ids, or `null` for none. @param {any} effects @param {Reader} reader @returns {Record<string, any> | null} */
 function readEffects(effects, { show }) {
   // A Set or a Map has no keys, so it would hide its effects. Another realm has another `Object.prototype`.
-  if (effects === null || (isRecord(effects) && getPrototypeOf(getPrototypeOf(effects) ?? effects) === null)) return effects
-  throw new InvalidResult(`returned ${show(effects)}; it must return an object { [uuid]: { run, args, method, until } }`)
+  if (effects === null || (isRecord(effects) && getPrototypeOf(getPrototypeOf(effects) ?? effects) === null))
+    return effects
+  throw new InvalidResult(
+    `returned ${show(effects)}; it must return an object { [uuid]: { run, args, method, until } }`,
+  )
 }
 
 /** Returns the ids of the present users. @param {any} users @param {Reader} reader @returns {string[]} */
@@ -79,7 +85,8 @@ function readPresent(users, { show }) {
   const expected = 'it must return an array of user ids'
   if (!isArray(users)) throw new InvalidResult(`returned ${show(users)}; ${expected}`)
   for (let i = 0; i < users.length; i++) {
-    if (typeof users[i] !== 'string' || !users[i].isWellFormed()) throw new InvalidResult(`returned an array with ${show(users[i])}; ${expected}`)
+    if (typeof users[i] !== 'string' || !users[i].isWellFormed())
+      throw new InvalidResult(`returned an array with ${show(users[i])}; ${expected}`)
   }
   return users
 }
@@ -100,7 +107,10 @@ const HOOKS = { wake: readWake, effects: readEffects, present: readPresent, ende
 const PARTS = ['views', 'signals', 'audience', 'internal', 'disguise', 'revealing', ...keys(HOOKS)]
 
 /** Returns the fields of an effect that Rust checks. @param {any} effect */
-const fieldsOfEffect = (effect) => (isRecord(effect) ? { run: effect.run, args: effect.args, method: effect.method, until: effect.until } : effect)
+const fieldsOfEffect = (effect) =>
+  isRecord(effect)
+    ? { run: effect.run, args: effect.args, method: effect.method, until: effect.until }
+    : effect
 
 /** Returns why `internal` cannot be used, or `undefined` if it can. @param {any} internal @param {Functions} methods @param {Host} host */
 function obstacleToInternal(internal, methods, { whyNoContext, isMethodName }) {
@@ -115,7 +125,9 @@ function obstacleToInternal(internal, methods, { whyNoContext, isMethodName }) {
 
 /** The exports that hold declarations, each with the test for one of them. */
 const DECLARATIONS = {
-  tables: (/** @type {any} */ table) => typeof table?.from === 'string' && (table.from === '' || table.from.includes('$') || isRecord(table.columns)),
+  tables: (/** @type {any} */ table) =>
+    typeof table?.from === 'string' &&
+    (table.from === '' || table.from.includes('$') || isRecord(table.columns)),
   selects: (/** @type {any} */ select) => select?.sql !== undefined,
 }
 
@@ -126,14 +138,23 @@ const declares = (source, name) => isRecord(source[name]) && values(source[name]
 function declarationsOf(source, name, { warn }) {
   if (declares(source, name)) return source[name]
   const isEmpty = source[name] === undefined || (isRecord(source[name]) && keys(source[name]).length === 0)
-  if (!isEmpty) warn(`"${name}" is ignored: it is not an object whose entries have ${name === 'tables' ? '"from" and "columns"' : '"sql"'}`)
+  if (!isEmpty)
+    warn(
+      `"${name}" is ignored: it is not an object whose entries have ${name === 'tables' ? '"from" and "columns"' : '"sql"'}`,
+    )
   return {}
 }
 
 /** Returns the functions of selects, and the JSON of all declarations. @param {Record<string, any>} tables @param {Record<string, any>} selects */
 function declaredOf(tables, selects) {
-  const functions = entries(selects).map(([name, select]) => [name, typeof select?.params === 'function' ? select.params : () => null])
-  return { selects: fromEntries(functions), declared: stringify({ tables, selects }, (_, value) => (typeof value === 'function' ? true : value)) }
+  const functions = entries(selects).map(([name, select]) => [
+    name,
+    typeof select?.params === 'function' ? select.params : () => null,
+  ])
+  return {
+    selects: fromEntries(functions),
+    declared: stringify({ tables, selects }, (_, value) => (typeof value === 'function' ? true : value)),
+  }
 }
 
 /** Returns the signals and their audience. @param {any} source @param {string | undefined} obstacle why the container admits no users @param {Host} host */
@@ -143,7 +164,8 @@ function signalsOf({ signals, audience }, obstacle, { warn }) {
     if (typeof audience === 'function') warn('"audience" is ignored: it needs "signals"')
   } else if (why !== undefined) warn(`"signals" is ignored: ${why}`)
   else {
-    if (typeof audience !== 'function') warn('no user receives signals: export a function "audience", which says who does')
+    if (typeof audience !== 'function')
+      warn('no user receives signals: export a function "audience", which says who does')
     return { signals, audience: typeof audience === 'function' ? audience : undefined }
   }
   return { signals: {}, audience: undefined }
@@ -166,35 +188,74 @@ function partsOf(source, host) {
   }
   const [tables, selects] = [declarationsOf(source, 'tables', host), declarationsOf(source, 'selects', host)]
   const hasSelects = keys(selects).length > 0
-  const obstacle = isTableOfFunctions(views) && (keys(views).length > 0 || hasSelects)
-    ? obstacleToInternal(source.internal === undefined ? {} : source.internal, methods, host)
-    : '"views" is not an object with at least one function'
-  const effects = hook('effects', source.internal === undefined ? 'it needs "internal", with the methods that record the outcomes' : obstacleToInternal(source.internal, methods, host))
-  const hasInternal = obstacle === undefined || effects !== undefined || (host.hasRooms && obstacleToInternal(source.internal, methods, host) === undefined)
+  const obstacle =
+    isTableOfFunctions(views) && (keys(views).length > 0 || hasSelects)
+      ? obstacleToInternal(source.internal === undefined ? {} : source.internal, methods, host)
+      : '"views" is not an object with at least one function'
+  const effects = hook(
+    'effects',
+    source.internal === undefined
+      ? 'it needs "internal", with the methods that record the outcomes'
+      : obstacleToInternal(source.internal, methods, host),
+  )
+  const hasInternal =
+    obstacle === undefined ||
+    effects !== undefined ||
+    (host.hasRooms && obstacleToInternal(source.internal, methods, host) === undefined)
   if (obstacle !== undefined && (views !== undefined || (source.internal !== undefined && !hasInternal))) {
-    host.warn(`the container admits no users, and its "views" ${hasInternal ? '' : 'and "internal" '}are ignored: ${obstacle}`)
+    host.warn(
+      `the container admits no users, and its "views" ${hasInternal ? '' : 'and "internal" '}are ignored: ${obstacle}`,
+    )
   }
-  const internal = hasInternal ? source.internal ?? {} : {}
+  const internal = hasInternal ? (source.internal ?? {}) : {}
   const hooks = {
     wake: hook('wake', undefined),
     effects,
-    present: hook('present', hasOwn(internal, 'presence') && (obstacle === undefined || effects !== undefined) ? undefined : 'it needs "views" and the method "internal.presence"'),
+    present: hook(
+      'present',
+      hasOwn(internal, 'presence') && (obstacle === undefined || effects !== undefined)
+        ? undefined
+        : 'it needs "views" and the method "internal.presence"',
+    ),
     ended: hook('ended', host.hasRooms ? undefined : 'it needs "rooms" to be true'),
   }
   const ofSignals = signalsOf(source, obstacle, host)
-  if (obstacle !== undefined) return { views: {}, ...declaredOf(tables, {}), ...ofSignals, internal, obstacle, hooks, disguise: undefined, revealing: [] }
-  const revealing = isArray(source.revealing) ? source.revealing.filter((/** @type {unknown} */ name) => typeof name === 'string') : []
+  if (obstacle !== undefined)
+    return {
+      views: {},
+      ...declaredOf(tables, {}),
+      ...ofSignals,
+      internal,
+      obstacle,
+      hooks,
+      disguise: undefined,
+      revealing: [],
+    }
+  const revealing = isArray(source.revealing)
+    ? source.revealing.filter((/** @type {unknown} */ name) => typeof name === 'string')
+    : []
   for (const name of revealing) {
-    if (!hasOwn(methods, name) && !hasOwn(internal, name)) host.warn(`"revealing" names "${name}", which is not a method`)
+    if (!hasOwn(methods, name) && !hasOwn(internal, name))
+      host.warn(`"revealing" names "${name}", which is not a method`)
   }
-  return { views, ...declaredOf(tables, selects), ...ofSignals, internal, obstacle, hooks, disguise: typeof source.disguise === 'function' ? source.disguise : undefined, revealing }
+  return {
+    views,
+    ...declaredOf(tables, selects),
+    ...ofSignals,
+    internal,
+    obstacle,
+    hooks,
+    disguise: typeof source.disguise === 'function' ? source.disguise : undefined,
+    revealing,
+  }
 }
 
 /** The exports that belong to each kind of room, and not beside `rooms`. */
 const OF_KIND = ['initialState', 'invariant', 'migrate', 'sample', ...PARTS]
 
 /** Returns whether the exports declare kinds of room. Beside `methods`, `rooms` may be the application's own name. @param {any} source */
-const hasKinds = (source) => isRecord(source.rooms) && source.methods === undefined && source.reduce === undefined
+const hasKinds = (source) =>
+  isRecord(source.rooms) && source.methods === undefined && source.reduce === undefined
 
 /**
  * Returns the name and the exports of each kind of room, or why they are invalid.
@@ -203,18 +264,25 @@ const hasKinds = (source) => isRecord(source.rooms) && source.methods === undefi
  */
 function kindsOf(source) {
   const names = keys(source.rooms)
-  if (names.length === 0) return '"rooms" is empty: name a container for each kind of room, as in { lobby, table }'
-  const misplaced = OF_KIND.find((name) => source[name] !== undefined) ?? (declares(source, 'tables') ? 'tables' : declares(source, 'selects') ? 'selects' : undefined)
-  if (misplaced !== undefined) return `"${misplaced}" is beside "rooms", where it has no effect: move it into a kind, such as "${names[0]}"`
-  if (source.sortRoom !== undefined && typeof source.sortRoom !== 'function') return '"sortRoom" must be a function'
+  if (names.length === 0)
+    return '"rooms" is empty: name a container for each kind of room, as in { lobby, table }'
+  const misplaced =
+    OF_KIND.find((name) => source[name] !== undefined) ??
+    (declares(source, 'tables') ? 'tables' : declares(source, 'selects') ? 'selects' : undefined)
+  if (misplaced !== undefined)
+    return `"${misplaced}" is beside "rooms", where it has no effect: move it into a kind, such as "${names[0]}"`
+  if (source.sortRoom !== undefined && typeof source.sortRoom !== 'function')
+    return '"sortRoom" must be a function'
   /** @type {[string, any][]} */
   const kinds = []
   for (const name of names) {
     // `RoomKind::is_valid_name` has the same rule.
-    if (!/^[\w-]{1,64}$/.test(name)) return `the kind of room "${name}" has an invalid name: use 1 to 64 ASCII letters, digits, _ and -`
+    if (!/^[\w-]{1,64}$/.test(name))
+      return `the kind of room "${name}" has an invalid name: use 1 to 64 ASCII letters, digits, _ and -`
     const given = source.rooms[name]
     const kind = given?.methods === undefined && isRecord(given?.default) ? given.default : given
-    if (!isRecord(kind)) return `"rooms.${name}" must be a container, as in: import * as ${name} from './${name}.js'`
+    if (!isRecord(kind))
+      return `"rooms.${name}" must be a container, as in: import * as ${name} from './${name}.js'`
     if (hasKinds(kind)) return `"rooms.${name}" has kinds of its own: list them all in the outer "rooms"`
     kinds.push([name, kind])
   }
@@ -224,7 +292,20 @@ function kindsOf(source) {
 /** Returns a room's new name, or `null` to drop the room. @param {unknown} name the result of `sortRoom` @param {Pick<Reader, 'show'>} reader */
 function readSorted(name, { show }) {
   if (name === null || (typeof name === 'string' && name.isWellFormed())) return name
-  throw new InvalidResult(`returned ${show(name)}; it must return the room's new name, or null to drop the room`)
+  throw new InvalidResult(
+    `returned ${show(name)}; it must return the room's new name, or null to drop the room`,
+  )
 }
 
-module.exports = { HOOKS, InvalidResult, PARTS, declares, fieldsOfEffect, hasKinds, isTableOfFunctions, kindsOf, partsOf, readSorted }
+module.exports = {
+  HOOKS,
+  InvalidResult,
+  PARTS,
+  declares,
+  fieldsOfEffect,
+  hasKinds,
+  isTableOfFunctions,
+  kindsOf,
+  partsOf,
+  readSorted,
+}

@@ -27,26 +27,41 @@ export function Lobby() {
   return (
     <main>
       <section className="felt welcome">
-        <div className="fan" aria-hidden>{(['8S', '8H', '8C', '8D'] as const).map((card) => <Face key={card} card={card} />)}</div>
+        <div className="fan" aria-hidden>
+          {(['8S', '8H', '8C', '8D'] as const).map((card) => (
+            <Face key={card} card={card} />
+          ))}
+        </div>
         <div>
           <h1>Be the first to empty your hand</h1>
-          <p>Match the top card’s suit or rank. Eights are wild, and choose the next suit. If nothing fits, draw a card.</p>
+          <p>
+            Match the top card’s suit or rank. Eights are wild, and choose the next suit. If nothing fits,
+            draw a card.
+          </p>
           <SitForm label="Open a table" onSit={openTable} />
         </div>
       </section>
       <h2>Tables</h2>
-      {error && <p role="alert" className="error">{error.message}</p>}
-      {tables?.length === 0 && <p className="muted">No table is open. Open one, and play with friends or bots.</p>}
+      {error && (
+        <p role="alert" className="error">
+          {error.message}
+        </p>
+      )}
+      {tables?.length === 0 && (
+        <p className="muted">No table is open. Open one, and play with friends or bots.</p>
+      )}
       <ul className="tables">
-        {tables?.toSorted((a, b) => a.room.localeCompare(b.room)).map(({ room, players, isPlaying }) => (
-          <li key={room}>
-            <a href={`#${room}`}>
-              <strong className="title">{titleOf(room)}</strong>
-              <span className="muted">{players.join(', ')}</span>
-              <b>{isPlaying || players.length === SEATS_MAX ? 'Watch' : 'Join'}</b>
-            </a>
-          </li>
-        ))}
+        {tables
+          ?.toSorted((a, b) => a.room.localeCompare(b.room))
+          .map(({ room, players, isPlaying }) => (
+            <li key={room}>
+              <a href={`#${room}`}>
+                <strong className="title">{titleOf(room)}</strong>
+                <span className="muted">{players.join(', ')}</span>
+                <b>{isPlaying || players.length === SEATS_MAX ? 'Watch' : 'Join'}</b>
+              </a>
+            </li>
+          ))}
       </ul>
     </main>
   )

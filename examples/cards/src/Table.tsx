@@ -10,8 +10,19 @@ import { SitForm } from './SitForm.tsx'
 type View = ReturnType<typeof views.table>
 type Game = NonNullable<View['game']>
 
-const MOVES = { dealt: 'dealt', played: 'played the', drew: 'drew a card', passed: 'passed', missed: 'ran out of time', left: 'left' }
-const DELIVERIES = { pending: 'Saving the result…', saved: 'The result is saved.', failed: 'The result may not have been saved.' }
+const MOVES = {
+  dealt: 'dealt',
+  played: 'played the',
+  drew: 'drew a card',
+  passed: 'passed',
+  missed: 'ran out of time',
+  left: 'left',
+}
+const DELIVERIES = {
+  pending: 'Saving the result…',
+  saved: 'The result is saved.',
+  failed: 'The result may not have been saved.',
+}
 
 /** Shows a play at once. The cluster's view replaces the prediction, also if the play is rejected. */
 const predictPlay = (card: Card, suit: Suit) => ({
@@ -29,12 +40,21 @@ export function Table({ name: tableName }: { name: string }) {
   const { value: view, error: refusal } = useView('table', [], { room })
   const play = usePerform('play', { room, predict: predictPlay })
   const [error, setError] = useState('')
-  if (!view) return <main><p role="status">{refusal?.message ?? 'Loading…'}</p></main>
+  if (!view)
+    return (
+      <main>
+        <p role="status">{refusal?.message ?? 'Loading…'}</p>
+      </main>
+    )
 
   const { seats, hand, game, result, spectators } = view
   const me = seats.find((seat) => seat.isMe)
   const hasFreeSeat = !game && seats.length < SEATS_MAX
-  const report = (call: Promise<void>) => call.then(() => setError(''), (failure: Error) => setError(failure.message))
+  const report = (call: Promise<void>) =>
+    call.then(
+      () => setError(''),
+      (failure: Error) => setError(failure.message),
+    )
   const drawOrPass = () => report(game?.hasDrawn ? table.perform('pass') : table.perform('draw'))
 
   return (
@@ -42,47 +62,102 @@ export function Table({ name: tableName }: { name: string }) {
       <div className="heading">
         <h1 className="title">{titleOf(tableName)}</h1>
         {spectators > 0 && <span className="muted">{spectators} watching</span>}
-        {me && <button onClick={() => report(table.perform('leave'))}>{game ? 'Give up' : 'Stand up'}</button>}
+        {me && (
+          <button onClick={() => report(table.perform('leave'))}>{game ? 'Give up' : 'Stand up'}</button>
+        )}
       </div>
       <section className="felt table">
-        <ul className="seats" aria-label="Players">{seats.map((seat, i) => <Seat key={i} seat={seat} game={game} />)}</ul>
+        <ul className="seats" aria-label="Players">
+          {seats.map((seat, i) => (
+            <Seat key={i} seat={seat} game={game} />
+          ))}
+        </ul>
         {game ? (
           <div className="piles">
             <button className="stock" aria-disabled={!me?.hasTurn} onClick={drawOrPass}>
-              <Back /><span className="label">{me?.hasTurn ? (game.hasDrawn ? 'Pass' : 'Draw') : `${game.stock} left`}</span>
+              <Back />
+              <span className="label">
+                {me?.hasTurn ? (game.hasDrawn ? 'Pass' : 'Draw') : `${game.stock} left`}
+              </span>
             </button>
             <div className="pile">
-              <Face key={game.top} card={game.top} /><span className="label">{SYMBOLS[game.suit]} {SUIT_NAMES[game.suit]}</span>
+              <Face key={game.top} card={game.top} />
+              <span className="label">
+                {SYMBOLS[game.suit]} {SUIT_NAMES[game.suit]}
+              </span>
             </div>
           </div>
         ) : (
           <div className="panel">
-            {result ? <Result result={result} /> : <><h2>{seats.length < 2 ? 'Waiting for players' : 'Ready to deal'}</h2><p>Send this page’s address to a friend.</p></>}
-            {!me && hasFreeSeat && <SitForm label="Take a seat" onSit={(name) => table.perform('sit', [name])} />}
+            {result ? (
+              <Result result={result} />
+            ) : (
+              <>
+                <h2>{seats.length < 2 ? 'Waiting for players' : 'Ready to deal'}</h2>
+                <p>Send this page’s address to a friend.</p>
+              </>
+            )}
+            {!me && hasFreeSeat && (
+              <SitForm label="Take a seat" onSit={(name) => table.perform('sit', [name])} />
+            )}
             {me && (
               <div className="buttons">
-                <button className="primary" disabled={seats.length < 2} onClick={() => report(table.perform('deal'))}>{result ? 'Deal again' : 'Deal'}</button>
-                <button disabled={!hasFreeSeat} onClick={() => report(table.perform('addBot'))}>Add a bot</button>
+                <button
+                  className="primary"
+                  disabled={seats.length < 2}
+                  onClick={() => report(table.perform('deal'))}
+                >
+                  {result ? 'Deal again' : 'Deal'}
+                </button>
+                <button disabled={!hasFreeSeat} onClick={() => report(table.perform('addBot'))}>
+                  Add a bot
+                </button>
               </div>
             )}
           </div>
         )}
         <p role="status" className="news">
-          {game && <>{game.last.name} {MOVES[game.last.did]}{game.last.card && ` ${nameOf(game.last.card)}`}. {me?.hasTurn && <strong>Your turn.</strong>}</>}
+          {game && (
+            <>
+              {game.last.name} {MOVES[game.last.did]}
+              {game.last.card && ` ${nameOf(game.last.card)}`}. {me?.hasTurn && <strong>Your turn.</strong>}
+            </>
+          )}
         </p>
-        {game && me && <Hand hand={hand} game={game} hasTurn={me.hasTurn} onPlay={(card, suit) => report(play(card, suit))} />}
+        {game && me && (
+          <Hand
+            hand={hand}
+            game={game}
+            hasTurn={me.hasTurn}
+            onPlay={(card, suit) => report(play(card, suit))}
+          />
+        )}
         {game && !me && <p>You are watching. You can take a seat after this game.</p>}
       </section>
-      <p role="alert" className="error">{error}</p>
+      <p role="alert" className="error">
+        {error}
+      </p>
     </main>
   )
 }
 
-function Seat({ seat, game }: { seat: View['seats'][number], game: Game | null }) {
-  const notes = [seat.isMe && 'you', seat.isBot && 'bot', seat.isAway && 'away', game && count(seat.cards, 'card'), seat.wins > 0 && count(seat.wins, 'win')]
+function Seat({ seat, game }: { seat: View['seats'][number]; game: Game | null }) {
+  const notes = [
+    seat.isMe && 'you',
+    seat.isBot && 'bot',
+    seat.isAway && 'away',
+    game && count(seat.cards, 'card'),
+    seat.wins > 0 && count(seat.wins, 'win'),
+  ]
   return (
     <li className={seat.isAway ? 'seat away' : 'seat'} aria-current={seat.hasTurn}>
-      {game && <span className="backs">{Array.from({ length: Math.min(seat.cards, 8) }, (_, i) => <Back key={i} />)}</span>}
+      {game && (
+        <span className="backs">
+          {Array.from({ length: Math.min(seat.cards, 8) }, (_, i) => (
+            <Back key={i} />
+          ))}
+        </span>
+      )}
       <strong>{seat.name}</strong>
       <small>{notes.filter(Boolean).join(' · ') || 'ready'}</small>
       {game && seat.hasTurn && <Clock key={game.turnEndsAt} game={game} />}
@@ -98,7 +173,17 @@ function Clock({ game: { turnMs, turnEndsAt } }: { game: Game }) {
   return <span className="clock" style={{ animationDuration: `${turnMs}ms`, animationDelay: `${-used}ms` }} />
 }
 
-function Hand({ hand, game, hasTurn, onPlay }: { hand: Card[], game: Game, hasTurn: boolean, onPlay: (card: Card, suit: Suit) => void }) {
+function Hand({
+  hand,
+  game,
+  hasTurn,
+  onPlay,
+}: {
+  hand: Card[]
+  game: Game
+  hasTurn: boolean
+  onPlay: (card: Card, suit: Suit) => void
+}) {
   const [eight, setEight] = useState<Card | null>(null)
   const [dialog, cards] = [useRef<HTMLDialogElement>(null), useRef<HTMLDivElement>(null)]
   const isPlayable = (card: Card) => hasTurn && fits(card, game.top, game.suit)
@@ -106,7 +191,8 @@ function Hand({ hand, game, hasTurn, onPlay }: { hand: Card[], game: Game, hasTu
   useEffect(() => {
     if (!hasTurn) dialog.current?.close()
     // A played card takes the keyboard's focus with it.
-    else if (document.activeElement === document.body) cards.current?.querySelector<HTMLElement>('[aria-disabled=false]')?.focus({ preventScroll: true })
+    else if (document.activeElement === document.body)
+      cards.current?.querySelector<HTMLElement>('[aria-disabled=false]')?.focus({ preventScroll: true })
   }, [hasTurn, dialog, cards])
 
   function choose(card: Card) {
@@ -118,12 +204,29 @@ function Hand({ hand, game, hasTurn, onPlay }: { hand: Card[], game: Game, hasTu
   return (
     <>
       <div ref={cards} className="hand" role="group" aria-label="Your hand" data-turn={hasTurn}>
-        {hand.map((card) => <button key={card} aria-disabled={!isPlayable(card)} onClick={() => isPlayable(card) && choose(card)}><Face card={card} /></button>)}
+        {hand.map((card) => (
+          <button
+            key={card}
+            aria-disabled={!isPlayable(card)}
+            onClick={() => isPlayable(card) && choose(card)}
+          >
+            <Face card={card} />
+          </button>
+        ))}
       </div>
       <dialog ref={dialog} aria-label="Choose a suit">
         <h2>Choose a suit</h2>
         <form method="dialog">
-          {SUITS.map((suit) => <button key={suit} data-suit={suit} aria-label={SUIT_NAMES[suit]} onClick={() => eight && onPlay(eight, suit)}>{SYMBOLS[suit]}</button>)}
+          {SUITS.map((suit) => (
+            <button
+              key={suit}
+              data-suit={suit}
+              aria-label={SUIT_NAMES[suit]}
+              onClick={() => eight && onPlay(eight, suit)}
+            >
+              {SYMBOLS[suit]}
+            </button>
+          ))}
           <button>Cancel</button>
         </form>
       </dialog>
@@ -137,8 +240,22 @@ function Result({ result: { scores, delivery } }: { result: NonNullable<View['re
     <div role="status">
       <h2>{winner ? (winner.isMe ? 'You win!' : `${winner.name} wins!`) : 'The game was abandoned'}</h2>
       <table>
-        <thead><tr><th>Player</th><th>Penalty</th></tr></thead>
-        <tbody>{scores.toSorted((a, b) => a.points - b.points).map(({ name, points }, i) => <tr key={i}><td>{name}</td><td>{points}</td></tr>)}</tbody>
+        <thead>
+          <tr>
+            <th>Player</th>
+            <th>Penalty</th>
+          </tr>
+        </thead>
+        <tbody>
+          {scores
+            .toSorted((a, b) => a.points - b.points)
+            .map(({ name, points }, i) => (
+              <tr key={i}>
+                <td>{name}</td>
+                <td>{points}</td>
+              </tr>
+            ))}
+        </tbody>
       </table>
       <p className="muted">{DELIVERIES[delivery]}</p>
     </div>

@@ -10,7 +10,9 @@ import { Table } from './Table.tsx'
 import './style.css'
 
 declare module 'conflux/users/react' {
-  interface Register { container: typeof app }
+  interface Register {
+    container: typeof app
+  }
 }
 
 function onHashChange(listener: () => void) {
@@ -25,8 +27,14 @@ function App() {
   return (
     <>
       <header>
-        <a href="#" className="brand"><b aria-hidden>8</b> Crazy Eights</a>
-        <span role="status" className="error">{status === 'offline' ? 'Reconnecting…' : status === 'refused' && 'The server refused this browser.'}</span>
+        <a href="#" className="brand">
+          <b aria-hidden>8</b> Crazy Eights
+        </a>
+        <span role="status" className="error">
+          {status === 'offline'
+            ? 'Reconnecting…'
+            : status === 'refused' && 'The server refused this browser.'}
+        </span>
         {isTableName(room) && <a href="#">All tables</a>}
       </header>
       {isTableName(room) ? <Table key={room} name={room} /> : <Lobby />}
@@ -35,5 +43,9 @@ function App() {
 }
 
 createRoot(document.getElementById('root')!).render(
-  <StrictMode><UsersProvider client={connect<typeof app>()}><App /></UsersProvider></StrictMode>,
+  <StrictMode>
+    <UsersProvider client={connect<typeof app>()}>
+      <App />
+    </UsersProvider>
+  </StrictMode>,
 )

@@ -10,7 +10,10 @@ import path from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 
 /** The script that `npx conflux` runs. */
-export const CONFLUX = path.join(createRequire(import.meta.url).resolve('conflux/package.json'), '../bin/conflux.js')
+export const CONFLUX = path.join(
+  createRequire(import.meta.url).resolve('conflux/package.json'),
+  '../bin/conflux.js',
+)
 export const ROOT = path.join(import.meta.dirname, '..')
 
 /** Polls until `condition` returns a truthy value, and returns it. @template T @param {string} what @param {() => T} condition */
@@ -31,16 +34,46 @@ export async function createCluster({ hook, secret, app = 'app.ts' }) {
   const nodes = ['a', 'b', 'c'].map((id, i) => {
     const [users, http] = [addresses[3 + i], addresses[6 + i]]
     let kill = async () => {}
-    const status = () => fetch(`http://${http}/status`).then((response) => response.json()).catch(() => null)
+    const status = () =>
+      fetch(`http://${http}/status`)
+        .then((response) => response.json())
+        .catch(() => null)
 
     async function start() {
       // The script starts the program as its child, so a crash must end the process group.
-      const child = spawn(process.execPath, [
-        CONFLUX, 'node', app, '--id', id, '--peers', peers, '--data', path.join(directory, id), '--http', http,
-        '--users', users, '--guests', '--www', 'dist', '--effect', `result=${hook}`,
-      ], { cwd: ROOT, detached: true, stdio: ['ignore', 'ignore', 'pipe'], env: { ...process.env, CONFLUX_EFFECT_SECRET: secret } })
+      const child = spawn(
+        process.execPath,
+        [
+          CONFLUX,
+          'node',
+          app,
+          '--id',
+          id,
+          '--peers',
+          peers,
+          '--data',
+          path.join(directory, id),
+          '--http',
+          http,
+          '--users',
+          users,
+          '--guests',
+          '--www',
+          'dist',
+          '--effect',
+          `result=${hook}`,
+        ],
+        {
+          cwd: ROOT,
+          detached: true,
+          stdio: ['ignore', 'ignore', 'pipe'],
+          env: { ...process.env, CONFLUX_EFFECT_SECRET: secret },
+        },
+      )
       let log = ''
-      child.stderr.on('data', (text) => { log += text })
+      child.stderr.on('data', (text) => {
+        log += text
+      })
       const closed = once(child, 'close')
       const isRunning = () => child.exitCode === null && child.signalCode === null
       kill = async () => {
@@ -58,10 +91,11 @@ export async function createCluster({ hook, secret, app = 'app.ts' }) {
 
   return {
     nodes,
-    leader: () => until('a leader', async () => {
-      const statuses = await Promise.all(nodes.map((node) => node.status()))
-      return nodes.find((_, i) => statuses[i]?.role === 'leader' && statuses[i].quorum)
-    }),
+    leader: () =>
+      until('a leader', async () => {
+        const statuses = await Promise.all(nodes.map((node) => node.status()))
+        return nodes.find((_, i) => statuses[i]?.role === 'leader' && statuses[i].quorum)
+      }),
     async stop() {
       await Promise.all(nodes.map((node) => node.kill()))
       rmSync(directory, { recursive: true })
@@ -70,13 +104,16 @@ export async function createCluster({ hook, secret, app = 'app.ts' }) {
 }
 
 /** The system may give a port from 32768 on to another program before a node listens, or while it is down. */
-let lastPort = 20_000 + process.pid % 100 * 100
+let lastPort = 20_000 + (process.pid % 100) * 100
 
 /** @returns {Promise<number>} */
 async function freePort() {
   const port = ++lastPort
   const server = createServer().listen(port, '127.0.0.1')
-  const error = await once(server, 'listening').then(() => null, (failure) => failure)
+  const error = await once(server, 'listening').then(
+    () => null,
+    (failure) => failure,
+  )
   if (error?.code === 'EADDRINUSE') return freePort()
   if (error) throw error
   await once(server.close(), 'close')

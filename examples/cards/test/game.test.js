@@ -16,9 +16,11 @@ import { CONFLUX, createCluster, until } from './cluster.js'
 /** @typedef {import('puppeteer-core').Page} Page */
 
 /** @param {Page} page @param {string} selector */
-const textOf = (page, selector) => page.evaluate((one) => document.querySelector(one)?.textContent ?? '', selector)
+const textOf = (page, selector) =>
+  page.evaluate((one) => document.querySelector(one)?.textContent ?? '', selector)
 /** @param {Page} page @param {string} words */
-const shows = (page, words) => until(`"${words}" on ${page.url()}`, async () => (await textOf(page, 'body')).includes(words))
+const shows = (page, words) =>
+  until(`"${words}" on ${page.url()}`, async () => (await textOf(page, 'body')).includes(words))
 /** @param {Page} page */
 const handOf = (page) => page.$$eval('.hand .card', (cards) => cards.map((card) => card.ariaLabel))
 /** @param {Page} page */
@@ -41,13 +43,13 @@ async function sit(page, name) {
 /** Plays, draws or passes for the player whose turn it is. Returns false once the game is over. @param {Page[]} players */
 async function move(players) {
   const page = await until('a turn', async () => {
-    for (const one of players) if (await hasTurn(one) || await one.$('.panel table')) return one
+    for (const one of players) if ((await hasTurn(one)) || (await one.$('.panel table'))) return one
   })
-  if (!await hasTurn(page)) return false
+  if (!(await hasTurn(page))) return false
   const before = await textOf(page, '.news')
   if (await press(page, '.hand [aria-disabled=false]')) await press(page, 'dialog[open] button')
   else await press(page, '.stock')
-  await until('the move', async () => await textOf(page, '.news') !== before)
+  await until('the move', async () => (await textOf(page, '.news')) !== before)
   return true
 }
 
@@ -55,7 +57,9 @@ test('a game and its webhook survive two killed leaders', async (t) => {
   const secret = `whsec_${randomBytes(32).toString('base64')}`
   /** The receiver answers only when the test says so. */
   const hooks = []
-  const receiver = createServer(async (request, response) => hooks.push({ body: await text(request), headers: request.headers, response }))
+  const receiver = createServer(async (request, response) =>
+    hooks.push({ body: await text(request), headers: request.headers, response }),
+  )
   await once(receiver.listen(0, '127.0.0.1'), 'listening')
   t.after(() => receiver.close().closeAllConnections())
 
@@ -78,7 +82,9 @@ test('a game and its webhook survive two killed leaders', async (t) => {
     await page.goto(address)
     return page
   }
-  const [anna, ben, cleo] = await Promise.all(cluster.nodes.map(async (node) => visit(await browser.createBrowserContext(), node.page)))
+  const [anna, ben, cleo] = await Promise.all(
+    cluster.nodes.map(async (node) => visit(await browser.createBrowserContext(), node.page)),
+  )
 
   // The lobby follows the table.
   await sit(anna, 'Anna')
@@ -91,18 +97,38 @@ test('a game and its webhook survive two killed leaders', async (t) => {
   await press(ben, '.buttons .primary')
   await shows(cleo, 'Anna, BenWatch')
   await press(cleo, '.tables a')
-  await Promise.all([shows(cleo, 'You are watching'), shows(anna, '1 watching'), shows(anna, 'Give up'), shows(ben, 'Give up')])
+  await Promise.all([
+    shows(cleo, 'You are watching'),
+    shows(anna, '1 watching'),
+    shows(anna, 'Give up'),
+    shows(ben, 'Give up'),
+  ])
   const hands = await Promise.all([anna, ben, cleo].map(handOf))
-  assert.deepEqual(hands.map((hand) => hand.length), [7, 7, 0])
+  assert.deepEqual(
+    hands.map((hand) => hand.length),
+    [7, 7, 0],
+  )
   assert.equal(new Set(hands.flat()).size, 14)
 
   // The leader dies in the middle of the hand, and the players continue without it.
-  if (await cluster.leader() !== c) await promisify(execFile)(process.execPath, [CONFLUX, 'leader', 'transfer', c.id, '--at', `http://${a.http}`])
+  if ((await cluster.leader()) !== c)
+    await promisify(execFile)(process.execPath, [
+      CONFLUX,
+      'leader',
+      'transfer',
+      c.id,
+      '--at',
+      `http://${a.http}`,
+    ])
   await move([anna, ben])
   await c.kill()
   await shows(cleo, 'Reconnecting')
   await move([anna, ben])
-  do await move([anna, ben]); while (await until('a turn', async () => (await hasTurn(anna) && anna) || (await hasTurn(ben) && ben)) !== ben)
+  do await move([anna, ben])
+  while (
+    (await until('a turn', async () => ((await hasTurn(anna)) && anna) || ((await hasTurn(ben)) && ben))) !==
+    ben
+  )
 
   // Ben navigates away, misses his turn, and returns to his cards.
   const kept = await handOf(ben)
@@ -112,7 +138,10 @@ test('a game and its webhook survive two killed leaders', async (t) => {
   await ben.goto(`${b.page}${hash}`)
   await shows(ben, 'Give up')
   const returned = await handOf(ben)
-  assert.deepEqual(returned.filter((card) => kept.includes(card)), kept)
+  assert.deepEqual(
+    returned.filter((card) => kept.includes(card)),
+    kept,
+  )
   await until('Ben to be back', async () => !(await textOf(anna, '.seats')).includes('away'))
 
   while (await move([anna, ben]));
@@ -133,11 +162,21 @@ test('a game and its webhook survive two killed leaders', async (t) => {
   assert.equal(new Set(hooks.map(({ headers }) => headers['webhook-id'])).size, 1)
   for (const event of events) assert.deepEqual(event, { ...events[0], type: 'result', room })
   const { scores } = events[0].data
-  assert.deepEqual(scores.map(({ name }) => name), ['Anna', 'Ben'])
-  assert.deepEqual(scores.filter(({ isWinner }) => isWinner).map(({ points }) => points), [0])
+  assert.deepEqual(
+    scores.map(({ name }) => name),
+    ['Anna', 'Ben'],
+  )
+  assert.deepEqual(
+    scores.filter(({ isWinner }) => isWinner).map(({ points }) => points),
+    [0],
+  )
 
   // The last player leaves, and the leader removes the room. Its whole history has one outcome of the webhook.
-  const watch = spawn(process.execPath, [CONFLUX, 'watch', '--from', '0', '--at', `http://${cluster.nodes[witness].http}`], { stdio: ['ignore', 'pipe', 'inherit'] })
+  const watch = spawn(
+    process.execPath,
+    [CONFLUX, 'watch', '--from', '0', '--at', `http://${cluster.nodes[witness].http}`],
+    { stdio: ['ignore', 'pipe', 'inherit'] },
+  )
   t.after(() => watch.kill())
   const history = []
   createInterface(watch.stdout).on('line', (line) => history.push(JSON.parse(line).action))
@@ -147,7 +186,10 @@ test('a game and its webhook survive two killed leaders', async (t) => {
     await press(page, '.heading button')
   }
   await until('the removal of the room', () => history.some((entry) => entry?.room === room && entry.removed))
-  assert.equal(history.filter((entry) => entry?.action?.type === 'DELIVERED' && entry.action.id === events[0].id).length, 1)
+  assert.equal(
+    history.filter((entry) => entry?.action?.type === 'DELIVERED' && entry.action.id === events[0].id).length,
+    1,
+  )
   await press(anna, '.brand')
   await shows(anna, 'No table is open')
   assert.deepEqual(pageErrors, [])

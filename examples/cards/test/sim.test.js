@@ -27,8 +27,12 @@ test('the simulation finds no leak in the game', () => {
 test('the simulation finds a view that shows all hands', (t) => {
   const directory = mkdtempSync(path.join(tmpdir(), 'cards-'))
   t.after(() => rmSync(directory, { recursive: true }))
-  for (const file of ['app.ts', 'lobby.ts', 'rules.ts']) copyFileSync(path.join(ROOT, file), path.join(directory, file))
-  writeFileSync(path.join(directory, 'table.ts'), readFileSync(path.join(ROOT, 'table.ts'), 'utf8').replace('cards: hand.length', 'cards: hand'))
+  for (const file of ['app.ts', 'lobby.ts', 'rules.ts'])
+    copyFileSync(path.join(ROOT, file), path.join(directory, file))
+  writeFileSync(
+    path.join(directory, 'table.ts'),
+    readFileSync(path.join(ROOT, 'table.ts'), 'utf8').replace('cards: hand.length', 'cards: hand'),
+  )
   const { status, output } = simulate(directory)
   assert.equal(status, 1, output)
   assert.match(output, /the view "table" .*must not know/)

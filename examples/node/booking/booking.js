@@ -20,7 +20,8 @@ export const methods = {
     if (!isSignedIn(caller)) return reject('Sign in to choose a seat.')
     if (!SEATS.includes(seat)) return reject('There is no such seat.')
     if (state.taken[seat]) return reject(`${seat} is taken.`)
-    if (seatsOf(state, caller).length >= CUSTOMER_SEATS_MAX) return reject(`You can have at most ${CUSTOMER_SEATS_MAX} seats.`)
+    if (seatsOf(state, caller).length >= CUSTOMER_SEATS_MAX)
+      return reject(`You can have at most ${CUSTOMER_SEATS_MAX} seats.`)
     return { type: 'HELD', seat, holder: caller, name: nameOf(caller, claims), until: time + state.holdMs }
   },
 
@@ -28,7 +29,8 @@ export const methods = {
   confirm({ state, caller, reject }, seats) {
     if (!Array.isArray(seats) || seats.length === 0) return reject('Choose a seat first.')
     const own = seatsOf(state, caller)
-    if (!seats.every((seat) => own.includes(seat))) return reject('You do not hold all of these seats. A hold may have ended.')
+    if (!seats.every((seat) => own.includes(seat)))
+      return reject('You do not hold all of these seats. A hold may have ended.')
     return { type: 'CONFIRMED', seats: own.filter((seat) => seats.includes(seat)) }
   },
 
@@ -51,7 +53,8 @@ export const internal = {
 
   /** Sets how long new holds last. @param {Context} context @param {number} seconds */
   setHoldTime({ reject }, seconds) {
-    if (!Number.isInteger(seconds) || seconds < 1 || seconds > 3600) return reject(`a hold lasts 1 to 3600 seconds, got ${JSON.stringify(seconds)}`)
+    if (!Number.isInteger(seconds) || seconds < 1 || seconds > 3600)
+      return reject(`a hold lasts 1 to 3600 seconds, got ${JSON.stringify(seconds)}`)
     return { type: 'HOLD_TIME_SET', holdMs: seconds * 1000 }
   },
 }
@@ -121,7 +124,13 @@ export function sample({ random }) {
   /** @type {<T>(items: T[]) => T} */
   const pick = (items) => items[Math.floor(random() * items.length)]
   const seat = pick(ROWS[0])
-  return pick([['hold', seat], ['hold', seat], ['confirm', [seat]], ['release', seat], ['setHoldTime', pick([1, 3, 10])]])
+  return pick([
+    ['hold', seat],
+    ['hold', seat],
+    ['confirm', [seat]],
+    ['release', seat],
+    ['setHoldTime', pick([1, 3, 10])],
+  ])
 }
 
 /**
@@ -135,7 +144,11 @@ export function disguise(state, caller, random, claims) {
   for (const [seat, { holder }] of Object.entries(state.taken)) {
     if (holder === caller) continue
     const number = Math.floor(random() * 1e6)
-    state.taken[seat] = { holder: `stranger-${seat}-${number}`, name: `Stranger ${number}`, until: random() < 0.5 ? null : number }
+    state.taken[seat] = {
+      holder: `stranger-${seat}-${number}`,
+      name: `Stranger ${number}`,
+      until: random() < 0.5 ? null : number,
+    }
   }
   return state
 }

@@ -16,7 +16,8 @@ export const methods = {
    * @param {Context} context @param {string} lock @param {string} holder @param {number} leaseMs
    */
   acquire({ state, elapsed, reject }, lock, holder, leaseMs) {
-    if (!isName(lock) || !isName(holder)) return reject('a lock and its holder have names of 1 to 128 characters')
+    if (!isName(lock) || !isName(holder))
+      return reject('a lock and its holder have names of 1 to 128 characters')
     if (!isLease(leaseMs)) return reject(`a lease is 1 to ${LEASE_MS_MAX} ms, not ${leaseMs}`)
     const held = find(state, lock, elapsed)
     if (held) {

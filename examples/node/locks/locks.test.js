@@ -60,7 +60,9 @@ test('a renewal extends a lease and never shortens it', () => {
   one.elapsed = 1899
   assert.throws(() => one.perform('acquire', 'report', 'b', 1000), { data: { leftMs: 1 } })
   one.elapsed = 1900
-  assert.throws(() => one.perform('renew', 'report', 1, 1000), { message: 'token 1 does not hold the lock any more' })
+  assert.throws(() => one.perform('renew', 'report', 1, 1000), {
+    message: 'token 1 does not hold the lock any more',
+  })
 })
 
 test('an old token neither renews nor releases', () => {
@@ -68,7 +70,9 @@ test('an old token neither renews nor releases', () => {
   one.perform('acquire', 'report', 'a', 10)
   one.elapsed = 10
   one.perform('acquire', 'report', 'b', 1000)
-  assert.throws(() => one.perform('renew', 'report', 1, 1000), { message: 'token 1 does not hold the lock any more' })
+  assert.throws(() => one.perform('renew', 'report', 1, 1000), {
+    message: 'token 1 does not hold the lock any more',
+  })
   assert.equal(one.perform('release', 'report', 1), null)
   assert.equal(one.state.held[0].holder, 'b')
 })
@@ -83,11 +87,18 @@ test('tokens grow although the table was empty', () => {
 
 test('names and leases have bounds', () => {
   const one = table()
-  for (const args of [['', 'a', 1], ['report', '', 1], ['x'.repeat(129), 'a', 1], [7, 'a', 1]]) {
+  for (const args of [
+    ['', 'a', 1],
+    ['report', '', 1],
+    ['x'.repeat(129), 'a', 1],
+    [7, 'a', 1],
+  ]) {
     assert.throws(() => one.perform('acquire', ...args), { message: /have names of 1 to 128/ })
   }
   for (const leaseMs of [0, 1.5, 3_600_001, '5', undefined]) {
-    assert.throws(() => one.perform('acquire', 'report', 'a', leaseMs), { message: /^a lease is 1 to 3600000 ms/ })
+    assert.throws(() => one.perform('acquire', 'report', 'a', leaseMs), {
+      message: /^a lease is 1 to 3600000 ms/,
+    })
   }
 })
 
@@ -101,7 +112,9 @@ test('the report refuses older tokens', (t) => {
   assert.deepEqual(JSON.parse(fs.readFileSync(file, 'utf8')), { token: 2, text: 'two' })
 })
 
-const [a, b, c] = ['a', 'b', 'c'].map((id) => conflux({ ...locks, id, clusterSize: 3, channel: { name: 'memory' } }))
+const [a, b, c] = ['a', 'b', 'c'].map((id) =>
+  conflux({ ...locks, id, clusterSize: 3, channel: { name: 'memory' } }),
+)
 after(() => Promise.all([a, b, c].map((node) => node.close())))
 
 test('a lock is renewed while the work lasts, then released', async () => {
@@ -136,16 +149,27 @@ test('the next worker waits for the end of the lease', async () => {
 })
 
 test('a killed worker loses the lock, and its late write is refused', async () => {
-  const main = spawn(process.execPath, ['main.js'], { cwd: import.meta.dirname, stdio: ['ignore', 'pipe', 'inherit'], timeout: 30_000 })
+  const main = spawn(process.execPath, ['main.js'], {
+    cwd: import.meta.dirname,
+    stdio: ['ignore', 'pipe', 'inherit'],
+    timeout: 30_000,
+  })
   const [said, [code]] = await Promise.all([text(main.stdout), once(main, 'exit')])
   assert.equal(code, 0, said)
   const holders = [...said.matchAll(/^(worker-\d) has the lock, token (\d)$/gm)]
-  assert.deepEqual(holders.map(([, , token]) => token), ['1', '2', '3'], said)
+  assert.deepEqual(
+    holders.map(([, , token]) => token),
+    ['1', '2', '3'],
+    said,
+  )
   const [killed, second, third] = holders.map(([, id]) => id)
   assert.equal(new Set([killed, second, third]).size, 3)
   const wanted = [
-    `${killed} is killed (SIGKILL) while it holds the lock`, `${second} writes: saved`, `${third} writes: saved`,
-    'the write of the killed worker arrives: refused: token 1 is older than 3', `"text":"written by ${third}"`,
+    `${killed} is killed (SIGKILL) while it holds the lock`,
+    `${second} writes: saved`,
+    `${third} writes: saved`,
+    'the write of the killed worker arrives: refused: token 1 is older than 3',
+    `"text":"written by ${third}"`,
   ]
   for (const line of wanted) assert.ok(said.includes(line), `${line}\n\n${said}`)
 })

@@ -12,12 +12,14 @@ import { save } from './report.js'
 const ids = ['worker-1', 'worker-2', 'worker-3']
 const directory = fs.mkdtempSync(path.join(os.tmpdir(), 'locks-'))
 const file = path.join(directory, 'report.json')
-let lastPort = 10_000 + process.pid % 100 * 100
+let lastPort = 10_000 + (process.pid % 100) * 100
 /** The write of the killed worker. @type {any} */
 let late
 
 const channelOf = process.env.REDIS_URL ? redis(process.env.REDIS_URL) : await tcp()
-const workers = ids.map((id) => fork(new URL('worker.js', import.meta.url), [JSON.stringify({ id, channel: channelOf(id) })]))
+const workers = ids.map((id) =>
+  fork(new URL('worker.js', import.meta.url), [JSON.stringify({ id, channel: channelOf(id) })]),
+)
 await Promise.all(workers.map(serve))
 console.log(`the write of the killed worker arrives: ${save(file, late)}`)
 console.log(`the report: ${fs.readFileSync(file, 'utf8')}`)
@@ -31,7 +33,9 @@ fs.rmSync(directory, { recursive: true })
  * @param {number} i
  */
 async function serve(worker, i) {
-  worker.once('exit', (code) => { if (code) process.exit(code) })
+  worker.once('exit', (code) => {
+    if (code) process.exit(code)
+  })
   const [write] = await once(worker, 'message')
   if (late === undefined) {
     late = write
@@ -51,7 +55,9 @@ function redis(connectionString) {
 }
 
 async function tcp() {
-  const peers = Object.fromEntries(await Promise.all(ids.map(async (id) => [id, `127.0.0.1:${await freePort()}`])))
+  const peers = Object.fromEntries(
+    await Promise.all(ids.map(async (id) => [id, `127.0.0.1:${await freePort()}`])),
+  )
   return (/** @type {string} */ id) => ({ name: 'tcp', listen: peers[id], peers })
 }
 
@@ -59,7 +65,10 @@ async function tcp() {
 async function freePort() {
   const port = ++lastPort
   const server = createServer().listen(port, '127.0.0.1')
-  const error = await once(server, 'listening').then(() => null, (failure) => failure)
+  const error = await once(server, 'listening').then(
+    () => null,
+    (failure) => failure,
+  )
   if (error?.code === 'EADDRINUSE') return freePort()
   if (error) throw error
   await once(server.close(), 'close')

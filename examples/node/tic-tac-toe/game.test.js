@@ -75,7 +75,9 @@ test('a seat is free after its player left, or made no move for a minute', () =>
   const one = table()
   assert.throws(() => one.perform('sit', 'ann', 'O'), { message: 'You play X already.' })
   one.elapsed = 59_999
-  assert.throws(() => one.perform('sit', 'cat', 'X'), { message: 'X has a player. You can take over in 1 s without a move.' })
+  assert.throws(() => one.perform('sit', 'cat', 'X'), {
+    message: 'X has a player. You can take over in 1 s without a move.',
+  })
   one.elapsed = 60_000
   assert.throws(() => one.perform('sit', 'cat', 'O'), { message: 'O has a player.' })
   one.perform('sit', 'cat', 'X')
@@ -104,7 +106,10 @@ after(() => browser?.close())
 
 /** Starts the nodes, and opens the page of each in a window of its own. @param {import('node:test').TestContext} t */
 async function opened(t) {
-  const main = spawn(process.execPath, ['main.js', '0', '0', '0'], { cwd: import.meta.dirname, stdio: ['ignore', 'pipe', 'inherit'] })
+  const main = spawn(process.execPath, ['main.js', '0', '0', '0'], {
+    cwd: import.meta.dirname,
+    stdio: ['ignore', 'pipe', 'inherit'],
+  })
   const ended = once(main, 'exit')
   t.after(async () => {
     main.kill()
@@ -128,13 +133,20 @@ const click = (page, name) => page.locator(`::-p-aria([name="${name}"][role="but
 async function reads(page, text, role = 'status') {
   const selector = `[role=${role}]`
   // If the text does not come, the assertion shows the other one.
-  await page.waitForFunction((one, wanted) => document.querySelector(one)?.textContent === wanted, { timeout: 10_000 }, selector, text)
+  await page
+    .waitForFunction(
+      (one, wanted) => document.querySelector(one)?.textContent === wanted,
+      { timeout: 10_000 },
+      selector,
+      text,
+    )
     .catch(() => {})
   assert.equal(await page.$eval(selector, (element) => element.textContent), text)
 }
 
 /** @param {Page} page */
-const boardOf = (page) => page.$$eval('#board button', (buttons) => buttons.map((button) => button.dataset.mark || '-').join(''))
+const boardOf = (page) =>
+  page.$$eval('#board button', (buttons) => buttons.map((button) => button.dataset.mark || '-').join(''))
 
 test('two browsers play at two nodes, and a third one watches', async (t) => {
   const [x, o, watcher] = await opened(t)
@@ -184,7 +196,13 @@ async function fromConsole(options, moves) {
   const view = client.view('game', [])
   await view.ready()
   const answers = []
-  for (const args of moves) answers.push(await client.perform('move', args).then(() => 'done', (/** @type {Error} */ error) => error.message))
+  for (const args of moves)
+    answers.push(
+      await client.perform('move', args).then(
+        () => 'done',
+        (/** @type {Error} */ error) => error.message,
+      ),
+    )
   const result = { caller: client.caller, seats: view.get().seats, answers }
   client.close()
   return result
@@ -204,7 +222,10 @@ test('a player cannot move for the other, even with their id', async (t) => {
   const asSecret = await o.evaluate(fromConsole, { guest: id }, [[4]])
   assert.deepEqual(asSecret.answers, ['You are watching. Take a seat to play.'])
   // The operators' routes are not on this port.
-  for (const [method, route] of [['POST', '/perform'], ['GET', '/state']]) {
+  for (const [method, route] of [
+    ['POST', '/perform'],
+    ['GET', '/state'],
+  ]) {
     assert.equal((await fetch(new URL(route, o.url()), { method })).status, 404)
   }
 

@@ -9,17 +9,21 @@ import * as todo from './todo.js'
  *   that each node serves
  */
 export async function openNodes(addresses, { origins = [], www }) {
-  const nodes = addresses.map((_, i) => conflux({
-    ...todo,
-    id: `node-${i + 1}`,
-    clusterSize: addresses.length,
-    channel: { name: 'memory' },
-  }))
+  const nodes = addresses.map((_, i) =>
+    conflux({
+      ...todo,
+      id: `node-${i + 1}`,
+      clusterSize: addresses.length,
+      channel: { name: 'memory' },
+    }),
+  )
   // A page that one node serves calls the other nodes, too.
   const cors = [...addresses, ...origins]
-  await Promise.all(nodes.map((node, i) => {
-    const { hostname, port } = new URL(addresses[i])
-    return node.listen({ host: hostname, port: Number(port), cors, www })
-  }))
+  await Promise.all(
+    nodes.map((node, i) => {
+      const { hostname, port } = new URL(addresses[i])
+      return node.listen({ host: hostname, port: Number(port), cors, www })
+    }),
+  )
   return nodes
 }

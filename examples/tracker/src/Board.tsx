@@ -4,12 +4,22 @@ import type { Card, Filter } from '../kinds/project.ts'
 import { PRIORITIES, STATUSES, type Priority, type Status, hasRights, projectRoom } from '../rules.ts'
 import { client } from './client.ts'
 import { IssueDialog } from './Issue.tsx'
-import { Avatar, Form, MemberOptions, More, type Org, Pending, PriorityTag, STATUS_NAMES, report } from './parts.tsx'
+import {
+  Avatar,
+  Form,
+  MemberOptions,
+  More,
+  type Org,
+  Pending,
+  PriorityTag,
+  STATUS_NAMES,
+  report,
+} from './parts.tsx'
 
 type Room = ReturnType<typeof projectRoom>
 /** The place of a drop. `before` is the id of the card below it, or `null` at the end of a column. */
-type Target = { status: Status, position: number, before: number | null }
-type Drag = { card: Card, x: number, y: number, target: Target | null }
+type Target = { status: Status; position: number; before: number | null }
+type Drag = { card: Card; x: number; y: number; target: Target | null }
 
 function targetAt(x: number, y: number, dragged: Card): Target | null {
   const column = document.elementFromPoint(x, y)?.closest<HTMLElement>('[data-status]')
@@ -21,20 +31,36 @@ function targetAt(x: number, y: number, dragged: Card): Target | null {
   const high = below ? Number(below.dataset.position) : low + 1
   // The randomness keeps two drops in the same gap from getting equal positions, between which no card would fit.
   const position = low + (high - low) * (0.4 + Math.random() / 5)
-  return { status: column.dataset.status as Status, position, before: below ? Number(below.dataset.id) : null }
+  return {
+    status: column.dataset.status as Status,
+    position,
+    before: below ? Number(below.dataset.id) : null,
+  }
 }
 
 /** Moves a card at once. The predictions last until the selects include the call, or the call fails. */
 function drop(room: Room, card: Card, from: Status, { status, position }: Target) {
-  client.room(room).perform('edit', [card.id, { status, position }], {
-    predict: {
-      column(cards, [shown]) {
-        const others = cards.filter(({ id }) => id !== card.id)
-        return shown === status ? [...others, { ...card, position }].toSorted((a, b) => a.position - b.position || a.id - b.id) : others
+  client
+    .room(room)
+    .perform('edit', [card.id, { status, position }], {
+      predict: {
+        column(cards, [shown]) {
+          const others = cards.filter(({ id }) => id !== card.id)
+          return shown === status
+            ? [...others, { ...card, position }].toSorted((a, b) => a.position - b.position || a.id - b.id)
+            : others
+        },
+        totals: (rows) =>
+          STATUSES.map((one) => ({
+            status: one,
+            total:
+              (rows.find((row) => row.status === one)?.total ?? 0) +
+              Number(one === status) -
+              Number(one === from),
+          })),
       },
-      totals: (rows) => STATUSES.map((one) => ({ status: one, total: (rows.find((row) => row.status === one)?.total ?? 0) + Number(one === status) - Number(one === from) })),
-    },
-  }).catch(report)
+    })
+    .catch(report)
 }
 
 function useDrag(room: Room) {
@@ -43,10 +69,17 @@ function useDrag(room: Room) {
     if (start.button !== 0) return
     const listeners = new AbortController()
     let current: Drag | null = null
-    const on = (type: 'pointermove' | 'pointerup' | 'pointercancel', listener: (event: PointerEvent) => void) => addEventListener(type, listener, { signal: listeners.signal })
-    const end = () => { listeners.abort(); setDrag(null) }
+    const on = (
+      type: 'pointermove' | 'pointerup' | 'pointercancel',
+      listener: (event: PointerEvent) => void,
+    ) => addEventListener(type, listener, { signal: listeners.signal })
+    const end = () => {
+      listeners.abort()
+      setDrag(null)
+    }
     on('pointermove', ({ clientX: x, clientY: y }) => {
-      if (current || Math.hypot(x - start.clientX, y - start.clientY) > 5) setDrag(current = { card, x, y, target: targetAt(x, y, card) })
+      if (current || Math.hypot(x - start.clientX, y - start.clientY) > 5)
+        setDrag((current = { card, x, y, target: targetAt(x, y, card) }))
     })
     on('pointerup', () => {
       if (current?.target) drop(room, card, from, current.target)
@@ -57,28 +90,57 @@ function useDrag(room: Room) {
   return { drag, grab }
 }
 
-function Column({ org, project, status, filter, total, drag, grab }: { org: Org, project: string, status: Status, filter: Filter, total?: number } & ReturnType<typeof useDrag>) {
+function Column({
+  org,
+  project,
+  status,
+  filter,
+  total,
+  drag,
+  grab,
+}: { org: Org; project: string; status: Status; filter: Filter; total?: number } & ReturnType<
+  typeof useDrag
+>) {
   const room = projectRoom(org.slug, project)
   const cards = usePages('column', [status, filter], { room, size: 25 })
   const canEdit = hasRights(org.role, 'member')
   const target = drag?.target?.status === status ? drag.target : null
   return (
     <section className={target ? 'column target' : 'column'} data-status={status}>
-      <h2><i className={`dot ${status}`} />{STATUS_NAMES[status]} <small>{total?.toLocaleString()}</small></h2>
+      <h2>
+        <i className={`dot ${status}`} />
+        {STATUS_NAMES[status]} <small>{total?.toLocaleString()}</small>
+      </h2>
       {canEdit && (
         <Form onSend={({ title }) => client.room(room).perform('add', [title, status])}>
-          <input name="title" required maxLength={200} aria-label={`New issue in ${STATUS_NAMES[status]}`} placeholder="+ New issue" />
+          <input
+            name="title"
+            required
+            maxLength={200}
+            aria-label={`New issue in ${STATUS_NAMES[status]}`}
+            placeholder="+ New issue"
+          />
         </Form>
       )}
       <div className="cards">
         {cards.value?.map((card) => (
           <a
-            key={card.id} href={`#/${org.slug}/${project}/${card.id}`} data-id={card.id} data-position={card.position} draggable={false}
+            key={card.id}
+            href={`#/${org.slug}/${project}/${card.id}`}
+            data-id={card.id}
+            data-position={card.position}
+            draggable={false}
             className={`card ${drag?.card.id === card.id ? 'dragged' : ''} ${target?.before === card.id ? 'below' : ''}`}
             onPointerDown={(event) => canEdit && grab(event, card, status)}
           >
             {card.title}
-            <footer><small className="grow">{project}-{card.id}</small><PriorityTag priority={card.priority} /><Avatar org={org} user={card.assignee} /></footer>
+            <footer>
+              <small className="grow">
+                {project}-{card.id}
+              </small>
+              <PriorityTag priority={card.priority} />
+              <Avatar org={org} user={card.assignee} />
+            </footer>
           </a>
         )) ?? <Pending of={cards} />}
         <More of={cards} />
@@ -87,11 +149,11 @@ function Column({ org, project, status, filter, total, drag, grab }: { org: Org,
   )
 }
 
-export function Board({ org, project, openId }: { org: Org, project: string, openId: number }) {
+export function Board({ org, project, openId }: { org: Org; project: string; openId: number }) {
   const room = projectRoom(org.slug, project)
   const [assignee, setAssignee] = useState('')
   const [priority, setPriority] = useState<Priority | ''>('')
-  const filter = { ...assignee && { assignee }, ...priority && { priority } }
+  const filter = { ...(assignee && { assignee }), ...(priority && { priority }) }
   const { value: totals } = useView('totals', [filter], { room })
   const { drag, grab } = useDrag(room)
   const totalOf = (status: Status) => totals && (totals.find((row) => row.status === status)?.total ?? 0)
@@ -99,17 +161,35 @@ export function Board({ org, project, openId }: { org: Org, project: string, ope
     <>
       <header>
         <h1 className="grow">{org.projects[project].name}</h1>
-        <select aria-label="Filter by assignee" value={assignee} onChange={({ target }) => setAssignee(target.value)}>
-          <option value="">Any assignee</option><MemberOptions org={org} />
+        <select
+          aria-label="Filter by assignee"
+          value={assignee}
+          onChange={({ target }) => setAssignee(target.value)}
+        >
+          <option value="">Any assignee</option>
+          <MemberOptions org={org} />
         </select>
-        <select aria-label="Filter by priority" value={priority} onChange={({ target }) => setPriority(target.value as Priority)}>
-          <option value="">Any priority</option>{PRIORITIES.map((one) => <option key={one}>{one}</option>)}
+        <select
+          aria-label="Filter by priority"
+          value={priority}
+          onChange={({ target }) => setPriority(target.value as Priority)}
+        >
+          <option value="">Any priority</option>
+          {PRIORITIES.map((one) => (
+            <option key={one}>{one}</option>
+          ))}
         </select>
       </header>
       <div className="board">
-        {STATUSES.map((status) => <Column key={status} {...{ org, project, status, filter, drag, grab }} total={totalOf(status)} />)}
+        {STATUSES.map((status) => (
+          <Column key={status} {...{ org, project, status, filter, drag, grab }} total={totalOf(status)} />
+        ))}
       </div>
-      {drag && <div className="card ghost" style={{ left: drag.x, top: drag.y }}>{drag.card.title}</div>}
+      {drag && (
+        <div className="card ghost" style={{ left: drag.x, top: drag.y }}>
+          {drag.card.title}
+        </div>
+      )}
       {openId > 0 && <IssueDialog key={openId} org={org} project={project} id={openId} />}
     </>
   )

@@ -16,25 +16,44 @@ export function Home({ name: userName }: { name: string }) {
       <h1>Tracker</h1>
       {!orgs.value && <Pending of={orgs} />}
       <div className="rows">
-        {orgs.value?.map(({ room, name, role }) => <a key={room} href={`#/${slugOf(room)}`}><span className="grow">{name}</span><span className="tag">{role}</span></a>)}
+        {orgs.value?.map(({ room, name, role }) => (
+          <a key={room} href={`#/${slugOf(room)}`}>
+            <span className="grow">{name}</span>
+            <span className="tag">{role}</span>
+          </a>
+        ))}
       </div>
       <Form className="panel" onSend={(fields) => create({ ...fields, name: userName })}>
         <h2>New organisation</h2>
-        <label>Name of the organisation <input name="orgName" required maxLength={60} placeholder="Acme" /></label>
-        <label>Address <input name="slug" required maxLength={30} autoCapitalize="none" placeholder="acme" /></label>
+        <label>
+          Name of the organisation <input name="orgName" required maxLength={60} placeholder="Acme" />
+        </label>
+        <label>
+          Address <input name="slug" required maxLength={30} autoCapitalize="none" placeholder="acme" />
+        </label>
         <button className="primary">Create</button>
       </Form>
       <a href="#/~statistics">Statistics of the site</a>
-      <button className="link" onClick={signOut}>Sign out {userName}</button>
+      <button className="link" onClick={signOut}>
+        Sign out {userName}
+      </button>
     </main>
   )
 }
 
-export function Join({ slug, code, name }: { slug: string, code: string, name: string }) {
+export function Join({ slug, code, name }: { slug: string; code: string; name: string }) {
   return (
     <main className="centre">
       <h1>Join {slug}</h1>
-      <Form className="panel" onSend={() => client.room(orgRoom(slug)).perform('join', [code, name]).then(() => go(slug))}>
+      <Form
+        className="panel"
+        onSend={() =>
+          client
+            .room(orgRoom(slug))
+            .perform('join', [code, name])
+            .then(() => go(slug))
+        }
+      >
         <button className="primary">Join as {name}</button>
       </Form>
     </main>

@@ -1,11 +1,30 @@
 import { useView } from 'conflux/users/react'
 import { useState } from 'react'
 import type { Issue } from '../kinds/project.ts'
-import { FILE_BYTES_MAX, PRIORITIES, STATUSES, type Priority, type Status, hasRights, projectRoom } from '../rules.ts'
+import {
+  FILE_BYTES_MAX,
+  PRIORITIES,
+  STATUSES,
+  type Priority,
+  type Status,
+  hasRights,
+  projectRoom,
+} from '../rules.ts'
 import { client } from './client.ts'
-import { Avatar, Form, MemberOptions, type Org, Pending, STATUS_NAMES, go, nameOf, report, sizeOf } from './parts.tsx'
+import {
+  Avatar,
+  Form,
+  MemberOptions,
+  type Org,
+  Pending,
+  STATUS_NAMES,
+  go,
+  nameOf,
+  report,
+  sizeOf,
+} from './parts.tsx'
 
-type Props = { org: Org, project: string, id: number }
+type Props = { org: Org; project: string; id: number }
 
 async function request(path: string, init?: RequestInit) {
   const response = await client.fetch(path, init)
@@ -26,70 +45,156 @@ async function download(path: string, name: string) {
 }
 
 /** Shows the live text, except while the user types. It saves the text when it loses the focus. */
-function Text({ name, value, save, ...props }: { name: string, value: string, save: (text: string) => void, disabled: boolean, placeholder?: string }) {
+function Text({
+  name,
+  value,
+  save,
+  ...props
+}: {
+  name: string
+  value: string
+  save: (text: string) => void
+  disabled: boolean
+  placeholder?: string
+}) {
   const [draft, setDraft] = useState<string | null>(null)
   function finish() {
     if (draft !== null && draft !== value) save(draft)
     setDraft(null)
   }
-  return <textarea {...props} name={name} aria-label={name} value={draft ?? value} onChange={({ target }) => setDraft(target.value)} onBlur={finish} />
+  return (
+    <textarea
+      {...props}
+      name={name}
+      aria-label={name}
+      value={draft ?? value}
+      onChange={({ target }) => setDraft(target.value)}
+      onBlur={finish}
+    />
+  )
 }
 
 function Details({ org, project, id, issue }: Props & { issue: Issue }) {
   const room = client.room(projectRoom(org.slug, project))
   const files = `/api/files/${org.slug}/${project}/${id}`
   const disabled = !hasRights(org.role, 'member')
-  const edit = (patch: Partial<Issue>) => room.perform('edit', [id, patch], { predict: { issue: (shown, [shownId]) => (shownId === id ? { ...shown, ...patch } : shown) } }).catch(report)
+  const edit = (patch: Partial<Issue>) =>
+    room
+      .perform('edit', [id, patch], {
+        predict: { issue: (shown, [shownId]) => (shownId === id ? { ...shown, ...patch } : shown) },
+      })
+      .catch(report)
   function move(key: string) {
-    room.perform('move', [id, key], { predict: { column: (cards) => cards.filter((card) => card.id !== id) } }).catch(report)
+    room
+      .perform('move', [id, key], { predict: { column: (cards) => cards.filter((card) => card.id !== id) } })
+      .catch(report)
     go(`${org.slug}/${project}`)
   }
   return (
     <>
       <Text name="title" value={issue.title} disabled={disabled} save={(title) => edit({ title })} />
       <fieldset disabled={disabled}>
-        <label>Status
-          <select name="status" value={issue.status} onChange={({ target }) => edit({ status: target.value as Status })}>
-            {STATUSES.map((one) => <option key={one} value={one}>{STATUS_NAMES[one]}</option>)}
+        <label>
+          Status
+          <select
+            name="status"
+            value={issue.status}
+            onChange={({ target }) => edit({ status: target.value as Status })}
+          >
+            {STATUSES.map((one) => (
+              <option key={one} value={one}>
+                {STATUS_NAMES[one]}
+              </option>
+            ))}
           </select>
         </label>
-        <label>Priority
-          <select name="priority" value={issue.priority} onChange={({ target }) => edit({ priority: target.value as Priority })}>
-            {PRIORITIES.map((one) => <option key={one}>{one}</option>)}
+        <label>
+          Priority
+          <select
+            name="priority"
+            value={issue.priority}
+            onChange={({ target }) => edit({ priority: target.value as Priority })}
+          >
+            {PRIORITIES.map((one) => (
+              <option key={one}>{one}</option>
+            ))}
           </select>
         </label>
-        <label>Assignee
-          <select name="assignee" value={issue.assignee ?? ''} onChange={({ target }) => edit({ assignee: target.value || null })}>
-            <option value="">Unassigned</option><MemberOptions org={org} />
-            {issue.assignee && !org.members[issue.assignee] && <option value={issue.assignee}>{nameOf(org, issue.assignee)}</option>}
+        <label>
+          Assignee
+          <select
+            name="assignee"
+            value={issue.assignee ?? ''}
+            onChange={({ target }) => edit({ assignee: target.value || null })}
+          >
+            <option value="">Unassigned</option>
+            <MemberOptions org={org} />
+            {issue.assignee && !org.members[issue.assignee] && (
+              <option value={issue.assignee}>{nameOf(org, issue.assignee)}</option>
+            )}
           </select>
         </label>
-        <label>Project
+        <label>
+          Project
           <select name="project" value={project} onChange={({ target }) => move(target.value)}>
-            {Object.entries(org.projects).map(([key, { name }]) => <option key={key} value={key}>{name}</option>)}
+            {Object.entries(org.projects).map(([key, { name }]) => (
+              <option key={key} value={key}>
+                {name}
+              </option>
+            ))}
           </select>
         </label>
       </fieldset>
-      <Text name="description" value={issue.body} disabled={disabled} placeholder="Describe the issue" save={(body) => edit({ body })} />
+      <Text
+        name="description"
+        value={issue.body}
+        disabled={disabled}
+        placeholder="Describe the issue"
+        save={(body) => edit({ body })}
+      />
       <h2>Attachments</h2>
       {Object.entries(issue.files).map(([file, { name, bytes }]) => (
         <div className="line" key={file}>
-          <button className="link" onClick={() => download(`${files}/${file}`, name).catch(report)}>{name}</button>
+          <button className="link" onClick={() => download(`${files}/${file}`, name).catch(report)}>
+            {name}
+          </button>
           <small className="grow">{sizeOf(bytes)}</small>
-          {!disabled && <button className="quiet" onClick={() => room.perform('detach', [id, file]).catch(report)}>Remove</button>}
+          {!disabled && (
+            <button className="quiet" onClick={() => room.perform('detach', [id, file]).catch(report)}>
+              Remove
+            </button>
+          )}
         </div>
       ))}
-      {!disabled && <input type="file" aria-label="Attach a file" onChange={({ target }) => target.files?.[0] && upload(files, target.files[0]).catch(report).finally(() => { target.value = '' })} />}
+      {!disabled && (
+        <input
+          type="file"
+          aria-label="Attach a file"
+          onChange={({ target }) =>
+            target.files?.[0] &&
+            upload(files, target.files[0])
+              .catch(report)
+              .finally(() => {
+                target.value = ''
+              })
+          }
+        />
+      )}
       <h2>Comments</h2>
       {issue.comments.map(({ user, text, time }) => (
         <div className="comment" key={`${time} ${user} ${text}`}>
           <Avatar org={org} user={user} />
-          <div><b>{nameOf(org, user)}</b> <small>{new Date(time).toLocaleString([], { dateStyle: 'medium', timeStyle: 'short' })}</small><p>{text}</p></div>
+          <div>
+            <b>{nameOf(org, user)}</b>{' '}
+            <small>{new Date(time).toLocaleString([], { dateStyle: 'medium', timeStyle: 'short' })}</small>
+            <p>{text}</p>
+          </div>
         </div>
       ))}
       {!disabled && (
         <Form className="line" onSend={({ text }) => room.perform('comment', [id, text])}>
-          <input className="grow" name="text" required aria-label="Comment" placeholder="Write a comment" /><button className="primary">Send</button>
+          <input className="grow" name="text" required aria-label="Comment" placeholder="Write a comment" />
+          <button className="primary">Send</button>
         </Form>
       )}
     </>
@@ -102,7 +207,12 @@ export function IssueDialog({ org, project, id }: Props) {
   const issue = useView('issue', [id], { room: projectRoom(org.slug, project) })
   return (
     <dialog ref={showModal} onClose={() => go(`${org.slug}/${project}`)}>
-      <form method="dialog" className="line"><small className="grow">{project}-{id}</small><button className="quiet">Close</button></form>
+      <form method="dialog" className="line">
+        <small className="grow">
+          {project}-{id}
+        </small>
+        <button className="quiet">Close</button>
+      </form>
       {issue.value ? <Details {...{ org, project, id }} issue={issue.value} /> : <Pending of={issue} />}
     </dialog>
   )

@@ -8,8 +8,10 @@ const roleOptions = ROLES.filter((role) => role !== 'owner').map((role) => <opti
 export function Settings({ org }: { org: Org }) {
   const room = client.room(orgRoom(org.slug))
   const isAdmin = hasRights(org.role, 'admin')
-  const setRole = (user: string, role: Grantable | null) => room.perform('setRole', [user, role]).catch(report)
-  const addProject = (key: string, name: string) => room.perform('addProject', [key, name]).then(() => go(`${org.slug}/${key}`))
+  const setRole = (user: string, role: Grantable | null) =>
+    room.perform('setRole', [user, role]).catch(report)
+  const addProject = (key: string, name: string) =>
+    room.perform('addProject', [key, name]).then(() => go(`${org.slug}/${key}`))
   return (
     <div className="page">
       <h1>Settings</h1>
@@ -27,13 +29,24 @@ export function Settings({ org }: { org: Org }) {
         <h2>Members</h2>
         {Object.entries(org.members).map(([user, { name, role }]) => (
           <div className="line" key={user}>
-            <Avatar org={org} user={user} /><span className="grow">{name}</span>
+            <Avatar org={org} user={user} />
+            <span className="grow">{name}</span>
             {isAdmin && role !== 'owner' ? (
               <>
-                <select aria-label={`Role of ${name}`} value={role} onChange={({ target }) => setRole(user, target.value as Grantable)}>{roleOptions}</select>
-                <button className="quiet" onClick={() => setRole(user, null)}>Remove</button>
+                <select
+                  aria-label={`Role of ${name}`}
+                  value={role}
+                  onChange={({ target }) => setRole(user, target.value as Grantable)}
+                >
+                  {roleOptions}
+                </select>
+                <button className="quiet" onClick={() => setRole(user, null)}>
+                  Remove
+                </button>
               </>
-            ) : <span className="tag">{role}</span>}
+            ) : (
+              <span className="tag">{role}</span>
+            )}
           </div>
         ))}
       </section>
@@ -42,13 +55,22 @@ export function Settings({ org }: { org: Org }) {
           <h2>Invitations</h2>
           {Object.entries(org.invitations).map(([code, role]) => (
             <div className="line" key={code}>
-              <input className="grow" readOnly aria-label="Link of the invitation" value={new URL(`#/${org.slug}/join/${code}`, location.href).href} onFocus={({ target }) => target.select()} />
+              <input
+                className="grow"
+                readOnly
+                aria-label="Link of the invitation"
+                value={new URL(`#/${org.slug}/join/${code}`, location.href).href}
+                onFocus={({ target }) => target.select()}
+              />
               <span className="tag">{role}</span>
             </div>
           ))}
           <div className="line">
             <small className="grow">Each link admits one person.</small>
-            <select name="role" aria-label="Role" defaultValue="member">{roleOptions}</select><button className="primary">Invite</button>
+            <select name="role" aria-label="Role" defaultValue="member">
+              {roleOptions}
+            </select>
+            <button className="primary">Invite</button>
           </div>
         </Form>
       )}

@@ -9,7 +9,9 @@ export function SignIn() {
   const title = isNew ? 'Create an account' : 'Sign in'
 
   async function send({ name, email, password }: Record<string, string>) {
-    const { error } = await (isNew ? auth.signUp.email({ name, email, password }) : auth.signIn.email({ email, password }))
+    const { error } = await (isNew
+      ? auth.signUp.email({ name, email, password })
+      : auth.signIn.email({ email, password }))
     if (error) throw new Error(error.message || 'The server is not available. Try again.')
     await client.reconnect()
   }
@@ -19,12 +21,29 @@ export function SignIn() {
       <h1>Tracker</h1>
       <Form className="panel" onSend={send} autoComplete="on">
         <h2>{title}</h2>
-        {isNew && <label>Your name <input name="name" required maxLength={40} placeholder="Anna" /></label>}
-        <label>Email address <input name="email" type="email" required autoComplete="username" /></label>
-        <label>Password <input name="password" type="password" required minLength={8} autoComplete={isNew ? 'new-password' : 'current-password'} /></label>
+        {isNew && (
+          <label>
+            Your name <input name="name" required maxLength={40} placeholder="Anna" />
+          </label>
+        )}
+        <label>
+          Email address <input name="email" type="email" required autoComplete="username" />
+        </label>
+        <label>
+          Password{' '}
+          <input
+            name="password"
+            type="password"
+            required
+            minLength={8}
+            autoComplete={isNew ? 'new-password' : 'current-password'}
+          />
+        </label>
         <button className="primary">{title}</button>
       </Form>
-      <button className="link" onClick={() => setIsNew(!isNew)}>{isNew ? 'I have an account' : 'I need an account'}</button>
+      <button className="link" onClick={() => setIsNew(!isNew)}>
+        {isNew ? 'I have an account' : 'I need an account'}
+      </button>
     </main>
   )
 }

@@ -21,5 +21,7 @@ export const client = connect<typeof app>(import.meta.env.VITE_NODES?.split(',')
 })
 
 declare module 'conflux/users/react' {
-  interface Register { container: typeof app }
+  interface Register {
+    container: typeof app
+  }
 }

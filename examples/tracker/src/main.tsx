@@ -12,27 +12,47 @@ import { SignIn } from './SignIn.tsx'
 import { Statistics } from './Statistics.tsx'
 import './style.css'
 
-function Organisation({ slug, page, id }: { slug: string, page: string, id?: string }) {
+function Organisation({ slug, page, id }: { slug: string; page: string; id?: string }) {
   const summary = useView('summary', [], { room: orgRoom(slug) })
-  if (!summary.value) return <main className="centre"><Pending of={summary} /><a href="#/">Your organisations</a></main>
+  if (!summary.value)
+    return (
+      <main className="centre">
+        <Pending of={summary} />
+        <a href="#/">Your organisations</a>
+      </main>
+    )
   const org = { ...summary.value, slug }
   const link = (to: string) => ({ href: `#/${slug}/${to}`, 'aria-current': to === page })
   return (
     <div className="shell">
       <nav>
-        <a className="brand" href="#/" title="Your organisations">{org.name}</a>
+        <a className="brand" href="#/" title="Your organisations">
+          {org.name}
+        </a>
         <a {...link('mine')}>My issues</a>
         <a {...link('search')}>Search</a>
         <a {...link('settings')}>Settings</a>
         <h2>Projects</h2>
-        {Object.entries(org.projects).toSorted(([a], [b]) => a.localeCompare(b)).map(([key, { name }]) => <a key={key} {...link(key)}>{name} {name !== key && <small>{key}</small>}</a>)}
+        {Object.entries(org.projects)
+          .toSorted(([a], [b]) => a.localeCompare(b))
+          .map(([key, { name }]) => (
+            <a key={key} {...link(key)}>
+              {name} {name !== key && <small>{key}</small>}
+            </a>
+          ))}
       </nav>
       <main>
-        {page === 'mine' ? <Mine org={org} />
-          : page === 'search' ? <Search org={org} />
-            : page === 'settings' ? <Settings org={org} />
-              : Object.hasOwn(org.projects, page) ? <Board key={page} org={org} project={page} openId={Number(id)} />
-                : <p className="note">There is no such project.</p>}
+        {page === 'mine' ? (
+          <Mine org={org} />
+        ) : page === 'search' ? (
+          <Search org={org} />
+        ) : page === 'settings' ? (
+          <Settings org={org} />
+        ) : Object.hasOwn(org.projects, page) ? (
+          <Board key={page} org={org} project={page} openId={Number(id)} />
+        ) : (
+          <p className="note">There is no such project.</p>
+        )}
       </main>
     </div>
   )
@@ -53,8 +73,19 @@ function Toast() {
     const timer = setTimeout(() => setProblem(''), 6000)
     return () => clearTimeout(timer)
   }, [problem])
-  if (problem) return <p key={problem} ref={showPopover} popover="manual" className="toast" role="alert">{problem}</p>
-  return status === 'offline' && <p className="toast" role="status">Reconnecting…</p>
+  if (problem)
+    return (
+      <p key={problem} ref={showPopover} popover="manual" className="toast" role="alert">
+        {problem}
+      </p>
+    )
+  return (
+    status === 'offline' && (
+      <p className="toast" role="status">
+        Reconnecting…
+      </p>
+    )
+  )
 }
 
 function Page() {
@@ -64,10 +95,24 @@ function Page() {
   const [isKnown, setKnown] = useState(false)
   if (!isPending && !isKnown) setKnown(true)
   if (!session) return isKnown && <SignIn />
-  if (caller === null) return <main className="centre"><p className="note loading">Loading…</p></main>
+  if (caller === null)
+    return (
+      <main className="centre">
+        <p className="note loading">Loading…</p>
+      </main>
+    )
   if (!slug) return <Home name={session.user.name} />
   if (slug === '~statistics') return <Statistics />
-  return page === 'join' ? <Join slug={slug} code={id} name={session.user.name} /> : <Organisation slug={slug} page={page || 'mine'} id={id} />
+  return page === 'join' ? (
+    <Join slug={slug} code={id} name={session.user.name} />
+  ) : (
+    <Organisation slug={slug} page={page || 'mine'} id={id} />
+  )
 }
 
-createRoot(document.querySelector('#root')!).render(<UsersProvider client={client}><Page /><Toast /></UsersProvider>)
+createRoot(document.querySelector('#root')!).render(
+  <UsersProvider client={client}>
+    <Page />
+    <Toast />
+  </UsersProvider>,
+)

@@ -15,7 +15,10 @@ test('an organisation tracks its issues', async (t) => {
   const column = (filter, page = PAGE) => vera.room(WEB).query('column', ['todo', filter, page])
   await anna.room(ORG).perform('create', ['Acme', 'Anna'])
   for (const key of ['WEB', 'APP']) await anna.room(ORG).perform('addProject', [key, key])
-  for (const [user, role] of [[ben, 'member'], [vera, 'viewer']]) {
+  for (const [user, role] of [
+    [ben, 'member'],
+    [vera, 'viewer'],
+  ]) {
     await anna.room(ORG).perform('invite', [role])
     const [code] = Object.keys((await anna.room(ORG).query('summary')).invitations)
     await user.room(ORG).perform('join', [code, role])
@@ -24,17 +27,28 @@ test('an organisation tracks its issues', async (t) => {
   await eve.room('org/other').perform('create', ['Other', 'Eve'])
   await eve.room('org/other').perform('addProject', ['WEB', 'Web'])
   await eve.room('project/other/WEB').perform('add', ['Secret login', 'todo'])
-  for (const [room, title] of [[WEB, 'Redesign the footer, which hides the link to the login page'], [WEB, 'Dark mode'], [APP, 'Login fails']]) {
+  for (const [room, title] of [
+    [WEB, 'Redesign the footer, which hides the link to the login page'],
+    [WEB, 'Dark mode'],
+    [APP, 'Login fails'],
+  ]) {
     await ben.room(room).perform('add', [title, 'todo'])
   }
-  for (const room of [WEB, APP]) await anna.room(room).perform('edit', [1, { assignee: 'ben', priority: 'high' }])
+  for (const room of [WEB, APP])
+    await anna.room(room).perform('edit', [1, { assignee: 'ben', priority: 'high' }])
 
   await t.test('roles limit what a user may do', async () => {
     await assert.rejects(vera.room(WEB).perform('add', ['Mine', 'todo']), /needs the role member/)
     await assert.rejects(ben.room(ORG).perform('invite', ['admin']), /needs the role admin/)
     await assert.rejects(anna.room(ORG).perform('setRole', ['anna', null]), /other than the owner/)
     await assert.rejects(anna.room(WEB).perform('edit', [1, { assignee: 'eve' }]), /Assign a member/)
-    for (const [room, name, args] of [[WEB, 'column', ['todo', {}, PAGE]], [WEB, 'totals', [{}]], [WEB, 'issue', [1]], [ORG, 'search', ['login']], [ORG, 'mine', [PAGE]]]) {
+    for (const [room, name, args] of [
+      [WEB, 'column', ['todo', {}, PAGE]],
+      [WEB, 'totals', [{}]],
+      [WEB, 'issue', [1]],
+      [ORG, 'search', ['login']],
+      [ORG, 'mine', [PAGE]],
+    ]) {
       await vera.room(room).query(name, args)
       await assert.rejects(eve.room(room).query(name, args), /not a member/)
     }
@@ -43,9 +57,13 @@ test('an organisation tracks its issues', async (t) => {
 
   await t.test('a column is filtered and paged', async () => {
     const cards = await column({})
-    assert.deepEqual(cards.map(({ id }) => id), [2, 1])
+    assert.deepEqual(
+      cards.map(({ id }) => id),
+      [2, 1],
+    )
     assert.deepEqual(await column({}, { limit: 1, after: cards[0] }), [cards[1]])
-    for (const filter of [{ assignee: 'ben' }, { priority: 'high' }, { assignee: 'ben', priority: 'high' }]) assert.deepEqual(await column(filter), [cards[1]])
+    for (const filter of [{ assignee: 'ben' }, { priority: 'high' }, { assignee: 'ben', priority: 'high' }])
+      assert.deepEqual(await column(filter), [cards[1]])
   })
 
   await t.test('search ranks the issues of one organisation', async () => {
@@ -70,21 +88,39 @@ test('an organisation tracks its issues', async (t) => {
     await attach('ben')
     await assert.rejects(eve.room(WEB).query('file', [2, file]), /not a member/)
     await ben.room(WEB).perform('detach', [2, file])
-    assert.deepEqual(site.effects('erase').map(({ args }) => args), [{ file }])
+    assert.deepEqual(
+      site.effects('erase').map(({ args }) => args),
+      [{ file }],
+    )
   })
 
   await t.test('an import creates its project', async () => {
-    const row = { project: 'OPS', title: 'Renew the certificate', body: '', status: 'done', priority: 'low', created: '2029-12-24' }
+    const row = {
+      project: 'OPS',
+      title: 'Renew the certificate',
+      body: '',
+      status: 'done',
+      priority: 'low',
+      created: '2029-12-24',
+    }
     await site.room('project/acme/OPS').perform('import', [row])
-    assert.deepEqual(await vera.room('project/acme/OPS').query('totals', [{}]), [{ status: 'done', total: 1 }])
+    assert.deepEqual(await vera.room('project/acme/OPS').query('totals', [{}]), [
+      { status: 'done', total: 1 },
+    ])
     await assert.rejects(site.room('project/none/OPS').perform('import', [row]), /Create the organisation/)
     await assert.rejects(site.room(WEB).perform('import', [{ ...row, created: 'soon' }]), /Write a date/)
   })
 
   await t.test('only the owner of the site sees statistics', async () => {
     await site.room('site').perform('appoint', ['eve'])
-    for (const name of ['sizes', 'largest', 'days']) await assert.rejects(anna.room('site').query(name), /Only the owner/)
-    assert.deepEqual(await eve.room('site').query('sizes'), [{ orgs: 2, users: 4, projects: 4, issues: 5, bytes: 0 }])
-    assert.deepEqual((await eve.room('site').query('days')).map(({ issues }) => issues), [1, 4])
+    for (const name of ['sizes', 'largest', 'days'])
+      await assert.rejects(anna.room('site').query(name), /Only the owner/)
+    assert.deepEqual(await eve.room('site').query('sizes'), [
+      { orgs: 2, users: 4, projects: 4, issues: 5, bytes: 0 },
+    ])
+    assert.deepEqual(
+      (await eve.room('site').query('days')).map(({ issues }) => issues),
+      [1, 4],
+    )
   })
 })

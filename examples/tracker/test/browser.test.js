@@ -9,14 +9,26 @@ import { fileURLToPath } from 'node:url'
 import puppeteer from 'puppeteer-core'
 import { createCluster, until } from './cluster.js'
 
-const [WIDE, NARROW] = [{ width: 1280, height: 760 }, { width: 390, height: 760 }]
+const [WIDE, NARROW] = [
+  { width: 1280, height: 760 },
+  { width: 390, height: 760 },
+]
 const TITLE = 'Login fails for zebras'
 
-const textOf = (page, selector = 'body') => page.evaluate((one) => document.querySelector(one)?.textContent ?? '', selector).catch(() => '')
-const shows = (page, words, selector) => until(`"${words}" on ${page.url()}`, async () => (await textOf(page, selector)).includes(words))
-  .catch(async (error) => assert.fail(`${error.message}, which shows: ${await textOf(page)}`))
-const click = async (page, label) => (await page.waitForSelector(`:is(button, a):not(:disabled)::-p-text(${label})`)).evaluate((element) => element.click())
-const go = (page, hash) => page.evaluate((to) => { location.hash = to }, hash)
+const textOf = (page, selector = 'body') =>
+  page.evaluate((one) => document.querySelector(one)?.textContent ?? '', selector).catch(() => '')
+const shows = (page, words, selector) =>
+  until(`"${words}" on ${page.url()}`, async () => (await textOf(page, selector)).includes(words)).catch(
+    async (error) => assert.fail(`${error.message}, which shows: ${await textOf(page)}`),
+  )
+const click = async (page, label) =>
+  (await page.waitForSelector(`:is(button, a):not(:disabled)::-p-text(${label})`)).evaluate((element) =>
+    element.click(),
+  )
+const go = (page, hash) =>
+  page.evaluate((to) => {
+    location.hash = to
+  }, hash)
 const column = (status) => `[data-status=${status}]`
 const countCards = (page, status) => page.$$eval(`${column(status)} .card`, (cards) => cards.length)
 
@@ -37,7 +49,9 @@ async function pointAt(page, selector) {
 }
 
 async function picture(page, name) {
-  for (const [size, viewport] of process.env.SCREENSHOTS ? Object.entries({ narrow: NARROW, wide: WIDE }) : []) {
+  for (const [size, viewport] of process.env.SCREENSHOTS
+    ? Object.entries({ narrow: NARROW, wide: WIDE })
+    : []) {
     await page.setViewport(viewport)
     await page.screenshot({ path: path.join(process.env.SCREENSHOTS, `${name}-${size}.png`) })
   }
@@ -47,7 +61,9 @@ test('a team works while nodes fail', async (t) => {
   const cluster = await createCluster()
   t.after(cluster.stop)
   const browser = await puppeteer.launch({
-    executablePath: process.env.CONFLUX_CHROMIUM ?? '/usr/bin/chromium', defaultViewport: WIDE, timeout: 60_000,
+    executablePath: process.env.CONFLUX_CHROMIUM ?? '/usr/bin/chromium',
+    defaultViewport: WIDE,
+    timeout: 60_000,
     args: ['--disable-background-networking', ...(process.getuid?.() === 0 ? ['--no-sandbox'] : [])],
   })
   t.after(() => browser.close())
@@ -55,18 +71,26 @@ test('a team works while nodes fail', async (t) => {
   const first = await cluster.leader()
   const [annasNode, bensNode] = cluster.nodes.filter((node) => node !== first)
   const errors = []
-  const [anna, ben] = await Promise.all([annasNode, bensNode].map(async ({ site }) => {
-    const context = await browser.createBrowserContext({ downloadBehavior: { policy: 'allow', downloadPath: path.join(cluster.directory, 'downloads') } })
-    const page = await context.newPage()
-    page.setDefaultTimeout(60_000)
-    page.on('pageerror', (error) => errors.push(error))
-    await page.goto(site)
-    return page
-  }))
+  const [anna, ben] = await Promise.all(
+    [annasNode, bensNode].map(async ({ site }) => {
+      const context = await browser.createBrowserContext({
+        downloadBehavior: { policy: 'allow', downloadPath: path.join(cluster.directory, 'downloads') },
+      })
+      const page = await context.newPage()
+      page.setDefaultTimeout(60_000)
+      page.on('pageerror', (error) => errors.push(error))
+      await page.goto(site)
+      return page
+    }),
+  )
 
   await t.test('an owner creates a project and invites a member', async () => {
     await picture(anna, 'sign-in')
-    await submit(anna, { name: 'Anna', email: 'anna@example.com', password: 'correct horse' }, 'Create an account')
+    await submit(
+      anna,
+      { name: 'Anna', email: 'anna@example.com', password: 'correct horse' },
+      'Create an account',
+    )
     await Promise.all([anna.waitForNavigation(), click(anna, 'Sign out')])
     await click(anna, 'I have an account')
     await submit(anna, { email: 'anna@example.com', password: 'correct horse' }, 'Sign in')
@@ -77,7 +101,11 @@ test('a team works while nodes fail', async (t) => {
     const link = await (await anna.waitForSelector('input[readonly]')).evaluate((input) => input.value)
     await picture(anna, 'settings')
     await go(ben, new URL(link).hash)
-    await submit(ben, { name: 'Ben', email: 'ben@example.com', password: 'another horse' }, 'Create an account')
+    await submit(
+      ben,
+      { name: 'Ben', email: 'ben@example.com', password: 'another horse' },
+      'Create an account',
+    )
     await click(ben, 'Join as Ben')
     await submit(anna, { name: 'Website', key: 'WEB' }, 'Add')
     await click(ben, 'Website')
@@ -88,13 +116,20 @@ test('a team works while nodes fail', async (t) => {
 
   await t.test('imported issues appear one page at a time', async () => {
     const file = path.join(cluster.directory, 'issues.csv')
-    const generated = execFileSync(process.execPath, [fileURLToPath(new URL('../scripts/issues.js', import.meta.url)), '60'], { encoding: 'utf8' })
-    writeFileSync(file, generated.replaceAll(',todo,', ',doing,') + 'WEB,Update a dependency,,done,low,2024-01-31\n'.repeat(26))
+    const generated = execFileSync(
+      process.execPath,
+      [fileURLToPath(new URL('../scripts/issues.js', import.meta.url)), '60'],
+      { encoding: 'utf8' },
+    )
+    writeFileSync(
+      file,
+      generated.replaceAll(',todo,', ',doing,') + 'WEB,Update a dependency,,done,low,2024-01-31\n'.repeat(26),
+    )
     await cluster.conflux('import', file, '--method', 'import', '--room', 'project/acme/{project}')
-    await until('a full page', async () => await countCards(anna, 'done') === 25)
+    await until('a full page', async () => (await countCards(anna, 'done')) === 25)
     await until('a second page', async () => {
       await anna.evaluate((one) => document.querySelector(one)?.click(), `${column('done')} .more`)
-      return await countCards(anna, 'done') > 25
+      return (await countCards(anna, 'done')) > 25
     })
   })
 
@@ -109,7 +144,9 @@ test('a team works while nodes fail', async (t) => {
     await leader.kill()
     await anna.mouse.up()
     // The prediction shows the card as soon as it is dropped, although an election takes at least a second.
-    const dropped = await until('the drop', () => anna.$eval(column('doing'), (element) => !document.querySelector('.ghost') && element.textContent))
+    const dropped = await until('the drop', () =>
+      anna.$eval(column('doing'), (element) => !document.querySelector('.ghost') && element.textContent),
+    )
     assert.match(dropped, new RegExp(`${TITLE}|Loading`))
     // After an earlier election, the leader may have been the node of one of the pages.
     if (leader !== first) await leader.start()
@@ -120,7 +157,10 @@ test('a team works while nodes fail', async (t) => {
   })
 
   await t.test('an attachment reaches a user of another node', async () => {
-    const [file, saved] = [path.join(cluster.directory, 'trace.txt'), path.join(cluster.directory, 'downloads', 'trace.txt')]
+    const [file, saved] = [
+      path.join(cluster.directory, 'trace.txt'),
+      path.join(cluster.directory, 'downloads', 'trace.txt'),
+    ]
     writeFileSync(file, 'stripes')
     for (const page of [anna, ben]) await go(page, '/acme/WEB/1')
     await (await anna.waitForSelector('[type=file]')).uploadFile(file)
@@ -128,12 +168,15 @@ test('a team works while nodes fail', async (t) => {
     await until('the end of the upload', () => anna.$eval('[type=file]', (input) => input.value === ''))
     await click(ben, 'trace.txt')
     await until('the download', () => existsSync(saved) && readFileSync(saved, 'utf8') === 'stripes')
-    await ben.select('[name=assignee]', await ben.$eval('[name=assignee] ::-p-text(Ben)', (option) => option.value))
+    await ben.select(
+      '[name=assignee]',
+      await ben.$eval('[name=assignee] ::-p-text(Ben)', (option) => option.value),
+    )
     await submit(ben, { text: 'I will take this one.' }, 'Send')
     await shows(anna, 'I will take this one.')
     await picture(anna, 'issue')
     await click(anna, 'Close')
-    await until('the dialog to close', async () => !await anna.$('dialog'))
+    await until('the dialog to close', async () => !(await anna.$('dialog')))
     await picture(anna, 'board')
     await go(ben, '/acme/mine')
     await shows(ben, TITLE, '.rows')
@@ -162,7 +205,13 @@ test('a team works while nodes fail', async (t) => {
   await t.test('an appointed owner sees the statistics', async () => {
     await go(anna, '/~statistics')
     await shows(anna, 'user:', 'code')
-    await cluster.conflux('perform', '--room', 'site', 'appoint', (await textOf(anna, 'code')).match(/".*"/)[0])
+    await cluster.conflux(
+      'perform',
+      '--room',
+      'site',
+      'appoint',
+      (await textOf(anna, 'code')).match(/".*"/)[0],
+    )
     await shows(anna, 'Issues87', '.figures')
     await shows(anna, 'acme/WEB')
     await picture(anna, 'statistics')

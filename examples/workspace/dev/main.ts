@@ -13,7 +13,13 @@ const site = `http://${address}`
 /** Each of the three nodes serves the page, under both names of this machine. */
 const sites = [0, 1, 2].flatMap((nth) => [`http://127.0.0.1:${port + nth}`, `http://localhost:${port + nth}`])
 
-const page = await context({ entryPoints: ['src/main.tsx', 'src/index.html'], loader: { '.html': 'copy' }, bundle: true, sourcemap: true, outdir: 'dist' })
+const page = await context({
+  entryPoints: ['src/main.tsx', 'src/index.html'],
+  loader: { '.html': 'copy' },
+  bundle: true,
+  sourcemap: true,
+  outdir: 'dist',
+})
 await page.rebuild()
 await page.watch()
 
@@ -23,13 +29,32 @@ const standIns = await startStandIns({
 })
 // A provider whose key is set is the real one.
 const missing = standIns.settings.filter((group) => !process.env[Object.keys(group)[0]])
-const defaults = { SITE: site, OTHER_SITES: sites.join(), BETTER_AUTH_SECRET: 'for development only: 8f1c2b7e6d0a49358c', FILES_DIRECTORY: process.env.S3_BUCKET_URL ? '' : 'files' }
+const defaults = {
+  SITE: site,
+  OTHER_SITES: sites.join(),
+  BETTER_AUTH_SECRET: 'for development only: 8f1c2b7e6d0a49358c',
+  FILES_DIRECTORY: process.env.S3_BUCKET_URL ? '' : 'files',
+}
 
-const nodes = spawn(process.execPath, [
-  fileURLToPath(new URL('bin/conflux.js', import.meta.resolve('conflux/package.json'))),
-  'dev', 'app.ts', '--server', 'server.ts', '--watch', '--users', address, '--www', 'dist',
-  '--issuer', `app=workspace aud=workspace jwks=${site}/api/auth/jwks`, ...process.argv.slice(2),
-], { stdio: 'inherit', env: Object.assign(defaults, process.env, ...missing) })
+const nodes = spawn(
+  process.execPath,
+  [
+    fileURLToPath(new URL('bin/conflux.js', import.meta.resolve('conflux/package.json'))),
+    'dev',
+    'app.ts',
+    '--server',
+    'server.ts',
+    '--watch',
+    '--users',
+    address,
+    '--www',
+    'dist',
+    '--issuer',
+    `app=workspace aud=workspace jwks=${site}/api/auth/jwks`,
+    ...process.argv.slice(2),
+  ],
+  { stdio: 'inherit', env: Object.assign(defaults, process.env, ...missing) },
+)
 
 // A terminal sends Ctrl+C to the nodes, too.
 process.on('SIGINT', () => process.stdin.isTTY || nodes.kill('SIGINT'))

@@ -15,7 +15,7 @@ const WEBHOOK_SECRET = 'whsec_stand_in'
 export interface Options {
   /** Returns the address of the next attempt to deliver an event of Stripe. */
   webhook: () => string
-  onMail: (mail: { to: string, subject: string, text: string }) => void
+  onMail: (mail: { to: string; subject: string; text: string }) => void
   /** Runs before each word of a reply. */
   beforeWord?: (position: number) => Promise<unknown>
 }
@@ -27,14 +27,30 @@ export async function startStandIns({ webhook, onMail, beforeWord = () => setTim
   let isClosed = false
 
   api.post('/v1/chat/completions', async (c) => {
-    const question: string = (await c.req.json()).messages.at(-1).content.replace(/@bot\b/i, '').trim()
-    const words = `You asked “${question}”. I am only a stand-in, so I have no idea. Set OPENAI_API_KEY, and a real model will answer here.`.split(/(?= )/)
+    const question: string = (await c.req.json()).messages
+      .at(-1)
+      .content.replace(/@bot\b/i, '')
+      .trim()
+    const words =
+      `You asked “${question}”. I am only a stand-in, so I have no idea. Set OPENAI_API_KEY, and a real model will answer here.`.split(
+        /(?= )/,
+      )
     return streamSSE(c, async (stream) => {
       for (const [position, content] of words.entries()) {
         await beforeWord(position)
-        await stream.writeSSE({ data: JSON.stringify({ object: 'chat.completion.chunk', choices: [{ index: 0, delta: { content } }] }) })
+        await stream.writeSSE({
+          data: JSON.stringify({
+            object: 'chat.completion.chunk',
+            choices: [{ index: 0, delta: { content } }],
+          }),
+        })
       }
-      await stream.writeSSE({ data: JSON.stringify({ object: 'chat.completion.chunk', choices: [{ index: 0, delta: {}, finish_reason: 'stop' }] }) })
+      await stream.writeSSE({
+        data: JSON.stringify({
+          object: 'chat.completion.chunk',
+          choices: [{ index: 0, delta: {}, finish_reason: 'stop' }],
+        }),
+      })
       await stream.writeSSE({ data: '[DONE]' })
     })
   })
@@ -47,32 +63,49 @@ export async function startStandIns({ webhook, onMail, beforeWord = () => setTim
 
   api.post('/v1/checkout/sessions', async (c) => {
     const id = `cs_test_${crypto.randomUUID()}`
-    checkouts.set(id, await c.req.parseBody() as Record<string, string>)
+    checkouts.set(id, (await c.req.parseBody()) as Record<string, string>)
     return c.json({ id, object: 'checkout.session', url: `${url}/pay/${id}` })
   })
 
-  api.get('/pay/:id', (c) => c.html(html`<!doctype html><meta name="viewport" content="width=device-width"><title>Checkout</title>
+  api.get('/pay/:id', (c) =>
+    c.html(html`<!doctype html><meta name="viewport" content="width=device-width"><title>Checkout</title>
     <form method="post" style="font: 16px system-ui; margin: 20vh auto; max-width: 22em">
       <h1>${checkouts.get(c.req.param('id'))?.['line_items[0][price_data][product_data][name]']}</h1>
       <p>This page stands in for Stripe. It charges nothing.</p><button style="font: inherit">Pay $12</button>
-    </form>`))
+    </form>`),
+  )
 
   api.post('/pay/:id', (c) => {
     const [id, checkout] = [c.req.param('id'), checkouts.get(c.req.param('id'))]
     if (!checkout) return c.notFound()
-    const metadata = Object.fromEntries(['product', 'slug', 'workspace'].map((name) => [name, checkout[`metadata[${name}]`]]))
+    const metadata = Object.fromEntries(
+      ['product', 'slug', 'workspace'].map((name) => [name, checkout[`metadata[${name}]`]]),
+    )
     const object = { id, metadata, payment_status: 'paid' }
-    void deliver(JSON.stringify({ id: `evt_${id}`, object: 'event', type: 'checkout.session.completed', data: { object } }, null, 2))
+    void deliver(
+      JSON.stringify(
+        { id: `evt_${id}`, object: 'event', type: 'checkout.session.completed', data: { object } },
+        null,
+        2,
+      ),
+    )
     return c.redirect(checkout.success_url, 303)
   })
 
   async function deliver(payload: string) {
-    const headers = { 'stripe-signature': Stripe.webhooks.generateTestHeaderString({ payload, secret: WEBHOOK_SECRET }) }
+    const headers = {
+      'stripe-signature': Stripe.webhooks.generateTestHeaderString({ payload, secret: WEBHOOK_SECRET }),
+    }
     const response = await fetch(webhook(), { method: 'POST', headers, body: payload }).catch(() => null)
     if (!response?.ok && !isClosed) void setTimeout(500).then(() => deliver(payload))
   }
 
-  const server = serve({ fetch: api.fetch, hostname: '127.0.0.1', port: 0, overrideGlobalObjects: false }) as Server
+  const server = serve({
+    fetch: api.fetch,
+    hostname: '127.0.0.1',
+    port: 0,
+    overrideGlobalObjects: false,
+  }) as Server
   await once(server, 'listening')
   const url: string = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
   return {

@@ -6,19 +6,25 @@ import type { AuthRecord, AuthWrite } from 'conflux/better-auth/kind'
 import { nameKeyOf } from '../rules.ts'
 
 /** The rows are named `MODEL ID`. The effects close deleted accounts. */
-type State = { rows: Record<string, AuthRecord>, unmoved: string[], outbox: Record<string, Effect> }
-type Action = { type: 'MOVED' } | { type: 'SENT', id: string }
+type State = { rows: Record<string, AuthRecord>; unmoved: string[]; outbox: Record<string, Effect> }
+type Action = { type: 'MOVED' } | { type: 'SENT'; id: string }
 
 /** A user needs three rooms, and a call reaches 16. */
 const MOVED_AT_ONCE = 4
 
 const CONSTRAINTS: Record<string, Pick<AuthWrite, 'unique' | 'expiresBy'>> = {
-  user: { unique: [['email'], ['nameKey']] }, session: { unique: [['token']], expiresBy: 'expiresAt' }, verification: { expiresBy: 'expiresAt' },
+  user: { unique: [['email'], ['nameKey']] },
+  session: { unique: [['token']], expiresBy: 'expiresAt' },
+  verification: { expiresBy: 'expiresAt' },
 }
 
-const creation = (model: string, row: AuthRecord): AuthWrite => (
-  { model, id: row.id, expected: null, patch: model === 'user' ? { ...row, nameKey: nameKeyOf(String(row.name)) } : row, ...CONSTRAINTS[model] }
-)
+const creation = (model: string, row: AuthRecord): AuthWrite => ({
+  model,
+  id: row.id,
+  expected: null,
+  patch: model === 'user' ? { ...row, nameKey: nameKeyOf(String(row.name)) } : row,
+  ...CONSTRAINTS[model],
+})
 
 export const initialState: State = { rows: {}, unmoved: [], outbox: {} }
 export const version = 3
@@ -27,14 +33,17 @@ export const migrate = ({ rows, outbox }: State): State => ({ rows, outbox, unmo
 export const methods = {}
 export const internal = {
   move({ state, also }: Context<State>, _left: number): Action {
-    also('login', 'write', [state.unmoved.slice(-MOVED_AT_ONCE).map((name) => creation(name.split(' ')[0], state.rows[name]))])
+    also('login', 'write', [
+      state.unmoved.slice(-MOVED_AT_ONCE).map((name) => creation(name.split(' ')[0], state.rows[name])),
+    ])
     return { type: 'MOVED' }
   },
   sent: (_: Context<State>, id: string): Action => ({ type: 'SENT', id }),
 }
 
 export const views = { isMoved: ({ state }: ViewContext<State>) => state.unmoved.length === 0 }
-export const wake = ({ unmoved }: State) => (unmoved.length > 0 ? { at: 0, method: 'move', args: [unmoved.length] } : null)
+export const wake = ({ unmoved }: State) =>
+  unmoved.length > 0 ? { at: 0, method: 'move', args: [unmoved.length] } : null
 export const effects = (state: State) => state.outbox
 export const ended = (state: State) => state.unmoved.length === 0
 

@@ -6,23 +6,32 @@ import { DAY, PUBLIC_CHANNEL } from '../rules.ts'
 export type Role = 'owner' | 'admin' | 'member'
 export const RANKS: Record<Role, number> = { member: 0, admin: 1, owner: 2 }
 export type Member = {
-  name: string, email: string, role: Role, joinedAt: number
+  name: string
+  email: string
+  role: Role
+  joinedAt: number
   /** By channel: how many of its messages the member has read. */
   read: Record<string, number>
 }
 export type Message = {
-  id: number, channel: string, time: number
+  id: number
+  channel: string
+  time: number
   kind: 'user' | 'bot' | 'pending' | 'erased'
-  name: string, text: string, image: string | null
+  name: string
+  text: string
+  image: string | null
 }
 /** The bytes are in the store of server/files.ts. */
-export type File = { user: string, type: string, bytes: number }
-export type Invitation = { code: string, role: Role, until: number }
+export type File = { user: string; type: string; bytes: number }
+export type Invitation = { code: string; role: Role; until: number }
 
 export type State = {
   /** Tells this workspace from an earlier or later one with the same slug. */
   id: string
-  slug: string, name: string, isPublic: boolean
+  slug: string
+  name: string
+  isPublic: boolean
   members: Record<string, Member>
   invitations: Invitation[]
   here: string[]
@@ -35,10 +44,10 @@ export type State = {
   files: Record<string, File>
   fileBytes: number
   /** The files that no message shows yet, oldest first. */
-  uploads: { id: string, until: number }[]
+  uploads: { id: string; until: number }[]
   /** The users whose messages are being erased. */
   erasing: string[]
-  questions: { day: number, count: number }
+  questions: { day: number; count: number }
   payments: string[]
   proUntil: number
   digestAt: number | null
@@ -47,24 +56,32 @@ export type State = {
 }
 
 export type Action =
-  | { type: 'JOINED', user: string, name: string, email: string, role: Role, code?: string, workspace?: { id: string, slug: string, name: string } }
-  | { type: 'LEFT', user: string }
-  | { type: 'INVITED', invitation: Invitation }
-  | { type: 'REVOKED', code: string }
-  | { type: 'ROLE_SET', user: string, role: Role }
-  | { type: 'PUBLISHED', isPublic: boolean }
-  | { type: 'CHANNEL_ADDED', channel: string }
-  | { type: 'POSTED', user: string, channel: string, text: string, image: string | null, asksBot: boolean }
-  | { type: 'READ', user: string, channel: string, count: number }
-  | { type: 'UPLOADED', id: string, file: File }
-  | { type: 'UPLOAD_EXPIRED', id: string }
-  | { type: 'REPLIED', effect: string, text: string }
-  | { type: 'PAID', payment: string }
+  | {
+      type: 'JOINED'
+      user: string
+      name: string
+      email: string
+      role: Role
+      code?: string
+      workspace?: { id: string; slug: string; name: string }
+    }
+  | { type: 'LEFT'; user: string }
+  | { type: 'INVITED'; invitation: Invitation }
+  | { type: 'REVOKED'; code: string }
+  | { type: 'ROLE_SET'; user: string; role: Role }
+  | { type: 'PUBLISHED'; isPublic: boolean }
+  | { type: 'CHANNEL_ADDED'; channel: string }
+  | { type: 'POSTED'; user: string; channel: string; text: string; image: string | null; asksBot: boolean }
+  | { type: 'READ'; user: string; channel: string; count: number }
+  | { type: 'UPLOADED'; id: string; file: File }
+  | { type: 'UPLOAD_EXPIRED'; id: string }
+  | { type: 'REPLIED'; effect: string; text: string }
+  | { type: 'PAID'; payment: string }
   | { type: 'DIGESTED' }
-  | { type: 'ERASING', user: string }
+  | { type: 'ERASING'; user: string }
   | { type: 'ERASED_SOME' }
-  | { type: 'MOVED', arrived: string[], left: string[] }
-  | { type: 'SENT', effect: string }
+  | { type: 'MOVED'; arrived: string[]; left: string[] }
+  | { type: 'SENT'; effect: string }
 
 type World = Pick<Context<State>, 'time' | 'elapsed' | 'index' | 'uuid'>
 
@@ -74,12 +91,33 @@ const DIGEST_TIME = 8 * 3_600_000
 const ERASED_AT_ONCE = 200
 
 export const initialState: State = {
-  id: '', slug: '', name: '', isPublic: false, members: {}, invitations: [], here: [], messages: [], channels: { '#general': [], [PUBLIC_CHANNEL]: [] }, posts: {},
-  files: {}, fileBytes: 0, uploads: [], erasing: [], questions: { day: 0, count: 0 }, payments: [], proUntil: 0, digestAt: null, outbox: {},
+  id: '',
+  slug: '',
+  name: '',
+  isPublic: false,
+  members: {},
+  invitations: [],
+  here: [],
+  messages: [],
+  channels: { '#general': [], [PUBLIC_CHANNEL]: [] },
+  posts: {},
+  files: {},
+  fileBytes: 0,
+  uploads: [],
+  erasing: [],
+  questions: { day: 0, count: 0 },
+  payments: [],
+  proUntil: 0,
+  digestAt: null,
+  outbox: {},
 }
 
 export function unreadOf({ channels }: Readonly<State>, { read }: Member) {
-  return Object.keys(channels).map((channel) => ({ channel, count: channels[channel].length, unread: channels[channel].length - (read[channel] ?? 0) }))
+  return Object.keys(channels).map((channel) => ({
+    channel,
+    count: channels[channel].length,
+    unread: channels[channel].length - (read[channel] ?? 0),
+  }))
 }
 
 function append(state: State, user: string, message: Omit<Message, 'id'>): number {
@@ -108,11 +146,22 @@ function removeMember(state: State, user: string) {
   setRole(state, user, 'member')
   delete state.members[user]
   const others = Object.values(state.members).toSorted((a, b) => a.joinedAt - b.joinedAt)
-  if (others.length === 0) Object.assign(state, { erasing: Object.keys(state.posts), invitations: [], isPublic: false, digestAt: null })
-  else if (!others.some(({ role }) => role === 'owner')) (others.find(({ role }) => role === 'admin') ?? others[0]).role = 'owner'
+  if (others.length === 0)
+    Object.assign(state, {
+      erasing: Object.keys(state.posts),
+      invitations: [],
+      isPublic: false,
+      digestAt: null,
+    })
+  else if (!others.some(({ role }) => role === 'owner'))
+    (others.find(({ role }) => role === 'admin') ?? others[0]).role = 'owner'
 }
 
-function post(state: State, { user, channel, text, image, asksBot }: Action & { type: 'POSTED' }, { time, elapsed, uuid }: World) {
+function post(
+  state: State,
+  { user, channel, text, image, asksBot }: Action & { type: 'POSTED' },
+  { time, elapsed, uuid }: World,
+) {
   const member = state.members[user]
   append(state, user, { channel, time, kind: 'user', name: member.name, text, image })
   if (image) state.uploads = state.uploads.filter(({ id }) => id !== image)
@@ -120,7 +169,13 @@ function post(state: State, { user, channel, text, image, asksBot }: Action & { 
     const day = Math.floor(time / DAY)
     state.questions = { day, count: state.questions.day === day ? state.questions.count + 1 : 1 }
     const id = append(state, user, { channel, time, kind: 'pending', name: 'bot', text: '', image: null })
-    state.outbox[uuid()] = { run: 'reply', args: { id, question: text }, method: 'replied', until: elapsed + 300_000, user }
+    state.outbox[uuid()] = {
+      run: 'reply',
+      args: { id, question: text },
+      method: 'replied',
+      until: elapsed + 300_000,
+      user,
+    }
   }
   member.read[channel] = state.channels[channel].length
   state.digestAt ??= (Math.floor((time - DIGEST_TIME) / DAY) + 1) * DAY + DIGEST_TIME
@@ -132,12 +187,14 @@ function sendDigests(state: State, { elapsed, uuid }: World) {
   for (const [user, member] of Object.entries(state.members)) {
     const channels = unreadOf(state, member).filter(({ unread }) => unread > 0)
     const args = { to: member.email, workspace: state.name, slug: state.slug, channels }
-    if (channels.length > 0) state.outbox[uuid()] = { run: 'digest', args, method: 'sent', until: elapsed + DAY / 2, user }
+    if (channels.length > 0)
+      state.outbox[uuid()] = { run: 'digest', args, method: 'sent', until: elapsed + DAY / 2, user }
   }
 }
 
 function dropUploads(state: State, user: string, world: World) {
-  for (const { id } of state.uploads.filter((upload) => state.files[upload.id].user === user)) removeFile(state, id, world)
+  for (const { id } of state.uploads.filter((upload) => state.files[upload.id].user === user))
+    removeFile(state, id, world)
 }
 
 function beginErasure(state: State, user: string, world: World) {
@@ -164,7 +221,9 @@ export function reduce(state: State, action: Action, world: World): void {
     case 'JOINED': {
       const { user, name, email, role, code, workspace } = action
       Object.assign(state, workspace)
-      const read = Object.fromEntries(Object.keys(state.channels).map((channel) => [channel, state.channels[channel].length]))
+      const read = Object.fromEntries(
+        Object.keys(state.channels).map((channel) => [channel, state.channels[channel].length]),
+      )
       state.members[user] = { name, email, role, joinedAt: world.index, read }
       state.invitations = state.invitations.filter((open) => open.code !== code)
       return

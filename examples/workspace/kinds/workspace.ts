@@ -3,9 +3,30 @@
 import type { Context, EffectOutcome, ViewContext } from 'conflux'
 import { checked } from 'conflux/checked'
 import * as v from 'valibot'
-import { DAY, PAGE_SIZE, POSTS_A_MINUTE, PUBLIC_CHANNEL, QUESTIONS_A_DAY, SERVER, TEXT_MAX, accountRoom, isSlug, printable, workspaceRoom } from '../rules.ts'
+import {
+  DAY,
+  PAGE_SIZE,
+  POSTS_A_MINUTE,
+  PUBLIC_CHANNEL,
+  QUESTIONS_A_DAY,
+  SERVER,
+  TEXT_MAX,
+  accountRoom,
+  isSlug,
+  printable,
+  workspaceRoom,
+} from '../rules.ts'
 import { obstacle } from './account.ts'
-import { type Action, type File, type Member, type Message, RANKS, type Role, type State, unreadOf } from './workspace-state.ts'
+import {
+  type Action,
+  type File,
+  type Member,
+  type Message,
+  RANKS,
+  type Role,
+  type State,
+  unreadOf,
+} from './workspace-state.ts'
 
 export { initialState, reduce } from './workspace-state.ts'
 
@@ -24,26 +45,52 @@ v.setGlobalConfig({ abortEarly: true })
 const WRONG_NAME = 'A name has up to 40 characters, with at least two of a to z or 0 to 9.'
 
 const Count = v.pipe(v.number(), v.integer(), v.minValue(0))
-const Name = v.pipe(v.string(), v.maxLength(40, WRONG_NAME), v.transform((text) => printable(text).replace(/\s+/g, ' ')), v.trim(), v.nonEmpty(WRONG_NAME))
-const Slug = v.pipe(v.string(), v.check((text): boolean => isSlug(text), 'A channel’s name has 2 to 30 letters, digits or hyphens.'))
-const Text = v.pipe(v.string(), v.maxLength(TEXT_MAX, `A message has up to ${TEXT_MAX} characters.`), v.transform(printable), v.trim())
+const Name = v.pipe(
+  v.string(),
+  v.maxLength(40, WRONG_NAME),
+  v.transform((text) => printable(text).replace(/\s+/g, ' ')),
+  v.trim(),
+  v.nonEmpty(WRONG_NAME),
+)
+const Slug = v.pipe(
+  v.string(),
+  v.check((text): boolean => isSlug(text), 'A channel’s name has 2 to 30 letters, digits or hyphens.'),
+)
+const Text = v.pipe(
+  v.string(),
+  v.maxLength(TEXT_MAX, `A message has up to ${TEXT_MAX} characters.`),
+  v.transform(printable),
+  v.trim(),
+)
 
 const planOf = ({ state, time }: Call) => (time < state.proUntil ? 'pro' : 'free')
 
 /** Returns the caller's membership, and rejects a caller below `role`. */
-function allow({ state, caller, reject }: Pick<Call, 'state' | 'caller' | 'reject'>, role: Role = 'member'): Member & { user: string } {
+function allow(
+  { state, caller, reject }: Pick<Call, 'state' | 'caller' | 'reject'>,
+  role: Role = 'member',
+): Member & { user: string } {
   const member = caller === null ? undefined : state.members[caller]
   if (!member) return reject('You are not a member of this workspace.')
-  return RANKS[member.role] >= RANKS[role] ? { ...member, user: caller! } : reject(`Only an ${role} may do that.`)
+  return RANKS[member.role] >= RANKS[role]
+    ? { ...member, user: caller! }
+    : reject(`Only an ${role} may do that.`)
 }
 
 function checkedChannel({ state, reject }: Call | Viewer, channel: string): number[] {
-  return Object.hasOwn(state.channels, channel) ? state.channels[channel] : reject('There is no such channel.')
+  return Object.hasOwn(state.channels, channel)
+    ? state.channels[channel]
+    : reject('There is no such channel.')
 }
 
 /** The name and the address come from the token, which better-auth has signed. */
-function joining({ caller, claims, reject, also }: Call, slug: string, role: Role): Action & { type: 'JOINED' } {
-  if (!caller || typeof claims?.name !== 'string' || typeof claims.email !== 'string') return reject('Sign in first.')
+function joining(
+  { caller, claims, reject, also }: Call,
+  slug: string,
+  role: Role,
+): Action & { type: 'JOINED' } {
+  if (!caller || typeof claims?.name !== 'string' || typeof claims.email !== 'string')
+    return reject('Sign in first.')
   also(accountRoom(caller), 'setMember', [slug, true])
   return { type: 'JOINED', user: caller, name: claims.name, email: claims.email, role }
 }
@@ -71,15 +118,20 @@ export const methods = {
     if (Object.keys(state.members).length >= MEMBERS_MAX) return reject('This workspace is full.')
     return { ...joining(call, state.slug, invitation.role), code }
   }),
-  setRole: checked([v.string(), v.picklist(['member', 'admin', 'owner'])], (call: Call, user, role): Action => {
-    if (allow(call, 'owner').user === user || !Object.hasOwn(call.state.members, user)) return call.reject('Choose another member.')
-    return { type: 'ROLE_SET', user, role }
-  }),
+  setRole: checked(
+    [v.string(), v.picklist(['member', 'admin', 'owner'])],
+    (call: Call, user, role): Action => {
+      if (allow(call, 'owner').user === user || !Object.hasOwn(call.state.members, user))
+        return call.reject('Choose another member.')
+      return { type: 'ROLE_SET', user, role }
+    },
+  ),
   /** Members can remove themselves, and those of a lower rank. */
   remove: checked([v.string()], (call: Call, user): Action => {
     const own = allow(call)
     if (!Object.hasOwn(call.state.members, user)) return call.reject('There is no such member.')
-    if (user !== own.user && RANKS[own.role] <= RANKS[call.state.members[user].role]) return call.reject('You may not remove that member.')
+    if (user !== own.user && RANKS[own.role] <= RANKS[call.state.members[user].role])
+      return call.reject('You may not remove that member.')
     call.also(accountRoom(user), 'setMember', [call.state.slug, false])
     return { type: 'LEFT', user }
   }),
@@ -90,25 +142,35 @@ export const methods = {
   addChannel: checked([Slug], (call: Call, slug): Action => {
     allow(call, 'admin')
     if (`#${slug}` in call.state.channels) return call.reject('That channel exists.')
-    return Object.keys(call.state.channels).length < CHANNELS_MAX ? { type: 'CHANNEL_ADDED', channel: `#${slug}` } : call.reject(`A workspace has up to ${CHANNELS_MAX} channels.`)
+    return Object.keys(call.state.channels).length < CHANNELS_MAX
+      ? { type: 'CHANNEL_ADDED', channel: `#${slug}` }
+      : call.reject(`A workspace has up to ${CHANNELS_MAX} channels.`)
   }),
-  post: checked([v.string(), Text, v.nullish(v.string(), null)], (call: Call, channel, text, image): Action => {
-    const { state, time, reject } = call
-    const { user } = allow(call, channel === PUBLIC_CHANNEL ? 'admin' : 'member')
-    checkedChannel(call, channel)
-    if (!text && !image) return reject('Write a message first.')
-    if (image !== null && !state.uploads.some(({ id }) => id === image && state.files[id].user === user)) return reject('Upload the image again.')
-    // The bot's replies count for the user who asked.
-    const earlier = state.posts[user]?.at(-POSTS_A_MINUTE)
-    if (earlier !== undefined && state.messages[earlier].time > time - 60_000) return reject(`You can post ${POSTS_A_MINUTE} messages a minute. Wait a moment.`)
-    const [asksBot, limit] = [/(^|\s)@bot\b/i.test(text), QUESTIONS_A_DAY[planOf(call)]]
-    if (asksBot && state.questions.day === Math.floor(time / DAY) && state.questions.count >= limit) return reject(`On this plan, the bot answers ${limit} questions a day.`)
-    if (asksBot && planOf(call) === 'free') call.also(accountRoom(user), 'ask')
-    return { type: 'POSTED', user, channel, text, image, asksBot }
-  }),
+  post: checked(
+    [v.string(), Text, v.nullish(v.string(), null)],
+    (call: Call, channel, text, image): Action => {
+      const { state, time, reject } = call
+      const { user } = allow(call, channel === PUBLIC_CHANNEL ? 'admin' : 'member')
+      checkedChannel(call, channel)
+      if (!text && !image) return reject('Write a message first.')
+      if (image !== null && !state.uploads.some(({ id }) => id === image && state.files[id].user === user))
+        return reject('Upload the image again.')
+      // The bot's replies count for the user who asked.
+      const earlier = state.posts[user]?.at(-POSTS_A_MINUTE)
+      if (earlier !== undefined && state.messages[earlier].time > time - 60_000)
+        return reject(`You can post ${POSTS_A_MINUTE} messages a minute. Wait a moment.`)
+      const [asksBot, limit] = [/(^|\s)@bot\b/i.test(text), QUESTIONS_A_DAY[planOf(call)]]
+      if (asksBot && state.questions.day === Math.floor(time / DAY) && state.questions.count >= limit)
+        return reject(`On this plan, the bot answers ${limit} questions a day.`)
+      if (asksBot && planOf(call) === 'free') call.also(accountRoom(user), 'ask')
+      return { type: 'POSTED', user, channel, text, image, asksBot }
+    },
+  ),
   markRead: checked([v.string(), Count], (call: Call, channel, count): Action | null => {
     const { user, read } = allow(call)
-    return count <= checkedChannel(call, channel).length && count > (read[channel] ?? 0) ? { type: 'READ', user, channel, count } : null
+    return count <= checkedChannel(call, channel).length && count > (read[channel] ?? 0)
+      ? { type: 'READ', user, channel, count }
+      : null
   }),
 }
 
@@ -116,18 +178,27 @@ export const internal = {
   /** The server records a file before it stores the bytes, so that every stored file can be erased. */
   upload(call: Call, id: string, file: File): Action {
     allow({ state: call.state, reject: call.reject, caller: file.user })
-    if (call.state.uploads.filter((upload) => call.state.files[upload.id].user === file.user).length >= 20) return call.reject('You have 20 unsent images. Try again tomorrow.')
-    return call.state.fileBytes + file.bytes <= FILE_BYTES_MAX[planOf(call)] ? { type: 'UPLOADED', id, file } : call.reject('The storage of this plan is full.')
+    if (call.state.uploads.filter((upload) => call.state.files[upload.id].user === file.user).length >= 20)
+      return call.reject('You have 20 unsent images. Try again tomorrow.')
+    return call.state.fileBytes + file.bytes <= FILE_BYTES_MAX[planOf(call)]
+      ? { type: 'UPLOADED', id, file }
+      : call.reject('The storage of this plan is full.')
   },
   /** Stripe repeats an event for days, which is longer than the cluster remembers a request id. */
   paid({ state, reject }: Call, payment: string, workspace: string): Action | null {
     // A stranger may have taken the slug since the payment began.
-    if (state.id !== workspace || Object.keys(state.members).length === 0) return reject('The workspace is closed.')
+    if (state.id !== workspace || Object.keys(state.members).length === 0)
+      return reject('The workspace is closed.')
     return state.payments.includes(payment) ? null : { type: 'PAID', payment }
   },
-  replied: (_: Call, effect: string, { result }: EffectOutcome<string>): Action => (
-    { type: 'REPLIED', effect, text: printable(result ?? '').slice(0, TEXT_MAX).toWellFormed() || 'I could not answer that. Please ask again.' }
-  ),
+  replied: (_: Call, effect: string, { result }: EffectOutcome<string>): Action => ({
+    type: 'REPLIED',
+    effect,
+    text:
+      printable(result ?? '')
+        .slice(0, TEXT_MAX)
+        .toWellFormed() || 'I could not answer that. Please ask again.',
+  }),
   /** Version 0.1.11 of this application changed accounts by effects. One that is open during the upgrade fails, and ends here. */
   listed({ state, read, also }: Call, effect: string): Action {
     const user = state.outbox[effect].user!
@@ -138,7 +209,8 @@ export const internal = {
   sent: (_: Call, effect: string): Action => ({ type: 'SENT', effect }),
   erase: (_: Call, user: string): Action => ({ type: 'ERASING', user }),
   eraseSome: (): Action => ({ type: 'ERASED_SOME' }),
-  expireUpload: ({ state }: Call, id: string): Action | null => (state.uploads.some((upload) => upload.id === id) ? { type: 'UPLOAD_EXPIRED', id } : null),
+  expireUpload: ({ state }: Call, id: string): Action | null =>
+    state.uploads.some((upload) => upload.id === id) ? { type: 'UPLOAD_EXPIRED', id } : null,
   digest: (): Action => ({ type: 'DIGESTED' }),
   presence: (_: Call, arrived: string[], left: string[]): Action => ({ type: 'MOVED', arrived, left }),
 }
@@ -152,7 +224,12 @@ export const views = {
   members(viewer: Viewer) {
     allow(viewer)
     const { members, here } = viewer.state
-    return Object.entries(members).map(([user, { name, role }]) => ({ user, name, role, isHere: here.includes(user) }))
+    return Object.entries(members).map(([user, { name, role }]) => ({
+      user,
+      name,
+      role,
+      isHere: here.includes(user),
+    }))
   },
   settings(viewer: Viewer) {
     const { role } = allow(viewer)
@@ -163,7 +240,9 @@ export const views = {
   /** Pages count from a channel's first message, so new messages do not move them. */
   page: checked([v.string(), Count], (viewer: Viewer, channel, page): Message[] => {
     allow(viewer)
-    return checkedChannel(viewer, channel).slice(page * PAGE_SIZE, (page + 1) * PAGE_SIZE).map((id) => viewer.state.messages[id])
+    return checkedChannel(viewer, channel)
+      .slice(page * PAGE_SIZE, (page + 1) * PAGE_SIZE)
+      .map((id) => viewer.state.messages[id])
   }),
   /** Returns the newest matches before the id `before`. */
   search: checked([v.string(), v.nullish(Count)], (viewer: Viewer, text, before) => {
@@ -178,11 +257,16 @@ export const views = {
   }),
   file: checked([v.string()], (viewer: Viewer, id): File => {
     allow(viewer)
-    return Object.hasOwn(viewer.state.files, id) ? viewer.state.files[id] : viewer.reject('There is no such file.')
+    return Object.hasOwn(viewer.state.files, id)
+      ? viewer.state.files[id]
+      : viewer.reject('There is no such file.')
   }),
   publicPage({ state, caller, reject }: Viewer) {
     if (caller !== SERVER || !state.isPublic) return reject('This workspace has no public page.')
-    const messages = state.channels[PUBLIC_CHANNEL].slice(-20).map((id) => state.messages[id]).filter(({ text }) => text)
+    const messages = state.channels[PUBLIC_CHANNEL]
+      .slice(-20)
+      .map((id) => state.messages[id])
+      .filter(({ text }) => text)
     return { name: state.name, members: Object.keys(state.members).length, messages }
   },
 }
@@ -194,17 +278,19 @@ export const signals = {
     return channel !== null && checkedChannel(viewer, channel) ? { name, channel } : null
   }),
   /** The effect `reply` publishes the text that it has so far. */
-  reply: ({ reject }: Viewer): { id: number, text: string } => reject('Only the bot replies.'),
+  reply: ({ reject }: Viewer): { id: number; text: string } => reject('Only the bot replies.'),
 }
 
 export const audience = ({ state, caller }: Viewer) => caller in state.members
 export const effects = (state: State) => state.outbox
 export const present = (state: State) => state.here
-export const ended = ({ members, erasing, uploads }: State) => Object.keys(members).length === 0 && erasing.length === 0 && uploads.length === 0
+export const ended = ({ members, erasing, uploads }: State) =>
+  Object.keys(members).length === 0 && erasing.length === 0 && uploads.length === 0
 
 /** A timer must differ from the one before, which the arguments ensure. */
 export function wake({ erasing: [user], posts, uploads: [upload], digestAt }: State) {
   if (user) return { at: 0, method: 'eraseSome', args: [user, posts[user].length] }
-  if (upload && upload.until < (digestAt ?? Infinity)) return { time: upload.until, method: 'expireUpload', args: [upload.id] }
+  if (upload && upload.until < (digestAt ?? Infinity))
+    return { time: upload.until, method: 'expireUpload', args: [upload.id] }
   return digestAt === null ? null : { time: digestAt, method: 'digest' }
 }

@@ -4,9 +4,12 @@ import { createAuthClient } from 'better-auth/react'
 export const auth = createAuthClient({ plugins: [jwtClient()] })
 
 /** Turns the error in a result of better-auth into an exception. */
-export async function checked<Data>(request: Promise<{ data: Data | null, error: { code?: string, message?: string } | null }>): Promise<Data> {
+export async function checked<Data>(
+  request: Promise<{ data: Data | null; error: { code?: string; message?: string } | null }>,
+): Promise<Data> {
   const { data, error } = await request
-  if (error?.code === 'EMAIL_NOT_VERIFIED') throw new Error('Confirm your address first: choose “I forgot my password”.')
+  if (error?.code === 'EMAIL_NOT_VERIFIED')
+    throw new Error('Confirm your address first: choose “I forgot my password”.')
   if (error) throw new Error(error.message || 'The server is not available. Try again.')
   return data!
 }

@@ -11,18 +11,26 @@ import { Shell } from './Shell.tsx'
 import './style.css'
 
 declare module 'conflux/users/react' {
-  interface Register { container: typeof app }
+  interface Register {
+    container: typeof app
+  }
 }
 
 /** Each user gets a new connection. */
-function Connected({ id, name }: { id: string, name: string }) {
+function Connected({ id, name }: { id: string; name: string }) {
   const [client, setClient] = useState<Client<typeof app>>()
   useEffect(() => {
     const opened = connect<typeof app>(location.origin, { token })
     setClient(opened)
     return () => opened.close()
   }, [])
-  return client && <UsersProvider client={client}><Shell caller={callerOf(id)} name={name} /></UsersProvider>
+  return (
+    client && (
+      <UsersProvider client={client}>
+        <Shell caller={callerOf(id)} name={name} />
+      </UsersProvider>
+    )
+  )
 }
 
 function App() {
@@ -30,7 +38,15 @@ function App() {
   // better-auth is also pending while it checks the session again, which must not empty the form.
   const [isKnown, setKnown] = useState(false)
   if (!isPending && !isKnown) setKnown(true)
-  return data ? <Connected key={data.user.id} id={data.user.id} name={data.user.name} /> : isKnown && <SignIn />
+  return data ? (
+    <Connected key={data.user.id} id={data.user.id} name={data.user.name} />
+  ) : (
+    isKnown && <SignIn />
+  )
 }
 
-createRoot(document.getElementById('root')!).render(<StrictMode><App /></StrictMode>)
+createRoot(document.getElementById('root')!).render(
+  <StrictMode>
+    <App />
+  </StrictMode>,
+)

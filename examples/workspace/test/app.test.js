@@ -16,13 +16,21 @@ import { until } from './cluster.js'
 const APP = new URL('../app.ts', import.meta.url)
 const HOUR = 3_600_000
 const mails = []
-const standIns = await startStandIns({ webhook: () => '', onMail: (mail) => mails.push(mail), beforeWord: async () => {} })
+const standIns = await startStandIns({
+  webhook: () => '',
+  onMail: (mail) => mails.push(mail),
+  beforeWord: async () => {},
+})
 const files = mkdtempSync(path.join(tmpdir(), 'files-'))
 after(() => {
   standIns.close()
   rmSync(files, { recursive: true })
 })
-Object.assign(process.env, ...standIns.settings, { SITE: 'http://localhost', BETTER_AUTH_SECRET: 'only for tests: 8f1c2b7e6d0a49358c41', FILES_DIRECTORY: files })
+Object.assign(process.env, ...standIns.settings, {
+  SITE: 'http://localhost',
+  BETTER_AUTH_SECRET: 'only for tests: 8f1c2b7e6d0a49358c41',
+  FILES_DIRECTORY: files,
+})
 const [server, { auth }] = [await import('../server.ts'), await import('../server/auth.ts')]
 
 /** Starts the workspace `acme`, which Anna owns and Ben is a member of. */
@@ -30,39 +38,82 @@ async function acme(t, options) {
   const cluster = await start(APP, options)
   t.after(cluster.close)
   const room = cluster.room('workspace/acme')
-  const [anna, ben, eve] = ['anna', 'ben', 'eve'].map((name) => room.as(callerOf(name), { name, email: `${name}@example.com` }))
-  const invite = (role) => anna.perform('invite', [role]).then(async () => (await anna.query('settings')).invitations.at(-1).code)
+  const [anna, ben, eve] = ['anna', 'ben', 'eve'].map((name) =>
+    room.as(callerOf(name), { name, email: `${name}@example.com` }),
+  )
+  const invite = (role) =>
+    anna.perform('invite', [role]).then(async () => (await anna.query('settings')).invitations.at(-1).code)
   await anna.perform('create', ['Acme'])
   await ben.perform('join', [await invite('member')])
-  return { cluster, room, anna, ben, eve, invite, close: (name) => cluster.room(accountRoom(callerOf(name))).perform('close') }
+  return {
+    cluster,
+    room,
+    anna,
+    ben,
+    eve,
+    invite,
+    close: (name) => cluster.room(accountRoom(callerOf(name))).perform('close'),
+  }
 }
 
 const payment = (cluster, object) => {
-  const body = JSON.stringify({ object: 'event', type: 'checkout.session.completed', data: { object: { id: 'cs_1', payment_status: 'paid', ...object } } })
-  const signature = Stripe.webhooks.generateTestHeaderString({ payload: body, secret: process.env.STRIPE_WEBHOOK_SECRET })
+  const body = JSON.stringify({
+    object: 'event',
+    type: 'checkout.session.completed',
+    data: { object: { id: 'cs_1', payment_status: 'paid', ...object } },
+  })
+  const signature = Stripe.webhooks.generateTestHeaderString({
+    payload: body,
+    secret: process.env.STRIPE_WEBHOOK_SECRET,
+  })
   return cluster.fetch('/api/stripe', { method: 'POST', body, headers: { 'stripe-signature': signature } })
 }
 
 const storedFiles = () => readdirSync(files, { recursive: true }).filter((name) => name !== '.partial')
-const upload = (user, type = 'image/png') => user.fetch('/api/files/acme', { method: 'POST', body: 'pixels', headers: { 'content-type': type, 'content-length': '6' } })
+const upload = (user, type = 'image/png') =>
+  user.fetch('/api/files/acme', {
+    method: 'POST',
+    body: 'pixels',
+    headers: { 'content-type': type, 'content-length': '6' },
+  })
 
 test('a stranger sees nothing and can do nothing', async (t) => {
   const { cluster, anna, eve } = await acme(t, { server })
   await anna.perform('setPublic', [true])
   // The arguments are valid, so that the rights decide.
   const args = {
-    page: ['#general', 0], search: ['a'], file: ['a'], create: ['Acme'], invite: ['member'], revoke: ['a'], join: ['a'], setRole: [callerOf('ben'), 'owner'],
-    remove: [callerOf('ben')], setPublic: [false], addChannel: ['news'], post: ['#general', 'text'], markRead: ['#general', 1],
+    page: ['#general', 0],
+    search: ['a'],
+    file: ['a'],
+    create: ['Acme'],
+    invite: ['member'],
+    revoke: ['a'],
+    join: ['a'],
+    setRole: [callerOf('ben'), 'owner'],
+    remove: [callerOf('ben')],
+    setPublic: [false],
+    addChannel: ['news'],
+    post: ['#general', 'text'],
+    markRead: ['#general', 1],
   }
   const refused = { code: 'rejected', message: /not a member|no public page|exists|expired/ }
-  for (const view of Object.keys(app.rooms.workspace.views)) await assert.rejects(eve.query(view, args[view]), refused, view)
-  for (const method of Object.keys(app.rooms.workspace.methods)) await assert.rejects(eve.perform(method, args[method]), refused, method)
+  for (const view of Object.keys(app.rooms.workspace.views))
+    await assert.rejects(eve.query(view, args[view]), refused, view)
+  for (const method of Object.keys(app.rooms.workspace.methods))
+    await assert.rejects(eve.perform(method, args[method]), refused, method)
   await assert.rejects(eve.signal('typing', ['#general']), { code: 'rejected' })
   await assert.rejects(anna.signal('reply'), { code: 'rejected' })
   await assert.rejects(eve.room('login').perform('write', [[]]), /admits no users/)
   await assert.rejects(eve.room(accountRoom(callerOf('anna'))).query('workspaces'), { code: 'rejected' })
   assert.deepEqual([await anna.receives('typing'), await eve.receives('typing')], [true, false])
-  assert.deepEqual([(await upload(eve)).status, (await upload(cluster)).status, (await upload(anna, 'image/svg+xml')).status], [403, 401, 415])
+  assert.deepEqual(
+    [
+      (await upload(eve)).status,
+      (await upload(cluster)).status,
+      (await upload(anna, 'image/svg+xml')).status,
+    ],
+    [403, 401, 415],
+  )
 })
 
 test('roles limit members, and an invitation works once, for a week', async (t) => {
@@ -92,7 +143,10 @@ test('the digest reaches members with unread messages at 08:00, once', async (t)
   assert.deepEqual(mails, [])
   await cluster.advance(1)
   await cluster.advance(3 * DAY)
-  assert.deepEqual(mails.map(({ to, text }) => [to, text]), [['ben@example.com', '#general: 1 unread\n\nhttp://localhost/#/acme']])
+  assert.deepEqual(
+    mails.map(({ to, text }) => [to, text]),
+    [['ben@example.com', '#general: 1 unread\n\nhttp://localhost/#/acme']],
+  )
 })
 
 test('the bot has a daily limit, which a payment raises for 30 days', async (t) => {
@@ -103,10 +157,14 @@ test('the bot has a daily limit, which a payment raises for 30 days', async (t) 
   const [first, second] = cluster.effects('reply').toSorted((a, b) => a.args.id - b.args.id)
   await first.answer('Because.')
   await second.fail('no credit')
-  assert.deepEqual((await ben.query('page', ['#general', 0])).slice(1, 6).map(({ kind, text }) => `${kind} ${text.slice(0, 11)}`), [
-    'bot Because.', 'user @bot why?', 'bot I could not', 'user @bot why?', 'pending ',
-  ])
-  for (const _ of ['delivered', 'repeated']) await room.perform('paid', ['cs_1', (await ben.query('summary')).id])
+  assert.deepEqual(
+    (await ben.query('page', ['#general', 0]))
+      .slice(1, 6)
+      .map(({ kind, text }) => `${kind} ${text.slice(0, 11)}`),
+    ['bot Because.', 'user @bot why?', 'bot I could not', 'user @bot why?', 'pending '],
+  )
+  for (const _ of ['delivered', 'repeated'])
+    await room.perform('paid', ['cs_1', (await ben.query('summary')).id])
   await ask()
   assert.equal((await ben.query('settings')).proUntil, cluster.now() + 30 * DAY)
 })
@@ -124,7 +182,11 @@ test('only a payment for this workspace buys Pro', async (t) => {
   for (const level of ['error', 'log']) t.mock.method(console, level, () => {})
   const { cluster, anna } = await acme(t, { server })
   const metadata = { product: 'pro', slug: 'acme', workspace: (await anna.query('summary')).id }
-  for (const other of [{ client_reference_id: 'acme', metadata: {} }, { metadata: { ...metadata, workspace: 'an earlier one' } }, { metadata, payment_status: 'unpaid' }]) {
+  for (const other of [
+    { client_reference_id: 'acme', metadata: {} },
+    { metadata: { ...metadata, workspace: 'an earlier one' } },
+    { metadata, payment_status: 'unpaid' },
+  ]) {
     assert.equal((await payment(cluster, other)).status, 204)
   }
   assert.equal((await anna.query('settings')).proUntil, 0)
@@ -134,7 +196,8 @@ test('only a payment for this workspace buys Pro', async (t) => {
 
 test('a member can flood no channel', async (t) => {
   const { cluster, anna, ben } = await acme(t)
-  for (let n = 0; n < POSTS_A_MINUTE; n++) await ben.perform('post', ['#general', `a${'\u0001'.repeat(3999)}`])
+  for (let n = 0; n < POSTS_A_MINUTE; n++)
+    await ben.perform('post', ['#general', `a${'\u0001'.repeat(3999)}`])
   await assert.rejects(ben.perform('post', ['#general', 'more']), /30 messages a minute/)
   await anna.perform('post', ['#general', 'stop that'])
   await cluster.advance(60_000)
@@ -146,13 +209,27 @@ test('a long history can be paged, searched and erased', async (t) => {
   const { cluster, room, anna, ben, close } = await acme(t, { server })
   await anna.perform('post', ['#general', 'the needle'])
   for (let first = 0; first < 450; first += POSTS_A_MINUTE) {
-    await Promise.all(Array.from({ length: POSTS_A_MINUTE }, (_, n) => ben.perform('post', ['#general', `secret ${first + n}`])))
+    await Promise.all(
+      Array.from({ length: POSTS_A_MINUTE }, (_, n) =>
+        ben.perform('post', ['#general', `secret ${first + n}`]),
+      ),
+    )
     await cluster.advance(60_000)
   }
-  assert.deepEqual((await anna.query('summary')).channels[0], { channel: '#general', count: 451, unread: 450 })
-  assert.deepEqual((await anna.query('page', ['#general', 9])).map(({ text }) => text), ['secret 449'])
+  assert.deepEqual((await anna.query('summary')).channels[0], {
+    channel: '#general',
+    count: 451,
+    unread: 450,
+  })
+  assert.deepEqual(
+    (await anna.query('page', ['#general', 9])).map(({ text }) => text),
+    ['secret 449'],
+  )
   const { found, next } = await anna.query('search', ['SECRET'])
-  assert.deepEqual([found.length, (await anna.query('search', ['secret', next])).found[0].text], [20, 'secret 429'])
+  assert.deepEqual(
+    [found.length, (await anna.query('search', ['secret', next])).found[0].text],
+    [20, 'secret 429'],
+  )
 
   // A workspace that the user has left is erased, too.
   await ben.perform('remove', [callerOf('ben')])
@@ -169,7 +246,10 @@ test('the token of a deleted account cannot join a workspace', async (t) => {
   const { anna, eve, invite, close } = await acme(t, { server })
   await close('eve')
   await assert.rejects(eve.perform('join', [await invite('member')]), /account is deleted/)
-  assert.deepEqual((await anna.query('members')).map(({ name }) => name), ['anna', 'ben'])
+  assert.deepEqual(
+    (await anna.query('members')).map(({ name }) => name),
+    ['anna', 'ben'],
+  )
 })
 
 test('an account changes in the same call as its workspace', async (t) => {
@@ -179,16 +259,31 @@ test('an account changes in the same call as its workspace', async (t) => {
   await assert.rejects(ben.room('workspace/last').perform('create', ['Last']), /100 workspaces/)
   assert.ok(!cluster.rooms().includes('workspace/last'))
   await ben.perform('remove', [callerOf('ben')])
-  assert.deepEqual([(await account.query('workspaces')).slugs.length, cluster.effects()], [WORKSPACES_MAX - 1, []])
+  assert.deepEqual(
+    [(await account.query('workspaces')).slugs.length, cluster.effects()],
+    [WORKSPACES_MAX - 1, []],
+  )
 })
 
 test('an open effect of version 0.1.11 still changes the account', async (t) => {
-  const workspace = { ...app.rooms.workspace, internal: { ...app.rooms.workspace.internal, old: (_, user) => ({ type: 'OLD', user }) } }
+  const workspace = {
+    ...app.rooms.workspace,
+    internal: { ...app.rooms.workspace.internal, old: (_, user) => ({ type: 'OLD', user }) },
+  }
   workspace.reduce = (state, action, world) => {
     if (action.type !== 'OLD') return app.rooms.workspace.reduce(state, action, world)
     const { user } = action
-    app.rooms.workspace.reduce(state, { type: 'JOINED', user, name: user, email: '', role: 'member', workspace: { slug: 'acme' } }, world)
-    state.outbox[world.uuid()] = { run: 'room', args: { room: accountRoom(user), method: 'list', args: [{ slug: 'acme', isMember: true, index: 1 }] }, method: 'listed', user }
+    app.rooms.workspace.reduce(
+      state,
+      { type: 'JOINED', user, name: user, email: '', role: 'member', workspace: { slug: 'acme' } },
+      world,
+    )
+    state.outbox[world.uuid()] = {
+      run: 'room',
+      args: { room: accountRoom(user), method: 'list', args: [{ slug: 'acme', isMember: true, index: 1 }] },
+      method: 'listed',
+      user,
+    }
   }
   const cluster = await start({ rooms: { ...app.rooms, workspace } })
   t.after(cluster.close)
@@ -196,7 +291,9 @@ test('an open effect of version 0.1.11 still changes the account', async (t) => 
   for (const user of ['app:anna', 'app:eve']) await cluster.room('workspace/acme').perform('old', [user])
   const { members, outbox } = await cluster.room('workspace/acme').state()
   assert.deepEqual([Object.keys(members), outbox], [['app:anna'], {}])
-  assert.deepEqual((await cluster.room(accountRoom('app:anna')).state()).workspaces, [{ slug: 'acme', isMember: true }])
+  assert.deepEqual((await cluster.room(accountRoom('app:anna')).state()).workspaces, [
+    { slug: 'acme', isMember: true },
+  ])
 })
 
 test('an image is removed if it is not sent, or with its account', async (t) => {
@@ -206,8 +303,18 @@ test('an image is removed if it is not sent, or with its account', async (t) => 
   await ben.perform('post', ['#general', '', sent])
   assert.equal(storedFiles().length, 2)
   t.mock.method(console, 'error', () => {})
-  const body = new ReadableStream({ pull: (controller) => new Promise(setImmediate).then(() => controller.error(new Error('the client has left'))) })
-  await assert.rejects(ben.fetch('/api/files/acme', { method: 'POST', body, duplex: 'half', headers: { 'content-type': 'image/png', 'content-length': '5000' } }))
+  const body = new ReadableStream({
+    pull: (controller) =>
+      new Promise(setImmediate).then(() => controller.error(new Error('the client has left'))),
+  })
+  await assert.rejects(
+    ben.fetch('/api/files/acme', {
+      method: 'POST',
+      body,
+      duplex: 'half',
+      headers: { 'content-type': 'image/png', 'content-length': '5000' },
+    }),
+  )
   assert.equal((await cluster.room('workspace/acme').state()).fileBytes, 12)
   await cluster.advance(DAY)
   assert.deepEqual(storedFiles(), [sent])
@@ -222,9 +329,12 @@ test('an image is removed if it is not sent, or with its account', async (t) => 
 async function withAccounts(t, container = APP) {
   const cluster = await start(container, { server, time: Date.now() })
   t.after(cluster.close)
-  const post = (route, body, cookie = '') => cluster.fetch(`/api/auth/${route}`, {
-    method: 'POST', body: JSON.stringify({ password: 'correct horse', ...body }), headers: { 'content-type': 'application/json', origin: 'http://localhost', cookie },
-  })
+  const post = (route, body, cookie = '') =>
+    cluster.fetch(`/api/auth/${route}`, {
+      method: 'POST',
+      body: JSON.stringify({ password: 'correct horse', ...body }),
+      headers: { 'content-type': 'application/json', origin: 'http://localhost', cookie },
+    })
   const { adapter } = await auth.of(cluster).$context
   return { cluster, post, adapter, rows: (model) => adapter.findMany({ model }) }
 }
@@ -232,33 +342,63 @@ async function withAccounts(t, container = APP) {
 test('the accounts of version 0.1.11 move to their new rooms, and keep their passwords and sessions', async (t) => {
   const then = new Date(Date.now() - 30 * DAY).toISOString()
   const [times, password] = [{ createdAt: then, updatedAt: then }, await hashPassword('correct horse')]
-  const rows = Object.fromEntries(['Jose', 'Ben', 'Cleo'].flatMap((name, id) => [
-    [`user ${id}`, { id: `${id}`, name, email: `${id}@example.com`, emailVerified: false, ...times }],
-    [`account ${id}`, { id: `${id}`, accountId: `${id}`, providerId: 'credential', userId: `${id}`, password, ...times }],
-    [`session ${id}`, { id: `${id}`, token: `token${id}`, userId: `${id}`, expiresAt: new Date(Date.now() + DAY).toISOString(), ...times }],
-  ]))
+  const rows = Object.fromEntries(
+    ['Jose', 'Ben', 'Cleo'].flatMap((name, id) => [
+      [`user ${id}`, { id: `${id}`, name, email: `${id}@example.com`, emailVerified: false, ...times }],
+      [
+        `account ${id}`,
+        { id: `${id}`, accountId: `${id}`, providerId: 'credential', userId: `${id}`, password, ...times },
+      ],
+      [
+        `session ${id}`,
+        {
+          id: `${id}`,
+          token: `token${id}`,
+          userId: `${id}`,
+          expiresAt: new Date(Date.now() + DAY).toISOString(),
+          ...times,
+        },
+      ],
+    ]),
+  )
   const { migrate, internal, reduce } = app.rooms.auth
   const former = {
-    ...app.rooms.auth, internal: { ...internal, upgrade: () => ({ type: 'UPGRADED' }) },
-    reduce: (state, action) => (action.type === 'UPGRADED' ? migrate({ rows, index: {}, checks: {}, outbox: {} }) : reduce(state, action)),
+    ...app.rooms.auth,
+    internal: { ...internal, upgrade: () => ({ type: 'UPGRADED' }) },
+    reduce: (state, action) =>
+      action.type === 'UPGRADED'
+        ? migrate({ rows, index: {}, checks: {}, outbox: {} })
+        : reduce(state, action),
   }
   const { cluster, post, adapter } = await withAccounts(t, { rooms: { ...app.rooms, auth: former } })
   await cluster.room('auth').perform('upgrade')
   await cluster.advance(5000)
   assert.ok(!cluster.rooms().includes('auth'))
-  assert.equal((await adapter.findOne({ model: 'session', where: [{ field: 'token', value: 'token2' }] })).userId, '2')
+  assert.equal(
+    (await adapter.findOne({ model: 'session', where: [{ field: 'token', value: 'token2' }] })).userId,
+    '2',
+  )
   assert.equal((await post('sign-up/email', { name: 'Eve', email: 'eve@example.com' })).status, 200)
   assert.equal(await adapter.count({ model: 'user' }), 4)
   // That version confirmed no address, so the right password gets 403.
-  const signIn = async (tried) => (await post('sign-in/email', { email: '0@example.com', password: tried })).status
+  const signIn = async (tried) =>
+    (await post('sign-in/email', { email: '0@example.com', password: tried })).status
   assert.deepEqual([await signIn('correct horse'), await signIn('wrong horse')], [403, 401])
-  await assert.rejects(adapter.create({ model: 'user', data: { name: 'jose', nameKey: 'jose', email: 'new@example.com' } }), /has that nameKey/)
-  await assert.rejects(adapter.create({ model: 'user', data: { name: 'Dan', email: '1@example.com' } }), /has that email/)
+  await assert.rejects(
+    adapter.create({ model: 'user', data: { name: 'jose', nameKey: 'jose', email: 'new@example.com' } }),
+    /has that nameKey/,
+  )
+  await assert.rejects(
+    adapter.create({ model: 'user', data: { name: 'Dan', email: '1@example.com' } }),
+    /has that email/,
+  )
 })
 
 test('better-auth keeps names unique, ends sessions, and deletes all of an account', async (t) => {
   const { cluster, post, adapter, rows } = await withAccounts(t)
-  const rivals = await Promise.all(['José', 'jose', 'bót'].map((name, n) => post('sign-up/email', { name, email: `${n}@example.com` })))
+  const rivals = await Promise.all(
+    ['José', 'jose', 'bót'].map((name, n) => post('sign-up/email', { name, email: `${n}@example.com` })),
+  )
   assert.deepEqual(rivals.map(({ status }) => status).toSorted(), [200, 400, 400])
   const [{ email }] = await rows('user')
   const linksTo = () => mails.filter(({ to }) => to === email).map(({ text }) => text.match(/^http.*/m)[0])
@@ -268,20 +408,34 @@ test('better-auth keeps names unique, ends sessions, and deletes all of an accou
   }
   // The password of the sign-up never works, because a stranger may have chosen it.
   assert.equal((await post('sign-in/email', { email })).status, 403)
-  assert.equal((await post('request-password-reset', { email, redirectTo: 'https://other.example' })).status, 403)
+  assert.equal(
+    (await post('request-password-reset', { email, redirectTo: 'https://other.example' })).status,
+    403,
+  )
   for (let n = 0; n < 5; n++) await post('request-password-reset', { email, redirectTo: 'http://localhost/' })
   await until('three links', async () => linksTo().length === 3 && (await rows('verification')).length === 3)
-  assert.deepEqual([await choose(linksTo()[1], 'first horse'), await choose(linksTo()[0], 'stale horse')], [200, 400])
+  assert.deepEqual(
+    [await choose(linksTo()[1], 'first horse'), await choose(linksTo()[0], 'stale horse')],
+    [200, 400],
+  )
   assert.equal((await post('sign-in/email', { email })).status, 401)
   assert.equal((await post('sign-in/email', { email, password: 'first horse' })).status, 200)
   assert.equal((await rows('session')).length, 1)
-  for (const address of [email, 'new@example.com']) assert.equal((await post('sign-up/email', { name: 'bot', email: address })).status, 400)
+  for (const address of [email, 'new@example.com'])
+    assert.equal((await post('sign-up/email', { name: 'bot', email: address })).status, 400)
   assert.equal((await post('sign-up/email', { name: 'Zoë', email: 'unconfirmed@example.com' })).status, 200)
-  assert.equal((await post('sign-up/email', { name: 'big', email: 'big@example.com', image: 'x'.repeat(10_000) })).status, 400)
+  assert.equal(
+    (await post('sign-up/email', { name: 'big', email: 'big@example.com', image: 'x'.repeat(10_000) }))
+      .status,
+    400,
+  )
   // A sign-up frees a name whose address was not confirmed within a day.
   await adapter.updateMany({ model: 'user', where: [], update: { confirmBy: new Date(Date.now() - 1) } })
   assert.equal((await post('sign-up/email', { name: 'zoe', email: 'zoe@example.com' })).status, 200)
-  assert.deepEqual([(await rows('user')).map((user) => user.email).toSorted(), (await rows('account')).length], [[email, 'zoe@example.com'], 2])
+  assert.deepEqual(
+    [(await rows('user')).map((user) => user.email).toSorted(), (await rows('account')).length],
+    [[email, 'zoe@example.com'], 2],
+  )
   await adapter.delete({ model: 'user', where: [{ field: 'name', value: 'zoe' }] })
   await cluster.advance(9 * DAY)
   assert.deepEqual([await rows('session'), (await rows('user')).length], [[], 1])
@@ -292,7 +446,9 @@ test('better-auth keeps names unique, ends sessions, and deletes all of an accou
   assert.deepEqual(await rows('session'), [])
 
   assert.equal((await post('sign-in/email', { email })).status, 401)
-  const cookie = (await post('sign-in/email', { email, password: 'another horse' })).headers.getSetCookie()[0].split(';')[0]
+  const cookie = (await post('sign-in/email', { email, password: 'another horse' })).headers
+    .getSetCookie()[0]
+    .split(';')[0]
   assert.equal((await post('delete-user', { password: undefined }, cookie)).status, 400)
   assert.equal((await post('delete-user', { password: 'another horse' }, cookie)).status, 200)
   await cluster.advance(9 * DAY)

@@ -12,13 +12,24 @@ import { startStandIns } from '../dev/stand-ins.ts'
 import { createCluster, freePort, isUp, run, until } from './cluster.js'
 
 const PASSWORD = 'correct horse'
-const [WIDE, NARROW] = [{ width: 1100, height: 720 }, { width: 390, height: 760 }]
+const [WIDE, NARROW] = [
+  { width: 1100, height: 720 },
+  { width: 390, height: 760 },
+]
 
-const textOf = (page, selector = 'body') => page.evaluate((one) => document.querySelector(one)?.textContent ?? '', selector).catch(() => '')
-const shows = (page, words, selector) => until(`"${words}" on ${page.url()}`, async () => (await textOf(page, selector)).includes(words))
-const click = async (page, label) => (await page.waitForSelector(`:is(button, a):not(:disabled)::-p-text(${label})`)).evaluate((element) => element.click())
+const textOf = (page, selector = 'body') =>
+  page.evaluate((one) => document.querySelector(one)?.textContent ?? '', selector).catch(() => '')
+const shows = (page, words, selector) =>
+  until(`"${words}" on ${page.url()}`, async () => (await textOf(page, selector)).includes(words))
+const click = async (page, label) =>
+  (await page.waitForSelector(`:is(button, a):not(:disabled)::-p-text(${label})`)).evaluate((element) =>
+    element.click(),
+  )
 const fill = async (page, selector, text) => (await page.waitForSelector(selector)).type(text)
-const go = (page, hash) => page.evaluate((to) => { location.hash = to }, hash)
+const go = (page, hash) =>
+  page.evaluate((to) => {
+    location.hash = to
+  }, hash)
 
 const mails = []
 
@@ -50,9 +61,18 @@ async function say(page, text) {
 }
 
 async function picture(page, name) {
-  for (const [size, viewport] of process.env.SCREENSHOTS ? Object.entries({ narrow: NARROW, wide: WIDE }) : []) {
+  for (const [size, viewport] of process.env.SCREENSHOTS
+    ? Object.entries({ narrow: NARROW, wide: WIDE })
+    : []) {
     await page.setViewport(viewport)
-    await page.evaluate(() => Promise.allSettled(document.querySelector('nav')?.getAnimations().map(({ finished }) => finished) ?? []))
+    await page.evaluate(() =>
+      Promise.allSettled(
+        document
+          .querySelector('nav')
+          ?.getAnimations()
+          .map(({ finished }) => finished) ?? [],
+      ),
+    )
     await page.screenshot({ path: path.join(process.env.SCREENSHOTS, `${name}-${size}.png`) })
   }
 }
@@ -72,12 +92,21 @@ async function largeImage(page) {
   return Buffer.concat([image, randomBytes(50_000_000 - image.length)])
 }
 
-const deliver = ({ site }, { body, headers }) => fetch(`${site}/api/stripe`, { method: 'POST', body, headers: { 'stripe-signature': headers['stripe-signature'] } })
+const deliver = ({ site }, { body, headers }) =>
+  fetch(`${site}/api/stripe`, {
+    method: 'POST',
+    body,
+    headers: { 'stripe-signature': headers['stripe-signature'] },
+  })
 
 function filesWith(directory, text) {
-  const files = readdirSync(directory, { recursive: true, withFileTypes: true }).filter((entry) => entry.isFile())
+  const files = readdirSync(directory, { recursive: true, withFileTypes: true }).filter((entry) =>
+    entry.isFile(),
+  )
   try {
-    return files.map((entry) => path.join(entry.parentPath, entry.name)).filter((file) => readFileSync(file).includes(text))
+    return files
+      .map((entry) => path.join(entry.parentPath, entry.name))
+      .filter((file) => readFileSync(file).includes(text))
   } catch (error) {
     if (error.code !== 'ENOENT') throw error
     // A node has replaced a file during the search, so the text may be in one that was not listed.
@@ -89,29 +118,38 @@ test('a team works through two killed leaders, and a deleted account leaves no t
   /** The bot stops after its fourth word, and Stripe's events wait at a proxy, until the test lets them continue. */
   let pause = new Promise(() => {})
   const events = []
-  const proxy = createServer(async (request, response) => events.push({ body: Buffer.concat(await request.toArray()), headers: request.headers, response }))
+  const proxy = createServer(async (request, response) =>
+    events.push({ body: Buffer.concat(await request.toArray()), headers: request.headers, response }),
+  )
   await once(proxy.listen(0, '127.0.0.1'), 'listening')
   t.after(() => proxy.close().closeAllConnections())
-  const standIns = await startStandIns({ webhook: () => `http://127.0.0.1:${proxy.address().port}`, onMail: (mail) => mails.push(mail), beforeWord: async (position) => position === 4 && pause })
+  const standIns = await startStandIns({
+    webhook: () => `http://127.0.0.1:${proxy.address().port}`,
+    onMail: (mail) => mails.push(mail),
+    beforeWord: async (position) => position === 4 && pause,
+  })
   t.after(standIns.close)
 
   const cluster = await createCluster(Object.assign({}, ...standIns.settings))
   t.after(cluster.stop)
   const browser = await puppeteer.launch({
-    executablePath: process.env.CONFLUX_CHROMIUM ?? '/usr/bin/chromium', defaultViewport: WIDE,
+    executablePath: process.env.CONFLUX_CHROMIUM ?? '/usr/bin/chromium',
+    defaultViewport: WIDE,
     args: ['--disable-background-networking', ...(process.getuid?.() === 0 ? ['--no-sandbox'] : [])],
   })
   t.after(() => browser.close())
   await Promise.all(cluster.nodes.map((node) => node.start()))
 
   const pageErrors = []
-  const pages = await Promise.all(cluster.nodes.map(async ({ site }) => {
-    const page = await (await browser.createBrowserContext()).newPage()
-    page.setDefaultTimeout(60_000)
-    page.on('pageerror', (error) => pageErrors.push(String(error)))
-    await page.goto(site)
-    return page
-  }))
+  const pages = await Promise.all(
+    cluster.nodes.map(async ({ site }) => {
+      const page = await (await browser.createBrowserContext()).newPage()
+      page.setDefaultTimeout(60_000)
+      page.on('pageerror', (error) => pageErrors.push(String(error)))
+      await page.goto(site)
+      return page
+    }),
+  )
   const [anna, ben, cleo] = pages
   const [a, b] = cluster.nodes
   let image
@@ -120,7 +158,8 @@ test('a team works through two killed leaders, and a deleted account leaves no t
     try {
       await work()
     } catch (error) {
-      for (const [i, node] of cluster.nodes.entries()) t.diagnostic(`${await textOf(pages[i])}\n${node.log()}`)
+      for (const [i, node] of cluster.nodes.entries())
+        t.diagnostic(`${await textOf(pages[i])}\n${node.log()}`)
       throw new Error(`failed: ${name}`, { cause: error })
     }
   }
@@ -135,15 +174,22 @@ test('a team works through two killed leaders, and a deleted account leaves no t
       await click(anna, 'Invite a member')
       await until('a link', async () => (await anna.$$('.invitation')).length === count)
     }
-    const links = await anna.$$eval('.invitation', (inputs) => inputs.map((input) => new URL(input.value).hash))
+    const links = await anna.$$eval('.invitation', (inputs) =>
+      inputs.map((input) => new URL(input.value).hash),
+    )
     await submit(ben, { name: 'ÁNNA', email: 'ben@example.com' }, 'Create account')
     await shows(ben, 'That name is taken.')
-    await Promise.all([[ben, 'ben', 'ben@example.com'], [cleo, 'cleopatra', 'queen@nile.example']].map(async ([page, name, email], i) => {
-      await go(page, links[i])
-      await signUp(page, name, email)
-      await click(page, 'Join')
-      await shows(page, 'This is the start of #general')
-    }))
+    await Promise.all(
+      [
+        [ben, 'ben', 'ben@example.com'],
+        [cleo, 'cleopatra', 'queen@nile.example'],
+      ].map(async ([page, name, email], i) => {
+        await go(page, links[i])
+        await signUp(page, name, email)
+        await click(page, 'Join')
+        await shows(page, 'This is the start of #general')
+      }),
+    )
     await until('all to be online', async () => (await anna.$$('.here')).length === 3)
   })
 
@@ -167,17 +213,17 @@ test('a team works through two killed leaders, and a deleted account leaves no t
     await until('the indicator', async () => {
       await cleo.keyboard.type('x')
       await cleo.keyboard.press('Backspace')
-      return await textOf(ben, '.typing') === 'cleopatra is typing…'
+      return (await textOf(ben, '.typing')) === 'cleopatra is typing…'
     })
     await say(cleo, 'launch moves to Thursday. <b>Really.</b>')
-    await until('the indicator to end', async () => await textOf(ben, '.typing') === '')
+    await until('the indicator to end', async () => (await textOf(ben, '.typing')) === '')
     await say(ben, 'Thursday works for me. Do we have the numbers?')
     await shows(anna, '2', 'nav .badge')
     await go(anna, '/acme/~search')
     await fill(anna, '[type=search]', 'LAUNCH')
     await shows(anna, 'The launch moves to Thursday. <b>Really.</b>No more results.')
     await go(anna, '/acme/general')
-    await until('the badge to go', async () => !await anna.$('nav .badge'))
+    await until('the badge to go', async () => !(await anna.$('nav .badge')))
   })
 
   await step('an image of 50 MB reaches members only', async () => {
@@ -189,7 +235,12 @@ test('a team works through two killed leaders, and a deleted account leaves no t
     rmSync(file)
     await ben.waitForFunction(() => document.querySelector('.post img')?.naturalWidth === 760)
     image = await ben.$eval('.post img', (element) => element.getAttribute('src'))
-    const hash = await ben.evaluate(async (url) => [...new Uint8Array(await crypto.subtle.digest('SHA-256', await (await fetch(url)).arrayBuffer()))], image)
+    const hash = await ben.evaluate(
+      async (url) => [
+        ...new Uint8Array(await crypto.subtle.digest('SHA-256', await (await fetch(url)).arrayBuffer())),
+      ],
+      image,
+    )
     assert.deepEqual(Buffer.from(hash), createHash('sha256').update(bytes).digest())
     assert.equal((await fetch(b.site + image)).status, 401)
   })
@@ -202,7 +253,8 @@ test('a team works through two killed leaders, and a deleted account leaves no t
     pause = null
     const leader = await cluster.leader()
     await leader.kill()
-    for (const [i, page] of pages.entries()) if (cluster.nodes[i] !== leader) await shows(page, 'a real model will answer here.', '.post.bot')
+    for (const [i, page] of pages.entries())
+      if (cluster.nodes[i] !== leader) await shows(page, 'a real model will answer here.', '.post.bot')
     await leader.start()
     for (const page of pages) {
       await shows(page, 'a real model will answer here.', '.post.bot')
@@ -222,11 +274,14 @@ test('a team works through two killed leaders, and a deleted account leaves no t
     await Promise.allSettled([deliver(leader, first), leader.status().then(leader.kill)])
     first.response.destroy()
     const second = await until('the repeated event', () => events.shift())
-    for (const node of cluster.nodes) if (node !== leader) await until('a delivery', async () => (await deliver(node, second)).status === 204)
+    for (const node of cluster.nodes)
+      if (node !== leader) await until('a delivery', async () => (await deliver(node, second)).status === 204)
     second.response.end()
     await leader.start()
     await shows(anna, 'Pro until')
-    const { payments, proUntil } = JSON.parse(await cluster.conflux('state', '--room', 'workspace/acme')).state
+    const { payments, proUntil } = JSON.parse(
+      await cluster.conflux('state', '--room', 'workspace/acme'),
+    ).state
     assert.deepEqual([payments.length, Math.round((proUntil - Date.now()) / 86_400_000)], [1, 30])
   })
 
@@ -238,20 +293,35 @@ test('a team works through two killed leaders, and a deleted account leaves no t
     await go(anna, '/acme/announcements')
     await shows(anna, 'This is the start of #announcements')
     await say(anna, 'Version 2 is out <script>alert(1)</script>')
-    await until('the public page', async () => (await (await fetch(`${b.site}/w/acme`)).text()).includes('Version 2 is out &lt;script&gt;'))
+    await until('the public page', async () =>
+      (await (await fetch(`${b.site}/w/acme`)).text()).includes('Version 2 is out &lt;script&gt;'),
+    )
   })
 
   await step('deleting an account and purging removes its text from all files', async () => {
     const texts = ['cleopatra', 'queen@nile', 'launch moves', 'our pyramid', 'Sign-ups by month']
-    for (const { id } of cluster.nodes) for (const text of texts) assert.notDeepEqual(filesWith(path.join(cluster.directory, id), text), [], text)
+    for (const { id } of cluster.nodes)
+      for (const text of texts)
+        assert.notDeepEqual(filesWith(path.join(cluster.directory, id), text), [], text)
     await go(cleo, '/~account')
     await fill(cleo, '.danger [name=password]', `${PASSWORD}\n`)
     await shows(cleo, 'Create account')
-    await until('the erasure', async () => (await ben.$$('.erased')).length === 4 && readdirSync(path.join(cluster.directory, 'files'), { recursive: true }).every((name) => name === '.partial'))
+    await until(
+      'the erasure',
+      async () =>
+        (await ben.$$('.erased')).length === 4 &&
+        readdirSync(path.join(cluster.directory, 'files'), { recursive: true }).every(
+          (name) => name === '.partial',
+        ),
+    )
     await cluster.conflux('purge')
     for (const text of texts) assert.deepEqual(filesWith(cluster.directory, text), [], text)
-    for (const node of cluster.nodes) for (const text of texts) assert.ok(!node.log().includes(text), node.log())
-    assert.equal(await ben.evaluate(async (url) => (await fetch(url, { cache: 'no-store' })).status, image), 403)
+    for (const node of cluster.nodes)
+      for (const text of texts) assert.ok(!node.log().includes(text), node.log())
+    assert.equal(
+      await ben.evaluate(async (url) => (await fetch(url, { cache: 'no-store' })).status, image),
+      403,
+    )
     await shows(ben, 'Thursday works for me.')
   })
   assert.deepEqual(pageErrors, [])
@@ -266,7 +336,9 @@ test('npm run dev serves the page and signs up a user, without any keys', async 
   await dev.until('the server', () => isUp(`${site}/api/auth/ok`))
   assert.match(await (await fetch(site)).text(), /<title>Workspace/)
   const response = await fetch(`${site}/api/auth/sign-up/email`, {
-    method: 'POST', headers: { 'content-type': 'application/json', origin: `http://localhost:${port + 1}` }, body: JSON.stringify({ name: 'anna', email: 'anna@example.com', password: PASSWORD }),
+    method: 'POST',
+    headers: { 'content-type': 'application/json', origin: `http://localhost:${port + 1}` },
+    body: JSON.stringify({ name: 'anna', email: 'anna@example.com', password: PASSWORD }),
   })
   assert.equal(response.status, 200, dev.log)
 })

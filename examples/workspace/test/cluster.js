@@ -23,19 +23,30 @@ export async function until(what, condition) {
 }
 
 /** The system may give a port from 32768 on to another program before a node listens, or while it is down. */
-let lastPort = 20_000 + process.pid % 100 * 100
+let lastPort = 20_000 + (process.pid % 100) * 100
 
 export async function freePort() {
   const port = ++lastPort
   const server = createServer().listen(port, '127.0.0.1')
-  if (await once(server, 'listening').then(() => false, () => true)) return freePort()
+  if (
+    await once(server, 'listening').then(
+      () => false,
+      () => true,
+    )
+  )
+    return freePort()
   await once(server.close(), 'close')
   return port
 }
 
 /** Starts a program in its own process group, so that `kill` also ends its children. */
 export function run(program, args, env) {
-  const child = spawn(program, args, { cwd: ROOT, detached: true, stdio: ['pipe', 'pipe', 'pipe'], env: { ...process.env, ...env } })
+  const child = spawn(program, args, {
+    cwd: ROOT,
+    detached: true,
+    stdio: ['pipe', 'pipe', 'pipe'],
+    env: { ...process.env, ...env },
+  })
   const closed = once(child, 'close')
   const running = {
     log: '',
@@ -44,13 +55,23 @@ export function run(program, args, env) {
       if (running.isRunning()) process.kill(-child.pid, 'SIGKILL')
       await closed
     },
-    until: (what, condition) => until(what, () => (running.isRunning() ? condition() : Promise.reject(new Error(`${program} exited:\n${running.log}`)))),
+    until: (what, condition) =>
+      until(what, () =>
+        running.isRunning() ? condition() : Promise.reject(new Error(`${program} exited:\n${running.log}`)),
+      ),
   }
-  for (const stream of [child.stdout, child.stderr]) stream.on('data', (text) => { running.log += text })
+  for (const stream of [child.stdout, child.stderr])
+    stream.on('data', (text) => {
+      running.log += text
+    })
   return running
 }
 
-export const isUp = (url) => fetch(url).then((response) => response.ok, () => false)
+export const isUp = (url) =>
+  fetch(url).then(
+    (response) => response.ok,
+    () => false,
+  )
 
 export async function createCluster(settings) {
   const directory = mkdtempSync(path.join(tmpdir(), 'workspace-'))
@@ -62,26 +83,66 @@ export async function createCluster(settings) {
     const site = `http://${users}`
     let running
     async function start() {
-      running = run(process.execPath, [
-        CONFLUX, 'node', 'app.ts', '--server', 'server.ts', '--id', id, '--peers', peers, '--data', path.join(directory, id), '--http', http,
-        '--users', users, '--www', 'dist', '--issuer', `app=workspace aud=workspace jwks=${site}/api/auth/jwks`, '--history', '1d', '--audit',
-        // Chromium and three servers share the machine's cores with the nodes.
-        '--election-timeout-min', '1s', '--election-timeout-max', '2s',
-      ], { SITE: site, BETTER_AUTH_SECRET: 'only for tests: 8f1c2b7e6d0a49358c41', FILES_DIRECTORY: path.join(directory, 'files'), ...settings })
-      await running.until(`node ${id} to serve`, async () => await isUp(`${site}/readyz`) && isUp(`${site}/api/auth/ok`))
+      running = run(
+        process.execPath,
+        [
+          CONFLUX,
+          'node',
+          'app.ts',
+          '--server',
+          'server.ts',
+          '--id',
+          id,
+          '--peers',
+          peers,
+          '--data',
+          path.join(directory, id),
+          '--http',
+          http,
+          '--users',
+          users,
+          '--www',
+          'dist',
+          '--issuer',
+          `app=workspace aud=workspace jwks=${site}/api/auth/jwks`,
+          '--history',
+          '1d',
+          '--audit',
+          // Chromium and three servers share the machine's cores with the nodes.
+          '--election-timeout-min',
+          '1s',
+          '--election-timeout-max',
+          '2s',
+        ],
+        {
+          SITE: site,
+          BETTER_AUTH_SECRET: 'only for tests: 8f1c2b7e6d0a49358c41',
+          FILES_DIRECTORY: path.join(directory, 'files'),
+          ...settings,
+        },
+      )
+      await running.until(
+        `node ${id} to serve`,
+        async () => (await isUp(`${site}/readyz`)) && isUp(`${site}/api/auth/ok`),
+      )
     }
-    const status = () => fetch(`http://${http}/status`).then((response) => response.json()).catch(() => null)
+    const status = () =>
+      fetch(`http://${http}/status`)
+        .then((response) => response.json())
+        .catch(() => null)
     return { id, site, http, start, status, kill: () => running?.kill(), log: () => running?.log }
   })
 
   return {
     nodes,
     directory,
-    conflux: async (...args) => (await promisify(execFile)(process.execPath, [CONFLUX, ...args, '--at', nodes[0].http])).stdout,
-    leader: () => until('a leader', async () => {
-      const statuses = await Promise.all(nodes.map((node) => node.status()))
-      return nodes.find((_, i) => statuses[i]?.role === 'leader' && statuses[i].quorum)
-    }),
+    conflux: async (...args) =>
+      (await promisify(execFile)(process.execPath, [CONFLUX, ...args, '--at', nodes[0].http])).stdout,
+    leader: () =>
+      until('a leader', async () => {
+        const statuses = await Promise.all(nodes.map((node) => node.status()))
+        return nodes.find((_, i) => statuses[i]?.role === 'leader' && statuses[i].quorum)
+      }),
     async stop() {
       await Promise.all(nodes.map((node) => node.kill()))
       rmSync(directory, { recursive: true })

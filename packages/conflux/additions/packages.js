@@ -15,7 +15,8 @@ const scriptNow = ScriptDate.now
 ScriptDate.now = now
 // Packages keep the class that they find, so it must remain in place.
 globalThis.Date = ScriptDate.prototype.constructor = new Proxy(ScriptDate, {
-  construct: (target, parts, derived) => Reflect.construct(target, parts.length === 0 && depth > 0 ? [0] : parts, derived),
+  construct: (target, parts, derived) =>
+    Reflect.construct(target, parts.length === 0 && depth > 0 ? [0] : parts, derived),
 })
 
 function enter() {
@@ -28,7 +29,13 @@ function leave() {
     let { value, enumerable } = getOwnPropertyDescriptor(globalThis, name) ?? {}
     if (known.has(name) || typeof value !== 'object' || value === null) continue
     // The script freezes all that it can reach from its globals, but it calls no getter.
-    defineProperty(globalThis, name, { enumerable, get: () => value, set: (next) => { value = next } })
+    defineProperty(globalThis, name, {
+      enumerable,
+      get: () => value,
+      set: (next) => {
+        value = next
+      },
+    })
   }
 }
 

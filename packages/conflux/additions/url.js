@@ -2,4 +2,5 @@
 // @ts-expect-error The package has no types.
 import { URL, URLSearchParams } from 'whatwg-url'
 
-for (const [name, value] of Object.entries({ URL, URLSearchParams })) Object.defineProperty(globalThis, name, { value, writable: true, configurable: true })
+for (const [name, value] of Object.entries({ URL, URLSearchParams }))
+  Object.defineProperty(globalThis, name, { value, writable: true, configurable: true })

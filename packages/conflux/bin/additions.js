@@ -15,7 +15,8 @@ const GLOBALS = { encoding: ['TextEncoder', 'TextDecoder'], url: ['URL', 'URLSea
 const GLOBAL_OBJECT = /^(?:globalThis|global|self|window)$/
 
 /** Returns the text of an addition, as `scripts/build.js` has built it. @param {string} name */
-const addition = (name) => fs.readFileSync(path.join(__dirname, '..', 'cjs', 'additions', `${name}.js`), 'utf8')
+const addition = (name) =>
+  fs.readFileSync(path.join(__dirname, '..', 'cjs', 'additions', `${name}.js`), 'utf8')
 
 /** Returns the keys of `GLOBALS` whose globals a bundle uses. esbuild lets no variable share the name of a global that is used. @param {any} tree */
 function usedGlobals(tree) {
@@ -24,7 +25,8 @@ function usedGlobals(tree) {
   /** The properties of patterns that take the global object apart. */
   const isFromGlobal = new Set()
   walk(tree, (node, parent) => {
-    if (GLOBAL_OBJECT.test(node.init?.name)) node.id.properties?.forEach((/** @type {any} */ property) => isFromGlobal.add(property))
+    if (GLOBAL_OBJECT.test(node.init?.name))
+      node.id.properties?.forEach((/** @type {any} */ property) => isFromGlobal.add(property))
     if (node.type !== 'Identifier' || !names.has(node.name)) return
     if (parent.property === node && !parent.computed) {
       if (GLOBAL_OBJECT.test(parent.object.name)) properties.add(node.name)
@@ -32,21 +34,24 @@ function usedGlobals(tree) {
     else if (parent.id === node || parent.params?.includes(node)) declared.add(node.name)
     else if (parent.key !== node || parent.shorthand) used.add(node.name)
   })
-  const isUsed = (/** @type {string} */ name) => properties.has(name) || (used.has(name) && !declared.has(name))
+  const isUsed = (/** @type {string} */ name) =>
+    properties.has(name) || (used.has(name) && !declared.has(name))
   const needsUrl = GLOBALS.url.some(isUsed)
   // The parser of URLs encodes text.
   return [...(needsUrl || GLOBALS.encoding.some(isUsed) ? ['encoding'] : []), ...(needsUrl ? ['url'] : [])]
 }
 
 /** @param {any} node @returns {boolean} */
-const isPlain = ({ type, object, computed }) => type === 'Identifier' || (type === 'MemberExpression' && !computed && isPlain(object))
+const isPlain = ({ type, object, computed }) =>
+  type === 'Identifier' || (type === 'MemberExpression' && !computed && isPlain(object))
 
 /** Returns the variable at the start of `a.b.c`. @param {any} node @returns {string} */
 const rootOf = (node) => (node.type === 'Identifier' ? node.name : rootOf(node.object))
 
 /** Returns the calls in a statement that only configure something, as `dayjs.extend(utc)` does: they get plain values, and their result is unused. @param {any} statement @returns {any[]} */
 function plainCalls(statement) {
-  if (statement.type === 'BlockStatement' || statement.type.startsWith('For')) return [statement.body].flat().flatMap(plainCalls)
+  if (statement.type === 'BlockStatement' || statement.type.startsWith('For'))
+    return [statement.body].flat().flatMap(plainCalls)
   const call = statement.expression
   return call?.type === 'CallExpression' && [call.callee, ...call.arguments].every(isPlain) ? [call] : []
 }
@@ -58,22 +63,29 @@ function plainCalls(statement) {
  */
 function packageMarks(tree, code, isOfPackage) {
   /** @type {any[]} */
-  const statements = tree.body.filter((/** @type {any} */ statement) => !/^(?:Export|Import)/.test(statement.type))
+  const statements = tree.body.filter(
+    (/** @type {any} */ statement) => !/^(?:Export|Import)/.test(statement.type),
+  )
   const ofPackages = new Set(statements.filter(isOfPackage))
   /** @type {Insertion[]} */
   const marks = []
   let isNeeded = false
   for (const [nth, statement] of statements.entries()) {
     if (!ofPackages.has(statement)) continue
-    isNeeded ||= /\bglobalThis\b|\bDate\d*\.now\b|\bnew Date\d*\(\)/.test(code.slice(statement.start, statement.end))
+    isNeeded ||= /\bglobalThis\b|\bDate\d*\.now\b|\bnew Date\d*\(\)/.test(
+      code.slice(statement.start, statement.end),
+    )
     if (!ofPackages.has(statements[nth - 1])) marks.push(around(statement, '__conflux_packages.enter(); '))
-    if (!ofPackages.has(statements[nth + 1])) marks.push(around(statement, '', ' __conflux_packages.leave();'))
+    if (!ofPackages.has(statements[nth + 1]))
+      marks.push(around(statement, '', ' __conflux_packages.leave();'))
     // A file that is required loads later, when this function is called.
     const wrapper = statement.declarations?.[0].init
-    if (/^__(?:commonJS|esm)$/.test(wrapper?.callee?.name)) marks.push(around(wrapper, '__conflux_packages.loading(', ')'))
+    if (/^__(?:commonJS|esm)$/.test(wrapper?.callee?.name))
+      marks.push(around(wrapper, '__conflux_packages.loading(', ')'))
     walk(statement, ({ id, init }) => {
       // lodash times its own calls, also in `curry` and `partial`, only to decide whether its functions get a readable `toString`.
-      if (/^nativeNow\d*$/.test(id?.name) && init?.property?.name === 'now') marks.push(around(init, '(() => 0) ?? '))
+      if (/^nativeNow\d*$/.test(id?.name) && init?.property?.name === 'now')
+        marks.push(around(init, '(() => 0) ?? '))
     })
   }
   const ownStatements = statements.filter((statement) => !ofPackages.has(statement))
@@ -82,7 +94,9 @@ function packageMarks(tree, code, isOfPackage) {
   const theirs = new Set(statements.flatMap(declaredBy).filter((name) => !own.has(name)))
   for (const call of ownStatements.flatMap(plainCalls)) {
     // An argument of the application's own could be a function that reads the clock.
-    const isTheirs = theirs.has(rootOf(call.callee)) && call.arguments.every((/** @type {any} */ argument) => !own.has(rootOf(argument)))
+    const isTheirs =
+      theirs.has(rootOf(call.callee)) &&
+      call.arguments.every((/** @type {any} */ argument) => !own.has(rootOf(argument)))
     if (isTheirs) marks.push(around(call, '__conflux_packages.loading(() => ', ')()'))
   }
   return isNeeded ? marks : []
@@ -95,7 +109,11 @@ function packageMarks(tree, code, isOfPackage) {
  */
 function additionsTo(tree, code, isOfPackage) {
   const insertions = packageMarks(tree, code, isOfPackage)
-  const names = [...usedGlobals(tree), ...(/[."]localeCompare\b/.test(code) ? ['collation'] : []), ...(insertions.length > 0 ? ['packages'] : [])]
+  const names = [
+    ...usedGlobals(tree),
+    ...(/[."]localeCompare\b/.test(code) ? ['collation'] : []),
+    ...(insertions.length > 0 ? ['packages'] : []),
+  ]
   return { front: names.map(addition).join(''), insertions }
 }
 

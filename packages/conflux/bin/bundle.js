@@ -11,7 +11,10 @@ const { additionsTo } = require('./additions')
 const { namesOf, parsed, withInsertions } = require('./names')
 
 /** The parts of this package that a container may import, with their files in `browser`. */
-const PARTS = new Map([['conflux/checked', 'checked.js'], ['conflux/better-auth/kind', 'auth-kind.js']])
+const PARTS = new Map([
+  ['conflux/checked', 'checked.js'],
+  ['conflux/better-auth/kind', 'auth-kind.js'],
+])
 
 /** Returns a path without the directories in front of its last `node_modules`. @param {string} file */
 const portable = (file) => file.replace(/^.*[/:]node_modules\//, 'node_modules/')
@@ -23,41 +26,79 @@ const unsupported = {
   name: 'conflux',
   setup(build) {
     build.onResolve({ filter: /^[^.]/ }, async ({ path: name, resolveDir, kind, pluginData }) => {
-      if (PARTS.has(name)) return { path: `node_modules/${name}.js`, namespace: 'conflux', pluginData: PARTS.get(name) }
-      if (name === 'conflux/better-auth') return { errors: [{ text: `"${name}" is for servers: import "${name}/kind" here` }] }
+      if (PARTS.has(name))
+        return { path: `node_modules/${name}.js`, namespace: 'conflux', pluginData: PARTS.get(name) }
+      if (name === 'conflux/better-auth')
+        return { errors: [{ text: `"${name}" is for servers: import "${name}/kind" here` }] }
       if (/^conflux(?:\/|$)/.test(name)) {
-        return { errors: [{ text: `a container cannot import "${name}": use \`import type\` for its types, and open nodes in another file` }] }
+        return {
+          errors: [
+            {
+              text: `a container cannot import "${name}": use \`import type\` for its types, and open nodes in another file`,
+            },
+          ],
+        }
       }
       // A package may have the name of a module of Node.
-      if (pluginData || !isBuiltin(name) || (await build.resolve(name, { resolveDir, kind, pluginData: true })).errors.length === 0) return null
-      return { errors: [{ text: `"${name}" is a Node module, which scripts cannot import`, detail: NODE_MODULE }] }
+      if (
+        pluginData ||
+        !isBuiltin(name) ||
+        (await build.resolve(name, { resolveDir, kind, pluginData: true })).errors.length === 0
+      )
+        return null
+      return {
+        errors: [{ text: `"${name}" is a Node module, which scripts cannot import`, detail: NODE_MODULE }],
+      }
     })
-    build.onLoad({ filter: /./, namespace: 'conflux' }, ({ pluginData }) => ({ contents: fs.readFileSync(path.join(__dirname, '..', 'browser', pluginData), 'utf8') }))
+    build.onLoad({ filter: /./, namespace: 'conflux' }, ({ pluginData }) => ({
+      contents: fs.readFileSync(path.join(__dirname, '..', 'browser', pluginData), 'utf8'),
+    }))
   },
 }
 
 /** @param {string} entry @param {'esm' | 'cjs'} format @param {string[]} preferred the builds of packages, in the terms of `package.json` */
-const build = (entry, format, preferred) => esbuild.build({
-  entryPoints: [`./${path.basename(entry)}`], absWorkingDir: path.dirname(entry), outfile: 'bundle.js', format,
-  bundle: true, write: false, metafile: true, sourcemap: 'external', logLevel: 'silent', plugins: [unsupported],
-  platform: 'neutral', mainFields: [...preferred, 'main'], conditions: preferred, target: 'es2023', charset: 'utf8', legalComments: 'none',
-  define: { 'process.env.NODE_ENV': '"production"' }, nodePaths: process.env.NODE_PATH?.split(path.delimiter).filter(Boolean),
-})
+const build = (entry, format, preferred) =>
+  esbuild.build({
+    entryPoints: [`./${path.basename(entry)}`],
+    absWorkingDir: path.dirname(entry),
+    outfile: 'bundle.js',
+    format,
+    bundle: true,
+    write: false,
+    metafile: true,
+    sourcemap: 'external',
+    logLevel: 'silent',
+    plugins: [unsupported],
+    platform: 'neutral',
+    mainFields: [...preferred, 'main'],
+    conditions: preferred,
+    target: 'es2023',
+    charset: 'utf8',
+    legalComments: 'none',
+    define: { 'process.env.NODE_ENV': '"production"' },
+    nodePaths: process.env.NODE_PATH?.split(path.delimiter).filter(Boolean),
+  })
 
 /** A package that imports a module of Node may have a build for browsers that does not. @param {string} entry @param {'esm' | 'cjs'} format */
-const bundled = (entry, format) => build(entry, format, ['module']).catch((error) => {
-  if (!error.errors?.some((/** @type {esbuild.Message} */ { detail }) => detail === NODE_MODULE)) throw error
-  return build(entry, format, ['browser', 'module']).catch(() => Promise.reject(error))
-})
+const bundled = (entry, format) =>
+  build(entry, format, ['module']).catch((error) => {
+    if (!error.errors?.some((/** @type {esbuild.Message} */ { detail }) => detail === NODE_MODULE))
+      throw error
+    return build(entry, format, ['browser', 'module']).catch(() => Promise.reject(error))
+  })
 
 /** Returns the file and the line that each line of a bundle comes from, or `null`. @param {string[]} lines @param {any} sourceMap */
 function placesOf(lines, sourceMap) {
   const map = new SourceMap(sourceMap)
   return lines.map((line, i) => {
     // An entry of an earlier line is found if this one has none up to the column.
-    const entries = [line.search(/\S|$/), line.length].map((column) => /** @type {import('node:module').SourceMapping} */ (map.findEntry(i, column)))
+    const entries = [line.search(/\S|$/), line.length].map(
+      (column) => /** @type {import('node:module').SourceMapping} */ (map.findEntry(i, column)),
+    )
     const entry = entries.find(({ generatedLine }) => generatedLine === i)
-    return entry === undefined ? null : { file: portable(decodeURIComponent(entry.originalSource)), line: entry.originalLine + 1 }
+    return entry === undefined
+      ? null
+      : { file: portable(decodeURIComponent(entry.originalSource)), line: entry.originalLine + 1 }
   })
 }
 
@@ -74,43 +115,63 @@ async function bundle(file) {
   // The methods of a CommonJS container get no context, so it must stay CommonJS.
   const format = result.metafile.inputs[path.basename(entry)].format === 'cjs' ? 'cjs' : 'esm'
   if (format === 'cjs') result = await bundled(entry, format)
-  const [map, script] = ['.map', '.js'].map((ending) => result.outputFiles.find((output) => output.path.endsWith(ending))?.text ?? '')
+  const [map, script] = ['.map', '.js'].map(
+    (ending) => result.outputFiles.find((output) => output.path.endsWith(ending))?.text ?? '',
+  )
   const inputs = Object.keys(result.metafile.inputs)
   /** The file that the last comment has named, for each line. @type {string[]} */
   const sections = []
   // esbuild names each file in a comment, and each CommonJS file in a method.
-  const lines = script.trimEnd().split('\n').map((line, i) => {
-    sections[i] = line.startsWith('// ') && inputs.includes(line.slice(3)) ? portable(line.slice(3)) : sections[i - 1] ?? ''
-    return line.replace(
-      /^(\/\/ )(.+)$|^( {2}")([^"]+)(?="\()/,
-      (all, comment, commented, quote, quoted) => (inputs.includes(commented ?? quoted) ? (comment ?? quote) + portable(commented ?? quoted) : all),
-    )
-  })
+  const lines = script
+    .trimEnd()
+    .split('\n')
+    .map((line, i) => {
+      sections[i] =
+        line.startsWith('// ') && inputs.includes(line.slice(3))
+          ? portable(line.slice(3))
+          : (sections[i - 1] ?? '')
+      return line.replace(/^(\/\/ )(.+)$|^( {2}")([^"]+)(?="\()/, (all, comment, commented, quote, quoted) =>
+        inputs.includes(commented ?? quoted) ? (comment ?? quote) + portable(commented ?? quoted) : all,
+      )
+    })
   const [code, sourceMap] = [lines.join('\n'), JSON.parse(map)]
   const [tree, places] = [parsed(code, format), placesOf(lines, sourceMap)]
   const added = additionsTo(tree, code, ({ loc }) => sections[loc.start.line - 1].startsWith('node_modules/'))
   // A directive must stay the first statement.
-  const front = added.front && (tree.body[0]?.directive === 'use strict' ? '"use strict";\n' : '') + added.front
-  const addedPlaces = front.split('\n').slice(1).map((_, i) => ({ file: 'node_modules/conflux/additions', line: i + 1 }))
+  const front =
+    added.front && (tree.body[0]?.directive === 'use strict' ? '"use strict";\n' : '') + added.front
+  const addedPlaces = front
+    .split('\n')
+    .slice(1)
+    .map((_, i) => ({ file: 'node_modules/conflux/additions', line: i + 1 }))
   const changed = withInsertions(code, [...added.insertions, ...namesOf(tree, sourceMap)])
-  const text = withLineTable(front === '' ? changed : front + changed.replace(/^#!/, '//'), [...addedPlaces, ...places])
+  const text = withLineTable(front === '' ? changed : front + changed.replace(/^#!/, '//'), [
+    ...addedPlaces,
+    ...places,
+  ])
   // Release 2.1.0 added nothing.
   const former = withLineTable(code, places)
   return {
     name: `${path.parse(entry).name}.bundle.${format === 'cjs' ? 'cjs' : 'mjs'}`,
     text,
     former: former === text ? null : former,
-    files: inputs.filter((input) => !input.startsWith('conflux:')).map((input) => path.resolve(path.dirname(entry), input)),
+    files: inputs
+      .filter((input) => !input.startsWith('conflux:'))
+      .map((input) => path.resolve(path.dirname(entry), input)),
   }
 }
 
 /** @param {esbuild.Message} message */
 function described({ location, text }) {
-  const place = location === null ? '' : `${path.join(path.dirname(process.argv[2]), location.file)}:${location.line}: `
+  const place =
+    location === null ? '' : `${path.join(path.dirname(process.argv[2]), location.file)}:${location.line}: `
   return `${place}${text}${/^Could not resolve "[^.]/.test(text) ? ': install it with npm' : ''}`
 }
 
-bundle(process.argv[2]).then((result) => process.stdout.write(JSON.stringify(result)), (error) => {
-  console.error(error.errors?.map(described).join('\n') ?? error.message)
-  process.exitCode = 1
-})
+bundle(process.argv[2]).then(
+  (result) => process.stdout.write(JSON.stringify(result)),
+  (error) => {
+    console.error(error.errors?.map(described).join('\n') ?? error.message)
+    process.exitCode = 1
+  },
+)

@@ -12,7 +12,9 @@ const { built, oldLibc, programEnvironment } = require('../lib/native')
 function installedFile() {
   const project = path.join(__dirname, '..', '..', '..')
   try {
-    const { dependencies, devDependencies } = JSON.parse(fs.readFileSync(path.join(project, 'package.json'), 'utf8'))
+    const { dependencies, devDependencies } = JSON.parse(
+      fs.readFileSync(path.join(project, 'package.json'), 'utf8'),
+    )
     const file = /^file:(.+)$/.exec({ ...devDependencies, ...dependencies }.conflux)?.[1]
     return file && path.resolve(project, file)
   } catch {
@@ -30,7 +32,8 @@ function run(file, args) {
   } else {
     // A terminal sends Ctrl+C to both processes, and the program would take a second one for impatience.
     process.on('SIGINT', () => [0, 1, 2].some(isatty) || program.kill('SIGINT'))
-    for (const signal of /** @type {const} */ (['SIGTERM', 'SIGHUP'])) process.on(signal, () => program.kill(signal))
+    for (const signal of /** @type {const} */ (['SIGTERM', 'SIGHUP']))
+      process.on(signal, () => program.kill(signal))
   }
   program.on('error', (error) => {
     console.error(`conflux: ${error.message}`)
@@ -38,7 +41,8 @@ function run(file, args) {
   })
   program.on('exit', (code, signal) => {
     // The system's loader exits with 1, too.
-    const explanation = code === 1 ? oldLibc(spawnSync(file, ['--version'], { encoding: 'utf8' }).stderr ?? '') : null
+    const explanation =
+      code === 1 ? oldLibc(spawnSync(file, ['--version'], { encoding: 'utf8' }).stderr ?? '') : null
     if (explanation !== null) console.error(explanation)
     if (signal === null) process.exit(code ?? 1)
     process.removeAllListeners(signal)
@@ -47,9 +51,13 @@ function run(file, args) {
 }
 
 const given = process.argv.slice(2)
-if (given.length === 1 && ['--version', '-V'].includes(given[0])) process.stdout.write(`npm package ${require('../package.json').version}, program `)
+if (given.length === 1 && ['--version', '-V'].includes(given[0]))
+  process.stdout.write(`npm package ${require('../package.json').version}, program `)
 try {
-  if (given[0] === 'deploy') void import('../deploy/main.js').then(async ({ main }) => { process.exitCode = await main(given.slice(1)) })
+  if (given[0] === 'deploy')
+    void import('../deploy/main.js').then(async ({ main }) => {
+      process.exitCode = await main(given.slice(1))
+    })
   else run(built(process.platform === 'win32' ? 'conflux.exe' : 'conflux'), given)
 } catch (error) {
   console.error(/** @type {Error} */ (error).message)

@@ -44,7 +44,9 @@ function resolved(specifier, parent) {
   if (imports === undefined || Object.hasOwn(imports, specifier)) return imports?.[specifier]
   if (!specifier.startsWith('.')) return undefined
   const given = path.resolve(path.dirname(parent), specifier)
-  const other = isFile(given) ? undefined : [given.replace(/\.([cm]?)js$/, '.$1ts'), ...ENDINGS.map((ending) => given + ending)].find(isFile)
+  const other = isFile(given)
+    ? undefined
+    : [given.replace(/\.([cm]?)js$/, '.$1ts'), ...ENDINGS.map((ending) => given + ending)].find(isFile)
   return other && fs.realpathSync(other)
 }
 
@@ -53,7 +55,10 @@ const isRequired = ({ conditions = [] }) => [...conditions].includes('require')
 
 /** @param {string} specifier @param {{ parentURL?: string, conditions: string[] }} context @param {Function} next */
 function resolve(specifier, context, next) {
-  const file = context.parentURL?.startsWith('file:') && !isRequired(context) ? resolved(specifier, fileURLToPath(context.parentURL)) : undefined
+  const file =
+    context.parentURL?.startsWith('file:') && !isRequired(context)
+      ? resolved(specifier, fileURLToPath(context.parentURL))
+      : undefined
   return file === undefined ? next(specifier, context) : { url: pathToFileURL(file).href, shortCircuit: true }
 }
 
@@ -62,14 +67,27 @@ function load(url, context, next) {
   const file = url.startsWith('file:') && !isRequired(context) ? fileAt(fileURLToPath(url)) : undefined
   if (file === undefined) return next(url, context)
   if (file.format === 'module') return { format: 'module', source: file.source, shortCircuit: true }
-  if (url.endsWith(UNNAMED) || (file.source === undefined && file.names?.length === 0 && !file.hasDefault)) return next(url, { ...context, format: 'commonjs' })
-  const [name, names] = [JSON.stringify(url.replace(/[?#].*/, '')), [...new Set(file.names)].filter((its) => its !== 'default')]
+  if (url.endsWith(UNNAMED) || (file.source === undefined && file.names?.length === 0 && !file.hasDefault))
+    return next(url, { ...context, format: 'commonjs' })
+  const [name, names] = [
+    JSON.stringify(url.replace(/[?#].*/, '')),
+    [...new Set(file.names)].filter((its) => its !== 'default'),
+  ]
   // Node cannot look for the exports of a file that needs a translation.
-  const lines = file.source === undefined
-    ? [`import exports from ${name.slice(0, -1)}${UNNAMED}"`, `export * from ${name.slice(0, -1)}${UNNAMED}"`]
-    : ["import { createRequire } from 'node:module'", `const exports = createRequire(${name})(${JSON.stringify(fileURLToPath(url))})`]
+  const lines =
+    file.source === undefined
+      ? [
+          `import exports from ${name.slice(0, -1)}${UNNAMED}"`,
+          `export * from ${name.slice(0, -1)}${UNNAMED}"`,
+        ]
+      : [
+          "import { createRequire } from 'node:module'",
+          `const exports = createRequire(${name})(${JSON.stringify(fileURLToPath(url))})`,
+        ]
   lines.push(`export default ${file.hasDefault ? 'exports?.__esModule ? exports.default : ' : ''}exports`)
-  lines.push(...names.map((its, nth) => `const name${nth} = exports?.${its}; export { name${nth} as ${its} }`))
+  lines.push(
+    ...names.map((its, nth) => `const name${nth} = exports?.${its}; export { name${nth} as ${its} }`),
+  )
   return { format: 'module', source: lines.join('\n'), shortCircuit: true }
 }
 
@@ -84,8 +102,17 @@ function hookRequire() {
   const loader = /** @type {any} */ (Module)
   const { _resolveFilename: resolveFilename, _extensions: extensions } = loader
   Object.assign(loader, {
-    _resolveFilename(/** @type {string} */ specifier, /** @type {Module | undefined} */ parent, /** @type {unknown[]} */ ...more) {
-      return resolveFilename.call(this, (parent?.filename && resolved(specifier, parent.filename)) || specifier, parent, ...more)
+    _resolveFilename(
+      /** @type {string} */ specifier,
+      /** @type {Module | undefined} */ parent,
+      /** @type {unknown[]} */ ...more
+    ) {
+      return resolveFilename.call(
+        this,
+        (parent?.filename && resolved(specifier, parent.filename)) || specifier,
+        parent,
+        ...more,
+      )
     },
   })
   const loadJavaScript = extensions['.js']
@@ -93,14 +120,17 @@ function hookRequire() {
     const file = fileAt(name)
     if (file === undefined) return loadJavaScript(module, name)
     // Node would take a `.js` file in a package of ES modules for one of those.
-    const source = file.format === 'commonjs' ? file.source ?? fs.readFileSync(name, 'utf8') : builtAtOnce(translated([name], 'cjs'))[0].source
+    const source =
+      file.format === 'commonjs'
+        ? (file.source ?? fs.readFileSync(name, 'utf8'))
+        : builtAtOnce(translated([name], 'cjs'))[0].source
     return module['_compile'](source, name, 'commonjs')
   }
 }
 
 /** Installs the hooks. @param {ServerFiles} known @param {(file: string) => void} onFile gets the application's other files, as they are loaded */
 function register(known, onFile) {
-  [files, report] = [known, onFile]
+  ;[files, report] = [known, onFile]
   hookRequire()
   const { registerHooks } = /** @type {any} */ (Module)
   if (registerHooks) return void registerHooks({ resolve, load })

@@ -21,7 +21,8 @@ const POLL_MS = 250
 
 /** Ends this process if it holds too much memory or its node is gone. A thread of its own does that even during an endless loop. @param {number} megabytes */
 function guard(megabytes) {
-  new Worker(`
+  new Worker(
+    `
     const { workerData: { megabytes, parent } } = require('node:worker_threads')
     const isGone = () => { try { return !process.kill(parent, 0) || process.ppid !== parent } catch { return true } }
     setInterval(() => {
@@ -32,7 +33,9 @@ function guard(megabytes) {
       } finally {
         process.kill(process.pid, 'SIGKILL')
       }
-    }, ${POLL_MS})`, { eval: true, execArgv: [], workerData: { megabytes, parent: process.ppid } }).unref()
+    }, ${POLL_MS})`,
+    { eval: true, execArgv: [], workerData: { megabytes, parent: process.ppid } },
+  ).unref()
 }
 
 /** @param {string} file */
@@ -43,7 +46,10 @@ function watchEdits() {
   const begun = Date.now()
   /** @type {Map<string, number>} */
   const stamps = new Map()
-  setInterval(() => [...stamps].some(([file, stamp]) => stampOf(file) !== stamp) && process.exit(EDITED), POLL_MS)
+  setInterval(
+    () => [...stamps].some(([file, stamp]) => stampOf(file) !== stamp) && process.exit(EDITED),
+    POLL_MS,
+  )
   return (/** @type {string} */ file) => {
     const stamp = stampOf(file)
     // An edit since the start may have come after the file was read.
@@ -52,7 +58,10 @@ function watchEdits() {
 }
 
 /** Node's own streams throw this if they end just after their reader has left, as when a client aborts a download. @param {any} error */
-const isLateClose = (error) => error?.code === 'ERR_INVALID_STATE' && /is already closed/.test(error.message) && !/\n +at (?!.*node:)/.test(error.stack)
+const isLateClose = (error) =>
+  error?.code === 'ERR_INVALID_STATE' &&
+  /is already closed/.test(error.message) &&
+  !/\n +at (?!.*node:)/.test(error.stack)
 
 /** Ends the process after an uncaught error, unless the application handles those itself. @param {unknown} error */
 function onUncaught(error) {
@@ -78,19 +87,28 @@ async function run(entry, megabytes, watches) {
     serve(checkedServer(await import(pathToFileURL(entry).href)))
   } catch (/** @type {any} */ error) {
     // A missing file may be created beside any of the others.
-    for (const file of error?.files === undefined ? [] : [entry, ...error.files]) [file, path.dirname(file)].forEach(watch)
+    for (const file of error?.files === undefined ? [] : [entry, ...error.files])
+      [file, path.dirname(file)].forEach(watch)
     const described = error?.code === 'invalid' ? error.message : error
     console.error('cannot be loaded: %s', described)
     if (!watches) process.exit(1)
-    const fetch = () => new Response(`${path.basename(entry)} cannot be loaded: ${described}`, { status: 500 })
-    serve({ effects: {}, effectTimeouts: {}, fetch, routes: { '/api/': Number.MAX_SAFE_INTEGER }, isBroken: true })
+    const fetch = () =>
+      new Response(`${path.basename(entry)} cannot be loaded: ${described}`, { status: 500 })
+    serve({
+      effects: {},
+      effectTimeouts: {},
+      fetch,
+      routes: { '/api/': Number.MAX_SAFE_INTEGER },
+      isBroken: true,
+    })
   }
 }
 
 /** @param {string} entry */
 async function list(entry) {
   try {
-    if (Module.register === undefined && !('registerHooks' in Module)) throw new Error(`server functions need Node 20.6 or later, and this is ${process.version}`)
+    if (Module.register === undefined && !('registerHooks' in Module))
+      throw new Error(`server functions need Node 20.6 or later, and this is ${process.version}`)
     if (!fs.statSync(entry, { throwIfNoEntry: false })?.isFile()) throw new Error('there is no such file')
     process.stdout.write(JSON.stringify([...(await built(found(entry))).keys()]))
   } catch (error) {

@@ -31,32 +31,54 @@ function roomOf({ room }, key) {
  * @param {Call} call @param {Write[]} writes @param {import('../types/auth-kind.js').AuthKindOptions['onWrite']} onWrite
  */
 function commit(call, writes, onWrite) {
-  const { read, also } = /** @type {{ read: (room: string) => State, also: (...args: unknown[]) => void }} */ (/** @type {unknown} */ (call))
-  const stateOf = (/** @type {string} */ key) => (roomOf(call, key) === call.room ? call.state : read(roomOf(call, key)))
+  const { read, also } =
+    /** @type {{ read: (room: string) => State, also: (...args: unknown[]) => void }} */ (
+      /** @type {unknown} */ (call)
+    )
+  const stateOf = (/** @type {string} */ key) =>
+    roomOf(call, key) === call.room ? call.state : read(roomOf(call, key))
   /** @type {Map<string, Change[]>} */
   const changes = new Map()
-  const add = (/** @type {string} */ key, /** @type {Change} */ change) => changes.set(roomOf(call, key), [...changes.get(roomOf(call, key)) ?? [], change])
+  const add = (/** @type {string} */ key, /** @type {Change} */ change) =>
+    changes.set(roomOf(call, key), [...(changes.get(roomOf(call, key)) ?? []), change])
   const [released, wanted] = [/** @type {Set<string>} */ (new Set()), /** @type {string[]} */ ([])]
 
   for (const { model, id, expected, patch, unique = [], expiresBy, mayBeGone } of writes) {
-    if (typeof id !== 'string' || [model, id].includes('__proto__')) call.reject(`${JSON.stringify(id)} cannot be the id of a ${model}.`)
+    if (typeof id !== 'string' || [model, id].includes('__proto__'))
+      call.reject(`${JSON.stringify(id)} cannot be the id of a ${model}.`)
     const name = JSON.stringify([model, id])
     const state = stateOf(name)
     const before = own(own(state.records, model), id) ?? null
     if (!before && mayBeGone) continue
     if (!expected && before) call.reject(`Another ${model} has that id.`, { taken: ['id'] })
-    if (expected && (!before || Object.entries(expected).some(([field, value]) => (before[field] ?? null) !== value))) call.reject(`The ${model} has changed meanwhile.`, 'changed')
+    if (
+      expected &&
+      (!before || Object.entries(expected).some(([field, value]) => (before[field] ?? null) !== value))
+    )
+      call.reject(`The ${model} has changed meanwhile.`, 'changed')
     /** @type {AuthRecord | null} */
     const after = patch && { ...before, ...patch, id }
     onWrite?.(call, { model, before, after })
 
     const values = after ? unique.map((fields) => fields.map((field) => after[field] ?? null)) : []
-    const claims = [...new Set(values.flatMap((list, nth) => (list.includes(null) ? [] : JSON.stringify([model, unique[nth], list]))))]
+    const claims = [
+      ...new Set(
+        values.flatMap((list, nth) =>
+          list.includes(null) ? [] : JSON.stringify([model, unique[nth], list]),
+        ),
+      ),
+    ]
     const held = own(state.notes, name)?.claims ?? []
     for (const claim of held) if (!claims.includes(claim)) released.add(claim)
     wanted.push(...claims.filter((claim) => !held.includes(claim)))
     const expiry = after && expiresBy ? Date.parse(String(after[expiresBy])) : NaN
-    add(name, { model, id, record: after, claims, removeAt: Number.isNaN(expiry) ? null : Math.max(expiry, call.time) + GRACE_MS })
+    add(name, {
+      model,
+      id,
+      record: after,
+      claims,
+      removeAt: Number.isNaN(expiry) ? null : Math.max(expiry, call.time) + GRACE_MS,
+    })
   }
 
   for (const claim of released) add(claim, { claim, isHeld: false })
@@ -96,7 +118,8 @@ function store(state, { model, id, record, claims, removeAt }) {
 /** @type {typeof import('../types/auth-kind.js').authKind} */
 export function authKind(options = {}) {
   const unknown = Object.keys(options).find((name) => name !== 'onWrite')
-  if (unknown !== undefined) throw new TypeError(`authKind has no option "${unknown}"; its only option is onWrite`)
+  if (unknown !== undefined)
+    throw new TypeError(`authKind has no option "${unknown}"; its only option is onWrite`)
   return {
     initialState: { records: {}, notes: {}, claims: {}, size: 0, next: null },
     methods: {},
@@ -122,6 +145,15 @@ export function authKind(options = {}) {
     wake: ({ next }) => next && { time: next.time, method: 'expire', args: [next.name] },
     ended: ({ size }) => size === 0,
     // The models and their fields depend on the plugins of better-auth, so each field is a row. SQLite would ignore a shorter second index.
-    tables: { auth: { from: 'records.$model.$id.$field', columns: { value: 'json' }, indexes: [['model', 'field', 'value', 'id'], ['model', 'id', 'field', 'value']] } },
+    tables: {
+      auth: {
+        from: 'records.$model.$id.$field',
+        columns: { value: 'json' },
+        indexes: [
+          ['model', 'field', 'value', 'id'],
+          ['model', 'id', 'field', 'value'],
+        ],
+      },
+    },
   }
 }

@@ -9,51 +9,82 @@ const PATH_MAX = 16
 const TEXT_MAX = 200
 
 /** @param {unknown} text */
-const shortened = (text) => String(text).slice(0, TEXT_MAX).replace(/\p{Cs}/gu, '\ufffd')
+const shortened = (text) =>
+  String(text)
+    .slice(0, TEXT_MAX)
+    .replace(/\p{Cs}/gu, '\ufffd')
 
 /** @param {number} position @param {import('../types/checked.js').SchemaIssue} issue @returns {Issue} */
 function issueOf(position, { path = [], message }) {
-  const keys = Array.from(path, (part) => (typeof part === 'object' && part !== null ? part.key : part)).slice(0, PATH_MAX)
-  return { path: [position, ...keys.map((key) => (Number.isFinite(key) ? Number(key) : shortened(key)))], message: shortened(message) }
+  const keys = Array.from(path, (part) =>
+    typeof part === 'object' && part !== null ? part.key : part,
+  ).slice(0, PATH_MAX)
+  return {
+    path: [position, ...keys.map((key) => (Number.isFinite(key) ? Number(key) : shortened(key)))],
+    message: shortened(message),
+  }
 }
 
 /** Puts the field in front of a message. The only argument needs no name. @param {Issue} issue @param {number} count */
 function described({ path: [position, ...keys], message }, count) {
   const field = keys.map((key) => (typeof key === 'number' ? `[${key}]` : `.${key}`)).join('')
   if (field.startsWith('.')) return `${field.slice(1)}: ${message}`
-  return field === '' && count === 1 && position === 0 ? message : `argument ${Number(position) + 1}${field}: ${message}`
+  return field === '' && count === 1 && position === 0
+    ? message
+    : `argument ${Number(position) + 1}${field}: ${message}`
 }
 
 /** @param {readonly Schema[]} schemas @param {(context: any, ...args: any[]) => unknown} run */
 export function checked(schemas, run) {
-  if (!Array.isArray(schemas)) throw new TypeError('checked takes an array with a schema for each argument, as in checked([v.string()], method)')
+  if (!Array.isArray(schemas))
+    throw new TypeError(
+      'checked takes an array with a schema for each argument, as in checked([v.string()], method)',
+    )
   const wrong = schemas.findIndex((schema) => typeof schema?.['~standard']?.validate !== 'function')
-  if (wrong !== -1) throw new TypeError(`the schema of argument ${wrong + 1} is not a Standard Schema: use a current release of valibot, zod or arktype`)
-  if (typeof run !== 'function') throw new TypeError(`checked takes a function after its schemas, not ${typeof run}`)
+  if (wrong !== -1)
+    throw new TypeError(
+      `the schema of argument ${wrong + 1} is not a Standard Schema: use a current release of valibot, zod or arktype`,
+    )
+  if (typeof run !== 'function')
+    throw new TypeError(`checked takes a function after its schemas, not ${typeof run}`)
 
   /** @this {unknown} @param {{ reject: (message: string, data: any) => never }} context @param {unknown[]} args */
   function wrapper(context, ...args) {
-    if (typeof context?.reject !== 'function') throw new TypeError('a checked function needs the context as its first argument: use an ES module with an initialState')
+    if (typeof context?.reject !== 'function')
+      throw new TypeError(
+        'a checked function needs the context as its first argument: use an ES module with an initialState',
+      )
     /** @type {Issue[]} */
-    const issues = args.length > schemas.length ? [{ path: [schemas.length], message: `too many arguments: expected at most ${schemas.length}` }] : []
+    const issues =
+      args.length > schemas.length
+        ? [{ path: [schemas.length], message: `too many arguments: expected at most ${schemas.length}` }]
+        : []
     const values = []
     for (let position = 0; position < schemas.length && issues.length < ISSUES_MAX; position++) {
       /** @type {any} */
       const result = schemas[position]['~standard'].validate(args[position])
       if (typeof result.then === 'function') {
         result.then(undefined, () => {})
-        throw new TypeError(`the schema of argument ${position + 1} is asynchronous, and a container is not: check that part in a route`)
+        throw new TypeError(
+          `the schema of argument ${position + 1} is asynchronous, and a container is not: check that part in a route`,
+        )
       }
       if (!result.issues) values.push(result.value)
-      else for (let nth = 0; nth < result.issues.length && issues.length < ISSUES_MAX; nth++) issues.push(issueOf(position, result.issues[nth]))
+      else
+        for (let nth = 0; nth < result.issues.length && issues.length < ISSUES_MAX; nth++)
+          issues.push(issueOf(position, result.issues[nth]))
     }
-    if (values.length < schemas.length || issues.length > 0) return context.reject(issues.length > 0 ? described(issues[0], schemas.length) : 'invalid arguments', { issues })
+    if (values.length < schemas.length || issues.length > 0)
+      return context.reject(issues.length > 0 ? described(issues[0], schemas.length) : 'invalid arguments', {
+        issues,
+      })
     return run.call(this, context, ...values)
   }
 
   // A script reports the place of a function, and a node inside Node identifies its code by the text.
   const { name, fileName, lineNumber } = /** @type {any} */ (run)
   const own = { name, fileName, lineNumber, length: 1 + schemas.length, toString: () => `checked(${run})` }
-  for (const [key, value] of Object.entries(own)) Object.defineProperty(wrapper, key, { value, configurable: true })
+  for (const [key, value] of Object.entries(own))
+    Object.defineProperty(wrapper, key, { value, configurable: true })
   return wrapper
 }

@@ -21,7 +21,7 @@ export class ConfluxError extends Error {
   /** For an `unknown` outcome: pass it to `performWithIndex` together with `requestId`. */
   firstTry?: string
   /** For a rejection: the method's message and data. */
-  rejection?: { message: string, data?: unknown }
+  rejection?: { message: string; data?: unknown }
   /** For `not_held`: how far back the history reaches. */
   history?: History
 }
@@ -36,8 +36,8 @@ export interface AsUser {
 
 /** An event of `subscribe`: a committed action, or the state from which to continue after actions were missed. */
 export type ClientEvent =
-  | { type: 'change', index: number, action: any, origin: string, time: Date }
-  | { type: 'reset', index: number, state: any }
+  | { type: 'change'; index: number; action: any; origin: string; time: Date }
+  | { type: 'reset'; index: number; state: any }
 
 /** The options of a client. */
 export interface ClientOptions {
@@ -63,17 +63,24 @@ export interface Client {
    * Performs a method, and resolves with the action and its index. To repeat a call, pass `requestId` and `firstTry` of its `unknown`
    * error: see `docs/reference/http.md`.
    */
-  performWithIndex(method: string, args?: any[], timeout?: number, call?: { requestId?: string, firstTry?: string } & AsUser): Promise<{ index: number, action: any }>
+  performWithIndex(
+    method: string,
+    args?: any[],
+    timeout?: number,
+    call?: { requestId?: string; firstTry?: string } & AsUser,
+  ): Promise<{ index: number; action: any }>
   /** Resolves with the action and the index of an earlier perform. */
-  outcome(requestId: string, signal?: AbortSignal): Promise<{ index: number, action: any }>
+  outcome(requestId: string, signal?: AbortSignal): Promise<{ index: number; action: any }>
   /** Calls back with each committed action, or with a reset. Returns a function that unsubscribes. */
   subscribe(callback: (event: ClientEvent) => void, options?: { from?: number | string }): () => void
   /** Calls back with the committed state and its index, at first and after each change. Returns a function that unsubscribes. */
-  followState(callback: (committed: { index: number, state: any, isAnew: boolean }, keep: (state: any) => void) => void): () => void
+  followState(
+    callback: (committed: { index: number; state: any; isAnew: boolean }, keep: (state: any) => void) => void,
+  ): () => void
   /** Resolves with the node's committed state. */
   getState(): Promise<any>
   /** Resolves with the node's committed state and its index. */
-  getStateWithIndex(signal?: AbortSignal, seen?: number): Promise<{ index: number, state: any }>
+  getStateWithIndex(signal?: AbortSignal, seen?: number): Promise<{ index: number; state: any }>
   /** Resolves with the node's provisional state. */
   getProvisionalState(): Promise<any>
   /** Resolves with how long the cluster has served, in milliseconds. */

@@ -110,7 +110,14 @@ export class Connection {
   async connect() {
     this.disconnect()
     /** @type {Link} */
-    const link = this.link = { socket: null, isOpened: false, isWelcomed: false, heardAt: 0, taken: null, timerSetAt: 0 }
+    const link = (this.link = {
+      socket: null,
+      isOpened: false,
+      isWelcomed: false,
+      heardAt: 0,
+      taken: null,
+      timerSetAt: 0,
+    })
     globalThis.addEventListener?.('pagehide', this.#onPageHide)
     this.#expect('the token function did not return', SILENCE_MS)
     try {
@@ -202,7 +209,13 @@ export class Connection {
 
   /** Sends as many new calls as the node allows. */
   sendCalls() {
-    if (this.queued.size === 0 || !this.isWelcomed || this.#timers.has('retry') || this.#silence() > OVERDUE_MS) return
+    if (
+      this.queued.size === 0 ||
+      !this.isWelcomed ||
+      this.#timers.has('retry') ||
+      this.#silence() > OVERDUE_MS
+    )
+      return
     const oldest = this.sent.keys().next().value ?? this.#lastNumber + 1
     for (const call of this.queued) {
       if (this.#lastNumber + 1 >= oldest + CALLS_MAX) break
@@ -220,7 +233,8 @@ export class Connection {
 
   /** Sends no call for a moment. New calls wait as well: the leader would refuse them until the earlier ones are repeated. */
   pauseCalls() {
-    if (this.isWelcomed && !this.#timers.has('retry')) this.after('retry', jittered(RETRY_MS), () => this.#resume())
+    if (this.isWelcomed && !this.#timers.has('retry'))
+      this.after('retry', jittered(RETRY_MS), () => this.#resume())
   }
 
   /** Sends the repeats that are due, and then new calls. */
@@ -235,12 +249,14 @@ export class Connection {
     const { number, since, isDue, body } = call
     call.isDue = false
     const taken = this.link?.taken ? `"taken":${this.link.taken},` : ''
-    this.send(`{"type":"call","number":${number},"oldest":${oldest},"since":${JSON.stringify(since)},"again":${isDue},${taken}${body.slice(1)}`)
+    this.send(
+      `{"type":"call","number":${number},"oldest":${oldest},"since":${JSON.stringify(since)},"again":${isDue},${taken}${body.slice(1)}`,
+    )
   }
 
   /** @param {Link} link @param {object} credentials */
   #openSocket(link, credentials) {
-    const socket = link.socket = this.#owner.createSocket(this.#urls[this.#turn])
+    const socket = (link.socket = this.#owner.createSocket(this.#urls[this.#turn]))
     const on = (/** @type {string} */ type, /** @type {(event: any) => void} */ handle) => {
       socket.addEventListener(type, (/** @type {any} */ event) => {
         if (link === this.link) handle(event)
@@ -251,7 +267,13 @@ export class Connection {
       link.isOpened = true
       link.heardAt = Date.now()
       this.#expect('the node did not answer', SILENCE_MS)
-      this.send({ type: 'hello', page: this.page, ...credentials, sent: Math.max(0, ...this.sent.keys()), features: features(this.#hasReadFailed) })
+      this.send({
+        type: 'hello',
+        page: this.page,
+        ...credentials,
+        sent: Math.max(0, ...this.sent.keys()),
+        features: features(this.#hasReadFailed),
+      })
     })
     const inbox = new Inbox(
       (message) => link === this.link && this.#receive(link, message),
@@ -263,7 +285,11 @@ export class Connection {
     )
     socket.binaryType = 'arraybuffer'
     on('message', ({ data }) => inbox.add(data))
-    on('error', ({ message }) => this.#lose(message || "the socket failed; if the node is up, check that it admits this page's origin (--origin)"))
+    on('error', ({ message }) =>
+      this.#lose(
+        message || "the socket failed; if the node is up, check that it admits this page's origin (--origin)",
+      ),
+    )
     on('close', () => this.#lose('the socket closed'))
   }
 
@@ -319,7 +345,9 @@ export class Connection {
   }
 
   #watch() {
-    this.after('watch', WATCH_MS, () => (this.#silence() > SILENCE_MS ? this.#loseSilentLink() : this.#watch()))
+    this.after('watch', WATCH_MS, () =>
+      this.#silence() > SILENCE_MS ? this.#loseSilentLink() : this.#watch(),
+    )
   }
 
   #loseSilentLink() {
@@ -353,18 +381,28 @@ export class Connection {
 }
 
 /** Returns the address of a port's socket. @param {URL} url */
-export const socketUrlOf = (url) => `${url.protocol.replace('http', 'ws')}//${url.host}${url.pathname.replace(/\/(socket)?$/, '')}/socket${url.search}`
+export const socketUrlOf = (url) =>
+  `${url.protocol.replace('http', 'ws')}//${url.host}${url.pathname.replace(/\/(socket)?$/, '')}/socket${url.search}`
 
 /** Returns why a value is not the name of a room, or `null` if it is one. @param {unknown} room */
 export function roomProblem(room) {
   const isText = typeof room === 'string'
-  if (isText && /^[^\p{Cc}\p{Cs}]+$/u.test(room) && fits(room, ROOM_BYTES_MAX) && !room.startsWith('$serde_json::')) return null
+  if (
+    isText &&
+    /^[^\p{Cc}\p{Cs}]+$/u.test(room) &&
+    fits(room, ROOM_BYTES_MAX) &&
+    !room.startsWith('$serde_json::')
+  )
+    return null
   const got = isText ? JSON.stringify(room.slice(0, 140)) : room === null ? 'null' : typeof room
   return `a room's name must be text of 1 to ${ROOM_BYTES_MAX} bytes without control characters, got ${got}`
 }
 
 /** @param {any} error */
-export const messageOf = (error) => (typeof error === 'object' && error !== null ? error.message ?? 'an error without a message' : String(error))
+export const messageOf = (error) =>
+  typeof error === 'object' && error !== null
+    ? (error.message ?? 'an error without a message')
+    : String(error)
 
 /** Returns the length in UTF-8. jsdom has no `TextEncoder`. @param {string} text */
 export const bytesOf = (text) => (/^[ -~]*$/.test(text) ? text.length : new Blob([text]).size)
@@ -373,7 +411,10 @@ export const bytesOf = (text) => (/^[ -~]*$/.test(text) ? text.length : new Blob
 export const fits = (text, bytes) => text.length * 3 <= bytes || bytesOf(text) <= bytes
 
 /** @param {number} bytes */
-export const randomHex = (bytes) => Array.from(crypto.getRandomValues(new Uint8Array(bytes)), (byte) => byte.toString(16).padStart(2, '0')).join('')
+export const randomHex = (bytes) =>
+  Array.from(crypto.getRandomValues(new Uint8Array(bytes)), (byte) =>
+    byte.toString(16).padStart(2, '0'),
+  ).join('')
 
 /** Spreads out the pages that lost the same node. @param {number} ms */
 const jittered = (ms) => ms * (0.5 + Math.random() / 2)

@@ -2,7 +2,18 @@
 // The browser store and nodes inside Node both use this file.
 //
 // A state is a tree. Each path has its own draft, even if two paths lead to one frozen object.
-import { DEPTH_MAX, DRAFT, Unfit, checkName, classOf, inside, isObject, settled, tooDeep, untouched } from './values.js'
+import {
+  DEPTH_MAX,
+  DRAFT,
+  Unfit,
+  checkName,
+  classOf,
+  inside,
+  isObject,
+  settled,
+  tooDeep,
+  untouched,
+} from './values.js'
 
 /**
  * @typedef {object} DraftOptions
@@ -60,7 +71,9 @@ class Draft {
   /** Returns the value that holds the present keys. */
   source() {
     if (this.scope.isOver) {
-      throw new TypeError('this part of the state was lent for one action, which is over; keep a copy made by structuredClone')
+      throw new TypeError(
+        'this part of the state was lent for one action, which is over; keep a copy made by structuredClone',
+      )
     }
     return this.copy ?? this.base
   }
@@ -68,7 +81,7 @@ class Draft {
   /** Returns the copy, and makes it if there is none. */
   ownCopy() {
     const source = this.source()
-    return this.copy ??= Array.isArray(source) ? [...source] : { ...source }
+    return (this.copy ??= Array.isArray(source) ? [...source] : { ...source })
   }
 
   markChanged() {
@@ -126,7 +139,12 @@ class Draft {
     const property = Reflect.getOwnPropertyDescriptor(this.source(), key)
     if (property === undefined || this.isPinned) return property
     // An object is left frozen here, not drafted: `Object.keys` asks for every descriptor.
-    return { value: property.value, writable: true, enumerable: property.enumerable, configurable: property.enumerable }
+    return {
+      value: property.value,
+      writable: true,
+      enumerable: property.enumerable,
+      configurable: property.enumerable,
+    }
   }
 
   /** @param {any} target */
@@ -182,10 +200,13 @@ class Draft {
 }
 
 /** @param {any} value @param {number} levels @returns {boolean} */
-const isDeeper = (value, levels) => isObject(value) && (levels === 0 || Object.values(value).some((part) => isDeeper(part, levels - 1)))
+const isDeeper = (value, levels) =>
+  isObject(value) && (levels === 0 || Object.values(value).some((part) => isDeeper(part, levels - 1)))
 
 /** @param {any} base @param {Scope} scope @param {number} depth @returns {any} */
-const proxyOf = (base, scope, depth) => (Array.isArray(base) ? new ArrayDraft(base, scope, depth, []) : new ObjectDraft(base, scope, depth, {})).proxy
+const proxyOf = (base, scope, depth) =>
+  (Array.isArray(base) ? new ArrayDraft(base, scope, depth, []) : new ObjectDraft(base, scope, depth, {}))
+    .proxy
 
 class ObjectDraft extends Draft {
   /** Proxies of the values that were read and not overwritten. @type {Map<string, any> | null} */
@@ -198,13 +219,14 @@ class ObjectDraft extends Draft {
     const value = this.source()[key]
     if (!isObject(value) || this.written?.has(key) || !Object.hasOwn(this.base, key)) return value
     let part = (this.parts ??= new Map()).get(key)
-    if (part === undefined) this.parts.set(key, part = proxyOf(value, this.scope, this.depth + 1))
+    if (part === undefined) this.parts.set(key, (part = proxyOf(value, this.scope, this.depth + 1)))
     return part
   }
 
   /** @param {string | symbol} key */
   willWrite(key) {
-    if (typeof key === 'symbol') throw new TypeError('the state cannot have a property with a symbol as its key')
+    if (typeof key === 'symbol')
+      throw new TypeError('the state cannot have a property with a symbol as its key')
     const isNew = !Object.hasOwn(this.ownCopy(), key)
     this.written ??= new Map()
     // Appended keys keep their order in the map.
@@ -225,14 +247,18 @@ class ObjectDraft extends Draft {
     /** @type {[string, any][]} */
     const values = []
     for (const [key, part] of parts ?? []) {
-      const value = written?.has(key) ? base[key] : untouched(part, depth + 1) ?? settled(part, undefined, inside(path, key), depth + 1)
+      const value = written?.has(key)
+        ? base[key]
+        : (untouched(part, depth + 1) ?? settled(part, undefined, inside(path, key), depth + 1))
       if (value === base[key]) continue
       keys.set(key, false)
       values.push([key, value])
     }
     for (const [key, isAppended] of written ?? []) {
       checkName(key, path)
-      const [old, given] = [base, this.copy].map((object) => (Object.hasOwn(object, key) ? object[key] : undefined))
+      const [old, given] = [base, this.copy].map((object) =>
+        Object.hasOwn(object, key) ? object[key] : undefined,
+      )
       const value = given === undefined ? undefined : settled(given, old, inside(path, key), depth + 1)
       values.push([key, value])
       if (value !== old || (isAppended && value !== undefined)) keys.set(key, isAppended)
@@ -264,26 +290,54 @@ function hasWritten(name, length, unsorted, items) {
 }
 
 /** Array methods that often need few items, so drafting all items first would cost more than it saves. */
-const PARTIAL = new Set(['at', 'every', 'find', 'findIndex', 'findLast', 'findLastIndex', 'pop', 'push', 'slice', 'some'])
+const PARTIAL = new Set([
+  'at',
+  'every',
+  'find',
+  'findIndex',
+  'findLast',
+  'findLastIndex',
+  'pop',
+  'push',
+  'slice',
+  'some',
+])
 
 /** Array methods that run on a draft's copy, which is many times faster than through its proxy. @type {Map<unknown, Function>} */
 const ON_COPY = new Map()
 for (const name of [
-  ...MUTATORS, ...PARTIAL, 'concat', 'filter', 'flatMap', 'forEach', 'includes', 'indexOf', 'join', 'map', 'reduce', 'toSorted', 'toSpliced',
-  'with', Symbol.iterator,
+  ...MUTATORS,
+  ...PARTIAL,
+  'concat',
+  'filter',
+  'flatMap',
+  'forEach',
+  'includes',
+  'indexOf',
+  'join',
+  'map',
+  'reduce',
+  'toSorted',
+  'toSpliced',
+  'with',
+  Symbol.iterator,
 ]) {
   const native = /** @type {any} */ (Array.prototype)[name]
   const mutates = MUTATORS.includes(/** @type {string} */ (name))
-  ON_COPY.set(name, native && /** @this {any} @param {any[]} args */ function onCopy(...args) {
-    const draft = this?.[DRAFT]
-    if (!(draft instanceof ArrayDraft)) return native.apply(this, args)
-    if (mutates) draft.scope.checkWritable()
-    const items = draft.allItems()
-    const [length, unsorted] = [items.length, name === 'sort' ? [...items] : null]
-    const result = native.apply(items, args)
-    if (mutates && hasWritten(name, length, unsorted, items)) draft.markChanged()
-    return result === items ? this : result
-  })
+  ON_COPY.set(
+    name,
+    native &&
+      /** @this {any} @param {any[]} args */ function onCopy(...args) {
+        const draft = this?.[DRAFT]
+        if (!(draft instanceof ArrayDraft)) return native.apply(this, args)
+        if (mutates) draft.scope.checkWritable()
+        const items = draft.allItems()
+        const [length, unsorted] = [items.length, name === 'sort' ? [...items] : null]
+        const result = native.apply(items, args)
+        if (mutates && hasWritten(name, length, unsorted, items)) draft.markChanged()
+        return result === items ? this : result
+      },
+  )
 }
 
 class ArrayDraft extends Draft {
@@ -303,9 +357,16 @@ class ArrayDraft extends Draft {
       const isLazy = PARTIAL.has(key) && !this.isDrafted && this.base.some(isObject)
       return (!isLazy && ON_COPY.get(key)) || value
     }
-    if (!isObject(value) || this.isDrafted || value !== this.base[key] || this.written?.has(key) || key === '__proto__') return value
+    if (
+      !isObject(value) ||
+      this.isDrafted ||
+      value !== this.base[key] ||
+      this.written?.has(key) ||
+      key === '__proto__'
+    )
+      return value
     this.drafted.push(Number(key))
-    return this.ownCopy()[key] = proxyOf(value, this.scope, this.depth + 1)
+    return (this.ownCopy()[key] = proxyOf(value, this.scope, this.depth + 1))
   }
 
   /** Returns the copy, with a proxy for each object of the base. */
@@ -314,7 +375,8 @@ class ArrayDraft extends Draft {
     const items = this.ownCopy()
     for (let i = 0; !this.isDrafted && i < items.length; i++) {
       const item = items[i]
-      if (isObject(item) && item === base[i] && !written?.has(String(i))) items[i] = proxyOf(item, this.scope, this.depth + 1)
+      if (isObject(item) && item === base[i] && !written?.has(String(i)))
+        items[i] = proxyOf(item, this.scope, this.depth + 1)
     }
     this.isDrafted = true
     return items
@@ -335,7 +397,10 @@ class ArrayDraft extends Draft {
     const { base, copy } = this
     const next = this.isPinned ? copy.slice() : copy
     /** The first and the last index whose item differs. */
-    let [first, last] = next.length === base.length ? [Infinity, -1] : [Math.min(next.length, base.length), Math.max(next.length, base.length) - 1]
+    let [first, last] =
+      next.length === base.length
+        ? [Infinity, -1]
+        : [Math.min(next.length, base.length), Math.max(next.length, base.length) - 1]
     const settleItem = (/** @type {number} */ i) => {
       const item = next[i]
       if (item !== undefined && Object.is(item, base[i])) return
@@ -345,10 +410,19 @@ class ArrayDraft extends Draft {
     }
     // In front of this index, only the items that were drafted or written can differ.
     const known = this.isDrafted || this.isPinned ? 0 : Math.min(this.shortest, next.length)
-    for (const i of new Set([...this.drafted, ...Array.from(this.written ?? [], Number)])) if (i < known) settleItem(i)
+    for (const i of new Set([...this.drafted, ...Array.from(this.written ?? [], Number)]))
+      if (i < known) settleItem(i)
     for (let i = known; i < next.length; i++) settleItem(i)
     if (last < 0) return base
-    this.scope.onChange?.(base, next, new Map([[String(first), false], [String(last), false]]), path)
+    this.scope.onChange?.(
+      base,
+      next,
+      new Map([
+        [String(first), false],
+        [String(last), false],
+      ]),
+      path,
+    )
     return Object.freeze(next)
   }
 }
@@ -372,11 +446,20 @@ function onDraft(state, reduce, scope) {
   const proxy = proxyOf(state, scope, 0)
   const [clone, { freeze, isFrozen }] = [globalThis.structuredClone, Object]
   // The native function refuses proxies.
-  if (clone) Reflect.set(globalThis, 'structuredClone', (/** @type {any} */ value) => clone(undrafted(value, new Map())))
+  if (clone)
+    Reflect.set(globalThis, 'structuredClone', (/** @type {any} */ value) =>
+      clone(undrafted(value, new Map())),
+    )
   // Immer freezes its result down to the parts that are frozen already.
   if (scope.mode === 'frozen') {
-    Reflect.set(Object, 'isFrozen', (/** @type {any} */ value) => value?.[DRAFT] !== undefined || isFrozen(value))
-    Reflect.set(Object, 'freeze', (/** @type {any} */ value) => (value?.[DRAFT] === undefined ? freeze(value) : value))
+    Reflect.set(
+      Object,
+      'isFrozen',
+      (/** @type {any} */ value) => value?.[DRAFT] !== undefined || isFrozen(value),
+    )
+    Reflect.set(Object, 'freeze', (/** @type {any} */ value) =>
+      value?.[DRAFT] === undefined ? freeze(value) : value,
+    )
   }
   try {
     const returned = reduce(proxy)
@@ -384,7 +467,8 @@ function onDraft(state, reduce, scope) {
     if (returned === undefined && scope.mode === 'frozen') return undefined
     if (returned === undefined || returned === proxy) return settled(proxy, undefined, 'state')
     const next = returnedState(returned, state)
-    if (scope.kept < scope.changed || (scope.changed > 0 && returned?.[DRAFT] !== undefined)) throw new ChangeIsLost()
+    if (scope.kept < scope.changed || (scope.changed > 0 && returned?.[DRAFT] !== undefined))
+      throw new ChangeIsLost()
     return next
   } finally {
     scope.isOver = true
@@ -398,8 +482,10 @@ export class ChangeIsLost extends Error {}
 
 /** Checks and freezes the value that a reducer returned. @param {any} returned @param {any} state */
 export function returnedState(returned, state) {
-  if (returned === undefined) throw new Unfit('undefined: return the state, unchanged when the action is unknown')
-  if (isObject(returned) && typeof returned.then === 'function') throw new Unfit('a Promise; a reducer is synchronous')
+  if (returned === undefined)
+    throw new Unfit('undefined: return the state, unchanged when the action is unknown')
+  if (isObject(returned) && typeof returned.then === 'function')
+    throw new Unfit('a Promise; a reducer is synchronous')
   return settled(returned, state, 'state')
 }
 
@@ -420,7 +506,8 @@ export function reduced(state, reduce, options = {}) {
     return onDraft(state, reduce, scope)
   } catch (error) {
     // A native function, such as `v8.serialize`, has refused a proxy.
-    if (/could not be cloned/.test(/** @type {any} */ (error)?.message)) return returnedState(reduce(state), state)
+    if (/could not be cloned/.test(/** @type {any} */ (error)?.message))
+      return returnedState(reduce(state), state)
     if (!scope.usesImmer) throw error
   }
   try {
@@ -431,5 +518,7 @@ export function reduced(state, reduce, options = {}) {
     // The next run throws again if the frozen state was not the cause.
     if (error instanceof Unfit) throw error
   }
-  return options.produce ? returnedState(options.produce(state, reduce), state) : onDraft(state, reduce, new Scope(options, 'recipe'))
+  return options.produce
+    ? returnedState(options.produce(state, reduce), state)
+    : onDraft(state, reduce, new Scope(options, 'recipe'))
 }

@@ -13,7 +13,9 @@ const WAITING_MS = 2000
  * @param {boolean} hasReadFailed
  */
 export function features(hasReadFailed) {
-  const canInflate = !hasReadFailed && [globalThis.DecompressionStream, globalThis.Response, globalThis.Blob?.prototype.stream].every(Boolean)
+  const canInflate =
+    !hasReadFailed &&
+    [globalThis.DecompressionStream, globalThis.Response, globalThis.Blob?.prototype.stream].every(Boolean)
   return canInflate ? ['flow', 'deflate'] : ['flow']
 }
 
@@ -62,7 +64,7 @@ export class Inbox {
     this.#slowUntil = Date.now() - this.#begunAt >= BEHIND_MS ? Date.now() : -Infinity
     if (typeof parts[0] === 'string') return this.add(parts.join(''))
     /** @type {unknown[]} */
-    const waiting = this.#waiting = []
+    const waiting = (this.#waiting = [])
     inflated(parts).then((text) => {
       this.#waiting = null
       for (const frame of [text, ...waiting]) this.add(frame)

@@ -12,7 +12,8 @@ export function frozen(value) {
 
 /** Returns a value equal to `next` that reuses the equal parts of `last`. Both are frozen. @param {any} last @param {any} next @returns {any} */
 export function reusing(last, next) {
-  if (last === next || !isObject(last) || !isObject(next) || Array.isArray(last) !== Array.isArray(next)) return next
+  if (last === next || !isObject(last) || !isObject(next) || Array.isArray(last) !== Array.isArray(next))
+    return next
   return Array.isArray(next) ? reusingItems(last, next) : reusingMembers(last, next)
 }
 
@@ -27,7 +28,7 @@ function reusingMembers(last, next) {
     const old = isInPlace || Object.hasOwn(last, name) ? last[name] : undefined
     const part = reusing(old, next[name])
     isSame &&= isInPlace && part === old
-    if (part !== next[name]) setMember(copy ??= { ...next }, name, part)
+    if (part !== next[name]) setMember((copy ??= { ...next }), name, part)
   }
   return isSame ? last : copy === null ? next : Object.freeze(copy)
 }
@@ -40,13 +41,15 @@ function reusingItems(last, next) {
   let searches = 0
   /** @type {Set<unknown> | undefined} */
   let items
-  const hasMoved = (/** @type {unknown} */ item) => (++searches <= SEARCHES_MAX ? last.includes(item) : (items ??= new Set(last)).has(item))
+  const hasMoved = (/** @type {unknown} */ item) =>
+    ++searches <= SEARCHES_MAX ? last.includes(item) : (items ??= new Set(last)).has(item)
   let isSame = next.length === last.length
   let copy = null
   for (let i = 0; i < next.length; i++) {
     const old = last[i]
     const item = next[i]
-    const part = old === item || !isObject(old) || !isObject(item) || hasMoved(item) ? item : reusing(old, item)
+    const part =
+      old === item || !isObject(old) || !isObject(item) || hasMoved(item) ? item : reusing(old, item)
     isSame &&= part === old
     if (part !== item) (copy ??= [...next])[i] = part
   }
@@ -69,7 +72,8 @@ function adoptMembers(last, next) {
   let isSame = true
   for (const name of Object.keys(next)) {
     const part = next[name]
-    if (isObject(part)) setMember(next, name, adopted(Object.hasOwn(last, name) ? last[name] : undefined, part))
+    if (isObject(part))
+      setMember(next, name, adopted(Object.hasOwn(last, name) ? last[name] : undefined, part))
     isSame &&= next[name] === last[name]
   }
   return isSame && isEqual(Object.keys(last), Object.keys(next))
@@ -82,7 +86,9 @@ function adoptItems(last, next) {
     const item = next[i]
     if (isObject(item)) {
       const candidates = last.length <= SHORT_LIST ? last : [last[i + last.length - next.length]]
-      next[i] = isEqual(last[i], item) ? last[i] : candidates.find((old) => isEqual(old, item)) ?? adopted(last[i], item)
+      next[i] = isEqual(last[i], item)
+        ? last[i]
+        : (candidates.find((old) => isEqual(old, item)) ?? adopted(last[i], item))
     }
     isSame &&= next[i] === last[i]
   }
@@ -100,7 +106,10 @@ function isEqual(one, other) {
     return true
   }
   const [names, otherNames] = [Object.keys(one), Object.keys(other)]
-  return names.length === otherNames.length && names.every((name, i) => name === otherNames[i] && isEqual(one[name], other[name]))
+  return (
+    names.length === otherNames.length &&
+    names.every((name, i) => name === otherNames[i] && isEqual(one[name], other[name]))
+  )
 }
 
 /** The objects that a patch has copied. Each has its new members, by the key that they precede. @typedef {Map<any, Map<string, [string, any]>>} Copies */
@@ -110,7 +119,10 @@ export function patched(value, patch) {
   /** @type {Copies} */
   const own = new Map()
   for (const change of patch) {
-    const names = change.path.split('/').slice(1).map((/** @type {string} */ name) => name.replaceAll('~1', '/').replaceAll('~0', '~'))
+    const names = change.path
+      .split('/')
+      .slice(1)
+      .map((/** @type {string} */ name) => name.replaceAll('~1', '/').replaceAll('~0', '~'))
     value = withChange(value, names, change, own)
   }
   for (const [object, inFront] of own) {
@@ -151,6 +163,7 @@ function insertMembers(object, inFront) {
 
 /** Also sets a member that is called `__proto__`. @param {any} object @param {string} name @param {any} value */
 function setMember(object, name, value) {
-  if (name === '__proto__') Object.defineProperty(object, name, { value, configurable: true, enumerable: true, writable: true })
+  if (name === '__proto__')
+    Object.defineProperty(object, name, { value, configurable: true, enumerable: true, writable: true })
   else object[name] = value
 }

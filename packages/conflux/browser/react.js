@@ -49,7 +49,10 @@ export function useConflux(selector = (state) => state) {
     /** @type {{ selected: T } | undefined} */
     let first
     // Hydration must see what the server rendered, even if the cluster's state has arrived since.
-    return [() => from(store.getState()), () => (first ??= { selected: from((store.getInitialState ?? store.getState)()) }).selected]
+    return [
+      () => from(store.getState()),
+      () => (first ??= { selected: from((store.getInitialState ?? store.getState)()) }).selected,
+    ]
   }, [store, selector])
   return useSyncExternalStore(store.subscribe, select, selectForServer)
 }
@@ -58,13 +61,20 @@ export function useConflux(selector = (state) => state) {
 export const usePerform = () => useStore().perform
 
 /** @param {any} value */
-const isPlain = (value) => typeof value === 'object' && value !== null && Object.getPrototypeOf(Object.getPrototypeOf(value) ?? Object.prototype) === null
+const isPlain = (value) =>
+  typeof value === 'object' &&
+  value !== null &&
+  Object.getPrototypeOf(Object.getPrototypeOf(value) ?? Object.prototype) === null
 
 /** @param {any} one @param {any} other */
 function isAlike(one, other) {
   if (Object.is(one, other)) return true
-  if (Array.isArray(one) && Array.isArray(other)) return one.length === other.length && one.every((item, i) => Object.is(item, other[i]))
+  if (Array.isArray(one) && Array.isArray(other))
+    return one.length === other.length && one.every((item, i) => Object.is(item, other[i]))
   if (!isPlain(one) || !isPlain(other)) return false
   const [names, otherNames] = [Object.keys(one), Object.keys(other)]
-  return names.length === otherNames.length && names.every((name, i) => name === otherNames[i] && Object.is(one[name], other[name]))
+  return (
+    names.length === otherNames.length &&
+    names.every((name, i) => name === otherNames[i] && Object.is(one[name], other[name]))
+  )
 }

@@ -14,7 +14,16 @@ const STREAM_MS = 500
 const AGAIN_MS = 500
 
 /** Codes after which an earlier try of the same call may still take effect. */
-const UNDECIDED = new Set(['unknown', 'unreachable', 'never_proposed', 'busy', 'closed', 'not_ready', 'too_slow', 'bad_answer'])
+const UNDECIDED = new Set([
+  'unknown',
+  'unreachable',
+  'never_proposed',
+  'busy',
+  'closed',
+  'not_ready',
+  'too_slow',
+  'bad_answer',
+])
 
 export class HttpTransport {
   #host
@@ -50,10 +59,13 @@ export class HttpTransport {
   async #followRoom() {
     await this.#read()
     if (this.#end.signal.aborted) return
-    this.#client.subscribe(() => {
-      this.#isStale = true
-      this.#read()
-    }, { from: this.#host.index() ?? this.#held?.index })
+    this.#client.subscribe(
+      () => {
+        this.#isStale = true
+        this.#read()
+      },
+      { from: this.#host.index() ?? this.#held?.index },
+    )
   }
 
   #followState() {
@@ -79,7 +91,10 @@ export class HttpTransport {
     const timer = setTimeout(() => this.#read(), STREAM_MS)
     const deadline = performance.now() + STREAM_MS + call.timeout
     await inTime(call.visible, () => deadline - performance.now()).catch(() => {
-      throw new ConfluxError('the call is committed, but its state has not arrived in time', 'not_visible', { index, requestId: call.requestId })
+      throw new ConfluxError('the call is committed, but its state has not arrived in time', 'not_visible', {
+        index,
+        requestId: call.requestId,
+      })
     })
     clearTimeout(timer)
     return action
@@ -254,7 +269,10 @@ export class HttpTransport {
 }
 
 /** @param {unknown} [cause] */
-const notSent = (cause) => new ConfluxError('it was not sent: an earlier call of this store has no answer yet', 'never_proposed', { cause })
+const notSent = (cause) =>
+  new ConfluxError('it was not sent: an earlier call of this store has no answer yet', 'never_proposed', {
+    cause,
+  })
 
 /** Waits for earlier calls, while there is time left. @param {Promise<unknown>} earlier @param {() => number} left */
 function inTime(earlier, left) {

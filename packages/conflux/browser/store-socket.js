@@ -19,7 +19,14 @@ import { copied } from './values.js'
  */
 
 /** The status that HTTP gives each error. @type {Record<string, number>} */
-const STATUSES = { rejected: 409, conflict: 409, failed: 500, unknown_method: 422, bad_arguments: 422, forbidden: 403 }
+const STATUSES = {
+  rejected: 409,
+  conflict: 409,
+  failed: 500,
+  unknown_method: 422,
+  bad_arguments: 422,
+  forbidden: 403,
+}
 
 /** The errors of HTTP that also hold for an earlier try of the same call. */
 const OUTCOMES = new Set(['rejected', 'conflict', 'failed', 'not_visible', 'unknown'])
@@ -65,16 +72,20 @@ export class SocketTransport {
   constructor(host, WebSocket, fallBack) {
     this.#host = host
     this.#fallBack = fallBack
-    this.#connection = new Connection(host.client.addresses.map(socketUrlOf), {
-      createSocket: (url) => new WebSocket(url),
-      prepare: async () => () => ({ token: host.token }),
-      onWelcome: (welcome) => this.#welcome(welcome),
-      onReady: () => this.#proceed(),
-      onUpdate: (update) => this.#update(update),
-      onRefusal: (error) => this.#endedByNode(error),
-      onLoss: ({ isOpened }, isPageHide) => (isPageHide ? undefined : this.#lose(isOpened)),
-      admits: (entry) => !this.#isPageSpent && !this.#needsHttp(entry),
-    }, true)
+    this.#connection = new Connection(
+      host.client.addresses.map(socketUrlOf),
+      {
+        createSocket: (url) => new WebSocket(url),
+        prepare: async () => () => ({ token: host.token }),
+        onWelcome: (welcome) => this.#welcome(welcome),
+        onReady: () => this.#proceed(),
+        onUpdate: (update) => this.#update(update),
+        onRefusal: (error) => this.#endedByNode(error),
+        onLoss: ({ isOpened }, isPageHide) => (isPageHide ? undefined : this.#lose(isOpened)),
+        admits: (entry) => !this.#isPageSpent && !this.#needsHttp(entry),
+      },
+      true,
+    )
     globalThis.document?.addEventListener('visibilitychange', this.#proceed)
     this.#connection.connect()
   }
@@ -85,7 +96,19 @@ export class SocketTransport {
       const body = JSON.stringify({ room: this.#host.room, method: call.name, args: call.args })
       const earlier = this.#unknown.get(call.requestId)
       /** @type {Entry} */
-      const entry = earlier?.body === body ? earlier : { body, number: 0, since: '', isDue: false, call, requestId: '', waiters: new Set(), answer: null }
+      const entry =
+        earlier?.body === body
+          ? earlier
+          : {
+              body,
+              number: 0,
+              since: '',
+              isDue: false,
+              call,
+              requestId: '',
+              waiters: new Set(),
+              answer: null,
+            }
       /** @type {Waiter} */
       const waiter = { call, resolve, reject }
       entry.waiters.add(waiter)
@@ -133,14 +156,25 @@ export class SocketTransport {
       this.#settle(entry)
     }
     // A refusal may precede the first state.
-    this.#host.show(index < 0 ? null : { index, state: this.#state, keep: (state) => { this.#state = state } })
+    this.#host.show(
+      index < 0
+        ? null
+        : {
+            index,
+            state: this.#state,
+            keep: (state) => {
+              this.#state = state
+            },
+          },
+    )
     this.#proceed()
   }
 
   /** Ends the performs that wait for an entry. The state includes its effect. @param {Entry} entry */
   #settle(entry) {
     const { number: _, outcome, action, code = outcome, message, ...more } = entry.answer
-    if (outcome === 'unknown') return this.#abandon(entry, 'the cluster no longer knows the outcome: the call may have taken effect')
+    if (outcome === 'unknown')
+      return this.#abandon(entry, 'the cluster no longer knows the outcome: the call may have taken effect')
     for (const { call, resolve, reject, timer } of entry.waiters) {
       clearTimeout(timer)
       if (outcome === 'done') {
@@ -166,7 +200,11 @@ export class SocketTransport {
     this.#unknown.set(entry.requestId, entry)
     if (this.#unknown.size > UNKNOWN_MAX) this.#unknown.delete([...this.#unknown.keys()][0])
     for (const waiter of waiters) {
-      this.#fail(entry, waiter, new ConfluxError(message, 'unknown', { requestId: entry.requestId, firstTry: entry.since }))
+      this.#fail(
+        entry,
+        waiter,
+        new ConfluxError(message, 'unknown', { requestId: entry.requestId, firstTry: entry.since }),
+      )
     }
   }
 
@@ -185,12 +223,27 @@ export class SocketTransport {
     waiter.timer = setTimeout(() => {
       if (left() > 0) return this.#watch(entry, waiter)
       const connection = this.#connection
-      if (entry.number > 0) this.#abandon(entry, `no answer arrived within ${timeout} ms: the call may have taken effect, or may still`, [waiter])
+      if (entry.number > 0)
+        this.#abandon(
+          entry,
+          `no answer arrived within ${timeout} ms: the call may have taken effect, or may still`,
+          [waiter],
+        )
       else {
         connection.remove(entry)
-        this.#fail(entry, waiter, connection.sent.size > 0
-          ? new ConfluxError('it was not sent: an earlier call of this store has no answer yet', 'never_proposed')
-          : new ConfluxError(`no node can be reached: ${connection.lastFailure || 'the socket is not ready'}`, 'unreachable'))
+        this.#fail(
+          entry,
+          waiter,
+          connection.sent.size > 0
+            ? new ConfluxError(
+                'it was not sent: an earlier call of this store has no answer yet',
+                'never_proposed',
+              )
+            : new ConfluxError(
+                `no node can be reached: ${connection.lastFailure || 'the socket is not ready'}`,
+                'unreachable',
+              ),
+        )
       }
       this.#host.show(null)
       this.#proceed()
@@ -259,7 +312,10 @@ export class SocketTransport {
     if (this.#isProbing) return
     this.#isProbing = true
     // A status means that something has answered.
-    const works = await this.#host.client.getElapsed(this.#end.signal).then(() => true, ({ status = 500 }) => status < 500)
+    const works = await this.#host.client.getElapsed(this.#end.signal).then(
+      () => true,
+      ({ status = 500 }) => status < 500,
+    )
     this.#isProbing = false
     if (!works || this.#losses === 0 || this.#end.signal.aborted) return
     // If the socket did not open, its node may have started only since then.
@@ -281,7 +337,11 @@ export class SocketTransport {
       for (const { call, resolve, reject, timer } of waiters) {
         clearTimeout(timer)
         call.begun = Math.max(call.begun, this.#progressAt)
-        transport.perform(call).then(resolve, (error) => reject(number === 0 || OUTCOMES.has(error.code) ? error : stillUnknown(call, error)))
+        transport
+          .perform(call)
+          .then(resolve, (error) =>
+            reject(number === 0 || OUTCOMES.has(error.code) ? error : stillUnknown(call, error)),
+          )
       }
     }
     this.#host.show(null)

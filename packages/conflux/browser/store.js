@@ -125,7 +125,7 @@ class Prediction {
     try {
       this.#last.after = reduced(before, (draft) => {
         let drawn = 0
-        const random = () => this.#draws[drawn++] ??= Math.random()
+        const random = () => (this.#draws[drawn++] ??= Math.random())
         return reduce(draft, this.action, { ...this.world, random, uuid: () => uuidOf(random) })
       })
     } catch {
@@ -170,13 +170,26 @@ class Store {
 
   /** @param {string | URL | (string | URL)[] | undefined} addresses @param {Options} options */
   constructor(addresses, options = {}) {
-    const { reduce, methods, initialState, devTools, lazy, WebSocket, onError = console.error, ...rest } = options
+    const {
+      reduce,
+      methods,
+      initialState,
+      devTools,
+      lazy,
+      WebSocket,
+      onError = console.error,
+      ...rest
+    } = options
     // The options may be a container's module, with a helper of this name.
     if (typeof rest.room === 'function') delete rest.room
     const { room, token, background } = rest
     const problem = room === undefined ? null : roomProblem(room)
     if (problem !== null) throw new ConfluxError(problem, 'invalid')
-    if (typeof (WebSocket ?? Object) !== 'function') throw new ConfluxError(`the option WebSocket must be a class or null, got ${typeof WebSocket}`, 'invalid')
+    if (typeof (WebSocket ?? Object) !== 'function')
+      throw new ConfluxError(
+        `the option WebSocket must be a class or null, got ${typeof WebSocket}`,
+        'invalid',
+      )
     this.#WebSocket = WebSocket
     this.#container = { reduce, methods, hasContext: initialState !== undefined }
     this.#timeout = rest.timeout ?? CALL_MS
@@ -191,12 +204,18 @@ class Store {
       calls: () => this.#calls,
       index: () => this.#committed?.index,
       show: (next) => this.#show(next),
-      drop: (call) => { this.#calls = this.#calls.filter((other) => other !== call) },
+      drop: (call) => {
+        this.#calls = this.#calls.filter((other) => other !== call)
+      },
       onNewHistory: () => this.#devTools?.restart(),
-      onElapsed: (elapsed) => { this.#elapsedOffset = elapsed - performance.now() },
+      onElapsed: (elapsed) => {
+        this.#elapsedOffset = elapsed - performance.now()
+      },
       onError,
     }
-    this.#ready = new Promise((resolve) => { this.#onReady = resolve })
+    this.#ready = new Promise((resolve) => {
+      this.#onReady = resolve
+    })
     this.#devToolsName = devTools
     if (!lazy) this.#connect()
   }
@@ -205,7 +224,8 @@ class Store {
     if (this.#transport !== null || this.#isClosing) return
     this.#devTools = DevTools.connect(this.#devToolsName, this.#shown)
     const WebSocket = this.#WebSocket === undefined ? defaultWebSocket() : this.#WebSocket
-    if (WebSocket) this.#transport = new SocketTransport(this.#host, WebSocket, (undecided) => this.#useHttp(undecided))
+    if (WebSocket)
+      this.#transport = new SocketTransport(this.#host, WebSocket, (undecided) => this.#useHttp(undecided))
     else this.#useHttp([])
   }
 
@@ -214,7 +234,7 @@ class Store {
     // The next state comes from another stream, and shares no parts with this one.
     if (this.#committed !== null) this.#committed.keep = undefined
     this.#showsStream = false
-    return this.#transport = new HttpTransport(this.#host, undecided)
+    return (this.#transport = new HttpTransport(this.#host, undecided))
   }
 
   /** Resolves once the cluster's state is there. @returns {Promise<void>} */
@@ -239,7 +259,9 @@ class Store {
     this.#connect()
     const own = () => listener()
     this.#listeners.add(own)
-    return () => { this.#listeners.delete(own) }
+    return () => {
+      this.#listeners.delete(own)
+    }
   }
 
   /**
@@ -255,10 +277,20 @@ class Store {
     this.#connect()
     /** @type {(value?: any) => void} */
     let onVisible = this.#onReady
-    const visible = new Promise((resolve) => { onVisible = resolve })
+    const visible = new Promise((resolve) => {
+      onVisible = resolve
+    })
     /** @type {Call} */
     const call = {
-      name, args: JSON.parse(JSON.stringify(args)), timeout, begun: performance.now(), requestId: requestId ?? '', isSent: false, index: null, visible, onVisible,
+      name,
+      args: JSON.parse(JSON.stringify(args)),
+      timeout,
+      begun: performance.now(),
+      requestId: requestId ?? '',
+      isSent: false,
+      index: null,
+      visible,
+      onVisible,
     }
     // The state may already contain a call that is repeated.
     if (requestId !== undefined && !this.#rememberId(requestId)) call.prediction = null
@@ -308,7 +340,12 @@ class Store {
       notify()
       return { unsubscribe: this.subscribe(notify) }
     }
-    return { subscribe, [OBSERVABLE]() { return this } }
+    return {
+      subscribe,
+      [OBSERVABLE]() {
+        return this
+      },
+    }
   }
 
   /** Ends the connection, once the open calls are answered. */
@@ -324,7 +361,7 @@ class Store {
   /** Shows the committed state with the predictions on top. @param {Committed | null} next a new committed state */
   #show(next) {
     const isFirst = this.#committed === null
-    const committed = this.#committed = next ?? this.#committed
+    const committed = (this.#committed = next ?? this.#committed)
     if (committed === null) return
     const visible = this.#calls.filter(({ index }) => index !== null && index <= committed.index)
     if (visible.length > 0) this.#calls = this.#calls.filter((call) => !visible.includes(call))
@@ -334,7 +371,8 @@ class Store {
     let state = this.#predicted(committed)
     const isCommitted = state === committed.state
     // Reusing the shown objects spares a render if a prediction came true. It walks the changed objects, so patches go without.
-    const hasShownParts = isFirst || (this.#showsStream && (next === null || (isCommitted && next.keep !== undefined)))
+    const hasShownParts =
+      isFirst || (this.#showsStream && (next === null || (isCommitted && next.keep !== undefined)))
     if (!hasShownParts) state = reusing(this.#shown, state)
     if (isCommitted) committed.state = state
     committed.keep?.(committed.state)
@@ -355,7 +393,9 @@ class Store {
         listener()
       } catch (error) {
         // The other listeners still run, and the application sees the error.
-        queueMicrotask(() => { throw error })
+        queueMicrotask(() => {
+          throw error
+        })
       }
     }
   }
@@ -366,7 +406,8 @@ class Store {
     if (reduce === undefined) return state
     for (const call of this.#calls) {
       // A call that left before the first state arrived may be part of it.
-      if (call.prediction === undefined) call.prediction = call.isSent ? null : this.#predict(call, state, index + 1)
+      if (call.prediction === undefined)
+        call.prediction = call.isSent ? null : this.#predict(call, state, index + 1)
       if (call.prediction === null) continue
       state = call.prediction.applyTo(state, reduce)
       index += 1
@@ -379,8 +420,21 @@ class Store {
     const { methods, hasContext } = this.#container
     const room = this.#host.room ?? null
     if (methods === undefined || !Object.hasOwn(methods, name)) return null
-    const world = { index, origin: '', time: Date.now(), elapsed: Math.round(performance.now() + this.#elapsedOffset) }
-    const context = { ...world, random: Math.random, uuid: () => uuidOf(Math.random), reject: refuseCall, caller: null, claims: null, room }
+    const world = {
+      index,
+      origin: '',
+      time: Date.now(),
+      elapsed: Math.round(performance.now() + this.#elapsedOffset),
+    }
+    const context = {
+      ...world,
+      random: Math.random,
+      uuid: () => uuidOf(Math.random),
+      reject: refuseCall,
+      caller: null,
+      claims: null,
+      room,
+    }
     const getState = () => state
     try {
       const given = JSON.parse(JSON.stringify(args))
@@ -407,9 +461,13 @@ class DevTools {
 
   /** Returns `null` without the extension. @param {Options['devTools']} name @param {any} state */
   static connect(name, state) {
-    const extension = name === false ? undefined : /** @type {any} */ (globalThis).__REDUX_DEVTOOLS_EXTENSION__
+    const extension =
+      name === false ? undefined : /** @type {any} */ (globalThis).__REDUX_DEVTOOLS_EXTENSION__
     if (extension === undefined) return null
-    return new DevTools(extension.connect({ name: name ?? 'conflux', features: { jump: false, dispatch: false } }), state)
+    return new DevTools(
+      extension.connect({ name: name ?? 'conflux', features: { jump: false, dispatch: false } }),
+      state,
+    )
   }
 
   /** @param {any} connection @param {any} state */
@@ -420,10 +478,16 @@ class DevTools {
 
   /** Subscribes to the actions after an index. They have a stream of their own. @param {Host} host @param {number} from */
   follow({ client, room }, from) {
-    client.subscribe((event) => {
-      this.#actions.push({ index: event.index, action: event.type === 'reset' ? { type: '@@conflux/RESET' } : actionIn(room, event.action) })
-      this.#flush()
-    }, { from })
+    client.subscribe(
+      (event) => {
+        this.#actions.push({
+          index: event.index,
+          action: event.type === 'reset' ? { type: '@@conflux/RESET' } : actionIn(room, event.action),
+        })
+        this.#flush()
+      },
+      { from },
+    )
   }
 
   /** Forgets the indexes of a history that has ended. */
@@ -443,13 +507,17 @@ class DevTools {
   #flush() {
     const ahead = this.#actions.findIndex(({ index }) => index > this.#index)
     for (const { action } of this.#actions.splice(0, ahead < 0 ? Infinity : ahead)) {
-      this.#connection.send(typeof action?.type === 'string' ? action : { type: JSON.stringify(action), action }, this.#state)
+      this.#connection.send(
+        typeof action?.type === 'string' ? action : { type: JSON.stringify(action), action },
+        this.#state,
+      )
     }
   }
 }
 
 /** The sockets of jsdom deliver their events by timers, so a test with fake timers would wait for ever. */
-const defaultWebSocket = () => (globalThis.navigator?.userAgent?.includes('jsdom/') ? null : globalThis.WebSocket)
+const defaultWebSocket = () =>
+  globalThis.navigator?.userAgent?.includes('jsdom/') ? null : globalThis.WebSocket
 
 function refuseCall() {
   throw new Error('refused')
@@ -458,21 +526,31 @@ function refuseCall() {
 /** With rooms, the cluster's actions are `{ room, action }`, `{ room, parts }` or `{ room, removed }`. @param {string | undefined} room @param {any} action @returns {any} */
 function actionIn(room, action) {
   if (room === undefined || action?.room !== room) return action
-  if ('parts' in action) return actionIn(room, action.parts.find((/** @type {any} */ part) => part.room === room) ?? null)
+  if ('parts' in action)
+    return actionIn(room, action.parts.find((/** @type {any} */ part) => part.room === room) ?? null)
   return 'action' in action ? action.action : action
 }
 
 /** @param {string} name @param {any[]} args @param {number | CallOptions | null} given @returns {CallOptions} */
 function checkedCall(name, args, given) {
-  if (typeof name !== 'string') throw new ConfluxError("perform takes the name of a method, as in perform('append', ['foo'])", 'invalid')
+  if (typeof name !== 'string')
+    throw new ConfluxError("perform takes the name of a method, as in perform('append', ['foo'])", 'invalid')
   if (!Array.isArray(args)) throw new TypeError('conflux: the arguments of a perform are an array')
   const unfit = complaint(args, 'args')
   if (unfit !== null) throw new ConfluxError(`${name} cannot be called with ${unfit}`, 'invalid')
-  const { timeout, requestId, ...rest } = /** @type {CallOptions} */ (typeof given === 'object' ? given ?? {} : { timeout: given })
+  const { timeout, requestId, ...rest } = /** @type {CallOptions} */ (
+    typeof given === 'object' ? (given ?? {}) : { timeout: given }
+  )
   const [unknown] = Object.keys(rest)
-  if (unknown !== undefined) throw new ConfluxError(`"${unknown}" is not an option of perform; the options are timeout, requestId`, 'invalid')
+  if (unknown !== undefined)
+    throw new ConfluxError(
+      `"${unknown}" is not an option of perform; the options are timeout, requestId`,
+      'invalid',
+    )
   if (timeout !== undefined && !(typeof timeout === 'number' && timeout >= 1 && timeout < 2 ** 31)) {
-    throw new TypeError(`conflux: a timeout is a number of milliseconds from 1 to ${2 ** 31 - 1}, got ${String(timeout)}`)
+    throw new TypeError(
+      `conflux: a timeout is a number of milliseconds from 1 to ${2 ** 31 - 1}, got ${String(timeout)}`,
+    )
   }
   return { timeout, requestId }
 }
@@ -493,7 +571,8 @@ function initialOf(reduce) {
 /** Names a part that JSON would silently change; `null` if there is none. @param {any} value @param {string} path @returns {string | null} */
 function complaint(value, path) {
   if (typeof value === 'number' && !Number.isFinite(value)) return `${value} at ${path}`
-  if (['undefined', 'function', 'symbol', 'bigint'].includes(typeof value)) return `${typeof value} at ${path}`
+  if (['undefined', 'function', 'symbol', 'bigint'].includes(typeof value))
+    return `${typeof value} at ${path}`
   if (!isObject(value)) return null
   // Another realm, such as that of a test runner, has another `Object.prototype`.
   const prototype = Object.getPrototypeOf(value)
@@ -502,7 +581,10 @@ function complaint(value, path) {
   }
   for (const [name, part] of Object.entries(value)) {
     // A property that is undefined is left out.
-    const found = part === undefined && !Array.isArray(value) ? null : complaint(part, Array.isArray(value) ? `${path}[${name}]` : `${path}.${name}`)
+    const found =
+      part === undefined && !Array.isArray(value)
+        ? null
+        : complaint(part, Array.isArray(value) ? `${path}[${name}]` : `${path}.${name}`)
     if (found !== null) return found
   }
   return null

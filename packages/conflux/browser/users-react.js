@@ -6,7 +6,18 @@
  *     const { value, status } = useView('mine', [])
  *     const book = usePerform('book', { predict: (seat) => ({ mine: (seats) => [...seats, seat] }) })
  */
-import { createContext, createElement, useCallback, useContext, useEffect, useInsertionEffect, useMemo, useRef, useState, useSyncExternalStore } from 'react'
+import {
+  createContext,
+  createElement,
+  useCallback,
+  useContext,
+  useEffect,
+  useInsertionEffect,
+  useMemo,
+  useRef,
+  useState,
+  useSyncExternalStore,
+} from 'react'
 import { ConfluxError } from './users.js'
 import { NO_SIGNALS } from './users/view.js'
 import { copied } from './values.js'
@@ -24,7 +35,8 @@ const LOADING = Object.freeze({ value: undefined, status: 'loading', error: null
  *
  * @param {{ client: Client, children?: import('react').ReactNode }} props
  */
-export const UsersProvider = ({ client, children }) => createElement(Context.Provider, { value: client }, children)
+export const UsersProvider = ({ client, children }) =>
+  createElement(Context.Provider, { value: client }, children)
 
 /** Returns the client of the nearest `UsersProvider`. */
 export function useClient() {
@@ -44,7 +56,10 @@ export function useClient() {
 export function useView(name, args = [], options = {}) {
   const client = useClient()
   const [json, problem] = textOf(name, args, options)
-  const { subscribe, get } = useMemo(() => sourceOf(client, name, json, problem), [client, name, json, problem])
+  const { subscribe, get } = useMemo(
+    () => sourceOf(client, name, json, problem),
+    [client, name, json, problem],
+  )
   // Hydration must see what the server rendered, even if the value has arrived since.
   return useSyncExternalStore(subscribe, get, () => LOADING)
 }
@@ -61,7 +76,10 @@ const ROWS_MAX = 1000
  */
 export function usePages(name, args = [], { size = 50, ...options } = {}) {
   if (!(Number.isInteger(size) && size >= 1 && size <= ROWS_MAX)) {
-    throw new ConfluxError(`the option size of usePages must be a whole number from 1 to ${ROWS_MAX}, not ${size}`, 'invalid')
+    throw new ConfluxError(
+      `the option size of usePages must be a whole number from 1 to ${ROWS_MAX}, not ${size}`,
+      'invalid',
+    )
   }
   const list = JSON.stringify([name, textOf(name, args, options), size, useCaller()])
   const first = { count: size, after: /** @type {any} */ (null) }
@@ -70,19 +88,37 @@ export function usePages(name, args = [], { size = 50, ...options } = {}) {
   // One further row says whether there are more.
   const argumentsOf = (/** @type {typeof first} */ { count, after }) => [...args, { limit: count + 1, after }]
   // Both stay open until the longer list has arrived, so the shorter one keeps its predictions.
-  const [earlier, later] = [useView(name, argumentsOf(pages.shown), options), useView(name, argumentsOf(pages.wanted), options)]
+  const [earlier, later] = [
+    useView(name, argumentsOf(pages.shown), options),
+    useView(name, argumentsOf(pages.wanted), options),
+  ]
   const isLoadingMore = pages.wanted !== pages.shown && later.status !== 'ready' && later.status !== 'refused'
-  if (pages !== stored || (pages.wanted !== pages.shown && !isLoadingMore)) setPages({ ...pages, shown: pages.wanted })
+  if (pages !== stored || (pages.wanted !== pages.shown && !isLoadingMore))
+    setPages({ ...pages, shown: pages.wanted })
   const [snapshot, page] = isLoadingMore ? [earlier, pages.shown] : [later, pages.wanted]
   const rows = snapshot.value
   const hasMore = rows?.length > page.count
-  const value = useMemo(() => (hasMore ? Object.freeze(rows.slice(0, page.count)) : rows), [rows, hasMore, page.count])
+  const value = useMemo(
+    () => (hasMore ? Object.freeze(rows.slice(0, page.count)) : rows),
+    [rows, hasMore, page.count],
+  )
   const more = () => {
     const dropped = Math.max(0, page.count + size - ROWS_MAX)
-    const wanted = { count: page.count + size - dropped, after: dropped > 0 ? rows?.[dropped - 1] : page.after }
+    const wanted = {
+      count: page.count + size - dropped,
+      after: dropped > 0 ? rows?.[dropped - 1] : page.after,
+    }
     if (hasMore && !isLoadingMore) setPages({ list, shown: page, wanted })
   }
-  return { ...snapshot, value, hasMore, more, isLoadingMore, hasEarlier: page.after !== null, reset: () => setPages({ list, shown: page, wanted: first }) }
+  return {
+    ...snapshot,
+    value,
+    hasMore,
+    more,
+    isLoadingMore,
+    hasEarlier: page.after !== null,
+    reset: () => setPages({ list, shown: page, wanted: first }),
+  }
 }
 
 /**
@@ -99,20 +135,32 @@ export function useQuery(name, args = [], { enabled = true, ...options } = {}) {
   const [runs, setRuns] = useState(0)
   const refresh = useCallback(() => setRuns((count) => count + 1), [])
   // A result is shown only while this object is the current one, so never for other arguments or another user.
-  const request = useMemo(() => ({ client, caller, name, json, problem, enabled }), [client, caller, name, json, problem, enabled])
+  const request = useMemo(
+    () => ({ client, caller, name, json, problem, enabled }),
+    [client, caller, name, json, problem, enabled],
+  )
   const [result, setResult] = useState({ request, snapshot: LOADING })
   useEffect(() => {
     if (!enabled || problem) return undefined
     let isCurrent = true
     const show = (/** @type {Snapshot} */ snapshot) => isCurrent && setResult({ request, snapshot })
     // The sign-in changes the request, so a query before it would run twice.
-    const answer = caller === null ? client.ready().then(() => LOADING)
-      : client.query(name, ...JSON.parse(json)).then((value) => /** @type {Snapshot} */ ({ value, status: 'ready', error: null }))
+    const answer =
+      caller === null
+        ? client.ready().then(() => LOADING)
+        : client
+            .query(name, ...JSON.parse(json))
+            .then((value) => /** @type {Snapshot} */ ({ value, status: 'ready', error: null }))
     answer.then(show, (error) => show(refused(error)))
-    return () => { isCurrent = false }
+    return () => {
+      isCurrent = false
+    }
   }, [request, runs])
   const current = result.request === request ? result.snapshot : LOADING
-  return useMemo(() => ({ ...problem ? refused(new ConfluxError(problem, 'invalid')) : current, refresh }), [current, problem, refresh])
+  return useMemo(
+    () => ({ ...(problem ? refused(new ConfluxError(problem, 'invalid')) : current), refresh }),
+    [current, problem, refresh],
+  )
 }
 
 /** Returns the JSON of arguments and options, or else why they are not JSON. @param {string} name @param {any[]} args @param {object} options */
@@ -139,19 +187,35 @@ export function usePerform(name, options = {}) {
   const latest = useRef(options)
   const { room } = options
   // This runs before all other effects, which may perform.
-  useInsertionEffect(() => { latest.current = options })
-  return useCallback(async (...args) => {
-    const { predict, predictIn, ...rest } = latest.current
-    if (predict !== undefined && typeof predict !== 'function') {
-      const example = '(seat) => ({ mine: (seats) => [...seats, seat] })'
-      throw new ConfluxError(`the option predict of usePerform must be a function of the call's arguments, as in ${example}`, 'invalid')
-    }
-    if (predictIn !== undefined && typeof predictIn !== 'function') {
-      const example = '(item, to) => ({ [to]: { items: (items) => [...items, item] } })'
-      throw new ConfluxError(`the option predictIn of usePerform must be a function of the call's arguments, as in ${example}`, 'invalid')
-    }
-    return client.perform(name, args, { ...rest, room, predict: predict?.(...args), predictIn: predictIn?.(...args) })
-  }, [client, name, room])
+  useInsertionEffect(() => {
+    latest.current = options
+  })
+  return useCallback(
+    async (...args) => {
+      const { predict, predictIn, ...rest } = latest.current
+      if (predict !== undefined && typeof predict !== 'function') {
+        const example = '(seat) => ({ mine: (seats) => [...seats, seat] })'
+        throw new ConfluxError(
+          `the option predict of usePerform must be a function of the call's arguments, as in ${example}`,
+          'invalid',
+        )
+      }
+      if (predictIn !== undefined && typeof predictIn !== 'function') {
+        const example = '(item, to) => ({ [to]: { items: (items) => [...items, item] } })'
+        throw new ConfluxError(
+          `the option predictIn of usePerform must be a function of the call's arguments, as in ${example}`,
+          'invalid',
+        )
+      }
+      return client.perform(name, args, {
+        ...rest,
+        room,
+        predict: predict?.(...args),
+        predictIn: predictIn?.(...args),
+      })
+    },
+    [client, name, room],
+  )
 }
 
 /**
@@ -167,7 +231,7 @@ export function useSignals(name, options = {}) {
     let signals
     const open = (/** @type {() => void} */ listener) => {
       if (client.status() === 'closed') return () => {}
-      const opened = signals = client.signals(name, JSON.parse(json))
+      const opened = (signals = client.signals(name, JSON.parse(json)))
       opened.subscribe(() => {
         // A rejection only means that the user is not in the audience.
         if (['failed', 'invalid'].includes(opened.error()?.code ?? '')) console.error(opened.error())
@@ -195,7 +259,11 @@ export function useSignal(name, options = {}) {
 /** Returns the user's id, or `null` until a node has signed the user in. */
 export function useCaller() {
   const client = useClient()
-  return useSyncExternalStore(client.subscribe, () => client.caller, () => null)
+  return useSyncExternalStore(
+    client.subscribe,
+    () => client.caller,
+    () => null,
+  )
 }
 
 const reload = () => globalThis.location.reload()

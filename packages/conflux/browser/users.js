@@ -12,7 +12,17 @@
  *
  * One WebSocket carries all views, calls and signals. `docs/reference/users-socket.md` describes its messages.
  */
-import { checkOptions, checkedArguments, checkedPredictions, checkedRoom, checkedTimeout, checkedTtl, modeOf, roomOf, socketUrl } from './users/checks.js'
+import {
+  checkOptions,
+  checkedArguments,
+  checkedPredictions,
+  checkedRoom,
+  checkedTimeout,
+  checkedTtl,
+  modeOf,
+  roomOf,
+  socketUrl,
+} from './users/checks.js'
 import { ConfluxError, invalid, kindOf } from './users/errors.js'
 import { Identity } from './users/identity.js'
 import { Listeners, until } from './users/listeners.js'
@@ -64,12 +74,19 @@ class Client {
     checkOptions('connect', options, ['token', 'WebSocket', 'guest', 'timeout', 'onError', 'lazy'])
     const { token, WebSocket, guest, timeout = CALL_MS, onError = console.error, lazy } = options
     const urls = [addresses ?? '/'].flat().map(socketUrl)
-    if (urls.length === 0) throw invalid("the list of addresses is empty; pass the address of a node's users' port")
-    if (typeof onError !== 'function') throw invalid(`the option onError must be a function, got ${kindOf(onError)}`)
+    if (urls.length === 0)
+      throw invalid("the list of addresses is empty; pass the address of a node's users' port")
+    if (typeof onError !== 'function')
+      throw invalid(`the option onError must be a function, got ${kindOf(onError)}`)
     this.#WebSocket = WebSocket
     this.#timeout = checkedTimeout(timeout)
     this.#onError = onError
-    this.#session = new Session(urls, (url) => new this.#WebSocket(url), new Identity(token, guest), this.#report)
+    this.#session = new Session(
+      urls,
+      (url) => new this.#WebSocket(url),
+      new Identity(token, guest),
+      this.#report,
+    )
     if (!lazy) this.#start()
   }
 
@@ -112,7 +129,8 @@ class Client {
 
   /** Closes the socket at once. Unanswered calls end as `unknown` if they were sent, and otherwise as `closed`. */
   close = () => {
-    if (this.#session.status !== 'closed') this.#session.close(new ConfluxError('the client is closed', 'closed'))
+    if (this.#session.status !== 'closed')
+      this.#session.close(new ConfluxError('the client is closed', 'closed'))
   }
 
   /**
@@ -137,20 +155,31 @@ class Client {
    */
   query = async (name, args = [], options = {}) => {
     checkOptions('query', options, ['room', 'timeout'])
-    const [room, copy, timeout] = [roomOf(options), checkedArguments('query', name, args), checkedTimeout(options.timeout ?? this.#timeout)]
+    const [room, copy, timeout] = [
+      roomOf(options),
+      checkedArguments('query', name, args),
+      checkedTimeout(options.timeout ?? this.#timeout),
+    ]
     const { caller } = this
     /** @type {ReturnType<typeof setTimeout> | undefined} */
     let timer
     /** @type {Promise<never>} */
     const late = new Promise((_, reject) => {
-      timer = setTimeout(() => reject(new ConfluxError(`the query ${name} got no answer within ${timeout} ms`, 'timeout')), timeout)
+      timer = setTimeout(
+        () => reject(new ConfluxError(`the query ${name} got no answer within ${timeout} ms`, 'timeout')),
+        timeout,
+      )
     })
     let view
     try {
       await Promise.race([this.#session.afterCalls(), late])
       view = this.#open(room, name, copy, { once: true })
       const value = await Promise.race([view.ready(), late])
-      if (caller !== null && caller !== this.caller) throw new ConfluxError(`the query ${name} has no answer, because the user has changed`, 'unauthorized')
+      if (caller !== null && caller !== this.caller)
+        throw new ConfluxError(
+          `the query ${name} has no answer, because the user has changed`,
+          'unauthorized',
+        )
       return value
     } finally {
       clearTimeout(timer)
@@ -167,7 +196,12 @@ class Client {
    */
   signal = (name, args = [], options = {}) => {
     checkOptions('signal', options, ['room', 'ttl'])
-    const signal = { room: roomOf(options), name, args: checkedArguments('signal', name, args), ttl: checkedTtl(options.ttl ?? SIGNAL_MS) }
+    const signal = {
+      room: roomOf(options),
+      name,
+      args: checkedArguments('signal', name, args),
+      ttl: checkedTtl(options.ttl ?? SIGNAL_MS),
+    }
     if (this.#session.stopped !== null) return
     this.#start()
     this.#session.signals.send(signal)
@@ -193,10 +227,14 @@ class Client {
    */
   fetch = async (path, init) => {
     // The token must not reach another host.
-    if (typeof path !== 'string' || !path.startsWith('/')) throw invalid(`fetch takes a path such as /api/files, got ${JSON.stringify(path)}`)
+    if (typeof path !== 'string' || !path.startsWith('/'))
+      throw invalid(`fetch takes a path such as /api/files, got ${JSON.stringify(path)}`)
     const [{ url, header }, headers] = [await this.#session.authorization(), new Headers(init?.headers)]
     headers.set('authorization', header)
-    return globalThis.fetch(url.replace(/^ws/, 'http').replace(/\/socket(\?.*)?$/, '') + path, { ...init, headers })
+    return globalThis.fetch(url.replace(/^ws/, 'http').replace(/\/socket(\?.*)?$/, '') + path, {
+      ...init,
+      headers,
+    })
   }
 
   /** @param {string | undefined} room @param {string} name @param {any[]} args @param {import('./users/view.js').Mode} mode */
@@ -232,12 +270,23 @@ class Client {
     }
     const close = () => {
       if (shown !== view) return
-      shown = { value: undefined, status: 'refused', shownError: new ConfluxError(`the view ${name} is closed`, 'closed') }
+      shown = {
+        value: undefined,
+        status: 'refused',
+        shownError: new ConfluxError(`the view ${name} is closed`, 'closed'),
+      }
       for (const end of subscriptions) end()
       waiting.notify(this.#report)
       session.views.release(view)
     }
-    return { get: () => shown.value, status: () => shown.status, error: () => shown.shownError, subscribe, ready, close }
+    return {
+      get: () => shown.value,
+      status: () => shown.status,
+      error: () => shown.shownError,
+      subscribe,
+      ready,
+      close,
+    }
   }
 
   /**
@@ -247,7 +296,9 @@ class Client {
    * @param {any[]} [args]
    * @param {{ room?: string, presence?: boolean }} [options]
    */
-  peek = (name, args = [], options = {}) => this.#session.views.find(options.room, name, args, options.presence === false ? { presence: false } : {})?.snapshot
+  peek = (name, args = [], options = {}) =>
+    this.#session.views.find(options.room, name, args, options.presence === false ? { presence: false } : {})
+      ?.snapshot
 
   /** Returns the views, calls and signals of one room. This sends nothing. @param {string} room */
   room = (room) => {
@@ -262,7 +313,8 @@ class Client {
         checkOptions("a room's query", options, ['timeout'])
         return this.query(name, args, { ...options, room })
       },
-      perform: (/** @type {string} */ method, /** @type {any[]} */ args = [], options = NO_OPTIONS) => this.#perform(method, args, options, room),
+      perform: (/** @type {string} */ method, /** @type {any[]} */ args = [], options = NO_OPTIONS) =>
+        this.#perform(method, args, options, room),
       signal: (/** @type {string} */ name, /** @type {any[]} */ args = [], options = NO_OPTIONS) => {
         checkOptions("a room's signal", options, ['ttl'])
         this.signal(name, args, { ...options, room })
@@ -288,25 +340,32 @@ class Client {
    * @param {string | undefined} fixedRoom the room of a handle from `room`
    * @returns {Promise<void>}
    */
-  #perform = (method, args, options, fixedRoom) => new Promise((resolve, reject) => {
-    args = checkedArguments('perform', method, args)
-    if (options !== NO_OPTIONS) {
-      if (fixedRoom === undefined) checkOptions('perform', options, ['room', 'predict', 'predictIn', 'timeout'])
-      else checkOptions("a room's perform", options, ['predict', 'predictIn', 'timeout'])
-    }
-    const room = fixedRoom ?? roomOf(options)
-    const predict = options.predict === undefined && options.predictIn === undefined ? null : checkedPredictions(room, options)
-    const timeout = options.timeout === undefined ? this.#timeout : checkedTimeout(options.timeout)
-    if (this.#session.stopped !== null) throw this.#session.stopped
-    this.#start()
-    this.#session.perform({ method, args, room, predict, timeout }, resolve, reject)
-  })
+  #perform = (method, args, options, fixedRoom) =>
+    new Promise((resolve, reject) => {
+      args = checkedArguments('perform', method, args)
+      if (options !== NO_OPTIONS) {
+        if (fixedRoom === undefined)
+          checkOptions('perform', options, ['room', 'predict', 'predictIn', 'timeout'])
+        else checkOptions("a room's perform", options, ['predict', 'predictIn', 'timeout'])
+      }
+      const room = fixedRoom ?? roomOf(options)
+      const predict =
+        options.predict === undefined && options.predictIn === undefined
+          ? null
+          : checkedPredictions(room, options)
+      const timeout = options.timeout === undefined ? this.#timeout : checkedTimeout(options.timeout)
+      if (this.#session.stopped !== null) throw this.#session.stopped
+      this.#start()
+      this.#session.perform({ method, args, room, predict, timeout }, resolve, reject)
+    })
 
   #start() {
     if (this.#isStarted || this.#session.status === 'closed') return
     this.#WebSocket ??= globalThis.WebSocket
     if (typeof this.#WebSocket !== 'function') {
-      throw invalid("there is no WebSocket class; pass one as the option WebSocket, such as that of the package 'ws'")
+      throw invalid(
+        "there is no WebSocket class; pass one as the option WebSocket, such as that of the package 'ws'",
+      )
     }
     this.#isStarted = true
     this.#session.start()
@@ -314,6 +373,8 @@ class Client {
 
   /** Calls `onError` later, so that it finds the client in a consistent state. @param {any} error */
   #report = (error) => {
-    Promise.resolve().then(() => this.#onError(error)).catch(console.error)
+    Promise.resolve()
+      .then(() => this.#onError(error))
+      .catch(console.error)
   }
 }

@@ -39,7 +39,8 @@ export const isObject = (value) => typeof value === 'object' && value !== null
 export const isWellFormed = (text) => text.isWellFormed?.() ?? !/\p{Cs}/u.test(text)
 
 /** @param {string} path @param {string} name */
-export const inside = (path, name) => (/^[A-Za-z_$][\w$]*$/.test(name) ? `${path}.${name}` : `${path}[${JSON.stringify(name)}]`)
+export const inside = (path, name) =>
+  /^[A-Za-z_$][\w$]*$/.test(name) ? `${path}.${name}` : `${path}[${JSON.stringify(name)}]`
 
 /** Works for values of other realms, too. @param {unknown} value */
 export const classOf = (value) => Object.prototype.toString.call(value).slice(8, -1)
@@ -48,15 +49,22 @@ export const classOf = (value) => Object.prototype.toString.call(value).slice(8,
 function refuse(value, path) {
   /** @type {Record<string, string>} */
   const names = {
-    bigint: 'a BigInt (use a number or a string)', undefined: 'undefined (use null)', function: 'a function', symbol: 'a symbol',
-    number: String(value), string: 'a string with a lone surrogate (half of a character)',
+    bigint: 'a BigInt (use a number or a string)',
+    undefined: 'undefined (use null)',
+    function: 'a function',
+    symbol: 'a symbol',
+    number: String(value),
+    string: 'a string with a lone surrogate (half of a character)',
   }
   /** @type {Record<string, string>} */
   const classes = {
-    Date: 'a Date (use its number of milliseconds)', Map: 'a Map (use a plain object)', Set: 'a Set (use an array or a plain object)',
+    Date: 'a Date (use its number of milliseconds)',
+    Map: 'a Map (use a plain object)',
+    Set: 'a Set (use an array or a plain object)',
     Promise: 'a Promise',
   }
-  const name = names[typeof value] ?? classes[classOf(value)] ?? `an instance of ${value.constructor?.name || 'a class'}`
+  const name =
+    names[typeof value] ?? classes[classOf(value)] ?? `an instance of ${value.constructor?.name || 'a class'}`
   throw new Unfit(`${name} at ${path}`)
 }
 
@@ -112,7 +120,8 @@ function settledItems(value, before, path, depth) {
   let next = value
   let isLeaf = true
   // That of a match of a regular expression has more than its items. Long ones are not looked at: that would take too long.
-  if (value.length <= 64 && Object.keys(value).length > value.length) throw new Unfit(`an array with a named property at ${path}`)
+  if (value.length <= 64 && Object.keys(value).length > value.length)
+    throw new Unfit(`an array with a named property at ${path}`)
   for (let i = 0; i < value.length; i++) {
     const item = value[i]
     if (isObject(item)) isLeaf = false
@@ -135,11 +144,13 @@ function settledProperties(value, before, path, depth) {
   for (const name of names) {
     const property = value[name]
     if (isObject(property)) isLeaf = false
-    if (Object.is(property, before[name]) && typeof property !== 'function' && property !== undefined) continue
+    if (Object.is(property, before[name]) && typeof property !== 'function' && property !== undefined)
+      continue
     checkName(name, path)
     let good = untouched(property, depth + 1)
     if (good === undefined) {
-      if (Object.getOwnPropertyDescriptor(value, name)?.get) throw new Unfit(`a getter (store the value) at ${inside(path, name)}`)
+      if (Object.getOwnPropertyDescriptor(value, name)?.get)
+        throw new Unfit(`a getter (store the value) at ${inside(path, name)}`)
       if (property !== undefined) good = settled(property, before[name], inside(path, name), depth + 1)
     }
     if (good !== undefined && Object.is(good, property)) continue
@@ -175,13 +186,15 @@ export function checkName(name, path) {
  * @returns {any}
  */
 export function copied(value, path, depth = 0, isLossy = false) {
-  if (!isObject(value)) return isLossy && typeof value === 'string' ? value.toWellFormed() : scalar(value, path)
+  if (!isObject(value))
+    return isLossy && typeof value === 'string' ? value.toWellFormed() : scalar(value, path)
   if (depth >= DEPTH_MAX) tooDeep(path)
   if (Array.isArray(value)) {
     const items = []
     for (let i = 0; i < value.length; i++) {
       const item = value[i]
-      if (item === undefined && !(i in value)) throw new Unfit(`a hole in an array (use null) at ${path}[${i}]`)
+      if (item === undefined && !(i in value))
+        throw new Unfit(`a hole in an array (use null) at ${path}[${i}]`)
       items.push(isSimple(item) ? item : copied(item, `${path}[${i}]`, depth + 1, isLossy))
     }
     return items
@@ -193,17 +206,25 @@ export function copied(value, path, depth = 0, isLossy = false) {
     const key = isLossy ? name.toWellFormed() : name
     checkName(key, path)
     const property = value[name]
-    if (property !== undefined) copy[key] = isSimple(property) ? property : copied(property, inside(path, key), depth + 1, isLossy)
+    if (property !== undefined)
+      copy[key] = isSimple(property) ? property : copied(property, inside(path, key), depth + 1, isLossy)
   }
   return copy
 }
 
 /** Most values are: their paths need not be made. @param {any} value */
-const isSimple = (value) => (typeof value === 'number' ? value - value === 0 && value !== 0 : typeof value === 'string' && isWellFormed(value))
+const isSimple = (value) =>
+  typeof value === 'number'
+    ? value - value === 0 && value !== 0
+    : typeof value === 'string' && isWellFormed(value)
 
 /** Returns a UUID of version 4 from four draws, as `Random::uuid` does in Rust. @param {() => number} random */
 export function uuidOf(random) {
-  const digits = Array.from({ length: 4 }, () => Math.floor(random() * 2 ** 32).toString(16).padStart(8, '0')).join('')
+  const digits = Array.from({ length: 4 }, () =>
+    Math.floor(random() * 2 ** 32)
+      .toString(16)
+      .padStart(8, '0'),
+  ).join('')
   const variant = '89ab'[Number.parseInt(digits[16], 16) & 3]
   return `${digits.slice(0, 8)}-${digits.slice(8, 12)}-4${digits.slice(13, 16)}-${variant}${digits.slice(17, 20)}-${digits.slice(20)}`
 }

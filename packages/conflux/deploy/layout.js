@@ -32,7 +32,8 @@ export const HEADER = '# `conflux deploy` writes this file, and overwrites any c
 export const usersOf = (machine) => (machine.isPrivate ? machine.at(3000) : '127.0.0.1:3000')
 
 /** Returns the start of a command that runs in a release as the application's user. @param {string} [release] */
-export const inRelease = (release) => `runuser -u conflux -- env TMPDIR=/var/tmp sh ${HOME}/${release === undefined ? 'current' : `releases/${release}`}/.run`
+export const inRelease = (release) =>
+  `runuser -u conflux -- env TMPDIR=/var/tmp sh ${HOME}/${release === undefined ? 'current' : `releases/${release}`}/.run`
 
 /** Returns a command that replaces a file atomically. @param {string} file @param {string} content @param {string} [owner] who alone can read it */
 export function written(file, content, owner) {
@@ -42,7 +43,9 @@ export function written(file, content, owner) {
 
 /** Returns the flags of a node. They take precedence over conflux.toml, and none needs quotes. @param {Cluster} cluster @param {Machine} machine */
 export function flagsOf({ project: { keep }, machines, generation }, machine) {
-  const proxies = machine.isPrivate ? machines.filter((other) => other.isPrivate).map(({ address }) => address) : ['127.0.0.1']
+  const proxies = machine.isPrivate
+    ? machines.filter((other) => other.isPrivate).map(({ address }) => address)
+    : ['127.0.0.1']
   return [
     `--id ${machine.id} --data ${DATA} --http ${OPERATORS} --users ${usersOf(machine)}`,
     // A public address may not belong to any interface.
@@ -50,8 +53,8 @@ export function flagsOf({ project: { keep }, machines, generation }, machine) {
     `--cluster-size ${machines.length} --peers ${machines.map((other) => `${other.id}=${other.at(7001)}`).join()}`,
     '--tls-ca /etc/conflux/ca.pem --tls-cert /etc/conflux/node.pem --tls-key /etc/conflux/node-key.pem',
     ...proxies.map((address) => `--trusted-proxy ${address}`),
-    ...keep === null ? [] : [`--keep ${keep} --keep-key-file ${KEY}`],
-    ...generation === '' ? [] : [`--release-effects ${generation}`],
+    ...(keep === null ? [] : [`--keep ${keep} --keep-key-file ${KEY}`]),
+    ...(generation === '' ? [] : [`--release-effects ${generation}`]),
   ].join(' ')
 }
 

@@ -13,7 +13,13 @@ const NO_CONNECTION = 255
 export const quoted = (word) => `'${word.replaceAll("'", "'\\''")}'`
 
 const PRIVATE = new net.BlockList()
-for (const [prefix, bits] of /** @type {const} */ ([['10.0.0.0', 8], ['172.16.0.0', 12], ['192.168.0.0', 16], ['100.64.0.0', 10]])) PRIVATE.addSubnet(prefix, bits)
+for (const [prefix, bits] of /** @type {const} */ ([
+  ['10.0.0.0', 8],
+  ['172.16.0.0', 12],
+  ['192.168.0.0', 16],
+  ['100.64.0.0', 10],
+]))
+  PRIVATE.addSubnet(prefix, bits)
 PRIVATE.addSubnet('fc00::', 7, 'ipv6')
 
 /** @typedef {{ status: number, stdout: string, errors: string, output: string }} Ran `output` has both streams */
@@ -29,17 +35,28 @@ export class Machine {
     this.id = id
     this.ssh = ssh
     // The ssh of Windows cannot share a connection, and the path of a socket is limited to about 100 bytes.
-    const shared = process.platform === 'win32' || directory.length > 75 ? [] : ['ControlMaster=auto', 'ControlPersist=no', `ControlPath=${path.join(directory, id)}`]
-    this.#options = ['ConnectTimeout=15', 'ServerAliveInterval=10', ...shared].flatMap((option) => ['-o', option])
+    const shared =
+      process.platform === 'win32' || directory.length > 75
+        ? []
+        : ['ControlMaster=auto', 'ControlPersist=no', `ControlPath=${path.join(directory, id)}`]
+    this.#options = ['ConnectTimeout=15', 'ServerAliveInterval=10', ...shared].flatMap((option) => [
+      '-o',
+      option,
+    ])
     const { stdout, error } = spawnSync('ssh', ['-G', ssh], { encoding: 'utf8' })
     if (error !== undefined) refuse(`ssh cannot be started: ${error.message}`)
     /** @type {string} */
-    this.address = address ?? /^hostname ([\w.:-]+)\r?$/m.exec(stdout)?.[1] ?? refuse(`ssh does not accept ${ssh}: check machines.${id} in deploy.json`)
+    this.address =
+      address ??
+      /^hostname ([\w.:-]+)\r?$/m.exec(stdout)?.[1] ??
+      refuse(`ssh does not accept ${ssh}: check machines.${id} in deploy.json`)
   }
 
   /** Whether unencrypted traffic to the machine's address stays within a private network. */
   get isPrivate() {
-    return net.isIP(this.address) !== 0 && PRIVATE.check(this.address, net.isIPv6(this.address) ? 'ipv6' : 'ipv4')
+    return (
+      net.isIP(this.address) !== 0 && PRIVATE.check(this.address, net.isIPv6(this.address) ? 'ipv6' : 'ipv4')
+    )
   }
 
   /** @param {number} port */
@@ -59,24 +76,40 @@ export class Machine {
   /** @param {import('node:child_process').ChildProcessWithoutNullStreams} child @returns {Promise<Ran>} */
   async #collect(child) {
     const ran = { status: 0, stdout: '', errors: '', output: '' }
-    child.stdout.setEncoding('utf8').on('data', (text) => { ran.stdout += text })
-    child.stderr.setEncoding('utf8').on('data', (text) => { ran.errors += text })
-    for (const stream of [child.stdout, child.stderr]) stream.on('data', (text) => { ran.output += text })
+    child.stdout.setEncoding('utf8').on('data', (text) => {
+      ran.stdout += text
+    })
+    child.stderr.setEncoding('utf8').on('data', (text) => {
+      ran.errors += text
+    })
+    for (const stream of [child.stdout, child.stderr])
+      stream.on('data', (text) => {
+        ran.output += text
+      })
     ran.status = (await once(child, 'close'))[0] ?? NO_CONNECTION
-    if (ran.status === NO_CONNECTION) refuse(`the connection to ${this.id} (${this.ssh}) has failed:\n${indented(ran.output)}`)
+    if (ran.status === NO_CONNECTION)
+      refuse(`the connection to ${this.id} (${this.ssh}) has failed:\n${indented(ran.output)}`)
     return ran
   }
 
   /** Connects, and keeps other deploys away until this process ends. */
   async lock() {
-    const child = this.#spawn("flock --wait 5 --conflict-exit-code 75 /run/conflux-deploy.lock sh -c 'echo locked; cat'")
+    const child = this.#spawn(
+      "flock --wait 5 --conflict-exit-code 75 /run/conflux-deploy.lock sh -c 'echo locked; cat'",
+    )
     const ended = this.#collect(child)
     this.#lock = child
     // The shell's start-up files may print something first.
-    const locked = new Promise((resolve) => { child.stdout.on('data', (text) => text.includes('locked\n') && resolve(null)) })
+    const locked = new Promise((resolve) => {
+      child.stdout.on('data', (text) => text.includes('locked\n') && resolve(null))
+    })
     const failed = await Promise.race([locked, ended])
     if (failed === null) return void ended.catch(() => {})
-    refuse(failed.status === 75 ? `another deploy to ${this.id} is running: wait for it to end` : `${this.ssh} must be root, or use sudo without a password:\n${indented(failed.output)}`)
+    refuse(
+      failed.status === 75
+        ? `another deploy to ${this.id} is running: wait for it to end`
+        : `${this.ssh} must be root, or use sudo without a password:\n${indented(failed.output)}`,
+    )
   }
 
   unlock() {
@@ -91,7 +124,9 @@ export class Machine {
    */
   attempt(script, takesTurn = true) {
     const child = this.#spawn(takesTurn ? 'flock /run/conflux-step.lock sh -s' : 'sh -s')
-    child.stdin.end(`main() {\nset -eu\ntrap '' PIPE\ncd /\nPATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin\n${script}\n}\nmain </dev/null\n`)
+    child.stdin.end(
+      `main() {\nset -eu\ntrap '' PIPE\ncd /\nPATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin\n${script}\n}\nmain </dev/null\n`,
+    )
     return this.#collect(child)
   }
 
@@ -103,12 +138,19 @@ export class Machine {
 
   /** Copies the content of a local directory into a new one on the machine. @param {string} from @param {string} to */
   async upload(from, to) {
-    const child = this.#spawn(`flock /run/conflux-step.lock sh -c ${quoted(`rm -rf ${to} && mkdir -m 700 ${to} && tar -xz --no-same-owner -C ${to}`)}`)
+    const child = this.#spawn(
+      `flock /run/conflux-step.lock sh -c ${quoted(`rm -rf ${to} && mkdir -m 700 ${to} && tar -xz --no-same-owner -C ${to}`)}`,
+    )
     // Without the variable, the tar of macOS adds a file for each one with attributes.
-    const tar = spawn('tar', ['-czf', '-', '.'], { cwd: from, env: { ...process.env, COPYFILE_DISABLE: '1' }, stdio: ['ignore', 'pipe', 'inherit'] })
+    const tar = spawn('tar', ['-czf', '-', '.'], {
+      cwd: from,
+      env: { ...process.env, COPYFILE_DISABLE: '1' },
+      stdio: ['ignore', 'pipe', 'inherit'],
+    })
     tar.stdout.pipe(child.stdin)
     child.on('close', () => tar.stdout.destroy())
     const [ran, [status]] = await Promise.all([this.#collect(child), once(tar, 'close')])
-    if (ran.status !== 0 || status !== 0) refuse(`${this.id}: cannot upload the release:\n${indented(ran.output)}`)
+    if (ran.status !== 0 || status !== 0)
+      refuse(`${this.id}: cannot upload the release:\n${indented(ran.output)}`)
   }
 }

@@ -40,7 +40,9 @@ const SET_UP = `[ -e ${HOME}/current ] || { echo 'this machine has no release ye
 async function onEach({ machines }, script) {
   let exit = 0
   for (const machine of machines) {
-    const { status, output } = await machine.attempt(script, false).catch((error) => ({ status: 1, output: error.message }))
+    const { status, output } = await machine
+      .attempt(script, false)
+      .catch((error) => ({ status: 1, output: error.message }))
     say(`${machine.id} (${machine.ssh}):\n${indented(output)}`)
     if (status !== 0) exit = 1
   }
@@ -50,7 +52,10 @@ async function onEach({ machines }, script) {
 /** Runs the program on the first machine that answers. @param {Task} task @param {string[]} words @returns {Promise<number>} */
 async function runProgram({ machines: [first, ...others], ...rest }, words) {
   try {
-    const { status, stdout, errors } = await first.attempt(`${SET_UP}\n${inRelease()} conflux ${words.map(quoted).join(' ')}`, false)
+    const { status, stdout, errors } = await first.attempt(
+      `${SET_UP}\n${inRelease()} conflux ${words.map(quoted).join(' ')}`,
+      false,
+    )
     process.stderr.write(printable(errors))
     process.stdout.write(printable(stdout))
     return status
@@ -66,9 +71,22 @@ async function verify(task) {
   const keep = task.project.keep ?? refuse('"keep" is false in deploy.json')
   const leaders = []
   for (const machine of task.machines) {
-    if (await healthOf(machine).then(({ status }) => status?.role === 'leader', () => false)) leaders.push(machine)
+    if (
+      await healthOf(machine).then(
+        ({ status }) => status?.role === 'leader',
+        () => false,
+      )
+    )
+      leaders.push(machine)
   }
-  return runProgram({ ...task, machines: [...leaders, ...task.machines] }, ['verify', keep, '--keep-key-file', KEY, '--at', OPERATORS])
+  return runProgram({ ...task, machines: [...leaders, ...task.machines] }, [
+    'verify',
+    keep,
+    '--keep-key-file',
+    KEY,
+    '--at',
+    OPERATORS,
+  ])
 }
 
 /** Each command, with the flags that it accepts. @type {Record<string, [(task: Task, words: string[]) => Promise<number>, string[]]>} */
@@ -79,19 +97,37 @@ const COMMANDS = {
   status: [(task) => onEach(task, `${SET_UP}\n${inRelease()} conflux status`), []],
   logs: [(task) => onEach(task, 'journalctl --unit conflux --lines 100 --no-pager'), []],
   verify: [verify, []],
-  run: [(task, words) => runProgram(task, words.includes('--from') && !words.includes('--keep-key-file') ? [...words, '--keep-key-file', KEY] : words), []],
+  run: [
+    (task, words) =>
+      runProgram(
+        task,
+        words.includes('--from') && !words.includes('--keep-key-file')
+          ? [...words, '--keep-key-file', KEY]
+          : words,
+      ),
+    [],
+  ],
 }
 
 /** @param {string[]} words */
 function parse(words) {
-  const [name, rest] = words.length === 0 || words[0].startsWith('-') ? ['deploy', words] : [words[0], words.slice(1)]
+  const [name, rest] =
+    words.length === 0 || words[0].startsWith('-') ? ['deploy', words] : [words[0], words.slice(1)]
   if (!Object.hasOwn(COMMANDS, name)) throw new TypeError(`there is no command ${name}`)
   const [command, known] = COMMANDS[name]
   // `npm run deploy --dry-run` gives the flag to npm, and would deploy.
   for (const flag of ['dry-run', 'force', 'time', 'replace']) {
-    if (process.env[`npm_config_${flag.replace('-', '_')}`]) throw new TypeError(`npm has taken --${flag} for itself: write \`npm run deploy --\` before the arguments`)
+    if (process.env[`npm_config_${flag.replace('-', '_')}`])
+      throw new TypeError(
+        `npm has taken --${flag} for itself: write \`npm run deploy --\` before the arguments`,
+      )
   }
-  const options = Object.fromEntries(known.map((flag) => [flag, { type: /** @type {'string' | 'boolean'} */ (flag === 'time' ? 'string' : 'boolean') }]))
+  const options = Object.fromEntries(
+    known.map((flag) => [
+      flag,
+      { type: /** @type {'string' | 'boolean'} */ (flag === 'time' ? 'string' : 'boolean') },
+    ]),
+  )
   return { command, rest, flags: name === 'run' ? {} : parseArgs({ args: rest, options }).values }
 }
 
@@ -105,7 +141,9 @@ export async function main(words) {
   try {
     parsed = parse(words)
   } catch (error) {
-    console.error(`conflux deploy: ${/** @type {Error} */ (error).message} (see \`npm run deploy -- --help\`)`)
+    console.error(
+      `conflux deploy: ${/** @type {Error} */ (error).message} (see \`npm run deploy -- --help\`)`,
+    )
     return 2
   }
   // The directory has the release with its secrets.

@@ -54,12 +54,20 @@ done`
 async function install({ project: { keep }, key }, { machine, releases, hasData, key: oldKey }, release) {
   // A running node gets a new key when it is restarted.
   const needsKey = key !== '' && (!hasData || oldKey === '')
-  const script = [INSTALL, written('/etc/conflux/id', machine.id), needsKey ? written(KEY, key, 'conflux') : '']
+  const script = [
+    INSTALL,
+    written('/etc/conflux/id', machine.id),
+    needsKey ? written(KEY, key, 'conflux') : '',
+  ]
   if (keep?.startsWith('/')) script.push(createBackupDirectory(keep))
-  await step(`${machine.id}: checking Caddy, Node and the user conflux`, () => machine.run('set up the machine', script.join('\n')))
+  await step(`${machine.id}: checking Caddy, Node and the user conflux`, () =>
+    machine.run('set up the machine', script.join('\n')),
+  )
   if (releases.includes(release.id)) return
   await step(`${machine.id}: uploading`, () => machine.upload(release.directory, `${HOME}/upload`))
-  await step(`${machine.id}: installing the packages`, () => machine.run('install the packages', installPackages(release.id)))
+  await step(`${machine.id}: installing the packages`, () =>
+    machine.run('install the packages', installPackages(release.id)),
+  )
 }
 
 /** @typedef {Pick<Facts, 'authority' | 'authorityKey'>} Authority */
@@ -70,7 +78,9 @@ async function install({ project: { keep }, key }, { machine, releases, hasData,
  * @param {Machine} machine @param {string} release @param {Authority | undefined} shared is created if it is missing @returns {Promise<Authority>}
  */
 async function issueCertificate(machine, release, shared) {
-  const { stdout } = await machine.run('create its certificate', `
+  const { stdout } = await machine.run(
+    'create its certificate',
+    `
 tls=$(mktemp -d /var/tmp/conflux-tls.XXXXXX)
 trap 'rm -rf "$tls"' EXIT
 ${shared === undefined ? '' : `${written('"$tls"/ca.pem', shared.authority, 'conflux')}\n${written('"$tls"/ca-key.pem', shared.authorityKey, 'conflux')}`}
@@ -81,7 +91,8 @@ install -m 644 "$tls"/${machine.id}.pem /etc/conflux/node.pem
 install -m 600 "$tls"/ca-key.pem /etc/conflux/ca-key.pem
 install -m 644 "$tls"/ca.pem /etc/conflux/ca.pem
 sync --file-system /etc/conflux
-printf '\\0'; cat /etc/conflux/ca.pem; printf '\\0'; cat /etc/conflux/ca-key.pem`)
+printf '\\0'; cat /etc/conflux/ca.pem; printf '\\0'; cat /etc/conflux/ca-key.pem`,
+  )
   const [, authority, authorityKey] = stdout.split('\0')
   return { authority, authorityKey }
 }
@@ -99,16 +110,26 @@ export async function prepare(cluster, all, release) {
   await allEnded(all.map((facts) => install(cluster, facts, release)))
   /** @type {Authority | undefined} */
   let shared = all.find((facts) => facts.hasData && facts.authority !== '')
-  const authorities = new Set(all.filter((facts) => facts.hasData && facts.authority !== '').map((facts) => facts.authority))
-  if (authorities.size > 1) refuse('the machines of deploy.json belong to different clusters: list only those of one')
+  const authorities = new Set(
+    all.filter((facts) => facts.hasData && facts.authority !== '').map((facts) => facts.authority),
+  )
+  if (authorities.size > 1)
+    refuse('the machines of deploy.json belong to different clusters: list only those of one')
   for (const { machine, hasData, authority } of all) {
     if (!hasData || authority === '') shared = await issueCertificate(machine, release.id, shared)
   }
-  const check = (/** @type {Machine} */ machine) => machine.attempt(`${inRelease(release.id)} start ${flagsOf(cluster, machine)} --check`)
+  const check = (/** @type {Machine} */ machine) =>
+    machine.attempt(`${inRelease(release.id)} start ${flagsOf(cluster, machine)} --check`)
   const checks = await step('checking the settings of each node', () => allEnded(cluster.machines.map(check)))
   for (const [nth, { status, output }] of checks.entries()) {
-    if (status !== 0) refuse(`nothing was changed, because ${cluster.machines[nth].id} cannot run this release:\n${indented(output)}`)
+    if (status !== 0)
+      refuse(
+        `nothing was changed, because ${cluster.machines[nth].id} cannot run this release:\n${indented(output)}`,
+      )
   }
   const output = checks.map((ran) => ran.output).join('\n')
-  return { hasBackup: /^keeps a backup in .*, which reaches back/m.test(output), bucketProblem: /^warning: (the backup in .*)/m.exec(output)?.[1] }
+  return {
+    hasBackup: /^keeps a backup in .*, which reaches back/m.test(output),
+    bucketProblem: /^warning: (the backup in .*)/m.exec(output)?.[1],
+  }
 }

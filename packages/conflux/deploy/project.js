@@ -12,7 +12,8 @@ export const KEY_FILE = 'keep.key'
 /** The files with variables, as Vite reads them for production. Earlier ones take precedence. */
 const VARIABLE_FILES = ['.env.production.local', '.env.production', '.env.local', '.env']
 
-const EXAMPLE = '{ "site": "https://shop.example", "machines": { "a": "root@203.0.113.1" }, "keep": "s3://my-bucket/shop" }'
+const EXAMPLE =
+  '{ "site": "https://shop.example", "machines": { "a": "root@203.0.113.1" }, "keep": "s3://my-bucket/shop" }'
 
 /**
  * @typedef {object} Destination
@@ -34,7 +35,9 @@ const EXAMPLE = '{ "site": "https://shop.example", "machines": { "a": "root@203.
 /** Reads text, also as Windows saves it. @param {string} file */
 export function readText(file) {
   const bytes = fs.readFileSync(file)
-  return new TextDecoder(bytes[0] === 0xff && bytes[1] === 0xfe ? 'utf-16le' : 'utf-8').decode(bytes).replaceAll('\r\n', '\n')
+  return new TextDecoder(bytes[0] === 0xff && bytes[1] === 0xfe ? 'utf-16le' : 'utf-8')
+    .decode(bytes)
+    .replaceAll('\r\n', '\n')
 }
 
 /** @param {string} name @param {unknown} value @param {string} expected @returns {never} */
@@ -47,27 +50,45 @@ const matches = (value, pattern) => typeof value === 'string' && pattern.test(va
 
 /** @param {unknown} site */
 function siteOf(site) {
-  if (!matches(site, /^(?:https?:\/\/)?[a-z\d][a-z\d.-]*\/?$/i)) wrong('site', site, 'the address of the application, without a port or a path, as in "https://shop.example"')
+  if (!matches(site, /^(?:https?:\/\/)?[a-z\d][a-z\d.-]*\/?$/i))
+    wrong(
+      'site',
+      site,
+      'the address of the application, without a port or a path, as in "https://shop.example"',
+    )
   return new URL(site.includes('://') ? site : `https://${site}`)
 }
 
 /** @param {any} machines @returns {Destination[]} */
 function destinationsOf(machines) {
-  if (typeof machines !== 'object' || machines === null || Array.isArray(machines) || Object.keys(machines).length === 0) {
+  if (
+    typeof machines !== 'object' ||
+    machines === null ||
+    Array.isArray(machines) ||
+    Object.keys(machines).length === 0
+  ) {
     wrong('machines', machines, 'an object with a name for each machine, as in { "a": "root@203.0.113.1" }')
   }
   const all = Object.entries(machines).map(([id, given]) => {
-    const { ssh, address, ...rest } = typeof given === 'object' && given !== null ? given : { ssh: given, address: undefined }
-    if (!matches(id, /^[a-z][a-z\d-]{0,30}$/)) wrong('machines', id, 'keyed by names of small letters, digits and hyphens')
+    const { ssh, address, ...rest } =
+      typeof given === 'object' && given !== null ? given : { ssh: given, address: undefined }
+    if (!matches(id, /^[a-z][a-z\d-]{0,30}$/))
+      wrong('machines', id, 'keyed by names of small letters, digits and hyphens')
     if (!matches(ssh, /^\w[\w.@:/[\]-]*$/) || Object.keys(rest).length > 0) {
-      wrong(`machines.${id}`, given, 'what you pass to ssh, as in "root@203.0.113.1", or { "ssh": ..., "address": "10.0.0.1" }')
+      wrong(
+        `machines.${id}`,
+        given,
+        'what you pass to ssh, as in "root@203.0.113.1", or { "ssh": ..., "address": "10.0.0.1" }',
+      )
     }
-    if (address !== undefined && !matches(address, /^[a-z\d:][a-z\d.:-]*$/i)) wrong(`machines.${id}.address`, address, 'an IP address or a host name')
+    if (address !== undefined && !matches(address, /^[a-z\d:][a-z\d.:-]*$/i))
+      wrong(`machines.${id}.address`, address, 'an IP address or a host name')
     return { id, ssh, address }
   })
   const twice = all.find((one) => all.find((other) => other.ssh === one.ssh) !== one)
   if (twice !== undefined) wrong(`machines.${twice.id}`, twice.ssh, 'a machine of its own')
-  if (all.length === 2) refuse('deploy.json has two machines, which stop as soon as either fails: use one or three')
+  if (all.length === 2)
+    refuse('deploy.json has two machines, which stop as soon as either fails: use one or three')
   return all
 }
 
@@ -76,13 +97,18 @@ function variablesOf(site) {
   const files = VARIABLE_FILES.filter((file) => fs.existsSync(file))
   for (const file of files) {
     // Node would cut these values short.
-    for (const [, name] of readText(file).matchAll(/^(?:export )?(\w+) *= *(?:"[^"\n]*\\"|[^\s"'`#]+#)/gm)) refuse(`${file}: put the value of ${name} in single quotes, because it contains # or "`)
+    for (const [, name] of readText(file).matchAll(/^(?:export )?(\w+) *= *(?:"[^"\n]*\\"|[^\s"'`#]+#)/gm))
+      refuse(`${file}: put the value of ${name} in single quotes, because it contains # or "`)
   }
   /** @type {Record<string, string>} */
-  const variables = Object.assign({}, ...files.toReversed().map((file) => parseEnv(readText(file))), { NODE_ENV: 'production', SITE_URL: site.origin })
+  const variables = Object.assign({}, ...files.toReversed().map((file) => parseEnv(readText(file))), {
+    NODE_ENV: 'production',
+    SITE_URL: site.origin,
+  })
   // The deploy chooses the port.
   delete variables.PORT
-  if (Object.keys(variables).some((name) => !/^[A-Za-z_]\w*$/.test(name))) refuse(`${files.join(' or ')} has a line that is not NAME=VALUE`)
+  if (Object.keys(variables).some((name) => !/^[A-Za-z_]\w*$/.test(name)))
+    refuse(`${files.join(' or ')} has a line that is not NAME=VALUE`)
   return variables
 }
 
@@ -97,28 +123,60 @@ function readSettings() {
 
 /** @returns {Project} */
 export function readProject() {
-  const { site: givenSite, machines, keep, build = null, start = 'conflux node --config conflux.toml', exclude = [], ...rest } = readSettings()
-  for (const name of Object.keys(rest)) refuse(`deploy.json: "${name}" is not a setting; they are site, machines, keep, build, start and exclude`)
+  const {
+    site: givenSite,
+    machines,
+    keep,
+    build = null,
+    start = 'conflux node --config conflux.toml',
+    exclude = [],
+    ...rest
+  } = readSettings()
+  for (const name of Object.keys(rest))
+    refuse(`deploy.json: "${name}" is not a setting; they are site, machines, keep, build, start and exclude`)
   if (givenSite === '') refuse(`deploy.json is not filled in yet. It needs values such as ${EXAMPLE}`)
   const site = siteOf(givenSite)
-  if (keep !== false && !matches(keep, /^(?:s3:\/)?\/[\w./-]+$/)) wrong('keep', keep, '"s3://BUCKET/PREFIX", a directory that the machines have mounted, or false for no backup')
+  if (keep !== false && !matches(keep, /^(?:s3:\/)?\/[\w./-]+$/))
+    wrong(
+      'keep',
+      keep,
+      '"s3://BUCKET/PREFIX", a directory that the machines have mounted, or false for no backup',
+    )
   if (build !== null && !matches(build, /\S/)) wrong('build', build, 'a command')
   if (!matches(start, /\S/)) wrong('start', start, 'a command')
-  if (!Array.isArray(exclude) || !exclude.every((name) => matches(name, /^[^*]+$/))) wrong('exclude', exclude, 'a list of paths, without wildcards')
+  if (!Array.isArray(exclude) || !exclude.every((name) => matches(name, /^[^*]+$/)))
+    wrong('exclude', exclude, 'a list of paths, without wildcards')
   const config = fs.existsSync('conflux.toml') ? readText('conflux.toml') : ''
   const app = /^\s*app\s*=\s*["'](.+?)["']/m.exec(config)?.[1]
   for (const [, name] of config.matchAll(/^\s*(token-file|users-cert)\s*=/gm)) {
-    refuse(`remove ${name} from conflux.toml: Caddy serves HTTPS, and the operators' port is open only to its own machine`)
+    refuse(
+      `remove ${name} from conflux.toml: Caddy serves HTTPS, and the operators' port is open only to its own machine`,
+    )
   }
-  if (app === undefined || path.isAbsolute(app)) refuse('conflux.toml must name the container by a relative path, as in app = "src/app.ts"')
+  if (app === undefined || path.isAbsolute(app))
+    refuse('conflux.toml must name the container by a relative path, as in app = "src/app.ts"')
   const variables = variablesOf(site)
   const missing = ['AWS_ACCESS_KEY_ID', 'AWS_SECRET_ACCESS_KEY'].filter((name) => !variables[name])
-  if (keep && keep.startsWith('s3:') && missing.length > 0) refuse(`the machines need credentials for ${keep}: put ${missing.join(' and ')} into .env.production`)
-  return { site, machines: destinationsOf(machines), keep: keep || null, build, start, exclude, app, variables }
+  if (keep && keep.startsWith('s3:') && missing.length > 0)
+    refuse(`the machines need credentials for ${keep}: put ${missing.join(' and ')} into .env.production`)
+  return {
+    site,
+    machines: destinationsOf(machines),
+    keep: keep || null,
+    build,
+    start,
+    exclude,
+    app,
+    variables,
+  }
 }
 
 /** @param {string} text */
-const keysIn = (text) => text.split('\n').map((line) => line.trim()).filter((line) => line !== '' && !line.startsWith('#'))
+const keysIn = (text) =>
+  text
+    .split('\n')
+    .map((line) => line.trim())
+    .filter((line) => line !== '' && !line.startsWith('#'))
 
 /**
  * Returns the content of the key file. Without one, it takes the key that the machines use, or creates one.
@@ -127,14 +185,22 @@ const keysIn = (text) => text.split('\n').map((line) => line.trim()).filter((lin
  */
 export function keyOf(used, mayCreate) {
   if (!fs.existsSync(KEY_FILE)) {
-    if (used === undefined && !mayCreate) refuse(`${KEY_FILE} is missing, and the backup is encrypted with it: put your copy into this directory`)
+    if (used === undefined && !mayCreate)
+      refuse(`${KEY_FILE} is missing, and the backup is encrypted with it: put your copy into this directory`)
     fs.writeFileSync(KEY_FILE, used ?? `${randomBytes(32).toString('hex')}\n`, { mode: 0o600, flag: 'wx' })
-    if (spawnSync('git', ['check-ignore', '--quiet', KEY_FILE]).status === 1) fs.appendFileSync('.gitignore', `\n${KEY_FILE}\n`)
-    say(used === undefined ? `created ${KEY_FILE}: store it and the .env files in your password manager, because a restore needs them` : `copied ${KEY_FILE} from the machines`)
+    if (spawnSync('git', ['check-ignore', '--quiet', KEY_FILE]).status === 1)
+      fs.appendFileSync('.gitignore', `\n${KEY_FILE}\n`)
+    say(
+      used === undefined
+        ? `created ${KEY_FILE}: store it and the .env files in your password manager, because a restore needs them`
+        : `copied ${KEY_FILE} from the machines`,
+    )
   }
   const text = readText(KEY_FILE)
   if (used !== undefined && !keysIn(text).includes(keysIn(used)[0])) {
-    refuse(`${KEY_FILE} lacks the key that the machines use. Move the file away to get theirs. To change the key, add the new one as the first line`)
+    refuse(
+      `${KEY_FILE} lacks the key that the machines use. Move the file away to get theirs. To change the key, add the new one as the first line`,
+    )
   }
   return text
 }

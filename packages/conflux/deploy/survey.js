@@ -34,9 +34,18 @@ const FACTS = {
  * @template {string} Name @param {Machine} machine @param {Record<Name, string>} commands @returns {Promise<Record<Name, string>>}
  */
 async function outputsOf(machine, commands) {
-  const script = Object.entries(commands).map(([name, command]) => `printf '\\n%s=' ${name}; (${command}) 2>/dev/null | base64 -w0`).join('\n')
+  const script = Object.entries(commands)
+    .map(([name, command]) => `printf '\\n%s=' ${name}; (${command}) 2>/dev/null | base64 -w0`)
+    .join('\n')
   const { stdout } = await machine.run('be inspected', script)
-  return /** @type {any} */ (Object.fromEntries([...stdout.matchAll(/^(\w+)=(.*)$/gm)].map(([, name, value]) => [name, Buffer.from(value, 'base64').toString()])))
+  return /** @type {any} */ (
+    Object.fromEntries(
+      [...stdout.matchAll(/^(\w+)=(.*)$/gm)].map(([, name, value]) => [
+        name,
+        Buffer.from(value, 'base64').toString(),
+      ]),
+    )
+  )
 }
 
 /** @param {string} text */
@@ -47,9 +56,23 @@ const linesOf = (text) => text.split('\n').filter((line) => line !== '')
 /** @param {Machine} machine */
 export async function survey(machine) {
   const { id, snapshots, current, releases, history, variables, ...facts } = await outputsOf(machine, FACTS)
-  if (facts.unit !== '' && !facts.unit.startsWith(HEADER)) refuse(`${machine.id} has a conflux.service that was set up by hand: use a new machine, or remove that service first`)
-  if (snapshots !== '' && id !== machine.id) refuse(`${machine.ssh} has the data of ${id === '' ? 'another node' : `the node ${id}`}, but deploy.json calls it ${machine.id}: keep each machine's name`)
-  return { ...facts, machine, hasData: snapshots !== '', current: current.trim(), releases: linesOf(releases), history: linesOf(history), variables: linesOf(variables) }
+  if (facts.unit !== '' && !facts.unit.startsWith(HEADER))
+    refuse(
+      `${machine.id} has a conflux.service that was set up by hand: use a new machine, or remove that service first`,
+    )
+  if (snapshots !== '' && id !== machine.id)
+    refuse(
+      `${machine.ssh} has the data of ${id === '' ? 'another node' : `the node ${id}`}, but deploy.json calls it ${machine.id}: keep each machine's name`,
+    )
+  return {
+    ...facts,
+    machine,
+    hasData: snapshots !== '',
+    current: current.trim(),
+    releases: linesOf(releases),
+    history: linesOf(history),
+    variables: linesOf(variables),
+  }
 }
 
 /**
@@ -67,7 +90,11 @@ export async function healthOf(machine) {
     ready: `${curl} http://${usersOf(machine)}/readyz >/dev/null && echo yes`,
     status: `${curl} http://${OPERATORS}/status`,
   })
-  return { isUp: service.trim() === 'running', isReady: ready !== '', status: status === '' ? undefined : JSON.parse(status) }
+  return {
+    isUp: service.trim() === 'running',
+    isReady: ready !== '',
+    status: status === '' ? undefined : JSON.parse(status),
+  }
 }
 
 /** @param {Machine} machine @param {string} why @returns {Promise<never>} */
@@ -85,9 +112,12 @@ export async function awaitReady(machine) {
     if (status?.server?.failures > 0) await notReady(machine, 'its server functions have failed')
     passed = isReady && status !== undefined && status.server?.running !== false ? passed + 1 : 0
     // A learner is receiving the state.
-    if (!isReady && (status === undefined || status.index !== index || status.role === 'learner')) [progressed, index] = [Date.now(), status?.index]
+    if (!isReady && (status === undefined || status.index !== index || status.role === 'learner'))
+      [progressed, index] = [Date.now(), status?.index]
     const trouble = status?.troubles?.[0]?.problem ?? ''
-    if (passed === 0 && trouble !== shown && trouble !== '') say(indented(`${machine.id}: ${shown = trouble}`))
-    if (Date.now() > Math.min(progressed + PATIENCE_MS, begun + CATCH_UP_MS)) await notReady(machine, status?.notice ?? 'it does not answer')
+    if (passed === 0 && trouble !== shown && trouble !== '')
+      say(indented(`${machine.id}: ${(shown = trouble)}`))
+    if (Date.now() > Math.min(progressed + PATIENCE_MS, begun + CATCH_UP_MS))
+      await notReady(machine, status?.notice ?? 'it does not answer')
   }
 }

@@ -11,12 +11,18 @@ const { thrownText } = require('./error')
 /** @typedef {InstanceType<typeof import('./container').Container>} Container */
 
 /** @param {unknown} value */
-const show = (value) => (typeof value === 'string' ? JSON.stringify(value.slice(0, 80)) : inspect(value, { depth: 1, breakLength: Infinity, maxStringLength: 80, maxArrayLength: 8 }))
+const show = (value) =>
+  typeof value === 'string'
+    ? JSON.stringify(value.slice(0, 80))
+    : inspect(value, { depth: 1, breakLength: Infinity, maxStringLength: 80, maxArrayLength: 8 })
 
 /** @param {string} hook @param {unknown} error */
 function failedHook(hook, error) {
   if (error instanceof InvalidResult) return failed(`${hook} ${error.message}`)
-  return failed(error instanceof Unfit ? `${hook} returned ${error.message}` : `${hook}: ${thrownText(error)}`, error)
+  return failed(
+    error instanceof Unfit ? `${hook} returned ${error.message}` : `${hook}: ${thrownText(error)}`,
+    error,
+  )
 }
 
 /** Calls a hook, and returns its checked result, or `null` if it asks for nothing. @param {Container} container @param {keyof typeof HOOKS} name @param {any} state @returns {any} */
@@ -24,7 +30,13 @@ function resultOf(container, name, state) {
   const hook = container.hooks[name]
   if (hook === undefined || state === undefined) return null
   const result = hook(state) ?? null
-  if (!types.isPromise(result)) return HOOKS[name](result, { get names() { return container.names }, show })
+  if (!types.isPromise(result))
+    return HOOKS[name](result, {
+      get names() {
+        return container.names
+      },
+      show,
+    })
   result.catch(() => {})
   throw new Unfit('a Promise; it must be synchronous')
 }
@@ -41,7 +53,8 @@ function listed([id, found]) {
 
 /** Converts the checked result of each hook to its line. @type {Record<keyof typeof HOOKS, (result: any) => string>} */
 const LINES = {
-  wake: ({ at, isWall, method, args }) => `${isWall ? 'T' : 'W'}${Math.ceil(at)} ${JSON.stringify([method, ...copied(args, 'args')])}`,
+  wake: ({ at, isWall, method, args }) =>
+    `${isWall ? 'T' : 'W'}${Math.ceil(at)} ${JSON.stringify([method, ...copied(args, 'args')])}`,
   effects: (effects) => `E${JSON.stringify(Object.entries(effects).map(listed))}`,
   present: (users) => `P${JSON.stringify(users)}`,
   ended: () => 'Y',

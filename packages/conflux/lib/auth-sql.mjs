@@ -40,7 +40,10 @@ const OPERATORS = {
 /** Returns the JSON texts that a condition looks for, if the index can find them. A number has several texts. @param {Condition} condition */
 function probeOf({ operator, value, connector, mode }) {
   const values = operator === 'eq' ? [value] : operator === 'in' ? /** @type {unknown[]} */ (value) : [null]
-  const isIndexed = connector !== 'OR' && mode !== 'insensitive' && values.every((each) => ['string', 'boolean'].includes(typeof each))
+  const isIndexed =
+    connector !== 'OR' &&
+    mode !== 'insensitive' &&
+    values.every((each) => ['string', 'boolean'].includes(typeof each))
   return isIndexed ? values.map((each) => JSON.stringify(each)) : null
 }
 
@@ -58,12 +61,16 @@ export function statementOf(columns, { model, where = [], sortBy, limit = -1, of
     params[name] = value ?? null
     return `:${name}`
   }
-  const fieldOf = (/** @type {string} */ name) => (name === 'id' ? 'id' : `(record ->> ${bind(`$.${JSON.stringify(name)}`)})`)
+  const fieldOf = (/** @type {string} */ name) =>
+    name === 'id' ? 'id' : `(record ->> ${bind(`$.${JSON.stringify(name)}`)})`
 
   function test(/** @type {Condition} */ { field, operator, value, mode }) {
-    if (!Object.hasOwn(OPERATORS, operator)) throw new Error(`conflux/better-auth does not support the operator "${operator}"`)
+    if (!Object.hasOwn(OPERATORS, operator))
+      throw new Error(`conflux/better-auth does not support the operator "${operator}"`)
     const ignoresCase = mode === 'insensitive' && [value].flat().every((each) => typeof each === 'string')
-    const [left, right] = [fieldOf(field), bind(operator === 'not_in' ? [value].flat() : value)].map((side) => (ignoresCase ? `lower(${side})` : side))
+    const [left, right] = [fieldOf(field), bind(operator === 'not_in' ? [value].flat() : value)].map((side) =>
+      ignoresCase ? `lower(${side})` : side,
+    )
     return `(${OPERATORS[operator](left, right)})`
   }
   const all = where.filter(({ connector }) => connector !== 'OR').map(test)
@@ -71,7 +78,12 @@ export function statementOf(columns, { model, where = [], sortBy, limit = -1, of
 
   const probes = where.map((condition) => [condition.field, probeOf(condition)]).filter(([, probe]) => probe)
   if (probes.length > 0) params.probes = Object.fromEntries(probes)
-  const order = sortBy ? `order by ${fieldOf(sortBy.field)} ${sortBy.direction === 'desc' ? 'desc' : 'asc'}, id` : ''
+  const order = sortBy
+    ? `order by ${fieldOf(sortBy.field)} ${sortBy.direction === 'desc' ? 'desc' : 'asc'}, id`
+    : ''
   const conditions = [...all, `(${any.join(' or ') || 'true'})`].join(' and ')
-  return [`with ${probes.length > 0 ? CANDIDATES : ALL}, ${RECORDS} select ${columns} from records where ${conditions} ${order} limit :limit offset :offset`, params]
+  return [
+    `with ${probes.length > 0 ? CANDIDATES : ALL}, ${RECORDS} select ${columns} from records where ${conditions} ${order} limit :limit offset :offset`,
+    params,
+  ]
 }

@@ -14,7 +14,8 @@ const ROOMS_MAX = 15
 const PATIENCE_MS = 10_000
 
 /** Turns dates into text, and replaces lone surrogates, which a call refuses. @type {<Value>(value: Value) => Value} */
-export const plain = (value) => JSON.parse(JSON.stringify(value, (_, each) => (typeof each === 'string' ? each.toWellFormed() : each)))
+export const plain = (value) =>
+  JSON.parse(JSON.stringify(value, (_, each) => (typeof each === 'string' ? each.toWellFormed() : each)))
 
 /** @template Result @param {() => Promise<Result>} attempt @param {(error: any) => boolean} isTemporary @param {number} pauseMs */
 async function patiently(attempt, isTemporary, pauseMs) {
@@ -47,15 +48,21 @@ export class Transaction {
    */
   static run(site, work) {
     let [steps, duplicates] = [0, 0]
-    return patiently(async () => {
-      const transaction = new Transaction(site)
-      const result = await work(transaction).finally(() => { transaction.isOver = true })
-      for (const writes of transaction.#steps()) {
-        await site.operator.room(site.kind).perform('write', [writes])
-        steps += 1
-      }
-      return result
-    }, (error) => steps === 0 && (error?.data === 'changed' || (error?.data?.taken && duplicates++ === 0)), 10)
+    return patiently(
+      async () => {
+        const transaction = new Transaction(site)
+        const result = await work(transaction).finally(() => {
+          transaction.isOver = true
+        })
+        for (const writes of transaction.#steps()) {
+          await site.operator.room(site.kind).perform('write', [writes])
+          steps += 1
+        }
+        return result
+      },
+      (error) => steps === 0 && (error?.data === 'changed' || (error?.data?.taken && duplicates++ === 0)),
+      10,
+    )
   }
 
   /** Divides the writes into as few calls as the limit on rooms allows. */
@@ -65,7 +72,15 @@ export class Transaction {
     let rooms = Infinity
     for (const { write, spare } of this.#written.values()) {
       // A change may release one claim and take another.
-      const needed = 1 + spare + (write.unique ?? []).reduce((sum, fields) => sum + (write.expected && write.patch && fields.some((field) => field in Object(write.patch)) ? 2 : 1), 0)
+      const needed =
+        1 +
+        spare +
+        (write.unique ?? []).reduce(
+          (sum, fields) =>
+            sum +
+            (write.expected && write.patch && fields.some((field) => field in Object(write.patch)) ? 2 : 1),
+          0,
+        )
       if (rooms + needed > ROOMS_MAX) [rooms, steps[steps.length]] = [0, []]
       rooms += needed
       steps[steps.length - 1].push(write)
@@ -76,8 +91,16 @@ export class Transaction {
   /** @param {string} columns @param {import('./auth-sql.mjs').Query} query */
   #select(columns, { model, where, sortBy, limit, offset }) {
     const own = [...this.#written.values()].filter(({ write }) => write.model === model)
-    const statement = statementOf(columns, plain({ model, where, sortBy, limit, offset }), Object.fromEntries(own.map(({ write, record }) => [write.id, record])))
-    return patiently(() => this.#site.operator.sql(...statement), (error) => error?.code === 'unavailable', 200)
+    const statement = statementOf(
+      columns,
+      plain({ model, where, sortBy, limit, offset }),
+      Object.fromEntries(own.map(({ write, record }) => [write.id, record])),
+    )
+    return patiently(
+      () => this.#site.operator.sql(...statement),
+      (error) => error?.code === 'unavailable',
+      200,
+    )
   }
 
   /** @param {import('./auth-sql.mjs').Query} query @returns {Promise<AuthRecord[]>} */
@@ -97,8 +120,16 @@ export class Transaction {
     if (earlier?.patch && !write.expected) throw new Error(`another ${write.model} has the id ${write.id}`)
     if (earlier && !earlier.expected && !write.patch) return void this.#written.delete(name)
     // The values that an earlier write has set are not in the room yet.
-    const read = Object.entries(write.expected ?? {}).filter(([field]) => !Object.hasOwn(earlier?.patch ?? {}, field))
-    const expected = earlier ? earlier.expected && { ...Object.fromEntries(read), ...earlier.expected } : write.expected
-    this.#written.set(name, { write: { ...write, expected, patch: write.patch && { ...earlier?.patch, ...write.patch } }, record, spare })
+    const read = Object.entries(write.expected ?? {}).filter(
+      ([field]) => !Object.hasOwn(earlier?.patch ?? {}, field),
+    )
+    const expected = earlier
+      ? earlier.expected && { ...Object.fromEntries(read), ...earlier.expected }
+      : write.expected
+    this.#written.set(name, {
+      write: { ...write, expected, patch: write.patch && { ...earlier?.patch, ...write.patch } },
+      record,
+      spare,
+    })
   }
 }

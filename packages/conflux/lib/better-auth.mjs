@@ -10,34 +10,50 @@ import { checkNames } from './error.js'
 /** @typedef {Parameters<Parameters<typeof createAdapterFactory>[0]['adapter']>[0]} Helpers */
 /** @typedef {<Result>(work: (transaction: Transaction) => Promise<Result>) => Promise<Result>} Transact */
 
-const CONFIG = { adapterId: 'conflux', adapterName: 'conflux', supportsDates: false, supportsNumericIds: false }
+const CONFIG = {
+  adapterId: 'conflux',
+  adapterName: 'conflux',
+  supportsDates: false,
+  supportsNumericIds: false,
+}
 
 /** `updateMany` and `deleteMany` read this many records at a time, and change this many at a time. */
 const [PAGE, PARALLEL] = [1000, 8]
 
 /** @param {string} field @param {unknown} value @returns {Condition} */
-const condition = (field, value, operator = 'eq') => /** @type {Condition} */ ({ field, value, operator, connector: 'AND', mode: 'sensitive' })
+const condition = (field, value, operator = 'eq') =>
+  /** @type {Condition} */ ({ field, value, operator, connector: 'AND', mode: 'sensitive' })
 
 /** Turns a rejection into an answer for the client, and explains a missing kind. @param {any} error @param {string} kind @returns {never} */
 function explain(error, kind) {
-  if (/^no such table: auth\b|declares no tables|there is no kind of room/.test(error?.message) && /^(sql|perform write)/.test(error.operation)) {
-    throw new Error(`the container has no accounts in a kind "${kind}": add \`${kind}: authKind()\` from conflux/better-auth/kind to its \`rooms\`, or pass the option \`kind\``)
+  if (
+    /^no such table: auth\b|declares no tables|there is no kind of room/.test(error?.message) &&
+    /^(sql|perform write)/.test(error.operation)
+  ) {
+    throw new Error(
+      `the container has no accounts in a kind "${kind}": add \`${kind}: authKind()\` from conflux/better-auth/kind to its \`rooms\`, or pass the option \`kind\``,
+    )
   }
   if (error?.code !== 'rejected' || error.operation !== 'perform write') throw error
-  throw new APIError(error.data === 'changed' ? 'CONFLICT' : 'BAD_REQUEST', { message: error.message, code: error.data?.taken ? 'ALREADY_EXISTS' : 'NOT_WRITTEN' })
+  throw new APIError(error.data === 'changed' ? 'CONFLICT' : 'BAD_REQUEST', {
+    message: error.message,
+    code: error.data?.taken ? 'ALREADY_EXISTS' : 'NOT_WRITTEN',
+  })
 }
 
 /** Returns a function that runs the work of one key in turns. */
 function turns() {
   /** @type {Map<unknown, Promise<unknown>>} */
   const last = new Map()
-  return /** @type {<Result>(key: unknown, work: () => Promise<Result>) => Promise<Result>} */ ((key, work) => {
-    const result = (last.get(key) ?? Promise.resolve()).then(work)
-    /** @type {Promise<unknown>} */
-    const ended = result.catch(() => {}).then(() => last.get(key) === ended && last.delete(key))
-    last.set(key, ended)
-    return result
-  })
+  return /** @type {<Result>(key: unknown, work: () => Promise<Result>) => Promise<Result>} */ (
+    (key, work) => {
+      const result = (last.get(key) ?? Promise.resolve()).then(work)
+      /** @type {Promise<unknown>} */
+      const ended = result.catch(() => {}).then(() => last.get(key) === ended && last.delete(key))
+      last.set(key, ended)
+      return result
+    }
+  )
 }
 
 /** Reads a model from the schema, under the names that are stored. @param {Helpers} helpers @param {string} model its stored name, which may be the key of another model */
@@ -46,17 +62,33 @@ function modelOf({ schema }, model) {
   const nameOf = (/** @type {string} */ field, of = key) => schema[of].fields[field]?.fieldName ?? field
   const fields = Object.keys(schema[key].fields).filter((field) => field !== 'id')
   const indexes = (schema[key].indexes ?? []).filter(({ unique }) => unique).map((index) => index.fields)
-  const unique = [...fields.filter((field) => schema[key].fields[field].unique).map((field) => [field]), ...indexes].map((list) => list.map((field) => nameOf(field)))
+  const unique = [
+    ...fields.filter((field) => schema[key].fields[field].unique).map((field) => [field]),
+    ...indexes,
+  ].map((list) => list.map((field) => nameOf(field)))
   return {
     nameOf,
     /** As in SQL, a field without a value is `null`. */
     blank: Object.fromEntries(fields.map((field) => [nameOf(field), null])),
-    constraints: { unique, ...(key === 'session' || key === 'verification') && { expiresBy: nameOf('expiresAt') } },
+    constraints: {
+      unique,
+      ...((key === 'session' || key === 'verification') && { expiresBy: nameOf('expiresAt') }),
+    },
     spare: Number(key === 'user'),
-    referrers: Object.entries(schema).flatMap(([other, table]) => Object.entries(table.fields).flatMap(([field, { references }]) => (
-      references && references.model === (Object.hasOwn(schema, references.model) ? key : model)
-        ? [{ model: table.modelName, field: nameOf(field, other), target: nameOf(references.field), onDelete: references.onDelete ?? 'cascade' }] : []
-    ))),
+    referrers: Object.entries(schema).flatMap(([other, table]) =>
+      Object.entries(table.fields).flatMap(([field, { references }]) =>
+        references && references.model === (Object.hasOwn(schema, references.model) ? key : model)
+          ? [
+              {
+                model: table.modelName,
+                field: nameOf(field, other),
+                target: nameOf(references.field),
+                onDelete: references.onDelete ?? 'cascade',
+              },
+            ]
+          : [],
+      ),
+    ),
   }
 }
 
@@ -69,7 +101,9 @@ function operations(helpers, transact) {
     if (!record) return null
     const { blank, nameOf } = modelOf(helpers, model)
     const wanted = select?.length ? select.map((field) => nameOf(field)) : null
-    return Object.fromEntries(Object.entries({ ...blank, ...record }).filter(([field]) => wanted?.includes(field) ?? true))
+    return Object.fromEntries(
+      Object.entries({ ...blank, ...record }).filter(([field]) => wanted?.includes(field) ?? true),
+    )
   }
 
   /**
@@ -84,16 +118,30 @@ function operations(helpers, transact) {
     const { constraints, spare, referrers } = modelOf(helpers, model)
     const sums = Object.entries(increments).map(([field, step]) => [field, Number(before[field] ?? 0) + step])
     const patch = update && plain({ ...update, ...Object.fromEntries(sums) })
-    if (patch && (patch.id ?? before.id) !== before.id) throw new Error(`conflux/better-auth cannot change the id of the ${model} ${before.id}`)
+    if (patch && (patch.id ?? before.id) !== before.id)
+      throw new Error(`conflux/better-auth cannot change the id of the ${model} ${before.id}`)
     for (const referrer of patch ? [] : referrers.filter(({ target }) => target in before)) {
-      const referring = [condition(referrer.field, before[referrer.target]), ...referrer.model === model ? [condition('id', before.id, 'ne')] : []]
+      const referring = [
+        condition(referrer.field, before[referrer.target]),
+        ...(referrer.model === model ? [condition('id', before.id, 'ne')] : []),
+      ]
       if (referrer.onDelete === 'cascade' || referrer.onDelete === 'set null') {
-        await changeAll((work) => work(transaction), referrer.model, referring, referrer.onDelete === 'cascade' ? null : { [referrer.field]: null })
-      } else if (await transaction.count({ model: referrer.model, where: referring }) > 0) {
+        await changeAll(
+          (work) => work(transaction),
+          referrer.model,
+          referring,
+          referrer.onDelete === 'cascade' ? null : { [referrer.field]: null },
+        )
+      } else if ((await transaction.count({ model: referrer.model, where: referring })) > 0) {
         throw new Error(`the ${model} ${before.id} cannot be removed while a ${referrer.model} refers to it`)
       }
     }
-    const expected = Object.fromEntries([...where.map(({ field }) => field), ...Object.keys(increments)].map((field) => [field, before[field] ?? null]))
+    const expected = Object.fromEntries(
+      [...where.map(({ field }) => field), ...Object.keys(increments)].map((field) => [
+        field,
+        before[field] ?? null,
+      ]),
+    )
     const after = patch && { ...before, ...patch }
     transaction.write({ model, id: before.id, expected, patch, mayBeGone, ...constraints }, after, spare)
     return shown(model, after ?? before)
@@ -103,10 +151,21 @@ function operations(helpers, transact) {
   async function changeAll(each, model, where, update) {
     let [count, last] = [0, '']
     for (;;) {
-      const query = { model, where: [...where, condition('id', last, 'gt')], sortBy: { field: 'id', direction: 'asc' }, limit: PAGE }
+      const query = {
+        model,
+        where: [...where, condition('id', last, 'gt')],
+        sortBy: { field: 'id', direction: 'asc' },
+        limit: PAGE,
+      }
       const records = await each((transaction) => transaction.find(query))
       for (let start = 0; start < records.length; start += PARALLEL) {
-        const changes = records.slice(start, start + PARALLEL).map(({ id }) => each((transaction) => change(transaction, model, [...where, condition('id', id)], update, { mayBeGone: !update })))
+        const changes = records
+          .slice(start, start + PARALLEL)
+          .map(({ id }) =>
+            each((transaction) =>
+              change(transaction, model, [...where, condition('id', id)], update, { mayBeGone: !update }),
+            ),
+          )
         count += (await Promise.all(changes)).filter(Boolean).length
       }
       if (records.length < PAGE) return count
@@ -115,49 +174,82 @@ function operations(helpers, transact) {
   }
 
   return {
-    create: ({ model, data }) => transact(async (transaction) => {
-      const { blank, constraints, spare } = modelOf(helpers, model)
-      // With `generateId: false`, the database chooses the id.
-      const record = /** @type {AuthRecord} */ (plain({ ...blank, ...data, id: data.id ?? crypto.randomUUID() }))
-      transaction.write({ model, id: record.id, expected: null, patch: record, ...constraints }, record, spare)
-      return shown(model, record)
-    }),
-    findOne: ({ model, where, select }) => transact(async (transaction) => shown(model, (await transaction.find({ model, where, limit: 1 }))[0], select)),
-    findMany: ({ model, where, select, sortBy, limit, offset }) => transact(async (transaction) => {
-      const order = { field: modelOf(helpers, model).nameOf(sortBy?.field ?? 'createdAt'), direction: sortBy?.direction ?? 'asc' }
-      return (await transaction.find({ model, where, sortBy: order, limit, offset })).map((record) => shown(model, record, select))
-    }),
+    create: ({ model, data }) =>
+      transact(async (transaction) => {
+        const { blank, constraints, spare } = modelOf(helpers, model)
+        // With `generateId: false`, the database chooses the id.
+        const record = /** @type {AuthRecord} */ (
+          plain({ ...blank, ...data, id: data.id ?? crypto.randomUUID() })
+        )
+        transaction.write(
+          { model, id: record.id, expected: null, patch: record, ...constraints },
+          record,
+          spare,
+        )
+        return shown(model, record)
+      }),
+    findOne: ({ model, where, select }) =>
+      transact(async (transaction) =>
+        shown(model, (await transaction.find({ model, where, limit: 1 }))[0], select),
+      ),
+    findMany: ({ model, where, select, sortBy, limit, offset }) =>
+      transact(async (transaction) => {
+        const order = {
+          field: modelOf(helpers, model).nameOf(sortBy?.field ?? 'createdAt'),
+          direction: sortBy?.direction ?? 'asc',
+        }
+        return (await transaction.find({ model, where, sortBy: order, limit, offset })).map((record) =>
+          shown(model, record, select),
+        )
+      }),
     count: ({ model, where }) => transact((transaction) => transaction.count({ model, where })),
-    update: ({ model, where, update }) => transact((transaction) => change(transaction, model, where, Object(update))),
+    update: ({ model, where, update }) =>
+      transact((transaction) => change(transaction, model, where, Object(update))),
     // Increments of one counter would keep making each other run again.
-    incrementOne: ({ model, where, increment, set = {} }) => inTurn(
-      JSON.stringify([model, where.filter(({ operator, value }) => operator === 'eq' && typeof value === 'string')]),
-      () => transact((transaction) => change(transaction, model, where, set, { increments: increment })),
-    ),
+    incrementOne: ({ model, where, increment, set = {} }) =>
+      inTurn(
+        JSON.stringify([
+          model,
+          where.filter(({ operator, value }) => operator === 'eq' && typeof value === 'string'),
+        ]),
+        () => transact((transaction) => change(transaction, model, where, set, { increments: increment })),
+      ),
     consumeOne: ({ model, where }) => transact((transaction) => change(transaction, model, where, null)),
     updateMany: ({ model, where = [], update }) => changeAll(transact, model, where, update),
     deleteMany: ({ model, where = [] }) => changeAll(transact, model, where, null),
-    delete: async ({ model, where }) => void (where?.length && await changeAll(transact, model, where, null)),
+    delete: async ({ model, where }) =>
+      void (where?.length && (await changeAll(transact, model, where, null))),
   }
 }
 
 /** @type {typeof import('../types/better-auth.mjs').confluxAdapter} */
 export function confluxAdapter(operator, options = {}) {
-  if (typeof operator?.sql !== 'function') throw new TypeError('confluxAdapter takes `asOperator` from the context of a request; see `authServer`')
+  if (typeof operator?.sql !== 'function')
+    throw new TypeError('confluxAdapter takes `asOperator` from the context of a request; see `authServer`')
   checkNames('confluxAdapter', options, ['kind'])
   const [{ kind = 'auth' }, inTurn] = [options, turns()]
   /** @type {Transact} */
   const transact = (work) => Transaction.run({ operator, kind }, work).catch((error) => explain(error, kind))
 
-  return (authOptions) => createAdapterFactory({
-    config: {
-      ...CONFIG,
-      transaction: (callback) => transact((transaction) => callback(createAdapterFactory({
-        config: CONFIG, adapter: (helpers) => operations(helpers, (work) => (transaction.isOver ? transact(work) : inTurn(transaction, () => work(transaction)))),
-      })(authOptions))),
-    },
-    adapter: (helpers) => operations(helpers, transact),
-  })(authOptions)
+  return (authOptions) =>
+    createAdapterFactory({
+      config: {
+        ...CONFIG,
+        transaction: (callback) =>
+          transact((transaction) =>
+            callback(
+              createAdapterFactory({
+                config: CONFIG,
+                adapter: (helpers) =>
+                  operations(helpers, (work) =>
+                    transaction.isOver ? transact(work) : inTurn(transaction, () => work(transaction)),
+                  ),
+              })(authOptions),
+            ),
+          ),
+      },
+      adapter: (helpers) => operations(helpers, transact),
+    })(authOptions)
 }
 
 /** @type {typeof import('../types/better-auth.mjs').authServer} */

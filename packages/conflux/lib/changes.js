@@ -41,7 +41,9 @@ const sizeOf = (value) => (Array.isArray(value) ? value : Object.keys(value)).le
 function noteChange(before, after, keys, path) {
   let size = Array.isArray(after) ? undefined : versions.get(before)?.size
   if (size === undefined) size = sizeOf(after)
-  else for (const key of keys.keys()) size += Number(Object.hasOwn(after, key)) - Number(Object.hasOwn(before, key))
+  else
+    for (const key of keys.keys())
+      size += Number(Object.hasOwn(after, key)) - Number(Object.hasOwn(before, key))
   countCopy(size, path)
   if (size >= WIDE) remember(before, after, keys, size)
 }
@@ -70,8 +72,11 @@ function rememberedChanges(before, after) {
 
 /** Returns the start and the end of a range outside of which two arrays have the same items. @param {any[]} before @param {any[]} after */
 function changedRange(before, after) {
-  const indexes = after.length < WIDE ? undefined : rememberedChanges(before, after)?.map(([key]) => Number(key))
-  return indexes === undefined ? [0, Infinity] : [Math.min(before.length, after.length, ...indexes), Math.max(...indexes) + 1]
+  const indexes =
+    after.length < WIDE ? undefined : rememberedChanges(before, after)?.map(([key]) => Number(key))
+  return indexes === undefined
+    ? [0, Infinity]
+    : [Math.min(before.length, after.length, ...indexes), Math.max(...indexes) + 1]
 }
 
 /** @param {any} before @param {any} after @returns {Keys} */
@@ -115,7 +120,8 @@ function scannedKeys(before, after) {
     if (before[name] !== after[name]) keys.set(name, false)
   }
   for (; at < oldNames.length; at++) keys.set(oldNames[at], false)
-  if (names.length >= WIDE && !hasInserted && !versions.has(after)) remember(before, after, keys, names.length)
+  if (names.length >= WIDE && !hasInserted && !versions.has(after))
+    remember(before, after, keys, names.length)
   return keys
 }
 
@@ -123,13 +129,15 @@ function scannedKeys(before, after) {
 const own = (object, key) => (Object.hasOwn(object, key) ? object[key] : undefined)
 
 /** @param {any} one @param {any} other */
-const areSameKind = (one, other) => isObject(one) && isObject(other) && Array.isArray(one) === Array.isArray(other)
+const areSameKind = (one, other) =>
+  isObject(one) && isObject(other) && Array.isArray(one) === Array.isArray(other)
 
 /** Returns `true` only if both have the same JSON text. @param {any} one @param {any} other @returns {boolean} */
 function isSame(one, other) {
   if (one === other || !areSameKind(one, other)) return one === other
   if (Array.isArray(one)) return one.length === other.length && one.every((item, i) => isSame(item, other[i]))
-  for (const [key, isAdded] of changedKeys(one, other)) if (isAdded !== false || !isSame(one[key], own(other, key))) return false
+  for (const [key, isAdded] of changedKeys(one, other))
+    if (isAdded !== false || !isSame(one[key], own(other, key))) return false
   return true
 }
 
@@ -161,7 +169,13 @@ class Patch {
         continue
       }
       if (old !== undefined) this.operations.push({ op: 'remove', path })
-      if (value !== undefined) this.operations.push({ op: 'add', path, value, before: typeof isAdded === 'string' ? isAdded : undefined })
+      if (value !== undefined)
+        this.operations.push({
+          op: 'add',
+          path,
+          value,
+          before: typeof isAdded === 'string' ? isAdded : undefined,
+        })
     }
   }
 
@@ -172,7 +186,10 @@ class Patch {
     for (; i < oldEnd && j < end && isSame(before[i], after[j]); j++) i++
     for (; i < oldEnd && j < end && isSame(before[oldEnd - 1], after[end - 1]); end--) oldEnd--
     const matches = (/** @type {number} */ old, /** @type {number} */ now) =>
-      old + 1 < oldEnd && now + 1 < end && isSame(before[old], after[now]) && isSame(before[old + 1], after[now + 1])
+      old + 1 < oldEnd &&
+      now + 1 < end &&
+      isSame(before[old], after[now]) &&
+      isSame(before[old + 1], after[now + 1])
     while ((i < oldEnd || j < end) && !this.isTooLarge) {
       let [removed, added] = [Number(j === end), Number(i === oldEnd)]
       const isReplaced = removed + added === 0 && (isSame(before[i], after[j]) || matches(i + 1, j + 1))
@@ -186,7 +203,8 @@ class Patch {
         j += 1
       }
       for (; removed > 0; removed--, i++) this.operations.push({ op: 'remove', path: `${path}/${j}` })
-      for (; added > 0; added--, j++) this.operations.push({ op: 'add', path: `${path}/${j}`, value: after[j] })
+      for (; added > 0; added--, j++)
+        this.operations.push({ op: 'add', path: `${path}/${j}`, value: after[j] })
     }
   }
 }
@@ -199,7 +217,7 @@ function patchBetween(before, after) {
 }
 
 /** @param {number} hash @param {number} value */
-const mixed = (hash, value) => Math.imul((hash << 13 | hash >>> 19) ^ value, 0x9e3779b1)
+const mixed = (hash, value) => Math.imul(((hash << 13) | (hash >>> 19)) ^ value, 0x9e3779b1)
 
 /** @param {string} text */
 function hashOfText(text) {
@@ -220,8 +238,13 @@ const NO_KEYS = Object.freeze({})
 function hashOfChange(before, after) {
   if (before === after) return 0
   // Versions of Node differ in the last digit of functions such as `Math.sin`.
-  if (typeof after === 'number') return mixed(1, after | 0) + (Number.isInteger(after) ? 0 : mixed(2, Math.fround(after % 1) * 2 ** 16)) << 1 | 1
-  if (!isObject(after)) return hashOfText(typeof after === 'string' ? after : `\0${after}`) << 1 | 1
+  if (typeof after === 'number')
+    return (
+      ((mixed(1, after | 0) + (Number.isInteger(after) ? 0 : mixed(2, Math.fround(after % 1) * 2 ** 16))) <<
+        1) |
+      1
+    )
+  if (!isObject(after)) return (hashOfText(typeof after === 'string' ? after : `\0${after}`) << 1) | 1
   let differs = !areSameKind(before, after)
   const old = differs ? (Array.isArray(after) ? NO_ITEMS : NO_KEYS) : before
   let hash = 0
@@ -241,7 +264,7 @@ function hashOfChange(before, after) {
       const change = hashOfChange(own(old, key), own(after, key))
       if (change === 0) continue
       // A sum, because the order of the keys depends on how the change was found.
-      hash = hash + mixed(hashOfText(key), change) | 0
+      hash = (hash + mixed(hashOfText(key), change)) | 0
       differs = true
     }
   }
@@ -254,7 +277,9 @@ function changeHashOf(before, after) {
   return hash === 0 ? 0 : mixed(hash, 4) >>> 16 || 1
 }
 
-const BYTES = Array.from({ length: 256 }, (_, byte) => byte.toString(2).padStart(8, '0').replaceAll('0', ' ').replaceAll('1', '\t'))
+const BYTES = Array.from({ length: 256 }, (_, byte) =>
+  byte.toString(2).padStart(8, '0').replaceAll('0', ' ').replaceAll('1', '\t'),
+)
 
 /** Writes a change hash as 16 spaces and tabs. Behind an action they leave it valid JSON for every reader of the log. @param {number} changeHash */
 const changeHashText = (changeHash) => BYTES[changeHash >> 8] + BYTES[changeHash & 255]

@@ -24,7 +24,11 @@ function difference(one, other, path) {
   }
   for (const name of new Set([...Object.keys(one), ...Object.keys(other)])) {
     if (one[name] === other[name]) continue
-    const found = difference(one[name], other[name], Array.isArray(one) ? `${path}[${name}]` : inside(path, name))
+    const found = difference(
+      one[name],
+      other[name],
+      Array.isArray(one) ? `${path}[${name}]` : inside(path, name),
+    )
     if (found !== null) return found
   }
   return null
@@ -42,12 +46,19 @@ function differenceFrom(first, run) {
 
 /** @param {unknown} value */
 function shown(value) {
-  const text = value === undefined ? 'not there' : JSON.stringify(value) ?? 'not there'
+  const text = value === undefined ? 'not there' : (JSON.stringify(value) ?? 'not there')
   return text.length > 80 ? `${text.slice(0, 80)}…` : text
 }
 
 /** @param {any} state */
-const kindOf = (state) => (Array.isArray(state) ? 'an array' : state === null ? 'null' : typeof state === 'object' ? 'an object' : `a ${typeof state}`)
+const kindOf = (state) =>
+  Array.isArray(state)
+    ? 'an array'
+    : state === null
+      ? 'null'
+      : typeof state === 'object'
+        ? 'an object'
+        : `a ${typeof state}`
 
 class Check {
   #id
@@ -70,7 +81,10 @@ class Check {
   /** Throws `Broken` if a method that returned nothing tried to change the state. @param {string} name @param {any} state @param {() => any} run */
   method(name, state, run) {
     const change = this.#within(() => difference(state, run(), 'state'))
-    if (change) throw new Broken(`${name} changed the state, which is frozen (${change}): return an action, and change the state in reduce`)
+    if (change)
+      throw new Broken(
+        `${name} changed the state, which is frozen (${change}): return an action, and change the state in reduce`,
+      )
   }
 
   /**
@@ -87,7 +101,10 @@ class Check {
     this.#checkCost(ms)
     const [old, kind] = [kindOf(before), kindOf(next)]
     if (old !== kind && old !== 'null' && kind !== 'null') {
-      this.#report('kind', `the state of node ${this.#id} was ${old}, and reduce turned it into ${kind}. Does it return a part of the state?`)
+      this.#report(
+        'kind',
+        `the state of node ${this.#id} was ${old}, and reduce turned it into ${kind}. Does it return a part of the state?`,
+      )
     }
     this.#within(() => {
       this.#checkPurity(run, next)
@@ -108,20 +125,28 @@ class Check {
     if (elsewhere === null) return
     const found = Check.rerun(run, next)
     if (found !== null) {
-      throw new Broken(`reduce returned a different state when it was run again (${found}): it may depend only on the state, the action, `
-        + 'and the time and randomness in its third argument')
+      throw new Broken(
+        `reduce returned a different state when it was run again (${found}): it may depend only on the state, the action, ` +
+          'and the time and randomness in its third argument',
+      )
     }
     // Only a warning: the call is correct as long as all machines have the same settings.
-    this.#report('place', `reduce depends on the time zone or the locale (${elsewhere}), so nodes on other machines would diverge. `
-      + 'Use the UTC methods of Date, and pass a locale to localeCompare and toLocaleString')
+    this.#report(
+      'place',
+      `reduce depends on the time zone or the locale (${elsewhere}), so nodes on other machines would diverge. ` +
+        'Use the UTC methods of Date, and pass a locale to localeCompare and toLocaleString',
+    )
   }
 
   /** @param {number} ms */
   #checkCost(ms) {
     if (copies.largest < COPY_SIZE || ms < COPY_MS || (this.#costlyCopies += 1) < COPY_COUNT) return
-    this.#report('cost', `reduce took ${ms.toFixed(0)} ms, because Node copies all ${copies.largest} entries of ${copies.path} to change one. `
-      + 'Change it in place and split it into groups, as in state.groups[id % 256][id], or run the container with `conflux node`, '
-      + 'where the cost does not grow')
+    this.#report(
+      'cost',
+      `reduce took ${ms.toFixed(0)} ms, because Node copies all ${copies.largest} entries of ${copies.path} to change one. ` +
+        'Change it in place and split it into groups, as in state.groups[id % 256][id], or run the container with `conflux node`, ' +
+        'where the cost does not grow',
+    )
   }
 
   /** @param {string} kind @param {string} text */

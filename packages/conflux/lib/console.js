@@ -21,14 +21,22 @@ function withConsole(work, running) {
   const originals = LEVELS.map((level) => console[level])
   LEVELS.forEach((level, nth) => {
     console[level] = (...values) => {
-      if (logged.length < LINES_MAX) logged.push([running(), format(...values).slice(0, LENGTH_MAX).toWellFormed()])
+      if (logged.length < LINES_MAX)
+        logged.push([
+          running(),
+          format(...values)
+            .slice(0, LENGTH_MAX)
+            .toWellFormed(),
+        ])
       originals[nth].apply(console, values)
     }
   })
   try {
     return [work(), logged]
   } finally {
-    LEVELS.forEach((level, nth) => { console[level] = originals[nth] })
+    LEVELS.forEach((level, nth) => {
+      console[level] = originals[nth]
+    })
   }
 }
 

@@ -57,22 +57,34 @@ class Rejected extends Error {
 
 /** @param {any} message @param {unknown} [data] @returns {never} */
 function reject(message, data) {
-  const text = isError(message) ? message.message : isObject(message) ? JSON.stringify(message) : String(message)
+  const text = isError(message)
+    ? message.message
+    : isObject(message)
+      ? JSON.stringify(message)
+      : String(message)
   throw new Rejected(message === undefined ? 'rejected' : text, data)
 }
 
 /** A mistake in the program, and no refusal. @param {unknown} error */
-const isBug = (error) => !isError(error) || /^(?:Type|Reference|Range|Syntax|URI|Eval)Error$/.test(textOf(error, 'name'))
+const isBug = (error) =>
+  !isError(error) || /^(?:Type|Reference|Range|Syntax|URI|Eval)Error$/.test(textOf(error, 'name'))
 
 /** The file and line that threw, but for those of Immer, of drafts and of `reach.js`. @param {unknown} error */
 function placeOf(error) {
   const lines = textOf(error, 'stack').split('\n')
-  const own = lines.find((line) => /^\s+at /.test(line) && !/[\\/](?:node_modules[\\/]immer[\\/]|cjs[\\/]draft\.js|conflux[\\/]lib[\\/]reach\.js)|<anonymous>\)$/.test(line))
+  const own = lines.find(
+    (line) =>
+      /^\s+at /.test(line) &&
+      !/[\\/](?:node_modules[\\/]immer[\\/]|cjs[\\/]draft\.js|conflux[\\/]lib[\\/]reach\.js)|<anonymous>\)$/.test(
+        line,
+      ),
+  )
   return /\(?((?:file:\/\/)?[^()\s]+:\d+):\d+\)?$/.exec(own ?? '')?.[1]
 }
 
 /** Whether a function is written as `(state) => { n: 1 }`: its braces begin a body, in which `n` is a label. @param {Function} written */
-const hasLabel = (written) => /^(?:\([^()]*\)|[\w$]+)\s*=>\s*\{\s*[\w$]+\s*:(?!:)[^;{}]*\}$/.test(String(written))
+const hasLabel = (written) =>
+  /^(?:\([^()]*\)|[\w$]+)\s*=>\s*\{\s*[\w$]+\s*:(?!:)[^;{}]*\}$/.test(String(written))
 
 /** Returns why a state breaks an invariant, or '' if it does not. @param {Function | undefined} invariant @param {any} state @returns {string} */
 function violationOf(invariant, state) {
@@ -86,13 +98,17 @@ function violationOf(invariant, state) {
   if (result === undefined || result === null || result === true) return ''
   if (isError(result)) return textOf(result, 'message') || 'it is an Error without a message'
   if (typeof result === 'string') return result
-  return result === false ? 'it is false' : 'it returned a value that is not true, false, a string or an Error'
+  return result === false
+    ? 'it is false'
+    : 'it returned a value that is not true, false, a string or an Error'
 }
 
 /** A failure as Rust reads it. @param {string} message @param {unknown} [error] */
 function failed(message, error) {
   const text = message.length > MESSAGE_MAX ? `${message.slice(0, MESSAGE_MAX)}…` : message
-  return { line: `F${JSON.stringify({ message: text.toWellFormed(), at: placeOf(error)?.toWellFormed() ?? null })}` }
+  return {
+    line: `F${JSON.stringify({ message: text.toWellFormed(), at: placeOf(error)?.toWellFormed() ?? null })}`,
+  }
 }
 
 /** An action must stay as it is, as the reducer may run again. @param {any} value @returns {any} */
@@ -119,8 +135,13 @@ const isRecord = (value) => isObject(value) && !Array.isArray(value)
 /** Describes why a function that was given a draft did not lead to a state. @param {string} name @param {unknown} error */
 function broken(name, error) {
   if (error instanceof Unfit) return new Broken(`${name} returned ${error.message}`)
-  if (error instanceof ChangeIsLost || /^\[Immer\].*(?:modified its draft|error nr: 4\b)/.test(textOf(error, 'message'))) {
-    return new Broken(`${name} changed the state and returned another value: put braces around the change, as in => { state.list.push(1) }`)
+  if (
+    error instanceof ChangeIsLost ||
+    /^\[Immer\].*(?:modified its draft|error nr: 4\b)/.test(textOf(error, 'message'))
+  ) {
+    return new Broken(
+      `${name} changed the state and returned another value: put braces around the change, as in => { state.list.push(1) }`,
+    )
   }
   const place = placeOf(error)
   return new Broken(`${name}: ${thrownText(error)}${place === undefined ? '' : ` at ${place}`}`)
@@ -141,7 +162,8 @@ function broken(name, error) {
  * @property {any} [rooms]
  */
 
-const named = (/** @type {string} */ what, /** @type {object} */ table) => Object.entries(table).map(([name, read]) => /** @type {const} */ ([`${what} ${name}`.trimEnd(), read]))
+const named = (/** @type {string} */ what, /** @type {object} */ table) =>
+  Object.entries(table).map(([name, read]) => /** @type {const} */ ([`${what} ${name}`.trimEnd(), read]))
 
 class Container {
   /** A text that stands for the functions, and must be the same on all nodes. Indentation and line ends do not count. */
@@ -171,27 +193,63 @@ class Container {
   constructor(definition) {
     const { methods, reduce, initialState, code, version = 1, invariant, migrate } = definition
     this.hasRooms = definition.rooms === true
-    const whyNoContext = initialState === undefined ? 'without "initialState", methods get no context' : undefined
-    const { views, selects, declared, signals, audience, internal, obstacle, hooks } = partsOf(definition, { whyNoContext, hasRooms: this.hasRooms, isMethodName: () => true, warn: warnOnce })
+    const whyNoContext =
+      initialState === undefined ? 'without "initialState", methods get no context' : undefined
+    const { views, selects, declared, signals, audience, internal, obstacle, hooks } = partsOf(definition, {
+      whyNoContext,
+      hasRooms: this.hasRooms,
+      isMethodName: () => true,
+      warn: warnOnce,
+    })
     this.hasAgenda = Object.values(hooks).some((hook) => hook !== undefined)
     this.#methods = new Map([...Object.entries(methods), ...Object.entries(internal)])
-    this.#views = new Map([...named('view', views), ...named('select', selects), ...named('signal', signals), ...named('audience', audience ? { '': audience } : {})])
+    this.#views = new Map([
+      ...named('view', views),
+      ...named('select', selects),
+      ...named('signal', signals),
+      ...named('audience', audience ? { '': audience } : {}),
+    ])
     this.viewNames = Object.keys({ ...views, ...selects })
-    this.rules = { views: Object.keys(views), declared, signals: Object.keys(signals), audience: audience !== undefined, internal: Object.keys(internal) }
+    this.rules = {
+      views: Object.keys(views),
+      declared,
+      signals: Object.keys(signals),
+      audience: audience !== undefined,
+      internal: Object.keys(internal),
+    }
     this.obstacleToUsers = obstacle
     this.#reduce = reduce
     this.#withContext = initialState !== undefined
     this.hooks = { ...hooks, invariant: ifFunction(invariant), migrate: ifFunction(migrate) }
     this.version = version
-    for (const [name, written] of [...this.#methods, ...this.#views, /** @type {const} */ (['reduce', reduce])]) {
-      if (hasLabel(written)) process.emitWarning(`conflux: ${name} returns nothing, as braces after => begin a body: write => ({ ... }) to return an object`)
+    for (const [name, written] of [
+      ...this.#methods,
+      ...this.#views,
+      /** @type {const} */ (['reduce', reduce]),
+    ]) {
+      if (hasLabel(written))
+        process.emitWarning(
+          `conflux: ${name} returns nothing, as braces after => begin a body: write => ({ ... }) to return an object`,
+        )
     }
-    this.initial = settled(initialState === undefined ? this.#askForInitial() : initialState, undefined, 'initialState')
-    this.legacyCode = String(code ?? Object.entries(methods).map(([name, method]) => `${name}: ${method}`).concat(String(reduce)).join('\n'))
+    this.initial = settled(
+      initialState === undefined ? this.#askForInitial() : initialState,
+      undefined,
+      'initialState',
+    )
+    this.legacyCode = String(
+      code ??
+        Object.entries(methods)
+          .map(([name, method]) => `${name}: ${method}`)
+          .concat(String(reduce))
+          .join('\n'),
+    )
     // Internal methods count like public ones. Views and the hooks of the agenda do not count: they do not affect what the log means.
     // Version 2.1.0 ignored internal methods without views or effects, and the code of its data must stay the same.
     const hasCounted = obstacle === undefined || hooks.effects !== undefined
-    const more = Object.entries((code === undefined || code === null) && hasCounted ? internal : {}).map(([name, method]) => `internal ${name}: ${method}`)
+    const more = Object.entries((code === undefined || code === null) && hasCounted ? internal : {}).map(
+      ([name, method]) => `internal ${name}: ${method}`,
+    )
     this.code = `${this.hasRooms ? 'rooms, ' : ''}drafts, version ${version}\n${[this.legacyCode, ...more].join('\n').replace(/\s*\n\s*/g, '\n')}`
   }
 
@@ -219,7 +277,9 @@ class Container {
       }
     }
     if (error !== undefined) {
-      throw new TypeError(`conflux: reduce(undefined, null) must return the initial state, but failed with ${thrownText(error)}. Fix it, or pass "initialState"`)
+      throw new TypeError(
+        `conflux: reduce(undefined, null) must return the initial state, but failed with ${thrownText(error)}. Fix it, or pass "initialState"`,
+      )
     }
     process.emitWarning('conflux: reduce(undefined, null) returns no initial state, so it is null')
     return null
@@ -251,7 +311,9 @@ class Container {
     if (isError(returned)) return this.#refused(name, returned)
     if (types.isPromise(returned)) {
       returned.catch(() => {})
-      return failed(`${name} returned a Promise; a method is synchronous: fetch first, then perform with the result`)
+      return failed(
+        `${name} returned a Promise; a method is synchronous: fetch first, then perform with the result`,
+      )
     }
     let action
     try {
@@ -262,7 +324,9 @@ class Container {
     }
     const text = JSON.stringify(action)
     if (text.length <= LENGTH_MAX) return { line: `A${text}`, action }
-    return failed(`${name} returned an action of ${text.length} characters of JSON; at most ${LENGTH_MAX} are allowed`)
+    return failed(
+      `${name} returned an action of ${text.length} characters of JSON; at most ${LENGTH_MAX} are allowed`,
+    )
   }
 
   /**
@@ -270,15 +334,28 @@ class Container {
    *
    * @param {Function} method @param {any} state @param {Call} call @param {number} index @param {Batch} batch @param {number} nth
    */
-  #call(method, state, { origin, room, args, user, reach: { read, also } }, index, { time, elapsed, seed }, nth) {
+  #call(
+    method,
+    state,
+    { origin, room, args, user, reach: { read, also } },
+    index,
+    { time, elapsed, seed },
+    nth,
+  ) {
     const { random, uuid } = randomOf(seed, nth, DECIDE)
     if (this.#withContext) {
       const caller = user === null ? null : user.caller
       const claims = user === null ? null : freezeAll(user.claims)
-      return method({ state, time, elapsed, index, origin, room, caller, claims, random, uuid, reject, read, also }, ...args)
+      return method(
+        { state, time, elapsed, index, origin, room, caller, claims, random, uuid, reject, read, also },
+        ...args,
+      )
     }
     const getState = () => state
-    return method.apply({ getProvisionalState: getState, getState, time, elapsed, index, origin, room, random, uuid, reject }, args)
+    return method.apply(
+      { getProvisionalState: getState, getState, time, elapsed, index, origin, room, random, uuid, reject },
+      args,
+    )
   }
 
   /**
@@ -309,7 +386,18 @@ class Container {
       wasRead = true
       return user
     }
-    const context = Object.freeze({ state, room, get caller() { return read().caller }, get claims() { return freezeAll(read().claims) }, reject, read: reach.read })
+    const context = Object.freeze({
+      state,
+      room,
+      get caller() {
+        return read().caller
+      },
+      get claims() {
+        return freezeAll(read().claims)
+      },
+      reject,
+      read: reach.read,
+    })
     const view = /** @type {Function} */ (this.#views.get(name))
     let line
     try {
@@ -320,7 +408,11 @@ class Container {
       }
       line = `V${JSON.stringify(copied(value, 'view', 0, true))}`
     } catch (error) {
-      line = (error instanceof Unfit ? failed(`the ${name} returned ${error.message}`) : this.#refused(`the ${name}`, error)).line
+      line = (
+        error instanceof Unfit
+          ? failed(`the ${name} returned ${error.message}`)
+          : this.#refused(`the ${name}`, error)
+      ).line
     }
     return `${wasRead ? 1 : 0}${line}`
   }
@@ -341,7 +433,9 @@ class Container {
     }
     const text = JSON.stringify({ message: message.toWellFormed(), data })
     if (text.length <= LENGTH_MAX) return { line: `R${text}` }
-    return failed(`${name} rejected with ${text.length} characters of JSON; at most ${LENGTH_MAX} are allowed`)
+    return failed(
+      `${name} rejected with ${text.length} characters of JSON; at most ${LENGTH_MAX} are allowed`,
+    )
   }
 
   /**
@@ -354,7 +448,11 @@ class Container {
     try {
       if (isLegacy) return this.#legacyNext(state, action, reducerContext(origin, index, batch, nth))
       if (isObject(action)) freezeAll(action)
-      return reduced(state, (draft) => this.#reduce(draft, action, reducerContext(origin, index, batch, nth)), DRAFT_OPTIONS)
+      return reduced(
+        state,
+        (draft) => this.#reduce(draft, action, reducerContext(origin, index, batch, nth)),
+        DRAFT_OPTIONS,
+      )
     } catch (error) {
       throw broken('reduce', error)
     }
@@ -371,7 +469,11 @@ class Container {
     try {
       returned = this.#reduce(state, action, context)
     } catch (error) {
-      if (!isObject(state) || !/read.only|not extensible|Cannot delete property/.test(textOf(error, 'message'))) throw error
+      if (
+        !isObject(state) ||
+        !/read.only|not extensible|Cannot delete property/.test(textOf(error, 'message'))
+      )
+        throw error
       returned = produce(state, (/** @type {any} */ draft) => this.#reduce(draft, action, context))
     }
     return returned === undefined && isObject(state) ? state : returnedState(returned, state)
@@ -383,9 +485,10 @@ class Container {
     if (migrate === undefined) return state
     try {
       let returned
-      const next = reduced(state, (draft) => returned = migrate(draft, version), DRAFT_OPTIONS)
+      const next = reduced(state, (draft) => (returned = migrate(draft, version)), DRAFT_OPTIONS)
       if (returned === undefined && next === state) throw new Unfit('undefined: return the state')
-      if (next === null && state !== null && this.initial !== null) throw new Unfit('null, which would delete everything: return the state')
+      if (next === null && state !== null && this.initial !== null)
+        throw new Unfit('null, which would delete everything: return the state')
       return next
     } catch (error) {
       throw broken('migrate', error)

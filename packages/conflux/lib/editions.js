@@ -50,7 +50,9 @@ class Edition {
   /** Returns a state as the functions expect it. @param {any} state */
   completed(state) {
     if (this.missing.length === 0 || !isRecord(state)) return state
-    const added = this.missing.filter((key) => !Object.hasOwn(state, key)).map((key) => [key, this.container.initial[key]])
+    const added = this.missing
+      .filter((key) => !Object.hasOwn(state, key))
+      .map((key) => [key, this.container.initial[key]])
     return Object.freeze({ ...state, ...Object.fromEntries(added) })
   }
 
@@ -64,8 +66,10 @@ class Edition {
    * @param {number} [changeHash] of a committed action: the recorded one, or -1. An action without it can still be refused
    */
   next(state, action, origin, index, batch, nth, changeHash) {
-    if (this.missing.length === 0) return this.container.next(state, action, origin, index, batch, nth, this.isLegacy)
-    const run = (/** @type {any} */ given) => this.container.next(given, action, origin, index, batch, nth, this.isLegacy)
+    if (this.missing.length === 0)
+      return this.container.next(state, action, origin, index, batch, nth, this.isLegacy)
+    const run = (/** @type {any} */ given) =>
+      this.container.next(given, action, origin, index, batch, nth, this.isLegacy)
     const absent = isRecord(state) ? this.missing.filter((key) => !Object.hasOwn(state, key)) : []
     if (absent.length === 0) return run(state)
     let plain
@@ -79,9 +83,15 @@ class Edition {
     const filled = this.#filledKeys().filter((key) => absent.includes(key) && plain?.[key] !== undefined)
     const changed = filled.filter((key) => changeHashOf(this.container.initial[key], plain[key]) !== 0)
     if (changeHash === undefined && changed.length > 0) throw tooEarly(changed)
-    const next = without(plain, filled.filter((key) => !changed.includes(key)))
+    const next = without(
+      plain,
+      filled.filter((key) => !changed.includes(key)),
+    )
     if (changeHash === undefined || changeHash < 0) return next
-    return [next, plain].find((one) => changeHashOf(state, one) === changeHash) ?? without(run(this.completed(state)), absent)
+    return (
+      [next, plain].find((one) => changeHashOf(state, one) === changeHash) ??
+      without(run(this.completed(state)), absent)
+    )
   }
 
   /** Returns the missing keys that the reducer adds at any action, as `combineReducers` does. @returns {string[]} */
@@ -89,9 +99,9 @@ class Edition {
     if (this.#filled !== null) return this.#filled
     try {
       const state = this.container.next(this.initial, { type: '@@conflux/INIT' }, '', 0, NO_BATCH, 0, false)
-      return this.#filled = this.missing.filter((key) => Object.hasOwn(state, key))
+      return (this.#filled = this.missing.filter((key) => Object.hasOwn(state, key)))
     } catch {
-      return this.#filled = []
+      return (this.#filled = [])
     }
   }
 }
@@ -127,7 +137,10 @@ function without(state, keys) {
 }
 
 /** @param {string[]} keys */
-const tooEarly = (keys) => new Broken(`this call needs state.${keys.join(', state.')}, which the cluster gets once all voters run the new code`)
+const tooEarly = (keys) =>
+  new Broken(
+    `this call needs state.${keys.join(', state.')}, which the cluster gets once all voters run the new code`,
+  )
 
 /** Yields the subsets of `keys` with `size` items. @param {string[]} keys @param {number} size @returns {Generator<string[]>} */
 function* subsets(keys, size) {
@@ -171,15 +184,23 @@ class Editions {
     for (let { previous } = options; previous !== undefined; previous = previous.previous) {
       const [later, container] = [containers[containers.length - 1], containerOf(previous)]
       if (container.version >= later.version) {
-        wrong('version', `is ${later.version}, and must be higher than that of "previous": pass version: ${container.version + 1}`)
+        wrong(
+          'version',
+          `is ${later.version}, and must be higher than that of "previous": pass version: ${container.version + 1}`,
+        )
       }
       containers.push(container)
     }
     // The first release had no rooms.
     const rules = this.hasRooms ? [false] : [false, true]
-    this.all = containers.flatMap(/** @returns {(Edition | KindsEdition)[]} */ (container) => (container instanceof Kinds
-      ? [new KindsEdition(container)]
-      : [...newKeys(container.initial)].flatMap((missing) => rules.map((isLegacy) => new Edition(container, missing, isLegacy)))))
+    this.all = containers.flatMap(
+      /** @returns {(Edition | KindsEdition)[]} */ (container) =>
+        container instanceof Kinds
+          ? [new KindsEdition(container)]
+          : [...newKeys(container.initial)].flatMap((missing) =>
+              rules.map((isLegacy) => new Edition(container, missing, isLegacy)),
+            ),
+    )
   }
 
   /** Either all editions have rooms, or none has. */
@@ -201,10 +222,19 @@ class Editions {
       const all = parts.map((part) => part.container)
       const named = container instanceof Kinds ? [...container.kinds] : []
       return {
-        version: container.version, functions: functions.indexOf(text), initial: JSON.stringify(initial), isLegacy,
-        hasWake: all.some(({ hasWake }) => hasWake), hasAgenda: all.some(({ hasAgenda }) => hasAgenda),
+        version: container.version,
+        functions: functions.indexOf(text),
+        initial: JSON.stringify(initial),
+        isLegacy,
+        hasWake: all.some(({ hasWake }) => hasWake),
+        hasAgenda: all.some(({ hasAgenda }) => hasAgenda),
         rules: all.map(({ rules }) => rules),
-        kinds: named.map(([name, { version, names: methods, viewNames: views }]) => ({ name, version, methods, views })),
+        kinds: named.map(([name, { version, names: methods, viewNames: views }]) => ({
+          name,
+          version,
+          methods,
+          views,
+        })),
       }
     })
     return { methods: this.own.names, hasRooms: this.hasRooms, functions, editions }
@@ -219,7 +249,9 @@ class Editions {
     const next = from.version === to.container.version ? state : to.container.migrated(state, from.version)
     if (!isRecord(next) || !isRecord(to.initial)) return next
     // A key that the earlier initial state had was deleted on purpose.
-    const added = Object.entries(to.initial).filter(([key]) => !Object.hasOwn(next, key) && !Object.hasOwn(from.initial ?? {}, key))
+    const added = Object.entries(to.initial).filter(
+      ([key]) => !Object.hasOwn(next, key) && !Object.hasOwn(from.initial ?? {}, key),
+    )
     return added.length === 0 ? next : Object.freeze({ ...next, ...Object.fromEntries(added) })
   }
 }

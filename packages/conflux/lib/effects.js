@@ -17,18 +17,27 @@ const isTable = (value) => typeof value === 'object' && value !== null && !(Symb
 
 /** Checks effect functions and their timeouts. @param {string} name that of the functions' option @param {any} effects @param {any} timeouts */
 function checkEffects(name, effects, timeouts) {
-  if (!isTable(effects)) wrong(name, `must be an object with a function for each kind of effect, not ${shown(name, effects)}`)
+  if (!isTable(effects))
+    wrong(name, `must be an object with a function for each kind of effect, not ${shown(name, effects)}`)
   for (const [kind, run] of Object.entries(effects)) {
     if (typeof run !== 'function') wrong(`${name}.${kind}`, `must be a function, not ${shown(kind, run)}`)
-    if (kind === 'room' || kind === '') wrong(name, `has the kind "${kind}": each kind needs a name, and "room" is built in`)
+    if (kind === 'room' || kind === '')
+      wrong(name, `has the kind "${kind}": each kind needs a name, and "room" is built in`)
   }
   if (!isTable(timeouts)) {
-    wrong('effectTimeouts', `must be an object with milliseconds for kinds of effects, as in { mail: 120000 }, not ${shown('effectTimeouts', timeouts)}`)
+    wrong(
+      'effectTimeouts',
+      `must be an object with milliseconds for kinds of effects, as in { mail: 120000 }, not ${shown('effectTimeouts', timeouts)}`,
+    )
   }
   for (const [kind, time] of Object.entries(timeouts)) {
-    if (!Object.hasOwn(effects, kind)) wrong('effectTimeouts', `has the kind "${kind}", which has no function: name a kind of "${name}"`)
+    if (!Object.hasOwn(effects, kind))
+      wrong('effectTimeouts', `has the kind "${kind}", which has no function: name a kind of "${name}"`)
     if (!(typeof time === 'number' && time >= 1 && time <= TIMEOUT_MS_MAX)) {
-      wrong(`effectTimeouts.${kind}`, `must be a number of milliseconds from 1 to ${TIMEOUT_MS_MAX}, not ${shown(kind, time)}`)
+      wrong(
+        `effectTimeouts.${kind}`,
+        `must be a number of milliseconds from 1 to ${TIMEOUT_MS_MAX}, not ${shown(kind, time)}`,
+      )
     }
   }
 }
@@ -45,7 +54,9 @@ function asJson(given, depth = 0) {
   if (typeof value !== 'object' || value === null) return value
   if (depth >= DEPTH_MAX) tooDeep('the value')
   if (Array.isArray(value)) return Array.from(value, (item) => asJson(item, depth + 1))
-  return classOf(value) === 'Object' ? Object.fromEntries(Object.entries(value).map(([key, item]) => [key, asJson(item, depth + 1)])) : value
+  return classOf(value) === 'Object'
+    ? Object.fromEntries(Object.entries(value).map(([key, item]) => [key, asJson(item, depth + 1)]))
+    : value
 }
 
 /** The functions that have returned an unusable result. @type {WeakSet<EffectFunction>} */
@@ -55,23 +66,32 @@ const warned = new WeakSet()
 function succeeded(run, result) {
   try {
     const text = JSON.stringify({ result: copied(asJson(result) ?? null, 'result') })
-    if (text.length > LENGTH_MAX) throw new Unfit(`${text.length} characters of JSON; at most ${LENGTH_MAX} are allowed`)
+    if (text.length > LENGTH_MAX)
+      throw new Unfit(`${text.length} characters of JSON; at most ${LENGTH_MAX} are allowed`)
     return text
   } catch (error) {
-    if (!warned.has(run)) process.emitWarning(`conflux: the result of the effect function ${run.name.replace(/^bound /, '') || '(anonymous)'} is recorded as null: ${messageOf(error)}`)
+    if (!warned.has(run))
+      process.emitWarning(
+        `conflux: the result of the effect function ${run.name.replace(/^bound /, '') || '(anonymous)'} is recorded as null: ${messageOf(error)}`,
+      )
     warned.add(run)
     return JSON.stringify({ result: null })
   }
 }
 
 /** @param {unknown} error */
-const messageOf = (error) => ((isError(error) && textOf(error, 'message')) || thrownText(error)).slice(0, MESSAGE_LENGTH_MAX).toWellFormed()
+const messageOf = (error) =>
+  ((isError(error) && textOf(error, 'message')) || thrownText(error))
+    .slice(0, MESSAGE_LENGTH_MAX)
+    .toWellFormed()
 
 /** Returns the JSON of a failed attempt. @param {unknown} error */
 function threw(error) {
   if (textOf(error, 'permanent') === 'true') return JSON.stringify({ permanent: messageOf(error) })
   const pause = Number(textOf(error, 'retryAfter'))
-  return JSON.stringify({ retry: [messageOf(error), pause > 0 ? Math.ceil(Math.min(pause, Number.MAX_SAFE_INTEGER)) : null] })
+  return JSON.stringify({
+    retry: [messageOf(error), pause > 0 ? Math.ceil(Math.min(pause, Number.MAX_SAFE_INTEGER)) : null],
+  })
 }
 
 /** The attempts in progress on this thread. */
@@ -92,14 +112,22 @@ class Attempts {
     // Leave the job first: it may run in the middle of the application's call of `getProvisionalState`.
     const attempt = Promise.resolve().then(() => {
       if (!this.#running.has(number)) throw new Error('the attempt was aborted before it started')
-      return own.runInAsyncScope(run, undefined, args, { ...context, signal, publish, asOperator: operator.handle })
+      return own.runInAsyncScope(run, undefined, args, {
+        ...context,
+        signal,
+        publish,
+        asOperator: operator.handle,
+      })
     })
     const end = (/** @type {string} */ json) => {
       this.#running.delete(number)
       // The node ignores the values of an attempt that has ended.
       return sent()?.then(() => json) ?? json
     }
-    return attempt.then((result) => end(succeeded(run, result)), (error) => end(threw(error)))
+    return attempt.then(
+      (result) => end(succeeded(run, result)),
+      (error) => end(threw(error)),
+    )
   }
 
   /** Aborts the `signal` of an attempt whose result is no longer needed. @param {number} number */

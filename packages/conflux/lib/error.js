@@ -21,7 +21,8 @@ function wrong(name, what) {
 }
 
 /** @param {string} name @param {any} value */
-const shown = (name, value) => (typeof value === 'function' ? 'a function' : JSON.stringify(value) ?? String(value))
+const shown = (name, value) =>
+  typeof value === 'function' ? 'a function' : (JSON.stringify(value) ?? String(value))
 
 /**
  * Refuses options that a function does not have: they would be ignored.

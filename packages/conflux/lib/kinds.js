@@ -19,14 +19,19 @@ class Kinds {
   /** @param {any} options as `checkContainer` has checked them */
   constructor(options) {
     const listed = /** @type {[string, any][]} */ (kindsOf(options))
-    this.kinds = new Map(listed.map(([name, definition]) => [name, new Container({ ...definition, rooms: true })]))
+    this.kinds = new Map(
+      listed.map(([name, definition]) => [name, new Container({ ...definition, rooms: true })]),
+    )
     const all = [...this.kinds.values()]
     /** @type {number} */
     this.version = options.version ?? Math.max(...all.map(({ version }) => version))
-    const functions = options.code ?? [...this.kinds].map(([name, { code }]) => `kind ${name}: ${code}`).join('\n')
+    const functions =
+      options.code ?? [...this.kinds].map(([name, { code }]) => `kind ${name}: ${code}`).join('\n')
     this.code = `kinds, version ${this.version}\n${functions}`
     this.names = [...new Set(all.flatMap(({ names }) => names))]
-    this.obstacleToUsers = all.every(({ obstacleToUsers }) => obstacleToUsers !== undefined) ? `no kind of room does: ${all[0].obstacleToUsers}` : undefined
+    this.obstacleToUsers = all.every(({ obstacleToUsers }) => obstacleToUsers !== undefined)
+      ? `no kind of room does: ${all[0].obstacleToUsers}`
+      : undefined
     this.#sortRoom = options.sortRoom
   }
 
@@ -39,26 +44,38 @@ class Kinds {
   sorted(rooms) {
     const sortRoom = this.#sortRoom
     if (sortRoom === undefined) return rooms
-    return rooms.names().reduce((sorted, room) => inRoom(room, () => {
-      let name
-      try {
-        name = readSorted(sortRoom(room, rooms.get(room)), { show })
-      } catch (error) {
-        throw new Broken(error instanceof InvalidResult ? `sortRoom ${error.message}` : `sortRoom: ${thrownText(error)}`)
-      }
-      if (name === null) return sorted
-      if (!isRoomName(name)) throw new Broken(`sortRoom returned ${show(name)}, which is not a valid name for a room`)
-      if (sorted.get(name) !== undefined) throw new Broken(`sortRoom returned ${JSON.stringify(name)} for two rooms`)
-      return sorted.with(name, rooms.get(room))
-    }), new RoomMap())
+    return rooms.names().reduce(
+      (sorted, room) =>
+        inRoom(room, () => {
+          let name
+          try {
+            name = readSorted(sortRoom(room, rooms.get(room)), { show })
+          } catch (error) {
+            throw new Broken(
+              error instanceof InvalidResult ? `sortRoom ${error.message}` : `sortRoom: ${thrownText(error)}`,
+            )
+          }
+          if (name === null) return sorted
+          if (!isRoomName(name))
+            throw new Broken(`sortRoom returned ${show(name)}, which is not a valid name for a room`)
+          if (sorted.get(name) !== undefined)
+            throw new Broken(`sortRoom returned ${JSON.stringify(name)} for two rooms`)
+          return sorted.with(name, rooms.get(room))
+        }),
+      new RoomMap(),
+    )
   }
 
   /** Throws `Broken` unless each room has a kind. @param {string[]} rooms @param {boolean} isSorting */
   checkRooms(rooms, isSorting) {
     const [first, ...others] = rooms.filter((room) => !this.kinds.has(kindOf(room)))
     if (first === undefined) return
-    const advice = isSorting ? 'give each room a name of the form KIND/ID in `sortRoom`' : 'keep the kind until its rooms have ended'
-    throw new Broken(`the new code has no kind for the room ${JSON.stringify(first)}${others.length > 0 ? `, nor for ${others.length} more` : ''}: ${advice}`)
+    const advice = isSorting
+      ? 'give each room a name of the form KIND/ID in `sortRoom`'
+      : 'keep the kind until its rooms have ended'
+    throw new Broken(
+      `the new code has no kind for the room ${JSON.stringify(first)}${others.length > 0 ? `, nor for ${others.length} more` : ''}: ${advice}`,
+    )
   }
 }
 

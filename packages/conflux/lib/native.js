@@ -28,7 +28,9 @@ function libc() {
   // Not `process.report`: it looks up the names of all open sockets.
   try {
     // Outside Alpine, musl's file is `libc.so`. The name of glibc's has a version.
-    return /\/ld-musl-|\/libc\.musl-|\/libc\.so$/m.test(fs.readFileSync('/proc/self/maps', 'latin1')) ? '-musl' : '-gnu'
+    return /\/ld-musl-|\/libc\.musl-|\/libc\.so$/m.test(fs.readFileSync('/proc/self/maps', 'latin1'))
+      ? '-musl'
+      : '-gnu'
   } catch {
     return fs.existsSync('/etc/alpine-release') ? '-musl' : '-gnu'
   }
@@ -48,8 +50,8 @@ function built(name) {
   }
   if (!fs.existsSync(path.join(__dirname, '..', 'lib', 'native.js'))) {
     throw new Error(
-      'conflux: a bundler has copied this package without its native part. Keep conflux external: --external:conflux for esbuild, '
-      + 'externals for webpack, ssr.external for Vite. In Next.js, import it from server components and route handlers only.',
+      'conflux: a bundler has copied this package without its native part. Keep conflux external: --external:conflux for esbuild, ' +
+        'externals for webpack, ssr.external for Vite. In Next.js, import it from server components and route handlers only.',
     )
   }
   throw new Error(`conflux: ${whyMissing(name)}`)
@@ -57,19 +59,25 @@ function built(name) {
 
 /** Explains why this machine has no native part, and how to get one. @param {string} file */
 function whyMissing(file) {
-  const { version, optionalDependencies = {} } = JSON.parse(fs.readFileSync(path.join(__dirname, '..', 'package.json'), 'utf8'))
+  const { version, optionalDependencies = {} } = JSON.parse(
+    fs.readFileSync(path.join(__dirname, '..', 'package.json'), 'utf8'),
+  )
   const offered = Object.keys(optionalDependencies).map((name) => name.replace('conflux-', ''))
   const folder = path.join(__dirname, '..', 'native')
-  if (fs.existsSync(path.join(folder, target))) return `the file ${path.join(folder, target, file)} is missing. Install the package again, and copy all of its files.`
+  if (fs.existsSync(path.join(folder, target)))
+    return `the file ${path.join(folder, target, file)} is missing. Install the package again, and copy all of its files.`
   if (offered.includes(target)) {
-    return `the package conflux-${target}@${version} is missing. It is an optional dependency: run \`npm install --include=optional\` on this `
-      + 'machine. If that does not help, remove node_modules and package-lock.json first.'
+    return (
+      `the package conflux-${target}@${version} is missing. It is an optional dependency: run \`npm install --include=optional\` on this ` +
+      'machine. If that does not help, remove node_modules and package-lock.json first.'
+    )
   }
   const others = [...offered, ...(fs.existsSync(folder) ? fs.readdirSync(folder) : [])]
   return `this package was not built for ${target}${others.length > 0 ? `, only for ${others.join(', ')}` : ''}. ${REBUILD}`
 }
 
-const REBUILD = 'Clone the repository on such a machine, run `cargo xtask npm`, and install the .tgz that it names.'
+const REBUILD =
+  'Clone the repository on such a machine, run `cargo xtask npm`, and install the .tgz that it names.'
 
 /** Explains a message of the system's loader about a C library that is too old. Returns `null` for others. @param {string} message */
 function oldLibc(message) {
@@ -90,6 +98,10 @@ function load() {
 }
 
 /** Returns the environment in which the program finds Node and the package's bundler. */
-const programEnvironment = () => ({ ...process.env, CONFLUX_NODE: process.execPath, CONFLUX_BUNDLER: path.join(__dirname, '..', 'bin', 'bundle.js') })
+const programEnvironment = () => ({
+  ...process.env,
+  CONFLUX_NODE: process.execPath,
+  CONFLUX_BUNDLER: path.join(__dirname, '..', 'bin', 'bundle.js'),
+})
 
 module.exports = { built, load, oldLibc, programEnvironment }

@@ -87,12 +87,21 @@ class ConfluxNode {
     this.#runEffects = { ...options.runEffects }
     const editions = new Editions(options)
     checkUsed(options, editions)
-    const file = this.#divergenceFile = typeof options.disk === 'string' ? path.resolve(options.disk, 'diverged') : undefined
+    const file = (this.#divergenceFile =
+      typeof options.disk === 'string' ? path.resolve(options.disk, 'diverged') : undefined)
     this.#replica = new Replica(editions, {
-      id: this.id, checks: this.#checks, audits: options.audit === true, hasTestClock: test !== undefined, onFailure: (why) => this.#broke(why), onDivergence: (why, index) => this.#diverged(why, index),
+      id: this.id,
+      checks: this.#checks,
+      audits: options.audit === true,
+      hasTestClock: test !== undefined,
+      onFailure: (why) => this.#broke(why),
+      onDivergence: (why, index) => this.#diverged(why, index),
       divergedAt: file !== undefined && fs.existsSync(file) ? Number(fs.readFileSync(file, 'utf8')) || 0 : 0,
     })
-    this.#number = realm.open(this, this.#replica, { ...describeOptions(options, editions.describe()), test: test && { time: test.time, seed: test.seed } })
+    this.#number = realm.open(this, this.#replica, {
+      ...describeOptions(options, editions.describe()),
+      test: test && { time: test.time, seed: test.seed },
+    })
   }
 
   /** Resolves once the node has opened: its disk is read, and its channel has taken it. */
@@ -111,12 +120,15 @@ class ConfluxNode {
     const { committed, judged } = this.#replica
     // A method that asks the node is judged on this state.
     if (judged !== undefined) return judged()
-    return this.#replica.shown(this.#phase === 'open' ? realm.provisional(this.#number, committed) : committed)
+    return this.#replica.shown(
+      this.#phase === 'open' ? realm.provisional(this.#number, committed) : committed,
+    )
   }
 
   /** Returns the names of the rooms in the committed state, sorted. @returns {string[]} */
   rooms() {
-    if (!this.#replica.editions.hasRooms) throw failure('invalid', 'the container has no rooms: pass rooms: true to conflux()')
+    if (!this.#replica.editions.hasRooms)
+      throw failure('invalid', 'the container has no rooms: pass rooms: true to conflux()')
     const awake = this.#replica.committed.state.names()
     return this.#hasSleepers ? awake.concat(this.#readSleeping(null)).toSorted(byCodePoints) : awake
   }
@@ -129,15 +141,23 @@ class ConfluxNode {
     try {
       return JSON.parse(realm.native.readSleeping(this.#number, this.#replica.index, room))
     } catch (error) {
-      throw failure(this.#phase === 'open' ? 'not_possible' : 'closed', `sleeping rooms cannot be read: ${/** @type {Error} */ (error).message}`)
+      throw failure(
+        this.#phase === 'open' ? 'not_possible' : 'closed',
+        `sleeping rooms cannot be read: ${/** @type {Error} */ (error).message}`,
+      )
     }
   }
 
   /** @param {string | null} room */
   #stateOfRoom(room) {
     const { committed } = this.#replica
-    const row = room !== null && this.#hasSleepers && committed.state.get(room) === undefined ? this.#readSleeping(room) : null
-    return room === null || row === null ? this.#replica.shownIn(committed, room) : this.#replica.shownAsleep(room, row[0], row[1])
+    const row =
+      room !== null && this.#hasSleepers && committed.state.get(room) === undefined
+        ? this.#readSleeping(room)
+        : null
+    return room === null || row === null
+      ? this.#replica.shownIn(committed, room)
+      : this.#replica.shownAsleep(room, row[0], row[1])
   }
 
   /** Returns a handle for one room, which need not exist. @param {string} given its name */
@@ -168,18 +188,34 @@ class ConfluxNode {
 
   /** @param {string | null} room that of the handle, if there is one @param {string} name @param {any} args @param {any} options @param {any} callback */
   #perform(room, name, args, options, callback) {
-    const last = isFunction(callback) ? callback : isFunction(options) ? options : isFunction(args) ? args : undefined
+    const last = isFunction(callback)
+      ? callback
+      : isFunction(options)
+        ? options
+        : isFunction(args)
+          ? args
+          : undefined
     const promise = new Promise((resolve, reject) => {
-      const given = typeof options === 'object' ? options ?? {} : { timeout: options }
-      if (given === options) checkNames('perform', given, ['timeout', 'requestId', 'caller', 'claims', ...(room === null ? ['room'] : [])])
-      const call = this.#describeCall(room, name, typeof args === 'function' ? [] : args ?? [], given)
+      const given = typeof options === 'object' ? (options ?? {}) : { timeout: options }
+      if (given === options)
+        checkNames('perform', given, [
+          'timeout',
+          'requestId',
+          'caller',
+          'claims',
+          ...(room === null ? ['room'] : []),
+        ])
+      const call = this.#describeCall(room, name, typeof args === 'function' ? [] : (args ?? []), given)
       if (this.#phase === 'closing' || this.#phase === 'closed') throw failure('closed', 'the node is closed')
       this.#lastCall = (this.#lastCall % TIMEOUT_MS_MAX) + 1
       const number = this.#lastCall
       this.#calls.set(number, { resolve, reject: this.#checks ? tracing(reject) : reject })
       if (this.#phase === 'opening') {
         this.#early.set(number, call)
-        setTimeout(() => this.#tooEarly(number), typeof given.timeout === 'number' ? given.timeout : this.#timeout).unref()
+        setTimeout(
+          () => this.#tooEarly(number),
+          typeof given.timeout === 'number' ? given.timeout : this.#timeout,
+        ).unref()
         return
       }
       if (this.#written === '') Promise.resolve().then(() => this.#send())
@@ -197,7 +233,9 @@ class ConfluxNode {
   #tooEarly(number) {
     if (!this.#early.delete(number)) return
     const why = this.#waitsFor === '' ? '' : `: ${this.#waitsFor}`
-    this.#calls.get(number)?.reject(failure('never_proposed', `it was not performed: the node has not opened yet${why}`))
+    this.#calls
+      .get(number)
+      ?.reject(failure('never_proposed', `it was not performed: the node has not opened yet${why}`))
     this.#calls.delete(number)
   }
 
@@ -211,21 +249,35 @@ class ConfluxNode {
   #describeCall(room, name, args, options) {
     const { timeout, requestId } = options
     const user = userOfCall(options)
-    if (typeof name !== 'string') throw failure('invalid', "perform takes the name of a method, as in perform('append', ['foo'])")
+    if (typeof name !== 'string')
+      throw failure('invalid', "perform takes the name of a method, as in perform('append', ['foo'])")
     const { own } = this.#replica.editions
-    if (!own.has(name)) throw failure('unknown_method', `${name} is not a registered method`, { methods: own.names })
+    if (!own.has(name))
+      throw failure('unknown_method', `${name} is not a registered method`, { methods: own.names })
     const call = JSON.stringify([name, ...checkedArguments('perform', name, args)])
     const isDefault = timeout === undefined || timeout === null || typeof timeout === 'function'
     if (!isDefault && !(typeof timeout === 'number' && timeout > 0 && timeout <= TIMEOUT_MS_MAX)) {
-      throw failure('invalid', `the timeout is ${String(timeout)}; it must be a number of milliseconds above 0`)
+      throw failure(
+        'invalid',
+        `the timeout is ${String(timeout)}; it must be a number of milliseconds above 0`,
+      )
     }
     if (requestId !== undefined && !(typeof requestId === 'string' && requestId.isWellFormed())) {
-      throw failure('invalid', `the requestId is ${String(requestId)}; it must be a string without lone surrogates`)
+      throw failure(
+        'invalid',
+        `the requestId is ${String(requestId)}; it must be a string without lone surrogates`,
+      )
     }
     room ??= checkedRoom(own, options.room)
     const kind = this.#replica.editions.all[0].in(room).container
-    if (!kind.has(name)) throw failure('unknown_method', `${name} is not a method of the room ${JSON.stringify(room)}`, { methods: kind.names })
-    const more = requestId === undefined && user === undefined && room === null ? '' : ` ${JSON.stringify({ requestId, user, room })}`
+    if (!kind.has(name))
+      throw failure('unknown_method', `${name} is not a method of the room ${JSON.stringify(room)}`, {
+        methods: kind.names,
+      })
+    const more =
+      requestId === undefined && user === undefined && room === null
+        ? ''
+        : ` ${JSON.stringify({ requestId, user, room })}`
     return `${isDefault ? 0 : Math.ceil(timeout)}${more}\n${call}`
   }
 
@@ -236,7 +288,7 @@ class ConfluxNode {
     try {
       if (calls === '' || realm.native.perform(this.#number, calls)) return
     } catch (panic) {
-      [code, message] = ['unknown', `internal error: ${panic}`]
+      ;[code, message] = ['unknown', `internal error: ${panic}`]
     }
     for (const [head] of calls.matchAll(/^\d+(?= \d)/gm)) {
       this.#calls.get(Number(head))?.reject(failure(code, message))
@@ -255,7 +307,8 @@ class ConfluxNode {
     if (typeof callback !== 'function') throw new TypeError('conflux: subscribe takes a function')
     const known = this.#replica.index
     // Notifications of earlier actions may be waiting.
-    const subscriber = (/** @type {any} */ event) => (event.index > known || event.reset ? callback(event) : undefined)
+    const subscriber = (/** @type {any} */ event) =>
+      event.index > known || event.reset ? callback(event) : undefined
     this.#subscribers.add(subscriber)
     this.#replica.keepsStates = true
     return () => {
@@ -270,7 +323,7 @@ class ConfluxNode {
    *
    * @param {{ from?: number }} [options]
    */
-  async* changes({ from } = {}) {
+  async *changes({ from } = {}) {
     await this.ready()
     const stream = (this.#lastStream += 1)
     try {
@@ -301,7 +354,9 @@ class ConfluxNode {
 
   /** A committed state at least as new as any that a caller saw before this call. */
   async linearizableState() {
-    await this.#ask('linearize').catch((error) => { if (this.#failure === null) throw error })
+    await this.#ask('linearize').catch((error) => {
+      if (this.#failure === null) throw error
+    })
     if (this.#failure !== null) throw failure('closed', `the node has stopped: ${this.#failure}`)
     return this.getState()
   }
@@ -321,8 +376,14 @@ class ConfluxNode {
     const user = checkedUser(options ?? {})
     checkNames('view', options, ['caller', 'claims', ...(room === null ? ['room'] : [])])
     room ??= checkedRoom(this.#replica.editions.own, options.room)
-    const view = { room, name: text('view', 'the name of a view', name), args: checkedArguments('view', name, args ?? []), user }
-    if (this.#phase === 'closing' || this.#phase === 'closed') throw failure('closed', `the node is closed${this.#becauseStopped()}`)
+    const view = {
+      room,
+      name: text('view', 'the name of a view', name),
+      args: checkedArguments('view', name, args ?? []),
+      user,
+    }
+    if (this.#phase === 'closing' || this.#phase === 'closed')
+      throw failure('closed', `the node is closed${this.#becauseStopped()}`)
     const { value, code, error } = await this.#ask({ view })
     if (code === undefined) return value
     const { message, ...more } = error
@@ -336,8 +397,11 @@ class ConfluxNode {
    * @param {string} requestId
    */
   async outcome(requestId) {
-    const [outcomeKind, index, action] = await this.#ask({ outcome: text('outcome', 'a requestId', requestId) })
-    if (typeof outcomeKind === 'string') throw failure(outcomeKind, `the call ${requestId} is ${outcomeKind}`, { requestId })
+    const [outcomeKind, index, action] = await this.#ask({
+      outcome: text('outcome', 'a requestId', requestId),
+    })
+    if (typeof outcomeKind === 'string')
+      throw failure(outcomeKind, `the call ${requestId} is ${outcomeKind}`, { requestId })
     if (typeof index === 'number') return action
     throw failure(index.code, index.message, index)
   }
@@ -372,14 +436,23 @@ class ConfluxNode {
   async dryRun(name, args, options = {}) {
     checkOptions('dryRun', options, ['caller', 'claims', 'room'])
     const { own } = this.#replica.editions
-    if (!own.has(text('dryRun', 'the name of a method', name))) throw failure('unknown_method', `${name} is not a registered method`, { methods: own.names })
+    if (!own.has(text('dryRun', 'the name of a method', name)))
+      throw failure('unknown_method', `${name} is not a registered method`, { methods: own.names })
     const at = { room: checkedRoom(own, options.room) }
-    return this.#inspect({ dryRun: { at, method: name, args: checkedArguments('dryRun', name, args ?? []), ...userOfCall(options) } })
+    return this.#inspect({
+      dryRun: {
+        at,
+        method: name,
+        args: checkedArguments('dryRun', name, args ?? []),
+        ...userOfCall(options),
+      },
+    })
   }
 
   /** @param {object | string} timeline a question, as `timeline.rs` reads it */
   async #inspect(timeline) {
-    if (this.#phase === 'closing' || this.#phase === 'closed') throw failure('closed', `the node is closed${this.#becauseStopped()}`)
+    if (this.#phase === 'closing' || this.#phase === 'closed')
+      throw failure('closed', `the node is closed${this.#becauseStopped()}`)
     return valueOf(await this.#ask({ timeline }))
   }
 
@@ -387,16 +460,46 @@ class ConfluxNode {
   async status() {
     if (this.#phase !== 'opening' || this.#waitsFor === '') {
       return this.#ask('status', (status) => ({
-        ...status, notice: status.notice && named(status.notice),
-        troubles: status.troubles.map((/** @type {any} */ trouble) => Object.assign(trouble, { problem: named(trouble.problem), nextStep: withoutFlags(trouble.nextStep) })),
-        effects: status.effects.map((/** @type {any} */ kind) => Object.assign(kind, { problem: kind.problem && withoutFlags(kind.problem) })),
+        ...status,
+        notice: status.notice && named(status.notice),
+        troubles: status.troubles.map((/** @type {any} */ trouble) =>
+          Object.assign(trouble, {
+            problem: named(trouble.problem),
+            nextStep: withoutFlags(trouble.nextStep),
+          }),
+        ),
+        effects: status.effects.map((/** @type {any} */ kind) =>
+          Object.assign(kind, { problem: kind.problem && withoutFlags(kind.problem) }),
+        ),
       }))
     }
     return {
-      id: this.id, role: 'waiting', term: 0, leader: null, quorum: false, index: 0, agreed: null, parted: 0, mending: false, generation: 0, cluster: null,
-      incarnation: null, voters: [], learners: [], notice: `the node cannot open yet: ${this.#waitsFor}`, stopped: null,
-      formatLevel: null, wakeFailing: false, presenceFailing: false, roomsDamaged: false, rooms: this.#replica.editions.hasRooms ? 0 : null, roomsAsleep: 0, effects: [],
-      busiest: { rooms: [], methods: [], views: [] }, troubles: [], backup: null,
+      id: this.id,
+      role: 'waiting',
+      term: 0,
+      leader: null,
+      quorum: false,
+      index: 0,
+      agreed: null,
+      parted: 0,
+      mending: false,
+      generation: 0,
+      cluster: null,
+      incarnation: null,
+      voters: [],
+      learners: [],
+      notice: `the node cannot open yet: ${this.#waitsFor}`,
+      stopped: null,
+      formatLevel: null,
+      wakeFailing: false,
+      presenceFailing: false,
+      roomsDamaged: false,
+      rooms: this.#replica.editions.hasRooms ? 0 : null,
+      roomsAsleep: 0,
+      effects: [],
+      busiest: { rooms: [], methods: [], views: [] },
+      troubles: [],
+      backup: null,
     }
   }
 
@@ -465,7 +568,10 @@ class ConfluxNode {
     checkPort(port)
     if (typeof tokens === 'string') this.#privateFiles.push(tokens)
     if (typeof www === 'string') this.#servedDirectories.push(path.resolve(www))
-    return this.#ask({ listen: { host, port, tokens, cors: [cors].flat(), www, private: this.#privateFiles } }, readAddress)
+    return this.#ask(
+      { listen: { host, port, tokens, cors: [cors].flat(), www, private: this.#privateFiles } },
+      readAddress,
+    )
   }
 
   /**
@@ -478,12 +584,18 @@ class ConfluxNode {
     const { host = '127.0.0.1', port = 0, www, issuerKey, authenticate } = options
     checkPort(port)
     const { obstacleToUsers } = this.#replica.editions.own
-    if (obstacleToUsers !== undefined) throw failure('invalid', `the container admits no users: ${obstacleToUsers}`)
+    if (obstacleToUsers !== undefined)
+      throw failure('invalid', `the container admits no users: ${obstacleToUsers}`)
     if (issuerKey !== undefined) {
       // An open port keeps the list of private files that it was opened with.
-      const served = this.#servedDirectories.find((directory) => path.resolve(issuerKey).startsWith(path.join(directory, path.sep)))
+      const served = this.#servedDirectories.find((directory) =>
+        path.resolve(issuerKey).startsWith(path.join(directory, path.sep)),
+      )
       if (served !== undefined && !this.#privateFiles.includes(issuerKey)) {
-        throw failure('invalid', `issuerKey ${issuerKey} is inside ${served}, which another port serves: move the key out of it`)
+        throw failure(
+          'invalid',
+          `issuerKey ${issuerKey} is inside ${served}, which another port serves: move the key out of it`,
+        )
       }
       this.#privateFiles.push(issuerKey)
     }
@@ -491,8 +603,23 @@ class ConfluxNode {
     const nth = authenticate === undefined ? undefined : this.#authenticators.push(authenticate) - 1
     const server = this.#server
     const hasFetch = server?.fetch !== undefined
-    if (hasFetch) await (this.#fetching ??= this.#ask('serveFetch').then((invitation) => connectToNode(invitation, () => {}).serve({ ...server, effects: {}, effectTimeouts: {} })))
-    return this.#ask({ listenForUsers: { host, port, www, hasFetch, private: this.#privateFiles, options: { ...rules, authenticate: nth } } }, readAddress)
+    if (hasFetch)
+      await (this.#fetching ??= this.#ask('serveFetch').then((invitation) =>
+        connectToNode(invitation, () => {}).serve({ ...server, effects: {}, effectTimeouts: {} }),
+      ))
+    return this.#ask(
+      {
+        listenForUsers: {
+          host,
+          port,
+          www,
+          hasFetch,
+          private: this.#privateFiles,
+          options: { ...rules, authenticate: nth },
+        },
+      },
+      readAddress,
+    )
   }
 
   /** The directories that were passed as `www`. @type {string[]} */
@@ -555,7 +682,11 @@ class ConfluxNode {
       const waiting = this.#calls.get(call)
       this.#calls.delete(call)
       if (typeof index === 'number' && this.#failure !== null) {
-        waiting?.reject(failure('not_visible', 'the call is committed, but this node stopped before applying it', { index }))
+        waiting?.reject(
+          failure('not_visible', 'the call is committed, but this node stopped before applying it', {
+            index,
+          }),
+        )
       } else if (typeof index === 'number') waiting?.resolve(answers[i + 2])
       else {
         const { code, message, ...more } = index
@@ -569,7 +700,9 @@ class ConfluxNode {
     if (code === 'rejected') return message
     if (code !== 'failed') return named(message) + this.#becauseStopped()
     const [, name] = /^(.+) is not a registered method$/.exec(message) ?? []
-    return name !== undefined && this.#replica.editions.own.has(name) ? `${name} is not available until all voters run the new code` : withoutFlags(message)
+    return name !== undefined && this.#replica.editions.own.has(name)
+      ? `${name} is not available until all voters run the new code`
+      : withoutFlags(message)
   }
 
   /**
@@ -601,10 +734,12 @@ class ConfluxNode {
       return
     }
     // The application may exit as soon as it hears of the stop, so the incident is written first.
-    this.#ask({ failedEntry: why.toWellFormed() }).catch(() => why).then((explained) => {
-      this.stoppedBy(explained)
-      this.close()
-    })
+    this.#ask({ failedEntry: why.toWellFormed() })
+      .catch(() => why)
+      .then((explained) => {
+        this.stoppedBy(explained)
+        this.close()
+      })
   }
 
   /**
@@ -658,7 +793,8 @@ class ConfluxNode {
   /** The node has closed. */
   ended() {
     // Only now is the disk free, so an application that catches the error can open it with other code.
-    if (this.#failure !== null) this.#opening.reject(failure('invalid', `the node cannot open: ${this.#failure}`))
+    if (this.#failure !== null)
+      this.#opening.reject(failure('invalid', `the node cannot open: ${this.#failure}`))
     this.#end(failure('closed', `the node was closed${this.#becauseStopped()}`))
   }
 
@@ -681,7 +817,9 @@ class ConfluxNode {
 function tracing(reject) {
   const { stack = '' } = new Error('performed')
   const lines = stack.split('\n').slice(1)
-  const callers = lines.filter((line) => !line.includes(__filename) && !line.includes('<anonymous>)')).join('\n')
+  const callers = lines
+    .filter((line) => !line.includes(__filename) && !line.includes('<anonymous>)'))
+    .join('\n')
   return (/** @type {Error} */ error) => {
     // Many calls may end by the same one.
     if (!error.stack?.includes(callers)) error.stack += `\n${callers}`
@@ -692,7 +830,10 @@ function tracing(reject) {
 /** @param {string} name of a function @param {string} what it takes @param {unknown} given @returns {string} */
 function text(name, what, given) {
   if (typeof given === 'string' && given !== '') return given
-  throw failure('invalid', `${name} takes ${what}, which is a string, not ${JSON.stringify(given) ?? String(given)}`)
+  throw failure(
+    'invalid',
+    `${name} takes ${what}, which is a string, not ${JSON.stringify(given) ?? String(given)}`,
+  )
 }
 
 /** Returns a copy of a call's arguments. @param {'perform' | 'view' | 'dryRun'} verb @param {string} name @param {any} args @returns {any[]} */
@@ -710,7 +851,8 @@ function checkedArguments(verb, name, args) {
 
 /** @param {number} port */
 function checkPort(port) {
-  if (!Number.isInteger(port) || port < 0 || port > 65_535) throw failure('invalid', `the port is ${String(port)}; it must be 0 to 65535`)
+  if (!Number.isInteger(port) || port < 0 || port > 65_535)
+    throw failure('invalid', `the port is ${String(port)}; it must be 0 to 65535`)
 }
 
 /** @param {{ host: string, port: string }} address */
@@ -718,7 +860,12 @@ const readAddress = ({ host, port }) => ({ host, port: Number(port) })
 
 /** Prints one line. The text may contain that of a caller. @param {string} line */
 function report(line) {
-  console.error(line.replace(/[\p{Cc}\u2028-\u202e\u2066-\u2069]/gu, (unsafe) => `\\u${unsafe.charCodeAt(0).toString(16).padStart(4, '0')}`))
+  console.error(
+    line.replace(
+      /[\p{Cc}\u2028-\u202e\u2066-\u2069]/gu,
+      (unsafe) => `\\u${unsafe.charCodeAt(0).toString(16).padStart(4, '0')}`,
+    ),
+  )
 }
 
 /** @param {unknown} value */
@@ -743,7 +890,10 @@ function resolvers() {
 function called(promise, callback) {
   if (typeof callback !== 'function') return promise
   // Outside of the promise, so that an error in the callback reaches the application.
-  promise.then((value) => setImmediate(callback, null, value), (error) => setImmediate(callback, error))
+  promise.then(
+    (value) => setImmediate(callback, null, value),
+    (error) => setImmediate(callback, error),
+  )
   return promise
 }
 

@@ -8,10 +8,19 @@ const { shown, wrong } = require('./error')
 const { load } = require('./native')
 const { checkedServer } = require('./server')
 
-const OF_ROOMS_AND_USERS = ['rooms', 'sortRoom', 'invariantOfAll', 'tables', 'selects', ...PARTS.filter((name) => name !== 'wake')]
+const OF_ROOMS_AND_USERS = [
+  'rooms',
+  'sortRoom',
+  'invariantOfAll',
+  'tables',
+  'selects',
+  ...PARTS.filter((name) => name !== 'wake'),
+]
 
 /** The options that Rust declares for all hosts. @type {{ name: string, key: string, flag: string, min: number, needs: string }[]} */
-const SETTINGS = JSON.parse(load().settings()).map((/** @type {any} */ setting) => Object.assign(setting, { name: camelCase(setting.key) }))
+const SETTINGS = JSON.parse(load().settings()).map((/** @type {any} */ setting) =>
+  Object.assign(setting, { name: camelCase(setting.key) }),
+)
 
 /** @param {string} feature */
 const settingsOf = (feature) => SETTINGS.filter(({ needs }) => needs === feature).map(({ name }) => name)
@@ -21,14 +30,55 @@ const OF_ROOMS = settingsOf('rooms')
 const OF_KEEP = ['keep', 'keepKeyFile', 'keepEvery', 'keepFor']
 
 /** A program for an earlier release may export names similar to these, such as `_internal` or `ROOMS_MAX`. */
-const RECENT = new Set([...OF_ROOMS_AND_USERS, ...OF_EFFECTS, ...OF_ROOMS, 'audit', 'history', 'forgetAfter', 'server', 'learner', ...OF_KEEP])
+const RECENT = new Set([
+  ...OF_ROOMS_AND_USERS,
+  ...OF_EFFECTS,
+  ...OF_ROOMS,
+  'audit',
+  'history',
+  'forgetAfter',
+  'server',
+  'learner',
+  ...OF_KEEP,
+])
 
 /** `sample`, `disguise` and `revealing` are for `conflux sim`, which runs the same module. */
-const OF_CONTAINER = ['methods', 'reduce', 'initialState', 'wake', 'invariant', 'migrate', 'version', 'code', 'previous', 'sample', ...OF_ROOMS_AND_USERS]
+const OF_CONTAINER = [
+  'methods',
+  'reduce',
+  'initialState',
+  'wake',
+  'invariant',
+  'migrate',
+  'version',
+  'code',
+  'previous',
+  'sample',
+  ...OF_ROOMS_AND_USERS,
+]
 
 const OF_NODE = [
-  'id', 'clusterSize', 'founders', 'learner', 'channel', 'disk', 'moved', 'machine', 'electionTimeout', 'heartbeatInterval', 'timeout', 'check',
-  'requestIdTime', 'requestIdsMax', 'audit', 'history', 'forgetAfter', 'server', ...OF_KEEP, ...OF_EFFECTS, ...OF_ROOMS,
+  'id',
+  'clusterSize',
+  'founders',
+  'learner',
+  'channel',
+  'disk',
+  'moved',
+  'machine',
+  'electionTimeout',
+  'heartbeatInterval',
+  'timeout',
+  'check',
+  'requestIdTime',
+  'requestIdsMax',
+  'audit',
+  'history',
+  'forgetAfter',
+  'server',
+  ...OF_KEEP,
+  ...OF_EFFECTS,
+  ...OF_ROOMS,
 ]
 
 /** @param {string} name */
@@ -52,13 +102,27 @@ const normalized = (name) => name.replace(/[_-]/g, '').toLowerCase()
 function checkNumbers(options) {
   for (const { name, min } of [{ name: 'requestIdsMax', min: 1 }, ...SETTINGS]) {
     if (options[name] !== undefined && !(Number.isSafeInteger(options[name]) && options[name] >= min)) {
-      wrong(name, `is ${shown(name, options[name])}; it must be a whole number ${min === 0 ? 'of at least' : 'above'} 0`)
+      wrong(
+        name,
+        `is ${shown(name, options[name])}; it must be a whole number ${min === 0 ? 'of at least' : 'above'} 0`,
+      )
     }
   }
-  const { timeout, heartbeatInterval, electionTimeout, requestIdTime, forgetAfter, keepEvery, keepFor } = options
+  const { timeout, heartbeatInterval, electionTimeout, requestIdTime, forgetAfter, keepEvery, keepFor } =
+    options
   const { min, max } = electionTimeout ?? {}
-  for (const [name, time] of Object.entries({ timeout, heartbeatInterval, requestIdTime, forgetAfter, keepEvery, keepFor, 'electionTimeout.min': min, 'electionTimeout.max': max })) {
-    const isMissing = time === undefined && (electionTimeout === undefined || !name.startsWith('electionTimeout'))
+  for (const [name, time] of Object.entries({
+    timeout,
+    heartbeatInterval,
+    requestIdTime,
+    forgetAfter,
+    keepEvery,
+    keepFor,
+    'electionTimeout.min': min,
+    'electionTimeout.max': max,
+  })) {
+    const isMissing =
+      time === undefined && (electionTimeout === undefined || !name.startsWith('electionTimeout'))
     if (!isMissing && !(typeof time === 'number' && time > 0)) {
       wrong(name, `must be a number of milliseconds above 0, not ${shown(name, time)}`)
     }
@@ -74,9 +138,12 @@ function checkUnknown(options, known, prefix) {
   for (const name of Object.keys(options)) {
     if (known.includes(name) || name === '__esModule') continue
     const meant = known.find((other) => normalized(other) === normalized(name))
-    if (meant !== undefined && !RECENT.has(meant)) wrong(prefix + name, `is not an option; did you mean "${meant}"?`)
+    if (meant !== undefined && !RECENT.has(meant))
+      wrong(prefix + name, `is not an option; did you mean "${meant}"?`)
     const near = meant ?? known.find((other) => isNear(other, name))
-    warnOnce(`"${prefix}${name}" is not an option${near === undefined ? ', and is ignored' : `; did you mean "${near}"?`}`)
+    warnOnce(
+      `"${prefix}${name}" is not an option${near === undefined ? ', and is ignored' : `; did you mean "${near}"?`}`,
+    )
   }
 }
 
@@ -97,9 +164,13 @@ function checkContainer(options, others, prefix = '') {
   const { version, previous } = options
   checkVersion(version, prefix)
   if (previous === undefined) return
-  if (typeof previous !== 'object' || previous === null) wrong(`${prefix}previous`, `must be a container, not ${shown('previous', previous)}`)
+  if (typeof previous !== 'object' || previous === null)
+    wrong(`${prefix}previous`, `must be a container, not ${shown('previous', previous)}`)
   if (hasRooms(options) !== hasRooms(previous)) {
-    wrong(`${prefix}rooms`, 'differs from that of "previous". An upgrade cannot add or remove rooms: start a new cluster with the new code, and import the data by calls')
+    wrong(
+      `${prefix}rooms`,
+      'differs from that of "previous". An upgrade cannot add or remove rooms: start a new cluster with the new code, and import the data by calls',
+    )
   }
   checkContainer(previous, others, `${prefix}previous.`)
 }
@@ -109,7 +180,8 @@ const hasRooms = (options) => options.rooms === true || hasKinds(options)
 
 /** @param {any} version @param {string} prefix */
 function checkVersion(version, prefix) {
-  if (version !== undefined && version !== version >>> 0) wrong(`${prefix}version`, `must be a whole number, not ${shown('version', version)}`)
+  if (version !== undefined && version !== version >>> 0)
+    wrong(`${prefix}version`, `must be a whole number, not ${shown('version', version)}`)
 }
 
 /** A kind is a module, whose other exports are its own. @param {any} options @param {string} prefix */
@@ -121,24 +193,35 @@ function checkKinds(options, prefix) {
     checkFunctions(kind, within)
     checkVersion(kind.version, within)
     if (kind.initialState === undefined) wrong(`${within}initialState`, 'is required in a kind of room')
-    if (kind.previous !== undefined) wrong(`${within}previous`, 'belongs beside "rooms": pass the whole earlier application there')
+    if (kind.previous !== undefined)
+      wrong(`${within}previous`, 'belongs beside "rooms": pass the whole earlier application there')
   }
 }
 
 /** @param {any} options @param {string} prefix */
 function checkFunctions(options, prefix) {
   const { methods, reduce } = options
-  if (methods === undefined) wrong(`${prefix}methods`, 'is required: an object of functions that return actions')
-  if (typeof methods !== 'object' || methods === null) wrong(`${prefix}methods`, `must be an object of functions, not ${shown('methods', methods)}`)
+  if (methods === undefined)
+    wrong(`${prefix}methods`, 'is required: an object of functions that return actions')
+  if (typeof methods !== 'object' || methods === null)
+    wrong(`${prefix}methods`, `must be an object of functions, not ${shown('methods', methods)}`)
   for (const [name, method] of Object.entries(methods)) {
-    if (typeof method !== 'function') wrong(`${prefix}methods.${name}`, `must be a function, not ${shown(name, method)}`)
+    if (typeof method !== 'function')
+      wrong(`${prefix}methods.${name}`, `must be a function, not ${shown(name, method)}`)
   }
-  if (reduce === undefined) wrong(`${prefix}reduce`, 'is required: a function that takes a state and an action, and returns the next state')
-  if (typeof reduce !== 'function') wrong(`${prefix}reduce`, `must be a function, not ${shown('reduce', reduce)}`)
+  if (reduce === undefined)
+    wrong(
+      `${prefix}reduce`,
+      'is required: a function that takes a state and an action, and returns the next state',
+    )
+  if (typeof reduce !== 'function')
+    wrong(`${prefix}reduce`, `must be a function, not ${shown('reduce', reduce)}`)
   for (const name of ['invariant', 'migrate']) {
-    if (options[name] !== undefined && typeof options[name] !== 'function') warnOnce(`"${prefix}${name}" is not a function, and is ignored`)
+    if (options[name] !== undefined && typeof options[name] !== 'function')
+      warnOnce(`"${prefix}${name}" is not a function, and is ignored`)
   }
-  if (options.rooms !== undefined && typeof options.rooms !== 'boolean') warnOnce(`"${prefix}rooms" is not true or false, and is ignored`)
+  if (options.rooms !== undefined && typeof options.rooms !== 'boolean')
+    warnOnce(`"${prefix}rooms" is not true or false, and is ignored`)
 }
 
 /** Whether the option `history` is meant as a limit, which Rust then parses. @param {unknown} history */
@@ -146,9 +229,12 @@ const isLimit = (history) => typeof history === 'string' && /^\d/.test(history)
 
 /** A program for an earlier release may export these names for something else, so another form is only a warning. @param {any} options */
 function checkHistory({ audit, history, disk }) {
-  if (audit !== undefined && typeof audit !== 'boolean') warnOnce('"audit" is not true or false, and is ignored')
-  if (history !== undefined && !isLimit(history)) warnOnce(`"history" is not a limit such as '7d', '500MB' or '7d,2GB', and is ignored`)
-  if (isLimit(history) && typeof disk !== 'string') wrong('history', 'needs a data directory: pass "disk", too')
+  if (audit !== undefined && typeof audit !== 'boolean')
+    warnOnce('"audit" is not true or false, and is ignored')
+  if (history !== undefined && !isLimit(history))
+    warnOnce(`"history" is not a limit such as '7d', '500MB' or '7d,2GB', and is ignored`)
+  if (isLimit(history) && typeof disk !== 'string')
+    wrong('history', 'needs a data directory: pass "disk", too')
 }
 
 /**
@@ -158,12 +244,19 @@ function checkHistory({ audit, history, disk }) {
  */
 function describeKeep({ keep, keepKeyFile, keepEvery, keepFor }) {
   if (typeof keep !== 'string') {
-    if ([keepKeyFile, keepEvery, keepFor].some((value) => value !== undefined)) wrong('keep', "is required with the other options of the backup: 's3://BUCKET/PREFIX' or a directory")
+    if ([keepKeyFile, keepEvery, keepFor].some((value) => value !== undefined))
+      wrong('keep', "is required with the other options of the backup: 's3://BUCKET/PREFIX' or a directory")
     if (keep !== undefined) warnOnce('"keep" is not the location of a backup, and is ignored')
     return undefined
   }
-  if (typeof keepKeyFile !== 'string') wrong('keepKeyFile', 'is required with "keep": the path of a file with the key, which `openssl rand -hex 32` generates')
-  const variables = Object.fromEntries(Object.entries(process.env).filter(([name]) => name.startsWith('AWS_')))
+  if (typeof keepKeyFile !== 'string')
+    wrong(
+      'keepKeyFile',
+      'is required with "keep": the path of a file with the key, which `openssl rand -hex 32` generates',
+    )
+  const variables = Object.fromEntries(
+    Object.entries(process.env).filter(([name]) => name.startsWith('AWS_')),
+  )
   return { location: keep, keyFile: keepKeyFile, every: keepEvery, period: keepFor, variables }
 }
 
@@ -171,7 +264,10 @@ function describeKeep({ keep, keepKeyFile, keepEvery, keepFor }) {
 function checkUsed(options, editions) {
   for (const name of [...(editions.hasRooms ? [] : OF_ROOMS), ...(editions.hasEffects ? [] : OF_EFFECTS)]) {
     if (name === 'releaseEffects' && options.keep !== undefined) continue
-    if (options[name] !== undefined) warnOnce(`"${name}" is ignored: the container has no "${OF_ROOMS.includes(name) ? 'rooms' : 'effects'}"`)
+    if (options[name] !== undefined)
+      warnOnce(
+        `"${name}" is ignored: the container has no "${OF_ROOMS.includes(name) ? 'rooms' : 'effects'}"`,
+      )
   }
 }
 
@@ -184,18 +280,24 @@ function checkId({ id }) {
 /** @param {any} options */
 function checked(options) {
   if (typeof options !== 'object' || options === null) {
-    throw new TypeError('conflux: an object of options is required: conflux({ id, clusterSize, channel, methods, reduce })')
+    throw new TypeError(
+      'conflux: an object of options is required: conflux({ id, clusterSize, channel, methods, reduce })',
+    )
   }
   const { clusterSize, founders, learner, channel, disk } = options
   checkUnknown(options, [...OF_CONTAINER, ...OF_NODE], '')
   checkId(options)
-  if (learner !== undefined && typeof learner !== 'boolean') wrong('learner', `must be true or false, not ${shown('learner', learner)}`)
-  if (clusterSize === undefined && founders === undefined && !learner) wrong('clusterSize', 'is required: the number of nodes in the cluster')
+  if (learner !== undefined && typeof learner !== 'boolean')
+    wrong('learner', `must be true or false, not ${shown('learner', learner)}`)
+  if (clusterSize === undefined && founders === undefined && !learner)
+    wrong('clusterSize', 'is required: the number of nodes in the cluster')
   if (clusterSize !== undefined && !Number.isSafeInteger(clusterSize)) {
     wrong('clusterSize', `must be a whole number, not ${shown('clusterSize', clusterSize)}`)
   }
-  if (channel === undefined) wrong('channel', "is required: the transport between nodes, such as { name: 'memory' }")
-  for (const name of ['moved', 'machine']) if (options[name] && disk === undefined) wrong(name, 'needs a data directory: pass "disk", too')
+  if (channel === undefined)
+    wrong('channel', "is required: the transport between nodes, such as { name: 'memory' }")
+  for (const name of ['moved', 'machine'])
+    if (options[name] && disk === undefined) wrong(name, 'needs a data directory: pass "disk", too')
   checkContainer(options, OF_NODE)
   checkNumbers(options)
   checkHistory(options)
@@ -215,7 +317,12 @@ function withServer(options) {
   checkEffects('runEffects', runEffects, {})
   const twice = Object.keys(server.effects).find((kind) => Object.hasOwn(runEffects, kind))
   if (twice !== undefined) wrong('runEffects', `has the kind "${twice}", and so has "server": remove one`)
-  const merged = { ...options, server, runEffects: { ...runEffects, ...server.effects }, effectTimeouts: { ...server.effectTimeouts, ...effectTimeouts } }
+  const merged = {
+    ...options,
+    server,
+    runEffects: { ...runEffects, ...server.effects },
+    effectTimeouts: { ...server.effectTimeouts, ...effectTimeouts },
+  }
   checkEffects('runEffects', merged.runEffects, merged.effectTimeouts)
   return Object.keys(merged.runEffects).length > 0 ? merged : { ...options, server }
 }
@@ -223,19 +330,44 @@ function withServer(options) {
 /** @type {Record<string, (channel: any) => object>} */
 const CHANNELS = {
   memory: ({ channelName = 'conflux' }) => ({ channelName }),
-  redis({ connectionString = process.env.REDIS_URL ?? 'redis://127.0.0.1', channelName = 'conflux', clusterKey, ca, cert, key, insecure }) {
+  redis({
+    connectionString = process.env.REDIS_URL ?? 'redis://127.0.0.1',
+    channelName = 'conflux',
+    clusterKey,
+    ca,
+    cert,
+    key,
+    insecure,
+  }) {
     const url = address('channel.connectionString', connectionString)
-    if ((cert === undefined) !== (key === undefined)) wrong('channel', 'has only one of "cert" and "key": pass both')
+    if ((cert === undefined) !== (key === undefined))
+      wrong('channel', 'has only one of "cert" and "key": pass both')
     // With `family=0`, other clients try IPv4 and IPv6, as conflux always does.
-    const [other] = [...url.searchParams].find(([name, value]) => name !== 'channel' && `${name}=${value}` !== 'family=0') ?? []
-    if (other !== undefined) wrong('channel.connectionString', `has the parameter "${other}", which conflux does not support: remove it`)
+    const [other] =
+      [...url.searchParams].find(
+        ([name, value]) => name !== 'channel' && `${name}=${value}` !== 'family=0',
+      ) ?? []
+    if (other !== undefined)
+      wrong(
+        'channel.connectionString',
+        `has the parameter "${other}", which conflux does not support: remove it`,
+      )
     if (!/^[\w.:/-]{1,256}$/.test(channelName)) {
-      wrong('channel.channelName', `is ${shown('channelName', channelName)}; for Redis it may have letters, digits and _ . : / - only`)
+      wrong(
+        'channel.channelName',
+        `is ${shown('channelName', channelName)}; for Redis it may have letters, digits and _ . : / - only`,
+      )
     }
     url.search = `channel=${channelName}`
     return { url: url.href, clusterKey, ca, identity: cert === undefined ? undefined : [cert, key], insecure }
   },
-  relay: ({ url, clusterKey, token, ca, insecure }) => ({ url: address('channel.url', url).href, clusterKey, token, ca, insecure }),
+  relay: ({ url, clusterKey, token, ca, insecure }) => ({
+    url: address('channel.url', url).href,
+    clusterKey,
+    token,
+    ca,
+    insecure,
+  }),
   'socket.io'({ host, channel = 'conflux', ...more }) {
     const url = address('channel.host', host)
     url.protocol = /^(?:https|wss):$/.test(url.protocol) ? 'wss:' : 'ws:'
@@ -243,7 +375,8 @@ const CHANNELS = {
     return { ...CHANNELS.relay({ url: url.href, ...more }), name: 'relay' }
   },
   tcp({ listen, peers, advertise, tls, insecure }) {
-    if (typeof listen !== 'string') wrong('channel.listen', "is required: the address for other nodes, such as '127.0.0.1:7001'")
+    if (typeof listen !== 'string')
+      wrong('channel.listen', "is required: the address for other nodes, such as '127.0.0.1:7001'")
     return { listen, peers, advertise, tls, insecure }
   },
 }
@@ -256,7 +389,8 @@ function address(name, text) {
 
 /** @param {any} channel */
 function describeChannel(channel) {
-  if (typeof channel !== 'object' || channel === null) wrong('channel', `must be an object, as in { name: 'memory' }, not ${shown('channel', channel)}`)
+  if (typeof channel !== 'object' || channel === null)
+    wrong('channel', `must be an object, as in { name: 'memory' }, not ${shown('channel', channel)}`)
   const { name } = channel
   if (!Object.hasOwn(CHANNELS, String(name))) {
     wrong('channel.name', `is ${shown('name', name)}; the channels are ${Object.keys(CHANNELS).join(', ')}`)
@@ -271,35 +405,98 @@ function describeChannel(channel) {
  * @param {object} program
  */
 function describeOptions(options, program) {
-  const { id, clusterSize, founders, channel, disk, moved, machine, electionTimeout, heartbeatInterval, timeout, requestIdTime, requestIdsMax } = options
+  const {
+    id,
+    clusterSize,
+    founders,
+    channel,
+    disk,
+    moved,
+    machine,
+    electionTimeout,
+    heartbeatInterval,
+    timeout,
+    requestIdTime,
+    requestIdsMax,
+  } = options
   const { runEffects = {}, effectTimeouts = {}, audit, history, forgetAfter, learner } = options
   return {
-    id, clusterSize, founders, disk, moved: Boolean(moved), machine, electionTimeout, heartbeatInterval, timeout, requestIdTime, requestIdsMax, program,
-    effectKinds: Object.keys(runEffects), effectTimeouts: Object.entries(effectTimeouts), settings: Object.fromEntries(SETTINGS.map(({ name, key }) => [key, options[name]])),
-    channel: describeChannel(channel), audit: audit === true || undefined, history: isLimit(history) ? history : undefined, forgetAfter, learner,
+    id,
+    clusterSize,
+    founders,
+    disk,
+    moved: Boolean(moved),
+    machine,
+    electionTimeout,
+    heartbeatInterval,
+    timeout,
+    requestIdTime,
+    requestIdsMax,
+    program,
+    effectKinds: Object.keys(runEffects),
+    effectTimeouts: Object.entries(effectTimeouts),
+    settings: Object.fromEntries(SETTINGS.map(({ name, key }) => [key, options[name]])),
+    channel: describeChannel(channel),
+    audit: audit === true || undefined,
+    history: isLimit(history) ? history : undefined,
+    forgetAfter,
+    learner,
     keep: describeKeep(options),
   }
 }
 
 /** How to continue with changed functions. */
-const WAY_FORWARD = 'To change the code, keep the old container unedited, give the new one a higher "version", and pass both: '
-  + 'conflux({ ...next, previous: old }). See "Changing the code" in docs/guide/nodejs.md'
+const WAY_FORWARD =
+  'To change the code, keep the old container unedited, give the new one a higher "version", and pass both: ' +
+  'conflux({ ...next, previous: old }). See "Changing the code" in docs/guide/nodejs.md'
 
 /** Replaces the program's flags in a message from Rust by this package's options. @param {string} text */
-const withoutFlags = (text) => text.replace('or webhook for them (`--effect`)', 'for them in `runEffects`')
-  .replace(/`--([a-z-]+)(?: (\d+))?`/g, (whole, flag, value) => {
-    const name = flag === 'audit' || flag === 'history' ? flag : SETTINGS.find((setting) => setting.flag === flag)?.name
-    return name === undefined ? whole : `\`${name}${value === undefined ? '' : `: ${value}`}\``
-  })
+const withoutFlags = (text) =>
+  text
+    .replace('or webhook for them (`--effect`)', 'for them in `runEffects`')
+    .replace(/`--([a-z-]+)(?: (\d+))?`/g, (whole, flag, value) => {
+      const name =
+        flag === 'audit' || flag === 'history'
+          ? flag
+          : SETTINGS.find((setting) => setting.flag === flag)?.name
+      return name === undefined ? whole : `\`${name}${value === undefined ? '' : `: ${value}`}\``
+    })
 
 /** Replaces the names of options in a message from Rust by those of this package. @param {string} text */
-const named = (text) => withoutFlags(text).replace('default_deadline', 'timeout')
-  .replace(/^.*this program lacks the code \S+version\D+(\d+).*$/s, (_, version) =>
-    `its data was written by other functions or another initial state (version ${version}), and is unchanged. ${WAY_FORWARD}`)
-  .replace(/start (it|both) with the (?:same source|version that the cluster runs)/, `start $1 with the same functions and initial state. ${WAY_FORWARD}`)
-  .replace(/stop the node and run `conflux restore [^`]+`/, 'close the node and call conflux.restore with its options')
-  .replace('open it with `moved`', 'pass moved: true')
-  .replace('see `Recovery::changed`', 'pass changed: true')
-  .replace(/\b(?:cluster_size|election_timeout|heartbeat_interval|forget_after|keep_every|keep_for)\b/g, camelCase)
+const named = (text) =>
+  withoutFlags(text)
+    .replace('default_deadline', 'timeout')
+    .replace(
+      /^.*this program lacks the code \S+version\D+(\d+).*$/s,
+      (_, version) =>
+        `its data was written by other functions or another initial state (version ${version}), and is unchanged. ${WAY_FORWARD}`,
+    )
+    .replace(
+      /start (it|both) with the (?:same source|version that the cluster runs)/,
+      `start $1 with the same functions and initial state. ${WAY_FORWARD}`,
+    )
+    .replace(
+      /stop the node and run `conflux restore [^`]+`/,
+      'close the node and call conflux.restore with its options',
+    )
+    .replace('open it with `moved`', 'pass moved: true')
+    .replace('see `Recovery::changed`', 'pass changed: true')
+    .replace(
+      /\b(?:cluster_size|election_timeout|heartbeat_interval|forget_after|keep_every|keep_for)\b/g,
+      camelCase,
+    )
 
-module.exports = { OF_CONTAINER, OF_NODE, WAY_FORWARD, checkContainer, checkId, checkUsed, checked, describeKeep, describeOptions, named, warnOnce, withoutFlags }
+module.exports = {
+  OF_CONTAINER,
+  OF_NODE,
+  WAY_FORWARD,
+  checkContainer,
+  checkId,
+  checkUsed,
+  checked,
+  describeKeep,
+  describeOptions,
+  named,
+  warnOnce,
+  withoutFlags,
+}

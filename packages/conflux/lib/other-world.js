@@ -6,7 +6,10 @@ const LATER = 1_234_567_890_123
 const DRAW = 0.123456789
 
 /** The zones furthest east and west. At any time, one of them has another date than this machine. */
-const ZONES = [{ name: 'Etc/GMT-14', ms: 14 * 3_600_000 }, { name: 'Etc/GMT+12', ms: -12 * 3_600_000 }]
+const ZONES = [
+  { name: 'Etc/GMT-14', ms: 14 * 3_600_000 },
+  { name: 'Etc/GMT+12', ms: -12 * 3_600_000 },
+]
 let [zone] = ZONES
 let hasMadeDate = false
 
@@ -43,7 +46,9 @@ const distant = DistantDate.prototype
 for (const unit of ['FullYear', 'Month', 'Date', 'Day', 'Hours', 'Minutes']) {
   /** @type {(date: Date) => any} */
   const shifted = (date) => new NativeDate(date.getTime() + zone.ms)
-  distant[`get${unit}`] = /** @this {Date} */ function get() { return shifted(this)[`getUTC${unit}`]() }
+  distant[`get${unit}`] = /** @this {Date} */ function get() {
+    return shifted(this)[`getUTC${unit}`]()
+  }
   if (unit === 'Day') continue
   distant[`set${unit}`] = /** @this {Date} @param {number[]} parts */ function set(...parts) {
     return this.setTime(shifted(this)[`setUTC${unit}`](...parts) - zone.ms)
@@ -51,19 +56,27 @@ for (const unit of ['FullYear', 'Month', 'Date', 'Day', 'Hours', 'Minutes']) {
 }
 for (const name of ['toLocaleString', 'toLocaleDateString', 'toLocaleTimeString']) {
   distant[name] = /** @this {Date} */ function write(locales = otherLocale(), options = {}) {
-    return /** @type {any} */ (NativeDate.prototype)[name].call(this, locales, { timeZone: zone.name, ...options })
+    return /** @type {any} */ (NativeDate.prototype)[name].call(this, locales, {
+      timeZone: zone.name,
+      ...options,
+    })
   }
 }
 for (const name of ['toString', 'toDateString', 'toTimeString']) {
   distant[name] = /** @this {Date} */ function write() {
-    return /** @type {any} */ (new NativeDate(this.getTime() + zone.ms + new NativeDate(this).getTimezoneOffset() * 60_000))[name]()
+    return /** @type {any} */ (
+      new NativeDate(this.getTime() + zone.ms + new NativeDate(this).getTimezoneOffset() * 60_000)
+    )[name]()
   }
 }
 
 /** @typedef {[owner: any, name: string, replacement: any]} Replacement */
 
 /** @type {Replacement[]} */
-const CLOCK = [[globalThis, 'Date', LaterDate], [Math, 'random', () => DRAW]]
+const CLOCK = [
+  [globalThis, 'Date', LaterDate],
+  [Math, 'random', () => DRAW],
+]
 
 /** @param {string} what @returns {never} */
 function refuseInView(what) {
@@ -72,11 +85,16 @@ function refuseInView(what) {
 
 /** @type {Replacement[]} */
 const NO_CLOCK = [
-  [globalThis, 'Date', new Proxy(NativeDate, {
-    apply: () => refuseInView('Date()'),
-    construct: (target, parts, derived) => (parts.length === 0 ? refuseInView('new Date()') : Reflect.construct(target, parts, derived)),
-    get: (target, name) => (name === 'now' ? () => refuseInView('Date.now()') : Reflect.get(target, name)),
-  })],
+  [
+    globalThis,
+    'Date',
+    new Proxy(NativeDate, {
+      apply: () => refuseInView('Date()'),
+      construct: (target, parts, derived) =>
+        parts.length === 0 ? refuseInView('new Date()') : Reflect.construct(target, parts, derived),
+      get: (target, name) => (name === 'now' ? () => refuseInView('Date.now()') : Reflect.get(target, name)),
+    }),
+  ],
   [Math, 'random', () => refuseInView('Math.random()')],
 ]
 
@@ -85,13 +103,26 @@ const { toLocaleString } = Number.prototype
 
 /** @type {Replacement[]} */
 const PLACE = [
-  [globalThis, 'Date', DistantDate], CLOCK[1],
-  [String.prototype, 'localeCompare', /** @this {string} @param {string} other @param {any} options */ function compare(other, locales = otherLocale(), options) {
-    return localeCompare.call(this, other, locales, options)
-  }],
-  [Number.prototype, 'toLocaleString', /** @this {number} @param {any} options */ function write(locales = otherLocale(), options) {
-    return toLocaleString.call(this, locales, options)
-  }],
+  [globalThis, 'Date', DistantDate],
+  CLOCK[1],
+  [
+    String.prototype,
+    'localeCompare',
+    /** @this {string} @param {string} other @param {any} options */ function compare(
+      other,
+      locales = otherLocale(),
+      options,
+    ) {
+      return localeCompare.call(this, other, locales, options)
+    },
+  ],
+  [
+    Number.prototype,
+    'toLocaleString',
+    /** @this {number} @param {any} options */ function write(locales = otherLocale(), options) {
+      return toLocaleString.call(this, locales, options)
+    },
+  ],
 ]
 
 /** @template R @param {Replacement[]} replacements @param {() => R} work @returns {R} */
@@ -101,7 +132,9 @@ function replacing(replacements, work) {
   try {
     return work()
   } finally {
-    replacements.forEach(([owner, name], i) => { owner[name] = originals[i] })
+    replacements.forEach(([owner, name], i) => {
+      owner[name] = originals[i]
+    })
   }
 }
 
@@ -109,11 +142,22 @@ function replacing(replacements, work) {
 const atAnotherTime = (work) => replacing(CLOCK, work)
 
 /** Runs with a clock that stands at `time`. @template R @param {number} time @param {() => R} work */
-const atTime = (time, work) => replacing([[globalThis, 'Date', new Proxy(NativeDate, {
-  apply: () => String(new NativeDate(time)),
-  construct: (target, parts, derived) => Reflect.construct(target, parts.length === 0 ? [time] : parts, derived),
-  get: (target, name) => (name === 'now' ? () => time : Reflect.get(target, name)),
-})]], work)
+const atTime = (time, work) =>
+  replacing(
+    [
+      [
+        globalThis,
+        'Date',
+        new Proxy(NativeDate, {
+          apply: () => String(new NativeDate(time)),
+          construct: (target, parts, derived) =>
+            Reflect.construct(target, parts.length === 0 ? [time] : parts, derived),
+          get: (target, name) => (name === 'now' ? () => time : Reflect.get(target, name)),
+        }),
+      ],
+    ],
+    work,
+  )
 
 /** Runs a view, for which the clock and random numbers throw. @template R @param {() => R} work */
 const withoutClock = (work) => replacing(NO_CLOCK, work)

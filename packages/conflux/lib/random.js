@@ -22,14 +22,28 @@ const REDUCE = 1
 const positionOf = (nth, part) => nth + part * 2 ** 20
 
 /** The words on which the quarter rounds of ChaCha work: first the columns, then the diagonals. */
-const QUARTERS = [[0, 4, 8, 12], [1, 5, 9, 13], [2, 6, 10, 14], [3, 7, 11, 15], [0, 5, 10, 15], [1, 6, 11, 12], [2, 7, 8, 13], [3, 4, 9, 14]]
+const QUARTERS = [
+  [0, 4, 8, 12],
+  [1, 5, 9, 13],
+  [2, 6, 10, 14],
+  [3, 7, 11, 15],
+  [0, 5, 10, 15],
+  [1, 6, 11, 12],
+  [2, 7, 8, 13],
+  [3, 4, 9, 14],
+]
 
 /** Returns one block of ChaCha20. Not every build of `node:crypto` has that cipher. @param {Uint32Array} input */
 function block(input) {
   const words = input.slice()
-  const mix = (/** @type {number} */ sum, /** @type {number} */ added, /** @type {number} */ turned, /** @type {number} */ bits) => {
+  const mix = (
+    /** @type {number} */ sum,
+    /** @type {number} */ added,
+    /** @type {number} */ turned,
+    /** @type {number} */ bits,
+  ) => {
     const word = words[turned] ^ (words[sum] += words[added])
-    words[turned] = word << bits | word >>> 32 - bits
+    words[turned] = (word << bits) | (word >>> (32 - bits))
   }
   for (let round = 0; round < 10; round++) {
     for (const [a, b, c, d] of QUARTERS) {
@@ -61,7 +75,7 @@ function keyed(key, stream) {
 
 /** Returns a stream of a batch below format level 3. @param {string} seed @param {number} stream @returns {() => number} */
 function plain(seed, stream) {
-  let state = step(BigInt(seed) ^ (BigInt(stream) * 0xd6e8feb86659fd93n) & BITS)[1]
+  let state = step(BigInt(seed) ^ ((BigInt(stream) * 0xd6e8feb86659fd93n) & BITS))[1]
   return () => {
     const [next, number] = step(state)
     state = next

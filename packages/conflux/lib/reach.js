@@ -37,7 +37,8 @@ class Reach {
 
   /** @param {'read' | 'also'} name @param {any} room @returns {string} */
   #add(name, room) {
-    if (typeof room !== 'string' || !room.isWellFormed()) throw new TypeError(`${name} takes the name of a room, not ${show(room)}`)
+    if (typeof room !== 'string' || !room.isWellFormed())
+      throw new TypeError(`${name} takes the name of a room, not ${show(room)}`)
     const why = this.#obstacle(room, name === 'also')
     if (why !== undefined) throw new TypeError(`${name}: ${why}`)
     if (room !== this.#own && !this.rooms.includes(room)) this.rooms.push(room)
@@ -48,7 +49,8 @@ class Reach {
   #obstacle(room, isCalled) {
     if (this.#own === null) return 'the container has no rooms'
     if (this.#whole === undefined) return 'it works only while its method or view runs'
-    if (!isRoomName(room)) return `a room's name must have 1 to 128 bytes, and no control character or reserved prefix, got ${show(room)}`
+    if (!isRoomName(room))
+      return `a room's name must have 1 to 128 bytes, and no control character or reserved prefix, got ${show(room)}`
     if (this.rooms.length + 1 >= ROOMS_MAX && room !== this.#own && !this.rooms.includes(room)) {
       return `a call or a view may reach ${ROOMS_MAX} rooms, and ${JSON.stringify(room)} would be one more`
     }
@@ -68,7 +70,9 @@ class Reach {
   /** @param {unknown} room @param {unknown} name @param {unknown} [args] */
   also = (room, name, args = []) => {
     if (typeof name !== 'string' || !name.isWellFormed() || !Array.isArray(args)) {
-      throw new TypeError(`also takes a room, the name of a method and an array of arguments, not ${show(name)} and ${show(args)}`)
+      throw new TypeError(
+        `also takes a room, the name of a method and an array of arguments, not ${show(name)} and ${show(args)}`,
+      )
     }
     try {
       const copy = copied(args, 'args')

@@ -57,7 +57,10 @@ class Realm {
   /** Restores or recovers, as `recovery.rs` does. @param {Replica} replica @param {object} request @returns {Promise<any>} */
   recover(replica, request) {
     const number = this.#register(replica)
-    return this.asked((ticket) => this.native.recover(number, ticket, JSON.stringify(request)), (answer) => answer).finally(() => this.#forget(number))
+    return this.asked(
+      (ticket) => this.native.recover(number, ticket, JSON.stringify(request)),
+      (answer) => answer,
+    ).finally(() => this.#forget(number))
   }
 
   /** @param {Replica} replica */
@@ -122,7 +125,9 @@ class Realm {
     let found
     this.#lastQuestion = (this.#lastQuestion + 1) % 2 ** 32
     const ticket = this.#lastQuestion
-    this.#provisional.set(ticket, (moment) => { found = moment?.isBroken === false ? moment : committed })
+    this.#provisional.set(ticket, (moment) => {
+      found = moment?.isBroken === false ? moment : committed
+    })
     this.native.provisional(number, ticket)
     for (;;) {
       if (found !== undefined) return found
@@ -220,7 +225,10 @@ class Realm {
   #does = {
     /** @param {number} node */
     attach: (node) => {
-      const attached = this.#attached.get(node) ?? { replica: /** @type {Replica} */ (this.#replicas.get(node)), uses: 0 }
+      const attached = this.#attached.get(node) ?? {
+        replica: /** @type {Replica} */ (this.#replicas.get(node)),
+        uses: 0,
+      }
       attached.uses += 1
       this.#attached.set(node, attached)
     },
@@ -247,7 +255,16 @@ class Realm {
       try {
         if (moment.fault !== undefined) answer += `\n${failed(moment.fault).line}`
         if (moment.isBroken) return
-        const judged = this.#replica(node).judge(edition, moment, base, { time, elapsed, seed }, kept, calls, requesters, isCopy)
+        const judged = this.#replica(node).judge(
+          edition,
+          moment,
+          base,
+          { time, elapsed, seed },
+          kept,
+          calls,
+          requesters,
+          isCopy,
+        )
         this.#moments.set(to, judged.moment)
         answer = `whole ${judged.micros.join(' ')}\t${JSON.stringify(judged.logged)}\t${JSON.stringify(judged.reached)}\n${judged.lines.join('\n')}`
       } finally {
@@ -262,7 +279,8 @@ class Realm {
     reduce: (node, edition, from, to, time, elapsed, seed, actions) => {
       let moment = this.#moment(from)
       try {
-        if (!moment.isBroken) moment = this.#replica(node).reduce(edition, moment, { time, elapsed, seed }, actions)
+        if (!moment.isBroken)
+          moment = this.#replica(node).reduce(edition, moment, { time, elapsed, seed }, actions)
       } catch (error) {
         if (!(error instanceof Broken)) throw error
         moment = { ...moment, state: null, step: null, isBroken: true }
@@ -279,7 +297,10 @@ class Realm {
      * @param {string} seed @param {any[]} actions
      */
     replay: (node, edition, from, to, time, elapsed, seed, actions) =>
-      this.#moments.set(to, this.#replica(node).replay(edition, this.#moment(from), { time, elapsed, seed }, actions)),
+      this.#moments.set(
+        to,
+        this.#replica(node).replay(edition, this.#moment(from), { time, elapsed, seed }, actions),
+      ),
 
     /** Lets a thread wait for the jobs before this one. @param {number} ticket */
     flush: (ticket) => this.native.answer(ticket, ''),
@@ -288,54 +309,99 @@ class Realm {
      * @param {number} node @param {number} edition @param {number} ticket @param {number} from @param {number} to @param {number} time
      * @param {number} elapsed @param {string} seed @param {any[]} action as `write_actions` writes it
      */
-    try: (node, edition, ticket, from, to, time, elapsed, seed, [index, nth, origin, kind, room, action]) => this.#attempt(ticket, to, () =>
-      this.#replica(node).tried(edition, this.#moment(from), { time, elapsed, seed }, [index, nth, origin, Math.min(kind, -1), room, action])),
+    try: (node, edition, ticket, from, to, time, elapsed, seed, [index, nth, origin, kind, room, action]) =>
+      this.#attempt(ticket, to, () =>
+        this.#replica(node).tried(edition, this.#moment(from), { time, elapsed, seed }, [
+          index,
+          nth,
+          origin,
+          Math.min(kind, -1),
+          room,
+          action,
+        ]),
+      ),
 
     /**
      * @param {number} node @param {number} edition @param {number} ticket @param {number} from @param {number} to
      * @param {number} earlier its edition, or -1 @param {number} version @param {boolean} isTrial
      */
-    migrate: (node, edition, ticket, from, to, earlier, version, isTrial) => this.#attempt(ticket, to, () =>
-      this.#replica(node).migrate(edition, this.#moment(from), earlier, version, isTrial)),
+    migrate: (node, edition, ticket, from, to, earlier, version, isTrial) =>
+      this.#attempt(ticket, to, () =>
+        this.#replica(node).migrate(edition, this.#moment(from), earlier, version, isTrial),
+      ),
 
     /** Adds the rooms of one state to a copy of another. @param {number} from @param {number} more @param {number} to */
     merge: (from, more, to) => {
       const [moment, added] = [this.#moment(from), this.#moment(more)]
-      const merged = () => added.state.names().reduce((/** @type {any} */ whole, /** @type {string} */ room) => whole.with(room, added.state.get(room)), moment.state)
-      this.#moments.set(to, [moment, added].find(({ isBroken }) => isBroken) ?? { ...moment, state: merged(), shown: undefined, step: null })
+      const merged = () =>
+        added.state
+          .names()
+          .reduce(
+            (/** @type {any} */ whole, /** @type {string} */ room) => whole.with(room, added.state.get(room)),
+            moment.state,
+          )
+      this.#moments.set(
+        to,
+        [moment, added].find(({ isBroken }) => isBroken) ?? {
+          ...moment,
+          state: merged(),
+          shown: undefined,
+          step: null,
+        },
+      )
     },
 
     /** @param {number} ticket @param {number} number */
     rooms: (ticket, number) => this.#write(ticket, [number], ({ state }) => JSON.stringify(state.names())),
 
     /** @param {number} node @param {number} edition @param {number} ticket @param {number} to @param {string} text */
-    restore: (node, edition, ticket, to, text) => this.#attempt(ticket, to, () => this.#replica(node).restore(edition, text)),
+    restore: (node, edition, ticket, to, text) =>
+      this.#attempt(ticket, to, () => this.#replica(node).restore(edition, text)),
 
     /** @param {number} node @param {number} edition @param {number} ticket @param {number} number @param {Room[]} rooms @param {boolean} isWhole */
-    agendas: (node, edition, ticket, number, rooms, isWhole) => this.#write(ticket, [number],
-      (moment) => this.#replica(node).agendas(edition, moment, rooms, isWhole), (why) => `${failed(why).line}\n\n\n\n\n`.repeat(rooms.length)),
+    agendas: (node, edition, ticket, number, rooms, isWhole) =>
+      this.#write(
+        ticket,
+        [number],
+        (moment) => this.#replica(node).agendas(edition, moment, rooms, isWhole),
+        (why) => `${failed(why).line}\n\n\n\n\n`.repeat(rooms.length),
+      ),
 
     /**
      * @param {number} _ the node @param {number} __ the edition @param {number} ticket @param {number[]} numbers the state, and perhaps an earlier one
      * @param {Room[]} rooms @param {import('./rows').Table[]} tables
      */
-    rows: (_, __, ticket, numbers, rooms, tables) => this.#write(ticket, numbers, (moment, earlier) => rowsJson(earlier, moment, rooms, tables), (why) => why),
+    rows: (_, __, ticket, numbers, rooms, tables) =>
+      this.#write(
+        ticket,
+        numbers,
+        (moment, earlier) => rowsJson(earlier, moment, rooms, tables),
+        (why) => why,
+      ),
 
     /** @param {number} node @param {number} edition @param {number} ticket @param {number} number */
-    invariant: (node, edition, ticket, number) => this.#write(ticket, [number], (moment) => this.#replica(node).violation(edition, moment)),
+    invariant: (node, edition, ticket, number) =>
+      this.#write(ticket, [number], (moment) => this.#replica(node).violation(edition, moment)),
 
     /** @param {number} node @param {number} _ the edition @param {number} ticket @param {number} number */
-    invariantOfAll: (node, _, ticket, number) => this.#write(ticket, [number], (moment) => this.#replica(node).violationOfAll(moment)),
+    invariantOfAll: (node, _, ticket, number) =>
+      this.#write(ticket, [number], (moment) => this.#replica(node).violationOfAll(moment)),
 
     /**
      * @param {number} node @param {number} edition @param {number} ticket @param {number} number @param {Room} room @param {string} name
      * @param {any[]} args @param {User} user
      */
-    view: (node, edition, ticket, number, room, name, args, user) => this.#write(ticket, [number], (moment) => {
-      const begun = performance.now()
-      const answer = this.#replica(node).view(edition, moment, room, name, args, user)
-      return `${Math.round((performance.now() - begun) * 1000)} ${answer}`
-    }, (why) => `0 0${failed(why).line}`),
+    view: (node, edition, ticket, number, room, name, args, user) =>
+      this.#write(
+        ticket,
+        [number],
+        (moment) => {
+          const begun = performance.now()
+          const answer = this.#replica(node).view(edition, moment, room, name, args, user)
+          return `${Math.round((performance.now() - begun) * 1000)} ${answer}`
+        },
+        (why) => `0 0${failed(why).line}`,
+      ),
 
     /**
      * A closed node does not answer: its attempts were dropped.
@@ -345,23 +411,41 @@ class Realm {
     effect: (number, ticket, [attempt, kind, args, context]) => {
       const node = this.#nodes.get(number)
       if (node === undefined) return
-      this.#attempts.run(attempt, node.effectFunction(kind), args, context, node.operator).then((answer) => this.native.answer(ticket, answer))
+      this.#attempts
+        .run(attempt, node.effectFunction(kind), args, context, node.operator)
+        .then((answer) => this.native.answer(ticket, answer))
     },
 
     /** @param {number} attempt */
     abort: (attempt) => this.#attempts.abort(attempt),
 
     /** A closed node does not answer: its sockets have ended. @param {number} node @param {number} ticket @param {number} nth @param {string} token */
-    authenticate: (node, ticket, nth, token) => this.#nodes.get(node)?.signIn(nth, token).then((verdict) => this.native.answer(ticket, verdict)),
+    authenticate: (node, ticket, nth, token) =>
+      this.#nodes
+        .get(node)
+        ?.signIn(nth, token)
+        .then((verdict) => this.native.answer(ticket, verdict)),
 
     /** @param {number} ticket @param {number} number @param {boolean} isShown @param {Room} room `null` for the whole state */
-    write: (ticket, number, isShown, room) => this.#write(ticket, [number], (moment) => {
-      if (room !== null) return JSON.stringify(isShown ? moment.replica.shownIn(moment, room) : stateIn(moment.state, room, moment.edition.in(room).initial))
-      return JSON.stringify(isShown ? moment.replica.shown(moment) : plain(moment.state))
-    }, (why) => `!${why}`),
+    write: (ticket, number, isShown, room) =>
+      this.#write(
+        ticket,
+        [number],
+        (moment) => {
+          if (room !== null)
+            return JSON.stringify(
+              isShown
+                ? moment.replica.shownIn(moment, room)
+                : stateIn(moment.state, room, moment.edition.in(room).initial),
+            )
+          return JSON.stringify(isShown ? moment.replica.shown(moment) : plain(moment.state))
+        },
+        (why) => `!${why}`,
+      ),
 
     /** @param {number} ticket @param {number} from @param {number} to */
-    patch: (ticket, from, to) => this.#write(ticket, [from, to], (before, after) => after.replica.patch(before, after) ?? ''),
+    patch: (ticket, from, to) =>
+      this.#write(ticket, [from, to], (before, after) => after.replica.patch(before, after) ?? ''),
 
     /** @param {number[]} numbers */
     release: (numbers) => {

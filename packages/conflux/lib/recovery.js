@@ -13,7 +13,8 @@ const { Replica } = require('./replica')
 
 /** @param {any} options @param {string} name of the function @param {string[]} own its options, besides those of a node */
 function check(options, name, own) {
-  if (typeof options !== 'object' || options === null) throw new TypeError(`conflux: ${name} takes the options of a node`)
+  if (typeof options !== 'object' || options === null)
+    throw new TypeError(`conflux: ${name} takes the options of a node`)
   checkContainer(options, [...OF_NODE, ...own])
 }
 
@@ -26,14 +27,33 @@ function checkDirectory(options) {
 /** Runs a request of `recovery.rs`. @param {any} options @param {{ backup?: string, kept?: object }} source */
 async function run(options, source) {
   const { id = 'reader', disk = '', machine } = options
-  const [moved, changed, ignoreActions, dryRun] = ['moved', 'changed', 'ignoreActions', 'dryRun'].map((flag) => Boolean(options[flag]))
+  const [moved, changed, ignoreActions, dryRun] = ['moved', 'changed', 'ignoreActions', 'dryRun'].map(
+    (flag) => Boolean(options[flag]),
+  )
   // Only `previous` knows the earlier version of each kind.
   const editions = new Editions(options, changed && !hasKinds(options))
   /** @type {string | undefined} */
   let cause
-  const replica = new Replica(editions, { id, checks: false, isChanged: changed, onFailure: (why) => { cause = why } })
+  const replica = new Replica(editions, {
+    id,
+    checks: false,
+    isChanged: changed,
+    onFailure: (why) => {
+      cause = why
+    },
+  })
   try {
-    return await realm.recover(replica, { program: editions.describe(), id, disk, machine, moved, changed, ignoreActions, dryRun, ...source })
+    return await realm.recover(replica, {
+      program: editions.describe(),
+      id,
+      disk,
+      machine,
+      moved,
+      changed,
+      ignoreActions,
+      dryRun,
+      ...source,
+    })
   } catch (error) {
     throw cause === undefined ? error : failure('not_possible', `nothing was changed: ${cause}`)
   }
@@ -42,11 +62,17 @@ async function run(options, source) {
 /** Reads the continuous backup with a scratch directory in `parent`. @param {any} options @param {string} task @param {string} parent */
 async function readKept(options, task, parent) {
   const keep = describeKeep(options) ?? wrong('keep', 'is required: the location of the continuous backup')
-  if (options.changed) wrong('changed', 'does not apply to a continuous backup: pass the code that ran then as "previous"')
+  if (options.changed)
+    wrong('changed', 'does not apply to a continuous backup: pass the code that ran then as "previous"')
   const { time, room, all } = options
-  if (room !== undefined && typeof room !== 'string') wrong('room', `must be a string, not ${shown('room', room)}`)
+  if (room !== undefined && typeof room !== 'string')
+    wrong('room', `must be a string, not ${shown('room', room)}`)
   const date = typeof time === 'number' || time instanceof Date ? new Date(time).toJSON() : time
-  if (date !== undefined && typeof date !== 'string') wrong('time', `must be a Date, milliseconds since 1970, or an age such as '24h', not ${shown('time', time)}`)
+  if (date !== undefined && typeof date !== 'string')
+    wrong(
+      'time',
+      `must be a Date, milliseconds since 1970, or an age such as '24h', not ${shown('time', time)}`,
+    )
   const scratch = fs.mkdtempSync(path.join(options.scratch ?? parent, 'conflux-scratch-'))
   try {
     return await run(options, { kept: { keep, task, time: date, room, all: Boolean(all), scratch } })
@@ -62,10 +88,19 @@ async function restore(options) {
   if (options.dryRun) wrong('dryRun', 'is an option of recover only: restore writes to an empty directory')
   if (options.backup === undefined && options.keep !== undefined) {
     const parent = path.dirname(path.resolve(options.disk))
-    return readKept(options, 'restore', await fs.promises.access(parent, fs.constants.W_OK).then(() => parent, os.tmpdir))
+    return readKept(
+      options,
+      'restore',
+      await fs.promises.access(parent, fs.constants.W_OK).then(() => parent, os.tmpdir),
+    )
   }
-  if (typeof options.backup !== 'string') wrong('backup', 'is required: the path of a file that node.backup() wrote. For a continuous backup, pass "keep"')
-  if (options.time !== undefined) wrong('time', 'applies only to a continuous backup: remove "backup" or "time"')
+  if (typeof options.backup !== 'string')
+    wrong(
+      'backup',
+      'is required: the path of a file that node.backup() wrote. For a continuous backup, pass "keep"',
+    )
+  if (options.time !== undefined)
+    wrong('time', 'applies only to a continuous backup: remove "backup" or "time"')
   return run(options, { backup: options.backup })
 }
 

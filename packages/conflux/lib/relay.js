@@ -17,29 +17,42 @@ const NODE_HEADER = 'conflux-node'
  */
 function attachRelay(server, { rooms = {} } = {}) {
   /** @type {Promise<number>} */
-  const relay = realm.asked((ticket) => realm.native.relay(ticket, rooms), (port) => port)
+  const relay = realm.asked(
+    (ticket) => realm.native.relay(ticket, rooms),
+    (port) => port,
+  )
   relay.catch((error) => server.emit('error', error))
   server.on('upgrade', (request, socket, head) => {
     if (request.headers[NODE_HEADER] === undefined) {
       // With a listener for upgrades, the server leaves all of them to it, also those that it would answer as any request.
-      if (server.listenerCount('upgrade') === 1) answerPlainly(server, request, /** @type {net.Socket} */ (socket))
+      if (server.listenerCount('upgrade') === 1)
+        answerPlainly(server, request, /** @type {net.Socket} */ (socket))
       return
     }
     socket.on('error', () => socket.destroy())
-    relay.then((port) => {
-      const onward = net.connect(port, '127.0.0.1')
-      onward.on('error', () => socket.destroy())
-      onward.on('close', () => socket.destroy())
-      socket.on('close', () => onward.destroy())
-      onward.setNoDelay(true)
-      let text = `${request.method} ${request.url} HTTP/1.1\r\n`
-      for (let i = 0; i < request.rawHeaders.length; i += 2) text += `${request.rawHeaders[i]}: ${request.rawHeaders[i + 1]}\r\n`
-      onward.write(`${text}\r\n`)
-      onward.write(head)
-      socket.pipe(onward).pipe(socket)
-    }, () => socket.destroy())
+    relay.then(
+      (port) => {
+        const onward = net.connect(port, '127.0.0.1')
+        onward.on('error', () => socket.destroy())
+        onward.on('close', () => socket.destroy())
+        socket.on('close', () => onward.destroy())
+        onward.setNoDelay(true)
+        let text = `${request.method} ${request.url} HTTP/1.1\r\n`
+        for (let i = 0; i < request.rawHeaders.length; i += 2)
+          text += `${request.rawHeaders[i]}: ${request.rawHeaders[i + 1]}\r\n`
+        onward.write(`${text}\r\n`)
+        onward.write(head)
+        socket.pipe(onward).pipe(socket)
+      },
+      () => socket.destroy(),
+    )
   })
-  server.on('close', () => relay.then((port) => realm.native.endRelay(port), () => {}))
+  server.on('close', () =>
+    relay.then(
+      (port) => realm.native.endRelay(port),
+      () => {},
+    ),
+  )
   return server
 }
 

@@ -90,40 +90,65 @@ const KEPT_SLOTS_MAX = 1 << 20
 const { now } = Date
 
 /** @param {any} action */
-const typeOf = (action) => (typeof action?.type === 'string' ? ` of type ${JSON.stringify(action.type.slice(0, 80))}` : '')
+const typeOf = (action) =>
+  typeof action?.type === 'string' ? ` of type ${JSON.stringify(action.type.slice(0, 80))}` : ''
 
 /** @param {any} action @param {Room} room */
-const describeAction = (action, room) => (room === null ? typeOf(action) : `${typeOf(action)} in room ${JSON.stringify(room)}`)
+const describeAction = (action, room) =>
+  room === null ? typeOf(action) : `${typeOf(action)} in room ${JSON.stringify(room)}`
 
 /** Parses the state of a room that has slept. @param {string} text */
 function loaded(text) {
   try {
     return settled(JSON.parse(text), undefined, 'state')
   } catch (error) {
-    throw error instanceof Unfit || error instanceof SyntaxError ? new Broken(`the state cannot be read: ${error.message}`) : error
+    throw error instanceof Unfit || error instanceof SyntaxError
+      ? new Broken(`the state cannot be read: ${error.message}`)
+      : error
   }
 }
 
 /** Returns what an action does in each of its rooms. @param {Pick<Step, 'room' | 'action' | 'changeHash'>} step @returns {Part[]} */
-const partsOf = ({ room, action, changeHash }) => (changeHash === PARTS ? action : [[changeHash, room, action]])
+const partsOf = ({ room, action, changeHash }) =>
+  changeHash === PARTS ? action : [[changeHash, room, action]]
 
 /** Returns the change hash of one room between two whole states. @param {Edition} edition @param {Room} room @param {any} before @param {any} after */
-const changeHashIn = (edition, room, before, after) => changeHashOf(stateIn(before, room, edition.in(room).initial), stateIn(after, room))
+const changeHashIn = (edition, room, before, after) =>
+  changeHashOf(stateIn(before, room, edition.in(room).initial), stateIn(after, room))
 
 /** Adds its room to the line of a queued method's failure. @param {string} room @param {string} line */
-const failedIn = (room, line) => line.replace(/^F\{"message":"/, (start) => start + JSON.stringify(`room ${JSON.stringify(room)}: `).slice(1, -1))
+const failedIn = (room, line) =>
+  line.replace(
+    /^F\{"message":"/,
+    (start) => start + JSON.stringify(`room ${JSON.stringify(room)}: `).slice(1, -1),
+  )
 
 /** Returns the whole state after a committed action. Throws `Broken` if there is none. @param {Edition} edition @param {any} whole @param {Step} step @returns {any} */
 function applied(edition, whole, step) {
   const { room, action, origin, index, batch, nth, changeHash } = step
   if (changeHash === PARTS) {
-    return partsOf(step).reduce((state, [hash, its, part], at) => applied(edition, state, { ...step, changeHash: hash, room: its, action: part, nth: positionOf(nth, at) }), whole)
+    return partsOf(step).reduce(
+      (state, [hash, its, part], at) =>
+        applied(edition, state, {
+          ...step,
+          changeHash: hash,
+          room: its,
+          action: part,
+          nth: positionOf(nth, at),
+        }),
+      whole,
+    )
   }
-  if (edition.container.hasRooms !== (room !== null)) throw new Broken('only one of the action and the container has rooms')
+  if (edition.container.hasRooms !== (room !== null))
+    throw new Broken('only one of the action and the container has rooms')
   if (room !== null && action === null) return withState(whole, room, undefined)
   if (changeHash === LOAD) return withState(whole, room, loaded(action))
   const own = edition.in(room)
-  return withState(whole, room, own.next(stateIn(whole, room, own.initial), action, origin, index, batch, nth, changeHash))
+  return withState(
+    whole,
+    room,
+    own.next(stateIn(whole, room, own.initial), action, origin, index, batch, nth, changeHash),
+  )
 }
 
 class Replica {
@@ -149,7 +174,8 @@ class Replica {
     this.#options = options
     this.#check = options.checks ? new Check(options.id) : null
     this.committed = this.initial(0)
-    for (const { container } of editions.all[0].parts) this.#check?.invariant(container, container.initial, 'in the initial state')
+    for (const { container } of editions.all[0].parts)
+      this.#check?.invariant(container, container.initial, 'in the initial state')
   }
 
   /** @param {number} edition */
@@ -178,12 +204,18 @@ class Replica {
     const [to, before] = [this.editions.all[edition], this.editions.all[earlier]]
     const migrated = (/** @type {any} */ state, /** @type {Room} */ room) => {
       const [own, old] = [to.in(room), before?.in(room)]
-      const from = { version: old?.container.version ?? (to.container instanceof Kinds ? own.container.version : version), initial: old?.initial }
+      const from = {
+        version: old?.container.version ?? (to.container instanceof Kinds ? own.container.version : version),
+        initial: old?.initial,
+      }
       const convert = () => this.editions.converted(state, from, own)
       const next = convert()
       if (isTrial && from.version !== own.container.version) {
         const found = Check.rerun(convert, next)
-        if (found !== null) throw new Broken(`migrate returned a different state when it was run again (${found}): it may depend on its arguments only`)
+        if (found !== null)
+          throw new Broken(
+            `migrate returned a different state when it was run again (${found}): it may depend on its arguments only`,
+          )
         const violation = own.container.violation(next)
         if (violation !== '') throw new Broken(`the invariant would not hold: ${violation}`)
       }
@@ -192,7 +224,11 @@ class Replica {
     try {
       if (to.container instanceof Kinds) {
         // A kind's version can change while the application's stays the same.
-        if (before === undefined && (version !== to.container.version || to.parts.some(({ container }) => container.hooks.migrate !== undefined))) {
+        if (
+          before === undefined &&
+          (version !== to.container.version ||
+            to.parts.some(({ container }) => container.hooks.migrate !== undefined))
+        ) {
           throw new Broken('the earlier versions of its kinds are unknown: pass that code as "previous"')
         }
         const isSorting = before !== undefined && !(before.container instanceof Kinds)
@@ -201,7 +237,10 @@ class Replica {
       }
       return this.#start(edition, mapStates(whole, migrated))
     } catch (error) {
-      if (error instanceof Broken) warnOnce(`version ${to.container.version} cannot continue with the state of version ${version}: ${error.message}`)
+      if (error instanceof Broken)
+        warnOnce(
+          `version ${to.container.version} cannot continue with the state of version ${version}: ${error.message}`,
+        )
       throw error
     }
   }
@@ -209,7 +248,16 @@ class Replica {
   /** @param {number} edition @param {any} state @returns {Moment} */
   #start(edition, state) {
     const slots = this.committed?.slots ?? 0
-    return { state, shown: undefined, replica: this, edition: this.editions.all[edition], line: { hasDiverged: false }, step: null, slots, isBroken: false }
+    return {
+      state,
+      shown: undefined,
+      replica: this,
+      edition: this.editions.all[edition],
+      line: { hasDiverged: false },
+      step: null,
+      slots,
+      isBroken: false,
+    }
   }
 
   /** Returns a state in the shape that the application expects, even while the cluster runs an earlier edition. @param {Moment} moment */
@@ -220,13 +268,20 @@ class Replica {
 
   /** Like `shown`, for one room. A room that does not exist has the initial state. @param {Pick<Moment, 'edition' | 'state'>} moment @param {Room} room */
   shownIn({ edition, state: whole }, room) {
-    const [state, current] = [stateIn(whole, room), roomMismatch(this.editions.own, room) === undefined ? this.editions.all[0] : edition]
+    const [state, current] = [
+      stateIn(whole, room),
+      roomMismatch(this.editions.own, room) === undefined ? this.editions.all[0] : edition,
+    ]
     return state === undefined ? current.in(room).initial : this.#shown(edition, state, room)
   }
 
   /** Like `shownIn`, for a room that sleeps. @param {string} room @param {string} text @param {number | null} earlier the edition that wrote it, if it is not the running one */
   shownAsleep(room, text, earlier) {
-    return this.#shown(earlier === null ? this.committed.edition : this.editions.all[earlier], loaded(text), room)
+    return this.#shown(
+      earlier === null ? this.committed.edition : this.editions.all[earlier],
+      loaded(text),
+      room,
+    )
   }
 
   /** @param {Pick<Moment, 'edition' | 'state'>} moment @param {string[]} [rooms] the default is all */
@@ -236,7 +291,8 @@ class Replica {
 
   /** Returns the JSON patch between two shown states, or `null`. @param {Moment} before @param {Moment} after */
   patch(before, after) {
-    if (!this.editions.hasRooms || before.edition !== after.edition) return patchBetween(this.shown(before), this.shown(after))
+    if (!this.editions.hasRooms || before.edition !== after.edition)
+      return patchBetween(this.shown(before), this.shown(after))
     const rooms = after.state.changedSince(before.state)
     return patchBetween(this.#shownRooms(before, rooms), this.#shownRooms(after, rooms))
   }
@@ -267,7 +323,8 @@ class Replica {
     /** @type {Judged} */
     const known = { micros: [], reached: [] }
     const judge = () => this.#judge(which, moment, base, batch, kept, calls, requesters, isCopy, known)
-    const [judged, logged] = this.#options.audits && !isCopy ? withConsole(judge, () => known.micros.length) : [judge(), []]
+    const [judged, logged] =
+      this.#options.audits && !isCopy ? withConsole(judge, () => known.micros.length) : [judge(), []]
     return { moment: judged.moment, lines: judged.lines, ...known, logged }
   }
 
@@ -285,22 +342,51 @@ class Replica {
     const withoutRooms = new Reach(edition, null, null)
     this.judged = () => plain(moment.state, (state, room) => edition.in(room).completed(state))
     for (let nth = 0, index = base + 1; 4 * nth < calls.length; nth++) {
-      const [origin, room, name, args] = [calls[4 * nth], calls[4 * nth + 1], calls[4 * nth + 2], calls[4 * nth + 3]]
+      const [origin, room, name, args] = [
+        calls[4 * nth],
+        calls[4 * nth + 1],
+        calls[4 * nth + 2],
+        calls[4 * nth + 3],
+      ]
       const requester = requesters[nth] ?? null
       const reach = room === null ? withoutRooms : new Reach(edition, moment.state, room)
       const call = { origin, room, name, args, user: typeof requester === 'string' ? null : requester, reach }
-      const [drawn, position] = kept[nth] === undefined ? [batch, nth] : [{ ...batch, seed: kept[nth][0] }, kept[nth][1]]
+      const [drawn, position] =
+        kept[nth] === undefined ? [batch, nth] : [{ ...batch, seed: kept[nth][0] }, kept[nth][1]]
       let line
       try {
-        let decision = this.#withoutMethod(edition, moment.state, room, name, requester) ?? this.#decided(check, edition, moment.state, call, index, drawn, position)
+        let decision =
+          this.#withoutMethod(edition, moment.state, room, name, requester) ??
+          this.#decided(check, edition, moment.state, call, index, drawn, position)
         /** @type {[Room, Decision][] | undefined} */
         let parts
-        if (reach.queue.length > 0) [decision, parts] = this.#withQueued(check, edition, moment.state, call, reach, decision, index, drawn, position)
+        if (reach.queue.length > 0)
+          [decision, parts] = this.#withQueued(
+            check,
+            edition,
+            moment.state,
+            call,
+            reach,
+            decision,
+            index,
+            drawn,
+            position,
+          )
         reach.end()
         line = decision.line
         if (parts !== undefined || decision.action !== undefined) {
           /** @type {Step} */
-          const step = { state: moment.state, room, action: decision.action, origin, index, batch, nth, changeHash: PARTS, previous: moment.step }
+          const step = {
+            state: moment.state,
+            room,
+            action: decision.action,
+            origin,
+            index,
+            batch,
+            nth,
+            changeHash: PARTS,
+            previous: moment.step,
+          }
           copies.slots = 0
           if (parts === undefined) {
             step.changeHash = this.#reduceNew(check, edition, step, room, step.action, nth)
@@ -340,7 +426,12 @@ class Replica {
     const own = edition.in(room)
     const before = stateIn(step.state, room, own.initial)
     const reduce = () => own.next(before, action, step.origin, step.index, step.batch, nth)
-    const next = action === null ? undefined : check === null ? reduce() : check.reducer(own, before, reduce, `after an action${describeAction(action, room)}`)
+    const next =
+      action === null
+        ? undefined
+        : check === null
+          ? reduce()
+          : check.reducer(own, before, reduce, `after an action${describeAction(action, room)}`)
     step.state = withState(step.state, room, next)
     return action === null || edition.isLegacy ? -1 : changeHashOf(before, next)
   }
@@ -358,15 +449,22 @@ class Replica {
     const parts = []
     // The methods can extend the queue.
     for (const [at, queued] of queue.entries()) {
-      const decision = this.#withoutMethod(edition, whole, queued.room, queued.name, null)
-        ?? this.#decided(check, edition, whole, { ...call, ...queued }, index, batch, positionOf(nth, at + 1))
+      const decision =
+        this.#withoutMethod(edition, whole, queued.room, queued.name, null) ??
+        this.#decided(check, edition, whole, { ...call, ...queued }, index, batch, positionOf(nth, at + 1))
       if (/^[RF]/.test(decision.line)) return [{ line: failedIn(queued.room, decision.line) }]
       if (decision.action !== undefined) parts.push([queued.room, decision])
     }
     if (parts.length === 0) return [own]
     if (own.action !== undefined) parts.unshift([call.room, own])
     const length = parts.reduce((sum, [, { line }]) => sum + line.length - 1, 0)
-    return length <= LENGTH_MAX ? [own, parts] : [failed(`the methods of ${call.name} returned actions of ${length} characters of JSON; at most ${LENGTH_MAX} are allowed`)]
+    return length <= LENGTH_MAX
+      ? [own, parts]
+      : [
+          failed(
+            `the methods of ${call.name} returned actions of ${length} characters of JSON; at most ${LENGTH_MAX} are allowed`,
+          ),
+        ]
   }
 
   /**
@@ -382,10 +480,17 @@ class Replica {
     if (name === null) return stateIn(whole, room) === undefined ? { line: 'N' } : { line: 'X', action: null }
     const part = edition.in(room)
     if (!part.container.has(name) && own.has(name)) {
-      if (container === own) return failed(`there is no method ${JSON.stringify(name)}; the methods are ${part.container.names.join(', ')}`)
-      return failed(`${name} needs version ${own.version}. The cluster runs version ${container.version} until all voters run the new code`)
+      if (container === own)
+        return failed(
+          `there is no method ${JSON.stringify(name)}; the methods are ${part.container.names.join(', ')}`,
+        )
+      return failed(
+        `${name} needs version ${own.version}. The cluster runs version ${container.version} until all voters run the new code`,
+      )
     }
-    return typeof requester === 'string' ? unlessOpen(part.container, part.completed(stateIn(whole, room)), requester) : undefined
+    return typeof requester === 'string'
+      ? unlessOpen(part.container, part.completed(stateIn(whole, room)), requester)
+      : undefined
   }
 
   /**
@@ -401,7 +506,14 @@ class Replica {
     const judge = () => container.judge(state, call, index, batch, nth)
     // In production, the host's clock is that of the call.
     const decision = this.#options.hasTestClock ? atTime(batch.time, judge) : judge()
-    const again = () => container.stateAfterMethod(state, { ...call, reach: new Reach(edition, whole, call.room) }, index, batch, nth)
+    const again = () =>
+      container.stateAfterMethod(
+        state,
+        { ...call, reach: new Reach(edition, whole, call.room) },
+        index,
+        batch,
+        nth,
+      )
     if (decision.isSilent) check?.method(call.name, state, again)
     return decision
   }
@@ -417,7 +529,8 @@ class Replica {
     if (why !== undefined) return `0${failed(why).line}`
     const own = edition.in(room)
     const reach = new Reach(edition, state, room)
-    const run = () => own.container.view(own.completed(stateIn(state, room, own.initial)), room, name, args, user, reach)
+    const run = () =>
+      own.container.view(own.completed(stateIn(state, room, own.initial)), room, name, args, user, reach)
     const answer = this.#check === null ? run() : withoutClock(run)
     reach.end()
     return [answer, ...reach.rooms].join('\n')
@@ -426,14 +539,20 @@ class Replica {
   /** Returns the agendas of rooms, as `answers.rs` reads them. @param {number} which the edition @param {Moment} moment @param {Room[]} rooms @param {boolean} isWhole */
   agendas(which, { state }, rooms, isWhole) {
     const edition = this.editions.all[which]
-    return rooms.flatMap((room) => agendaOf(edition.in(room).container, edition.in(room).completed(stateIn(state, room)), isWhole)).join('\n')
+    return rooms
+      .flatMap((room) =>
+        agendaOf(edition.in(room).container, edition.in(room).completed(stateIn(state, room)), isWhole),
+      )
+      .join('\n')
   }
 
   /** Returns why a state breaks the invariant, or '' if it does not. @param {number} which the edition @param {Moment} moment */
   violation(which, moment) {
     const edition = this.editions.all[which]
     for (const room of this.editions.hasRooms ? moment.state.names() : [null]) {
-      const violation = edition.in(room).container.violation(edition.in(room).completed(stateIn(moment.state, room)))
+      const violation = edition
+        .in(room)
+        .container.violation(edition.in(room).completed(stateIn(moment.state, room)))
       if (violation !== '') return room === null ? violation : `room ${JSON.stringify(room)}: ${violation}`
     }
     return ''
@@ -455,19 +574,41 @@ class Replica {
   reduce(which, moment, batch, actions) {
     const edition = this.editions.all[which]
     for (let i = 0; i < actions.length; i += 6) {
-      const [index, nth, origin, changeHash, room, action] = [actions[i], actions[i + 1], actions[i + 2], actions[i + 3], actions[i + 4], actions[i + 5]]
+      const [index, nth, origin, changeHash, room, action] = [
+        actions[i],
+        actions[i + 1],
+        actions[i + 2],
+        actions[i + 3],
+        actions[i + 4],
+        actions[i + 5],
+      ]
       /** @type {Step} */
-      const step = { state: undefined, room, action, origin, index, batch, nth, changeHash, previous: moment.step }
+      const step = {
+        state: undefined,
+        room,
+        action,
+        origin,
+        index,
+        batch,
+        nth,
+        changeHash,
+        previous: moment.step,
+      }
       copies.slots = 0
       try {
         step.state = applied(edition, moment.state, step)
       } catch (error) {
         if (!(error instanceof Broken)) throw error
-        throw new Broken(`the reducer fails on the committed action${describeAction(action, room)} at index ${index} (${error.message}). ${CAUSES}`)
+        throw new Broken(
+          `the reducer fails on the committed action${describeAction(action, room)} at index ${index} (${error.message}). ${CAUSES}`,
+        )
       }
       if ((changeHash >= 0 || changeHash === PARTS) && !this.#options.isChanged) {
-        for (const part of partsOf(step)) if (part[0] >= 0) this.#verify(moment, changeHashIn(edition, part[1], moment.state, step.state), part, step)
-      } else if (edition.isLegacy && this.#storedTypes?.get(typeOf(action)) !== true) this.#storedTypes?.set(typeOf(action), step.state !== moment.state)
+        for (const part of partsOf(step))
+          if (part[0] >= 0)
+            this.#verify(moment, changeHashIn(edition, part[1], moment.state, step.state), part, step)
+      } else if (edition.isLegacy && this.#storedTypes?.get(typeOf(action)) !== true)
+        this.#storedTypes?.set(typeOf(action), step.state !== moment.state)
       moment = this.#after(moment, edition, step)
     }
     return moment
@@ -482,7 +623,17 @@ class Replica {
   tried(which, moment, batch, [index, nth, origin, changeHash, room, action]) {
     if (moment.isBroken) throw new Broken(moment.fault ?? 'the reducer failed before')
     const edition = this.editions.all[which]
-    const state = applied(edition, moment.state, { state: undefined, room, action, origin, index, batch, nth, changeHash, previous: null })
+    const state = applied(edition, moment.state, {
+      state: undefined,
+      room,
+      action,
+      origin,
+      index,
+      batch,
+      nth,
+      changeHash,
+      previous: null,
+    })
     return { ...moment, state, shown: undefined, edition, step: null }
   }
 
@@ -501,7 +652,8 @@ class Replica {
         const before = moment.state
         moment = this.tried(which, moment, batch, parts)
         for (const [recorded, its] of partsOf({ room, action, changeHash })) {
-          if (recorded >= 0 && recorded !== changeHashIn(edition, its, before, moment.state)) throw new Broken('it has a different effect than it had')
+          if (recorded >= 0 && recorded !== changeHashIn(edition, its, before, moment.state))
+            throw new Broken('it has a different effect than it had')
         }
       } catch (error) {
         if (!(error instanceof Broken)) throw error
@@ -520,10 +672,14 @@ class Replica {
    */
   #verify({ line }, changeHash, [recorded, room, action], { index, batch }) {
     if (changeHash === recorded) return
-    const how = changeHash === 0 ? 'has no effect with this code, but had one' : 'has a different effect with this code than it had'
+    const how =
+      changeHash === 0
+        ? 'has no effect with this code, but had one'
+        : 'has a different effect with this code than it had'
     const why = `the action${describeAction(action, room)} at index ${index} ${how} when it was committed. ${CAUSES}`
     const isStored = this.#storedTypes !== null || batch.time < this.#startedAt
-    if (!line.hasDiverged && index > (this.#options.divergedAt ?? 0) && (isStored || changeHash === 0)) throw new Broken(why)
+    if (!line.hasDiverged && index > (this.#options.divergedAt ?? 0) && (isStored || changeHash === 0))
+      throw new Broken(why)
     line.hasDiverged = true
     this.#options.onDivergence?.(why, index)
   }
@@ -545,7 +701,10 @@ class Replica {
   /** Ends the replay of the disk. A log of the first release has no recorded change hashes, so it can only be checked for ignored actions. */
   opened() {
     for (const [type, changesState] of this.#storedTypes ?? []) {
-      if (!changesState && type !== '') warnOnce(`no stored action${type} changes the state. If it was renamed, its effect is missing. ${WAY_FORWARD}`)
+      if (!changesState && type !== '')
+        warnOnce(
+          `no stored action${type} changes the state. If it was renamed, its effect is missing. ${WAY_FORWARD}`,
+        )
     }
     this.#storedTypes = null
   }
@@ -564,13 +723,19 @@ class Replica {
   }
 
   /** @param {any} state @param {Moment} last @param {number} lastIndex @param {Step[] | null} steps the newest first */
-  * #events(state, last, lastIndex, steps) {
+  *#events(state, last, lastIndex, steps) {
     if (steps === null) yield this.event(last, lastIndex, null, null)
     for (let step = steps?.pop(); step !== undefined; step = steps?.pop()) {
       const { room, action, index, changeHash } = step
       if (index === lastIndex) state = last.state
       else state = step.state === undefined ? applied(last.edition, state, step) : step.state
-      yield this.event(index === lastIndex ? last : { ...last, state, shown: undefined, step: null }, index, room, action, changeHash)
+      yield this.event(
+        index === lastIndex ? last : { ...last, state, shown: undefined, step: null },
+        index,
+        room,
+        action,
+        changeHash,
+      )
     }
   }
 
@@ -582,22 +747,79 @@ class Replica {
    * @param {number} [kind] `SLEEP`, `LOAD`, `PARTS`, or any other number
    */
   event(moment, index, room, action, kind) {
-    if (!this.editions.hasRooms) return action === null ? { index, state: this.shown(moment), reset: true } : { index, action, state: this.shown(moment) }
+    if (!this.editions.hasRooms)
+      return action === null
+        ? { index, state: this.shown(moment), reset: true }
+        : { index, action, state: this.shown(moment) }
     const shown = () => this.shown(moment)
-    if (room === null) return { index, get state() { return shown() }, reset: true }
-    if (kind === SLEEP) return { index, room, get state() { return shown() }, asleep: true }
-    if (kind === LOAD) return { index, room, get state() { return shown() }, loaded: true, roomState: this.shownIn(moment, room) }
+    if (room === null)
+      return {
+        index,
+        get state() {
+          return shown()
+        },
+        reset: true,
+      }
+    if (kind === SLEEP)
+      return {
+        index,
+        room,
+        get state() {
+          return shown()
+        },
+        asleep: true,
+      }
+    if (kind === LOAD)
+      return {
+        index,
+        room,
+        get state() {
+          return shown()
+        },
+        loaded: true,
+        roomState: this.shownIn(moment, room),
+      }
     if (kind === PARTS) {
-      const parts = partsOf({ room, action, changeHash: kind }).map(([, its, part]) => ({ room: its, action: part, roomState: this.shownIn(moment, its) }))
+      const parts = partsOf({ room, action, changeHash: kind }).map(([, its, part]) => ({
+        room: its,
+        action: part,
+        roomState: this.shownIn(moment, its),
+      }))
       const own = parts.find((part) => part.room === room)?.action ?? null
-      return { index, room, action: own, get state() { return shown() }, roomState: this.shownIn(moment, room), parts }
+      return {
+        index,
+        room,
+        action: own,
+        get state() {
+          return shown()
+        },
+        roomState: this.shownIn(moment, room),
+        parts,
+      }
     }
-    if (action === null) return { index, room, get state() { return shown() }, removed: true }
-    return { index, room, action, get state() { return shown() }, roomState: this.shownIn(moment, room) }
+    if (action === null)
+      return {
+        index,
+        room,
+        get state() {
+          return shown()
+        },
+        removed: true,
+      }
+    return {
+      index,
+      room,
+      action,
+      get state() {
+        return shown()
+      },
+      roomState: this.shownIn(moment, room),
+    }
   }
 }
 
-const CAUSES = `Either the reducer was changed, or it depends on more than its arguments. ${WAY_FORWARD}. If it reads the clock, for example, `
-  + 'correct it and reduce the stored actions again with conflux.recover({ ...options, changed: true })'
+const CAUSES =
+  `Either the reducer was changed, or it depends on more than its arguments. ${WAY_FORWARD}. If it reads the clock, for example, ` +
+  'correct it and reduce the stored actions again with conflux.recover({ ...options, changed: true })'
 
 module.exports = { Replica }

@@ -8,18 +8,26 @@
 const heightOf = (tree) => (tree === null ? 0 : tree.height)
 
 /** @param {Tree} left @param {Entry} entry @param {Tree} right @returns {Entry} */
-const joined = (left, { name, state }, right) => ({ name, state, left, right, height: Math.max(heightOf(left), heightOf(right)) + 1 })
+const joined = (left, { name, state }, right) => ({
+  name,
+  state,
+  left,
+  right,
+  height: Math.max(heightOf(left), heightOf(right)) + 1,
+})
 
 /** Joins two trees whose heights differ by at most 2. @param {Tree} left @param {Entry} entry @param {Tree} right @returns {Entry} */
 function balanced(left, entry, right) {
   if (left !== null && left.height > heightOf(right) + 1) {
     const inner = left.right
-    if (inner === null || inner.height <= heightOf(left.left)) return joined(left.left, left, joined(inner, entry, right))
+    if (inner === null || inner.height <= heightOf(left.left))
+      return joined(left.left, left, joined(inner, entry, right))
     return joined(joined(left.left, left, inner.left), inner, joined(inner.right, entry, right))
   }
   if (right !== null && right.height > heightOf(left) + 1) {
     const inner = right.left
-    if (inner === null || inner.height <= heightOf(right.right)) return joined(joined(left, entry, inner), right, right.right)
+    if (inner === null || inner.height <= heightOf(right.right))
+      return joined(joined(left, entry, inner), right, right.right)
     return joined(joined(left, entry, inner.left), inner, joined(inner.right, right, right.right))
   }
   return joined(left, entry, right)
@@ -35,7 +43,10 @@ function find(tree, name) {
 function changed(tree, name, state) {
   if (tree === null) return state === undefined ? null : { name, state, left: null, right: null, height: 1 }
   const { left, right, height } = tree
-  if (name !== tree.name) return name < tree.name ? balanced(changed(left, name, state), tree, right) : balanced(left, tree, changed(right, name, state))
+  if (name !== tree.name)
+    return name < tree.name
+      ? balanced(changed(left, name, state), tree, right)
+      : balanced(left, tree, changed(right, name, state))
   if (state !== undefined) return { name, state, left, right, height }
   if (right === null) return left
   let next = right
@@ -106,7 +117,9 @@ class RoomMap {
 
   /** Returns the names of the rooms that were created, changed or removed since `earlier`. @param {RoomMap} earlier @returns {string[]} */
   changedSince(earlier) {
-    return [...addDifferent(this.#root, earlier.#root, addDifferent(earlier.#root, this.#root, new Set()))].toSorted()
+    return [
+      ...addDifferent(this.#root, earlier.#root, addDifferent(earlier.#root, this.#root, new Set())),
+    ].toSorted()
   }
 }
 

@@ -17,11 +17,17 @@ const NAME_BYTES_MAX = 128
 const kindOf = (room) => room.split('/', 1)[0]
 
 /** Checks a name as `RoomName::new` does. @param {unknown} room @returns {room is string} */
-const isRoomName = (room) => typeof room === 'string' && /^(?!\$serde_json::)[^\p{Cc}\p{Cs}]+$/u.test(room) && Buffer.byteLength(room) <= NAME_BYTES_MAX
+const isRoomName = (room) =>
+  typeof room === 'string' &&
+  /^(?!\$serde_json::)[^\p{Cc}\p{Cs}]+$/u.test(room) &&
+  Buffer.byteLength(room) <= NAME_BYTES_MAX
 
 /** Returns why a call or view in `room` does not fit a container, or `undefined` if it fits. @param {Application} container @param {unknown} room */
 function roomMismatch({ hasRooms, kinds }, room) {
-  if (hasRooms !== (room !== null)) return hasRooms ? 'the container has rooms, so name one' : 'the container has no rooms, so leave the room out'
+  if (hasRooms !== (room !== null))
+    return hasRooms
+      ? 'the container has rooms, so name one'
+      : 'the container has no rooms, so leave the room out'
   if (kinds === undefined || typeof room !== 'string' || kinds.has(kindOf(room))) return undefined
   const names = [...kinds.keys()]
   return `there is no kind of room ${JSON.stringify(kindOf(room))}; the kinds are ${names.join(', ')}, and a room has a name such as "${names[0]}/1"`
@@ -31,7 +37,10 @@ function roomMismatch({ hasRooms, kinds }, room) {
 function checkedRoom(container, room = null) {
   if (container.hasRooms && room !== null && !isRoomName(room)) {
     const shown = inspect(room, { depth: 0, breakLength: Infinity, maxStringLength: 80 })
-    throw failure('invalid', `the room is ${shown}; its name must be a string of 1 to ${NAME_BYTES_MAX} bytes without control characters or a reserved prefix`)
+    throw failure(
+      'invalid',
+      `the room is ${shown}; its name must be a string of 1 to ${NAME_BYTES_MAX} bytes without control characters or a reserved prefix`,
+    )
   }
   const why = roomMismatch(container, room)
   if (why === undefined) return /** @type {Room} */ (room)
@@ -58,7 +67,10 @@ function inRoom(room, work) {
 }
 
 /** Converts the state of each room. @param {any} whole @param {(state: any, room: Room) => any} convert */
-const mapStates = (whole, convert) => (whole instanceof RoomMap ? whole.map((state, room) => inRoom(room, () => convert(state, room))) : convert(whole, null))
+const mapStates = (whole, convert) =>
+  whole instanceof RoomMap
+    ? whole.map((state, room) => inRoom(room, () => convert(state, room)))
+    : convert(whole, null)
 
 /**
  * Returns a whole state as a JSON value. The order of its keys depends only on the names, so equal states have equal digests.
@@ -68,16 +80,34 @@ const mapStates = (whole, convert) => (whole instanceof RoomMap ? whole.map((sta
 function plain(whole, convert = (state) => state, rooms = undefined) {
   if (!(whole instanceof RoomMap)) return convert(whole, null)
   // Unlike an assignment, `fromEntries` treats `__proto__` like any other key.
-  return Object.freeze(Object.fromEntries((rooms ?? whole.names()).flatMap((room) => {
-    const state = whole.get(room)
-    return state === undefined ? [] : [[room, convert(state, room)]]
-  })))
+  return Object.freeze(
+    Object.fromEntries(
+      (rooms ?? whole.names()).flatMap((room) => {
+        const state = whole.get(room)
+        return state === undefined ? [] : [[room, convert(state, room)]]
+      }),
+    ),
+  )
 }
 
 /** The inverse of `plain`. Throws `Unfit` for an invalid state. @param {any} value @param {boolean} hasRooms */
 function fromPlain(value, hasRooms) {
   if (!hasRooms) return settled(value, undefined, 'state')
-  return Object.entries(value).reduce((rooms, [room, state]) => rooms.with(room, settled(state, undefined, `state[${JSON.stringify(room)}]`)), new RoomMap())
+  return Object.entries(value).reduce(
+    (rooms, [room, state]) => rooms.with(room, settled(state, undefined, `state[${JSON.stringify(room)}]`)),
+    new RoomMap(),
+  )
 }
 
-module.exports = { checkedRoom, fromPlain, inRoom, isRoomName, kindOf, mapStates, roomMismatch, plain, stateIn, withState }
+module.exports = {
+  checkedRoom,
+  fromPlain,
+  inRoom,
+  isRoomName,
+  kindOf,
+  mapStates,
+  roomMismatch,
+  plain,
+  stateIn,
+  withState,
+}

@@ -12,7 +12,8 @@ const { stateIn } = require('./rooms')
 const hasEntries = (value) => typeof value === 'object' && value !== null
 
 /** The `length` of an array is not an entry. @param {unknown} value @param {string} key */
-const entryOf = (value, key) => (hasEntries(value) && Object.prototype.propertyIsEnumerable.call(value, key) ? value[key] : undefined)
+const entryOf = (value, key) =>
+  hasEntries(value) && Object.prototype.propertyIsEnumerable.call(value, key) ? value[key] : undefined
 
 /** @param {unknown} value */
 const keysOf = (value) => (hasEntries(value) ? Object.keys(value) : [])
@@ -23,7 +24,12 @@ function rowsOf(table, step, keys, value) {
   if (value === undefined || value === null) return []
   if (step === path.length) {
     const isObject = hasEntries(value) && !Array.isArray(value)
-    return [[keys, fields.map((name) => (isObject ? entryOf(value, name) : name === 'value' ? value : null) ?? null)]]
+    return [
+      [
+        keys,
+        fields.map((name) => (isObject ? entryOf(value, name) : name === 'value' ? value : null) ?? null),
+      ],
+    ]
   }
   if (!path[step].startsWith('$')) return rowsOf(table, step + 1, keys, entryOf(value, path[step]))
   return keysOf(value).flatMap((key) => rowsOf(table, step + 1, [...keys, key], entryOf(value, key)))
@@ -34,13 +40,25 @@ function replacementsOf(table, step, keys, earlier, value) {
   const part = table[0][step]
   if (earlier === value) return []
   if (part === undefined || !hasEntries(earlier) || !hasEntries(value)) {
-    const [before, rows] = [part === undefined ? rowsOf(table, step, keys, earlier) : [], rowsOf(table, step, keys, value)]
-    const isUnchanged = before.length === 1 && rows.length === 1 && before[0][1].every((field, nth) => field === rows[0][1][nth])
+    const [before, rows] = [
+      part === undefined ? rowsOf(table, step, keys, earlier) : [],
+      rowsOf(table, step, keys, value),
+    ]
+    const isUnchanged =
+      before.length === 1 &&
+      rows.length === 1 &&
+      before[0][1].every((field, nth) => field === rows[0][1][nth])
     return isUnchanged ? [] : [[keys, rows]]
   }
-  if (!part.startsWith('$')) return replacementsOf(table, step + 1, keys, entryOf(earlier, part), entryOf(value, part))
-  const changed = [...keysOf(value).filter((key) => value[key] !== earlier[key]), ...keysOf(earlier).filter((key) => !Object.hasOwn(value, key))]
-  return changed.flatMap((key) => replacementsOf(table, step + 1, [...keys, key], entryOf(earlier, key), entryOf(value, key)))
+  if (!part.startsWith('$'))
+    return replacementsOf(table, step + 1, keys, entryOf(earlier, part), entryOf(value, part))
+  const changed = [
+    ...keysOf(value).filter((key) => value[key] !== earlier[key]),
+    ...keysOf(earlier).filter((key) => !Object.hasOwn(value, key)),
+  ]
+  return changed.flatMap((key) =>
+    replacementsOf(table, step + 1, [...keys, key], entryOf(earlier, key), entryOf(value, key)),
+  )
 }
 
 /** Returns a room's state as its container sees it, or `undefined`. @param {Moment | undefined} moment @param {string | null} room */
@@ -51,10 +69,16 @@ function stateOf(moment, room) {
 
 /** Returns the JSON of the replacements for each room and table. @param {Moment | undefined} earlier @param {Moment} moment @param {(string | null)[]} rooms @param {Table[]} tables */
 function rowsJson(earlier, moment, rooms, tables) {
-  return JSON.stringify(rooms.flatMap((room) => {
-    const [before, state] = [stateOf(earlier, room), stateOf(moment, room)]
-    return tables.map((table) => (before === undefined ? [[[], rowsOf(table, 0, [], state)]] : replacementsOf(table, 0, [], before, state)))
-  }))
+  return JSON.stringify(
+    rooms.flatMap((room) => {
+      const [before, state] = [stateOf(earlier, room), stateOf(moment, room)]
+      return tables.map((table) =>
+        before === undefined
+          ? [[[], rowsOf(table, 0, [], state)]]
+          : replacementsOf(table, 0, [], before, state),
+      )
+    }),
+  )
 }
 
 module.exports = { rowsJson }

@@ -18,15 +18,23 @@ function checkedArguments(name, args) {
   try {
     return copied(args, 'args')
   } catch (error) {
-    throw error instanceof Unfit ? failure('invalid', `${name} cannot be called with ${error.message}`) : error
+    throw error instanceof Unfit
+      ? failure('invalid', `${name} cannot be called with ${error.message}`)
+      : error
   }
 }
 
 /** @param {string} name @param {unknown} ms */
-const checkedTime = (name, ms) => (ms === undefined ? ms : typeof ms === 'number' && ms > 0 && ms < 2 ** 32 ? Math.ceil(ms) : wrong(name, 'must be a number of milliseconds above 0'))
+const checkedTime = (name, ms) =>
+  ms === undefined
+    ? ms
+    : typeof ms === 'number' && ms > 0 && ms < 2 ** 32
+      ? Math.ceil(ms)
+      : wrong(name, 'must be a number of milliseconds above 0')
 
 /** @param {unknown} name */
-const checkedRoom = (name) => (typeof name === 'string' ? name : wrong('room', `takes the name of a room, not ${typeof name}`))
+const checkedRoom = (name) =>
+  typeof name === 'string' ? name : wrong('room', `takes the name of a room, not ${typeof name}`)
 
 class Operator {
   #ask
@@ -43,7 +51,11 @@ class Operator {
   /** Resolves with the value of an operation. @param {{ verb: string, name?: string, [field: string]: unknown }} operation */
   async run(operation) {
     const json = JSON.stringify(operation)
-    if (json.length > LENGTH_MAX) throw failure('invalid', `the arguments of ${operation.name} have ${json.length} characters of JSON; at most ${LENGTH_MAX} are allowed`)
+    if (json.length > LENGTH_MAX)
+      throw failure(
+        'invalid',
+        `the arguments of ${operation.name} have ${json.length} characters of JSON; at most ${LENGTH_MAX} are allowed`,
+      )
     const { value, code, message, ...more } = await this.#ask(json)
     if (code === undefined) return value
     // The stack of a call that is not awaited has no line of the application.
@@ -52,11 +64,24 @@ class Operator {
 
   /** Returns the function `perform` of a handle. @param {User | undefined} user @param {string | undefined} room */
   #performer(user, room) {
-    return async (/** @type {string} */ name, /** @type {unknown} */ args = [], /** @type {{ requestId?: string, timeout?: number }} */ options = {}) => {
+    return async (
+      /** @type {string} */ name,
+      /** @type {unknown} */ args = [],
+      /** @type {{ requestId?: string, timeout?: number }} */ options = {},
+    ) => {
       checkNames('perform', options, ['requestId', 'timeout'])
       const { requestId, timeout } = options
-      if ('requestId' in options && typeof requestId !== 'string') wrong('requestId', `must be a string, not ${typeof requestId}`)
-      await this.run({ verb: 'perform', user, room, name, args: checkedArguments(name, args), requestId, ms: checkedTime('timeout', timeout) })
+      if ('requestId' in options && typeof requestId !== 'string')
+        wrong('requestId', `must be a string, not ${typeof requestId}`)
+      await this.run({
+        verb: 'perform',
+        user,
+        room,
+        name,
+        args: checkedArguments(name, args),
+        requestId,
+        ms: checkedTime('timeout', timeout),
+      })
     }
   }
 
@@ -65,26 +90,33 @@ class Operator {
     return {
       room: (/** @type {string} */ name) => this.userIn(user, checkedRoom(name)),
       perform: this.#performer(user, room),
-      query: async (/** @type {string} */ name, /** @type {unknown} */ args = []) => this.run({ verb: 'query', user, room, name, args: checkedArguments(name, args) }),
+      query: async (/** @type {string} */ name, /** @type {unknown} */ args = []) =>
+        this.run({ verb: 'query', user, room, name, args: checkedArguments(name, args) }),
     }
   }
 
   /** Yields the names of the rooms in order, and asks for them page by page. @param {string} prefix @returns {AsyncGenerator<string>} */
-  async * #rooms(prefix) {
+  async *#rooms(prefix) {
     for (let page = { rooms: [''], more: true }; page.more;) {
       page = await this.run({ verb: 'rooms', name: prefix, args: page.rooms.slice(-1) })
-      yield * page.rooms
+      yield* page.rooms
     }
   }
 
   /** Resolves with the rows of a statement as objects. @param {unknown} sql @param {unknown} [params] */
   async sql(sql, params = {}) {
     if (typeof sql !== 'string') wrong('sql', `takes a statement as a string, not ${typeof sql}`)
-    if (typeof params !== 'object' || params === null || Array.isArray(params)) wrong('sql', 'takes the parameters as an object, as in { status } for :status')
+    if (typeof params !== 'object' || params === null || Array.isArray(params))
+      wrong('sql', 'takes the parameters as an object, as in { status } for :status')
     /** @type {{ columns: string[], rows: unknown[][] }} */
-    const { columns, rows } = await this.run({ verb: 'sql', name: /** @type {string} */ (sql), args: checkedArguments('sql', [params]) })
+    const { columns, rows } = await this.run({
+      verb: 'sql',
+      name: /** @type {string} */ (sql),
+      args: checkedArguments('sql', [params]),
+    })
     const repeated = columns.find((name, nth) => columns.indexOf(name) < nth)
-    if (repeated !== undefined) throw failure('invalid', `two columns of the result are named "${repeated}": rename one with \`as\``)
+    if (repeated !== undefined)
+      throw failure('invalid', `two columns of the result are named "${repeated}": rename one with \`as\``)
     return rows.map((row) => Object.fromEntries(columns.map((name, nth) => [name, row[nth]])))
   }
 
@@ -94,10 +126,19 @@ class Operator {
       room: (/** @type {string} */ name) => this.#operatorIn(checkedRoom(name)),
       as: (/** @type {string} */ caller, claims = {}) => this.userIn(userOf(caller, claims), room),
       perform: this.#performer(undefined, room),
-      rooms: (prefix = '') => this.#rooms(typeof prefix === 'string' ? prefix : wrong('rooms', `takes the start of their names, such as 'project/', not ${typeof prefix}`)),
+      rooms: (prefix = '') =>
+        this.#rooms(
+          typeof prefix === 'string'
+            ? prefix
+            : wrong('rooms', `takes the start of their names, such as 'project/', not ${typeof prefix}`),
+        ),
       sql: (/** @type {unknown} */ sql, /** @type {unknown} */ params) => this.sql(sql, params),
       state: () => this.run({ verb: 'state', room }),
-      publish: async (/** @type {string} */ name, /** @type {unknown} */ value, /** @type {{ ttl?: number }} */ options = {}) => {
+      publish: async (
+        /** @type {string} */ name,
+        /** @type {unknown} */ value,
+        /** @type {{ ttl?: number }} */ options = {},
+      ) => {
         checkNames('publish', options, ['ttl'])
         const args = checkedArguments(name, [value ?? null])
         await this.run({ verb: 'publish', room, name, args, ms: checkedTime('ttl', options.ttl) })
@@ -119,7 +160,8 @@ class Operator {
     /** @type {Promise<void> | undefined} */
     let sending
     const warn = (/** @type {any} */ error) => {
-      if (!hasWarned && error?.code === 'invalid') console.error('conflux: publish has failed: %s', error.message)
+      if (!hasWarned && error?.code === 'invalid')
+        console.error('conflux: publish has failed: %s', error.message)
       hasWarned = true
     }
     const send = async () => {
@@ -145,14 +187,26 @@ class Operator {
 
   /** Returns the second argument of `fetch`. @param {User | null} user @param {string} address */
   contextOf(user, address) {
-    const as = (/** @type {string} */ caller, claims = {}) => this.userIn({ ...userOf(caller, claims), address })
-    return { caller: user?.caller ?? null, claims: user?.claims ?? null, address, as, asUser: user && this.userIn({ ...user, address }), asOperator: this.handle }
+    const as = (/** @type {string} */ caller, claims = {}) =>
+      this.userIn({ ...userOf(caller, claims), address })
+    return {
+      caller: user?.caller ?? null,
+      claims: user?.claims ?? null,
+      address,
+      as,
+      asUser: user && this.userIn({ ...user, address }),
+      asOperator: this.handle,
+    }
   }
 }
 
 /** @param {unknown} caller @param {unknown} claims @returns {User} */
 function userOf(caller, claims) {
-  if (typeof caller !== 'string') return wrong('as', `takes the id of a user, which is a string, not ${caller === null ? 'null' : typeof caller}`)
+  if (typeof caller !== 'string')
+    return wrong(
+      'as',
+      `takes the id of a user, which is a string, not ${caller === null ? 'null' : typeof caller}`,
+    )
   return { caller, claims: checkedArguments('as', [claims])[0] }
 }
 

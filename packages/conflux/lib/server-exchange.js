@@ -76,13 +76,29 @@ class Exchange {
     if (hasBody) this.#upload = new Upload(this.#link, this.#id)
     let request
     try {
-      request = method === 'GET' ? new LazyRequest(url, { headers }, () => this.#signal())
-        : new Request(url, /** @type {RequestInit} */ ({ method, headers, body: this.#upload?.stream ?? null, duplex: 'half', signal: this.#signal() }))
+      request =
+        method === 'GET'
+          ? new LazyRequest(url, { headers }, () => this.#signal())
+          : new Request(
+              url,
+              /** @type {RequestInit} */ ({
+                method,
+                headers,
+                body: this.#upload?.stream ?? null,
+                duplex: 'half',
+                signal: this.#signal(),
+              }),
+            )
     } catch {
       // `Request` refuses some methods, such as TRACE.
     }
     try {
-      await this.#respond(request === undefined ? new Response('Bad Request', { status: 400 }) : checkedResponse(await fetch(request)), method === 'HEAD')
+      await this.#respond(
+        request === undefined
+          ? new Response('Bad Request', { status: 400 })
+          : checkedResponse(await fetch(request)),
+        method === 'HEAD',
+      )
     } catch (error) {
       this.#fail(`${method} ${url.replace(/^\w+:\/\/[^/]*|\?.*/g, '')} failed:`, error)
     }
@@ -115,13 +131,14 @@ class Exchange {
 
   /** @param {Response} response @param {boolean} isHead */
   async #respond(response, isHead) {
-    const reader = this.#download = response.body?.getReader()
+    const reader = (this.#download = response.body?.getReader())
     // Even a body that is not wanted is read once. A file's stream would otherwise stay open, or fail without a listener.
     let reading = reader?.read()
     reading?.catch(() => {})
-    const head = this.#head = headOf(response)
+    const head = (this.#head = headOf(response))
     if (reader === undefined || reading === undefined || isHead || this.#isCancelled) {
-      if (!isHead && head.length && head.status !== 204 && head.status !== 304) throw new TypeError(`the Response has no body, and a Content-Length of ${head.length}`)
+      if (!isHead && head.length && head.status !== 204 && head.status !== 304)
+        throw new TypeError(`the Response has no body, and a Content-Length of ${head.length}`)
       this.#begin(false)
       this.#isAnswered = true
       if (reading !== undefined) await this.#stopReading(reading)
@@ -131,15 +148,18 @@ class Exchange {
     if (encoding !== null) {
       const { done, value } = await reading
       // `fetch` decodes the body of a response, and keeps its headers.
-      if (!done && !isEncoded(bytesOf(value), encoding)) Object.assign(head, headOf(response, ['content-encoding', 'content-length']))
+      if (!done && !isEncoded(bytesOf(value), encoding))
+        Object.assign(head, headOf(response, ['content-encoding', 'content-length']))
     }
     this.#link.beforeWrite(() => this.#begin(true))
     let sent = 0
     for (let read = await reading; !read.done && !this.#isCancelled; read = await (reading = reader.read())) {
       const part = bytesOf(read.value)
       sent += part.length
-      if (head.length !== undefined && sent > head.length) throw new RangeError(`the body has more than the ${head.length} bytes of its Content-Length`)
-      if (this.#head !== undefined && this.#first === undefined && part.length <= WINDOW_BYTES) this.#first = Buffer.from(part)
+      if (head.length !== undefined && sent > head.length)
+        throw new RangeError(`the body has more than the ${head.length} bytes of its Content-Length`)
+      if (this.#head !== undefined && this.#first === undefined && part.length <= WINDOW_BYTES)
+        this.#first = Buffer.from(part)
       else await this.#send(part)
       if (sent !== head.length) continue
       // The client may now leave, although the stream has not ended yet.
@@ -147,7 +167,8 @@ class Exchange {
       this.#lateEnd ??= setTimeout(() => this.#cancelDownload(), END_MS_MAX)
     }
     if (this.#isCancelled) return
-    if (head.length !== undefined && sent < head.length) throw new RangeError(`the body has ${sent} bytes, and a Content-Length of ${head.length}`)
+    if (head.length !== undefined && sent < head.length)
+      throw new RangeError(`the body has ${sent} bytes, and a Content-Length of ${head.length}`)
     this.#download = undefined
     this.#end()
   }
@@ -158,7 +179,11 @@ class Exchange {
     if (head === undefined) return
     this.#head = this.#first = undefined
     this.#hasBegun = true
-    this.#link.send(FRAME.head, this.#id, JSON.stringify({ status: head.status, headers: head.headers, hasBody }))
+    this.#link.send(
+      FRAME.head,
+      this.#id,
+      JSON.stringify({ status: head.status, headers: head.headers, hasBody }),
+    )
     if (first === undefined) return
     this.#credit -= first.length
     this.#link.send(FRAME.data, this.#id, first)
@@ -168,7 +193,10 @@ class Exchange {
   async #send(part) {
     this.#begin(true)
     for (let at = 0; at < part.length && !this.#isCancelled; at += PART_BYTES) {
-      if (this.#credit <= 0) await new Promise((resolve) => { this.#onCredit = resolve })
+      if (this.#credit <= 0)
+        await new Promise((resolve) => {
+          this.#onCredit = resolve
+        })
       const piece = part.subarray(at, at + PART_BYTES)
       this.#credit -= piece.length
       this.#link.send(FRAME.data, this.#id, piece)
@@ -177,7 +205,8 @@ class Exchange {
 
   #end() {
     const head = this.#head
-    if (head !== undefined && head.length === undefined) head.headers = [...head.headers, ['content-length', String(this.#first?.length ?? 0)]]
+    if (head !== undefined && head.length === undefined)
+      head.headers = [...head.headers, ['content-length', String(this.#first?.length ?? 0)]]
     this.#begin(true)
     this.#link.send(FRAME.end, this.#id)
     this.#isAnswered = true
@@ -204,7 +233,10 @@ class Exchange {
 
   /** Handles a later frame of the request. @param {number} kind @param {Buffer} payload */
   receive(kind, payload) {
-    if (kind !== FRAME.credit) return void this.#context.runInAsyncScope(() => (kind === FRAME.data ? this.#upload?.add(payload) : this.#upload?.close()))
+    if (kind !== FRAME.credit)
+      return void this.#context.runInAsyncScope(() =>
+        kind === FRAME.data ? this.#upload?.add(payload) : this.#upload?.close(),
+      )
     this.#credit += payload.readUInt32LE(0)
     this.#onCredit?.()
   }
@@ -216,7 +248,9 @@ class Exchange {
     this.#isCancelled = true
     this.#head = undefined
     this.#context.runInAsyncScope(() => {
-      this.#upload?.fail(new DOMException('the request was aborted, or its body exceeds the limit', 'AbortError'))
+      this.#upload?.fail(
+        new DOMException('the request was aborted, or its body exceeds the limit', 'AbortError'),
+      )
       this.#controller?.abort()
       this.#onCredit?.()
       // This ends a read that waits for an idle stream.

@@ -4,7 +4,17 @@
 const net = require('node:net')
 const { setImmediate } = require('node:timers')
 
-const FRAME = Object.freeze({ ready: 0, ping: 1, head: 2, data: 3, end: 4, cancel: 5, credit: 6, effect: 7, operation: 8 })
+const FRAME = Object.freeze({
+  ready: 0,
+  ping: 1,
+  head: 2,
+  data: 3,
+  end: 4,
+  cancel: 5,
+  credit: 6,
+  effect: 7,
+  operation: 8,
+})
 
 /** Each side may send this many bytes of a body before the other has granted more. */
 const WINDOW_BYTES = 256 << 10

@@ -14,9 +14,12 @@ const SIGNATURES = { gzip: [0x1f, 0x8b], 'x-gzip': [0x1f, 0x8b], zstd: [0x28, 0x
 /** @param {any} response @returns {Response} */
 function checkedResponse(response) {
   if (typeof response?.headers?.get !== 'function' || !(response.status >= 200)) {
-    throw new TypeError(`fetch must return a Response, such as Response.json(value), not ${response === undefined ? response : `a value of the type ${typeof response}`}`)
+    throw new TypeError(
+      `fetch must return a Response, such as Response.json(value), not ${response === undefined ? response : `a value of the type ${typeof response}`}`,
+    )
   }
-  if (response.bodyUsed || response.body?.locked) throw new TypeError('fetch returned a Response whose body was read already')
+  if (response.bodyUsed || response.body?.locked)
+    throw new TypeError('fetch returned a Response whose body was read already')
   return response
 }
 
@@ -28,12 +31,19 @@ function headOf({ status, headers: given }, omitted) {
     if (omitted?.includes(header[0])) continue
     if (header[0] === 'content-length') length = header[1]
     // oxlint-disable-next-line no-control-regex
-    if (/[\0-\x08\n-\x1f\x7f]/.test(header[1])) throw new TypeError(`the header ${header[0]} of the Response has a control character`)
+    if (/[\0-\x08\n-\x1f\x7f]/.test(header[1]))
+      throw new TypeError(`the header ${header[0]} of the Response has a control character`)
     size += header[0].length + header[1].length
     headers.push(header)
   }
-  if (size > HEADERS_LENGTH_MAX) throw new RangeError(`the headers of the Response have ${size} characters; at most ${HEADERS_LENGTH_MAX} are allowed`)
-  if (length !== undefined && !/^\d{1,15}$/.test(length)) throw new TypeError(`the Content-Length of the Response is ${JSON.stringify(length.slice(0, 40))}, which is not a whole number`)
+  if (size > HEADERS_LENGTH_MAX)
+    throw new RangeError(
+      `the headers of the Response have ${size} characters; at most ${HEADERS_LENGTH_MAX} are allowed`,
+    )
+  if (length !== undefined && !/^\d{1,15}$/.test(length))
+    throw new TypeError(
+      `the Content-Length of the Response is ${JSON.stringify(length.slice(0, 40))}, which is not a whole number`,
+    )
   return { status, headers, length: length === undefined ? undefined : Number(length) }
 }
 
@@ -43,16 +53,22 @@ function bytesOf(part) {
   if (typeof part === 'string') return Buffer.from(part)
   if (ArrayBuffer.isView(part)) return new Uint8Array(part.buffer, part.byteOffset, part.byteLength)
   if (types.isAnyArrayBuffer(part)) return new Uint8Array(part)
-  throw new TypeError(`the body of a Response must consist of bytes or text, not of a value of the type ${typeof part}`)
+  throw new TypeError(
+    `the body of a Response must consist of bytes or text, not of a value of the type ${typeof part}`,
+  )
 }
 
 /** Returns whether a body that begins with these bytes may have the encoding. @param {Uint8Array} first @param {string} header a Content-Encoding */
 function isEncoded(first, header) {
   const encoding = header.toLowerCase().split(',').at(-1)?.trim() ?? ''
-  if (Object.hasOwn(SIGNATURES, encoding)) return Boolean(SIGNATURES[encoding]?.every((byte, nth) => (first[nth] ?? byte) === byte))
+  if (Object.hasOwn(SIGNATURES, encoding))
+    return Boolean(SIGNATURES[encoding]?.every((byte, nth) => (first[nth] ?? byte) === byte))
   if (encoding !== 'br' && encoding !== 'deflate') return true
   const { brotliDecompressSync, constants, inflateRawSync, inflateSync } = require('node:zlib')
-  const options = { finishFlush: encoding === 'br' ? constants.BROTLI_OPERATION_FLUSH : constants.Z_SYNC_FLUSH, maxOutputLength: 1 << 16 }
+  const options = {
+    finishFlush: encoding === 'br' ? constants.BROTLI_OPERATION_FLUSH : constants.Z_SYNC_FLUSH,
+    maxOutputLength: 1 << 16,
+  }
   return (encoding === 'br' ? [brotliDecompressSync] : [inflateSync, inflateRawSync]).some((decode) => {
     try {
       return Boolean(decode(first.subarray(0, 4096), options))

@@ -32,7 +32,11 @@ class Upload {
       this.#grant(0)
       this.#end()
     }
-    const source = { start: (/** @type {any} */ controller) => void (this.#controller = controller), pull, cancel }
+    const source = {
+      start: (/** @type {any} */ controller) => void (this.#controller = controller),
+      pull,
+      cancel,
+    }
     this.stream = new ReadableStream(source, { highWaterMark: WINDOW_BYTES, size: (part) => part.length })
   }
 
@@ -70,8 +74,8 @@ class Upload {
     if (this.#controller === undefined) return onEnd()
     let granted = this.#granted
     const timer = setInterval(() => {
-      const isFull = (this.#controller?.desiredSize ?? 0) <= WINDOW_BYTES * 3 / 4
-      if (isFull && granted === this.#granted && this.#received - granted > WINDOW_BYTES * 3 / 4) {
+      const isFull = (this.#controller?.desiredSize ?? 0) <= (WINDOW_BYTES * 3) / 4
+      if (isFull && granted === this.#granted && this.#received - granted > (WINDOW_BYTES * 3) / 4) {
         this.#grant(0)
         this.fail(new Error('the rest of the body was dropped, because it was not read after the response'))
       }

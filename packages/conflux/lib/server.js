@@ -25,34 +25,64 @@ const closed = () => failure('closed', 'the node is closed')
 
 /** @param {any} routes @returns {Server['routes']} */
 function checkedRoutes(routes) {
-  if (!isTable(routes)) wrong('routes', `must be an object such as { '/files/': { bodyBytes: 50_000_000 } }, not ${shown('routes', routes)}`)
-  return Object.fromEntries(Object.entries({ '/api/': {}, ...routes }).map(([prefix, route]) => {
-    if (!/^\/[\x21-\x7e]*$/.test(prefix) || /[*?#]|\/:/.test(prefix)) wrong('routes', `has ${shown('routes', prefix)}, which is not the start of a path, such as '/files/'`)
-    if (!isTable(route)) wrong(`routes['${prefix}']`, `must be an object, such as {}, not ${shown('route', route)}`)
-    checkNames(`routes['${prefix}']`, route, ['bodyBytes'])
-    const { bodyBytes = BODY_BYTES } = /** @type {any} */ (route)
-    return [prefix, Number.isSafeInteger(bodyBytes) && bodyBytes >= 0 ? bodyBytes : wrong('bodyBytes', `must be a whole number, not ${shown('bodyBytes', bodyBytes)}`)]
-  }))
+  if (!isTable(routes))
+    wrong(
+      'routes',
+      `must be an object such as { '/files/': { bodyBytes: 50_000_000 } }, not ${shown('routes', routes)}`,
+    )
+  return Object.fromEntries(
+    Object.entries({ '/api/': {}, ...routes }).map(([prefix, route]) => {
+      if (!/^\/[\x21-\x7e]*$/.test(prefix) || /[*?#]|\/:/.test(prefix))
+        wrong('routes', `has ${shown('routes', prefix)}, which is not the start of a path, such as '/files/'`)
+      if (!isTable(route))
+        wrong(`routes['${prefix}']`, `must be an object, such as {}, not ${shown('route', route)}`)
+      checkNames(`routes['${prefix}']`, route, ['bodyBytes'])
+      const { bodyBytes = BODY_BYTES } = /** @type {any} */ (route)
+      return [
+        prefix,
+        Number.isSafeInteger(bodyBytes) && bodyBytes >= 0
+          ? bodyBytes
+          : wrong('bodyBytes', `must be a whole number, not ${shown('bodyBytes', bodyBytes)}`),
+      ]
+    }),
+  )
 }
 
 /** Checks the exports of a module with server functions. A default export may hold them, as that of a Hono application does. @param {any} module @returns {Server} */
 function checkedServer(module) {
-  if (typeof module === 'string' || module instanceof URL) wrong('server', `must be a module, not the name of a file: write server: await import(${JSON.stringify(module)})`)
-  const ownerOf = (/** @type {string} */ name) => (module[name] === undefined ? module.default ?? {} : module)
-  const [effects = {}, effectTimeouts = {}, fetch] = ['effects', 'effectTimeouts', 'fetch'].map((name) => ownerOf(name)[name])
+  if (typeof module === 'string' || module instanceof URL)
+    wrong(
+      'server',
+      `must be a module, not the name of a file: write server: await import(${JSON.stringify(module)})`,
+    )
+  const ownerOf = (/** @type {string} */ name) =>
+    module[name] === undefined ? (module.default ?? {}) : module
+  const [effects = {}, effectTimeouts = {}, fetch] = ['effects', 'effectTimeouts', 'fetch'].map(
+    (name) => ownerOf(name)[name],
+  )
   // Hono has `routes` of its own.
   const routes = module.routes ?? (isTable(module.default?.routes) ? module.default.routes : undefined)
   for (const name of Object.keys(module)) {
-    const meant = EXPORTS.find((known) => known !== name && [name, `${name}s`].some((it) => it.toLowerCase() === known.toLowerCase()))
-    if (meant !== undefined && module[meant] === undefined) console.error(`conflux: the server's export "${name}" has no effect. Did you mean "${meant}"?`)
+    const meant = EXPORTS.find(
+      (known) => known !== name && [name, `${name}s`].some((it) => it.toLowerCase() === known.toLowerCase()),
+    )
+    if (meant !== undefined && module[meant] === undefined)
+      console.error(`conflux: the server's export "${name}" has no effect. Did you mean "${meant}"?`)
   }
   checkEffects('effects', effects, effectTimeouts)
-  if (fetch !== undefined && typeof fetch !== 'function') wrong('fetch', `must be a function from a Request to a Response, not ${shown('fetch', fetch)}`)
-  if (fetch === undefined && routes !== undefined) wrong('routes', 'needs a function "fetch" that serves them')
-  if (fetch === undefined && Object.keys(effects).length === 0) throw failure('invalid', 'the server has no functions: export "fetch", "effects" or both')
+  if (fetch !== undefined && typeof fetch !== 'function')
+    wrong('fetch', `must be a function from a Request to a Response, not ${shown('fetch', fetch)}`)
+  if (fetch === undefined && routes !== undefined)
+    wrong('routes', 'needs a function "fetch" that serves them')
+  if (fetch === undefined && Object.keys(effects).length === 0)
+    throw failure('invalid', 'the server has no functions: export "fetch", "effects" or both')
   return {
-    effects: Object.fromEntries(Object.entries(effects).map(([kind, run]) => [kind, /** @type {Function} */ (run).bind(effects)])),
-    effectTimeouts, fetch: fetch?.bind(ownerOf('fetch')), routes: fetch === undefined ? {} : checkedRoutes(routes ?? {}),
+    effects: Object.fromEntries(
+      Object.entries(effects).map(([kind, run]) => [kind, /** @type {Function} */ (run).bind(effects)]),
+    ),
+    effectTimeouts,
+    fetch: fetch?.bind(ownerOf('fetch')),
+    routes: fetch === undefined ? {} : checkedRoutes(routes ?? {}),
   }
 }
 
@@ -63,7 +93,8 @@ function checkedServer(module) {
  */
 function connectToNode(invitation, onClose) {
   // This loads Node's classes of `fetch`, which takes time. A test's environment may lack them, and it gets no requests.
-  const { Exchange } = typeof Request === 'function' ? require('./server-exchange') : /** @type {never} */ ({})
+  const { Exchange } =
+    typeof Request === 'function' ? require('./server-exchange') : /** @type {never} */ ({})
   /** @type {Map<number, InstanceType<typeof Exchange>>} */
   const exchanges = new Map()
   /** The numbers of the running attempts, by the ids of their frames. @type {Map<number, number>} */
@@ -75,12 +106,15 @@ function connectToNode(invitation, onClose) {
   /** @type {Server} */
   let server
 
-  const operator = new Operator((json) => new Promise((resolve, reject) => {
-    if (isClosed) throw closed()
-    lastOperation = (lastOperation + 1) % 2 ** 32
-    operations.set(lastOperation, { resolve, reject })
-    link.send(FRAME.operation, lastOperation, json)
-  }))
+  const operator = new Operator(
+    (json) =>
+      new Promise((resolve, reject) => {
+        if (isClosed) throw closed()
+        lastOperation = (lastOperation + 1) % 2 ** 32
+        operations.set(lastOperation, { resolve, reject })
+        link.send(FRAME.operation, lastOperation, json)
+      }),
+  )
 
   /** @param {number} id @param {any[]} description */
   function answer(id, [head, user]) {
@@ -92,33 +126,59 @@ function connectToNode(invitation, onClose) {
   /** @param {number} id @param {any[]} description */
   async function attempt(id, [number, kind, args, context]) {
     numbers.set(id, number)
-    link.send(FRAME.effect, id, await attempts.run(number, server.effectFunction?.(kind) ?? server.effects[kind], args, context, operator))
+    link.send(
+      FRAME.effect,
+      id,
+      await attempts.run(
+        number,
+        server.effectFunction?.(kind) ?? server.effects[kind],
+        args,
+        context,
+        operator,
+      ),
+    )
     numbers.delete(id)
   }
 
-  const link = new Link(invitation, (kind, id, payload) => {
-    if (kind === FRAME.head) answer(id, JSON.parse(payload.toString()))
-    else if (kind === FRAME.effect) void attempt(id, JSON.parse(payload.toString()))
-    else if (kind === FRAME.ping) link.send(FRAME.ping, id)
-    else if (kind === FRAME.operation) {
-      operations.get(id)?.resolve(JSON.parse(payload.toString()))
-      operations.delete(id)
-    } else if (kind !== FRAME.cancel) exchanges.get(id)?.receive(kind, payload)
-    else if (numbers.has(id)) attempts.abort(/** @type {number} */ (numbers.get(id)))
-    else exchanges.get(id)?.cancel()
-  }, () => {
-    isClosed = true
-    for (const exchange of exchanges.values()) exchange.cancel()
-    for (const { reject } of operations.values()) reject(closed())
-    onClose()
-  })
+  const link = new Link(
+    invitation,
+    (kind, id, payload) => {
+      if (kind === FRAME.head) answer(id, JSON.parse(payload.toString()))
+      else if (kind === FRAME.effect) void attempt(id, JSON.parse(payload.toString()))
+      else if (kind === FRAME.ping) link.send(FRAME.ping, id)
+      else if (kind === FRAME.operation) {
+        operations.get(id)?.resolve(JSON.parse(payload.toString()))
+        operations.delete(id)
+      } else if (kind !== FRAME.cancel) exchanges.get(id)?.receive(kind, payload)
+      else if (numbers.has(id)) attempts.abort(/** @type {number} */ (numbers.get(id)))
+      else exchanges.get(id)?.cancel()
+    },
+    () => {
+      isClosed = true
+      for (const exchange of exchanges.values()) exchange.cancel()
+      for (const { reject } of operations.values()) reject(closed())
+      onClose()
+    },
+  )
 
   /** @param {Server} loaded */
   function serve(loaded) {
     server = loaded
-    const effectTimeouts = Object.fromEntries(Object.entries(server.effectTimeouts).map(([kind, ms]) => [kind, Math.ceil(ms)]))
+    const effectTimeouts = Object.fromEntries(
+      Object.entries(server.effectTimeouts).map(([kind, ms]) => [kind, Math.ceil(ms)]),
+    )
     const { effects, routes, isBroken, effectFunction } = server
-    link.send(FRAME.ready, 0, JSON.stringify({ effects: Object.keys(effects), takesAllEffects: effectFunction !== undefined, effectTimeouts, routes, isBroken }))
+    link.send(
+      FRAME.ready,
+      0,
+      JSON.stringify({
+        effects: Object.keys(effects),
+        takesAllEffects: effectFunction !== undefined,
+        effectTimeouts,
+        routes,
+        isBroken,
+      }),
+    )
   }
 
   return { operator, serve }

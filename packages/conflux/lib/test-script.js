@@ -11,13 +11,19 @@ const { connectToNode } = require('./server')
 /** @param {string} file @param {import('./testing').Settings} settings @returns {Promise<import('./testing').TestNode>} */
 async function openScript(file, { time, seed, effectFunction }) {
   const program = built(process.platform === 'win32' ? 'conflux.exe' : 'conflux')
-  const child = spawn(program, ['test-node', '--', file, String(time), String(seed)], { stdio: ['ignore', 'pipe', 'pipe'], env: programEnvironment() })
+  const child = spawn(program, ['test-node', '--', file, String(time), String(seed)], {
+    stdio: ['ignore', 'pipe', 'pipe'],
+    env: programEnvironment(),
+  })
   const closed = once(child, 'close')
   /** The lines of the log until the script has loaded. They explain a failure. @type {string[] | undefined} */
   let early = []
-  createInterface(child.stderr).on('line', (line) => (early === undefined ? console.log('%s', line) : early.push(line)))
+  createInterface(child.stderr).on('line', (line) =>
+    early === undefined ? console.log('%s', line) : early.push(line),
+  )
   const [invitation] = await Promise.race([once(createInterface(child.stdout), 'line'), closed])
-  if (typeof invitation !== 'string') throw failure('invalid', early.join('\n') || `the program ended with ${invitation ?? child.signalCode}`)
+  if (typeof invitation !== 'string')
+    throw failure('invalid', early.join('\n') || `the program ended with ${invitation ?? child.signalCode}`)
   for (const line of early) console.log('%s', line)
   early = undefined
   const { operator, serve } = connectToNode(invitation, () => {})

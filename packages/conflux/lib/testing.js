@@ -33,11 +33,19 @@ function start(app, options = {}) {
 /** Opens a node in this process, for a container that runs inside Node. @param {any} app @param {Settings} settings @returns {Promise<TestNode>} */
 async function openInNode(app, settings) {
   const [{ ConfluxNode }, { OF_CONTAINER }] = [require('./node'), require('./options')]
-  const source = app?.methods === undefined && app?.rooms === undefined ? app?.default ?? {} : app
+  const source = app?.methods === undefined && app?.rooms === undefined ? (app?.default ?? {}) : app
   // A module may export helpers, too.
-  const container = Object.fromEntries(OF_CONTAINER.filter((name) => name in source).map((name) => [name, source[name]]))
-  const channel = { name: 'memory', channelName: `conflux/testing ${process.pid} ${started++} ${Math.random()}` }
-  const node = new ConfluxNode({ ...container, id: 'test', clusterSize: 1, channel, check: true, ...TIMING }, settings)
+  const container = Object.fromEntries(
+    OF_CONTAINER.filter((name) => name in source).map((name) => [name, source[name]]),
+  )
+  const channel = {
+    name: 'memory',
+    channelName: `conflux/testing ${process.pid} ${started++} ${Math.random()}`,
+  }
+  const node = new ConfluxNode(
+    { ...container, id: 'test', clusterSize: 1, channel, check: true, ...TIMING },
+    settings,
+  )
   await node.ready()
   return /** @type {TestNode} */ (node)
 }
@@ -64,19 +72,25 @@ class Test {
     const { time = START, seed = 1, server } = options
     this.#now = new Date(time).getTime()
     if (!(this.#now >= 0)) wrong('time', `must be a date from 1970 on, not ${String(time)}`)
-    if (!(Number.isSafeInteger(seed) && seed >= 0)) wrong('seed', `must be a whole number, not ${String(seed)}`)
+    if (!(Number.isSafeInteger(seed) && seed >= 0))
+      wrong('seed', `must be a whole number, not ${String(seed)}`)
     this.#server = server === undefined ? undefined : checkedServer(server)
-    const effectFunction = (/** @type {string} */ kind) => (/** @type {any} */ args, /** @type {any} */ context) => this.#attempt(kind, args, context)
+    const effectFunction =
+      (/** @type {string} */ kind) => (/** @type {any} */ args, /** @type {any} */ context) =>
+        this.#attempt(kind, args, context)
     const settings = { time: this.#now, seed, effectFunction }
     const file = typeof app === 'string' ? app : typeof app?.href === 'string' ? app.href : undefined
-    const node = this.#node = await (file === undefined ? openInNode(app, settings) : openScript(file.startsWith('file:') ? fileURLToPath(file) : file, settings))
+    const node = (this.#node = await (file === undefined
+      ? openInNode(app, settings)
+      : openScript(file.startsWith('file:') ? fileURLToPath(file) : file, settings)))
     node.operator.onPublish = (room, name, value) => this.#published.push({ room, name, value })
     await this.#settle(0).catch((error) => node.close().then(() => Promise.reject(error)))
     return {
       ...this.#operatorIn(undefined),
       now: () => this.#now,
       advance: (/** @type {number} */ ms) => this.#advance(ms),
-      effects: (/** @type {string | undefined} */ kind) => [...this.#held].filter((held) => kind === undefined || held.kind === kind),
+      effects: (/** @type {string | undefined} */ kind) =>
+        [...this.#held].filter((held) => kind === undefined || held.kind === kind),
       rooms: () => this.#rooms(),
       close: () => node.close(),
       [Symbol.asyncDispose ?? Symbol.for('Symbol.asyncDispose')]: () => node.close(),
@@ -91,35 +105,56 @@ class Test {
   /** Calls a server function. It does real work, so its time limit is real, too. @param {string} kind @param {any} args @param {any} context */
   #runOnServer(kind, args, context) {
     const { effects, effectTimeouts } = /** @type {import('./server').Server} */ (this.#server)
-    const [controller, ms] = [new AbortController(), Object.hasOwn(effectTimeouts, kind) ? effectTimeouts[kind] : ATTEMPT_MS]
+    const [controller, ms] = [
+      new AbortController(),
+      Object.hasOwn(effectTimeouts, kind) ? effectTimeouts[kind] : ATTEMPT_MS,
+    ]
     const timer = setTimeout(() => controller.abort(new Error(`no answer within ${ms} ms`)), ms).unref()
     context.signal.addEventListener('abort', () => controller.abort(context.signal.reason))
     const running = new Promise((resolve, reject) => {
       controller.signal.addEventListener('abort', () => reject(controller.signal.reason))
-      Promise.resolve().then(() => effects[kind](args, { ...context, signal: controller.signal })).then(resolve, reject)
+      Promise.resolve()
+        .then(() => effects[kind](args, { ...context, signal: controller.signal }))
+        .then(resolve, reject)
     }).finally(() => {
       clearTimeout(timer)
       this.#running.delete(running)
     })
     this.#running.add(running)
-    if (context.attempt === 1) running.catch((error) => context.signal.aborted || console.error(`conflux: the first attempt of the effect ${kind} failed:`, error))
+    if (context.attempt === 1)
+      running.catch(
+        (error) =>
+          context.signal.aborted ||
+          console.error(`conflux: the first attempt of the effect ${kind} failed:`, error),
+      )
     return running
   }
 
   /** @param {string} kind @param {any} args @param {any} context */
   #attempt(kind, args, context) {
-    if (this.#server !== undefined && Object.hasOwn(this.#server.effects, kind)) return this.#runOnServer(kind, args, context)
+    if (this.#server !== undefined && Object.hasOwn(this.#server.effects, kind))
+      return this.#runOnServer(kind, args, context)
     return new Promise((resolve, reject) => {
       const end = async (/** @type {() => void} */ finish) => {
-        if (!this.#held.delete(held)) throw failure('invalid', `this attempt of ${kind} has ended already: take the current one from effects()`)
+        if (!this.#held.delete(held))
+          throw failure(
+            'invalid',
+            `this attempt of ${kind} has ended already: take the current one from effects()`,
+          )
         finish()
         await this.#settle(0)
       }
       const { id, key, room, attempt, signal } = context
       const held = {
-        kind, args, id, key, room, attempt,
+        kind,
+        args,
+        id,
+        key,
+        room,
+        attempt,
         answer: (/** @type {unknown} */ result) => end(() => resolve(result)),
-        fail: (/** @type {string} */ message) => end(() => reject(Object.assign(new Error(message), { permanent: true }))),
+        fail: (/** @type {string} */ message) =>
+          end(() => reject(Object.assign(new Error(message), { permanent: true }))),
         retry: (message = 'the test failed this attempt') => end(() => reject(new Error(message))),
       }
       this.#held.add(held)
@@ -139,7 +174,10 @@ class Test {
       if (this.#running.size > 0) await Promise.allSettled(this.#running)
       else if (report.runningEffects === this.#held.size) return report.nextMs ?? Infinity
       // An attempt is on its way between Rust and JavaScript.
-      else await new Promise((resolve) => { setTimeout(resolve, 1) })
+      else
+        await new Promise((resolve) => {
+          setTimeout(resolve, 1)
+        })
     }
   }
 
@@ -147,16 +185,21 @@ class Test {
   #check(report) {
     const [before, { violation, failure: failing }] = [this.#report, report]
     this.#report = report
-    const problems = violation !== null && violation !== before?.violation ? [`the state violates the invariant: ${violation}`] : []
+    const problems =
+      violation !== null && violation !== before?.violation
+        ? [`the state violates the invariant: ${violation}`]
+        : []
     if (failing !== null && failing !== before?.failure) problems.push(failing)
     if (problems.length > 0) throw failure('failed', problems.join('\n'))
   }
 
   /** Stops at each timer on the way, so that it sees its own time. @param {number} ms */
   async #advance(ms) {
-    if (!(Number.isSafeInteger(ms) && ms >= 0)) wrong('advance', `takes a whole number of milliseconds, not ${String(ms)}`)
+    if (!(Number.isSafeInteger(ms) && ms >= 0))
+      wrong('advance', `takes a whole number of milliseconds, not ${String(ms)}`)
     const end = this.#now + ms
-    for (let next = await this.#settle(0); this.#now < end;) next = await this.#settle(Math.min(end - this.#now, Math.ceil(next)))
+    for (let next = await this.#settle(0); this.#now < end;)
+      next = await this.#settle(Math.min(end - this.#now, Math.ceil(next)))
   }
 
   /** Returns a function that also waits for the consequences of `act`. @param {(...args: any[]) => unknown} act */
@@ -170,15 +213,23 @@ class Test {
 
   /** Runs calls in the order in which the test makes them, so that a test repeats exactly. @param {(...args: any[]) => Promise<void>} perform */
   #performer(perform) {
-    return this.#settled((...args) => (this.#lastCall = this.#lastCall.catch(() => {}).then(() => perform(...args))))
+    return this.#settled(
+      (...args) => (this.#lastCall = this.#lastCall.catch(() => {}).then(() => perform(...args))),
+    )
   }
 
   /** Returns the function `fetch` of a handle. @param {User | null} user */
   #fetcher(user) {
     return this.#settled(async (/** @type {string} */ path, /** @type {RequestInit | undefined} */ init) => {
       const [server, request] = [this.#server, new Request(new URL(path, 'http://localhost'), init)]
-      if (server?.fetch === undefined) throw failure('invalid', 'there is no function "fetch": pass the server functions, as in start(app, { server })')
-      const isServed = Object.keys(server.routes).some((prefix) => new URL(request.url).pathname.startsWith(prefix))
+      if (server?.fetch === undefined)
+        throw failure(
+          'invalid',
+          'there is no function "fetch": pass the server functions, as in start(app, { server })',
+        )
+      const isServed = Object.keys(server.routes).some((prefix) =>
+        new URL(request.url).pathname.startsWith(prefix),
+      )
       if (!isServed) return new Response('no such path', { status: 404 })
       return checkedResponse(await server.fetch(request, this.#node.operator.contextOf(user, '127.0.0.1')))
     })
@@ -195,7 +246,10 @@ class Test {
       perform: this.#performer(perform),
       state,
       sql,
-      published: (/** @type {string} */ name) => this.#published.filter((it) => it.name === name && it.room === (room ?? null)).map(({ value }) => value),
+      published: (/** @type {string} */ name) =>
+        this.#published
+          .filter((it) => it.name === name && it.room === (room ?? null))
+          .map(({ value }) => value),
       fetch: this.#fetcher(null),
     }
   }
@@ -208,8 +262,12 @@ class Test {
       room: (/** @type {string} */ name) => this.#userIn(user, name),
       perform: this.#performer(perform),
       query,
-      signal: async (/** @type {string} */ name, /** @type {unknown} */ args = []) => operator.run({ verb: 'signal', user, room, name, args: checkedArguments(name, args) }),
-      receives: (/** @type {string} */ name) => operator.run({ verb: 'audience', user, room, name }).catch((error) => error.code !== 'rejected' && Promise.reject(error)),
+      signal: async (/** @type {string} */ name, /** @type {unknown} */ args = []) =>
+        operator.run({ verb: 'signal', user, room, name, args: checkedArguments(name, args) }),
+      receives: (/** @type {string} */ name) =>
+        operator
+          .run({ verb: 'audience', user, room, name })
+          .catch((error) => error.code !== 'rejected' && Promise.reject(error)),
       fetch: this.#fetcher(user),
     }
   }

@@ -14,16 +14,31 @@ const TEXT = { fits: (value) => typeof value === 'string' && value.isWellFormed(
 /** @type {Kind} */
 const FLAG = { fits: (value) => typeof value === 'boolean', expected: 'true or false' }
 /** @type {Kind} */
-const COUNT = { fits: (value) => Number.isSafeInteger(value) && value >= 0, expected: 'a whole number of at least 0' }
+const COUNT = {
+  fits: (value) => Number.isSafeInteger(value) && value >= 0,
+  expected: 'a whole number of at least 0',
+}
 
 /** @type {Record<string, Kind>} */
-const OF_LOG = { method: TEXT, caller: TEXT, room: TEXT, rejected: FLAG, search: TEXT, after: TEXT, before: TEXT, index: COUNT, oldest: FLAG, limit: COUNT }
+const OF_LOG = {
+  method: TEXT,
+  caller: TEXT,
+  room: TEXT,
+  rejected: FLAG,
+  search: TEXT,
+  after: TEXT,
+  before: TEXT,
+  index: COUNT,
+  oldest: FLAG,
+  limit: COUNT,
+}
 
 /** @param {unknown} value */
 const shown = (value) => inspect(value, { depth: 0, breakLength: Infinity, maxStringLength: 80 })
 
 /** @param {string} name @param {any} value @param {Kind} kind */
-const checked = (name, value, { fits, expected }) => (fits(value) ? value : wrong(name, `must be ${expected}, not ${shown(value)}`))
+const checked = (name, value, { fits, expected }) =>
+  fits(value) ? value : wrong(name, `must be ${expected}, not ${shown(value)}`)
 
 /** @param {string} what the function @param {any} options @param {string[]} known */
 function checkOptions(what, options, known) {
@@ -51,13 +66,28 @@ function momentsOf(what, hasRooms, indexes, options) {
 
 /** Renames only the top-level keys, because the values may be the application's. @param {object} object */
 const inCamelCase = (object) =>
-  Object.fromEntries(Object.entries(object).map(([key, value]) => [key.replace(/_(.)/g, (_, letter) => letter.toUpperCase()), value]))
+  Object.fromEntries(
+    Object.entries(object).map(([key, value]) => [
+      key.replace(/_(.)/g, (_, letter) => letter.toUpperCase()),
+      value,
+    ]),
+  )
 
 /** Returns the value of an answer, or throws its error. @param {{ value?: any, error?: any }} answer */
 function valueOf({ value, error }) {
-  if (error !== undefined) throw failure(error.code, withoutFlags(error.message), error.history && { history: inCamelCase(error.history) })
+  if (error !== undefined)
+    throw failure(
+      error.code,
+      withoutFlags(error.message),
+      error.history && { history: inCamelCase(error.history) },
+    )
   const { changed_rooms: changedRooms, ...rest } = value
-  return { ...rest, ...(changedRooms && { changedRooms }), ...(value.calls && { calls: value.calls.map(inCamelCase) }), history: inCamelCase(value.history) }
+  return {
+    ...rest,
+    ...(changedRooms && { changedRooms }),
+    ...(value.calls && { calls: value.calls.map(inCamelCase) }),
+    history: inCamelCase(value.history),
+  }
 }
 
 module.exports = { checkOptions, logQuery, momentsOf, valueOf }

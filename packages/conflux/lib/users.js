@@ -8,9 +8,31 @@ const { checkNames, thrownText, wrong } = require('./error')
 
 /** @typedef {import('./container').User} User */
 
-const OF_PORT = ['host', 'port', 'www', 'guests', 'issuer', 'audience', 'issuerKey', 'authenticate', 'origins', 'trustedProxies', 'limits', 'tls', 'revealErrors']
+const OF_PORT = [
+  'host',
+  'port',
+  'www',
+  'guests',
+  'issuer',
+  'audience',
+  'issuerKey',
+  'authenticate',
+  'origins',
+  'trustedProxies',
+  'limits',
+  'tls',
+  'revealErrors',
+]
 
-const LIMITS = ['socketsMax', 'userSocketsMax', 'addressSocketsMax', 'viewsMax', 'messageBytesMax', 'userRate', 'addressRate']
+const LIMITS = [
+  'socketsMax',
+  'userSocketsMax',
+  'addressSocketsMax',
+  'viewsMax',
+  'messageBytesMax',
+  'userRate',
+  'addressRate',
+]
 
 const LIMIT_MAX = 2 ** 32 - 1
 
@@ -22,7 +44,8 @@ const isText = (value) => typeof value === 'string' && value !== '' && value.isW
 
 /** Returns the user in options that must name one. @param {any} options @returns {User} */
 function checkedUser({ caller, claims = {} }) {
-  if (!isText(caller)) wrong('caller', `must be the id of a user, which is a non-empty string, not ${shown(caller)}`)
+  if (!isText(caller))
+    wrong('caller', `must be the id of a user, which is a non-empty string, not ${shown(caller)}`)
   if (!isRecord(claims)) wrong('claims', `must be an object, not ${shown(claims)}`)
   try {
     return { caller, claims: copied(claims, 'claims') }
@@ -46,13 +69,16 @@ function userOfCall(options) {
 /** Returns an option that takes one string or several as a list. @param {string} name @param {any} given @returns {string[]} */
 function texts(name, given = []) {
   const list = [given].flat()
-  return list.every(isText) ? list : wrong(name, `must be a string or an array of strings, not ${shown(given)}`)
+  return list.every(isText)
+    ? list
+    : wrong(name, `must be a string or an array of strings, not ${shown(given)}`)
 }
 
 /** Returns the files of the certificate and its key. @param {any} tls */
 function checkedTls(tls) {
   if (tls === undefined) return undefined
-  if (!isRecord(tls) || !isText(tls.cert) || !isText(tls.key)) wrong('tls', 'must be { cert, key }, with the paths of two PEM files')
+  if (!isRecord(tls) || !isText(tls.cert) || !isText(tls.key))
+    wrong('tls', 'must be { cert, key }, with the paths of two PEM files')
   checkNames('tls', tls, ['cert', 'key'])
   return [tls.cert, tls.key]
 }
@@ -70,13 +96,19 @@ function checkLimits(limits) {
 
 /** @param {any} options @param {string[]} issuers */
 function checkSignIn({ guests, audience, issuerKey, authenticate }, issuers) {
-  if (guests !== undefined && typeof guests !== 'boolean') wrong('guests', `must be true or false, not ${shown(guests)}`)
-  if (authenticate !== undefined && typeof authenticate !== 'function') wrong('authenticate', `must be a function, not ${shown(authenticate)}`)
-  if (issuerKey !== undefined && issuers.length === 0) wrong('issuerKey', 'needs an "issuer": pass the `iss` of the tokens that it signs, too')
+  if (guests !== undefined && typeof guests !== 'boolean')
+    wrong('guests', `must be true or false, not ${shown(guests)}`)
+  if (authenticate !== undefined && typeof authenticate !== 'function')
+    wrong('authenticate', `must be a function, not ${shown(authenticate)}`)
+  if (issuerKey !== undefined && issuers.length === 0)
+    wrong('issuerKey', 'needs an "issuer": pass the `iss` of the tokens that it signs, too')
   if (issuers.length > 0) {
-    if (authenticate !== undefined) wrong('authenticate', 'and "issuer" both verify tokens: pass only one of them')
-  } else if (audience !== undefined) wrong('audience', 'needs an "issuer": pass the URL of the login service, too')
-  else if (!guests && authenticate === undefined) wrong('listenForUsers', 'needs a way to sign in: pass guests: true, "issuer" or "authenticate"')
+    if (authenticate !== undefined)
+      wrong('authenticate', 'and "issuer" both verify tokens: pass only one of them')
+  } else if (audience !== undefined)
+    wrong('audience', 'needs an "issuer": pass the URL of the login service, too')
+  else if (!guests && authenticate === undefined)
+    wrong('listenForUsers', 'needs a way to sign in: pass guests: true, "issuer" or "authenticate"')
 }
 
 /** Checks the options of `listenForUsers`, and returns those of `PortOptions` except for `authenticate`. @param {any} options */
@@ -84,14 +116,31 @@ function describePort(options) {
   if (!isRecord(options)) wrong('listenForUsers', `takes an object of options, not ${shown(options)}`)
   checkNames('listenForUsers', options, OF_PORT)
   for (const name of ['host', 'www', 'issuerKey']) {
-    if (options[name] !== undefined && !isText(options[name])) wrong(name, `must be a non-empty string, not ${shown(options[name])}`)
+    if (options[name] !== undefined && !isText(options[name]))
+      wrong(name, `must be a non-empty string, not ${shown(options[name])}`)
   }
   const { guests = false, revealErrors = false, issuerKey, limits = {} } = options
-  const [issuers, audiences, origins, trustedProxies] = ['issuer', 'audience', 'origins', 'trustedProxies'].map((name) => texts(name, options[name]))
+  const [issuers, audiences, origins, trustedProxies] = [
+    'issuer',
+    'audience',
+    'origins',
+    'trustedProxies',
+  ].map((name) => texts(name, options[name]))
   checkSignIn(options, issuers)
-  if (typeof revealErrors !== 'boolean') wrong('revealErrors', `must be true or false, not ${shown(revealErrors)}`)
+  if (typeof revealErrors !== 'boolean')
+    wrong('revealErrors', `must be true or false, not ${shown(revealErrors)}`)
   checkLimits(limits)
-  return { guests, issuers, audiences, issuerKey, origins, trustedProxies, limits, revealErrors, tls: checkedTls(options.tls) }
+  return {
+    guests,
+    issuers,
+    audiences,
+    issuerKey,
+    origins,
+    trustedProxies,
+    limits,
+    revealErrors,
+    tls: checkedTls(options.tls),
+  }
 }
 
 /**
@@ -104,12 +153,19 @@ async function verdict(authenticate, token) {
     // Leave the job first: it may run in the middle of the application's call of `getProvisionalState`.
     /** @type {any} */
     const result = await Promise.resolve(token).then(authenticate)
-    if (result === null || result === undefined) return JSON.stringify({ refused: 'authenticate refused the token' })
-    if (!isRecord(result)) throw new TypeError(`it must return { caller, claims, expires } or null, not a value of type ${typeof result}`)
+    if (result === null || result === undefined)
+      return JSON.stringify({ refused: 'authenticate refused the token' })
+    if (!isRecord(result))
+      throw new TypeError(
+        `it must return { caller, claims, expires } or null, not a value of type ${typeof result}`,
+      )
     checkNames('a sign-in', result, ['caller', 'claims', 'expires'])
     const expires = result.expires ?? Infinity
-    if (typeof expires !== 'number' || !(expires >= 0)) wrong('expires', `must be a number of milliseconds since 1970, not ${shown(expires)}`)
-    return JSON.stringify({ signedIn: [checkedUser(result), expires > Number.MAX_SAFE_INTEGER ? null : Math.floor(expires)] })
+    if (typeof expires !== 'number' || !(expires >= 0))
+      wrong('expires', `must be a number of milliseconds since 1970, not ${shown(expires)}`)
+    return JSON.stringify({
+      signedIn: [checkedUser(result), expires > Number.MAX_SAFE_INTEGER ? null : Math.floor(expires)],
+    })
   } catch (error) {
     return JSON.stringify({ unavailable: `authenticate: ${thrownText(error)}`.toWellFormed() })
   }

@@ -7,7 +7,8 @@ const path = require('node:path')
 const ROOT = path.join(__dirname, '../../..')
 
 /** Matches a fenced block, a code span, a comment, or a link with its parts. Code comes first, because it may look like the others. */
-const PIECE = /^ *(?<fence>`{3,})[^`\n]*\n[^]*?^ *\k<fence>`* *$|(?<ticks>`+)(?!`)[^]*?(?<!`)\k<ticks>(?!`)|(?<comment><!--[^]*?-->)|(?<bang>!?)\[(?<text>(?:`[^`]*`|[^[\]`])*)\]\((?<target>[^)\s]+)\)/gm
+const PIECE =
+  /^ *(?<fence>`{3,})[^`\n]*\n[^]*?^ *\k<fence>`* *$|(?<ticks>`+)(?!`)[^]*?(?<!`)\k<ticks>(?!`)|(?<comment><!--[^]*?-->)|(?<bang>!?)\[(?<text>(?:`[^`]*`|[^[\]`])*)\]\((?<target>[^)\s]+)\)/gm
 
 /** @typedef {{ text: string, file: string, hash: string, isImage: boolean }} Link a link to a file of the repository; `hash` is empty or starts with `#` */
 
@@ -17,7 +18,10 @@ const read = (file) => fs.readFileSync(path.join(ROOT, file), 'utf8').replaceAll
 /** Returns the paths of all files in a folder and below it, sorted. @param {string} folder */
 function filesIn(folder) {
   const names = fs.readdirSync(path.join(ROOT, folder), { encoding: 'utf8', recursive: true })
-  return names.map((name) => `${folder}/${name.replaceAll(path.sep, '/')}`).filter((file) => fs.statSync(path.join(ROOT, file)).isFile()).toSorted()
+  return names
+    .map((name) => `${folder}/${name.replaceAll(path.sep, '/')}`)
+    .filter((file) => fs.statSync(path.join(ROOT, file)).isFile())
+    .toSorted()
 }
 
 /**

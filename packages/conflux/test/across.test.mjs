@@ -15,7 +15,14 @@ const TRACKER = blockOf(GUIDE, 'js')
 const PROJECTS = ['web', 'app', 'a', 'b', 'c'].map((name) => `project/acme/${name}`)
 
 const nodeOf = async (t, programs, options) => {
-  const node = conflux({ ...await load(TRACKER), id: 'a', clusterSize: 1, channel: { name: 'memory', channelName: programs.directory }, timeout: 120_000, ...options })
+  const node = conflux({
+    ...(await load(TRACKER)),
+    id: 'a',
+    clusterSize: 1,
+    channel: { name: 'memory', channelName: programs.directory },
+    timeout: 120_000,
+    ...options,
+  })
   t.after(() => node.close())
   await node.ready()
   return node
@@ -24,11 +31,28 @@ const nodeOf = async (t, programs, options) => {
 /** Each returns the address for users of the tracker, with one room awake. */
 const HOSTS = {
   async 'as a script'(_, programs) {
-    return (await programs.node(['--issuer', `login=${LOGIN.url}`, '--audience', LOGIN.audience, '--issuer-key', 'key', '--data', 'data', '--rooms-awake', '1'])).users
+    return (
+      await programs.node([
+        '--issuer',
+        `login=${LOGIN.url}`,
+        '--audience',
+        LOGIN.audience,
+        '--issuer-key',
+        'key',
+        '--data',
+        'data',
+        '--rooms-awake',
+        '1',
+      ])
+    ).users
   },
   async 'inside Node'(t, programs) {
     const node = await nodeOf(t, programs, { roomsAwake: 1 })
-    const { port } = await node.listenForUsers({ issuer: `login=${LOGIN.url}`, audience: LOGIN.audience, issuerKey: path.join(programs.directory, 'key') })
+    const { port } = await node.listenForUsers({
+      issuer: `login=${LOGIN.url}`,
+      audience: LOGIN.audience,
+      issuerKey: path.join(programs.directory, 'key'),
+    })
     return `http://127.0.0.1:${port}`
   },
 }
@@ -37,24 +61,33 @@ for (const [host, serve] of Object.entries(HOSTS)) {
   test(`a move and a removal each reach a page in one update, ${host}`, async (t) => {
     const programs = new Programs(t, { 'app.js': TRACKER, key: LOGIN.secret })
     const address = await serve(t, programs)
-    const [anna, ben] = ['anna', 'ben'].map((name) => programs.connect(address, { token: tokenOf(claimsOf(name)) }))
+    const [anna, ben] = ['anna', 'ben'].map((name) =>
+      programs.connect(address, { token: tokenOf(claimsOf(name)) }),
+    )
     await anna.room('org/acme').perform('create')
     await anna.room('org/acme').perform('setMembers', [['login:ben']])
     for (const room of PROJECTS) await anna.room(room).perform('add', [room])
     const [own, views] = [anna, ben].map((client) => PROJECTS.map((room) => client.room(room).view('issues')))
     const [[issue]] = await Promise.all([...own, ...views].map((view) => view.ready()))
     const seen = new Set()
-    for (const view of views) view.subscribe(() => seen.add(views.map((other) => other.get()?.length ?? other.status()).join()))
+    for (const view of views)
+      view.subscribe(() => seen.add(views.map((other) => other.get()?.length ?? other.status()).join()))
 
     const AsyncFunction = (async () => {}).constructor
     const moved = new AsyncFunction('client', 'issue', blockOf(GUIDE, 'js', 1))(anna, issue)
-    assert.deepEqual(own.map((view) => view.get().length), [0, 2, 1, 1, 1])
+    assert.deepEqual(
+      own.map((view) => view.get().length),
+      [0, 2, 1, 1, 1],
+    )
     await moved
     await programs.until(() => seen.size > 0)
     await anna.room('org/acme').perform('setMembers', [[]])
     await programs.until(() => views[0].status() === 'refused')
     assert.deepEqual([...seen], ['0,2,1,1,1', PROJECTS.map(() => 'refused').join()])
-    assert.deepEqual(own.map((view) => view.get().length), [0, 2, 1, 1, 1])
+    assert.deepEqual(
+      own.map((view) => view.get().length),
+      [0, 2, 1, 1, 1],
+    )
   })
 }
 
@@ -66,21 +99,42 @@ test('a node tells of one change with all parts, and replays it after a restart'
   await node.room('org/acme').perform('create', [], anna)
   const { issue } = await node.room(web).perform('add', ['tea'], anna)
   const dry = await node.dryRun('move', [issue.id, 'app'], { ...anna, room: web })
-  assert.deepEqual([dry.changedRooms, dry.differences.map((difference) => /"(.*?)"/.exec(difference.path)[1])], [[web, app], [web, app]])
+  assert.deepEqual(
+    [dry.changedRooms, dry.differences.map((difference) => /"(.*?)"/.exec(difference.path)[1])],
+    [
+      [web, app],
+      [web, app],
+    ],
+  )
   const changes = []
   node.subscribe((change) => change.parts && changes.push(change))
-  const [left, added] = [{ type: 'LEFT', id: issue.id }, { type: 'ADDED', issue }]
+  const [left, added] = [
+    { type: 'LEFT', id: issue.id },
+    { type: 'ADDED', issue },
+  ]
   assert.deepEqual(await node.room(web).perform('move', [issue.id, 'app'], anna), left)
   await programs.until(() => changes.length > 0)
-  const parts = [{ room: web, action: left, roomState: { issues: [] } }, { room: app, action: added, roomState: { issues: [issue] } }]
-  assert.deepEqual(changes.map((change) => [change.index, change.room, change.action, change.parts]), [[3, web, left, parts]])
-  assert.deepEqual((await node.log({ room: app })).calls.map(({ index, from, action }) => [index, from, action]), [[3, web, added]])
+  const parts = [
+    { room: web, action: left, roomState: { issues: [] } },
+    { room: app, action: added, roomState: { issues: [issue] } },
+  ]
+  assert.deepEqual(
+    changes.map((change) => [change.index, change.room, change.action, change.parts]),
+    [[3, web, left, parts]],
+  )
+  assert.deepEqual(
+    (await node.log({ room: app })).calls.map(({ index, from, action }) => [index, from, action]),
+    [[3, web, added]],
+  )
   const state = node.getState()
   await node.close()
   assert.deepEqual(await (await nodeOf(t, programs, options)).linearizableState(), state)
 })
 
-for (const [form, formOf] of Object.entries({ 'as a script': (t) => path.join(new Programs(t, { 'app.js': TRACKER }).directory, 'app.js'), 'inside Node': () => load(TRACKER) })) {
+for (const [form, formOf] of Object.entries({
+  'as a script': (t) => path.join(new Programs(t, { 'app.js': TRACKER }).directory, 'app.js'),
+  'inside Node': () => load(TRACKER),
+})) {
   test(`a test reaches other rooms, ${form}`, async (t) => {
     const site = await start(await formOf(t))
     t.after(site.close)
@@ -93,7 +147,8 @@ for (const [form, formOf] of Object.entries({ 'as a script': (t) => path.join(ne
   })
 }
 
-const run = (programs, args, input) => spawnSync(built('conflux'), args.split(' '), { cwd: programs.directory, encoding: 'utf8', input })
+const run = (programs, args, input) =>
+  spawnSync(built('conflux'), args.split(' '), { cwd: programs.directory, encoding: 'utf8', input })
 
 const bank = (fee) => `${blockOf(manualPage('guide/testing.md').split('With rooms, `invariant`')[1], 'js')}
 const account = {
@@ -106,7 +161,11 @@ const account = {
 export const rooms = { account }`
 
 test('the simulation, the check and a test find money that is lost between rooms', async (t) => {
-  const programs = new Programs(t, { 'fair.js': bank(0), 'lossy.js': bank(1), lines: ':room account/anna\nas anna pay\n' })
+  const programs = new Programs(t, {
+    'fair.js': bank(0),
+    'lossy.js': bank(1),
+    lines: ':room account/anna\nas anna pay\n',
+  })
   for (const command of ['sim FILE --seeds 1 --seconds 4 --rooms-awake 1', 'check FILE lines']) {
     const [fair, lossy] = ['fair.js', 'lossy.js'].map((file) => run(programs, command.replace('FILE', file)))
     assert.deepEqual([fair.status, lossy.status], [0, 1], fair.stdout + fair.stderr + lossy.stderr)
@@ -115,7 +174,10 @@ test('the simulation, the check and a test find money that is lost between rooms
   for (const app of [path.join(programs.directory, 'lossy.js'), await load(bank(1))]) {
     const site = await start(app)
     t.after(site.close)
-    await assert.rejects(site.room('account/anna').as('anna').perform('pay'), /all rooms together: money was lost/)
+    await assert.rejects(
+      site.room('account/anna').as('anna').perform('pay'),
+      /all rooms together: money was lost/,
+    )
   }
 })
 
@@ -130,16 +192,34 @@ const project = { initialState: {}, methods: { touch: () => ({}) }, reduce: (sta
 export const rooms = { org, project }`
 
 test('the leak check finds a view that shows another room', (t) => {
-  const programs = new Programs(t, { 'tight.js': withSecret("read('org/r1').members.includes(caller) && read('org/r1').secret"), 'leaky.js': withSecret("read('org/r1').secret") })
-  const [tight, leaky] = ['tight.js', 'leaky.js'].map((file) => run(programs, `sim ${file} --seeds 1 --seconds 1`))
+  const programs = new Programs(t, {
+    'tight.js': withSecret("read('org/r1').members.includes(caller) && read('org/r1').secret"),
+    'leaky.js': withSecret("read('org/r1').secret"),
+  })
+  const [tight, leaky] = ['tight.js', 'leaky.js'].map((file) =>
+    run(programs, `sim ${file} --seeds 1 --seconds 1`),
+  )
   assert.deepEqual([tight.status, leaky.status], [0, 1], tight.stdout + tight.stderr + leaky.stderr)
   assert.match(leaky.stdout, /the view "secret" .*depends on something/)
 })
 
 test('the prompt shows all parts of a call', (t) => {
-  const lines = [':room org/acme', 'as anna create', ':room project/acme/web', 'as anna add "tea"', ':view ben issues', 'as anna copy']
-  const source = TRACKER.replace('move(context', "copy: ({ state, also }) => also('project/acme/app', 'receive', state.issues),\nmove(context")
+  const lines = [
+    ':room org/acme',
+    'as anna create',
+    ':room project/acme/web',
+    'as anna add "tea"',
+    ':view ben issues',
+    'as anna copy',
+  ]
+  const source = TRACKER.replace(
+    'move(context',
+    "copy: ({ state, also }) => also('project/acme/app', 'receive', state.issues),\nmove(context",
+  )
   const { stdout, stderr } = run(new Programs(t, { 'app.js': source }), 'dev app.js', `${lines.join('\n')}\n`)
   assert.match(stdout, /not a member/, stderr)
-  assert.deepEqual(JSON.parse(stdout.trim().split('\n').at(-1)).action.parts.map(({ room }) => room), ['project/acme/app'])
+  assert.deepEqual(
+    JSON.parse(stdout.trim().split('\n').at(-1)).action.parts.map(({ room }) => room),
+    ['project/acme/app'],
+  )
 })

@@ -15,7 +15,12 @@ export const methods = { add: (_, title) => title }
 export const reduce = (titles, title) => [...titles, title].sort((a, b) => a.localeCompare(b))`
 
 function run(programs, args, { input = '', env = BY_NODE } = {}) {
-  const { stdout, stderr, status } = spawnSync(built('conflux'), args, { cwd: programs.directory, encoding: 'utf8', input, env: { ...process.env, ...env } })
+  const { stdout, stderr, status } = spawnSync(built('conflux'), args, {
+    cwd: programs.directory,
+    encoding: 'utf8',
+    input,
+    env: { ...process.env, ...env },
+  })
   assert.equal(status, 0, stdout + stderr)
   return stdout + stderr
 }
@@ -28,7 +33,8 @@ test('a script has the results of Node for URLs, text, names and the habits of p
       globalThis.registry = { count: 0 }
       exports.register = () => { globalThis.registry.last = typeof loaded }
       exports.isUrl = (text) => { try { return Boolean(new URL(text)) } catch { return false } }`,
-    'other.js': 'export function step() {}\nexport const arrow = () => {}\nexport class Invoice {}\nexport const wrap = 1\nexport default function () {}',
+    'other.js':
+      'export function step() {}\nexport const arrow = () => {}\nexport class Invoice {}\nexport const wrap = 1\nexport default function () {}',
     'app.js': `#!/usr/bin/env node
       import { isUrl, register } from 'valid'
       import unnamed, * as other from './other.js'
@@ -51,51 +57,90 @@ test('a script has the results of Node for URLs, text, names and the habits of p
 })
 
 test("the application's own code still cannot read the clock while it loads", async (t) => {
-  const programs = new Programs(t, { 'node_modules/clock/index.js': 'exports.now = () => Date.now()', 'app.js': `import { now } from 'clock'\nconst begun = now()\n${SORTING}` })
-  await assert.rejects(start(path.join(programs.directory, 'app.js')), /app\.js:2: .*Date\.now\(\) in code that runs at load/)
+  const programs = new Programs(t, {
+    'node_modules/clock/index.js': 'exports.now = () => Date.now()',
+    'app.js': `import { now } from 'clock'\nconst begun = now()\n${SORTING}`,
+  })
+  await assert.rejects(
+    start(path.join(programs.directory, 'app.js')),
+    /app\.js:2: .*Date\.now\(\) in code that runs at load/,
+  )
 })
 
 test('check reports what a script lacks, also inside a package', (t) => {
   const programs = new Programs(t, {
     'node_modules/ids/index.js': 'export const id = () => crypto.randomUUID()',
-    'app.js': "import { id } from 'ids'\nexport const initialState = 0, reduce = () => 0\nexport const methods = { go: () => new Intl.Collator().compare(id(), '') }",
+    'app.js':
+      "import { id } from 'ids'\nexport const initialState = 0, reduce = () => 0\nexport const methods = { go: () => new Intl.Collator().compare(id(), '') }",
     'plain.js': `${SORTING}\nconst host = (url) => new URL(url).host`,
   })
-  assert.match(run(programs, ['check', 'app.js']), /app\.js:3: in a script, Intl is not defined .*in the page[^]*ids.index\.js:1: in a script, crypto is not defined .*`uuid`/)
-  assert.match(run(programs, ['check', 'plain.js'], { env: {} }), /plain\.js:4: in a script, URL is not defined .*npx conflux[^]*plain\.js:3: in a script, localeCompare lacks/)
+  assert.match(
+    run(programs, ['check', 'app.js']),
+    /app\.js:3: in a script, Intl is not defined .*in the page[^]*ids.index\.js:1: in a script, crypto is not defined .*`uuid`/,
+  )
+  assert.match(
+    run(programs, ['check', 'plain.js'], { env: {} }),
+    /plain\.js:4: in a script, URL is not defined .*npx conflux[^]*plain\.js:3: in a script, localeCompare lacks/,
+  )
   assert.doesNotMatch(run(programs, ['check', 'plain.js']), /in a script/)
 })
 
-for (const file of ['app.js', 'app.ts']) test(`data of ${file} from before the additions keeps its order until an edit`, async (t) => {
-  const programs = new Programs(t, { [file]: SORTING })
-  // The released bundler gave the text that is now called `former`.
-  programs.write({ 'released.cjs': `const bundle = JSON.parse(require('node:child_process').execFileSync(process.execPath, [${JSON.stringify(BY_NODE.CONFLUX_BUNDLER)}, process.argv[2]]))
-    console.log(JSON.stringify({ ...bundle, text: bundle.former, former: null }))` })
-  const released = file === 'app.js' ? {} : { ...BY_NODE, CONFLUX_BUNDLER: 'released.cjs' }
-  const dev = (input, env, ...flags) => run(programs, ['dev', file, '--nodes', '1', '--data', 'data', '--devtools', 'off', ...flags], { input: `${input}\n:state\n`, env })
-  assert.match(dev('add "a"\nadd "B"', released), /\["B","a"\]/)
-  assert.match(dev('add "c"', BY_NODE), /\["B","a","c"\]/)
-  programs.write({ [file]: `${SORTING}\nexport const edited = true` })
-  assert.match(dev('add "D"', BY_NODE, '--changed'), /\["a","B","c","D"\]/)
-})
+for (const file of ['app.js', 'app.ts'])
+  test(`data of ${file} from before the additions keeps its order until an edit`, async (t) => {
+    const programs = new Programs(t, { [file]: SORTING })
+    // The released bundler gave the text that is now called `former`.
+    programs.write({
+      'released.cjs': `const bundle = JSON.parse(require('node:child_process').execFileSync(process.execPath, [${JSON.stringify(BY_NODE.CONFLUX_BUNDLER)}, process.argv[2]]))
+    console.log(JSON.stringify({ ...bundle, text: bundle.former, former: null }))`,
+    })
+    const released = file === 'app.js' ? {} : { ...BY_NODE, CONFLUX_BUNDLER: 'released.cjs' }
+    const dev = (input, env, ...flags) =>
+      run(programs, ['dev', file, '--nodes', '1', '--data', 'data', '--devtools', 'off', ...flags], {
+        input: `${input}\n:state\n`,
+        env,
+      })
+    assert.match(dev('add "a"\nadd "B"', released), /\["B","a"\]/)
+    assert.match(dev('add "c"', BY_NODE), /\["B","a","c"\]/)
+    programs.write({ [file]: `${SORTING}\nexport const edited = true` })
+    assert.match(dev('add "D"', BY_NODE, '--changed'), /\["a","B","c","D"\]/)
+  })
 
-const range = (first, last) => Array.from({ length: last - first + 1 }, (_, nth) => String.fromCodePoint(first + nth))
+const range = (first, last) =>
+  Array.from({ length: last - first + 1 }, (_, nth) => String.fromCodePoint(first + nth))
 
 test('localeCompare orders generated Latin texts as Node does', () => {
   const context = vm.createContext({ console })
   vm.runInContext(fs.readFileSync(new URL('../cjs/additions/collation.js', import.meta.url), 'utf8'), context)
   const compare = vm.runInContext('(a, b, options) => a.localeCompare(b, "en", options)', context)
   const alphabets = [
-    [...'aAáÁàäÄåæÆeEéoOøöœsSß 0019-'], range(0, 0x7f),
-    [...range(0x20, 0xff), ...range(0x100, 0x17f), ...range(0x218, 0x21b), ...range(0x1ea0, 0x1ef9), ...'ơư–—‘’“”„…€\u0301\u0308'].filter((it) => it !== 'ŉ'),
+    [...'aAáÁàäÄåæÆeEéoOøöœsSß 0019-'],
+    range(0, 0x7f),
+    [
+      ...range(0x20, 0xff),
+      ...range(0x100, 0x17f),
+      ...range(0x218, 0x21b),
+      ...range(0x1ea0, 0x1ef9),
+      ...'ơư–—‘’“”„…€\u0301\u0308',
+    ].filter((it) => it !== 'ŉ'),
   ]
-  const options = [{}, {}, { numeric: true }, { sensitivity: 'base' }, { sensitivity: 'accent' }, { caseFirst: 'upper' }]
+  const options = [
+    {},
+    {},
+    { numeric: true },
+    { sensitivity: 'base' },
+    { sensitivity: 'accent' },
+    { caseFirst: 'upper' },
+  ]
   let state = 1
-  const pick = (items) => items[(state = state * 48_271 % 2_147_483_647) % items.length]
+  const pick = (items) => items[(state = (state * 48_271) % 2_147_483_647) % items.length]
   for (let round = 0; round < 30_000; round++) {
     const [alphabet, option] = [pick(alphabets), pick(options)]
     const textOf = () => Array.from({ length: pick([0, 1, 1, 2, 3]) }, () => pick(alphabet)).join('')
     const [shared, one, other] = [textOf(), textOf(), textOf()]
-    assert.equal(compare(shared + one, shared + other, option) + 0, (shared + one).localeCompare(shared + other, 'en', option), JSON.stringify([shared, one, other, option]))
+    assert.equal(
+      compare(shared + one, shared + other, option) + 0,
+      (shared + one).localeCompare(shared + other, 'en', option),
+      JSON.stringify([shared, one, other, option]),
+    )
   }
 })

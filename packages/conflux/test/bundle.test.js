@@ -42,7 +42,12 @@ function project(name, edit = (text) => text) {
     fs.writeFileSync(path.join(cwd, file), edit(text))
   }
   function run(args, { status = 0, ...options } = {}) {
-    const ran = spawnSync(process.execPath, [PROGRAM, ...args], { cwd, encoding: 'utf8', input: '', ...options })
+    const ran = spawnSync(process.execPath, [PROGRAM, ...args], {
+      cwd,
+      encoding: 'utf8',
+      input: '',
+      ...options,
+    })
     assert.equal(ran.status, status, ran.stdout + ran.stderr)
     return ran
   }
@@ -55,8 +60,18 @@ test('an error names the original file and line', () => {
 })
 
 test('a syntax error and a missing package report their location', () => {
-  assert.match(project('syntax', (text) => text.replace('return by', 'return by +')).run(['dev', 'src/app.ts'], { status: 2 }).stderr, /rules\.ts:6/)
-  assert.match(project('missing', (text) => text.replace("'steps'", "'stairs'")).run(['dev', 'src/app.ts'], { status: 2 }).stderr, /stairs/)
+  assert.match(
+    project('syntax', (text) => text.replace('return by', 'return by +')).run(['dev', 'src/app.ts'], {
+      status: 2,
+    }).stderr,
+    /rules\.ts:6/,
+  )
+  assert.match(
+    project('missing', (text) => text.replace("'steps'", "'stairs'")).run(['dev', 'src/app.ts'], {
+      status: 2,
+    }).stderr,
+    /stairs/,
+  )
 })
 
 test('the same sources are the same script in any directory, and with other line ends', () => {
@@ -78,12 +93,24 @@ test('check and sim take TypeScript', () => {
 test('node, upgrade, backup and restore take TypeScript, and an upgrade sees a changed package', async () => {
   const { cwd, run } = project('upgraded')
   const address = `127.0.0.1:${await freePort()}`
-  const flags = ['--id', 'a', '--cluster-size', '1', '--data', 'data', '--listen', '127.0.0.1:0', '--http', address]
+  const flags = [
+    '--id',
+    'a',
+    '--cluster-size',
+    '1',
+    '--data',
+    'data',
+    '--listen',
+    '127.0.0.1:0',
+    '--http',
+    address,
+  ]
   const node = spawn(process.execPath, [PROGRAM, 'node', 'src/app.ts', ...flags], { cwd, stdio: 'ignore' })
   const ended = once(node, 'exit')
   const ask = (...args) => run([...args, '--at', address])
   try {
-    while (node.exitCode === null && !(await fetch(`http://${address}/readyz`).catch(() => null))?.ok) await sleep(20)
+    while (node.exitCode === null && !(await fetch(`http://${address}/readyz`).catch(() => null))?.ok)
+      await sleep(20)
     ask('perform', 'add', '1', '--timeout', '60s')
     fs.writeFileSync(path.join(cwd, 'node_modules/steps/index.js'), 'exports.step = 10\n')
     ask('upgrade', 'src/app.ts')

@@ -7,12 +7,23 @@ import { start } from 'conflux/testing'
 import { Programs, blockOf, manualPage } from './programs.mjs'
 
 test('the guide to calls prints what it shows', (t) => {
-  const program = Array.from(manualPage('guide/calls.md').matchAll(/^```js\n(.*?)^```/gms), ([, block]) => block).join('')
+  const program = Array.from(
+    manualPage('guide/calls.md').matchAll(/^```js\n(.*?)^```/gms),
+    ([, block]) => block,
+  ).join('')
   const programs = new Programs(t, { 'main.mjs': program })
   programs.link('conflux')
   const expected = Array.from(program.matchAll(/\/\/ prints (.*\n)/g), ([, line]) => line).join('')
   const env = { ...process.env, FORCE_COLOR: '0' }
-  assert.equal(execFileSync(process.execPath, ['main.mjs'], { cwd: programs.directory, env, encoding: 'utf8', timeout: 120_000 }), expected)
+  assert.equal(
+    execFileSync(process.execPath, ['main.mjs'], {
+      cwd: programs.directory,
+      env,
+      encoding: 'utf8',
+      timeout: 120_000,
+    }),
+    expected,
+  )
 })
 
 test('the offer of the guide expires after a minute', async (t) => {

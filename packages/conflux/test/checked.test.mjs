@@ -31,30 +31,61 @@ async function started(t, formOf, source) {
   return site.as('anna')
 }
 
-for (const [form, formOf] of Object.entries(FORMS)) describe(form, () => {
-  test('a function gets the outputs of its schemas, and a rejection names the field', async (t) => {
-    const anna = await started(t, formOf, APP)
-    await anna.perform('add', [{ title: ' tea ', other: 1 }])
-    assert.deepEqual([await anna.query('at', [0]), await anna.signal('cursor', [1])], [{ title: 'tea', tags: [], rank: 1 }, 2])
-    const issues = [{ path: [0, 'tags', 1], message: 'not text' }, { path: [1], message: 'not a number' }]
-    await assert.rejects(anna.perform('add', [{ title: '', tags: ['a', 1] }, null]), { code: 'rejected', message: 'tags[1]: not text', data: { issues } })
-    await assert.rejects(anna.perform('add', [{ title: '' }, '1']), { message: 'argument 2: not a number' })
-    await assert.rejects(anna.perform('add', [{ title: '' }, 1, 2]), { message: 'argument 3: too many arguments: expected at most 2' })
-    await assert.rejects(anna.query('at'), { code: 'rejected', message: 'not a number' })
-    await assert.rejects(anna.signal('cursor', ['a']), { code: 'rejected' })
-    const keys = Object.fromEntries(Array.from({ length: 50 }, (_, nth) => [`${'😀'.repeat(500)}${nth}`, `a${'😀'.repeat(500)}`]))
-    await assert.rejects(anna.perform('keys', [keys]), ({ code, data }) => code === 'rejected' && data.issues.length === 10 && JSON.stringify(data).length < 5000)
-    await assert.rejects(anna.perform('late', [{}]), { code: 'failed', message: /argument 1 is asynchronous/ })
-    await assert.rejects(anna.perform('odd'), { code: 'failed', message: form === 'in a script' ? /app\.mjs:9/ : /Map/ })
-  })
+for (const [form, formOf] of Object.entries(FORMS))
+  describe(form, () => {
+    test('a function gets the outputs of its schemas, and a rejection names the field', async (t) => {
+      const anna = await started(t, formOf, APP)
+      await anna.perform('add', [{ title: ' tea ', other: 1 }])
+      assert.deepEqual(
+        [await anna.query('at', [0]), await anna.signal('cursor', [1])],
+        [{ title: 'tea', tags: [], rank: 1 }, 2],
+      )
+      const issues = [
+        { path: [0, 'tags', 1], message: 'not text' },
+        { path: [1], message: 'not a number' },
+      ]
+      await assert.rejects(anna.perform('add', [{ title: '', tags: ['a', 1] }, null]), {
+        code: 'rejected',
+        message: 'tags[1]: not text',
+        data: { issues },
+      })
+      await assert.rejects(anna.perform('add', [{ title: '' }, '1']), { message: 'argument 2: not a number' })
+      await assert.rejects(anna.perform('add', [{ title: '' }, 1, 2]), {
+        message: 'argument 3: too many arguments: expected at most 2',
+      })
+      await assert.rejects(anna.query('at'), { code: 'rejected', message: 'not a number' })
+      await assert.rejects(anna.signal('cursor', ['a']), { code: 'rejected' })
+      const keys = Object.fromEntries(
+        Array.from({ length: 50 }, (_, nth) => [`${'😀'.repeat(500)}${nth}`, `a${'😀'.repeat(500)}`]),
+      )
+      await assert.rejects(
+        anna.perform('keys', [keys]),
+        ({ code, data }) =>
+          code === 'rejected' && data.issues.length === 10 && JSON.stringify(data).length < 5000,
+      )
+      await assert.rejects(anna.perform('late', [{}]), {
+        code: 'failed',
+        message: /argument 1 is asynchronous/,
+      })
+      await assert.rejects(anna.perform('odd'), {
+        code: 'failed',
+        message: form === 'in a script' ? /app\.mjs:9/ : /Map/,
+      })
+    })
 
-  test('the example of the guide rejects a long title', async (t) => {
-    const anna = await started(t, formOf, blockOf(manualPage('guide/users.md').split('## Checking arguments\n')[1], 'js'))
-    await anna.perform('add', [{ title: 'tea' }])
-    await assert.rejects(anna.perform('add', [{ title: 'x'.repeat(201) }]), { message: 'title: write up to 200 characters' })
-    assert.deepEqual(await anna.query('issues'), [{ title: 'tea', isUrgent: false }])
+    test('the example of the guide rejects a long title', async (t) => {
+      const anna = await started(
+        t,
+        formOf,
+        blockOf(manualPage('guide/users.md').split('## Checking arguments\n')[1], 'js'),
+      )
+      await anna.perform('add', [{ title: 'tea' }])
+      await assert.rejects(anna.perform('add', [{ title: 'x'.repeat(201) }]), {
+        message: 'title: write up to 200 characters',
+      })
+      assert.deepEqual(await anna.query('issues'), [{ title: 'tea', isUrgent: false }])
+    })
   })
-})
 
 test('a wrong use of checked fails at once, and its text follows its function', () => {
   assert.throws(() => checked(v.string(), () => {}), /takes an array/)

@@ -5,7 +5,15 @@ import os from 'node:os'
 import path from 'node:path'
 import { describe, test } from 'node:test'
 import { ACROSS_SCENARIOS } from './conformance/across.mjs'
-import { FAILING, METHODS, SUCCEEDING, TOOLKIT, TOOLKIT_IMPORTS, USER_METHODS, VIEWS } from './conformance/cases.mjs'
+import {
+  FAILING,
+  METHODS,
+  SUCCEEDING,
+  TOOLKIT,
+  TOOLKIT_IMPORTS,
+  USER_METHODS,
+  VIEWS,
+} from './conformance/cases.mjs'
 import { assertSame, conform } from './conformance/conform.mjs'
 import { documents } from './conformance/documents.mjs'
 import { SEEDS, generate, generateOperations, onPlainValues } from './conformance/generated.mjs'
@@ -24,12 +32,18 @@ for (const [title, bodies, code, imports] of [
 ]) {
   test(title, async () => {
     const codes = codesOf(await conform(packed(bodies, { imports })))
-    assert.deepEqual(bodies.filter((_, n) => codes[2 * n + 1] !== code), [])
+    assert.deepEqual(
+      bodies.filter((_, n) => codes[2 * n + 1] !== code),
+      [],
+    )
   })
 }
 
 test('one object at two paths is two objects in the next action, also under Immer', async () => {
-  const bodies = ['const map = produce(s.map, () => {}); return { ...s, map, out: map }', 'return { ...s, out: produce(s.map, () => {}) === s.out }']
+  const bodies = [
+    'const map = produce(s.map, () => {}); return { ...s, map, out: map }',
+    'return { ...s, out: produce(s.map, () => {}) === s.out }',
+  ]
   const steps = await conform(packed(bodies, { period: 2, imports: TOOLKIT_IMPORTS }))
   assert.equal(steps.at(-1).state.out, false)
 })
@@ -38,8 +52,15 @@ test('methods have the same outcomes on every host', async () => {
   const source = `export const initialState = { n: 0, list: [] }
 export const methods = { ${METHODS.map(([method], n) => `m${n}: ${method}`).join(',\n')} }
 export function reduce(state, action) { state.n += 1; state.list = [action] }`
-  const steps = await conform({ source, calls: METHODS.map((_, n) => [`m${n}`]), describe: ([name]) => METHODS[name.slice(1)][0] })
-  assert.deepEqual(codesOf(steps), METHODS.map(([, code]) => code))
+  const steps = await conform({
+    source,
+    calls: METHODS.map((_, n) => [`m${n}`]),
+    describe: ([name]) => METHODS[name.slice(1)][0],
+  })
+  assert.deepEqual(
+    codesOf(steps),
+    METHODS.map(([, code]) => code),
+  )
 })
 
 /** Returns the source of an object with these functions, named `f0`, `f1` and so on. */
@@ -64,14 +85,18 @@ const casesOf = (user) => [
 test("users' methods and views agree on every host", async () => {
   const cases = ['anna', 'ben'].flatMap(casesOf)
   const steps = await conformUsers({ source: FOR_USERS, stepsOf: () => cases.map(([step]) => step) })
-  assert.deepEqual(cases.filter(([, code], n) => codesOf(steps)[n] !== code), [])
+  assert.deepEqual(
+    cases.filter(([, code], n) => codesOf(steps)[n] !== code),
+    [],
+  )
   assert.equal(steps[0].state.last[0].caller, 'login:anna')
   assert.deepEqual(steps.at(-1).state.last, [[null, null], false])
 })
 
 // These mostly wait, for elections and retries.
 describe('rooms, effects and presence', { concurrency: 3 }, () => {
-  for (const [title, scenario] of Object.entries({ ...SCENARIOS, ...ACROSS_SCENARIOS, ...GUIDES })) test(title, () => conformScenario(scenario))
+  for (const [title, scenario] of Object.entries({ ...SCENARIOS, ...ACROSS_SCENARIOS, ...GUIDES }))
+    test(title, () => conformScenario(scenario))
   for (const [title, session] of Object.entries(SESSIONS)) test(title, session)
 })
 
@@ -79,18 +104,26 @@ for (const [title, scenario] of Object.entries(WRONG_EXPORTS)) test(title, () =>
 
 test('the documents have containers', () => assert.ok(documents.length > 12))
 
-for (const container of documents.filter(({ source }) => Object.values(GUIDES).every((guide) => guide.source !== source))) {
+for (const container of documents.filter(({ source }) =>
+  Object.values(GUIDES).every((guide) => guide.source !== source),
+)) {
   test(container.title, async () => {
     const steps = await conform(container)
-    if (/^export const views\b/m.test(container.source)) steps.push(...await conformUsers(container))
-    assert.ok(new Set(steps.map(({ state }) => JSON.stringify(state))).size > 1, 'no call changed the state: add arguments that do')
+    if (/^export const views\b/m.test(container.source)) steps.push(...(await conformUsers(container)))
+    assert.ok(
+      new Set(steps.map(({ state }) => JSON.stringify(state))).size > 1,
+      'no call changed the state: add arguments that do',
+    )
   })
 }
 
 for (const seed of SEEDS) {
   test(`generated reducers, seed ${seed}`, async () => {
-    const codes = codesOf(await conform(packed(generate(seed, 150), { period: 10, size: seed % 2 * 100 })))
-    assert.ok(codes.filter((code) => code === 'failed').length < codes.length / 2, 'most of them fail, which tests little')
+    const codes = codesOf(await conform(packed(generate(seed, 150), { period: 10, size: (seed % 2) * 100 })))
+    assert.ok(
+      codes.filter((code) => code === 'failed').length < codes.length / 2,
+      'most of them fail, which tests little',
+    )
   })
 }
 
@@ -99,7 +132,11 @@ for (const seed of SEEDS.filter((_, n) => n % 2 === 0)) {
     // This limit of sizes keeps a call far below the time limit of scripts.
     const calls = generateOperations(seed, 80).map(([style, bytes]) => [style, bytes, 700])
     const source = fs.readFileSync(new URL('conformance/operations.mjs', import.meta.url), 'utf8')
-    const steps = await conform({ source, calls: calls.map((args) => ['run', ...args]), more: { 'a script that restarts': restarting } })
+    const steps = await conform({
+      source,
+      calls: calls.map((args) => ['run', ...args]),
+      more: { 'a script that restarts': restarting },
+    })
     for (const [n, { outcome, state }] of steps.entries()) {
       const plain = onPlainValues(calls[n], steps[n - 1]?.state)
       if (outcome.code === 'failed') assert.match(plain.action.style, /mixed|throws/, `call ${n} failed`)
@@ -112,8 +149,16 @@ for (const seed of SEEDS.filter((_, n) => n % 2 === 0)) {
 const PLANTED = {
   'a prediction changes the committed state': [
     [
-      ['cjs/store.js', /\(0, import_draft\.reduced\)\(before, /, '((state, run) => run(state) ?? state)(before, '],
-      ['cjs/store.js', /#show\(next\) \{/, '#show(next) { if (next) next.state = JSON.parse(JSON.stringify(next.state));'],
+      [
+        'cjs/store.js',
+        /\(0, import_draft\.reduced\)\(before, /,
+        '((state, run) => run(state) ?? state)(before, ',
+      ],
+      [
+        'cjs/store.js',
+        /#show\(next\) \{/,
+        '#show(next) { if (next) next.state = JSON.parse(JSON.stringify(next.state));',
+      ],
     ],
     /changed after it was shown|differs from its cluster/,
   ],
@@ -131,13 +176,21 @@ for (const [fault, [edits, complaint]] of Object.entries(PLANTED)) {
   test(`the suite fails if ${fault}`, async (t) => {
     const copy = fs.mkdtempSync(path.join(os.tmpdir(), 'conflux-planted-'))
     t.after(() => fs.rmSync(copy, { recursive: true }))
-    for (const part of ['package.json', 'cjs', 'lib']) fs.cpSync(path.join(PACKAGE, part), path.join(copy, part), { recursive: true })
-    for (const part of ['native', 'node_modules']) fs.symlinkSync(path.join(PACKAGE, part), path.join(copy, part))
+    for (const part of ['package.json', 'cjs', 'lib'])
+      fs.cpSync(path.join(PACKAGE, part), path.join(copy, part), { recursive: true })
+    for (const part of ['native', 'node_modules'])
+      fs.symlinkSync(path.join(PACKAGE, part), path.join(copy, part))
     for (const [file, old, planted] of edits) {
       const text = fs.readFileSync(path.join(copy, file), 'utf8')
       assert.match(text, old)
       fs.writeFileSync(path.join(copy, file), text.replace(old, planted))
     }
-    await assert.rejects(conform(documents.findLast(({ title }) => title.endsWith(' docs/how-it-works.md')), productAt(copy)), complaint)
+    await assert.rejects(
+      conform(
+        documents.findLast(({ title }) => title.endsWith(' docs/how-it-works.md')),
+        productAt(copy),
+      ),
+      complaint,
+    )
   })
 }

@@ -5,7 +5,18 @@ import { after, before, test } from 'node:test'
 import { connect } from 'conflux/users'
 import { WebSocket } from 'ws'
 import { APP, SERVER } from './chat.mjs'
-import { assertAccessible, click, launch, openPage, shows, startDev, startProgram, textOf, type, until } from './devtools.mjs'
+import {
+  assertAccessible,
+  click,
+  launch,
+  openPage,
+  shows,
+  startDev,
+  startProgram,
+  textOf,
+  type,
+  until,
+} from './devtools.mjs'
 import { freePort } from './port.js'
 
 const WORDS = `
@@ -45,15 +56,29 @@ after(() => browser.close())
 async function open(t, source) {
   const dev = await startDev(t, source)
   const read = async (path) => (await fetch(new URL(`..${path}`, dev.url))).json()
-  return { ...dev, read, ...await openPage(t, browser, dev.url) }
+  return { ...dev, read, ...(await openPage(t, browser, dev.url)) }
 }
 
 /** The browser logs each error response, and here those are the subject of the test. */
-const assertNoExceptions = (errors) => assert.deepEqual(errors.filter((error) => !error.startsWith('Failed to load resource')), [])
+const assertNoExceptions = (errors) =>
+  assert.deepEqual(
+    errors.filter((error) => !error.startsWith('Failed to load resource')),
+    [],
+  )
 
 /** Waits until the tour's button has the focus and is enabled, and returns its label. */
-const ready = (page) => until(async () => `the button of the tour, which shows:\n${await textOf(page, '#tour')}`, () =>
-  page.evaluate((go) => (window.label = document.activeElement.matches(`${go}[aria-disabled=false]`) && document.activeElement.textContent), GO))
+const ready = (page) =>
+  until(
+    async () => `the button of the tour, which shows:\n${await textOf(page, '#tour')}`,
+    () =>
+      page.evaluate(
+        (go) =>
+          (window.label =
+            document.activeElement.matches(`${go}[aria-disabled=false]`) &&
+            document.activeElement.textContent),
+        GO,
+      ),
+  )
 
 test('a person makes a dry run, performs as a caller, cuts the leader off and heals', async (t) => {
   const { page, errors, read } = await open(t, WORDS)
@@ -73,11 +98,14 @@ test('a person makes a dry run, performs as a caller, cuts the leader off and he
   assert.equal((await read('/nodes/a/state?linearizable=true')).index, 0)
   await click(page, 'Perform', '#drawer form button')
   await shows(page, '.last-perform', /Sent[^]*Provisional[^]*Committed/)
-  assert.deepEqual((await read('/nodes/a/state?linearizable=true')).state, [{ word: MARKUP, caller: 'anna', team: 'red' }])
+  assert.deepEqual((await read('/nodes/a/state?linearizable=true')).state, [
+    { word: MARKUP, caller: 'anna', team: 'red' },
+  ])
   assert.equal(await page.$('main img'), null)
 
   // A leader that is cut off stops deciding calls if it fails to append a batch of its own. The next leader is tried then.
-  const heal = () => click(page, 'Heal').then(() => shows(page, NODES, /leads in term \d+\s+A commit needs 2 of 3 voters/))
+  const heal = () =>
+    click(page, 'Heal').then(() => shows(page, NODES, /leads in term \d+\s+A commit needs 2 of 3 voters/))
   let attempts = 0
   await until('a provisional outcome at a leader that is cut off', async () => {
     if (attempts++ > 0) await heal()
@@ -126,12 +154,30 @@ test('the tour makes each outcome happen, by keyboard alone', async (t) => {
   const { page, errors, read } = await open(t, WORDS)
   await click(page, 'Tour')
   // The cluster may finish a task between the look at the button and the key, which must then not leave the step.
-  await page.evaluate(() => addEventListener('keydown', (event) => event.target.textContent === window.label || event.preventDefault(), true))
-  const outcomes = [/Committed/, /Rejected\s+not a new word/, /Provisional[^]*Committed/, /Provisional[^]*Unknown/, /Unknown[^]*Committed/, /Committed/, /^$/]
+  await page.evaluate(() =>
+    addEventListener(
+      'keydown',
+      (event) => event.target.textContent === window.label || event.preventDefault(),
+      true,
+    ),
+  )
+  const outcomes = [
+    /Committed/,
+    /Rejected\s+not a new word/,
+    /Provisional[^]*Committed/,
+    /Provisional[^]*Unknown/,
+    /Unknown[^]*Committed/,
+    /Committed/,
+    /^$/,
+  ]
   for (const [position, outcome] of outcomes.entries()) {
     // An election on a busy machine can make the tour repeat a task, so the sequence of buttons is not fixed.
     const last = position === 6 ? 'Finish' : 'Next step'
-    const pressUntil = (label) => until(`"${label}" in step ${position + 1}`, async () => await ready(page) === label || page.keyboard.press('Enter'))
+    const pressUntil = (label) =>
+      until(
+        `"${label}" in step ${position + 1}`,
+        async () => (await ready(page)) === label || page.keyboard.press('Enter'),
+      )
     if (position === 3) {
       await pressUntil('Perform at the old leader')
       await shows(page, '#tour .is-done', 'The others elect a new leader')
@@ -155,8 +201,17 @@ test('the tour reaches Unknown after the old leader has stopped deciding', async
   await click(page, 'Cut the leader off', GO)
   await shows(page, '#tour .is-done', 'The others elect a new leader')
   const [old] = (await read('/dev/cluster')).groups.find((group) => group.length === 1)
-  const request = { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify({ method: 'add', args: ['x'], timeout_ms: 300 }) }
-  await until('a refusal', async () => (await (await fetch(new URL(`../nodes/${old}/perform`, url), request)).json()).error.code === 'never_proposed')
+  const request = {
+    method: 'POST',
+    headers: { 'content-type': 'application/json' },
+    body: JSON.stringify({ method: 'add', args: ['x'], timeout_ms: 300 }),
+  }
+  await until(
+    'a refusal',
+    async () =>
+      (await (await fetch(new URL(`../nodes/${old}/perform`, url), request)).json()).error.code ===
+      'never_proposed',
+  )
   await click(page, 'Perform at the old leader', GO)
   await shows(page, '.tour-evidence', 'Unknown')
   await shows(page, GO, 'Next step')
@@ -174,10 +229,25 @@ test('steps stay in the chosen room, and the ids of guests are short', async (t)
   await page.keyboard.press('Enter')
   await until('the room', () => page.url().includes('room=a'))
   // The first step starts from these calls, although the page has probably not polled since. The second is rejected.
-  for (const [word, room] of [[7, 'a'], [0, 'a'], [8, 'b']]) await add(word, room)
-  for (const [label, index] of [['back', 4], ['back', 1], ['back', 0], ['forward', 1], ['forward', 4], ['forward', 7], ['forward', 8]]) {
+  for (const [word, room] of [
+    [7, 'a'],
+    [0, 'a'],
+    [8, 'b'],
+  ])
+    await add(word, room)
+  for (const [label, index] of [
+    ['back', 4],
+    ['back', 1],
+    ['back', 0],
+    ['forward', 1],
+    ['forward', 4],
+    ['forward', 7],
+    ['forward', 8],
+  ]) {
     await click(page, `One action ${label}`)
-    await until(`index ${index}`, () => page.$eval('#time .jump input', (input, wanted) => input.value === wanted, String(index)))
+    await until(`index ${index}`, () =>
+      page.$eval('#time .jump input', (input, wanted) => input.value === wanted, String(index)),
+    )
   }
   await shows(page, '#time .mode', 'Live')
   assertNoExceptions(errors)
@@ -235,8 +305,14 @@ test('the nodes show the busiest room and method, and the room is a link', async
   await shows(page, '.busiest', /No room was used[^]*No method ran[^]*No view ran/)
   // The figures cover only the last seconds, so the calls continue.
   const done = new AbortController()
-  const calls = until('the end of the calls', () => perform({ method: 'open', room: MARKUP }).then(() => done.signal.aborted))
-  await shows(page, '.busiest', /Busiest rooms\s+<img src=x>\s+[<\d. ]+% on \w\s+Busiest methods\s+open\s+[<\d. ]+% on/)
+  const calls = until('the end of the calls', () =>
+    perform({ method: 'open', room: MARKUP }).then(() => done.signal.aborted),
+  )
+  await shows(
+    page,
+    '.busiest',
+    /Busiest rooms\s+<img src=x>\s+[<\d. ]+% on \w\s+Busiest methods\s+open\s+[<\d. ]+% on/,
+  )
   assert.equal(await page.$('main img'), null)
   await assertAccessible(page)
   await click(page, MARKUP, '.busiest button')
@@ -248,7 +324,16 @@ test('the nodes show the busiest room and method, and the room is a link', async
 
 test('the page shows a call’s console, signals, and the server’s requests, effects and errors', async (t) => {
   const [port] = [await freePort(), await freePort(), await freePort()]
-  const program = startProgram(t, { 'app.js': APP, 'server.js': SERVER }, ['dev', 'app.js', '--server', 'server.js', '--devtools', '127.0.0.1:0', '--users', `127.0.0.1:${port}`])
+  const program = startProgram(t, { 'app.js': APP, 'server.js': SERVER }, [
+    'dev',
+    'app.js',
+    '--server',
+    'server.js',
+    '--devtools',
+    '127.0.0.1:0',
+    '--users',
+    `127.0.0.1:${port}`,
+  ])
   const [, url] = await program.prints(/devtools: (http:\S+\/devtools\/)/)
   const client = connect(`http://127.0.0.1:${port + 1}`, { WebSocket })
   t.after(() => client.close())
@@ -268,7 +353,8 @@ test('the page shows a call’s console, signals, and the server’s requests, e
     await shows(page, '#panel-actions', /It took [^]*noting .*guest:/)
   }
   await click(page, 'Activity', TAB)
-  for (const text of [MARKUP, 'GET /api/me', 'no credit', 'the secret plan']) await shows(page, '#panel-activity', text)
+  for (const text of [MARKUP, 'GET /api/me', 'no credit', 'the secret plan'])
+    await shows(page, '#panel-activity', text)
   await assertAccessible(page)
   if (process.env.SCREENSHOTS) await page.screenshot({ path: `${process.env.SCREENSHOTS}/activity.png` })
   await click(page, 'Errors')

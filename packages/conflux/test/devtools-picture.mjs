@@ -32,10 +32,21 @@ export function reduce(state, { type, seat, user, price }) {
 
 /** Each call is a node, a caller, a method and its arguments. */
 const SESSION = [
-  ['a', 'anna', 'hold', 'A1'], ['a', 'anna', 'hold', 'A2'], ['b', 'ben', 'hold', 'C7'], ['a', 'anna', 'pay', 'A1', 48],
-  ['a', 'anna', 'pay', 'A2', 48], ['c', 'cleo', 'hold', 'B4'], ['b', 'ben', 'release', 'C7'], ['b', 'ben', 'hold', 'B4'],
-  ['b', 'ben', 'hold', 'B5'], ['c', 'dara', 'hold', 'D2'], ['c', 'cleo', 'pay', 'B4', 36], ['a', 'emil', 'hold', 'C7'],
-  ['c', 'cleo', 'release', 'B4'], ['b', 'ben', 'pay', 'B5', 36], ['a', 'emil', 'hold', 'C8'],
+  ['a', 'anna', 'hold', 'A1'],
+  ['a', 'anna', 'hold', 'A2'],
+  ['b', 'ben', 'hold', 'C7'],
+  ['a', 'anna', 'pay', 'A1', 48],
+  ['a', 'anna', 'pay', 'A2', 48],
+  ['c', 'cleo', 'hold', 'B4'],
+  ['b', 'ben', 'release', 'C7'],
+  ['b', 'ben', 'hold', 'B4'],
+  ['b', 'ben', 'hold', 'B5'],
+  ['c', 'dara', 'hold', 'D2'],
+  ['c', 'cleo', 'pay', 'B4', 36],
+  ['a', 'emil', 'hold', 'C7'],
+  ['c', 'cleo', 'release', 'B4'],
+  ['b', 'ben', 'pay', 'B5', 36],
+  ['a', 'emil', 'hold', 'C8'],
 ]
 
 test('the picture shows the difference of an action', async (t) => {

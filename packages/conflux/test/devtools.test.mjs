@@ -4,7 +4,20 @@ import assert from 'node:assert/strict'
 import { readFileSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { after, before, test } from 'node:test'
-import { PAGE_FILES, assertAccessible, click, launch, openPage, post, shows, startDev, startProgram, textOf, type, until } from './devtools.mjs'
+import {
+  PAGE_FILES,
+  assertAccessible,
+  click,
+  launch,
+  openPage,
+  post,
+  shows,
+  startDev,
+  startProgram,
+  textOf,
+  type,
+  until,
+} from './devtools.mjs'
 import { freePort } from './port.js'
 
 const BANK = `
@@ -31,12 +44,14 @@ async function openBank(t, args) {
   await dev.perform({ method: 'open', args: ['anna'], caller: 'anna' })
   for (const amount of [5, 7]) await dev.perform({ method: 'pay', args: ['anna', amount], caller: 'ben' })
   await dev.perform({ method: 'pay', args: ['cleo', 1] })
-  return { ...dev, ...await openPage(t, browser, dev.url) }
+  return { ...dev, ...(await openPage(t, browser, dev.url)) }
 }
 
 test('the source has no way to turn text into markup', () => {
-  const sinks = /innerHTML|outerHTML|insertAdjacentHTML|setHTML|parseHTML|DOMParser|createContextualFragment|srcdoc|document\.write|\beval\(|new Function/
-  for (const name of readdirSync(PAGE_FILES)) assert.doesNotMatch(readFileSync(join(PAGE_FILES, name), 'utf8'), sinks, name)
+  const sinks =
+    /innerHTML|outerHTML|insertAdjacentHTML|setHTML|parseHTML|DOMParser|createContextualFragment|srcdoc|document\.write|\beval\(|new Function/
+  for (const name of readdirSync(PAGE_FILES))
+    assert.doesNotMatch(readFileSync(join(PAGE_FILES, name), 'utf8'), sinks, name)
 })
 
 test('a person inspects, travels, edits, watches and sees as a user', async (t) => {
@@ -105,9 +120,17 @@ test('a person inspects, travels, edits, watches and sees as a user', async (t) 
   await click(page, 'Pause')
   await Promise.all(Array.from({ length: 110 }, () => perform({ method: 'pay', args: ['anna', 1] })))
   await page.$eval('#panel-actions .footer', (footer) =>
-    new MutationObserver(() => (window.footers ??= []).push(footer.textContent)).observe(footer, { childList: true, subtree: true }))
+    new MutationObserver(() => (window.footers ??= []).push(footer.textContent)).observe(footer, {
+      childList: true,
+      subtree: true,
+    }),
+  )
   await click(page, 'Resume')
-  await until('the notice', () => page.evaluate(() => window.footers?.some((text) => text.startsWith('Sampling: only the newest 100 calls'))))
+  await until('the notice', () =>
+    page.evaluate(() =>
+      window.footers?.some((text) => text.startsWith('Sampling: only the newest 100 calls')),
+    ),
+  )
   await shows(page, `${ROW}:first-child .c-index`, '114')
   assert.equal((await textOf(page, `${ROW} .c-index`)).split('\n').length, 100)
   await click(page, 'Older')
@@ -129,10 +152,17 @@ test('the list and a watch disclose a gap', async (t) => {
   await page.evaluateOnNewDocument(() => {
     const real = fetch
     window.fetch = async (url, options) => {
-      const response = await real(url, { ...options, body: options.body?.replace('"index":3000', '"index":3') })
+      const response = await real(url, {
+        ...options,
+        body: options.body?.replace('"index":3000', '"index":3'),
+      })
       const body = await response.json()
       if (body.gaps) Object.assign(body, { last: 3000, gaps: [[2, 2999]] })
-      if (body.calls) Object.assign(body, { missed: !url.searchParams.has('after'), calls: body.calls.filter(({ index, outcome }) => index < 2 || outcome === 'rejected') })
+      if (body.calls)
+        Object.assign(body, {
+          missed: !url.searchParams.has('after'),
+          calls: body.calls.filter(({ index, outcome }) => index < 2 || outcome === 'rejected'),
+        })
       for (const call of body.calls ?? []) if (call.index === 3) call.index = 3000
       return Response.json(body, response)
     }
@@ -140,12 +170,20 @@ test('the list and a watch disclose a gap', async (t) => {
   await page.reload()
   await shows(page, '.calls', /no account cleo[^]*Gap: calls from index 2 to 3000[^]*open\("anna"\)/)
   await type(page, 'Search calls', 'zed')
-  await shows(page, '.empty', /No call matches\s+Calls in a gap .* were not searched\. Another node may have them/)
+  await shows(
+    page,
+    '.empty',
+    /No call matches\s+Calls in a gap .* were not searched\. Another node may have them/,
+  )
   await click(page, 'State', TAB)
   await click(page, 'accounts', ITEM)
   await shows(page, '#panel-state h2', 'state.accounts')
   await click(page, 'Watch')
-  await shows(page, '.watch', /1 change [^]*Changed in the gap from 2 to 3000\s+before:.*\s+.*0}}\s+after:\s+.*12}}/)
+  await shows(
+    page,
+    '.watch',
+    /1 change [^]*Changed in the gap from 2 to 3000\s+before:.*\s+.*0}}\s+after:\s+.*12}}/,
+  )
   await click(page, 'Search the whole history')
   await shows(page, '.watch', /2 changes[^]*in the gap[^]*Action 1/)
   assert.deepEqual(errors, [])
@@ -156,10 +194,11 @@ test('the keyboard alone performs, inspects and travels', async (t) => {
   const press = async (...keys) => {
     for (const key of keys) await page.keyboard.press(key)
   }
-  const tabTo = (selector) => until(`the focus on ${selector}`, async () => {
-    await press('Tab')
-    return page.evaluate((one) => document.activeElement.matches(one), selector)
-  })
+  const tabTo = (selector) =>
+    until(`the focus on ${selector}`, async () => {
+      await press('Tab')
+      return page.evaluate((one) => document.activeElement.matches(one), selector)
+    })
   await shows(page, ROW, 'no account cleo')
   await tabTo(ROW)
   await press('ArrowDown', 'Enter')
@@ -192,14 +231,19 @@ test('the keyboard alone performs, inspects and travels', async (t) => {
 })
 
 test('markup in any text stays text', async (t) => {
-  const dev = await startDev(t, `
+  const dev = await startDev(
+    t,
+    `
     export const rooms = true
     export const initialState = {}
     export const methods = { put: (context, text) => ({ type: text, text }), refuse: ({ reject }, text) => reject(text) }
     export const views = { all: ({ state }) => state }
-    export const reduce = (state, { text }) => ({ [text]: text })`, ['--nodes', '1'])
+    export const reduce = (state, { text }) => ({ [text]: text })`,
+    ['--nodes', '1'],
+  )
   const text = '<img src=x onerror=alert(1)><marquee>'
-  for (const method of ['put', 'refuse']) await dev.perform({ method, args: [text], room: text, caller: text, claims: { [text]: text } })
+  for (const method of ['put', 'refuse'])
+    await dev.perform({ method, args: [text], room: text, caller: text, claims: { [text]: text } })
   const { page, errors } = await openPage(t, browser, `${dev.url}#${new URLSearchParams({ room: text })}`)
   async function showsAsText(...selectors) {
     for (const selector of selectors) await shows(page, selector, text)
@@ -229,12 +273,16 @@ test('markup in any text stays text', async (t) => {
 })
 
 test('a person reads the tables with SQL', async (t) => {
-  const dev = await startDev(t, `
+  const dev = await startDev(
+    t,
+    `
     export const initialState = { notes: [] }
     export const tables = { notes: { from: 'notes.$at', columns: { at: 'integer', text: 'text' } } }
     export const selects = { every: { sql: 'select text from notes', rooms: 'all', public: true, scans: true } }
     export const methods = { add: (context, text) => ({ type: 'ADDED', text }) }
-    export const reduce = (state, { text }) => ({ notes: [...state.notes, { text }] })`, ['--nodes', '1'])
+    export const reduce = (state, { text }) => ({ notes: [...state.notes, { text }] })`,
+    ['--nodes', '1'],
+  )
   const text = '<img src=x onerror=alert(1)>'
   await dev.perform({ method: 'add', args: [text] })
   const { page, errors } = await openPage(t, browser, dev.url)
@@ -243,7 +291,11 @@ test('a person reads the tables with SQL', async (t) => {
   await click(page, 'notes', '#panel-tables button')
   await shows(page, '#sql-result td', text)
   await assertAccessible(page)
-  await type(page, 'Statement', `select value from json_each('[${Array.from({ length: 250 }, (_, n) => n)}]')`)
+  await type(
+    page,
+    'Statement',
+    `select value from json_each('[${Array.from({ length: 250 }, (_, n) => n)}]')`,
+  )
   await click(page, 'Run')
   await shows(page, '#sql-result', /250 rows.*Only the first 200 are shown[^]*199\s*$/)
   assert.deepEqual(errors, [])
@@ -255,12 +307,38 @@ test('a person reads the tables with SQL', async (t) => {
 test('the role read gets no arguments, edits or Perform', async (t) => {
   const [reader, admin] = ['reader-0123456789abcdef', 'admin-0123456789abcdef']
   const [listen, http] = [`127.0.0.1:${await freePort()}`, `127.0.0.1:${await freePort()}`]
-  startProgram(t, { 'app.js': BANK, tokens: `read ${reader}\nadmin ${admin}\n` },
-    ['node', 'app.js', '--id', 'a', '--listen', listen, '--cluster-size', '1', '--http', http, '--token-file', 'tokens', '--audit'])
-  await until('the node', () => fetch(`http://${http}/readyz`).then(({ ok }) => ok, () => false))
-  await post(`http://${http}/perform`, { method: 'open', args: ['anna'] }, { authorization: `Bearer ${admin}` })
+  startProgram(t, { 'app.js': BANK, tokens: `read ${reader}\nadmin ${admin}\n` }, [
+    'node',
+    'app.js',
+    '--id',
+    'a',
+    '--listen',
+    listen,
+    '--cluster-size',
+    '1',
+    '--http',
+    http,
+    '--token-file',
+    'tokens',
+    '--audit',
+  ])
+  await until('the node', () =>
+    fetch(`http://${http}/readyz`).then(
+      ({ ok }) => ok,
+      () => false,
+    ),
+  )
+  await post(
+    `http://${http}/perform`,
+    { method: 'open', args: ['anna'] },
+    { authorization: `Bearer ${admin}` },
+  )
 
-  const { page, errors } = await openPage(t, browser, `http://${http}/#${new URLSearchParams({ edits: '[{"index": 1, "action": {}}]' })}`)
+  const { page, errors } = await openPage(
+    t,
+    browser,
+    `http://${http}/#${new URLSearchParams({ edits: '[{"index": 1, "action": {}}]' })}`,
+  )
   await page.setViewport({ width: 360, height: 740 })
   await type(page, 'Token', 'wrong')
   await click(page, 'Sign in')
@@ -275,6 +353,9 @@ test('the role read gets no arguments, edits or Perform', async (t) => {
   await click(page, 'open(…)', ROW)
   await shows(page, '#details', 'Only the role admin sees arguments')
   assert.doesNotMatch(await textOf(page, 'button'), /Perform|Tour|Apply|Edit$/m)
-  assert.deepEqual(await page.evaluate(() => [localStorage.length, document.cookie, location.href.includes('reader')]), [0, '', false])
+  assert.deepEqual(
+    await page.evaluate(() => [localStorage.length, document.cookie, location.href.includes('reader')]),
+    [0, '', false],
+  )
   assert.deepEqual(errors, [])
 })

@@ -13,11 +13,18 @@ const FOLDERS = [
 ]
 
 /** Removes a file's comments and Rust's unit tests, and joins the strings that continue on the next line. */
-const codeOf = (text) => text.split(/^#\[cfg\(test\)\]\nmod \w+ \{/m)[0].replace(/^\s*(\/\/|\/?\*).*$/gm, '').replace(/\\\n\s*|['`]\n\s*\+ ['`]/g, '')
+const codeOf = (text) =>
+  text
+    .split(/^#\[cfg\(test\)\]\nmod \w+ \{/m)[0]
+    .replace(/^\s*(\/\/|\/?\*).*$/gm, '')
+    .replace(/\\\n\s*|['`]\n\s*\+ ['`]/g, '')
 
-const sources = FOLDERS.flatMap((folder) => fs.readdirSync(path.join(ROOT, folder), { recursive: true })
-  .filter((name) => /\.(rs|m?js)$/.test(name) && !name.includes('tests'))
-  .map((name) => codeOf(fs.readFileSync(path.join(ROOT, folder, name), 'utf8'))))
+const sources = FOLDERS.flatMap((folder) =>
+  fs
+    .readdirSync(path.join(ROOT, folder), { recursive: true })
+    .filter((name) => /\.(rs|m?js)$/.test(name) && !name.includes('tests'))
+    .map((name) => codeOf(fs.readFileSync(path.join(ROOT, folder, name), 'utf8'))),
+)
 
 /** Returns whether a source has a code as a string or a key, or has all the fixed parts of a message. */
 function has(source, quoted) {
@@ -29,5 +36,8 @@ test('the sources have each code and message in the first column of a table', ()
   const page = fs.readFileSync(path.join(ROOT, 'docs/errors.md'), 'utf8')
   const quoted = [...page.matchAll(/^\| (`.*?`) \|/gm)].flatMap(([, cell]) => cell.slice(1, -1).split('`, `'))
   assert.ok(quoted.length > 50, `only ${quoted.length} errors were found in the page`)
-  assert.deepEqual(quoted.filter((text) => !sources.some((source) => has(source, text))), [])
+  assert.deepEqual(
+    quoted.filter((text) => !sources.some((source) => has(source, text))),
+    [],
+  )
 })

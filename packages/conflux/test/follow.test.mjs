@@ -15,7 +15,8 @@ function chances(seed = 1) {
 /** A value of JSON. @param {() => number} random @param {number} depth @returns {any} */
 function made(random, depth = 0) {
   const kind = Math.floor(random() * (depth < 3 ? 6 : 4))
-  if (kind < 4) return [null, Math.floor(random() * 10), 'ab~/"'.slice(Math.floor(random() * 5)), random() < 0.5][kind]
+  if (kind < 4)
+    return [null, Math.floor(random() * 10), 'ab~/"'.slice(Math.floor(random() * 5)), random() < 0.5][kind]
   const parts = Array.from({ length: Math.floor(random() * 6) }, () => made(random, depth + 1))
   return kind === 4 ? parts : Object.fromEntries(parts.map((part) => [nameOf(random), part]))
 }
@@ -29,21 +30,27 @@ function changed(value, random) {
   if (Array.isArray(value)) {
     const at = Math.floor(random() * (value.length + 1))
     const isThere = at < value.length
-    const kept = random() < 0.5 && isThere ? [changed(value[at], random)] : random() < 0.5 ? [made(random, 2)] : []
+    const kept =
+      random() < 0.5 && isThere ? [changed(value[at], random)] : random() < 0.5 ? [made(random, 2)] : []
     return value.toSpliced(at, Math.floor(random() * 3), ...kept)
   }
   const members = Object.entries(value)
   const at = Math.floor(random() * (members.length + 1))
   const name = random() < 0.5 && at < members.length ? members[at][0] : nameOf(random)
-  return Object.fromEntries(members.toSpliced(at, random() < 0.7 ? 1 : 0, [name, changed(value[name], random)]))
+  return Object.fromEntries(
+    members.toSpliced(at, random() < 0.7 ? 1 : 0, [name, changed(value[name], random)]),
+  )
 }
 
 test('a following client has the same state and key order', async (t) => {
-  const [node] = cluster({
-    initialState: /** @type {any} */ ({}),
-    methods: { set: (/** @type {any} */ _, /** @type {any} */ state) => ({ state }) },
-    reduce: (/** @type {any} */ _, /** @type {any} */ { state }) => state,
-  }, ['a'])
+  const [node] = cluster(
+    {
+      initialState: /** @type {any} */ ({}),
+      methods: { set: (/** @type {any} */ _, /** @type {any} */ state) => ({ state }) },
+      reduce: (/** @type {any} */ _, /** @type {any} */ { state }) => state,
+    },
+    ['a'],
+  )
   const client = conflux(`http://127.0.0.1:${(await node.listen()).port}`)
   t.after(() => client.close())
   /** @type {{ index: number, state: any }} */

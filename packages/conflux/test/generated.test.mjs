@@ -11,7 +11,10 @@ import { initialState, reduce } from './conformance/operations.mjs'
 
 const parsed = (text) => frozen(JSON.parse(text))
 
-const isDeeplyFrozen = (value) => typeof value !== 'object' || value === null || (Object.isFrozen(value) && Object.values(value).every(isDeeplyFrozen))
+const isDeeplyFrozen = (value) =>
+  typeof value !== 'object' ||
+  value === null ||
+  (Object.isFrozen(value) && Object.values(value).every(isDeeplyFrozen))
 
 function assertIs(found, text, message) {
   if (JSON.stringify(found) !== text) assertSame(found, JSON.parse(text), message)
@@ -22,10 +25,15 @@ function assertIs(found, text, message) {
 function compareVersions(before, after, at) {
   const patch = patchBetween(before.state, after.state)
   const shown = parsed(before.text)
-  if (patch !== null) assertIs(patched(shown, JSON.parse(patch)), after.text, `${at}: the patch ${patch.slice(0, 500)}`)
+  if (patch !== null)
+    assertIs(patched(shown, JSON.parse(patch)), after.text, `${at}: the patch ${patch.slice(0, 500)}`)
   assertIs(adopted(shown, JSON.parse(after.text)), after.text, `${at}: adopted`)
   assertIs(reusing(before.state, after.state), after.text, `${at}: reusing`)
-  assert.equal(changeHashOf(before.state, after.state), changeHashOf(shown, parsed(after.text)), `${at}: the change hash`)
+  assert.equal(
+    changeHashOf(before.state, after.state),
+    changeHashOf(shown, parsed(after.text)),
+    `${at}: the change hash`,
+  )
 }
 
 /** Runs actions on drafts, with a snapshot now and then, and compares each state with that of `onPlain`, and one in `period` with earlier ones. */
@@ -38,14 +46,20 @@ function compareRun(below, first, count, { onDraft, onPlain, period, snapshotPer
     try {
       state = reduced(before.state, (draft) => onDraft(draft, plain.action), { onChange: noteChange })
     } catch (error) {
-      if (plain.state === undefined || (plain.action.style === 'mixed' && error instanceof ChangeIsLost)) continue
+      if (plain.state === undefined || (plain.action.style === 'mixed' && error instanceof ChangeIsLost))
+        continue
       throw error
     }
     const after = { state, text: JSON.stringify(plain.state) }
     assertIs(state, after.text, `action ${n}: the state`)
     // The order varies, because a comparison makes `changes.js` remember what it found.
-    const others = [before, versions[below(versions.length)], versions.at(-1 - below(Math.min(versions.length, 8)))]
-    if (below(period) === 0) for (const other of others.slice(below(3))) compareVersions(other, after, `action ${n}`)
+    const others = [
+      before,
+      versions[below(versions.length)],
+      versions.at(-1 - below(Math.min(versions.length, 8))),
+    ]
+    if (below(period) === 0)
+      for (const other of others.slice(below(3))) compareVersions(other, after, `action ${n}`)
     if (below(8 * period) === 0) compareVersions(after, others[2], `action ${n}, backward`)
     versions.push(below(snapshotPeriod) === 0 ? { ...after, state: parsed(after.text) } : after)
   }
@@ -58,16 +72,37 @@ function changeLittle({ object, list }, numbers) {
   for (const number of numbers) {
     const [key, at] = [number % 3 === 0 ? `${number % 400}` : `k${number % 400}`, number % (list.length + 1)]
     const changes = [
-      () => { object[key] = { n: number } },
-      () => { object[key] = number % 2 },
-      () => { if (typeof object[key] === 'object') object[key].n += 1 },
-      () => { delete object[key] },
-      () => { delete object[key]; object[key] = 0 },
-      () => { list[at] = { n: number % 2 } },
-      () => { if (typeof list[at] === 'object') list[at].n += 1 },
-      () => { list.splice(at, number % 3, number % 2) },
-      () => { list.push(number % 2) },
-      () => { list.pop() },
+      () => {
+        object[key] = { n: number }
+      },
+      () => {
+        object[key] = number % 2
+      },
+      () => {
+        if (typeof object[key] === 'object') object[key].n += 1
+      },
+      () => {
+        delete object[key]
+      },
+      () => {
+        delete object[key]
+        object[key] = 0
+      },
+      () => {
+        list[at] = { n: number % 2 }
+      },
+      () => {
+        if (typeof list[at] === 'object') list[at].n += 1
+      },
+      () => {
+        list.splice(at, number % 3, number % 2)
+      },
+      () => {
+        list.push(number % 2)
+      },
+      () => {
+        list.pop()
+      },
     ]
     changes[(number >> 10) % changes.length]()
   }
@@ -81,7 +116,12 @@ const byBytes = (one, other) => Buffer.compare(Buffer.from(one), Buffer.from(oth
 for (const seed of SEEDS) {
   test(`generated operations agree on drafts, patches and plain values, seed ${seed}`, () => {
     const calls = generateOperations(seed, 250)
-    compareRun(drawing(seed), initialState, calls.length, { onDraft: reduce, onPlain: (n, state) => onPlainValues(calls[n], state), period: 2, snapshotPeriod: 10 })
+    compareRun(drawing(seed), initialState, calls.length, {
+      onDraft: reduce,
+      onPlain: (n, state) => onPlainValues(calls[n], state),
+      period: 2,
+      snapshotPeriod: 10,
+    })
   })
 
   test(`generated small changes give right patches beyond the remembered versions, seed ${seed}`, () => {
@@ -110,20 +150,27 @@ for (const seed of SEEDS) {
       else model.set(name, state)
       if (below(2 + (model.size >> 2)) > 0) return
       const earlier = versions[below(versions.length)]
-      const changed = [...new Set([...model.keys(), ...earlier.model.keys()])].filter((room) => model.get(room) !== earlier.model.get(room))
+      const changed = [...new Set([...model.keys(), ...earlier.model.keys()])].filter(
+        (room) => model.get(room) !== earlier.model.get(room),
+      )
       assert.deepEqual(rooms.changedSince(earlier.rooms), changed.toSorted())
       versions.push({ rooms, model: new Map(model) })
     }
     for (const size of [3, 40, 2000, 300]) {
       while (model.size < size) change(nameOf(below(2 * size)), [undefined, null, 0, {}][below(4)])
       // A snapshot and an upgrade keep no part of the tree.
-      rooms = below(2) ? rooms.map((state) => state) : rooms.names().reduce((all, name) => all.with(name, rooms.get(name)), new RoomMap())
+      rooms = below(2)
+        ? rooms.map((state) => state)
+        : rooms.names().reduce((all, name) => all.with(name, rooms.get(name)), new RoomMap())
       const names = [[...model.keys()], rooms.names(), rooms.names().toReversed()][below(3)]
       for (const name of names) change(name, undefined)
       assert.deepEqual(rooms.names(), [])
     }
     for (const { rooms: then, model: its } of versions) {
-      assert.deepEqual(then.names().map((name) => [name, then.get(name)]), [...its].toSorted(([a], [b]) => byBytes(a, b)))
+      assert.deepEqual(
+        then.names().map((name) => [name, then.get(name)]),
+        [...its].toSorted(([a], [b]) => byBytes(a, b)),
+      )
     }
   })
 }

@@ -21,16 +21,39 @@ const counter = {
 test('the leader answers and continues whatever a method throws or returns', async () => {
   /** @type {Record<string, () => any>} */
   const odd = {
-    number: () => { throw Object.assign(new Error('x'), { message: 404 }) },
-    symbol: () => { throw Object.assign(new Error('x'), { name: Symbol('s') }) },
-    bare: () => { throw Object.create(null) },
-    getter: () => ({ get at() { throw new Error('no') } }),
-    proxy: () => new Proxy({}, { ownKeys() { throw new Error('no') } }),
+    number: () => {
+      throw Object.assign(new Error('x'), { message: 404 })
+    },
+    symbol: () => {
+      throw Object.assign(new Error('x'), { name: Symbol('s') })
+    },
+    bare: () => {
+      throw Object.create(null)
+    },
+    getter: () => ({
+      get at() {
+        throw new Error('no')
+      },
+    }),
+    proxy: () =>
+      new Proxy(
+        {},
+        {
+          ownKeys() {
+            throw new Error('no')
+          },
+        },
+      ),
     long: () => ({ text: 'x'.repeat(2 ** 20) }),
     match: () => /a/.exec('a'),
   }
   const [node] = cluster({ ...counter, methods: { ...counter.methods, ...odd } }, ['a'])
-  for (const name of Object.keys(odd)) await assert.rejects(node.perform(name), { code: name === 'number' || name === 'symbol' ? 'rejected' : 'failed' }, name)
+  for (const name of Object.keys(odd))
+    await assert.rejects(
+      node.perform(name),
+      { code: name === 'number' || name === 'symbol' ? 'rejected' : 'failed' },
+      name,
+    )
   await node.perform('add')
   assert.deepEqual(node.getState(), { n: 1 })
 })
@@ -40,7 +63,9 @@ test('a closing node answers pending calls and notifies its subscribers', async 
   await Promise.all(nodes.map((node) => node.perform('add')))
   for (const node of nodes.slice(0, 2)) {
     let heard = 0
-    node.subscribe((/** @type {any} */ { index }) => { heard = index })
+    node.subscribe((/** @type {any} */ { index }) => {
+      heard = index
+    })
     const performing = Array.from({ length: 200 }, () => node.perform('add'))
     await node.close()
     for (const { status } of await Promise.allSettled(performing)) assert.equal(status, 'fulfilled')
@@ -56,8 +81,16 @@ test('a cluster continues after one worker thread ends', async () => {
       methods: { add: () => 1 }, reduce: (state, by) => state + by })
     node.perform('add').then(() => node.transferLeadership('w').catch(() => {})).then(() => parentPort.postMessage('leads'))`
   const worker = new Worker(source, { eval: true, workerData: { package: require.resolve('..') } })
-  const options = { clusterSize: 3, channel: { name: 'memory', channelName: 'workers' }, initialState: 0, code: 'the same', methods: { add: () => 1 } }
-  const [a] = ['a', 'b'].map((id) => opened({ ...options, id, reduce: (/** @type {number} */ state, /** @type {number} */ by) => state + by }))
+  const options = {
+    clusterSize: 3,
+    channel: { name: 'memory', channelName: 'workers' },
+    initialState: 0,
+    code: 'the same',
+    methods: { add: () => 1 },
+  }
+  const [a] = ['a', 'b'].map((id) =>
+    opened({ ...options, id, reduce: (/** @type {number} */ state, /** @type {number} */ by) => state + by }),
+  )
   await once(worker, 'message')
   await worker.terminate()
   await a.perform('add')
@@ -66,7 +99,9 @@ test('a cluster continues after one worker thread ends', async () => {
 
 test('nodes that begin with different states refuse each other', async () => {
   const channel = { name: 'memory', channelName: 'beginnings' }
-  const [a, b] = [0, 100].map((n) => opened({ ...counter, id: `n${n}`, clusterSize: 2, channel, initialState: { n } }))
+  const [a, b] = [0, 100].map((n) =>
+    opened({ ...counter, id: `n${n}`, clusterSize: 2, channel, initialState: { n } }),
+  )
   await assert.rejects(a.perform('add', [], 1500), { code: 'never_proposed' })
   assert.match((await b.status()).notice, /n0/)
 })
@@ -75,11 +110,15 @@ test('a reducer that fails on one node alone stops that node, and shows no wrong
   t.mock.method(console, 'error', () => {})
   let isBad = false
   const channel = { name: 'memory', channelName: 'failing' }
-  const reduce = (/** @type {string} */ id) => (/** @type {any} */ state, /** @type {any} */ { by }) => {
-    if (id === 'c' && isBad) throw new Error('only here')
-    return { n: state.n + by }
-  }
-  const [a, , c] = ['a', 'b', 'c'].map((id) => opened({ ...counter, id, clusterSize: 3, channel, code: 'the same', check: false, reduce: reduce(id) }))
+  const reduce =
+    (/** @type {string} */ id) =>
+    (/** @type {any} */ state, /** @type {any} */ { by }) => {
+      if (id === 'c' && isBad) throw new Error('only here')
+      return { n: state.n + by }
+    }
+  const [a, , c] = ['a', 'b', 'c'].map((id) =>
+    opened({ ...counter, id, clusterSize: 3, channel, code: 'the same', check: false, reduce: reduce(id) }),
+  )
   await c.perform('add')
   if ((await a.status()).leader === 'c') await a.transferLeadership('a')
   isBad = true
@@ -120,15 +159,24 @@ test('a subscriber receives only later actions', async () => {
   })
   await Promise.all(Array.from({ length: 50 }, () => node.perform('add')))
   await node.perform('add')
-  assert.deepEqual(late, Array.from({ length: 51 - known }, (_, i) => known + 1 + i))
+  assert.deepEqual(
+    late,
+    Array.from({ length: 51 - known }, (_, i) => known + 1 + i),
+  )
 })
 
 test('a method that reads the node sees earlier calls', async () => {
   /** @type {any} */
   let node = null
   node = opened({
-    id: 'a', clusterSize: 1, channel: { name: 'memory', channelName: 'asking' }, initialState: /** @type {string[]} */ ([]),
-    methods: { add: (/** @type {any} */ _, /** @type {string} */ word) => (node.getProvisionalState().includes(word) ? null : word) },
+    id: 'a',
+    clusterSize: 1,
+    channel: { name: 'memory', channelName: 'asking' },
+    initialState: /** @type {string[]} */ ([]),
+    methods: {
+      add: (/** @type {any} */ _, /** @type {string} */ word) =>
+        node.getProvisionalState().includes(word) ? null : word,
+    },
     reduce: (/** @type {string[]} */ state, /** @type {string} */ word) => [...state, word],
   })
   await Promise.all(Array.from({ length: 20 }, () => node.perform('add', ['one'])))
@@ -136,7 +184,10 @@ test('a method that reads the node sees earlier calls', async () => {
 })
 
 test('a state is normalized to its JSON form', async () => {
-  const [node] = cluster({ ...counter, reduce: (/** @type {any} */ state) => ({ n: -state.n, gone: undefined }) }, ['a'])
+  const [node] = cluster(
+    { ...counter, reduce: (/** @type {any} */ state) => ({ n: -state.n, gone: undefined }) },
+    ['a'],
+  )
   await node.perform('add')
   assert.ok(Object.is(node.getState().n, 0) && !('gone' in node.getState()))
 })
@@ -155,8 +206,14 @@ test('a server with a relay answers other upgrades as before', async () => {
 
 test('a lone surrogate in a view becomes U+FFFD', async () => {
   const [high, low] = '😀'.split('')
-  const views = { cut: () => ({ [high]: 1, list: [`a${low}`, '😀'], [low]: { [high]: high } }), wrong: () => [high, NaN] }
+  const views = {
+    cut: () => ({ [high]: 1, list: [`a${low}`, '😀'], [low]: { [high]: high } }),
+    wrong: () => [high, NaN],
+  }
   const [node] = cluster({ ...counter, views }, ['a'])
-  assert.deepEqual(await node.view('cut', [], { caller: 'anna' }), { '\uFFFD': { '\uFFFD': '\uFFFD' }, list: ['a\uFFFD', '😀'] })
+  assert.deepEqual(await node.view('cut', [], { caller: 'anna' }), {
+    '\uFFFD': { '\uFFFD': '\uFFFD' },
+    list: ['a\uFFFD', '😀'],
+  })
   await assert.rejects(node.view('wrong', [], { caller: 'anna' }), /NaN at view\[1\]/)
 })

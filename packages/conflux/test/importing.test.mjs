@@ -11,28 +11,62 @@ const page = manualPage('guide/importing.md')
 const moduleOf = (nth) => import(`data:text/javascript,${encodeURIComponent(blockOf(page, 'js', nth))}`)
 
 test('the files of the guide are imported', async (t) => {
-  const programs = new Programs(t, { 'app.js': blockOf(page, 'js'), 'issues.csv': blockOf(page, 'csv'), 'calls.jsonl': blockOf(page, 'json', 1) })
+  const programs = new Programs(t, {
+    'app.js': blockOf(page, 'js'),
+    'issues.csv': blockOf(page, 'csv'),
+    'calls.jsonl': blockOf(page, 'json', 1),
+  })
   const operator = `127.0.0.1:${await freePort()}`
-  programs.start(['node', 'app.js', '--id', 'a', '--cluster-size', '1', '--listen', '127.0.0.1:0', '--http', operator])
-  await programs.until(() => fetch(`http://${operator}/readyz`).then((response) => response.ok, () => false))
+  programs.start([
+    'node',
+    'app.js',
+    '--id',
+    'a',
+    '--cluster-size',
+    '1',
+    '--listen',
+    '127.0.0.1:0',
+    '--http',
+    operator,
+  ])
+  await programs.until(() =>
+    fetch(`http://${operator}/readyz`).then(
+      (response) => response.ok,
+      () => false,
+    ),
+  )
   async function run(words) {
     const child = programs.start([...words, '--at', operator])
     const [output, [status]] = await Promise.all([text(child.stdout), once(child, 'close')])
     return [status, JSON.parse(output || 'null')]
   }
-  assert.deepEqual(await run(blockOf(page, 'sh').trim().replaceAll("'", '').split(' ').slice(1)), [3, JSON.parse(blockOf(page, 'json'))])
+  assert.deepEqual(await run(blockOf(page, 'sh').trim().replaceAll("'", '').split(' ').slice(1)), [
+    3,
+    JSON.parse(blockOf(page, 'json')),
+  ])
   assert.deepEqual(await run(['import', 'calls.jsonl']), [0, null])
   const [, { state }] = await run(['state'])
   assert.deepEqual(state, {
-    'project/web': { issues: [{ title: 'Sign-in fails, sometimes', points: 3 }, { title: 'Export', points: 2 }], reminded: null },
+    'project/web': {
+      issues: [
+        { title: 'Sign-in fails, sometimes', points: 3 },
+        { title: 'Export', points: 2 },
+      ],
+      reminded: null,
+    },
     'project/app': { issues: [{ title: 'Dark mode', points: 5 }], reminded: '2030-01-07' },
   })
 })
 
 test("the guide's job reaches each room, beyond one page of names", async (t) => {
-  const { rooms: { project } } = await moduleOf(0)
+  const {
+    rooms: { project },
+  } = await moduleOf(0)
   let operator
-  const server = { routes: { '/api/': {} }, fetch: (_, { asOperator }) => (operator = asOperator) && new Response() }
+  const server = {
+    routes: { '/api/': {} },
+    fetch: (_, { asOperator }) => (operator = asOperator) && new Response(),
+  }
   const site = await start({ rooms: { project, projects: project } }, { server })
   t.after(() => site.close())
   await site.fetch('/api/operator')
@@ -47,5 +81,10 @@ test("the guide's job reaches each room, beyond one page of names", async (t) =>
   const { effects } = await moduleOf(1)
   const asOperator = { room: operator.room, rooms: (prefix) => operator.rooms(`${prefix}99`) }
   await effects.remindAll({ day: 'monday' }, { asOperator, signal: new AbortController().signal })
-  assert.deepEqual(await Promise.all(['project/98', 'project/999'].map(async (name) => (await site.room(name).state()).reminded)), ['sunday', 'monday'])
+  assert.deepEqual(
+    await Promise.all(
+      ['project/98', 'project/999'].map(async (name) => (await site.room(name).state()).reminded),
+    ),
+    ['sunday', 'monday'],
+  )
 })

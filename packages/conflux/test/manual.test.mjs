@@ -13,8 +13,13 @@ const PACKAGE = path.join(import.meta.dirname, '..')
 function packedFiles(t) {
   const copy = fs.mkdtempSync(path.join(os.tmpdir(), 'conflux-manual-'))
   t.after(() => fs.rmSync(copy, { recursive: true }))
-  fs.cpSync(PACKAGE, copy, { recursive: true, filter: (file) => !['native', 'node_modules', 'test', 'tools'].includes(path.relative(PACKAGE, file)) })
-  const [{ files }] = JSON.parse(execFileSync('npm', ['pack', '--dry-run', '--json'], { cwd: copy, encoding: 'utf8' }))
+  fs.cpSync(PACKAGE, copy, {
+    recursive: true,
+    filter: (file) => !['native', 'node_modules', 'test', 'tools'].includes(path.relative(PACKAGE, file)),
+  })
+  const [{ files }] = JSON.parse(
+    execFileSync('npm', ['pack', '--dry-run', '--json'], { cwd: copy, encoding: 'utf8' }),
+  )
   return new Set(files.map((file) => file.path))
 }
 
@@ -25,9 +30,16 @@ test('the package has the manual, and each file that it names', (t) => {
   for (const page of [...packed].filter((file) => file.endsWith('.md'))) {
     withLinks(page, read(`packages/conflux/${page}`), ({ file }) => String(expect(page, file)))
   }
-  const others = ['README.md', ...[...packed].filter((file) => /\.d\.m?ts$/.test(file))].map((file) => `packages/conflux/${file}`)
-  for (const file of [...others, ...filesIn('crates/commands/templates').filter((name) => name.endsWith('.md'))]) {
-    for (const [, page] of read(file).matchAll(/`(?:node_modules\/conflux\/)?(?:docs\/)?((?:guide|operating|reference)\/[\w-]+\.md|errors\.md|index\.md|tutorial\.md)`/g)) {
+  const others = ['README.md', ...[...packed].filter((file) => /\.d\.m?ts$/.test(file))].map(
+    (file) => `packages/conflux/${file}`,
+  )
+  for (const file of [
+    ...others,
+    ...filesIn('crates/commands/templates').filter((name) => name.endsWith('.md')),
+  ]) {
+    for (const [, page] of read(file).matchAll(
+      /`(?:node_modules\/conflux\/)?(?:docs\/)?((?:guide|operating|reference)\/[\w-]+\.md|errors\.md|index\.md|tutorial\.md)`/g,
+    )) {
       expect(file, `docs/${page}`)
     }
   }
@@ -35,8 +47,10 @@ test('the package has the manual, and each file that it names', (t) => {
 })
 
 test('a link to a file outside the package becomes its path', () => {
-  const page = 'See [the game](../../examples/cards/README.md#rules), [`app.ts`](../../examples/cards/app.ts) and [Raft](https://raft.github.io).'
-  const expected = 'See the game (`examples/cards/README.md`), `examples/cards/app.ts` and [Raft](https://raft.github.io).'
+  const page =
+    'See [the game](../../examples/cards/README.md#rules), [`app.ts`](../../examples/cards/app.ts) and [Raft](https://raft.github.io).'
+  const expected =
+    'See the game (`examples/cards/README.md`), `examples/cards/app.ts` and [Raft](https://raft.github.io).'
   assert.equal(withLinks('docs/guide/rooms.md', page, unlinked), expected)
 })
 

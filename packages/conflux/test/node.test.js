@@ -34,12 +34,15 @@ test('performs from one node take effect in order', async () => {
 })
 
 test('a method that mutates the state gets an error', async () => {
-  const [node] = cluster({
-    initialState: { n: 0 },
-    // Without 'use strict' the change does nothing.
-    methods: { add: new Function('{ state }', 'by', 'state.n += by'), look: () => {} },
-    reduce: (/** @type {any} */ state) => state,
-  }, ['a'])
+  const [node] = cluster(
+    {
+      initialState: { n: 0 },
+      // Without 'use strict' the change does nothing.
+      methods: { add: new Function('{ state }', 'by', 'state.n += by'), look: () => {} },
+      reduce: (/** @type {any} */ state) => state,
+    },
+    ['a'],
+  )
   const message = /^add changed the state, which is frozen \(state\.n is 0, then 1\): return an action/
   await assert.rejects(node.perform('add', [1]), { code: 'failed', message })
   assert.equal(await node.perform('look'), null)
@@ -50,17 +53,36 @@ const invalid = (message) => ({ code: 'invalid', message })
 
 test('calls with invalid options or ids are refused', async () => {
   const [node] = cluster(words, ['a'])
-  await assert.rejects(node.addMember(), invalid(/^addMember takes the id of a node, which is a string, not undefined/))
+  await assert.rejects(
+    node.addMember(),
+    invalid(/^addMember takes the id of a node, which is a string, not undefined/),
+  )
   await assert.rejects(node.outcome(7), invalid(/^outcome takes a requestId/))
   await assert.rejects(node.listen({ prot: 1 }), invalid(/"prot" is not an option of listen/))
-  await assert.rejects(node.perform('append', ['x'], { timeOut: 5 }), invalid(/"timeOut" is not an option of perform/))
-  assert.throws(() => cluster({ ...words, timeout: '5s' }, ['a']), invalid(/"timeout" must be a number of milliseconds above 0, not "5s"/))
-  assert.throws(() => opened({ ...words, id: 'a', clusterSize: 1, channel: { name: 'tcp', port: 1 } }), invalid(/"channel.listen" is required/))
+  await assert.rejects(
+    node.perform('append', ['x'], { timeOut: 5 }),
+    invalid(/"timeOut" is not an option of perform/),
+  )
+  assert.throws(
+    () => cluster({ ...words, timeout: '5s' }, ['a']),
+    invalid(/"timeout" must be a number of milliseconds above 0, not "5s"/),
+  )
+  assert.throws(
+    () => opened({ ...words, id: 'a', clusterSize: 1, channel: { name: 'tcp', port: 1 } }),
+    invalid(/"channel.listen" is required/),
+  )
 })
 
 test('a reducer that returns a part of the state is noticed', async () => {
   const warned = once(process, 'warning')
-  const [node] = cluster({ initialState: { list: [] }, methods: { go: () => 1 }, reduce: (/** @type {any} */ state) => state.list }, ['a'])
+  const [node] = cluster(
+    {
+      initialState: { list: [] },
+      methods: { go: () => 1 },
+      reduce: (/** @type {any} */ state) => state.list,
+    },
+    ['a'],
+  )
   await node.perform('go')
   assert.match((await warned)[0].message, /was an object, and reduce turned it into an array/)
 })
@@ -86,31 +108,34 @@ test('an error names the line that performed', async () => {
 })
 
 test('an unsuccessful perform reports the reason', async () => {
-  const [node] = cluster({
-    methods: {
-      date: () => ({ at: new Date() }),
-      promise: async () => 1,
-      nan: () => ({ deep: [NaN] }),
-      cycle() {
-        /** @type {any} */
-        const circle = {}
-        circle.self = circle
-        return circle
+  const [node] = cluster(
+    {
+      methods: {
+        date: () => ({ at: new Date() }),
+        promise: async () => 1,
+        nan: () => ({ deep: [NaN] }),
+        cycle() {
+          /** @type {any} */
+          const circle = {}
+          circle.self = circle
+          return circle
+        },
+        bug: () => /** @type {any} */ (null).x,
+        throws() {
+          throw Object.assign(new Error('no'), { data: { left: 3 } })
+        },
+        nothing() {},
+        breaks: () => 'break',
+        forgets: () => 'forget',
       },
-      bug: () => /** @type {any} */ (null).x,
-      throws() {
-        throw Object.assign(new Error('no'), { data: { left: 3 } })
+      /** @param {any} state @param {any} action */
+      reduce(state = 0, action) {
+        if (action === 'break') throw new Error('broken')
+        return action === 'forget' ? undefined : state
       },
-      nothing() {},
-      breaks: () => 'break',
-      forgets: () => 'forget',
     },
-    /** @param {any} state @param {any} action */
-    reduce(state = 0, action) {
-      if (action === 'break') throw new Error('broken')
-      return action === 'forget' ? undefined : state
-    },
-  }, ['a'])
+    ['a'],
+  )
   const failures = {
     date: 'date returned a Date (use its number of milliseconds) at action.at',
     promise: 'promise returned a Promise; a method is synchronous: fetch first, then perform with the result',
@@ -124,8 +149,15 @@ test('an unsuccessful perform reports the reason', async () => {
     await assert.rejects(node.perform(name), { code: 'failed', message }, name)
   }
   await assert.rejects(node.perform('throws'), { code: 'rejected', message: 'no', data: { left: 3 } })
-  await assert.rejects(node.perform('nix'), { code: 'unknown_method', message: 'nix is not a registered method', methods: ['date', 'promise', 'nan', 'cycle', 'bug', 'throws', 'nothing', 'breaks', 'forgets'] })
-  await assert.rejects(node.perform('nothing', [() => 1]), { code: 'invalid', message: 'nothing cannot be called with a function at args[0]' })
+  await assert.rejects(node.perform('nix'), {
+    code: 'unknown_method',
+    message: 'nix is not a registered method',
+    methods: ['date', 'promise', 'nan', 'cycle', 'bug', 'throws', 'nothing', 'breaks', 'forgets'],
+  })
+  await assert.rejects(node.perform('nothing', [() => 1]), {
+    code: 'invalid',
+    message: 'nothing cannot be called with a function at args[0]',
+  })
   await assert.rejects(node.perform('nothing', [], -1), { code: 'invalid', message: /^the timeout is -1/ })
   assert.equal(await node.perform('nothing'), null)
   assert.equal(node.getState(), 0)
@@ -134,7 +166,7 @@ test('an unsuccessful perform reports the reason', async () => {
 test('a container can be an ES module, whose reducer changes the state in place', async () => {
   const file = path.join(__dirname, '..', '..', '..', 'examples', 'words.js')
   const source = `data:text/javascript,${encodeURIComponent(fs.readFileSync(file, 'utf8'))}`
-  const [a, b] = cluster({ ...await import(source) })
+  const [a, b] = cluster({ ...(await import(source)) })
   await a.perform('append', ['foo'])
   await b.perform('append', ['bar'])
   assert.deepEqual(await a.linearizableState(), ['foo', 'bar'])
@@ -145,8 +177,11 @@ test('time and randomness are the same on every node', async () => {
   const [a, b] = cluster({
     initialState: /** @type {any[]} */ ([]),
     methods: { draw: (/** @type {any} */ { random, time, origin }) => ({ drawn: random(), time, origin }) },
-    reduce: (/** @type {any[]} */ state, /** @type {any} */ action, /** @type {any} */ { random, time, index, origin }) =>
-      [...state, action, { drawn: random(), time, index, origin }],
+    reduce: (
+      /** @type {any[]} */ state,
+      /** @type {any} */ action,
+      /** @type {any} */ { random, time, index, origin },
+    ) => [...state, action, { drawn: random(), time, index, origin }],
   })
   const { drawn, time, origin } = await b.perform('draw')
   assert.ok(drawn >= 0 && drawn < 1 && Math.abs(Date.now() - time) < 60_000)
@@ -159,10 +194,13 @@ test('time and randomness are the same on every node', async () => {
 
 test('states are frozen, and returned actions are copied', async () => {
   const own = { type: 'SET', list: [1] }
-  const [node] = cluster({
-    methods: { set: () => own },
-    reduce: (/** @type {any} */ state = null, /** @type {any} */ action) => action ?? state,
-  }, ['a'])
+  const [node] = cluster(
+    {
+      methods: { set: () => own },
+      reduce: (/** @type {any} */ state = null, /** @type {any} */ action) => action ?? state,
+    },
+    ['a'],
+  )
   await node.perform('set')
   own.list.push(2)
   assert.deepEqual(node.getState(), { type: 'SET', list: [1] })
@@ -174,7 +212,9 @@ test('an exception in a subscriber does not stop the node', async (t) => {
   const [node] = cluster(words, ['a'])
   /** @type {number[]} */
   const heard = []
-  node.subscribe(() => { throw new Error('mine') })
+  node.subscribe(() => {
+    throw new Error('mine')
+  })
   const unsubscribe = node.subscribe((/** @type {any} */ { index }) => heard.push(index))
   await node.perform('append', ['one'])
   unsubscribe()
@@ -258,11 +298,15 @@ test('the development check finds an impure reducer', async () => {
     variable: (state) => ({ ...state, at: (count += 1) }),
   }
   for (const [name, reduce] of Object.entries(reducers)) {
-    const [node] = cluster({
-      methods: { go: () => 1 },
-      reduce: (/** @type {any} */ state = {}, /** @type {any} */ action) => (action == null ? state : reduce(state)),
-      check: true,
-    }, ['a'])
+    const [node] = cluster(
+      {
+        methods: { go: () => 1 },
+        reduce: (/** @type {any} */ state = {}, /** @type {any} */ action) =>
+          action == null ? state : reduce(state),
+        check: true,
+      },
+      ['a'],
+    )
     const what = /^reduce returned a different state when it was run again \(state\.at is /
     await assert.rejects(node.perform('go'), { code: 'failed', message: what }, name)
     assert.deepEqual(node.getState(), {})
@@ -271,7 +315,15 @@ test('the development check finds an impure reducer', async () => {
 
 test('a reducer without strict mode changes the state in place', async () => {
   for (const check of [true, false]) {
-    const [node] = cluster({ initialState: {}, methods: { go: () => 1 }, reduce: new Function('state', 'state.at = 1; return state'), check }, ['a'])
+    const [node] = cluster(
+      {
+        initialState: {},
+        methods: { go: () => 1 },
+        reduce: new Function('state', 'state.at = 1; return state'),
+        check,
+      },
+      ['a'],
+    )
     await node.perform('go')
     assert.deepEqual(node.getState(), { at: 1 })
   }
@@ -280,17 +332,33 @@ test('a reducer without strict mode changes the state in place', async () => {
 test('invalid options are refused by name', async () => {
   const good = { id: 'a', clusterSize: 1, channel: { name: 'memory' }, ...words }
   for (const name of ['id', 'clusterSize', 'channel', 'methods', 'reduce']) {
-    assert.throws(() => opened({ ...good, [name]: undefined }), { message: new RegExp(`^conflux: "${name}" is required`) })
+    assert.throws(() => opened({ ...good, [name]: undefined }), {
+      message: new RegExp(`^conflux: "${name}" is required`),
+    })
   }
   assert.throws(() => opened(), { message: /is required/ })
-  assert.throws(() => opened({ ...good, cluster_size: 3 }), { message: /"cluster_size" is not an option; did you mean "clusterSize"\?/ })
-  assert.throws(() => opened({ ...good, channel: { name: 'pigeon' } }), { message: /the channels are memory, redis, relay/ })
-  assert.throws(() => opened({ ...good, channel: 'memory' }), { message: /"channel" must be an object, as in \{ name: 'memory' \}/ })
+  assert.throws(() => opened({ ...good, cluster_size: 3 }), {
+    message: /"cluster_size" is not an option; did you mean "clusterSize"\?/,
+  })
+  assert.throws(() => opened({ ...good, channel: { name: 'pigeon' } }), {
+    message: /the channels are memory, redis, relay/,
+  })
+  assert.throws(() => opened({ ...good, channel: 'memory' }), {
+    message: /"channel" must be an object, as in \{ name: 'memory' \}/,
+  })
   const warning = once(process, 'warning')
-  const misspelt = opened({ ...good, id: 'b', channel: { name: 'memory', channelName: 'misspelt' }, disc: '/tmp/x' })
+  const misspelt = opened({
+    ...good,
+    id: 'b',
+    channel: { name: 'memory', channelName: 'misspelt' },
+    disc: '/tmp/x',
+  })
   assert.match((await warning)[0].message, /"disc" is not an option; did you mean "disk"\?/)
   await assert.rejects(misspelt.perform({ type: 'APPEND' }), { code: 'invalid' })
   const node = opened({ ...good, heartbeatInterval: 700 })
-  await assert.rejects(node.ready(), { code: 'invalid', message: /^the node cannot open: heartbeatInterval is 700ms/ })
+  await assert.rejects(node.ready(), {
+    code: 'invalid',
+    message: /^the node cannot open: heartbeatInterval is 700ms/,
+  })
   await assert.rejects(node.perform('append', ['x']), { code: 'closed' })
 })

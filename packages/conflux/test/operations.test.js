@@ -21,13 +21,21 @@ after(() => fs.rmSync(root, { recursive: true, maxRetries: 5 }))
 
 /** Returns a function that opens a node of one cluster, each time on the same disk. */
 function onDisks(name, clusterSize = 1) {
-  const open = (container, id = 'a') => opened({ id, clusterSize, channel: { name: 'memory', channelName: name }, disk: open.disk(id), ...container })
+  const open = (container, id = 'a') =>
+    opened({
+      id,
+      clusterSize,
+      channel: { name: 'memory', channelName: name },
+      disk: open.disk(id),
+      ...container,
+    })
   open.disk = (id = 'a') => path.join(root, name, id)
   return open
 }
 
 async function until(isDone) {
-  for (const deadline = Date.now() + 60_000; !(await isDone()); await sleep(10)) assert.ok(Date.now() < deadline, `never: ${isDone}`)
+  for (const deadline = Date.now() + 60_000; !(await isDone()); await sleep(10))
+    assert.ok(Date.now() < deadline, `never: ${isDone}`)
 }
 
 const v1 = {
@@ -41,12 +49,19 @@ const v1 = {
 const v2 = {
   version: 2,
   initialState: { guests: {} },
-  methods: { book: (_, guest) => ({ type: 'RESERVED', guest }), cancel: (_, guest) => ({ type: 'CANCELED', guest }) },
+  methods: {
+    book: (_, guest) => ({ type: 'RESERVED', guest }),
+    cancel: (_, guest) => ({ type: 'CANCELED', guest }),
+  },
   reduce({ guests }, { type, guest }) {
     if (type === 'RESERVED') guests[guest] = (guests[guest] ?? 0) + 1
     if (type === 'CANCELED') delete guests[guest]
   },
-  migrate: ({ bookings }) => ({ guests: Object.fromEntries(bookings.map((guest) => [guest, bookings.filter((other) => other === guest).length])) }),
+  migrate: ({ bookings }) => ({
+    guests: Object.fromEntries(
+      bookings.map((guest) => [guest, bookings.filter((other) => other === guest).length]),
+    ),
+  }),
 }
 
 /** Waits for the snapshot that a new node writes after its first batch. Later actions stay in the log, and a restart reduces them again. */
@@ -72,7 +87,10 @@ test('a rolling restart under load loses nothing, and a page of the old version 
   // A restarted node refuses a retry whose first try was before the oldest request id in its snapshot: see decision 31.
   await nodes[0].perform('book', ['first'], { requestId: 'first', timeout: 60_000 })
   await Promise.all(nodes.map((node) => node.linearizableState()))
-  const store = connect(ports.map((port) => `http://127.0.0.1:${port}`), { ...v1, timeout: 60_000, onError() {} })
+  const store = connect(
+    ports.map((port) => `http://127.0.0.1:${port}`),
+    { ...v1, timeout: 60_000, onError() {} },
+  )
   const acknowledged = { first: 1 }
   let [count, isLoading] = [0, true]
   t.after(() => store.close())
@@ -83,7 +101,11 @@ test('a rolling restart under load loses nothing, and a page of the old version 
   const moreCalls = (target = count + 10) => Promise.race([load, until(() => count >= target)])
   for (const [nth, id] of ids.entries()) {
     await moreCalls()
-    if (nth === 1) await assert.rejects(nodes[0].perform('cancel', ['x'], 60_000), { code: 'failed', message: /until all voters run the new code/ })
+    if (nth === 1)
+      await assert.rejects(nodes[0].perform('cancel', ['x'], 60_000), {
+        code: 'failed',
+        message: /until all voters run the new code/,
+      })
     await nodes[nth].close()
     nodes[nth] = open({ ...v2, previous: v1 }, id)
     await nodes[nth].listen({ port: ports[nth] })
@@ -107,16 +129,25 @@ test('a single node has upgraded when it is ready, and later opens without the o
 
 test('edited code is refused with advice, and the data stays', async () => {
   const open = await booked('edited')
-  await assert.rejects(open({ ...v2, version: 1 }).ready(), /cannot open: its data was written by other functions.*previous: old/)
+  await assert.rejects(
+    open({ ...v2, version: 1 }).ready(),
+    /cannot open: its data was written by other functions.*previous: old/,
+  )
   assert.throws(() => open({ ...v2, version: 1, previous: v1 }), /pass version: 2/)
   assert.deepEqual(await open(v1).linearizableState(), { bookings: ['ada', 'bo', 'cy'] })
 })
 
-const named = (type) => ({ ...v1, reduce: (state, action) => (action.type === type ? v1.reduce(state, { ...action, type: 'BOOKED' }) : state) })
+const named = (type) => ({
+  ...v1,
+  reduce: (state, action) => (action.type === type ? v1.reduce(state, { ...action, type: 'BOOKED' }) : state),
+})
 
 test('a reducer that renames an action behind the same source text is refused', async () => {
   const open = await booked('renamed', named('BOOKED'))
-  await assert.rejects(open(named('RESERVED')).ready(), /of type "BOOKED" at index \d has no effect with this code.*previous: old/)
+  await assert.rejects(
+    open(named('RESERVED')).ready(),
+    /of type "BOOKED" at index \d has no effect with this code.*previous: old/,
+  )
   assert.deepEqual(await open(named('BOOKED')).linearizableState(), { bookings: ['ada', 'bo', 'cy'] })
 })
 
@@ -129,7 +160,12 @@ test('a migration that breaks the invariant is not applied', async () => {
 })
 
 test('a new top-level key needs no option', async () => {
-  const counting = { ...v1, reduce(state, action) { state[action.guest === 'vip' ? 'vips' : 'bookings'].push(action.guest) } }
+  const counting = {
+    ...v1,
+    reduce(state, action) {
+      state[action.guest === 'vip' ? 'vips' : 'bookings'].push(action.guest)
+    },
+  }
   const open = await booked('key', counting)
   const node = open({ ...counting, initialState: { bookings: [], vips: [] } })
   await node.perform('book', ['vip'])
@@ -137,22 +173,43 @@ test('a new top-level key needs no option', async () => {
 })
 
 test('a new top-level key keeps the value that actions gave it', async () => {
-  const settings = { methods: { set: (_, key, value) => ({ key, value }) }, reduce: (state, { key, value }) => ({ ...state, [key]: value }) }
+  const settings = {
+    methods: { set: (_, key, value) => ({ key, value }) },
+    reduce: (state, { key, value }) => ({ ...state, [key]: value }),
+  }
   const open = onDisks('written key')
   const node = open({ ...settings, initialState: {} })
   await firstSnapshot(node, open.disk())
   await node.perform('set', ['theme', 'dark'])
   await node.perform('set', ['size', 1])
   await node.close()
-  const initialState = { theme: 'light', size: 1, ...Object.fromEntries([...'abcdefghij'].map((key) => [key, 0])) }
-  assert.deepEqual(await open({ ...settings, initialState }).linearizableState(), { ...initialState, theme: 'dark' })
+  const initialState = {
+    theme: 'light',
+    size: 1,
+    ...Object.fromEntries([...'abcdefghij'].map((key) => [key, 0])),
+  }
+  assert.deepEqual(await open({ ...settings, initialState }).linearizableState(), {
+    ...initialState,
+    theme: 'dark',
+  })
 })
 
 /** A container of slices. Each counts all actions. */
 const sliced = (...names) => ({
   initialState: Object.fromEntries(names.map((name) => [name, { n: 0 }])),
   methods: { count: () => ({ type: 'count' }) },
-  reduce: combineReducers(Object.fromEntries(names.map((name) => [name, createReducer({ n: 0 }, (on) => on.addCase('count', (state) => { state.n += 1 }))]))),
+  reduce: combineReducers(
+    Object.fromEntries(
+      names.map((name) => [
+        name,
+        createReducer({ n: 0 }, (on) =>
+          on.addCase('count', (state) => {
+            state.n += 1
+          }),
+        ),
+      ]),
+    ),
+  ),
 })
 
 test('a new slice starts with its initial state', async () => {
@@ -166,14 +223,26 @@ test('a new slice starts with its initial state', async () => {
   assert.deepEqual(later.getState(), { old: { n: 2 }, added: { n: 1 } })
 })
 
-const adding = (step) => ({ initialState: 0, methods: { add: () => 1 }, reduce: (n) => n + step, check: false })
+const adding = (step) => ({
+  initialState: 0,
+  methods: { add: () => 1 },
+  reduce: (n) => n + step,
+  check: false,
+})
 
 test('a node reopens a log in which a faulty leader has recorded other effects', async (t) => {
   t.mock.method(console, 'error', () => {})
   const open = onDisks('faulty leader', 3)
   const [a, b, c] = [open(adding(1), 'a'), open(adding(1), 'b'), open(adding(2), 'c')]
   await firstSnapshot(a, open.disk())
-  await until(async () => (await c.status()).role === 'leader' || a.transferLeadership('c').catch(() => {}).then(() => false))
+  await until(
+    async () =>
+      (await c.status()).role === 'leader' ||
+      a
+        .transferLeadership('c')
+        .catch(() => {})
+        .then(() => false),
+  )
   await a.perform('add')
   await a.close()
   assert.deepEqual([await open(adding(1), 'a').linearizableState(), await b.linearizableState()], [1, 1])
@@ -213,9 +282,11 @@ test('the client and the store need one request id for each concurrent call', as
   t.after(() => Promise.all([client.close(), store.close()]))
   await node.perform('add')
   assert.deepEqual([(await node.status()).formatLevel, await node.raiseFormatLevel()], [5, 5])
-  await Promise.all([client, client, client, store].map(async (caller) => {
-    for (let n = 0; n < 25; n++) await caller.perform('add')
-  }))
+  await Promise.all(
+    [client, client, client, store].map(async (caller) => {
+      for (let n = 0; n < 25; n++) await caller.perform('add')
+    }),
+  )
   assert.equal(node.getState(), 101)
 })
 
@@ -272,7 +343,11 @@ test('a node reopens its log in the heap in which it wrote it', () => {
       console.log(length, node.getState().length)
       await node.close()
     })`
-  const run = () => execFileSync(process.execPath, ['--max-old-space-size=96', '-e', program, path.join(root, 'heap')], { cwd: __dirname, encoding: 'utf8' })
+  const run = () =>
+    execFileSync(process.execPath, ['--max-old-space-size=96', '-e', program, path.join(root, 'heap')], {
+      cwd: __dirname,
+      encoding: 'utf8',
+    })
   assert.deepEqual([run(), run()], ['0 8000\n', '8000 8000\n'])
 })
 
@@ -283,14 +358,20 @@ test('the development check names a reducer that depends on the time zone', () =
       initialState: 0, methods: { set: () => ({ at: 0 }) }, reduce: (_, { at }) => new Date(at).getHours(),
     })
     node.perform('set').finally(() => node.close())`
-  assert.match(spawnSync(process.execPath, ['-e', program], { cwd: __dirname, encoding: 'utf8' }).stderr, /time zone/)
+  assert.match(
+    spawnSync(process.execPath, ['-e', program], { cwd: __dirname, encoding: 'utf8' }).stderr,
+    /time zone/,
+  )
 })
 
 /** Unpacks data that the release b5819b3 wrote, and returns a function that runs its program on it. */
 function released(name) {
   const from = path.join(__dirname, 'released/b5819b3', name)
   execFileSync('tar', ['-xzf', `${from}-data.tar.gz`, '-C', root])
-  const run = () => JSON.parse(execFileSync(process.execPath, [`${from}.cjs`, path.join(root, `${name}-data`)], { encoding: 'utf8' }))
+  const run = () =>
+    JSON.parse(
+      execFileSync(process.execPath, [`${from}.cjs`, path.join(root, `${name}-data`)], { encoding: 'utf8' }),
+    )
   return { run, state: JSON.parse(fs.readFileSync(`${from}.state.json`, 'utf8')) }
 }
 
@@ -302,9 +383,25 @@ for (const name of ['in-node', 'in-place']) {
 }
 
 test("a closed node's port is free at once", async () => {
-  const peers = { a: `127.0.0.1:${await freePort()}`, b: `127.0.0.1:${await freePort()}`, c: `127.0.0.1:${await freePort()}` }
-  const counter = { initialState: 0, methods: { add: () => 1 }, reduce: (state) => state + 1, clusterSize: 3, timeout: 60_000 }
-  const open = (id) => opened({ ...counter, id, disk: path.join(root, `port ${id}`), channel: { name: 'tcp', listen: peers[id], peers } })
+  const peers = {
+    a: `127.0.0.1:${await freePort()}`,
+    b: `127.0.0.1:${await freePort()}`,
+    c: `127.0.0.1:${await freePort()}`,
+  }
+  const counter = {
+    initialState: 0,
+    methods: { add: () => 1 },
+    reduce: (state) => state + 1,
+    clusterSize: 3,
+    timeout: 60_000,
+  }
+  const open = (id) =>
+    opened({
+      ...counter,
+      id,
+      disk: path.join(root, `port ${id}`),
+      channel: { name: 'tcp', listen: peers[id], peers },
+    })
   const nodes = Object.fromEntries(Object.keys(peers).map((id) => [id, open(id)]))
   for (const id of 'abcabcab') {
     await nodes[id].perform('add')

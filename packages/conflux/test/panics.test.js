@@ -28,7 +28,10 @@ test('every export catches panics', () => {
   const source = fs.readFileSync(path.join(__dirname, '../../../crates/napi/src/exports.rs'), 'utf8')
   const attributes = [...source.matchAll(/#\[napi(.*)\]\n\s*(?:pub )?fn (\w+)/g)]
   assert.ok(attributes.length >= 14)
-  assert.deepEqual(attributes.filter(([, options]) => !options.includes('catch_unwind')).map((match) => match[2]), [])
+  assert.deepEqual(
+    attributes.filter(([, options]) => !options.includes('catch_unwind')).map((match) => match[2]),
+    [],
+  )
   const expected = planted('new')
   assert.throws(() => new Realm(() => {}), expected)
 })
@@ -44,8 +47,16 @@ test('a panic fails one call or request, and the node serves', async () => {
     ask: () => node.status(),
     answering: () => node.status(),
     viewing: () => node.view('count', [], { caller: 'anna' }),
-    relaying: () => realm.asked((ticket) => realm.native.relay(ticket, {}), (port) => port),
-    recovering: () => realm.asked((ticket) => realm.native.recover(0, ticket, '{}'), (answer) => answer),
+    relaying: () =>
+      realm.asked(
+        (ticket) => realm.native.relay(ticket, {}),
+        (port) => port,
+      ),
+    recovering: () =>
+      realm.asked(
+        (ticket) => realm.native.recover(0, ticket, '{}'),
+        (answer) => answer,
+      ),
   }
   for (const [place, request] of Object.entries(requests)) {
     const [before, expected] = [node.getState().n, planted(place)]
@@ -75,7 +86,10 @@ test('a panic at the end of a thread does not abort the process', () => {
     const inWorker = `const native = require(${JSON.stringify(require.resolve('../lib/native'))}).load()
       new native.Realm(() => {}); native.plantPanic('${place}')`
     const program = `new (require('node:worker_threads').Worker)(${JSON.stringify(inWorker)}, { eval: true })`
-    const { status, stderr } = spawnSync(process.execPath, ['-e', program], { encoding: 'utf8', cwd: os.tmpdir() })
+    const { status, stderr } = spawnSync(process.execPath, ['-e', program], {
+      encoding: 'utf8',
+      cwd: os.tmpdir(),
+    })
     assert.match(stderr, new RegExp(`planted in ${place}`))
     assert.equal(status, 0)
   }
@@ -86,10 +100,19 @@ test('a node that cannot apply an entry writes an incident, and says how to cont
   const root = fs.mkdtempSync(path.join(os.tmpdir(), 'conflux-panics-'))
   for (const cause of ['reducer', 'applying']) {
     let isBad = false
-    const [a, b] = ['a', 'b'].map((id) => opened({
-      ...counter, id, clusterSize: 2, channel: { name: 'memory', channelName: cause }, code: 'the same', check: false, disk: path.join(root, cause, id),
-      reduce: (/** @type {any} */ { n }) => (id === 'b' && isBad ? assert.fail('planted in reducer') : { n: n + 1 }),
-    }))
+    const [a, b] = ['a', 'b'].map((id) =>
+      opened({
+        ...counter,
+        id,
+        clusterSize: 2,
+        channel: { name: 'memory', channelName: cause },
+        code: 'the same',
+        check: false,
+        disk: path.join(root, cause, id),
+        reduce: (/** @type {any} */ { n }) =>
+          id === 'b' && isBad ? assert.fail('planted in reducer') : { n: n + 1 },
+      }),
+    )
     await b.perform('add')
     if ((await a.status()).leader === 'b') await b.transferLeadership('a')
     await b.linearizableState()

@@ -25,15 +25,18 @@ async function serve(t) {
   const programs = new Programs(t, FILES)
   const node = await programs.node(['--guests', '--server', 'server.js'], BY_NODE)
   const { users } = node
-  const ask = async (user, name, more) => (await fetch(new URL(`/api/call?${new URLSearchParams({ user, name, ...more })}`, users))).text()
-  await programs.until(async () => await ask('anna', 'add') === 'done')
+  const ask = async (user, name, more) =>
+    (await fetch(new URL(`/api/call?${new URLSearchParams({ user, name, ...more })}`, users))).text()
+  await programs.until(async () => (await ask('anna', 'add')) === 'done')
   return { programs, ask, users, node }
 }
 
 test('a method that keeps failing slowly pauses for its caller, and for all guests of the address', async (t) => {
   const { programs, ask, users } = await serve(t)
   let guests = 0
-  await programs.until(async () => /^failed,limit,.*try again in \d+ s/.test(await ask(`guest:${guests++}`, 'spin')))
+  await programs.until(async () =>
+    /^failed,limit,.*try again in \d+ s/.test(await ask(`guest:${guests++}`, 'spin')),
+  )
   assert.match(await ask('guest:0', 'spin', { requestId: 'once' }), /^never_proposed/)
   const page = programs.connect(users)
   await assert.rejects(page.perform('spin'), { code: 'failed', reason: 'limit' })
@@ -65,6 +68,9 @@ test('a stalled machine pauses no method', async (t) => {
 
 test('a user pays for the calls and queries that the operator makes as that user', async (t) => {
   const { programs, ask } = await serve(t)
-  await programs.until(async () => await ask('anna', 'query') && programs.log.includes('user_views'))
-  await programs.until(async () => await ask('anna', 'spin', { by: 'operator' }) && programs.log.includes('for the limit `address`'))
+  await programs.until(async () => (await ask('anna', 'query')) && programs.log.includes('user_views'))
+  await programs.until(
+    async () =>
+      (await ask('anna', 'spin', { by: 'operator' })) && programs.log.includes('for the limit `address`'),
+  )
 })

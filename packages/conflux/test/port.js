@@ -12,7 +12,10 @@ let queue = Promise.resolve(0)
 /** Returns a server on the port, or null if it is in use. @param {number} port */
 async function listen(port) {
   const server = net.createServer().listen(port, '127.0.0.1')
-  const error = await once(server, 'listening').then(() => null, (failure) => failure)
+  const error = await once(server, 'listening').then(
+    () => null,
+    (failure) => failure,
+  )
   if (error && error.code !== 'EADDRINUSE') throw error
   return error ? null : server
 }
@@ -20,7 +23,7 @@ async function listen(port) {
 /** Test files run at the same time, so each process claims blocks of ports by listening on their first one. @returns {Promise<number>} */
 async function findPort() {
   if (nextPort === blockEnd) {
-    const first = FIRST_PORT + nextBlock++ % BLOCKS * BLOCK_PORTS
+    const first = FIRST_PORT + (nextBlock++ % BLOCKS) * BLOCK_PORTS
     if ((await listen(first))?.unref()) [nextPort, blockEnd] = [first + 1, first + BLOCK_PORTS]
     return findPort()
   }

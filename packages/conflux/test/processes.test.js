@@ -29,27 +29,41 @@ function started(options) {
     else reject?.(error)
   })
   let last = 0
-  const ask = (/** @type {string} */ name) => (/** @type {any[]} */ ...args) => new Promise((resolve, reject) => {
-    last += 1
-    asked.set(last, [resolve, reject])
-    child.send([last, name, args], (error) => { if (error) reject(error) })
-  })
+  const ask =
+    (/** @type {string} */ name) =>
+    (/** @type {any[]} */ ...args) =>
+      new Promise((resolve, reject) => {
+        last += 1
+        asked.set(last, [resolve, reject])
+        child.send([last, name, args], (error) => {
+          if (error) reject(error)
+        })
+      })
   const kill = async () => {
     child.kill('SIGKILL')
     await once(child, 'exit')
     running.delete(child)
   }
-  return new Proxy({}, { get: (_, name) => (name === 'then' ? undefined : name === 'kill' ? kill : ask(String(name))) })
+  return new Proxy(
+    {},
+    { get: (_, name) => (name === 'then' ? undefined : name === 'kill' ? kill : ask(String(name))) },
+  )
 }
 
 test('TCP processes with disks lose nothing when all are killed', async () => {
   const directory = fs.mkdtempSync(path.join(os.tmpdir(), 'conflux-'))
   const ports = await Promise.all(['a', 'b', 'c'].map(async (id) => [id, `127.0.0.1:${await freePort()}`]))
   const peers = Object.fromEntries(ports)
-  const start = () => ports.map(([id, listen]) => {
-    const { [id]: _, ...others } = peers
-    return started({ id, clusterSize: 3, channel: { name: 'tcp', listen, peers: others }, disk: path.join(directory, id) })
-  })
+  const start = () =>
+    ports.map(([id, listen]) => {
+      const { [id]: _, ...others } = peers
+      return started({
+        id,
+        clusterSize: 3,
+        channel: { name: 'tcp', listen, peers: others },
+        disk: path.join(directory, id),
+      })
+    })
   let nodes = start()
   assert.equal(await nodes[0].perform('append', ['one']), 'one')
   await nodes[1].perform('append', ['two'])
@@ -90,12 +104,18 @@ test('a node serves over HTTP', async () => {
   const { host, port } = await node.listen()
   const at = `http://${host}:${port}`
   const headers = { 'content-type': 'application/json' }
-  const answer = await fetch(`${at}/perform`, { method: 'POST', body: '{"method":"append","args":["one"]}', headers })
+  const answer = await fetch(`${at}/perform`, {
+    method: 'POST',
+    body: '{"method":"append","args":["one"]}',
+    headers,
+  })
   assert.equal(answer.status, 200)
   // The answer and the state reach this thread by different ways.
   assert.deepEqual(await node.linearizableState(), ['one'])
   assert.match(await (await fetch(`${at}/state`)).text(), /"state":\["one"\]/)
-  await assert.rejects(node.listen({ host: '0.0.0.0' }), { message: /can be reached from other machines: give a file of tokens/ })
+  await assert.rejects(node.listen({ host: '0.0.0.0' }), {
+    message: /can be reached from other machines: give a file of tokens/,
+  })
   await node.close()
   await assert.rejects(fetch(at))
 })

@@ -13,7 +13,9 @@ import { built, programEnvironment } from '../lib/native.js'
 import { freePort } from './port.js'
 
 /** The variables with which the package starts the program. */
-export const BY_NODE = (({ CONFLUX_NODE, CONFLUX_BUNDLER }) => ({ CONFLUX_NODE, CONFLUX_BUNDLER }))(programEnvironment())
+export const BY_NODE = (({ CONFLUX_NODE, CONFLUX_BUNDLER }) => ({ CONFLUX_NODE, CONFLUX_BUNDLER }))(
+  programEnvironment(),
+)
 
 export class Programs {
   directory = fs.mkdtempSync(path.join(os.tmpdir(), 'conflux-programs-'))
@@ -40,26 +42,46 @@ export class Programs {
     for (const name of names) {
       const to = path.join(this.directory, 'node_modules', name)
       fs.mkdirSync(path.dirname(to), { recursive: true })
-      fs.symlinkSync(fileURLToPath(new URL(name === 'conflux' ? '..' : `../node_modules/${name}`, import.meta.url)), to)
+      fs.symlinkSync(
+        fileURLToPath(new URL(name === 'conflux' ? '..' : `../node_modules/${name}`, import.meta.url)),
+        to,
+      )
     }
   }
 
   /** Starts nginx at the port `front` with the recipe of the manual. `placed` puts the nodes' addresses into it. It needs the certificate of shop.example. */
   nginx(front, placed) {
-    const site = placed(blockOf(manualPage('operating/users-port.md'), 'nginx')).replace('listen 443', `listen 127.0.0.1:${front}`).replaceAll('/etc/nginx', this.directory)
-    const paths = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map((name) => `${name}_temp_path ${name};`).join(' ')
-    this.write({ [`nginx-${front}.conf`]: `daemon off; master_process off; pid nginx-${front}.pid; events {} http { access_log off; ${paths}\n${site}}` })
-    return this.start(['-p', this.directory, '-c', `nginx-${front}.conf`, '-e', 'stderr'], { program: 'nginx' })
+    const site = placed(blockOf(manualPage('operating/users-port.md'), 'nginx'))
+      .replace('listen 443', `listen 127.0.0.1:${front}`)
+      .replaceAll('/etc/nginx', this.directory)
+    const paths = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi']
+      .map((name) => `${name}_temp_path ${name};`)
+      .join(' ')
+    this.write({
+      [`nginx-${front}.conf`]: `daemon off; master_process off; pid nginx-${front}.pid; events {} http { access_log off; ${paths}\n${site}}`,
+    })
+    return this.start(['-p', this.directory, '-c', `nginx-${front}.conf`, '-e', 'stderr'], {
+      program: 'nginx',
+    })
   }
 
   read = (name) => fs.readFileSync(path.join(this.directory, name))
-  run = (...args) => execFileSync(built('conflux'), args, { cwd: this.directory, stdio: 'pipe', encoding: 'utf8' })
+  run = (...args) =>
+    execFileSync(built('conflux'), args, { cwd: this.directory, stdio: 'pipe', encoding: 'utf8' })
 
   start(args, { program = built('conflux'), env } = {}) {
     // Debian keeps nginx in /usr/sbin, which only root has in its PATH.
-    const child = spawn(program, args, { cwd: this.directory, env: { ...process.env, PATH: `${process.env.PATH}:/usr/sbin`, ...env } })
+    const child = spawn(program, args, {
+      cwd: this.directory,
+      env: { ...process.env, PATH: `${process.env.PATH}:/usr/sbin`, ...env },
+    })
     child.log = ''
-    for (const stream of [child.stdout, child.stderr]) stream.on('data', (text) => [this, child].forEach((it) => { it.log += text }))
+    for (const stream of [child.stdout, child.stderr])
+      stream.on('data', (text) =>
+        [this, child].forEach((it) => {
+          it.log += text
+        }),
+      )
     child.stop = async (signal) => child.kill(signal) && once(child, 'exit')
     this.#ends.push(() => child.stop('SIGKILL'))
     return child
@@ -67,7 +89,16 @@ export class Programs {
 
   /** Starts a cluster of one node with `app.js`. Its `users` is the address of that port. */
   async node(flags, env) {
-    const own = ['node', 'app.js', '--id', 'a', '--cluster-size', '1', '--listen', `tcp://127.0.0.1:${await freePort()}`]
+    const own = [
+      'node',
+      'app.js',
+      '--id',
+      'a',
+      '--cluster-size',
+      '1',
+      '--listen',
+      `tcp://127.0.0.1:${await freePort()}`,
+    ]
     return this.serving([...own, '--users', '127.0.0.1:0', ...flags], env)
   }
 
@@ -89,7 +120,14 @@ export class Programs {
   }
 
   connect(address, options) {
-    const client = connect(address, { WebSocket, timeout: 120_000, onError: (error) => { this.log += `${error}\n` }, ...options })
+    const client = connect(address, {
+      WebSocket,
+      timeout: 120_000,
+      onError: (error) => {
+        this.log += `${error}\n`
+      },
+      ...options,
+    })
     this.#ends.push(client.close)
     return client
   }

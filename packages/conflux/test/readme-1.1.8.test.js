@@ -31,12 +31,19 @@ let directory = ''
 before(async () => {
   const port = await freePort()
   directory = fs.mkdtempSync(path.join(os.tmpdir(), 'conflux-redis-'))
-  redis = spawn('redis-server', ['--port', `${port}`, '--bind', '127.0.0.1', '--save', '', '--dir', directory], { stdio: 'ignore' })
+  redis = spawn(
+    'redis-server',
+    ['--port', `${port}`, '--bind', '127.0.0.1', '--save', '', '--dir', directory],
+    { stdio: 'ignore' },
+  )
   // What an example says of its server is `name: 'redis'`.
   process.env.REDIS_URL = `redis://127.0.0.1:${port}`
   for (;;) {
     const socket = net.connect(port, '127.0.0.1')
-    const isThere = await once(socket, 'connect').then(() => true, () => false)
+    const isThere = await once(socket, 'connect').then(
+      () => true,
+      () => false,
+    )
     socket.destroy()
     if (isThere) break
   }
@@ -91,8 +98,13 @@ node.perform('append', ['foo'])
 `
   // Its state has no \`log\`, and then its subscriber throws: the node goes on.
   t.mock.method(console, 'error', () => {})
-  const nodes = Array.from({ length: 5 }, () => run(`${example}; return node`, { conflux: opened, uuid, nodeB: { getState: () => ({}) } }))
-  const state = await until(() => nodes[0].getState(), (words) => words.filter((/** @type {any} */ word) => word === 'foo').length === 5)
+  const nodes = Array.from({ length: 5 }, () =>
+    run(`${example}; return node`, { conflux: opened, uuid, nodeB: { getState: () => ({}) } }),
+  )
+  const state = await until(
+    () => nodes[0].getState(),
+    (words) => words.filter((/** @type {any} */ word) => word === 'foo').length === 5,
+  )
   assert.equal(state.at(-1), 'foo')
 })
 
@@ -106,7 +118,8 @@ async function until(look, isGood) {
 }
 
 test('an instance is created as documented', async () => {
-  const node = run(`
+  const node = run(
+    `
 var conflux = require('conflux')
     // uuids are recommended, but you can use any string id
   , uuid = require('uuid')
@@ -161,14 +174,18 @@ var conflux = require('conflux')
       // round-trip message time.
     , heartbeatInterval: 50
     })
-; return c`, { require: (/** @type {string} */ name) => ({ conflux: opened, uuid })[name] })
+; return c`,
+    { require: (/** @type {string} */ name) => ({ conflux: opened, uuid })[name] },
+  )
   await node.ready()
 })
 
 test('perform, subscribe, read and close work as documented', async (t) => {
   const log = t.mock.method(console, 'log', () => {})
-  const said = () => log.mock.calls.map(({ arguments: [first] }) => (first instanceof Error ? String(first) : first))
-  const c = run(`
+  const said = () =>
+    log.mock.calls.map(({ arguments: [first] }) => (first instanceof Error ? String(first) : first))
+  const c = run(
+    `
 var opts = {
   methods: {
     foobar: function (foo, bar) {
@@ -213,19 +230,35 @@ c.perform('bonk', [], 5000)
 .catch(function (err) {
   console.log(err) // => Error: Whoops
 })
-; return c`, { conflux: (/** @type {any} */ options) => opened({ id: 'a', clusterSize: 1, channel: { name: 'memory', channelName: 'readme' }, reduce: template, ...options }) })
+; return c`,
+    {
+      conflux: (/** @type {any} */ options) =>
+        opened({
+          id: 'a',
+          clusterSize: 1,
+          channel: { name: 'memory', channelName: 'readme' },
+          reduce: template,
+          ...options,
+        }),
+    },
+  )
   await until(said, ({ length }) => length === 4)
   assert.deepEqual(new Set(said()), new Set([null, { type: 'FOOBAR', foo: 'a', bar: 'b' }, 'Error: Whoops']))
   let calls = 0
-  const unsubscribe = c.subscribe(() => { calls += 1 })
+  const unsubscribe = c.subscribe(() => {
+    calls += 1
+  })
   await c.perform('foobar', [1, 2])
   unsubscribe()
   assert.deepEqual([calls, c.getState(), c.getProvisionalState()], [1, {}, {}])
-  await new Promise((resolve) => { run('c.close(function (err) { resolve(err) })', { c, resolve }) })
+  await new Promise((resolve) => {
+    run('c.close(function (err) { resolve(err) })', { c, resolve })
+  })
   await run('return c.close().then()', { c })
 })
 
-const template = run(`return (
+const template = run(
+  `return (
 // A starter template for your own reducer
 function (state, action) {
   // Set initial state or clone existing state
@@ -253,11 +286,19 @@ function (state, action) {
 
   // Return the new state
   return state
-})`, {})
+})`,
+  {},
+)
 
 test('the reducer template works', async () => {
   const methods = { foo: () => ({ type: 'FOO' }), bar: () => ({ type: 'BAR' }) }
-  const node = opened({ id: 'a', clusterSize: 1, channel: { name: 'memory', channelName: 'template' }, methods, reduce: template })
+  const node = opened({
+    id: 'a',
+    clusterSize: 1,
+    channel: { name: 'memory', channelName: 'template' },
+    methods,
+    reduce: template,
+  })
   await node.perform('foo')
   await node.perform('bar')
   assert.deepEqual(node.getState(), { isFoo: true, isBar: true })

@@ -23,8 +23,21 @@ const rejected = (promise, message) => assert.rejects(promise, { code: 'rejected
 /** Runs a recipe as a script, and connects three users and a guest. */
 async function start(t, heading, flags = []) {
   const programs = new Programs(t, { 'app.js': recipe(heading), key: LOGIN.secret })
-  const { users } = await programs.node(['--guests', '--issuer', `login=${LOGIN.url}`, '--audience', LOGIN.audience, '--issuer-key', 'key', '--user-rate', '1000', ...flags])
-  const [anna, ben, cleo] = ['anna', 'ben', 'cleo'].map((name) => programs.connect(users, { token: tokenOf(claimsOf(name)) }))
+  const { users } = await programs.node([
+    '--guests',
+    '--issuer',
+    `login=${LOGIN.url}`,
+    '--audience',
+    LOGIN.audience,
+    '--issuer-key',
+    'key',
+    '--user-rate',
+    '1000',
+    ...flags,
+  ])
+  const [anna, ben, cleo] = ['anna', 'ben', 'cleo'].map((name) =>
+    programs.connect(users, { token: tokenOf(claimsOf(name)) }),
+  )
   return { programs, anna, ben, cleo, guest: programs.connect(users) }
 }
 
@@ -39,13 +52,17 @@ test('a name has one owner until that user renames', async (t) => {
   const clients = await start(t, 'A unique name')
   const [anna, ben, cleo] = ['anna', 'ben', 'cleo'].map((name) => clients[name].room(`account/login:${name}`))
   const claims = await Promise.allSettled([anna.perform('claim', ['Ace']), ben.perform('claim', ['ACE'])])
-  assert.deepEqual(claims.flatMap(({ reason }) => reason?.message ?? []), ['that name is taken'])
+  assert.deepEqual(
+    claims.flatMap(({ reason }) => reason?.message ?? []),
+    ['that name is taken'],
+  )
   const winner = claims[0].reason ? ben : anna
   for (const name of ['ace', 'constructor', '__proto__']) {
     await winner.perform('claim', [name])
     await rejected(cleo.perform('claim', [name]), /taken/)
   }
-  for (const name of ['\u0410ce', ['ace'], 'a'.repeat(21)]) await rejected(cleo.perform('claim', [name]), /3 to 20/)
+  for (const name of ['\u0410ce', ['ace'], 'a'.repeat(21)])
+    await rejected(cleo.perform('claim', [name]), /3 to 20/)
   await cleo.perform('claim', ['Ace'])
   assert.deepEqual([await winner.view('name').ready(), await cleo.view('name').ready()], ['__proto__', 'Ace'])
   await assert.rejects(clients.ben.room('name/ace').perform('release'), { code: 'failed' })
@@ -57,7 +74,8 @@ test("a user's private list follows joins and leaves", async (t) => {
   const home = `home/${guest.caller}`
   const mine = guest.room(home).view('mine')
   await ben.room('group/garden').perform('join')
-  for (const room of ['group/kitchen', 'group/__proto__', 'group/kitchen']) await guest.room(room).perform('join')
+  for (const room of ['group/kitchen', 'group/__proto__', 'group/kitchen'])
+    await guest.room(room).perform('join')
   await guest.room('group/kitchen').perform('leave')
   assert.deepEqual(mine.get(), ['group/__proto__'])
   await Promise.all(Array.from({ length: 19 }, (_, nth) => guest.room(`group/${nth}`).perform('join')))
@@ -74,16 +92,21 @@ test('an invitation grants its role once, until the owner removes it', async (t)
   await rejected(reader.view('text', ['before joining']).ready(), 'not allowed')
   await rejected(owner.perform('invite', ['owner']), /editor or a reader/)
   for (const role of ['editor', 'reader']) await owner.perform('invite', [role])
-  const { invitations: [toEdit, toRead] } = await owner.view('access').ready()
+  const {
+    invitations: [toEdit, toRead],
+  } = await owner.view('access').ready()
   await rejected(owner.perform('accept', [toRead.code]), 'not allowed')
   await editor.perform('accept', [toEdit.code])
-  for (const args of [[toEdit.code], ['constructor'], []]) await rejected(reader.perform('accept', args), /not valid/)
+  for (const args of [[toEdit.code], ['constructor'], []])
+    await rejected(reader.perform('accept', args), /not valid/)
   await reader.perform('accept', [toRead.code])
   await editor.perform('write', ['hello'])
   await rejected(reader.perform('write', ['spam']), 'not allowed')
-  for (const [method, ...args] of [['create'], ['invite', 'editor'], ['remove', cleo.caller]]) await rejected(editor.perform(method, args), 'not allowed')
+  for (const [method, ...args] of [['create'], ['invite', 'editor'], ['remove', cleo.caller]])
+    await rejected(editor.perform(method, args), 'not allowed')
   await rejected(editor.view('access').ready(), 'not allowed')
-  for (const user of [anna.caller, [anna.caller]]) await rejected(owner.perform('remove', [user]), /another user/)
+  for (const user of [anna.caller, [anna.caller]])
+    await rejected(owner.perform('remove', [user]), /another user/)
   const text = reader.view('text')
   assert.equal(await text.ready(), 'hello')
   await owner.perform('remove', [cleo.caller])
@@ -117,7 +140,10 @@ test('the limits stop one user, and no other', async (t) => {
 test('the hourly count restarts when its hour ends', async () => {
   const { methods } = await functionsOf('A limit for each user')
   const state = { notes: {}, rates: { 'login:anna': { count: 10, until: 50 } } }
-  assert.deepEqual(methods.add({ state, caller: 'login:anna', elapsed: 50, reject: assert.fail }, 'note').rate, { count: 1, until: 3_600_050 })
+  assert.deepEqual(
+    methods.add({ state, caller: 'login:anna', elapsed: 50, reject: assert.fail }, 'note').rate,
+    { count: 1, until: 3_600_050 },
+  )
 })
 
 test('paging shows each message once, also beside new posts', async (t) => {
@@ -126,14 +152,20 @@ test('paging shows each message once, also beside new posts', async (t) => {
   const page = /```js\n(export function follow.*?)```/s.exec(manualPage('guide/recipes.md'))[1]
   const { follow } = await load(page)
   let [posted, shown] = [0, []]
-  const post = (count) => Promise.all(Array.from({ length: count }, () => anna.perform('post', [`${posted++}`])))
+  const post = (count) =>
+    Promise.all(Array.from({ length: count }, () => anna.perform('post', [`${posted++}`])))
   await post(180)
-  const { loadOlder } = follow(ben, (messages) => { shown = messages.map(({ text }) => Number(text)) })
+  const { loadOlder } = follow(ben, (messages) => {
+    shown = messages.map(({ text }) => Number(text))
+  })
   await programs.until(() => shown.length === 50)
   while (shown[0] > 0) await Promise.all([loadOlder(), post(posted < 300 ? 60 : 0)])
   await programs.until(() => shown.at(-1) === posted - 1)
   while (shown[0] > 0) await loadOlder()
-  assert.deepEqual(shown, Array.from({ length: posted }, (_, nth) => nth))
+  assert.deepEqual(
+    shown,
+    Array.from({ length: posted }, (_, nth) => nth),
+  )
   assert.equal(await ben.query('unread'), posted)
   assert.equal((await Promise.all([ben.perform('markRead'), ben.query('unread')]))[1], 0)
   await rejected(ben.query('page', ['length']), /whole number/)
@@ -159,7 +191,11 @@ test('only an operator appoints an administrator', async (t) => {
   const http = `127.0.0.1:${await freePort()}`
   const { programs, anna, ben } = await start(t, 'The first administrator', ['--http', http])
   await assert.rejects(anna.perform('grant', ['login:anna']), { reason: 'unknown_method' })
-  const command = blockOf(section('recipes', 'The first administrator'), 'sh').trim().replaceAll("'", '').split(' ').slice(2)
+  const command = blockOf(section('recipes', 'The first administrator'), 'sh')
+    .trim()
+    .replaceAll("'", '')
+    .split(' ')
+    .slice(2)
   programs.run(...command, '--at', http)
   await anna.perform('announce', ['hello'])
   await rejected(ben.perform('announce', ['spam']), /administrators/)
@@ -181,8 +217,12 @@ test('a countdown shows each second, and ends at its deadline', async (t) => {
 })
 
 test('each reaction of a burst appears once', async (t) => {
-  const [signals, page] = [0, 1].map((nth) => blockOf(section('signals', 'Send events, such as reactions'), 'js', nth))
-  const programs = new Programs(t, { 'app.js': `${blockOf(manualPage('guide/users.md'), 'js')}${signals}export const audience = () => true` })
+  const [signals, page] = [0, 1].map((nth) =>
+    blockOf(section('signals', 'Send events, such as reactions'), 'js', nth),
+  )
+  const programs = new Programs(t, {
+    'app.js': `${blockOf(manualPage('guide/users.md'), 'js')}${signals}export const audience = () => true`,
+  })
   const { users } = await programs.node(['--guests'])
   const { reactions } = await load(page)
   const shown = []
@@ -208,13 +248,18 @@ test("the guide's test of a migration passes", async (t) => {
     'app.test.js': blockOf(section('testing', 'Test a migration'), 'js'),
     'package.json': '{"type":"module"}',
   })
-  const child = programs.start(['app.test.js'], { program: process.execPath, env: { NODE_TEST_CONTEXT: undefined } })
+  const child = programs.start(['app.test.js'], {
+    program: process.execPath,
+    env: { NODE_TEST_CONTEXT: undefined },
+  })
   assert.deepEqual(await once(child, 'close'), [0, null], child.log)
   assert.match(child.log, /pass 1/)
 })
 
 test("the guide's kinds of room keep their methods apart", async (t) => {
-  const programs = new Programs(t, { 'app.js': blockOf(manualPage('guide/rooms.md').split('## Kinds of room\n')[1], 'js') })
+  const programs = new Programs(t, {
+    'app.js': blockOf(manualPage('guide/rooms.md').split('## Kinds of room\n')[1], 'js'),
+  })
   const guest = programs.connect((await programs.node(['--guests'])).users)
   await guest.ready()
   const [acme, own] = ['workspace/acme', `account/${guest.caller}`].map(guest.room)
@@ -236,30 +281,55 @@ test("the guide's note lists a user who views it", async (t) => {
 
 test("the guide's calls succeed while one room may be awake", async (t) => {
   const programs = new Programs(t, { 'app.js': blockOf(manualPage('guide/rooms.md'), 'js') })
-  const guest = programs.connect((await programs.node(['--guests', '--data', 'data', '--rooms-awake', '1'])).users)
+  const guest = programs.connect(
+    (await programs.node(['--guests', '--data', 'data', '--rooms-awake', '1'])).users,
+  )
   await new AsyncFunction('client', blockOf(manualPage('guide/sleeping-rooms.md'), 'js'))(guest)
-  assert.deepEqual((await guest.room('kitchen').query('chat')).messages.map(({ text }) => text), ['hello', 'again'])
+  assert.deepEqual(
+    (await guest.room('kitchen').query('chat')).messages.map(({ text }) => text),
+    ['hello', 'again'],
+  )
 })
 
 test('the guide to dividing a product quotes the examples exactly', () => {
-  const files = ['tracker/app.ts', 'tracker/kinds/project.ts', 'workspace/kinds/workspace.ts', 'cards/table.ts']
-  const lines = new Set(files.flatMap((file) => read(`examples/${file}`).split('\n')).map((line) => line.trim()))
-  const quoted = [...manualPage('guide/dividing.md').matchAll(/^```ts\n(.*?)\n```/gms)].flatMap(([, block]) => block.split('\n'))
+  const files = [
+    'tracker/app.ts',
+    'tracker/kinds/project.ts',
+    'workspace/kinds/workspace.ts',
+    'cards/table.ts',
+  ]
+  const lines = new Set(
+    files.flatMap((file) => read(`examples/${file}`).split('\n')).map((line) => line.trim()),
+  )
+  const quoted = [...manualPage('guide/dividing.md').matchAll(/^```ts\n(.*?)\n```/gms)].flatMap(([, block]) =>
+    block.split('\n'),
+  )
   assert.ok(quoted.length > 0)
-  assert.deepEqual(quoted.filter((line) => !lines.has(line)), [])
+  assert.deepEqual(
+    quoted.filter((line) => !lines.has(line)),
+    [],
+  )
 })
 
 // These mostly wait for their clusters to form.
 describe('inherited keys have the outcomes of other words', { concurrency: 13 }, () => {
-  for (const container of documents) test(container.title, async () => assert.deepEqual(await misreadKeys(container), []))
+  for (const container of documents)
+    test(container.title, async () => assert.deepEqual(await misreadKeys(container), []))
 })
 
 test('the check of keys finds a wrong lookup and a wrong assignment', async () => {
-  const found = await Promise.all(['seat in state', 'Object.hasOwn(state, seat)'].map((isTaken) => misreadKeys({
-    name: 'app.ts',
-    source: `export const initialState = {}
+  const found = await Promise.all(
+    ['seat in state', 'Object.hasOwn(state, seat)'].map((isTaken) =>
+      misreadKeys({
+        name: 'app.ts',
+        source: `export const initialState = {}
 export const methods = { book: ({ state, reject }, seat) => (${isTaken} ? reject('taken') : { seat }) }
 export function reduce(state, { seat }) { state[seat] = true }`,
-  })))
-  assert.deepEqual(found, [['constructor in book', 'toString in book', '__proto__ in book'], ['__proto__ in book']])
+      }),
+    ),
+  )
+  assert.deepEqual(found, [
+    ['constructor in book', 'toString in book', '__proto__ in book'],
+    ['__proto__ in book'],
+  ])
 })

@@ -30,7 +30,9 @@ const tables = {
   },
   internal: {
     sent: (_, id, outcome) => ({ id, outcome }),
-    presence: ({ state }, arrived, left) => ({ changes: { here: [...state.here.filter((user) => !left.includes(user)), ...arrived] } }),
+    presence: ({ state }, arrived, left) => ({
+      changes: { here: [...state.here.filter((user) => !left.includes(user)), ...arrived] },
+    }),
   },
   views: { table: ({ state, room }) => [room, state.n] },
   wake: ({ due }) => (due ? { at: 0, method: 'set', args: [{ due: false }] } : null),
@@ -53,10 +55,17 @@ const single = (options) => cluster({ ...tables, ...alone, ...options }, ['a'])[
 
 const code = (changes) => new Editions({ ...tables, ...changes }).own.code
 
-const place = (name) => ({ ...alone, id: 'a', clusterSize: 1, channel: { name: 'memory', channelName: name }, disk: path.join(root, name) })
+const place = (name) => ({
+  ...alone,
+  id: 'a',
+  clusterSize: 1,
+  channel: { name: 'memory', channelName: name },
+  disk: path.join(root, name),
+})
 
 async function until(isDone) {
-  for (const deadline = Date.now() + timeout; !(await isDone()); await sleep(10)) assert.ok(Date.now() < deadline, `never: ${isDone}`)
+  for (const deadline = Date.now() + timeout; !(await isDone()); await sleep(10))
+    assert.ok(Date.now() < deadline, `never: ${isDone}`)
 }
 
 test('rooms have their own states, views, timers and ends on every node', async () => {
@@ -65,9 +74,19 @@ test('rooms have their own states, views, timers and ends on every node', async 
   const events = nodes.map(() => [])
   nodes.forEach((node, nth) => node.subscribe((event) => events[nth].push(event)))
   const [a, b] = nodes
-  const actions = await Promise.all([a.perform('add', [1], { room: 'x' }), a.room('__proto__').perform('add', [2]), a.room('x').perform('add', [4])])
+  const actions = await Promise.all([
+    a.perform('add', [1], { room: 'x' }),
+    a.room('__proto__').perform('add', [2]),
+    a.room('x').perform('add', [4]),
+  ])
   assert.deepEqual(actions[1], { by: 2, room: '__proto__' })
-  assert.deepEqual(Object.entries(a.getState()).map(([room, { n }]) => [room, n]), [['__proto__', 2], ['x', 5]])
+  assert.deepEqual(
+    Object.entries(a.getState()).map(([room, { n }]) => [room, n]),
+    [
+      ['__proto__', 2],
+      ['x', 5],
+    ],
+  )
   assert.deepEqual(await a.view('table', [], { room: 'x', caller: 'anna' }), ['x', 5])
   assert.deepEqual(await b.room('none').view('table', [], { caller: 'anna' }), ['none', 0])
   assert.deepEqual(b.room('none').getState(), tables.initialState)
@@ -78,8 +97,20 @@ test('rooms have their own states, views, timers and ends on every node', async 
   for (const [nth, node] of nodes.entries()) {
     assert.deepEqual(node.rooms(), ['__proto__'])
     const [first] = events[nth]
-    assert.deepEqual({ ...first }, { index: 1, room: 'x', action: actions[0], state: { x: first.roomState }, roomState: { ...tables.initialState, n: 1 } })
-    assert.deepEqual({ ...events[nth].at(-1) }, { index: 7, room: 'x', state: node.getState(), removed: true })
+    assert.deepEqual(
+      { ...first },
+      {
+        index: 1,
+        room: 'x',
+        action: actions[0],
+        state: { x: first.roomState },
+        roomState: { ...tables.initialState, n: 1 },
+      },
+    )
+    assert.deepEqual(
+      { ...events[nth].at(-1) },
+      { index: 7, room: 'x', state: node.getState(), removed: true },
+    )
     await until(async () => (await node.status()).rooms === 1)
   }
   for await (const change of b.changes({ from: 0 })) {
@@ -93,17 +124,33 @@ test('wrong rooms and options are refused', async () => {
   await assert.rejects(node.perform('add', [1]), { code: 'invalid', message: /has rooms, so name one/ })
   await assert.rejects(plain.perform('add', [1], { room: 'x' }), { code: 'invalid', message: /has no rooms/ })
   await assert.rejects(node.room('x').perform('add', [1], { room: 'y' }), /"room" is not an option/)
-  for (const room of ['', 7, 'a\nb', 'é'.repeat(65), '\ud800']) await assert.rejects(node.perform('add', [1], { room }), { code: 'invalid' })
+  for (const room of ['', 7, 'a\nb', 'é'.repeat(65), '\ud800'])
+    await assert.rejects(node.perform('add', [1], { room }), { code: 'invalid' })
   assert.deepEqual(await plain.perform('add', [1]), { by: 1, room: null })
   await node.room('x').perform('add', [1], { caller: 'anna' })
-  await assert.rejects(node.room('y').perform('add', [1], { caller: 'anna' }), { code: 'failed', message: /roomsMax/ })
+  await assert.rejects(node.room('y').perform('add', [1], { caller: 'anna' }), {
+    code: 'failed',
+    message: /roomsMax/,
+  })
   assert.throws(() => single({ roomsMax: '1' }), /"roomsMax" is "1"/)
-  assert.throws(() => single({ runEffects: { mail: 'http://127.0.0.1' } }), /"runEffects.mail" must be a function/)
+  assert.throws(
+    () => single({ runEffects: { mail: 'http://127.0.0.1' } }),
+    /"runEffects.mail" must be a function/,
+  )
   assert.throws(() => single({ runEffects: { room() {} } }), /built in/)
-  assert.throws(() => single({ runEffects: { mail() {} }, effectTimeouts: { fax: 1000 } }), /"effectTimeouts" has the kind "fax"/)
-  assert.throws(() => single({ runEffects: { mail() {} }, effectTimeouts: { mail: '2m' } }), /"effectTimeouts.mail" must be a number/)
+  assert.throws(
+    () => single({ runEffects: { mail() {} }, effectTimeouts: { fax: 1000 } }),
+    /"effectTimeouts" has the kind "fax"/,
+  )
+  assert.throws(
+    () => single({ runEffects: { mail() {} }, effectTimeouts: { mail: '2m' } }),
+    /"effectTimeouts.mail" must be a number/,
+  )
   assert.throws(() => single({ effectTimeouts: 1000 }), /"effectTimeouts" must be an object/)
-  assert.throws(() => single({ version: 2, previous: { ...tables, rooms: false } }), /cannot add or remove rooms/)
+  assert.throws(
+    () => single({ version: 2, previous: { ...tables, rooms: false } }),
+    /cannot add or remove rooms/,
+  )
 })
 
 test('the code digest includes rooms, but not hooks', () => {
@@ -129,10 +176,22 @@ test('effects are retried, recorded once, and delay the removal of their room', 
   await room.perform('send', ['refuse'])
   await room.perform('send', ['odd'])
   await until(() => room.getState().outcomes.length === 3)
-  assert.deepEqual(attempts.map((context) => [context.id, context.room, context.attempt]), [[id, 'x', 1], [id, 'x', 2]])
+  assert.deepEqual(
+    attempts.map((context) => [context.id, context.room, context.attempt]),
+    [
+      [id, 'x', 1],
+      [id, 'x', 2],
+    ],
+  )
   assert.match(attempts[0].key, /^[\da-f]{64}$/)
-  assert.match(room.getState().outcomes.map((outcome) => JSON.stringify(outcome)).toSorted().join(),
-    /^{"error":"no such address"},{"result":null},{"result":{"to":"anna"}}$/)
+  assert.match(
+    room
+      .getState()
+      .outcomes.map((outcome) => JSON.stringify(outcome))
+      .toSorted()
+      .join(),
+    /^{"error":"no such address"},{"result":null},{"result":{"to":"anna"}}$/,
+  )
   assert.equal((await node.status()).effects.find(({ kind }) => kind === 'mail').failed, 1)
   await room.perform('send', ['room', { room: 'lobby', method: 'add', args: [3] }, { isClosed: true }])
   await until(() => node.rooms().join() === 'lobby')
@@ -141,17 +200,27 @@ test('effects are retried, recorded once, and delay the removal of their room', 
 
 test('an attempt is aborted at the timeout of its kind', async () => {
   const signals = []
-  const node = single({ runEffects: { mail: (_, { signal }) => new Promise(() => signals.push(signal)) }, effectTimeouts: { mail: 50 } })
+  const node = single({
+    runEffects: { mail: (_, { signal }) => new Promise(() => signals.push(signal)) },
+    effectTimeouts: { mail: 50 },
+  })
   await node.room('x').perform('send', ['mail'])
   await until(() => signals[0]?.aborted)
-  await until(async () => (await node.status()).effects.some(({ problem }) => /no answer within 50ms/.test(problem)))
+  await until(async () =>
+    (await node.status()).effects.some(({ problem }) => /no answer within 50ms/.test(problem)),
+  )
 })
 
 test('closing a node without rooms or views aborts its attempts', async () => {
   const attempts = []
   const node = single({
-    rooms: false, ended: undefined, views: undefined, present: undefined,
-    runEffects: { mail: (_, { signal, room }) => new Promise((resolve) => attempts.push({ resolve, signal, room })) },
+    rooms: false,
+    ended: undefined,
+    views: undefined,
+    present: undefined,
+    runEffects: {
+      mail: (_, { signal, room }) => new Promise((resolve) => attempts.push({ resolve, signal, room })),
+    },
   })
   await node.perform('send', ['mail'])
   await until(() => attempts.length === 1)
@@ -166,7 +235,15 @@ test('the outcome of a closed effect runs no method', () => {
   const calls = ['x', 'x', 'y'].map((room) => ['a', room, 'sent', ['one', { result: 1 }]])
   const kinds = []
   for (let last = moment; kinds.length < calls.length;) {
-    const judged = replica.judge(0, last, kinds.length, { time: 0, elapsed: 0, seed: '1' }, {}, calls.slice(kinds.length).flat(), calls.map(() => 'one'))
+    const judged = replica.judge(
+      0,
+      last,
+      kinds.length,
+      { time: 0, elapsed: 0, seed: '1' },
+      {},
+      calls.slice(kinds.length).flat(),
+      calls.map(() => 'one'),
+    )
     kinds.push(...judged.lines.map(([kind]) => kind))
     last = judged.moment
   }
@@ -180,7 +257,10 @@ test('a backup keeps rooms, and its effects wait until they are released', async
   await node.backup(backup)
   let sent = 0
   const options = { ...tables, ...place('restored'), runEffects: { mail: () => ++sent } }
-  await assert.rejects(conflux.restore({ ...tables, ...place('plain'), rooms: false, ended: undefined, backup, changed: true }), /rooms/)
+  await assert.rejects(
+    conflux.restore({ ...tables, ...place('plain'), rooms: false, ended: undefined, backup, changed: true }),
+    /rooms/,
+  )
   const { generation } = await conflux.restore({ ...options, backup })
   const held = opened(options)
   await until(async () => (await held.status()).notice?.includes(`releaseEffects: ${generation}`))
@@ -199,19 +279,41 @@ test('an upgrade migrates every room', async () => {
   await first.room('y').perform('add', [2])
   await first.close()
   const initialState = { ...tables.initialState, added: true }
-  const second = opened({ ...tables, ...place('upgrade'), initialState, version: 2, previous: tables, migrate: (state) => ({ ...state, n: state.n * 10 }) })
+  const second = opened({
+    ...tables,
+    ...place('upgrade'),
+    initialState,
+    version: 2,
+    previous: tables,
+    migrate: (state) => ({ ...state, n: state.n * 10 }),
+  })
   await second.room('z').perform('add', [3])
-  assert.deepEqual(Object.values(second.getState()).map(({ n, added }) => [n, added]), [[10, true], [20, true], [3, true]])
+  assert.deepEqual(
+    Object.values(second.getState()).map(({ n, added }) => [n, added]),
+    [
+      [10, true],
+      [20, true],
+      [3, true],
+    ],
+  )
 })
 
-const notes = { initialState: [], methods: { note: (_, text) => ({ text }) }, reduce: (list, { text }) => [...list, text] }
+const notes = {
+  initialState: [],
+  methods: { note: (_, text) => ({ text }) },
+  reduce: (list, { text }) => [...list, text],
+}
 
 test('upgrades sort rooms into kinds, and migrate only a kind with a new version', async () => {
   let node = opened({ ...tables, ...place('kinds') })
   await Promise.all([node.room('x').perform('add', [1]), node.room('old').perform('add', [2])])
   await node.close()
   const table = { ...tables, version: 2, migrate: (state) => ({ ...state, n: state.n * 10 }) }
-  const second = { rooms: { table, notes }, sortRoom: (name) => (name === 'old' ? null : `table/${name}`), previous: tables }
+  const second = {
+    rooms: { table, notes },
+    sortRoom: (name) => (name === 'old' ? null : `table/${name}`),
+    previous: tables,
+  }
   node = opened({ ...second, ...place('kinds'), timeout })
   await until(() => node.rooms().join() === 'table/x')
   await Promise.all([node.room('notes').perform('note', ['a']), node.room('table/x').perform('add', [1])])
@@ -219,11 +321,23 @@ test('upgrades sort rooms into kinds, and migrate only a kind with a new version
   await assert.rejects(node.room('notes').perform('add', [1]), { code: 'unknown_method', methods: ['note'] })
   await node.close()
 
-  const third = { rooms: { table, notes: { ...notes, version: 3, migrate: (list) => list.map((text) => text.toUpperCase()) } }, previous: second }
+  const third = {
+    rooms: {
+      table,
+      notes: { ...notes, version: 3, migrate: (list) => list.map((text) => text.toUpperCase()) },
+    },
+    previous: second,
+  }
   for (let start = 0; start < 2; start++) {
     node = opened({ ...third, ...place('kinds'), timeout })
     await until(() => node.room('notes').getState()[0] === 'A')
-    assert.deepEqual([node.room('table/x').getState().n, (await node.stateAt((await node.status()).index, { room: 'notes' })).state], [11, ['A']])
+    assert.deepEqual(
+      [
+        node.room('table/x').getState().n,
+        (await node.stateAt((await node.status()).index, { room: 'notes' })).state,
+      ],
+      [11, ['A']],
+    )
     await node.close()
   }
 
@@ -232,12 +346,21 @@ test('upgrades sort rooms into kinds, and migrate only a kind with a new version
 })
 
 test('a restore with changed kinds migrates them, or asks for their earlier code', async () => {
-  const [backup, previous] = [path.join(root, 'kinds.backup'), { rooms: { notes, table: { ...tables, version: 3 } } }]
+  const [backup, previous] = [
+    path.join(root, 'kinds.backup'),
+    { rooms: { notes, table: { ...tables, version: 3 } } },
+  ]
   const first = opened({ ...previous, ...place('before restore'), timeout })
   await first.room('notes').perform('note', ['a'])
   await first.backup(backup)
-  const rooms = { ...previous.rooms, notes: { ...notes, version: 2, migrate: (list) => [...list, 'migrated'] } }
-  await assert.rejects(conflux.restore({ rooms, ...place('not restored'), backup, changed: true }), /pass that code as "previous"/)
+  const rooms = {
+    ...previous.rooms,
+    notes: { ...notes, version: 2, migrate: (list) => [...list, 'migrated'] },
+  }
+  await assert.rejects(
+    conflux.restore({ rooms, ...place('not restored'), backup, changed: true }),
+    /pass that code as "previous"/,
+  )
   const options = { rooms, version: 4, previous, ...place('restored kinds') }
   await conflux.restore({ ...options, backup, changed: true })
   assert.deepEqual(await opened({ ...options, timeout }).linearizableState(), { notes: ['a', 'migrated'] })
@@ -287,8 +410,10 @@ test('the status and the metrics name the busiest room, method and view, and fai
   await once(socket, 'message')
   socket.send(JSON.stringify({ type: 'view', id: 1, name: 'slow', args: [], room }))
   const samples = [
-    String.raw`conflux_busiest_room_ratio{node="a",room="a\"} 1 \\"} `, 'conflux_busiest_method_ratio{node="a",method="work"} ',
-    'conflux_busiest_view_ratio{node="a",view="slow"} ', 'conflux_node_presence_failing{node="a"} 1',
+    String.raw`conflux_busiest_room_ratio{node="a",room="a\"} 1 \\"} `,
+    'conflux_busiest_method_ratio{node="a",method="work"} ',
+    'conflux_busiest_view_ratio{node="a",view="slow"} ',
+    'conflux_node_presence_failing{node="a"} 1',
   ]
   await until(async () => {
     await node.room(room).perform('work', [])
@@ -298,7 +423,10 @@ test('the status and the metrics name the busiest room, method and view, and fai
   const [own, served] = [await node.status(), await (await fetch(`${operators}/status`)).json()]
   assert.deepEqual([own.presenceFailing, served.presence_failing], [true, true])
   for (const { rooms, methods, views } of [own.busiest, served.busiest]) {
-    assert.deepEqual([rooms, methods, views].map(([{ name, share }]) => share > 0 && name), [room, 'work', 'slow'])
+    assert.deepEqual(
+      [rooms, methods, views].map(([{ name, share }]) => share > 0 && name),
+      [room, 'work', 'slow'],
+    )
   }
 })
 
@@ -324,10 +452,15 @@ test('a view is not charged for the time that it waits behind methods', async (t
   socket.send(JSON.stringify({ type: 'view', id: 1, name: 'count', args: [], room: 'x' }))
   await once(socket, 'message')
   // The next method is always ready, so it occupies the thread when the view of the last one is due.
-  await Promise.all(Array.from({ length: 4 }, async () => {
-    for (let n = 0; n < 10; n++) await node.room('x').perform('work', [])
-  }))
-  const { methods: [method], views: [view] } = (await node.status()).busiest
+  await Promise.all(
+    Array.from({ length: 4 }, async () => {
+      for (let n = 0; n < 10; n++) await node.room('x').perform('work', [])
+    }),
+  )
+  const {
+    methods: [method],
+    views: [view],
+  } = (await node.status()).busiest
   assert.ok(view.share < method.share / 4, JSON.stringify({ method, view }))
 })
 
@@ -335,8 +468,19 @@ test('the devtools list an invalid effect as stuck', async () => {
   const node = single({ effects: () => ({ short: { run: 'mail', method: 'sent' } }) })
   await node.room('x').perform('add', [1])
   const url = `http://127.0.0.1:${(await node.listen()).port}/inspect/agendas`
-  const answer = await fetch(url, { method: 'POST', headers: { 'content-type': 'application/json' }, body: '{}' })
-  const { agendas: [{ effects: [{ id, kind, problem }], effect_count: count }] } = await answer.json()
+  const answer = await fetch(url, {
+    method: 'POST',
+    headers: { 'content-type': 'application/json' },
+    body: '{}',
+  })
+  const {
+    agendas: [
+      {
+        effects: [{ id, kind, problem }],
+        effect_count: count,
+      },
+    ],
+  } = await answer.json()
   assert.deepEqual([id, kind, count], ['short', 'mail', 1])
   assert.match(problem, /uuid/i)
 })
@@ -352,12 +496,23 @@ test('sleeping rooms are read, loaded, migrated and restored', async () => {
   first.subscribe((event) => events.push(event))
   for (const [nth, name] of names.entries()) await first.room(name).perform('add', [nth])
   await until(() => Object.keys(first.getState()).length === 2)
-  assert.deepEqual([first.rooms(), sums(first), (await first.status()).roomsAsleep], [names, [...names.keys()], 18])
+  assert.deepEqual(
+    [first.rooms(), sums(first), (await first.status()).roomsAsleep],
+    [names, [...names.keys()], 18],
+  )
   assert.deepEqual(await first.room('r03').view('table', [], { caller: 'anna' }), ['r03', 3])
   await first.room('r03').perform('add', [100])
-  assert.deepEqual(events.filter(({ room }) => room === 'r03').map(({ asleep, loaded, roomState }) => [asleep, loaded, roomState?.n]), [
-    [undefined, undefined, 3], [true, undefined, undefined], [undefined, true, 3], [undefined, undefined, 103],
-  ])
+  assert.deepEqual(
+    events
+      .filter(({ room }) => room === 'r03')
+      .map(({ asleep, loaded, roomState }) => [asleep, loaded, roomState?.n]),
+    [
+      [undefined, undefined, 3],
+      [true, undefined, undefined],
+      [undefined, true, 3],
+      [undefined, undefined, 103],
+    ],
+  )
   await first.close()
 
   const next = { version: 2, previous: tables, migrate: (state) => ({ ...state, n: state.n * 10 }) }
@@ -381,10 +536,26 @@ test('sleeping rooms are read, loaded, migrated and restored', async () => {
 
 test('followers and a learner keep up with rooms that sleep', async () => {
   const channel = { name: 'memory', channelName: 'sleep with a learner' }
-  const nodes = ['a', 'b', 'c', 'd'].map((id) => opened({ ...tables, id, channel, roomsAwake: 1, ...id === 'a' ? { learner: true } : { clusterSize: 3 } }))
+  const nodes = ['a', 'b', 'c', 'd'].map((id) =>
+    opened({
+      ...tables,
+      id,
+      channel,
+      roomsAwake: 1,
+      ...(id === 'a' ? { learner: true } : { clusterSize: 3 }),
+    }),
+  )
   await Promise.all(nodes.map((node) => node.ready()))
-  for (let round = 0; round < 5; round++) await Promise.all(nodes.flatMap((node) => ['x', 'y', 'z'].map((room) => node.perform('add', [1], { room }))))
-  for (const node of nodes) await until(() => ['x', 'y', 'z'].every((room) => node.room(room).getState().n === 20) && Object.keys(node.getState()).length === 1)
+  for (let round = 0; round < 5; round++)
+    await Promise.all(
+      nodes.flatMap((node) => ['x', 'y', 'z'].map((room) => node.perform('add', [1], { room }))),
+    )
+  for (const node of nodes)
+    await until(
+      () =>
+        ['x', 'y', 'z'].every((room) => node.room(room).getState().n === 20) &&
+        Object.keys(node.getState()).length === 1,
+    )
   assert.equal((await nodes[0].status()).role, 'learner')
   assert.throws(() => single({ learner: 'yes' }), /"learner" must be true or false/)
 })

@@ -23,7 +23,8 @@ const container = {
 }
 
 /** A single node waits for one election timeout at its start. @param {any} options @param {string[]} ids */
-const cluster = (options, ids) => clusters.cluster({ ...options, heartbeatInterval: 20, electionTimeout: { min: 100, max: 200 } }, ids)
+const cluster = (options, ids) =>
+  clusters.cluster({ ...options, heartbeatInterval: 20, electionTimeout: { min: 100, max: 200 } }, ids)
 
 /** The class of sockets for the current test. @type {any} */
 let Socket = WebSocket
@@ -33,11 +34,16 @@ const connect = (address, options) => client.connect(address, { WebSocket: Socke
 
 /** Runs a test on both transports. @param {string} name @param {(t: import('node:test').TestContext) => Promise<void>} run */
 function testBoth(name, run) {
-  for (const [transport, own] of [['HTTP', null], ['socket', WebSocket]]) {
+  for (const [transport, own] of [
+    ['HTTP', null],
+    ['socket', WebSocket],
+  ]) {
     test(`${name} (${transport})`, async (t) => {
       await node.perform('add', [-(await node.linearizableState()).n])
       Socket = own
-      t.after(() => { Socket = WebSocket })
+      t.after(() => {
+        Socket = WebSocket
+      })
       return run(t)
     })
   }
@@ -51,7 +57,7 @@ let url
 const stores = []
 
 before(async () => {
-  [node] = cluster(container, ['a'])
+  ;[node] = cluster(container, ['a'])
   url = `http://127.0.0.1:${(await node.listen()).port}`
 })
 
@@ -100,7 +106,9 @@ testBoth('a store adopts the state of a recreated cluster', async () => {
   const [first] = cluster(container, ['a'])
   const { port } = await first.listen()
   for (let n = 0; n < 3; n += 1) await first.perform('add', [1])
-  const following = [undefined, container.reduce].map((reduce) => connect(`http://127.0.0.1:${port}`, { reduce, onError: () => {} }))
+  const following = [undefined, container.reduce].map((reduce) =>
+    connect(`http://127.0.0.1:${port}`, { reduce, onError: () => {} }),
+  )
   stores.push(...following)
   await Promise.all(following.map((store) => seen(store, (state) => state?.n === 3)))
   await first.close()
@@ -122,7 +130,10 @@ testBoth('a perform shows at once, and is reverted if refused', async () => {
   assert.deepEqual(await performing, { type: 'ADD', by: 2 })
   await seen(store, (state) => state.n === n + 2)
   // This store does not know the rule that the leader has.
-  const loose = await connected({ ...container, methods: { add: (/** @type {any} */ _, /** @type {number} */ by) => ({ type: 'ADD', by }) } })
+  const loose = await connected({
+    ...container,
+    methods: { add: (/** @type {any} */ _, /** @type {number} */ by) => ({ type: 'ADD', by }) },
+  })
   const refused = loose.dispatch({ type: 'add', payload: 50 })
   assert.equal(loose.getState().n, n + 52)
   await assert.rejects(refused, { code: 'rejected', message: /too much/ })
@@ -139,31 +150,39 @@ testBoth('many performs of two stores end in the same state', async () => {
   assert.equal(node.getState().n, n)
 })
 
-testBoth('an effect is shown once, also where the browser cannot predict the action or the state', async () => {
-  const timed = {
-    initialState: { n: 0, until: 0 },
-    methods: { add: (/** @type {any} */ { time }) => ({ by: 1, at: time }) },
-    reduce: (/** @type {any} */ state, /** @type {any} */ { by }, /** @type {any} */ world) => ({ n: state.n + by, until: by > 1 ? world.elapsed : 0 }),
-  }
-  const [other] = cluster({ ...timed, methods: { ...timed.methods, wait: () => ({ by: 2 }) } }, ['a'])
-  const store = connect(`http://127.0.0.1:${(await other.listen()).port}`, timed)
-  stores.push(store)
-  await store.ready()
-  /** @type {number[]} */
-  const shown = []
-  store.subscribe(() => shown.push(store.getState().n))
-  for (let i = 0; i < 5; i++) await store.perform('add')
-  assert.deepEqual(shown, [1, 2, 3, 4, 5])
-  await store.perform('wait')
-  assert.deepEqual(store.getState(), other.getState())
-  assert.ok(store.getState().until > 0)
-})
+testBoth(
+  'an effect is shown once, also where the browser cannot predict the action or the state',
+  async () => {
+    const timed = {
+      initialState: { n: 0, until: 0 },
+      methods: { add: (/** @type {any} */ { time }) => ({ by: 1, at: time }) },
+      reduce: (/** @type {any} */ state, /** @type {any} */ { by }, /** @type {any} */ world) => ({
+        n: state.n + by,
+        until: by > 1 ? world.elapsed : 0,
+      }),
+    }
+    const [other] = cluster({ ...timed, methods: { ...timed.methods, wait: () => ({ by: 2 }) } }, ['a'])
+    const store = connect(`http://127.0.0.1:${(await other.listen()).port}`, timed)
+    stores.push(store)
+    await store.ready()
+    /** @type {number[]} */
+    const shown = []
+    store.subscribe(() => shown.push(store.getState().n))
+    for (let i = 0; i < 5; i++) await store.perform('add')
+    assert.deepEqual(shown, [1, 2, 3, 4, 5])
+    await store.perform('wait')
+    assert.deepEqual(store.getState(), other.getState())
+    assert.ok(store.getState().until > 0)
+  },
+)
 
 test('a store created before its node gets the state later', async () => {
   const port = await freePort()
   /** @type {any} */
   let store = null
-  await new Promise((onError) => { store = connect(`http://127.0.0.1:${port}`, { ...container, timeout: 200, onError }) })
+  await new Promise((onError) => {
+    store = connect(`http://127.0.0.1:${port}`, { ...container, timeout: 200, onError })
+  })
   stores.push(store)
   const [late] = cluster(container, ['a'])
   await late.perform('add', [3])
@@ -212,7 +231,13 @@ testBoth('a store closes while offline, and survives a throwing listener', async
 })
 
 testBoth('a store that starts on the initial state applies an in-place reducer once', async () => {
-  const words = { initialState: [], methods: { append: (_, word) => word }, reduce: (state, word) => { state.push(word) } }
+  const words = {
+    initialState: [],
+    methods: { append: (_, word) => word },
+    reduce: (state, word) => {
+      state.push(word)
+    },
+  }
   const [other] = cluster({ ...words, initialState: [] }, ['a'])
   const store = connect(`http://127.0.0.1:${(await other.listen()).port}`, words)
   stores.push(store)
@@ -227,23 +252,47 @@ testBoth('a store that starts on the initial state applies an in-place reducer o
 async function proxied(t, other, onPerform) {
   const { port } = await other.listen()
   const requests = []
-  const server = http.createServer(async (request, response) => {
-    const body = Buffer.concat(await request.toArray())
-    requests.push(request.url)
-    const forward = () => new Promise((resolve) => {
-      http.request({ host: '127.0.0.1', port, method: request.method, path: request.url, headers: request.headers }, resolve).on('error', () => {}).end(body)
+  const server = http
+    .createServer(async (request, response) => {
+      const body = Buffer.concat(await request.toArray())
+      requests.push(request.url)
+      const forward = () =>
+        new Promise((resolve) => {
+          http
+            .request(
+              {
+                host: '127.0.0.1',
+                port,
+                method: request.method,
+                path: request.url,
+                headers: request.headers,
+              },
+              resolve,
+            )
+            .on('error', () => {})
+            .end(body)
+        })
+      const pass = async (answer) =>
+        (answer ??= await forward())
+          .on('error', () => {})
+          .pipe(response.writeHead(answer.statusCode, answer.headers))
+      if (request.url === '/socket') response.writeHead(404).end()
+      else if (request.url.startsWith('/perform')) onPerform(JSON.parse(body), { forward, pass, response })
+      else pass()
     })
-    const pass = async (answer) => (answer ??= await forward()).on('error', () => {}).pipe(response.writeHead(answer.statusCode, answer.headers))
-    if (request.url === '/socket') response.writeHead(404).end()
-    else if (request.url.startsWith('/perform')) onPerform(JSON.parse(body), { forward, pass, response })
-    else pass()
-  }).listen(0, '127.0.0.1')
+    .listen(0, '127.0.0.1')
   await once(server, 'listening')
   t.after(() => server.close().closeAllConnections())
   return { address: `http://127.0.0.1:${server.address().port}`, requests }
 }
 
-const appending = { initialState: [], methods: { append: (_, word) => word }, reduce: (state, word) => { state.push(word) } }
+const appending = {
+  initialState: [],
+  methods: { append: (_, word) => word },
+  reduce: (state, word) => {
+    state.push(word)
+  },
+}
 
 async function recording(address, options) {
   const store = connect(address, { ...appending, onError() {}, ...options })
@@ -256,7 +305,9 @@ async function recording(address, options) {
 test('calls take effect in the order shown, although the first try of each is lost', async (t) => {
   const [other] = cluster(appending, ['a'])
   const tried = new Set()
-  const { address } = await proxied(t, other, ({ args: [word] }, { pass, response }) => (tried.has(word) ? pass() : tried.add(word) && response.destroy()))
+  const { address } = await proxied(t, other, ({ args: [word] }, { pass, response }) =>
+    tried.has(word) ? pass() : tried.add(word) && response.destroy(),
+  )
   const { store, shown } = await recording(address)
   await Promise.all([...'abc'].map((word) => store.perform('append', [word])))
   await store.close()
@@ -269,7 +320,9 @@ test('a call whose outcome is unknown cannot overtake the next one', async (t) =
   await other.linearizableState()
   const delayed = []
   let isDelaying = true
-  const { address } = await proxied(t, other, (_, { forward, pass }) => (isDelaying ? delayed.push(forward) : pass()))
+  const { address } = await proxied(t, other, (_, { forward, pass }) =>
+    isDelaying ? delayed.push(forward) : pass(),
+  )
   const { store } = await recording(address)
   await assert.rejects(store.perform('append', ['a'], 300), { code: 'unknown' })
   isDelaying = false
@@ -316,7 +369,9 @@ test('a lazy store sends nothing until it is used', async (t) => {
 
 testBoth('a method runs once for each perform, and DevTools get each action with its state', async (t) => {
   const sent = []
-  globalThis.__REDUX_DEVTOOLS_EXTENSION__ = { connect: () => ({ init() {}, send: (action, state) => sent.push([action.type, state.n]) }) }
+  globalThis.__REDUX_DEVTOOLS_EXTENSION__ = {
+    connect: () => ({ init() {}, send: (action, state) => sent.push([action.type, state.n]) }),
+  }
   t.after(() => delete globalThis.__REDUX_DEVTOOLS_EXTENSION__)
   const [other] = cluster(container, ['a'])
   const add = t.mock.fn(container.methods.add)
@@ -346,7 +401,10 @@ testBoth('a store with a room has that state, and performs there', async () => {
 testBoth('errors have their codes and fields', async () => {
   const store = await connected()
   const rejected = await store.perform('add', [50]).catch((error) => error)
-  assert.deepEqual([rejected.code, rejected.status, rejected.rejection, typeof rejected.index], ['rejected', 409, { message: 'too much' }, 'number'])
+  assert.deepEqual(
+    [rejected.code, rejected.status, rejected.rejection, typeof rejected.index],
+    ['rejected', 409, { message: 'too much' }, 'number'],
+  )
   await assert.rejects(store.perform('ad'), { code: 'unknown_method', status: 422, message: /add/ })
   await store.perform('add', [0])
   await assert.rejects(store.perform('add', ['\ud800']), { status: 422 })
@@ -386,12 +444,17 @@ test('pipelined calls show once and in order across a lost socket', async (t) =>
   await store.close()
   // The node's own state can lag behind its answers to other clients.
   await seen(other, (state) => state.length >= letters.length)
-  assert.deepEqual([other.getState(), shown.length, shown.at(-1), sockets.length, fetched.callCount()], [letters, 20, letters.join(''), 2, 0])
+  assert.deepEqual(
+    [other.getState(), shown.length, shown.at(-1), sockets.length, fetched.callCount()],
+    [letters, 20, letters.join(''), 2, 0],
+  )
 })
 
 test('the request id of an unknown call on the socket works everywhere', async (t) => {
   let release
-  const { other, address, store, fetched } = await intercepted(t, ({ args: [word] }, pass) => (word === 'a' ? release = pass : pass()))
+  const { other, address, store, fetched } = await intercepted(t, ({ args: [word] }, pass) =>
+    word === 'a' ? (release = pass) : pass(),
+  )
   const { code, requestId } = await store.perform('append', ['a'], 20).catch((error) => error)
   assert.deepEqual([code, store.getState()], ['unknown', []])
   await assert.rejects(store.perform('append', ['x'], 20), { code: 'never_proposed' })
@@ -413,12 +476,17 @@ test('after `unsupported`, HTTP decides the open calls before later ones', async
   sockets[0].emit('message', JSON.stringify({ type: 'error', code: 'unsupported', message: '' }), false)
   await store.perform('append', ['c'])
   await seen(other, (state) => state.length >= 3)
-  assert.deepEqual([await Promise.all(outcomes), other.getState(), store.getState()], [[...'ab'], [...'abc'], [...'abc']])
+  assert.deepEqual(
+    [await Promise.all(outcomes), other.getState(), store.getState()],
+    [[...'ab'], [...'abc'], [...'abc']],
+  )
 })
 
 test('a call in flight stays unknown if HTTP cannot repeat it', async (t) => {
   const { store, sockets, fetched } = await intercepted(t, () => {})
-  fetched.mockImplementation(async () => Response.json({ error: { code: 'busy', message: '' } }, { status: 503 }))
+  fetched.mockImplementation(async () =>
+    Response.json({ error: { code: 'busy', message: '' } }, { status: 503 }),
+  )
   const outcomes = [...'ab'].map((word) => store.perform('append', [word], 50).catch(({ code }) => code))
   sockets[0].emit('message', JSON.stringify({ type: 'error', code: 'unsupported', message: '' }), false)
   assert.deepEqual(await Promise.all(outcomes), ['unknown', 'unknown'])
@@ -427,7 +495,9 @@ test('a call in flight stays unknown if HTTP cannot repeat it', async (t) => {
 
 test('a store changes to HTTP if its sockets keep ending before their first state', async (t) => {
   const { other, store, sockets } = await intercepted(t, () => {})
-  t.mock.method(Object.getPrototypeOf(sockets[0]), 'send', function () { this.close() })
+  t.mock.method(Object.getPrototypeOf(sockets[0]), 'send', function () {
+    this.close()
+  })
   sockets[0].close()
   await other.perform('append', ['a'])
   await other.perform('append', ['b'])
@@ -456,11 +526,14 @@ testBoth('a container may export a function `room`', async () => {
 })
 
 test('a hidden page has a socket only while it performs', async (t) => {
-  const document = globalThis.document = Object.assign(new EventTarget(), { hidden: true })
+  const document = (globalThis.document = Object.assign(new EventTarget(), { hidden: true }))
   t.after(() => delete globalThis.document)
   const { other, store, sockets } = await intercepted(t, (_, pass) => pass())
   await store.perform('append', ['a'])
-  assert.deepEqual(sockets.map(({ readyState }) => readyState >= WebSocket.CLOSING), [true, true])
+  assert.deepEqual(
+    sockets.map(({ readyState }) => readyState >= WebSocket.CLOSING),
+    [true, true],
+  )
   await other.perform('append', ['b'])
   document.hidden = false
   document.dispatchEvent(new Event('visibilitychange'))

@@ -38,13 +38,25 @@ const withTable = (table) => ANY.replace('whole: {', `it: ${table}, whole: {`)
 const fileOf = (t, source) => path.join(new Programs(t, { 'app.js': source }).directory, 'app.js')
 
 /** Returns the rows of `items`, as the reference describes them. */
-const itemsOf = ({ lists }) => Object.entries(lists).flatMap(([list, items]) => Object.entries(typeof items === 'object' ? items ?? {} : {})
-  .filter(([, item]) => item !== null)
-  .map(([position, item]) => {
-    const isObject = typeof item === 'object' && !Array.isArray(item)
-    const { n = null, done = null, tags = null } = isObject ? item : {}
-    return JSON.stringify([list, position, n, done, tags, isObject ? null : typeof item === 'string' ? item : JSON.stringify(item)])
-  })).toSorted()
+const itemsOf = ({ lists }) =>
+  Object.entries(lists)
+    .flatMap(([list, items]) =>
+      Object.entries(typeof items === 'object' ? (items ?? {}) : {})
+        .filter(([, item]) => item !== null)
+        .map(([position, item]) => {
+          const isObject = typeof item === 'object' && !Array.isArray(item)
+          const { n = null, done = null, tags = null } = isObject ? item : {}
+          return JSON.stringify([
+            list,
+            position,
+            n,
+            done,
+            tags,
+            isObject ? null : typeof item === 'string' ? item : JSON.stringify(item),
+          ])
+        }),
+    )
+    .toSorted()
 
 async function started(t, formOf, source) {
   const site = await start(await formOf(t, source))
@@ -54,84 +66,174 @@ async function started(t, formOf, source) {
 
 const ids = async (user, name, ...args) => (await user.query(name, args)).map(({ id }) => id)
 
-for (const [form, formOf] of Object.entries({ 'as a script': fileOf, 'inside Node': (_, source) => load(source) })) describe(form, () => {
-  test("the guide's selects show each user only the rows of their rooms", async (t) => {
-    const site = await started(t, formOf, GUIDE)
-    const [anna, ben] = [site.room('web').as('anna'), site.room('web/secret').as('ben')]
-    for (const user of [anna, ben]) await user.perform('join')
-    for (let nth = 1; nth <= 10; nth++) await anna.perform('add', [nth === 10 ? 'Crème in C++' : `Login page ${nth}`])
-    await ben.perform('add', ['Login secrets'])
-    assert.deepEqual(await ids(anna, 'board', 'open', { limit: 5, after: { id: 8 } }), [9, 10])
-    assert.deepEqual(await ben.query('mine', ['open']), [{ room: 'web/secret', id: 1, title: 'Login secrets' }])
-    assert.deepEqual([await ids(anna, 'filtered', 'ben'), await ids(ben, 'filtered', null)], [[], [1]])
-    await assert.rejects(ben.room('web').query('search', ['login']), { code: 'rejected', message: 'not a member' })
-    for (const name of ['search', 'everywhere']) {
-      assert.deepEqual([await ids(anna, name, 'secr'), await ids(ben, name, 'secr'), await ids(anna, name, 'c++,CREME')], [[], [1], [10]])
-      for (const syntax of ['', '"', '*', 'page OR secrets', 'title: secrets', ') OR (secrets', '_room', 'r776562', 'NEAR(a b)', '\0', null]) {
-        assert.deepEqual(await ids(anna, name, syntax), [], syntax)
+for (const [form, formOf] of Object.entries({
+  'as a script': fileOf,
+  'inside Node': (_, source) => load(source),
+}))
+  describe(form, () => {
+    test("the guide's selects show each user only the rows of their rooms", async (t) => {
+      const site = await started(t, formOf, GUIDE)
+      const [anna, ben] = [site.room('web').as('anna'), site.room('web/secret').as('ben')]
+      for (const user of [anna, ben]) await user.perform('join')
+      for (let nth = 1; nth <= 10; nth++)
+        await anna.perform('add', [nth === 10 ? 'Crème in C++' : `Login page ${nth}`])
+      await ben.perform('add', ['Login secrets'])
+      assert.deepEqual(await ids(anna, 'board', 'open', { limit: 5, after: { id: 8 } }), [9, 10])
+      assert.deepEqual(await ben.query('mine', ['open']), [
+        { room: 'web/secret', id: 1, title: 'Login secrets' },
+      ])
+      assert.deepEqual([await ids(anna, 'filtered', 'ben'), await ids(ben, 'filtered', null)], [[], [1]])
+      await assert.rejects(ben.room('web').query('search', ['login']), {
+        code: 'rejected',
+        message: 'not a member',
+      })
+      for (const name of ['search', 'everywhere']) {
+        assert.deepEqual(
+          [await ids(anna, name, 'secr'), await ids(ben, name, 'secr'), await ids(anna, name, 'c++,CREME')],
+          [[], [1], [10]],
+        )
+        for (const syntax of [
+          '',
+          '"',
+          '*',
+          'page OR secrets',
+          'title: secrets',
+          ') OR (secrets',
+          '_room',
+          'r776562',
+          'NEAR(a b)',
+          '\0',
+          null,
+        ]) {
+          assert.deepEqual(await ids(anna, name, syntax), [], syntax)
+        }
       }
-    }
-    assert.deepEqual(await site.sql("select id from issues_text(words('page', :room))", { room: '["web"]' }), [])
-    assert.deepEqual(await site.sql('select count(*) as n from issues where assignee = :user', { user: 'anna' }), [{ n: 10 }])
-  })
-
-  test('the rows equal those of the state after seeded changes', async (t) => {
-    const site = await started(t, formOf, ANY)
-    let seed = 1
-    const pick = (...choices) => choices[Math.floor((seed = (seed * 48_271) % 2_147_483_647) / 7) % choices.length]
-    const item = () => pick({ n: pick(1, 2.5), done: pick(true, false) }, { tags: pick(['a'], '7', { b: 1 }) }, 'text', 7, [1], null)
-    const list = () => pick([], Array.from({ length: pick(2, 150) }, item), { 1: item(), '01': item(), '1\0x': item(), key: item() }, null, 'text')
-    for (let step = 0; step < 120; step++) {
-      const [name, position] = [pick('a', 'b', 'length'), pick(0, 1, 2, 100, 'key')]
-      const [method, ...args] = pick(
-        ['set', ['lists', name], list()], ['set', ['lists', name, position], item()], ['set', ['lists', name, position], item()],
-        ['remove', ['lists', name, position]], ['set', ['lists', name, position, 'n'], step], ['set', ['name'], `${step}`], ['remove', ['lists', pick(name, 'c')]],
+      assert.deepEqual(
+        await site.sql("select id from issues_text(words('page', :room))", { room: '["web"]' }),
+        [],
       )
-      await site.perform(method, args)
-      const [state, rows] = [await site.state(), await site.sql('select list, cast(position as text) as position, n, done, tags, value from items')]
-      assert.deepEqual(rows.map((row) => JSON.stringify(Object.values(row))).toSorted(), itemsOf(state), JSON.stringify([step, method, args]))
-      assert.deepEqual(await site.sql('select * from whole'), [{ room: '', name: state.name }])
-    }
-  })
+      assert.deepEqual(
+        await site.sql('select count(*) as n from issues where assignee = :user', { user: 'anna' }),
+        [{ n: 10 }],
+      )
+    })
 
-  test('a wrong declaration is refused when the code loads', async (t) => {
-    for (const [source, message] of [
-      [withSelect("{ sql: 'select n\\nfrom items where titel = 1', public: true }"), /the select "it": no such column: titel, in line 2 of the SQL: from items where/],
-      [withSelect("{ sql: 'select n from items' }"), /needs a function `params`/],
-      [withSelect("{ sql: 'select n from items', public: true, room: 'all' }"), /has no option "room"/],
-      [withSelect("{ sql: 'delete from _items returning n', public: true }"), /must be a `select`/],
-      [withSelect('{ sql: "select date(\'now\')", public: true }'), /date\(\) could have another result/],
-      [withSelect("{ sql: 'select ?', public: true }"), /with a colon and a name/],
-      [withSelect("{ sql: 'select n from main.items', public: true }"), /would see other rooms/],
-      [withTable("{ from: 'a.$b', columns: { c: 'string' } }"), /the table "it": the column "c" has the unknown type "string"/],
-      [withTable("{ from: 'a.$b', indexes: [['c']] }"), /an index names "c"/],
-    ]) {
-      await assert.rejects(async () => (await start(await formOf(t, source))).close(), message)
-    }
-  })
+    test('the rows equal those of the state after seeded changes', async (t) => {
+      const site = await started(t, formOf, ANY)
+      let seed = 1
+      const pick = (...choices) =>
+        choices[Math.floor((seed = (seed * 48_271) % 2_147_483_647) / 7) % choices.length]
+      const item = () =>
+        pick(
+          { n: pick(1, 2.5), done: pick(true, false) },
+          { tags: pick(['a'], '7', { b: 1 }) },
+          'text',
+          7,
+          [1],
+          null,
+        )
+      const list = () =>
+        pick(
+          [],
+          Array.from({ length: pick(2, 150) }, item),
+          { 1: item(), '01': item(), '1\0x': item(), key: item() },
+          null,
+          'text',
+        )
+      for (let step = 0; step < 120; step++) {
+        const [name, position] = [pick('a', 'b', 'length'), pick(0, 1, 2, 100, 'key')]
+        const [method, ...args] = pick(
+          ['set', ['lists', name], list()],
+          ['set', ['lists', name, position], item()],
+          ['set', ['lists', name, position], item()],
+          ['remove', ['lists', name, position]],
+          ['set', ['lists', name, position, 'n'], step],
+          ['set', ['name'], `${step}`],
+          ['remove', ['lists', pick(name, 'c')]],
+        )
+        await site.perform(method, args)
+        const [state, rows] = [
+          await site.state(),
+          await site.sql('select list, cast(position as text) as position, n, done, tags, value from items'),
+        ]
+        assert.deepEqual(
+          rows.map((row) => JSON.stringify(Object.values(row))).toSorted(),
+          itemsOf(state),
+          JSON.stringify([step, method, args]),
+        )
+        assert.deepEqual(await site.sql('select * from whole'), [{ room: '', name: state.name }])
+      }
+    })
 
-  test('selects and operators cannot exceed their limits', async (t) => {
-    t.mock.method(console, 'error', () => {})
-    const endless = 'with recursive up(n) as (select 1 union all select n + 1 from up)'
-    const sql = { slow: `${endless} select max(n) from up, whole`, large: 'select hex(zeroblob(600000))', one: 'select :n as n' }
-    const site = await started(t, formOf, withSelect(`{ sql: ${JSON.stringify(sql)}, params: (_, params) => params }`))
-    const query = (params) => site.as('anna').query('it', [params])
-    for (const statement of ['slow', 'large']) await assert.rejects(query({ statement }), { code: 'failed', reason: 'limit' })
-    await assert.rejects(query({ statement: 'one', n: 1, caller: 'ben' }), /must not return `caller`/)
-    await assert.rejects(query({ statement: 'one' }), /returned no `n`/)
-    await assert.rejects(query({ statement: 'other' }), /the statements are slow, large, one/)
-    assert.deepEqual(await query({ statement: 'one', n: "'; drop table items" }), [{ n: "'; drop table items" }])
-    for (const wrong of ['delete from _items', "attach ':memory:' as other", 'pragma query_only = 1', 'begin', 'select 1; select 2', '', 'select :n', 'select 1 as a, 2 as a']) {
-      await assert.rejects(site.sql(wrong), { code: 'invalid' }, wrong)
-    }
+    test('a wrong declaration is refused when the code loads', async (t) => {
+      for (const [source, message] of [
+        [
+          withSelect("{ sql: 'select n\\nfrom items where titel = 1', public: true }"),
+          /the select "it": no such column: titel, in line 2 of the SQL: from items where/,
+        ],
+        [withSelect("{ sql: 'select n from items' }"), /needs a function `params`/],
+        [withSelect("{ sql: 'select n from items', public: true, room: 'all' }"), /has no option "room"/],
+        [withSelect("{ sql: 'delete from _items returning n', public: true }"), /must be a `select`/],
+        [withSelect('{ sql: "select date(\'now\')", public: true }'), /date\(\) could have another result/],
+        [withSelect("{ sql: 'select ?', public: true }"), /with a colon and a name/],
+        [withSelect("{ sql: 'select n from main.items', public: true }"), /would see other rooms/],
+        [
+          withTable("{ from: 'a.$b', columns: { c: 'string' } }"),
+          /the table "it": the column "c" has the unknown type "string"/,
+        ],
+        [withTable("{ from: 'a.$b', indexes: [['c']] }"), /an index names "c"/],
+      ]) {
+        await assert.rejects(async () => (await start(await formOf(t, source))).close(), message)
+      }
+    })
+
+    test('selects and operators cannot exceed their limits', async (t) => {
+      t.mock.method(console, 'error', () => {})
+      const endless = 'with recursive up(n) as (select 1 union all select n + 1 from up)'
+      const sql = {
+        slow: `${endless} select max(n) from up, whole`,
+        large: 'select hex(zeroblob(600000))',
+        one: 'select :n as n',
+      }
+      const site = await started(
+        t,
+        formOf,
+        withSelect(`{ sql: ${JSON.stringify(sql)}, params: (_, params) => params }`),
+      )
+      const query = (params) => site.as('anna').query('it', [params])
+      for (const statement of ['slow', 'large'])
+        await assert.rejects(query({ statement }), { code: 'failed', reason: 'limit' })
+      await assert.rejects(query({ statement: 'one', n: 1, caller: 'ben' }), /must not return `caller`/)
+      await assert.rejects(query({ statement: 'one' }), /returned no `n`/)
+      await assert.rejects(query({ statement: 'other' }), /the statements are slow, large, one/)
+      assert.deepEqual(await query({ statement: 'one', n: "'; drop table items" }), [
+        { n: "'; drop table items" },
+      ])
+      for (const wrong of [
+        'delete from _items',
+        "attach ':memory:' as other",
+        'pragma query_only = 1',
+        'begin',
+        'select 1; select 2',
+        '',
+        'select :n',
+        'select 1 as a, 2 as a',
+      ]) {
+        await assert.rejects(site.sql(wrong), { code: 'invalid' }, wrong)
+      }
+    })
   })
-})
 
 /** Starts a node with a data directory. `run` resolves with the exit status and the output of a command that asks it. */
 async function operated(t, files) {
   const [programs, operator] = [new Programs(t, files), `127.0.0.1:${await freePort()}`]
   const node = await programs.node(['--guests', '--http', operator, '--data', 'data'])
-  await programs.until(() => fetch(`http://${operator}/readyz`).then((response) => response.ok, () => false))
+  await programs.until(() =>
+    fetch(`http://${operator}/readyz`).then(
+      (response) => response.ok,
+      () => false,
+    ),
+  )
   async function run(words, input = '') {
     const child = programs.start([...words, '--at', operator])
     child.stdin.end(input)
@@ -142,16 +244,35 @@ async function operated(t, files) {
 }
 
 test('the commands query, export and feed an import, and an upgrade changes a live select', async (t) => {
-  const renamed = GUIDE.replace("title: 'text',", "title: 'text', points: 'integer',").replace('select room, id, title from issues join', 'select room, id, points from issues join')
-  const { programs, node, run } = await operated(t, { 'app.js': GUIDE, 'next.js': renamed, 'wrong.js': GUIDE.replace('order by rank', 'order by rang') })
+  const renamed = GUIDE.replace("title: 'text',", "title: 'text', points: 'integer',").replace(
+    'select room, id, title from issues join',
+    'select room, id, points from issues join',
+  )
+  const { programs, node, run } = await operated(t, {
+    'app.js': GUIDE,
+    'next.js': renamed,
+    'wrong.js': GUIDE.replace('order by rank', 'order by rang'),
+  })
   const client = programs.connect(node.users)
   const mine = client.view('mine', ['open'], { room: 'elsewhere' })
   await client.perform('join', [], { room: 'web' })
   await client.perform('add', ['=1+1, "quoted"'], { room: 'web' })
   assert.deepEqual(await mine.ready(), [{ room: 'web', id: 1, title: '=1+1, "quoted"' }])
 
-  assert.deepEqual(await run(['sql', blockOf(page, 'sh').split("'")[1]]), [0, '{"status":"open","issues":1}\n'])
-  assert.deepEqual(await run(['sql', 'select -id, title, null as none from issues where id = :id', '--param', 'id=1', '--csv']), [0, `"'-id","title","none"\n-1,"'=1+1, ""quoted""",\n`])
+  assert.deepEqual(await run(['sql', blockOf(page, 'sh').split("'")[1]]), [
+    0,
+    '{"status":"open","issues":1}\n',
+  ])
+  assert.deepEqual(
+    await run([
+      'sql',
+      'select -id, title, null as none from issues where id = :id',
+      '--param',
+      'id=1',
+      '--csv',
+    ]),
+    [0, `"'-id","title","none"\n-1,"'=1+1, ""quoted""",\n`],
+  )
   assert.deepEqual(await run(['sql', 'select titel from issues']), [2, ''])
   const [, calls] = await run(['sql', "select room, 'join' as method from members"])
   assert.deepEqual(await run(['import', '-'], calls), [0, ''])
@@ -163,11 +284,17 @@ test('the commands query, export and feed an import, and an upgrade changes a li
   await programs.until(() => mine.get()?.[0].points === null)
   programs.write({ 'none.js': CONTAINER.replaceAll(/export (?=const (tables|selects))/g, '') })
   assert.equal((await run(['upgrade', 'none.js']))[0], 0, programs.log)
-  await programs.until(() => mine.status() === 'refused' && mine.error().reason !== 'behind' && !fs.existsSync(path.join(programs.directory, 'data/tables')))
+  await programs.until(
+    () =>
+      mine.status() === 'refused' &&
+      mine.error().reason !== 'behind' &&
+      !fs.existsSync(path.join(programs.directory, 'data/tables')),
+  )
 })
 
 test('an earlier export named tables is only a warning', async (t) => {
-  const source = "export const tables = { lunch: { from: '12:00', to: '14:00' } }\n" + ANY.split('export const tables')[0]
+  const source =
+    "export const tables = { lunch: { from: '12:00', to: '14:00' } }\n" + ANY.split('export const tables')[0]
   await assert.rejects((await started(t, fileOf, source)).sql('select 1'), /declares no tables/)
 })
 
@@ -178,8 +305,14 @@ export function disguise(state, caller, random) {
   if (!Object.hasOwn(state.members, caller)) for (const issue of Object.values(state.issues)) issue.title = String(random())
 }
 selects.mine.params = () => ({ status: 'open' })`
-  const programs = new Programs(t, { 'app.js': disguised, 'leaky.js': disguised.replace('user = :caller and assignee = :caller and ', '') })
+  const programs = new Programs(t, {
+    'app.js': disguised,
+    'leaky.js': disguised.replace('user = :caller and assignee = :caller and ', ''),
+  })
   const simulate = (file) => programs.run('sim', file, '--seeds', '1', '--seconds', '1', '--nodes', '1')
   simulate('app.js')
-  assert.throws(() => simulate('leaky.js'), ({ stdout, stderr }) => /:view \S+ mine/.test(stdout + stderr))
+  assert.throws(
+    () => simulate('leaky.js'),
+    ({ stdout, stderr }) => /:view \S+ mine/.test(stdout + stderr),
+  )
 })

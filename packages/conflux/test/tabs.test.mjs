@@ -16,9 +16,19 @@ class Locks {
   async request(name, { signal }, work) {
     const turn = this.#last.get(name) ?? Promise.resolve()
     let release = nothing
-    this.#last.set(name, new Promise((resolve) => { release = resolve }).then(() => turn))
+    this.#last.set(
+      name,
+      new Promise((resolve) => {
+        release = resolve
+      }).then(() => turn),
+    )
     try {
-      await Promise.race([turn, new Promise((_, reject) => { signal.addEventListener('abort', () => reject(signal.reason)) })])
+      await Promise.race([
+        turn,
+        new Promise((_, reject) => {
+          signal.addEventListener('abort', () => reject(signal.reason))
+        }),
+      ])
       signal.throwIfAborted()
       await work()
     } finally {
@@ -42,9 +52,14 @@ const followed = [0, 0]
 let isFirstAway = false
 
 before(async () => {
-  nodes = cluster({
-    initialState: 0, methods: { add: () => 1 }, reduce: (/** @type {number} */ sum, /** @type {number} */ by) => sum + by,
-  }, ['a', 'b'])
+  nodes = cluster(
+    {
+      initialState: 0,
+      methods: { add: () => 1 },
+      reduce: (/** @type {number} */ sum, /** @type {number} */ by) => sum + by,
+    },
+    ['a', 'b'],
+  )
 })
 
 after(async () => {
@@ -65,17 +80,22 @@ async function front(place) {
     }
     if (request.url === '/follow') followed[place] += 1
     const { url, method, headers } = request
-    const passed = http.request({ host: '127.0.0.1', port, path: url, method, headers: { ...headers, host: '127.0.0.1' } }, (answer) => {
-      response.writeHead(answer.statusCode ?? 500, answer.headers)
-      answer.pipe(response)
-    })
+    const passed = http.request(
+      { host: '127.0.0.1', port, path: url, method, headers: { ...headers, host: '127.0.0.1' } },
+      (answer) => {
+        response.writeHead(answer.statusCode ?? 500, answer.headers)
+        answer.pipe(response)
+      },
+    )
     passed.on('error', () => response.destroy())
     response.on('close', () => passed.destroy())
     request.pipe(passed)
   })
   servers.push(server)
   return new Promise((resolve) => {
-    server.listen(0, '127.0.0.1', () => resolve(`http://127.0.0.1:${/** @type {import('node:net').AddressInfo} */ (server.address()).port}`))
+    server.listen(0, '127.0.0.1', () =>
+      resolve(`http://127.0.0.1:${/** @type {import('node:net').AddressInfo} */ (server.address()).port}`),
+    )
   })
 }
 
@@ -89,10 +109,13 @@ function follow(addresses) {
     sum = state
     look()
   })
-  return (/** @type {number} */ wanted) => new Promise((/** @type {(value?: any) => void} */ resolve) => {
-    look = () => { if (sum === wanted) resolve() }
-    look()
-  })
+  return (/** @type {number} */ wanted) =>
+    new Promise((/** @type {(value?: any) => void} */ resolve) => {
+      look = () => {
+        if (sum === wanted) resolve()
+      }
+      look()
+    })
 }
 
 test('tabs share one stream of a node, and those of different nodes keep their own', async () => {

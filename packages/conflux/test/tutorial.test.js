@@ -24,7 +24,8 @@ const { freePort } = require('./port')
 
 const PACKAGE = path.join(__dirname, '..')
 const PAGE = path.join(PACKAGE, '../../docs/tutorial.md')
-const STEP = /(?:(?<verb>Save this as|Append this to) `(?<file>[^`]+)`:\n\n)?^```(?<language>\w*)\n(?<text>.*?)^```$|^<!-- (?:stop (?<stop>[\w ]+)|browser: (?<clicks>\w+)) -->$/gms
+const STEP =
+  /(?:(?<verb>Save this as|Append this to) `(?<file>[^`]+)`:\n\n)?^```(?<language>\w*)\n(?<text>.*?)^```$|^<!-- (?:stop (?<stop>[\w ]+)|browser: (?<clicks>\w+)) -->$/gms
 const PORT = /(?<=127\.0\.0\.1:|listen\()\d+/g
 
 /** Commands that are safe to repeat. They are retried, because a cluster that has just started may still be settling. */
@@ -62,7 +63,13 @@ class Terminals {
   #root = fs.mkdtempSync(path.join(os.tmpdir(), 'conflux-tutorial-'))
   #directory = this.#root
   /** @type {NodeJS.ProcessEnv} */
-  #env = { ...process.env, NODE: process.execPath, PACKAGE, npm_config_offline: 'true', npm_config_audit: 'false' }
+  #env = {
+    ...process.env,
+    NODE: process.execPath,
+    PACKAGE,
+    npm_config_offline: 'true',
+    npm_config_audit: 'false',
+  }
   #running = new Set()
   /** The running servers by name. */
   servers = new Map()
@@ -79,10 +86,23 @@ class Terminals {
       .replace(/^npx conflux /, '"$NODE" node_modules/.bin/conflux ')
       .replace(`/path/to/conflux-${version}.tgz`, '--install-links=false "$PACKAGE"')
     // A process group of its own lets `close` kill the program together with its launcher.
-    const child = spawn('sh', ['-c', `exec ${command}`], { cwd: this.#directory, env: this.#env, detached: true })
-    const job = { child, stdout: '', stderr: '', ended: once(child, 'close').finally(() => this.#running.delete(job)) }
-    child.stdout.setEncoding('utf8').on('data', (text) => { job.stdout += text })
-    child.stderr.setEncoding('utf8').on('data', (text) => { job.stderr += text })
+    const child = spawn('sh', ['-c', `exec ${command}`], {
+      cwd: this.#directory,
+      env: this.#env,
+      detached: true,
+    })
+    const job = {
+      child,
+      stdout: '',
+      stderr: '',
+      ended: once(child, 'close').finally(() => this.#running.delete(job)),
+    }
+    child.stdout.setEncoding('utf8').on('data', (text) => {
+      job.stdout += text
+    })
+    child.stderr.setEncoding('utf8').on('data', (text) => {
+      job.stderr += text
+    })
     this.#running.add(job)
     return job
   }
@@ -94,7 +114,8 @@ class Terminals {
 
   /** Edits app.js, and waits until `dev` has loaded it, if that runs. @param {string} diff */
   async edit(diff) {
-    const [, before, after] = /^-(.+\n)\+(.+\n)$/.exec(diff) ?? assert.fail(`not a change of one line:\n${diff}`)
+    const [, before, after] =
+      /^-(.+\n)\+(.+\n)$/.exec(diff) ?? assert.fail(`not a change of one line:\n${diff}`)
     const parts = fs.readFileSync(path.join(this.#directory, 'app.js'), 'utf8').split(before)
     assert.equal(parts.length, 2, `app.js must have this line once: ${before}`)
     this.save('app.js', parts.join(after))
@@ -115,7 +136,8 @@ class Terminals {
 
   /** Starts a server and waits until it is ready. @param {string} line */
   async start(line) {
-    const [name] = /(?<=--id )\w+|\bdev\b|\bmailer\b/.exec(line) ?? assert.fail(`not the command of a server: ${line}`)
+    const [name] =
+      /(?<=--id )\w+|\bdev\b|\bmailer\b/.exec(line) ?? assert.fail(`not the command of a server: ${line}`)
     const job = this.#spawn(line)
     this.servers.set(name, job)
     await eventually(async () => {
@@ -132,7 +154,11 @@ class Terminals {
   /** Waits for a server's output, and returns the match. @param {string} name @param {RegExp} pattern */
   prints(name, pattern) {
     const job = this.servers.get(name)
-    return eventually(() => pattern.exec(job.stdout + job.stderr) ?? assert.fail(`${name} did not print ${pattern}:\n${job.stdout}${job.stderr}`))
+    return eventually(
+      () =>
+        pattern.exec(job.stdout + job.stderr) ??
+        assert.fail(`${name} did not print ${pattern}:\n${job.stdout}${job.stderr}`),
+    )
   }
 
   /** Types at the prompt of `dev`, and waits for an action. @param {string} text */
@@ -147,7 +173,11 @@ class Terminals {
     this.servers.delete(name)
     job.child.kill('SIGINT')
     const [status, signal] = await job.ended
-    assert.equal(status ?? signal, { dev: 130, mailer: 'SIGINT' }[name] ?? 0, `${name} did not exit cleanly:\n${job.stderr}`)
+    assert.equal(
+      status ?? signal,
+      { dev: 130, mailer: 'SIGINT' }[name] ?? 0,
+      `${name} did not exit cleanly:\n${job.stderr}`,
+    )
   }
 
   /** Kills every process that is left, and removes the directory. */
@@ -165,17 +195,32 @@ class Terminals {
 }
 
 /** Makes calls as the window's guest, without the page's code. Returns the outcomes, their messages and the view. */
-const callDirectly = (page, calls) => page.evaluate(async (list) => {
-  const client = (await import('/users.js')).connect(location.origin)
-  const show = client.room('Hamlet')
-  const errors = await Promise.all(list.map(([method, ...args]) => show.perform(method, args).then(() => null, (error) => error)))
-  const [outcomes, messages] = [errors.map((error) => error?.code ?? 'accepted'), errors.map((error) => error?.message)]
-  return { outcomes, messages, seats: await show.view('seats', []).ready().finally(client.close) }
-}, calls)
+const callDirectly = (page, calls) =>
+  page.evaluate(async (list) => {
+    const client = (await import('/users.js')).connect(location.origin)
+    const show = client.room('Hamlet')
+    const errors = await Promise.all(
+      list.map(([method, ...args]) =>
+        show.perform(method, args).then(
+          () => null,
+          (error) => error,
+        ),
+      ),
+    )
+    const [outcomes, messages] = [
+      errors.map((error) => error?.code ?? 'accepted'),
+      errors.map((error) => error?.message),
+    ]
+    return { outcomes, messages, seats: await show.view('seats', []).ready().finally(client.close) }
+  }, calls)
 
 async function assertRejected(page, calls) {
   const { outcomes, messages } = await callDirectly(page, calls)
-  assert.deepEqual(outcomes, calls.map(() => 'rejected'), messages.join('\n'))
+  assert.deepEqual(
+    outcomes,
+    calls.map(() => 'rejected'),
+    messages.join('\n'),
+  )
 }
 
 /**
@@ -187,7 +232,9 @@ async function browserSteps(t, terminals, url) {
   const { launch, shows, textOf, type } = await import('./devtools.mjs')
   const browser = await launch()
   t.after(() => browser.close())
-  const windows = await Promise.all([browser, await browser.createBrowserContext()].map((context) => context.newPage({ type: 'window' })))
+  const windows = await Promise.all(
+    [browser, await browser.createBrowserContext()].map((context) => context.newPage({ type: 'window' })),
+  )
   const [anna, ben] = windows
   const errors = []
   for (const page of windows) page.on('pageerror', (error) => errors.push(error))
@@ -216,12 +263,24 @@ async function browserSteps(t, terminals, url) {
       await choose(anna, 3, 'free')
       await choose(ben, 3, 'taken')
       await shows(ben, 'output', 'That seat is taken')
-      await assertRejected(ben, ['constructor', '__proto__', '3', 3, 0, 13, 1.5, null].flatMap((seat) => [['hold', seat], ['book', seat, 'ben@example.com']]))
-      await assertRejected(anna, ['', ['a@b'], 'a@b\nc', `a@${'b'.repeat(200)}`].map((email) => ['book', 3, email]))
+      await assertRejected(
+        ben,
+        ['constructor', '__proto__', '3', 3, 0, 13, 1.5, null].flatMap((seat) => [
+          ['hold', seat],
+          ['book', seat, 'ben@example.com'],
+        ]),
+      )
+      await assertRejected(
+        anna,
+        ['', ['a@b'], 'a@b\nc', `a@${'b'.repeat(200)}`].map((email) => ['book', 3, email]),
+      )
 
       await confirm(anna, 3, '<b>anna</b>@example.com')
       await assertRejected(anna, [['book', 3, 'again@example.com']])
-      const { outcomes, seats } = await callDirectly(ben, [...[7, 8, 9, 10, 11].map((seat) => ['hold', seat]), ['expire', 3]])
+      const { outcomes, seats } = await callDirectly(ben, [
+        ...[7, 8, 9, 10, 11].map((seat) => ['hold', seat]),
+        ['expire', 3],
+      ])
       assert.deepEqual(outcomes, ['accepted', 'accepted', 'accepted', 'accepted', 'rejected', 'failed'])
       assert.deepEqual([seats[2], await textOf(ben, 'pre')], [{ seat: 3, status: 'taken' }, ''])
 
@@ -263,14 +322,23 @@ test('two guests book seats through every step of the tutorial', { timeout: 3 * 
 
   const inBrowser = await browserSteps(t, terminals, `http://127.0.0.1:${ports[3001]}`)
   const steps = Array.from(page.replace(PORT, (port) => ports[port]).matchAll(STEP), ({ groups }) => groups)
-  assert.deepEqual(steps.flatMap(({ clicks }) => clicks ?? []), Object.keys(inBrowser))
+  assert.deepEqual(
+    steps.flatMap(({ clicks }) => clicks ?? []),
+    Object.keys(inBrowser),
+  )
   for (const { verb, file, language, text, stop, clicks } of steps) {
     if (file) terminals.save(file, text, verb.startsWith('Append') ? 'a' : 'w')
     else if (stop) await Promise.all(stop.split(' ').map((name) => terminals.stop(name)))
     else if (clicks) await inBrowser[clicks]()
     else if (language === 'diff') await terminals.edit(text)
     else if (language === 'text') await terminals.prompt(text)
-    else if (language === 'sh') await Promise.all(text.trimEnd().split('\n').map((line) => terminals.start(line)))
+    else if (language === 'sh')
+      await Promise.all(
+        text
+          .trimEnd()
+          .split('\n')
+          .map((line) => terminals.start(line)),
+      )
     else {
       assert.equal(language, 'console', `this block is not a step:\n${text}`)
       for (const line of text.trimEnd().split('\n')) {

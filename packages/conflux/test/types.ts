@@ -5,7 +5,9 @@ import conflux from '..'
 const channel = { name: 'memory' } as const
 
 const words = conflux({
-  id: 'a', clusterSize: 1, channel,
+  id: 'a',
+  clusterSize: 1,
+  channel,
   initialState: [] as string[],
   methods: {
     append({ state, reject }, word: string) {
@@ -17,8 +19,11 @@ const words = conflux({
 })
 
 const all: string[] = words.getState()
-const action: Promise<{ type: 'APPEND', word: string } | null> = words.perform('append', ['foo'])
-words.subscribe(({ index, state }) => { const place: number = index; void [place, state.join()] })
+const action: Promise<{ type: 'APPEND'; word: string } | null> = words.perform('append', ['foo'])
+words.subscribe(({ index, state }) => {
+  const place: number = index
+  void [place, state.join()]
+})
 // @ts-expect-error: there is no such method
 words.perform('prepend', ['foo'])
 // @ts-expect-error: a word is a string
@@ -28,33 +33,55 @@ words.perform('append')
 // @ts-expect-error: it is called clusterSize
 conflux({ id: 'a', clustersize: 1, channel, initialState: 0, methods: {}, reduce: (state) => state })
 conflux({
-  id: 'a', clusterSize: 1, channel, initialState: { n: 0 },
+  id: 'a',
+  clusterSize: 1,
+  channel,
+  initialState: { n: 0 },
   // @ts-expect-error: methods only read the state
-  methods: { add({ state }) { state.n = 1 } },
+  methods: {
+    add({ state }) {
+      state.n = 1
+    },
+  },
   reduce: (state) => state,
 })
 // @ts-expect-error: there is no such channel
 conflux({ id: 'a', clusterSize: 1, channel: { name: 'pigeon' }, methods: {}, reduce: () => 0 })
 
 const sums = conflux({
-  id: 'a', clusterSize: 1, channel, initialState: { n: 0 }, methods: { add: (_, by: number) => ({ by }), clear: () => 0 },
+  id: 'a',
+  clusterSize: 1,
+  channel,
+  initialState: { n: 0 },
+  methods: { add: (_, by: number) => ({ by }), clear: () => 0 },
   reduce: (state, { by }) => ({ n: state.n + by }),
 })
 // @ts-expect-error: the state's type is that of the first one, whatever the reducer makes of it
 const name: string = sums.getState().n
 sums.perform('clear')
-sums.perform('add', [1], { requestId: 'x' }, (error, added) => { void [error, added?.by] })
+sums.perform('add', [1], { requestId: 'x' }, (error, added) => {
+  void [error, added?.by]
+})
 
 const of2016 = conflux({
-  id: 'a', clusterSize: 1, channel,
-  methods: { add(by: number) { return this.getProvisionalState() > 9 ? new Error('full') : by } },
+  id: 'a',
+  clusterSize: 1,
+  channel,
+  methods: {
+    add(by: number) {
+      return this.getProvisionalState() > 9 ? new Error('full') : by
+    },
+  },
   reduce: (state: number = 0, by: number | null) => (by == null ? state : state + by),
 })
 const sum: number = of2016.getState()
 const by: Promise<number | null> = of2016.perform('add', [1])
 
 const seats = conflux({
-  id: 'a', clusterSize: 1, channel, initialState: { owners: {} as Record<number, string> },
+  id: 'a',
+  clusterSize: 1,
+  channel,
+  initialState: { owners: {} as Record<number, string> },
   methods: { book: ({ caller }, seat: number) => ({ seat, caller }) },
   internal: { free: ({ state }, seat: number) => (seat in state.owners ? { seat } : null) },
   views: { isMine: ({ state, caller }, seat: number) => state.owners[seat] === caller },
@@ -63,7 +90,10 @@ const seats = conflux({
 const isMine: Promise<boolean> = seats.view('isMine', [1], { caller: 'anna', claims: { role: 'host' } })
 const freed: Promise<{ seat: number } | null> = seats.perform('free', [1])
 seats.perform('book', [1], { caller: 'anna' })
-seats.listenForUsers({ authenticate: async (token) => (token === '' ? null : { caller: token }), limits: { userRate: 5 } })
+seats.listenForUsers({
+  authenticate: async (token) => (token === '' ? null : { caller: token }),
+  limits: { userRate: 5 },
+})
 // @ts-expect-error: there is no such view
 seats.view('all', [], { caller: 'anna' })
 // @ts-expect-error: a seat is a number
@@ -74,7 +104,11 @@ seats.view('isMine', [1], {})
 seats.perform('book', [1], { caller: null })
 
 const tables = conflux({
-  id: 'a', clusterSize: 1, channel, rooms: true, initialState: { n: 0, outbox: {} as Record<string, conflux.Effect> },
+  id: 'a',
+  clusterSize: 1,
+  channel,
+  rooms: true,
+  initialState: { n: 0, outbox: {} as Record<string, conflux.Effect> },
   methods: { add: ({ room }, step: number) => ({ room, step }) },
   internal: { sent: (_, id: string, { error }: conflux.EffectOutcome) => ({ id, error }) },
   effects: ({ outbox }) => outbox,
@@ -89,8 +123,12 @@ tables.perform('add', [1])
 // @ts-expect-error: this container has no rooms
 seats.room('t')
 
-const past: Promise<number> = tables.stateAt(1, { room: 't' }).then(({ state, history }) => state.n + history.first)
-const seat: Promise<number | undefined> = seats.dryRun('book', [1], { caller: 'anna' }).then((dry) => dry.action?.seat)
+const past: Promise<number> = tables
+  .stateAt(1, { room: 't' })
+  .then(({ state, history }) => state.n + history.first)
+const seat: Promise<number | undefined> = seats
+  .dryRun('book', [1], { caller: 'anna' })
+  .then((dry) => dry.action?.seat)
 seats.log({ rejected: true }).then(({ next }) => seats.log({ before: next }))
 // @ts-expect-error: a dry run needs a room
 tables.dryRun('add', [1])

@@ -37,10 +37,23 @@ const nodes = []
 /** @param {number} place */
 function start(place) {
   const flags = {
-    id: IDS[place], data: IDS[place], peers: nodes.map(({ peer }, i) => `${IDS[i]}=${peer}`).join(), http: nodes[place].http, users: nodes[place].users,
-    issuer: 'login=https://login.invalid', audience: 'lists', 'issuer-key': 'key', 'user-rate': 10_000, 'address-rate': 10_000,
+    id: IDS[place],
+    data: IDS[place],
+    peers: nodes.map(({ peer }, i) => `${IDS[i]}=${peer}`).join(),
+    http: nodes[place].http,
+    users: nodes[place].users,
+    issuer: 'login=https://login.invalid',
+    audience: 'lists',
+    'issuer-key': 'key',
+    'user-rate': 10_000,
+    'address-rate': 10_000,
   }
-  const args = ['node', 'app.js', '--guests', ...Object.entries(flags).map(([name, value]) => `--${name}=${value}`)]
+  const args = [
+    'node',
+    'app.js',
+    '--guests',
+    ...Object.entries(flags).map(([name, value]) => `--${name}=${value}`),
+  ]
   const log = fs.openSync(path.join(directory, 'log'), 'a')
   nodes[place].child = spawn(built('conflux'), args, { cwd: directory, stdio: ['ignore', log, log] })
   fs.closeSync(log)
@@ -58,15 +71,25 @@ async function until(condition) {
     const result = await condition()
     if (result) return result
   }
-  assert.fail(`still false: ${condition}\n${fs.readFileSync(path.join(directory, 'log'), 'utf8').slice(-4000)}`)
+  assert.fail(
+    `still false: ${condition}\n${fs.readFileSync(path.join(directory, 'log'), 'utf8').slice(-4000)}`,
+  )
 }
 
 /** Returns the leader's place, once all nodes agree on it. */
 async function leader() {
-  return IDS.indexOf(await until(async () => {
-    const all = await Promise.all(nodes.map(({ http }) => fetch(`http://${http}/status`).then((answer) => answer.json()).catch(() => ({}))))
-    return all.every((status) => status.leader === all[0].leader) && all[0].leader
-  }))
+  return IDS.indexOf(
+    await until(async () => {
+      const all = await Promise.all(
+        nodes.map(({ http }) =>
+          fetch(`http://${http}/status`)
+            .then((answer) => answer.json())
+            .catch(() => ({})),
+        ),
+      )
+      return all.every((status) => status.leader === all[0].leader) && all[0].leader
+    }),
+  )
 }
 
 before(async () => {
@@ -87,8 +110,16 @@ after(async () => {
 
 /** @param {string} sub @param {object} [claims] @param {number} [seconds] */
 function tokenOf(sub, claims, seconds = 3600) {
-  const payload = { iss: 'https://login.invalid', aud: 'lists', sub, exp: Math.ceil(Date.now() / 1000) + seconds, ...claims }
-  const signed = [{ alg: 'HS256', typ: 'JWT' }, payload].map((part) => Buffer.from(JSON.stringify(part)).toString('base64url')).join('.')
+  const payload = {
+    iss: 'https://login.invalid',
+    aud: 'lists',
+    sub,
+    exp: Math.ceil(Date.now() / 1000) + seconds,
+    ...claims,
+  }
+  const signed = [{ alg: 'HS256', typ: 'JWT' }, payload]
+    .map((part) => Buffer.from(JSON.stringify(part)).toString('base64url'))
+    .join('.')
   return `${signed}.${createHmac('sha256', SECRET).update(signed).digest('base64url')}`
 }
 
@@ -108,30 +139,45 @@ test('calls take effect once and in order while nodes and leaders are killed', a
   const problems = []
   let isKilling = true
   const hasWork = () => isKilling && problems.length === 0
-  const users = await Promise.all(nodes.map(async (_, first) => {
-    const client = connected(t, { onError: (/** @type {any} */ error) => error.code === 'unreachable' || problems.push(error) }, first)
-    const [list, count, total] = ['list', 'count', 'total'].map((name) => client.view(name))
-    await Promise.all([list.ready(), count.ready(), total.ready()])
-    const user = { client, list, count, performed: 0, answered: 0, total: 0 }
-    // With its predictions, the list has every call exactly once at all times.
-    list.subscribe(() => assert.deepEqual(list.get(), range(user.performed)))
-    count.subscribe(() => assert.ok(count.get() >= user.answered && count.get() <= total.get(), 'the views are from different states'))
-    total.subscribe(() => {
-      assert.ok(total.get() >= user.total, 'a view went back')
-      user.total = total.get()
-    })
-    return user
-  }))
+  const users = await Promise.all(
+    nodes.map(async (_, first) => {
+      const client = connected(
+        t,
+        { onError: (/** @type {any} */ error) => error.code === 'unreachable' || problems.push(error) },
+        first,
+      )
+      const [list, count, total] = ['list', 'count', 'total'].map((name) => client.view(name))
+      await Promise.all([list.ready(), count.ready(), total.ready()])
+      const user = { client, list, count, performed: 0, answered: 0, total: 0 }
+      // With its predictions, the list has every call exactly once at all times.
+      list.subscribe(() => assert.deepEqual(list.get(), range(user.performed)))
+      count.subscribe(() =>
+        assert.ok(
+          count.get() >= user.answered && count.get() <= total.get(),
+          'the views are from different states',
+        ),
+      )
+      total.subscribe(() => {
+        assert.ok(total.get() >= user.total, 'a view went back')
+        user.total = total.get()
+      })
+      return user
+    }),
+  )
   // Each user keeps more calls open than the node takes at once.
-  const work = users.flatMap((user) => range(24).map(async () => {
-    while (hasWork()) {
-      const item = user.performed++
-      await user.client.perform('add', [item], { predict: { list: (list) => [...list, item] } })
-      user.answered = Math.max(user.answered, item + 1)
-      assert.ok(user.count.get() > item, 'an answer came before its view')
-      if (item > 600) await sleep(200)
-    }
-  }).map((worker) => worker.catch((error) => problems.push(error))))
+  const work = users.flatMap((user) =>
+    range(24)
+      .map(async () => {
+        while (hasWork()) {
+          const item = user.performed++
+          await user.client.perform('add', [item], { predict: { list: (list) => [...list, item] } })
+          user.answered = Math.max(user.answered, item + 1)
+          assert.ok(user.count.get() > item, 'an answer came before its view')
+          if (item > 600) await sleep(200)
+        }
+      })
+      .map((worker) => worker.catch((error) => problems.push(error))),
+  )
   for (const victims of [[0], [1], [0], [0, 1, 2]]) {
     const answered = users.map((user) => user.answered)
     await until(() => problems.length > 0 || users.every((user, i) => user.answered > answered[i] + 40))
@@ -143,7 +189,8 @@ test('calls take effect once and in order while nodes and leaders are killed', a
   isKilling = false
   await Promise.all(work)
   assert.deepEqual(problems, [])
-  for (const { list, count, performed } of users) assert.deepEqual([list.get(), count.get()], [range(performed), performed])
+  for (const { list, count, performed } of users)
+    assert.deepEqual([list.get(), count.get()], [range(performed), performed])
 })
 
 test('rejected, failed and invalid calls leave the later ones in order', async (t) => {
@@ -151,9 +198,24 @@ test('rejected, failed and invalid calls leave the later ones in order', async (
   const list = client.view('list')
   const large = 'é'.repeat(32_600)
   /** @type {[string, unknown][]} */
-  const calls = [['add', 1], ['add', 'bad'], ['clear', 2], ['missing', 3], ['add', `${large}${large}`], ['add', large], ['add', Number.MAX_VALUE]]
+  const calls = [
+    ['add', 1],
+    ['add', 'bad'],
+    ['clear', 2],
+    ['missing', 3],
+    ['add', `${large}${large}`],
+    ['add', large],
+    ['add', Number.MAX_VALUE],
+  ]
   await client.ready()
-  const outcomes = await Promise.all(calls.map(([name, item]) => client.perform(name, [item]).then(() => 'done', ({ code, data }) => data ?? code)))
+  const outcomes = await Promise.all(
+    calls.map(([name, item]) =>
+      client.perform(name, [item]).then(
+        () => 'done',
+        ({ code, data }) => data ?? code,
+      ),
+    ),
+  )
   assert.deepEqual(outcomes, ['done', { item: 'bad' }, 'failed', 'failed', 'invalid', 'done', 'done'])
   assert.deepEqual(list.get(), [1, large, Number.MAX_VALUE])
   await assert.rejects(client.view('missing').ready(), { code: 'failed' })
@@ -184,7 +246,10 @@ test("one user's calls and views never become another's", async (t) => {
   const calls = range(20).map(() => client.perform('add', ['bob']).catch(({ code }) => code))
   token = () => tokenOf('anna')
   await client.reconnect()
-  assert.deepEqual(await Promise.all(calls), [...Array(16).fill('unknown'), ...Array(4).fill('never_proposed')])
+  assert.deepEqual(await Promise.all(calls), [
+    ...Array(16).fill('unknown'),
+    ...Array(4).fill('never_proposed'),
+  ])
   await client.perform('add', ['anna again'])
   assert.deepEqual(list.get(), ['anna', 'anna again'])
 

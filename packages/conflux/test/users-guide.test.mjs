@@ -16,35 +16,68 @@ const IDS = ['a', 'b', 'c']
 const PROXIES = {
   nginx: (programs, front, placed) => programs.nginx(front, placed),
   caddy(programs, front, placed) {
-    const site = placed(blockOf(manualPage('operating/production.md'), 'caddyfile'))
-      .replace('shop.example {', `https://:${front} {\nbind 127.0.0.1\ntls shop.example.pem shop.example-key.pem`)
+    const site = placed(blockOf(manualPage('operating/production.md'), 'caddyfile')).replace(
+      'shop.example {',
+      `https://:${front} {\nbind 127.0.0.1\ntls shop.example.pem shop.example-key.pem`,
+    )
     programs.write({ Caddyfile: `{\nadmin off\nauto_https off\n}\n${site}` })
-    return programs.start(['run'], { program: 'caddy', env: { XDG_DATA_HOME: programs.directory, XDG_CONFIG_HOME: programs.directory } })
+    return programs.start(['run'], {
+      program: 'caddy',
+      env: { XDG_DATA_HOME: programs.directory, XDG_CONFIG_HOME: programs.directory },
+    })
   },
 }
 
 test('the console session books a seat and shows it', async (t) => {
   const programs = new Programs(t, { 'app.js': blockOf(PAGE, 'js') })
-  const [command, ...lines] = blockOf(PAGE, 'console').trim().split('\n').map((line) => line.slice(2))
+  const [command, ...lines] = blockOf(PAGE, 'console')
+    .trim()
+    .split('\n')
+    .map((line) => line.slice(2))
   const dev = programs.start(command.replace(':3000', ':0').split(' ').slice(1))
   let output = ''
-  dev.stdout.on('data', (text) => { output += text })
+  dev.stdout.on('data', (text) => {
+    output += text
+  })
   dev.stdin.end(`${lines.join('\n')}\n`)
   await programs.until(() => output.split('\n').length > lines.length || dev.exitCode !== null)
   assert.equal(dev.exitCode, null, dev.log)
-  const answers = output.trim().split('\n').map((line) => JSON.parse(line))
-  assert.deepEqual(answers.map(({ action, value }) => action ?? value), [{ type: 'BOOKED', seat: 12, user: 'anna' }, [12], { 12: 'anna' }])
+  const answers = output
+    .trim()
+    .split('\n')
+    .map((line) => JSON.parse(line))
+  assert.deepEqual(
+    answers.map(({ action, value }) => action ?? value),
+    [{ type: 'BOOKED', seat: 12, user: 'anna' }, [12], { 12: 'anna' }],
+  )
 })
 
 test('the page books two seats, and a query finds them', async (t) => {
   const guide = manualPage('guide/pages.md')
-  const script = [0, 1, 2].map((nth) => blockOf(guide, 'js', nth)).join('').replace(/^import .*/, '')
+  const script = [0, 1, 2]
+    .map((nth) => blockOf(guide, 'js', nth))
+    .join('')
+    .replace(/^import .*/, '')
   const programs = new Programs(t, { 'app.js': blockOf(PAGE, 'js'), 'public/index.html': '' })
-  const { users } = await programs.serving(blockOf(guide, 'sh').trim().replace(':3000', ':0').split(' ').slice(2))
+  const { users } = await programs.serving(
+    blockOf(guide, 'sh').trim().replace(':3000', ':0').split(' ').slice(2),
+  )
   const printed = []
   // oxlint-disable-next-line no-new-func
-  const run = new Function('connect', 'location', 'console', `return (async () => { ${script}; return taken })()`)
-  assert.deepEqual(await run((origin) => programs.connect(origin), { origin: users }, { log: (...line) => printed.push(line) }), [12, 13])
+  const run = new Function(
+    'connect',
+    'location',
+    'console',
+    `return (async () => { ${script}; return taken })()`,
+  )
+  assert.deepEqual(
+    await run(
+      (origin) => programs.connect(origin),
+      { origin: users },
+      { log: (...line) => printed.push(line) },
+    ),
+    [12, 13],
+  )
   assert.deepEqual(printed.at(-1), ['ready', [12, 13]])
 })
 
@@ -58,16 +91,47 @@ for (const [name, startProxy] of Object.entries(PROXIES)) {
       const [www, script] = [`www-${i}`, `/assets/index-BxK3_aZ${build}.js`]
       fs.rmSync(path.join(programs.directory, www), { recursive: true, force: true })
       programs.write({ [`${www}/index.html`]: script, [www + script]: `// ${script}` })
-      const flags = ['--users', `127.0.0.1:${ports[i]}`, '--www', www, '--guests', '--trusted-proxy', '127.0.0.0/8']
-      const node = await programs.serving(['node', 'app.js', '--id', IDS[i], '--data', IDS[i], '--peers', peers, ...flags])
-      await programs.until(() => fetch(`${node.users}/readyz`).then(({ ok }) => ok, () => false))
+      const flags = [
+        '--users',
+        `127.0.0.1:${ports[i]}`,
+        '--www',
+        www,
+        '--guests',
+        '--trusted-proxy',
+        '127.0.0.0/8',
+      ]
+      const node = await programs.serving([
+        'node',
+        'app.js',
+        '--id',
+        IDS[i],
+        '--data',
+        IDS[i],
+        '--peers',
+        peers,
+        ...flags,
+      ])
+      await programs.until(() =>
+        fetch(`${node.users}/readyz`).then(
+          ({ ok }) => ok,
+          () => false,
+        ),
+      )
       return node
     }
     const nodes = await Promise.all(IDS.map((_, i) => deploy(i, 1)))
     programs.run('tls', 'init', '.', '--names', 'shop.example')
-    await once(startProxy(programs, front, (recipe) => recipe.replace(/10\.0\.0\.(\d):3000/g, (_, host) => `127.0.0.1:${ports[host - 1]}`)), 'spawn')
+    await once(
+      startProxy(programs, front, (recipe) =>
+        recipe.replace(/10\.0\.0\.(\d):3000/g, (_, host) => `127.0.0.1:${ports[host - 1]}`),
+      ),
+      'spawn',
+    )
 
-    const [origin, tls] = [`https://127.0.0.1:${front}`, { ca: programs.read('ca.pem'), servername: 'shop.example' }]
+    const [origin, tls] = [
+      `https://127.0.0.1:${front}`,
+      { ca: programs.read('ca.pem'), servername: 'shop.example' },
+    ]
     /** Returns the body, or the status of an error. */
     async function get(target) {
       const [response] = await once(https.get(origin + target, { ...tls, agent: false }), 'response')
@@ -76,9 +140,16 @@ for (const [name, startProxy] of Object.entries(PROXIES)) {
     }
     /** Sends an Origin header, as a browser does. */
     class PageSocket extends WebSocket {
-      constructor(url) { super(url, { ...tls, origin }) }
+      constructor(url) {
+        super(url, { ...tls, origin })
+      }
     }
-    const oldScript = await programs.until(() => get('/').then((body) => typeof body === 'string' && body, () => false))
+    const oldScript = await programs.until(() =>
+      get('/').then(
+        (body) => typeof body === 'string' && body,
+        () => false,
+      ),
+    )
     const client = programs.connect(origin, { WebSocket: PageSocket })
     const mine = client.view('mine', [])
     await client.perform('book', [12])

@@ -12,8 +12,17 @@ import { run } from './users-model/page.mjs'
 const [FROM, TO] = (process.env.USERS_SEEDS ?? '0..100').split('..').map(Number)
 
 const WANTED = [
-  'status loading', 'status ready', 'status offline', 'status refused', 'outcome done', 'outcome unknown', 'outcome never_proposed',
-  'outcome unauthorized', 'refusal passed', 'other user', 'view over the limit',
+  'status loading',
+  'status ready',
+  'status offline',
+  'status refused',
+  'outcome done',
+  'outcome unknown',
+  'outcome never_proposed',
+  'outcome unauthorized',
+  'refusal passed',
+  'other user',
+  'view over the limit',
 ]
 
 test('generated days of a page keep every promise', async () => {
@@ -22,18 +31,57 @@ test('generated days of a page keep every promise', async () => {
     const broken = await run(connect, seed, seen)
     if (broken !== null) assert.fail(`seed ${seed}: ${broken}`)
   }
-  if (TO - FROM >= 50) assert.deepEqual(WANTED.filter((what) => !seen.has(what)), [])
+  if (TO - FROM >= 50)
+    assert.deepEqual(
+      WANTED.filter((what) => !seen.has(what)),
+      [],
+    )
 })
 
 /** Each has a file, a text in it, its replacement, and the broken promise that the model must report. */
 const BUGS = {
-  'a queued call passes to the next token': ['users/session.js', 'this.#endCalls((call) => !mayOwn(call.user, token))', '', /ran as another user/],
-  'an opaque token counts as the same user': ['users/identity.js', "'unknown' && user.caller !== null", "'unknown'", /ran as another user/],
-  'views stay until the next welcome': ['users/session.js', '  #hide() {', '  #hide() { if (!this.#connection.link?.socket) return', /previous user/],
-  'a missing token means a guest': ['users/identity.js', 'token === null && !this.user.mayBeGuest', 'false', /became a guest/],
-  'a refusal is final': ['users/session.js', 'else if (identity.canChange)', "else if (this.status !== 'refused')", /did not recover/],
-  'a sleep is not noticed': ['connection.js', 'this.#silence() > SILENCE_MS ?', 'false ?', /ready view is \d+ ms old/],
-  'a call is sent after a sleep': ['connection.js', ' || this.#silence() > OVERDUE_MS', '', /time from before a sleep/],
+  'a queued call passes to the next token': [
+    'users/session.js',
+    'this.#endCalls((call) => !mayOwn(call.user, token))',
+    '',
+    /ran as another user/,
+  ],
+  'an opaque token counts as the same user': [
+    'users/identity.js',
+    "'unknown' && user.caller !== null",
+    "'unknown'",
+    /ran as another user/,
+  ],
+  'views stay until the next welcome': [
+    'users/session.js',
+    '  #hide() {',
+    '  #hide() { if (!this.#connection.link?.socket) return',
+    /previous user/,
+  ],
+  'a missing token means a guest': [
+    'users/identity.js',
+    'token === null && !this.user.mayBeGuest',
+    'false',
+    /became a guest/,
+  ],
+  'a refusal is final': [
+    'users/session.js',
+    'else if (identity.canChange)',
+    "else if (this.status !== 'refused')",
+    /did not recover/,
+  ],
+  'a sleep is not noticed': [
+    'connection.js',
+    'this.#silence() > SILENCE_MS ?',
+    'false ?',
+    /ready view is \d+ ms old/,
+  ],
+  'a call is sent after a sleep': [
+    'connection.js',
+    ' || this.#silence() > OVERDUE_MS',
+    '',
+    /time from before a sleep/,
+  ],
 }
 
 for (const [name, [file, text, replacement, promise]] of Object.entries(BUGS)) {
@@ -45,7 +93,7 @@ for (const [name, [file, text, replacement, promise]] of Object.entries(BUGS)) {
     assert.ok(source.includes(text), `${file} no longer has ${text}`)
     fs.writeFileSync(path.join(folder, file), source.replace(text, replacement))
     const planted = await import(pathToFileURL(path.join(folder, 'users.js')))
-    for (let seed = 0; seed < 200; seed++) if (promise.test(await run(planted.connect, seed) ?? '')) return
+    for (let seed = 0; seed < 200; seed++) if (promise.test((await run(planted.connect, seed)) ?? '')) return
     assert.fail('no seed shows the bug')
   })
 }

@@ -25,7 +25,8 @@ const withoutUsers = {
   initialState: { owners: {} },
   timeout,
   methods: {
-    book: ({ state, caller, claims, reject }, seat) => (state.owners[seat] ? reject('taken') : { seat, caller, claims }),
+    book: ({ state, caller, claims, reject }, seat) =>
+      state.owners[seat] ? reject('taken') : { seat, caller, claims },
   },
   reduce({ owners }, { seat, caller }) {
     owners[seat] = caller ?? undefined
@@ -46,7 +47,8 @@ const anna = { caller: 'anna' }
 const single = (options) => cluster(options, ['a'])[0]
 
 async function until(isDone) {
-  for (const deadline = Date.now() + timeout; !(await isDone()); await sleep(10)) assert.ok(Date.now() < deadline, `never: ${isDone}`)
+  for (const deadline = Date.now() + timeout; !(await isDone()); await sleep(10))
+    assert.ok(Date.now() < deadline, `never: ${isDone}`)
 }
 
 /** Opens a socket and says `hello`. `first` is the node's answer, and `received` has all of its messages. */
@@ -63,7 +65,13 @@ async function page(t, { port }, hello, options) {
   await once(socket, 'open')
   send({ type: 'hello', page: 'one', sent: 0, ...hello })
   await until(() => received.length > 0)
-  return { socket, send, received, first: received[0], views: () => received.flatMap(({ views = [] }) => views) }
+  return {
+    socket,
+    send,
+    received,
+    first: received[0],
+    views: () => received.flatMap(({ views = [] }) => views),
+  }
 }
 
 /** Returns a node that has a leader, because a page waits only briefly for one. */
@@ -77,8 +85,17 @@ test('each call of a batch has its own caller, at any node', async () => {
   const nodes = cluster(seats)
   const users = [{ caller: 'anna\n"名"', claims: { roles: ['host'] } }, {}, { caller: 'ben' }]
   for (const [nth, node] of nodes.entries()) {
-    const actions = await Promise.all(users.map((user, n) => node.perform('book', [3 * nth + n], { ...user, requestId: `${nth} ${n}` })))
-    assert.deepEqual(actions.map(({ caller, claims }) => [caller, claims]), [[users[0].caller, users[0].claims], [null, null], ['ben', {}]])
+    const actions = await Promise.all(
+      users.map((user, n) => node.perform('book', [3 * nth + n], { ...user, requestId: `${nth} ${n}` })),
+    )
+    assert.deepEqual(
+      actions.map(({ caller, claims }) => [caller, claims]),
+      [
+        [users[0].caller, users[0].claims],
+        [null, null],
+        ['ben', {}],
+      ],
+    )
     assert.deepEqual(await node.view('mine', [], { caller: 'ben' }), ['2', '5', '8'].slice(0, nth + 1))
     await assert.rejects(node.perform('free', [2], anna), { code: 'failed', message: /internal/ })
   }
@@ -90,7 +107,10 @@ test('a missing or malformed caller never becomes an operator', async () => {
   const node = single(seats)
   const malformed = [undefined, null, '', 7, 7n, '\ud800', ['anna']].map((caller) => ({ caller }))
   malformed.push(Object.create({ caller: undefined }), { claims: {} }, { claims: undefined })
-  malformed.push(...[null, [], 'admin', { at: new Date() }].map((claims) => ({ caller: 'anna', claims })), { ...anna, claim: {} })
+  malformed.push(...[null, [], 'admin', { at: new Date() }].map((claims) => ({ caller: 'anna', claims })), {
+    ...anna,
+    claim: {},
+  })
   for (const options of malformed) {
     await assert.rejects(node.perform('free', [1], options), { name: 'TypeError', code: 'invalid' })
     await assert.rejects(node.view('mine', [], options), { name: 'TypeError', code: 'invalid' })
@@ -116,10 +136,19 @@ test('a view rejects or fails with the reason', async () => {
 test('the check repeats a method with its caller, and denies views a clock', async () => {
   const callers = []
   const views = { now: () => Date.now(), today: () => new Date().getDay(), dice: () => Math.random() }
-  const node = single({ ...seats, check: true, views, methods: { look: ({ caller, claims }) => void callers.push([caller, claims.n]) } })
+  const node = single({
+    ...seats,
+    check: true,
+    views,
+    methods: { look: ({ caller, claims }) => void callers.push([caller, claims.n]) },
+  })
   await node.perform('look', [], { ...anna, claims: { n: 1 } })
-  assert.deepEqual(callers, [['anna', 1], ['anna', 1]])
-  for (const name of Object.keys(views)) await assert.rejects(node.view(name, [], anna), { code: 'failed', message: /in a view/ })
+  assert.deepEqual(callers, [
+    ['anna', 1],
+    ['anna', 1],
+  ])
+  for (const name of Object.keys(views))
+    await assert.rejects(node.view(name, [], anna), { code: 'failed', message: /in a view/ })
 })
 
 test('views and internal methods in another form are ignored with a warning', async (t) => {
@@ -142,7 +171,12 @@ test('internal methods count as code, and views do not', async () => {
   const [before, now] = [withoutUsers, seats].map((container) => new Editions(container).own)
   assert.notEqual(now.code, before.code)
   assert.equal(now.legacyCode, before.legacyCode)
-  const place = { id: 'a', clusterSize: 1, channel: { name: 'memory', channelName: 'code' }, disk: path.join(root, 'code') }
+  const place = {
+    id: 'a',
+    clusterSize: 1,
+    channel: { name: 'memory', channelName: 'code' },
+    disk: path.join(root, 'code'),
+  }
   const first = opened({ ...place, ...withoutUsers })
   await first.perform('book', [1])
   await first.close()
@@ -153,10 +187,16 @@ test('internal methods count as code, and views do not', async () => {
 
 test('the previous edition keeps its views and internal methods until the upgrade', async () => {
   const next = {
-    ...seats, version: 2, previous: seats, methods: seats.internal, internal: seats.methods, views: { count: ({ state }) => Object.keys(state.owners).length },
+    ...seats,
+    version: 2,
+    previous: seats,
+    methods: seats.internal,
+    internal: seats.methods,
+    views: { count: ({ state }) => Object.keys(state.owners).length },
   }
   const channel = { name: 'memory', channelName: 'editions' }
-  const start = (id, container) => opened({ id, clusterSize: 2, channel, disk: path.join(root, `editions-${id}`), ...container })
+  const start = (id, container) =>
+    opened({ id, clusterSize: 2, channel, disk: path.join(root, `editions-${id}`), ...container })
   const nodes = ['a', 'b'].map((id) => start(id, seats))
   for (const [seat, node] of nodes.entries()) await node.perform('book', [seat], anna)
   await nodes[0].close()
@@ -194,7 +234,8 @@ test('listenForUsers refuses unknown and contradictory options', async () => {
     [{ guests, limits: { userRate: 0 } }, /"limits.userRate" must be/],
     [{ guests, limits: { rate: 1 } }, /"rate" is not an option/],
     [{ guests, www: path.join(root, 'missing') }, /there is no directory/],
-  ]) await assert.rejects(node.listenForUsers(options), why)
+  ])
+    await assert.rejects(node.listenForUsers(options), why)
 })
 
 test('the port applies its options, and serves no private file', async (t) => {
@@ -205,10 +246,19 @@ test('the port applies its options, and serves no private file', async (t) => {
   fs.writeFileSync(issuerKey, LOGIN.secret, { mode: 0o600 })
   const node = await serving(seats)
   const address = await node.listenForUsers({
-    issuer: `login=${LOGIN.url}`, audience: LOGIN.audience, issuerKey, www, origins: 'https://app.example', limits: { userSocketsMax: 1 },
+    issuer: `login=${LOGIN.url}`,
+    audience: LOGIN.audience,
+    issuerKey,
+    www,
+    origins: 'https://app.example',
+    limits: { userSocketsMax: 1 },
   })
   assert.equal(address.host, '127.0.0.1')
-  const statuses = await Promise.all(['', 'users.js', 'key.txt', 'state'].map(async (file) => (await fetch(`http://127.0.0.1:${address.port}/${file}`)).status))
+  const statuses = await Promise.all(
+    ['', 'users.js', 'key.txt', 'state'].map(
+      async (file) => (await fetch(`http://127.0.0.1:${address.port}/${file}`)).status,
+    ),
+  )
   assert.deepEqual(statuses, [200, 200, 404, 404])
   const token = tokenOf(claimsOf('anna'))
   const { first, socket, received } = await page(t, address, { token }, { origin: 'https://app.example' })
@@ -227,7 +277,9 @@ test('authenticate signs in, refuses, or is unavailable', async (t) => {
     refused: async () => null,
     unknown: () => undefined,
     expired: () => ({ ...anna, expires: 1 }),
-    throws: async () => { throw new Error('the database is down') },
+    throws: async () => {
+      throw new Error('the database is down')
+    },
     nameless: () => ({ caller: undefined }),
     misspelled: () => ({ ...anna, expiresAt: 1 }),
     long: () => ({ caller: 'x'.repeat(513) }),
@@ -236,7 +288,10 @@ test('authenticate signs in, refuses, or is unavailable', async (t) => {
   }
   const address = await (await serving(seats)).listenForUsers({ authenticate: (token) => results[token]() })
   const pages = await Promise.all(Object.keys(results).map((token) => page(t, address, { token })))
-  assert.deepEqual(pages.map(({ first }) => first.caller ?? first.code), ['anna', 'anna', ...Array(3).fill('unauthorized'), ...Array(6).fill('unavailable')])
+  assert.deepEqual(
+    pages.map(({ first }) => first.caller ?? first.code),
+    ['anna', 'anna', ...Array(3).fill('unauthorized'), ...Array(6).fill('unavailable')],
+  )
   assert.ok(pages[0].first.expires > 3_000_000 && pages[1].first.expires === null)
   pages[0].send({ type: 'view', id: 1, name: 'all', args: [] })
   await until(() => pages[0].views().length > 0)
@@ -248,21 +303,33 @@ test('a run is shared unless it reads the caller or the claims', async (t) => {
   const counting = (name) => (context) => {
     const count = Object.keys(context.state.owners).length
     runs[name] += count
-    return count === 0 ? 'none' : context[name] ?? count
+    return count === 0 ? 'none' : (context[name] ?? count)
   }
-  const node = await serving({ ...seats, views: Object.fromEntries(Object.keys(runs).map((name) => [name, counting(name)])) })
+  const node = await serving({
+    ...seats,
+    views: Object.fromEntries(Object.keys(runs).map((name) => [name, counting(name)])),
+  })
   const address = await node.listenForUsers({ authenticate: (caller) => ({ caller, claims: { caller } }) })
   const users = Array.from({ length: 8 }, (_, n) => `user ${n}`)
   const pages = await Promise.all(users.map((token) => page(t, address, { token })))
-  for (const { send } of pages) Object.keys(runs).forEach((name, id) => send({ type: 'view', id, name, args: [] }))
+  for (const { send } of pages)
+    Object.keys(runs).forEach((name, id) => send({ type: 'view', id, name, args: [] }))
   await until(() => pages.every(({ views }) => views().length === 3))
   await node.perform('book', [1], anna)
   await until(() => pages.every(({ views }) => views().length === 6))
   for (const [nth, { views }] of pages.entries()) {
-    assert.deepEqual(views().slice(3).map(({ value, patch }) => value ?? patch[0].value), [1, users[nth], { caller: users[nth] }])
+    assert.deepEqual(
+      views()
+        .slice(3)
+        .map(({ value, patch }) => value ?? patch[0].value),
+      [1, users[nth], { caller: users[nth] }],
+    )
   }
   // A page that is still writing, or whose last run was slow, gets a round of its own.
-  assert.ok(runs.shared < users.length && runs.caller === users.length && runs.claims === users.length, JSON.stringify(runs))
+  assert.ok(
+    runs.shared < users.length && runs.caller === users.length && runs.claims === users.length,
+    JSON.stringify(runs),
+  )
 })
 
 /** A program whose `authenticate` never answers the token `stuck`. It calls `report` with its address, and `stuck` when that token arrives. */
@@ -275,7 +342,10 @@ const PROGRAM = `
   node.linearizableState().then(() => node.listenForUsers({ authenticate })).then(report)`
 
 test('sockets and sign-ins end with their thread', async (t) => {
-  const worker = new Worker(`const report = (it) => require('node:worker_threads').parentPort.postMessage(it), stuck = report; ${PROGRAM}`, { eval: true })
+  const worker = new Worker(
+    `const report = (it) => require('node:worker_threads').parentPort.postMessage(it), stuck = report; ${PROGRAM}`,
+    { eval: true },
+  )
   const [address] = await once(worker, 'message')
   const { socket, send } = await page(t, address, { token: 'anna' })
   const [waiting] = [page(t, address, { token: 'stuck' }), await once(worker, 'message')]
@@ -285,13 +355,20 @@ test('sockets and sign-ins end with their thread', async (t) => {
 })
 
 test('a process logs refusals, and exits after close despite a sign-in', async () => {
-  const { stderr } = await promisify(execFile)(process.execPath, ['-e', `
+  const { stderr } = await promisify(execFile)(
+    process.execPath,
+    [
+      '-e',
+      `
     const { WebSocket } = require(${JSON.stringify(require.resolve('ws'))})
     const stuck = () => node.close()
     const hello = (port, token) => new WebSocket('ws://127.0.0.1:' + port + '/socket').on('open', function () {
       this.send(JSON.stringify({ type: 'hello', page: 'one', sent: 0, token }))
     })
     const report = ({ port }) => hello(port, 'x'.repeat(513)).on('close', () => hello(port, 'stuck'))
-    ${PROGRAM}`], { timeout })
+    ${PROGRAM}`,
+    ],
+    { timeout },
+  )
   assert.match(stderr, /^conflux: .*authenticate: a caller's id must have 1 to 512 bytes/m)
 })

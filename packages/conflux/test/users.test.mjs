@@ -30,13 +30,21 @@ function scripted(t, options, addresses = ['http://a']) {
     }
 
     /** @param {string} text */
-    send(text) { this.sent.push(JSON.parse(text)) }
+    send(text) {
+      this.sent.push(JSON.parse(text))
+    }
     /** Returns the messages since the last time. */
-    take() { return this.sent.splice(0) }
+    take() {
+      return this.sent.splice(0)
+    }
     /** @param {object} message */
-    say(message) { this.dispatchEvent(new MessageEvent('message', { data: JSON.stringify(message) })) }
+    say(message) {
+      this.dispatchEvent(new MessageEvent('message', { data: JSON.stringify(message) }))
+    }
     /** @param {object} fields */
-    update(fields) { this.say({ type: 'update', ...fields }) }
+    update(fields) {
+      this.say({ type: 'update', ...fields })
+    }
 
     close() {
       this.readyState = 3
@@ -76,9 +84,14 @@ function scripted(t, options, addresses = ['http://a']) {
 }
 
 /** @param {Promise<unknown>} call */
-const outcomeOf = (call) => call.then(() => 'done', (error) => error.code)
+const outcomeOf = (call) =>
+  call.then(
+    () => 'done',
+    (error) => error.code,
+  )
 
-const jwt = (sub, jti = 0) => `e30.${Buffer.from(JSON.stringify({ iss: 'login', sub, jti })).toString('base64url')}.signature`
+const jwt = (sub, jti = 0) =>
+  `e30.${Buffer.from(JSON.stringify({ iss: 'login', sub, jti })).toString('base64url')}.signature`
 
 /** @param {number} number @param {string} [outcome] */
 const answer = (number, outcome = 'done') => ({ number, outcome })
@@ -96,7 +109,15 @@ test('at most 16 calls are in flight, counted from the oldest', async (t) => {
   const { client, accept } = scripted(t)
   for (let i = 1; i <= 20; i++) outcomeOf(client.perform('add', [i]))
   const socket = await accept()
-  assert.deepEqual(socket.sent[1], { type: 'call', number: 2, oldest: 1, since: 't-1', again: false, method: 'add', args: [2] })
+  assert.deepEqual(socket.sent[1], {
+    type: 'call',
+    number: 2,
+    oldest: 1,
+    since: 't-1',
+    again: false,
+    method: 'add',
+    args: [2],
+  })
   assert.equal(socket.take().length, 16)
   socket.update({ answers: [answer(2)] })
   assert.deepEqual(socket.take(), [])
@@ -115,8 +136,14 @@ test('retried calls are repeated in order after a pause, before new ones', async
   outcomeOf(client.perform('add'))
   assert.deepEqual(socket.take(), [])
   t.mock.timers.tick(1000)
-  const sent = socket.take().map((/** @type {any} */ { number, oldest, since, again }) => [number, oldest, since, again])
-  assert.deepEqual(sent, [[2, 2, 't-1', true], [3, 2, 't-1', true], [4, 2, 't-2', false]])
+  const sent = socket
+    .take()
+    .map((/** @type {any} */ { number, oldest, since, again }) => [number, oldest, since, again])
+  assert.deepEqual(sent, [
+    [2, 2, 't-1', true],
+    [3, 2, 't-1', true],
+    [4, 2, 't-2', false],
+  ])
 })
 
 const WITH_QUERIES = { features: ['views', 'query'] }
@@ -131,13 +158,19 @@ test('a query runs once, after the earlier calls, and without predictions', asyn
   assert.deepEqual(numbersOf(socket), [1, 2])
   socket.update({ answers: [answer(1, 'failed')] })
   await settle()
-  assert.deepEqual([await first, socket.take()[0].open], ['failed', [{ id: 1, room: 'a', name: 'list', args: [1], once: true }]])
+  assert.deepEqual(
+    [await first, socket.take()[0].open],
+    ['failed', [{ id: 1, room: 'a', name: 'list', args: [1], once: true }]],
+  )
   socket.update({ views: [{ id: 1, value: ['x'] }] })
   assert.deepEqual(await found, ['x'])
   await settle()
   client.view('list')
   await settle()
-  assert.deepEqual(socket.take().map(({ close, open }) => [close, open.length]), [[[1], 1]])
+  assert.deepEqual(
+    socket.take().map(({ close, open }) => [close, open.length]),
+    [[[1], 1]],
+  )
 })
 
 test('a query survives a reconnect, and ends by a rejection or its timeout', async (t) => {
@@ -148,7 +181,13 @@ test('a query survives a reconnect, and ends by a rejection or its timeout', asy
   socket.close()
   socket = await accept(WITH_QUERIES)
   await settle()
-  assert.deepEqual(socket.take()[0].open.map(({ id, once }) => [id, once]), [[1, true], [2, true]])
+  assert.deepEqual(
+    socket.take()[0].open.map(({ id, once }) => [id, once]),
+    [
+      [1, true],
+      [2, true],
+    ],
+  )
   socket.update({ views: [{ id: 1, error: { code: 'rejected', message: 'no' } }] })
   assert.equal(await rejected, 'rejected')
   t.mock.timers.tick(9000)
@@ -167,7 +206,14 @@ test('each final answer settles its call', async (t) => {
   const { client, accept } = scripted(t)
   const socket = await accept()
   const [rejected, ...others] = [1, 2, 3, 4].map(() => client.perform('add'))
-  socket.update({ answers: [{ ...answer(1, 'rejected'), message: 'taken', data: [7] }, answer(2), answer(3, 'failed'), answer(4, 'unknown')] })
+  socket.update({
+    answers: [
+      { ...answer(1, 'rejected'), message: 'taken', data: [7] },
+      answer(2),
+      answer(3, 'failed'),
+      answer(4, 'unknown'),
+    ],
+  })
   await assert.rejects(rejected, { name: 'ConfluxError', code: 'rejected', message: 'taken', data: [7] })
   assert.deepEqual(await Promise.all(others.map(outcomeOf)), ['done', 'failed', 'unknown'])
 })
@@ -178,7 +224,11 @@ test('a deadline gives unknown if the call was sent, and otherwise never_propose
   const outcomes = Array.from({ length: 18 }, () => outcomeOf(client.perform('add')))
   outcomeOf(client.perform('add', [], { timeout: 9000 }))
   await pass(socket, 4)
-  assert.deepEqual(await Promise.all(outcomes), [...Array(16).fill('unknown'), 'never_proposed', 'never_proposed'])
+  assert.deepEqual(await Promise.all(outcomes), [
+    ...Array(16).fill('unknown'),
+    'never_proposed',
+    'never_proposed',
+  ])
   assert.deepEqual([socket.sent.length, socket.sent[16].number, socket.sent[16].oldest], [17, 17, 17])
 })
 
@@ -191,7 +241,10 @@ test('a silent socket is replaced at the next address, with its views and calls'
   t.mock.timers.tick(14_000)
   assert.equal(client.status(), 'ready')
   t.mock.timers.tick(1000)
-  assert.deepEqual([client.status(), first.readyState, ...stateOf(view)], ['offline', 3, 'offline', [], undefined])
+  assert.deepEqual(
+    [client.status(), first.readyState, ...stateOf(view)],
+    ['offline', 3, 'offline', [], undefined],
+  )
   const second = await accept({ time: 't-9' })
   assert.deepEqual([first.url, second.url], ['ws://a/socket', 'wss://b/shop/socket'])
   assert.deepEqual(second.hello, { ...first.hello, sent: 1 })
@@ -217,12 +270,24 @@ test('all views change before any listener runs or any call settles', async (t) 
   const socket = await accept()
   /** @type {unknown[]} */
   const seen = []
-  one.subscribe(() => { throw new Error('a bug') })
+  one.subscribe(() => {
+    throw new Error('a bug')
+  })
   one.subscribe(() => seen.push(other.get()))
   const call = client.perform('add').then(() => seen.push('settled'))
-  socket.update({ views: [{ id: 1, value: 1 }, { id: 2, value: 2 }], answers: [answer(1)], last: 1 })
+  socket.update({
+    views: [
+      { id: 1, value: 1 },
+      { id: 2, value: 2 },
+    ],
+    answers: [answer(1)],
+    last: 1,
+  })
   await call
-  assert.deepEqual([seen, errors.map(({ message }) => message), client.status()], [[2, 'settled'], ['a bug'], 'ready'])
+  assert.deepEqual(
+    [seen, errors.map(({ message }) => message), client.status()],
+    [[2, 'settled'], ['a bug'], 'ready'],
+  )
 })
 
 test('a patch keeps the order of keys and the identity of unchanged parts', async (t) => {
@@ -231,7 +296,10 @@ test('a patch keeps the order of keys and the identity of unchanged parts', asyn
   const socket = await accept()
   socket.update({ views: [{ id: 1, value: { 'b/~': [{ n: 1 }, { n: 2 }], c: {} } }] })
   const before = await view.ready()
-  const patch = [{ op: 'remove', path: '/b~1~0/0' }, { op: 'add', path: '/__proto__', value: { n: 3 }, before: 'c' }]
+  const patch = [
+    { op: 'remove', path: '/b~1~0/0' },
+    { op: 'add', path: '/__proto__', value: { n: 3 }, before: 'c' },
+  ]
   socket.update({ views: [{ id: 1, patch }] })
   const after = view.get()
   assert.equal(JSON.stringify(after), '{"b/~":[{"n":2}],"__proto__":{"n":3},"c":{}}')
@@ -261,7 +329,12 @@ test('a bad prediction is reported once, and its call proceeds', async (t) => {
   const socket = await accept()
   socket.update({ views: [{ id: 1, value: [] }] })
   /** @type {((list: any, args: any) => any)[]} */
-  const predictions = [(list) => list.push(1), () => {}, async (list) => list, (list, args) => [...list, ...args]]
+  const predictions = [
+    (list) => list.push(1),
+    () => {},
+    async (list) => list,
+    (list, args) => [...list, ...args],
+  ]
   const outcomes = predictions.map((list) => outcomeOf(client.perform('add', [], { predict: { list } })))
   socket.update({ views: [{ id: 1, value: [0] }] })
   assert.deepEqual(view.get(), [0, 7])
@@ -278,10 +351,16 @@ test('after a reconnect, views that arrive apart change together', async (t) => 
   first.close()
   const second = await accept()
   second.update({ views: [{ id: 1, value: ['mine', 'theirs'] }], last: 1 })
-  assert.deepEqual(views.map((view) => view.get()), [['mine'], ['mine'], ['mine']])
+  assert.deepEqual(
+    views.map((view) => view.get()),
+    [['mine'], ['mine'], ['mine']],
+  )
   second.update({ views: [{ id: 2, value: ['mine', 'theirs'] }] })
   views[2].close()
-  assert.deepEqual(await Promise.all([views[0].ready(), views[1].ready()]), [['mine', 'theirs'], ['mine', 'theirs']])
+  assert.deepEqual(await Promise.all([views[0].ready(), views[1].ready()]), [
+    ['mine', 'theirs'],
+    ['mine', 'theirs'],
+  ])
 })
 
 test('a refused view has no value, and may get one later', async (t) => {
@@ -311,7 +390,16 @@ test('equal views share an id until the last one closes', async (t) => {
   await settle()
   const again = client.view('list', [{ a: 1 }])
   socket.update({ views: [{ id: 1, value: 2 }] })
-  assert.deepEqual([again.status(), socket.take().map((/** @type {any} */ { type, id }) => [type, id])], ['loading', [['close', 1], ['view', 2]]])
+  assert.deepEqual(
+    [again.status(), socket.take().map((/** @type {any} */ { type, id }) => [type, id])],
+    [
+      'loading',
+      [
+        ['close', 1],
+        ['view', 2],
+      ],
+    ],
+  )
 })
 
 test('the 65th view is refused until another one closes', async (t) => {
@@ -322,7 +410,16 @@ test('the 65th view is refused until another one closes', async (t) => {
   await assert.rejects(last.ready(), { code: 'invalid', message: /64 views/ })
   views[0].close()
   await settle()
-  assert.deepEqual([last.status(), ...socket.take().slice(64).map(({ type }) => type)], ['loading', 'close', 'view'])
+  assert.deepEqual(
+    [
+      last.status(),
+      ...socket
+        .take()
+        .slice(64)
+        .map(({ type }) => type),
+    ],
+    ['loading', 'close', 'view'],
+  )
   views[1].close()
   assert.equal(client.view('item', [65]).status(), 'loading')
 })
@@ -340,7 +437,10 @@ test('quick changes of views are merged, and go out before a call', async (t) =>
   outcomeOf(client.perform('add'))
   // The node allows 200, and 100 more for each second.
   assert.ok(socket.sent.length < 400, `${socket.sent.length} messages in 5 s`)
-  assert.deepEqual(socket.sent.slice(-4).map(({ args }) => args), [[1, 299], [2, 299], [3, 299], []])
+  assert.deepEqual(
+    socket.sent.slice(-4).map(({ args }) => args),
+    [[1, 299], [2, 299], [3, 299], []],
+  )
 })
 
 test('views and calls that wait for a welcome get its limits', async (t) => {
@@ -348,8 +448,14 @@ test('views and calls that wait for a welcome get its limits', async (t) => {
   const views = [['x'.repeat(50)], [1], [2], [3]].map((args) => client.view('item', args))
   const outcomes = ['x'.repeat(800), 'x'].map((text) => outcomeOf(client.perform('add', [text])))
   const socket = await accept({ limits: { views: 2, messageBytes: 1000, argumentBytes: 40 } })
-  assert.deepEqual(views.map((view) => view.error()?.code), ['invalid', undefined, undefined, 'invalid'])
-  assert.deepEqual(socket.take().map((/** @type {any} */ { args }) => args), [[1], [2], ['x']])
+  assert.deepEqual(
+    views.map((view) => view.error()?.code),
+    ['invalid', undefined, undefined, 'invalid'],
+  )
+  assert.deepEqual(
+    socket.take().map((/** @type {any} */ { args }) => args),
+    [[1], [2], ['x']],
+  )
   socket.update({ answers: [answer(1)] })
   assert.deepEqual(await Promise.all(outcomes), ['invalid', 'done'])
 })
@@ -360,14 +466,37 @@ test('each room has its own views and predictions', async (t) => {
   const socket = await accept()
   socket.update({ views: [1, 2].map((id) => ({ id, value: [] })) })
   outcomeOf(client.room('b').perform('add', [], appending('x')))
-  assert.deepEqual(socket.take().map((/** @type {any} */ { type, room }) => `${type} ${room}`), ['view a', 'view b', 'call b'])
-  assert.deepEqual([...views.map((view) => view.get()), client.peek('list', [], { room: 'b' })?.value], [[], ['x'], ['x']])
-  outcomeOf(client.room('b').perform('move', [], { predict: { list: () => [] }, predictIn: { a: appending('x').predict } }))
-  assert.deepEqual(views.map((view) => view.get()), [['x'], []])
+  assert.deepEqual(
+    socket.take().map((/** @type {any} */ { type, room }) => `${type} ${room}`),
+    ['view a', 'view b', 'call b'],
+  )
+  assert.deepEqual(
+    [...views.map((view) => view.get()), client.peek('list', [], { room: 'b' })?.value],
+    [[], ['x'], ['x']],
+  )
+  outcomeOf(
+    client
+      .room('b')
+      .perform('move', [], { predict: { list: () => [] }, predictIn: { a: appending('x').predict } }),
+  )
+  assert.deepEqual(
+    views.map((view) => view.get()),
+    [['x'], []],
+  )
   socket.update({ answers: [{ number: 2, outcome: 'rejected', message: 'no' }] })
-  assert.deepEqual(views.map((view) => view.get()), [[], ['x']])
-  for (const predictIn of /** @type {any[]} */ ([[], { a: () => {} }, { '': {} }, { b: { list: () => [] } }])) {
-    await assert.rejects(client.room('b').perform('add', [], { ...appending('x'), predictIn }), { code: 'invalid' })
+  assert.deepEqual(
+    views.map((view) => view.get()),
+    [[], ['x']],
+  )
+  for (const predictIn of /** @type {any[]} */ ([
+    [],
+    { a: () => {} },
+    { '': {} },
+    { b: { list: () => [] } },
+  ])) {
+    await assert.rejects(client.room('b').perform('add', [], { ...appending('x'), predictIn }), {
+      code: 'invalid',
+    })
   }
   for (const room of /** @type {any[]} */ (['', 'é'.repeat(65), 'a\n', '\ud800', 7, null])) {
     assert.throws(() => client.room(room), { code: 'invalid', message: /room's name/ })
@@ -384,7 +513,11 @@ test('a whole value keeps the identity of unchanged and moved parts', async (t) 
   socket.update({ views: [{ id: 1, value: { hand: [{ n: 2 }, { n: 3 }], rules: {}, turn: 2 } }] })
   const after = view.get()
   assert.deepEqual(after, { hand: [{ n: 2 }, { n: 3 }], rules: {}, turn: 2 })
-  assert.ok(after.rules === before.rules && after.hand[0] === before.hand[1] && [after, after.hand, after.hand[1]].every(Object.isFrozen))
+  assert.ok(
+    after.rules === before.rules &&
+      after.hand[0] === before.hand[1] &&
+      [after, after.hand, after.hand[1]].every(Object.isFrozen),
+  )
 })
 
 test('a call that the node would not accept fails alone', async (t) => {
@@ -396,12 +529,22 @@ test('a call that the node would not accept fails alone', async (t) => {
   const deep = JSON.parse('['.repeat(128) + ']'.repeat(128))
   /** @type {[any, any?, any?][]} */
   const calls = [
-    ...[undefined, NaN, 1n, new Date(), () => {}, '\ud800', cycle, deep, 'é'.repeat(33_000)].map((value) => /** @type {[any, any]} */ (['add', [value]])),
-    [7], ['é'.repeat(129)], ['\ud800'], ['add', 7], ['add', [], null], ['add', [], { predicts: {} }], ['add', [], { predict: () => {} }],
+    ...[undefined, NaN, 1n, new Date(), () => {}, '\ud800', cycle, deep, 'é'.repeat(33_000)].map(
+      (value) => /** @type {[any, any]} */ (['add', [value]]),
+    ),
+    [7],
+    ['é'.repeat(129)],
+    ['\ud800'],
+    ['add', 7],
+    ['add', [], null],
+    ['add', [], { predicts: {} }],
+    ['add', [], { predict: () => {} }],
     ['add', [], { timeout: 0 }],
   ]
   for (const call of calls) await assert.rejects(client.perform(...call), { code: 'invalid' })
-  assert.throws(() => client.view('list', [{ at: NaN }]), { message: 'list cannot be called with NaN at args[0].at' })
+  assert.throws(() => client.view('list', [{ at: NaN }]), {
+    message: 'list cannot be called with NaN at args[0].at',
+  })
   outcomeOf(client.perform('add'))
   assert.deepEqual(numbersOf(socket), [1])
 })
@@ -410,7 +553,9 @@ test('a call that the node would not accept fails alone', async (t) => {
 const CHANGES_OF_USER = {
   'a welcome for another user': ({ client, accept }) => {
     client.reconnect()
-    return accept({ caller: 'bob' }).then((/** @type {any} */ socket) => assert.deepEqual([socket.sent, socket.readyState], [[], 3]))
+    return accept({ caller: 'bob' }).then((/** @type {any} */ socket) =>
+      assert.deepEqual([socket.sent, socket.readyState], [[], 3]),
+    )
   },
   other_user: async (_, socket) => socket.say({ type: 'error', code: 'other_user', message: '' }),
 }
@@ -529,7 +674,10 @@ test('a token that lasts for a year is not renewed at once', async (t) => {
   const { accept } = scripted(t, { token: 'token' })
   const timers = t.mock.method(globalThis, 'setTimeout')
   await accept({ expires: 365 * 86_400_000 })
-  assert.deepEqual(timers.mock.calls.filter(({ arguments: [, ms] }) => ms >= 2 ** 31), [])
+  assert.deepEqual(
+    timers.mock.calls.filter(({ arguments: [, ms] }) => ms >= 2 ** 31),
+    [],
+  )
   timers.mock.restore()
 })
 
@@ -550,7 +698,10 @@ test('a page without its token is offline, then refused, and recovers', async (t
   await wait(5000)
   assert.deepEqual([client.caller, ...stateOf(view)], ['anna', 'offline', ['mine'], undefined])
   await wait(5000)
-  assert.deepEqual([client.caller, ...stateOf(view), sockets], [null, 'refused', undefined, 'unauthorized', []])
+  assert.deepEqual(
+    [client.caller, ...stateOf(view), sockets],
+    [null, 'refused', undefined, 'unauthorized', []],
+  )
   stored = jwt('anna')
   await accept()
   assert.deepEqual([client.status(), view.status(), errors.length], ['ready', 'loading', 1])
@@ -566,7 +717,10 @@ test('unauthorized clears the views, and stops the client until reconnect', asyn
   const unsent = outcomeOf(client.perform('add'))
   await accept(UNAUTHORIZED)
   await settle()
-  assert.deepEqual([client.status(), client.caller, ...stateOf(view)], ['refused', null, 'refused', undefined, 'unauthorized'])
+  assert.deepEqual(
+    [client.status(), client.caller, ...stateOf(view)],
+    ['refused', null, 'refused', undefined, 'unauthorized'],
+  )
   const outcomes = [sent, unsent, outcomeOf(client.perform('add')), outcomeOf(client.ready())]
   assert.deepEqual(await Promise.all(outcomes), ['unknown', 'unauthorized', 'unauthorized', 'unauthorized'])
   t.mock.timers.tick(60_000)
@@ -579,32 +733,51 @@ test('unauthorized clears the views, and stops the client until reconnect', asyn
 
 test('a refused token is replaced, and open calls continue', async (t) => {
   const refusals = []
-  const { client, errors, accept, pass } = scripted(t, { token: (refusal) => jwt('anna', refusals.push(refusal)) })
+  const { client, errors, accept, pass } = scripted(t, {
+    token: (refusal) => jwt('anna', refusals.push(refusal)),
+  })
   const view = client.view('list')
   const outcome = outcomeOf(client.perform('add'))
   await accept(UNAUTHORIZED)
   const first = await accept({ expires: 2000 })
   first.update({ views: [{ id: 1, value: ['a'] }] })
   await pass(first, 1)
-  assert.deepEqual([first.hello.token, first.sent.at(-1)], [jwt('anna', 2), { type: 'token', token: jwt('anna', 3) }])
+  assert.deepEqual(
+    [first.hello.token, first.sent.at(-1)],
+    [jwt('anna', 2), { type: 'token', token: jwt('anna', 3) }],
+  )
   first.say(UNAUTHORIZED)
   assert.deepEqual([client.status(), ...stateOf(view)], ['offline', 'offline', ['a'], undefined])
   const second = await accept()
-  assert.deepEqual([second.hello, second.sent.at(-1).again], [{ ...first.hello, token: jwt('anna', 4), sent: 1 }, true])
+  assert.deepEqual(
+    [second.hello, second.sent.at(-1).again],
+    [{ ...first.hello, token: jwt('anna', 4), sent: 1 }, true],
+  )
   second.update({ views: [{ id: 1, value: ['b'] }], answers: [answer(1)] })
   assert.deepEqual([await outcome, client.status(), errors], ['done', 'ready', []])
-  assert.deepEqual(refusals, [undefined, { token: jwt('anna', 1), message: 'no' }, undefined, { token: jwt('anna', 3), message: 'no' }])
+  assert.deepEqual(refusals, [
+    undefined,
+    { token: jwt('anna', 1), message: 'no' },
+    undefined,
+    { token: jwt('anna', 3), message: 'no' },
+  ])
 })
 
 for (const [name, tokens, refusals] of /** @type {[string, (string | null)[], number][]} */ ([
-  ['the same token', ['a', 'a'], 1], ['no second token', ['a', null], 1], ['a refused second token', [jwt('anna', 1), jwt('anna', 2)], 2], ['a guest', [null], 1],
+  ['the same token', ['a', 'a'], 1],
+  ['no second token', ['a', null], 1],
+  ['a refused second token', [jwt('anna', 1), jwt('anna', 2)], 2],
+  ['a guest', [null], 1],
 ])) {
   test(`a new page is refused at once for ${name}`, async (t) => {
     const { client, errors, sockets, accept } = scripted(t, { token: () => tokens.shift() })
     const outcome = outcomeOf(client.perform('add'))
     for (let i = 0; i < refusals; i++) await accept(UNAUTHORIZED)
     await settle()
-    assert.deepEqual([client.status(), await outcome, tokens, sockets, errors.length], ['refused', 'unauthorized', [], [], 1])
+    assert.deepEqual(
+      [client.status(), await outcome, tokens, sockets, errors.length],
+      ['refused', 'unauthorized', [], [], 1],
+    )
     tokens.push('a', 'c')
     client.reconnect()
     await accept(UNAUTHORIZED)
@@ -625,7 +798,10 @@ test('bad_message closes the client, and ends everything that waits', async (t) 
 test("a guest's secret is kept in localStorage", async (t) => {
   const stored = new Map()
   const original = Object.getOwnPropertyDescriptor(globalThis, 'localStorage') ?? { value: undefined }
-  Object.defineProperty(globalThis, 'localStorage', { configurable: true, value: { getItem: stored.get.bind(stored), setItem: stored.set.bind(stored) } })
+  Object.defineProperty(globalThis, 'localStorage', {
+    configurable: true,
+    value: { getItem: stored.get.bind(stored), setItem: stored.set.bind(stored) },
+  })
   t.after(() => Object.defineProperty(globalThis, 'localStorage', original))
   const secrets = []
   for (const guest of [undefined, undefined, 'x'.repeat(32)]) {
@@ -649,11 +825,16 @@ test('a lazy client connects at first use', async (t) => {
 test('connect names the option or address that is wrong', () => {
   /** @type {[any, any, RegExp][]} */
   const cases = [
-    ['localhost:3000', {}, /"localhost:3000" is not the address/], [[], {}, /empty/], ['http://a', { tokens: 1 }, /"tokens" is not an option/],
-    ['http://a', { token: Promise.resolve() }, /option token/], ['http://a', { guest: 'short' }, /option guest/], ['http://a', { timeout: NaN }, /NaN/],
+    ['localhost:3000', {}, /"localhost:3000" is not the address/],
+    [[], {}, /empty/],
+    ['http://a', { tokens: 1 }, /"tokens" is not an option/],
+    ['http://a', { token: Promise.resolve() }, /option token/],
+    ['http://a', { guest: 'short' }, /option guest/],
+    ['http://a', { timeout: NaN }, /NaN/],
   ]
   if (!globalThis.WebSocket) cases.push(['http://a', {}, /option WebSocket/])
-  for (const [address, options, message] of cases) assert.throws(() => connect(address, options), { code: 'invalid', message })
+  for (const [address, options, message] of cases)
+    assert.throws(() => connect(address, options), { code: 'invalid', message })
 })
 
 test('close leaves no timer behind', () => {
@@ -668,7 +849,10 @@ test('close leaves no timer behind', () => {
       process.exit()
     })
     server.on('connection', (socket) => socket.send('{"type":"welcome","caller":"anna","time":"t-1","expires":900000}'))`
-  const { stdout, stderr } = spawnSync(process.execPath, ['-e', program], { cwd: new URL('..', import.meta.url), encoding: 'utf8' })
+  const { stdout, stderr } = spawnSync(process.execPath, ['-e', program], {
+    cwd: new URL('..', import.meta.url),
+    encoding: 'utf8',
+  })
   assert.equal(stdout + stderr, 'unknown false\n')
 })
 
@@ -676,16 +860,24 @@ test('the client is small, and needs nothing newer than the documented browsers'
   const entryPoints = [fileURLToPath(new URL('../browser/users.js', import.meta.url))]
   // esbuild requires the newest Unicode tables for any `\p`, and the client uses only old properties.
   const supported = { 'regexp-unicode-property-escapes': true }
-  const built = (target) => buildSync({ entryPoints, bundle: true, minify: true, format: 'esm', target, supported, write: false }).outputFiles[0].text
+  const built = (target) =>
+    buildSync({ entryPoints, bundle: true, minify: true, format: 'esm', target, supported, write: false })
+      .outputFiles[0].text
   const code = built('es2022')
   assert.ok(gzipSync(code).length <= 15_000, `${gzipSync(code).length} bytes`)
   assert.equal(built(['chrome93', 'firefox93', 'safari15.4']), code)
-  assert.doesNotMatch(code, /\.(canParse|isWellFormed|toReversed|toSorted|toSpliced|with|findLast\w*|withResolvers|groupBy|fromAsync)\(/)
+  assert.doesNotMatch(
+    code,
+    /\.(canParse|isWellFormed|toReversed|toSorted|toSpliced|with|findLast\w*|withResolvers|groupBy|fromAsync)\(/,
+  )
 })
 
 test('require has the same exports as import', async () => {
   for (const name of ['conflux/users', 'conflux/users/react']) {
-    assert.deepEqual(Object.keys(createRequire(import.meta.url)(name)).toSorted(), Object.keys(await import(name)))
+    assert.deepEqual(
+      Object.keys(createRequire(import.meta.url)(name)).toSorted(),
+      Object.keys(await import(name)),
+    )
   }
 })
 
@@ -715,7 +907,10 @@ test('views are offline while an update takes long, and its socket stays', async
   }
   socket.say({ type: 'end' })
   assert.equal(statuses.lastIndexOf('ready'), 2)
-  assert.deepEqual([small, large].map(stateOf), [['ready', 1, undefined], ['ready', 2, undefined]])
+  assert.deepEqual([small, large].map(stateOf), [
+    ['ready', 1, undefined],
+    ['ready', 2, undefined],
+  ])
 })
 
 test('now() follows the clock of the node, and not that of the device', async (t) => {
@@ -730,11 +925,17 @@ test('now() follows the clock of the node, and not that of the device', async (t
 test('a page of the previous build is outdated at its first socket', async (t) => {
   globalThis.location = { host: 'a' }
   t.after(() => delete globalThis.location)
-  t.mock.method(performance, 'getEntriesByType', () => [{ serverTiming: [{ name: 'conflux-build', description: '11111111' }] }])
+  t.mock.method(performance, 'getEntriesByType', () => [
+    { serverTiming: [{ name: 'conflux-build', description: '11111111' }] },
+  ])
   const { client, accept } = scripted(t)
   const socket = await accept({ release: 'aaaaaaaa22222222' })
   assert.equal(client.isOutdated(), true)
-  for (const [release, isOutdated] of [['aaaaaaaa11111111', false], ['aaaaaaaa00000000', false], ['bbbbbbbb11111111', true]]) {
+  for (const [release, isOutdated] of [
+    ['aaaaaaaa11111111', false],
+    ['aaaaaaaa00000000', false],
+    ['bbbbbbbb11111111', true],
+  ]) {
     socket.say({ type: 'ping', time: 't-1', release })
     assert.equal(client.isOutdated(), isOutdated, release)
   }

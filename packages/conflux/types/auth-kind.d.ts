@@ -36,13 +36,13 @@ export interface AuthState {
   /** The records that this room stores. */
   records: Record<string, Record<string, AuthRecord>>
   /** The claims of each record, and the time of its removal. */
-  notes: Record<string, { claims: string[], removeAt: number | null }>
+  notes: Record<string, { claims: string[]; removeAt: number | null }>
   /** The unique values that are taken. */
   claims: Record<string, true>
   /** The number of records and claims. */
   size: number
   /** The record that is removed first. */
-  next: { name: string, time: number } | null
+  next: { name: string; time: number } | null
 }
 
 /** The options of {@link authKind}. */
@@ -51,7 +51,10 @@ export interface AuthKindOptions {
    * Runs in the call that writes a record. For a record of a user, it may change one other room with `also`. It may reject a write, but not
    * the removal of an expired record.
    */
-  onWrite?: (call: Context<unknown>, write: { model: string, before: AuthRecord | null, after: AuthRecord | null }) => void
+  onWrite?: (
+    call: Context<unknown>,
+    write: { model: string; before: AuthRecord | null; after: AuthRecord | null },
+  ) => void
 }
 
 type Action = { changes: unknown[] }
@@ -72,11 +75,11 @@ export interface AuthKind {
   /** Applies the changes of a write. */
   reduce: (state: AuthState, action: Action) => void
   /** Schedules the removal of the next expired record. */
-  wake: (state: AuthState) => { time: number, method: string, args: string[] } | null
+  wake: (state: AuthState) => { time: number; method: string; args: string[] } | null
   /** Returns whether the leader may remove the room. */
   ended: (state: AuthState) => boolean
   /** The table `auth`, from which the adapter reads. */
-  tables: Record<string, { from: string, columns: Record<string, 'json'>, indexes: string[][] }>
+  tables: Record<string, { from: string; columns: Record<string, 'json'>; indexes: string[][] }>
 }
 
 /** Returns the kind of room that stores the records of better-auth. It admits no users. */

@@ -41,7 +41,9 @@ export interface AdapterOptions {
 export type Database = (options: BetterAuthOptions) => DBAdapter
 
 /** The part of `asOperator` that the adapter uses. A test of `conflux/testing` has it, too. */
-export type Operator = Pick<AsOperator, 'sql'> & { room: (name: any) => { perform: (...args: any[]) => Promise<void> } }
+export type Operator = Pick<AsOperator, 'sql'> & {
+  room: (name: any) => { perform: (...args: any[]) => Promise<void> }
+}
 
 /** Returns a database for better-auth in the rooms of `authKind()`. Pass it as the option `database` if you create better-auth yourself. */
 export function confluxAdapter(operator: Operator, options?: AdapterOptions): Database
@@ -49,12 +51,13 @@ export function confluxAdapter(operator: Operator, options?: AdapterOptions): Da
 /** The result of {@link authServer}. */
 export interface AuthServer<Auth, Own extends Operator> {
   /** Answers a request under `/api/auth/`. It gives better-auth the client's real address, for its rate limits. */
-  fetch: (request: Request, context: { asOperator: Own, address: string }) => Promise<Response>
+  fetch: (request: Request, context: { asOperator: Own; address: string }) => Promise<Response>
   /** Returns the instance of better-auth, for example to call `api.getSession`. */
   of: (operator: Own) => Auth
 }
 
 /** Creates better-auth at the first request, because only a request brings `asOperator`. `create` returns the instance of better-auth. */
-export function authServer<Auth extends { handler: (request: Request) => Promise<Response> }, Own extends Operator = AsOperator>(
-  create: (database: Database, operator: Own) => Auth, options?: AdapterOptions,
-): AuthServer<Auth, Own>
+export function authServer<
+  Auth extends { handler: (request: Request) => Promise<Response> },
+  Own extends Operator = AsOperator,
+>(create: (database: Database, operator: Own) => Auth, options?: AdapterOptions): AuthServer<Auth, Own>

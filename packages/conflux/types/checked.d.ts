@@ -12,7 +12,9 @@ export interface SchemaIssue {
   readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined
 }
 
-type Result<Output> = { readonly value: Output, readonly issues?: undefined } | { readonly issues: readonly SchemaIssue[] }
+type Result<Output> =
+  | { readonly value: Output; readonly issues?: undefined }
+  | { readonly issues: readonly SchemaIssue[] }
 
 /** A [Standard Schema](https://standardschema.dev), as valibot, zod and arktype create it. It must be synchronous. */
 export interface Schema<Input = unknown, Output = Input> {
@@ -20,7 +22,7 @@ export interface Schema<Input = unknown, Output = Input> {
   readonly '~standard': {
     readonly version: 1
     readonly validate: (value: unknown) => Result<Output> | Promise<Result<Output>>
-    readonly types?: { readonly input: Input, readonly output: Output } | undefined
+    readonly types?: { readonly input: Input; readonly output: Output } | undefined
   }
 }
 
@@ -32,16 +34,25 @@ export interface Issue {
   message: string
 }
 
-type Side<Of, Name extends 'input' | 'output'> = Of extends Schema ? NonNullable<Of['~standard']['types']>[Name] : never
+type Side<Of, Name extends 'input' | 'output'> = Of extends Schema
+  ? NonNullable<Of['~standard']['types']>[Name]
+  : never
 
-type Outputs<Schemas extends readonly Schema[]> = { -readonly [Position in keyof Schemas]: Side<Schemas[Position], 'output'> }
+type Outputs<Schemas extends readonly Schema[]> = {
+  -readonly [Position in keyof Schemas]: Side<Schemas[Position], 'output'>
+}
 
 /** The last arguments are optional if their schemas accept `undefined`. */
-type Inputs<Schemas extends readonly Schema[], Optional extends unknown[] = []> =
-  Schemas extends readonly [...infer Before extends Schema[], infer Last]
-    ? undefined extends Side<Last, 'input'> ? Inputs<Before, [Side<Last, 'input'>?, ...Optional]>
-      : [...{ -readonly [Position in keyof Schemas]: Side<Schemas[Position], 'input'> }, ...Optional]
-    : Schemas extends readonly [] ? Optional : Side<Schemas[number], 'input'>[]
+type Inputs<Schemas extends readonly Schema[], Optional extends unknown[] = []> = Schemas extends readonly [
+  ...infer Before extends Schema[],
+  infer Last,
+]
+  ? undefined extends Side<Last, 'input'>
+    ? Inputs<Before, [Side<Last, 'input'>?, ...Optional]>
+    : [...{ -readonly [Position in keyof Schemas]: Side<Schemas[Position], 'input'> }, ...Optional]
+  : Schemas extends readonly []
+    ? Optional
+    : Side<Schemas[number], 'input'>[]
 
 /**
  * Returns a method, view or signal that checks its arguments, with one schema for each. It then calls `run` with the context and the
@@ -54,5 +65,6 @@ type Inputs<Schemas extends readonly Schema[], Optional extends unknown[] = []> 
  * - A page cannot send `undefined` as an argument. To let a page skip an argument that is not the last, let its schema accept `null`.
  */
 export function checked<const Schemas extends readonly Schema[], Context, Value>(
-  schemas: Schemas, run: (context: Context, ...args: Outputs<Schemas>) => Value
+  schemas: Schemas,
+  run: (context: Context, ...args: Outputs<Schemas>) => Value,
 ): (context: Context, ...args: Inputs<Schemas>) => Value

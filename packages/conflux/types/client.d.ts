@@ -12,11 +12,16 @@ type AnyMethods = any
 
 /** The methods' signatures for callers, without the context parameter. */
 type WithoutContext<Methods extends Functions> = {
-  [Name in keyof Methods]: Methods[Name] extends (context: any, ...args: infer Args) => infer Result ? (...args: Args) => Result : never
+  [Name in keyof Methods]: Methods[Name] extends (context: any, ...args: infer Args) => infer Result
+    ? (...args: Args) => Result
+    : never
 }
 
 /** The action that a method returns, or `null`. */
-type ActionOf<Method extends (...args: any[]) => unknown> = Exclude<ReturnType<Method>, undefined | void | Error> | null
+type ActionOf<Method extends (...args: any[]) => unknown> = Exclude<
+  ReturnType<Method>,
+  undefined | void | Error
+> | null
 
 declare global {
   interface SymbolConstructor {
@@ -40,7 +45,7 @@ export class ConfluxError extends Error {
   /** For an `unknown` outcome: pass it to `perform` to repeat the call safely. */
   requestId?: string
   /** For a rejection: the method's message and data. */
-  rejection?: { message: string, data?: unknown }
+  rejection?: { message: string; data?: unknown }
   /** For a rejection: the method's data. */
   data?: unknown
 }
@@ -72,11 +77,15 @@ export interface Options<State = any, Methods extends Functions = Functions> {
 }
 
 /** A timeout in milliseconds, or an object of options. */
-export type PerformOptions = number | { timeout?: number, requestId?: string }
+export type PerformOptions = number | { timeout?: number; requestId?: string }
 
 /** A call in the form of a Redux action: `type` is the method, and `payload` its only argument. */
 export type Call<Methods extends Functions = AnyMethods> = {
-  [Name in keyof Methods & string]: { type: Name, args?: Parameters<Methods[Name]>, payload?: Parameters<Methods[Name]>[0] }
+  [Name in keyof Methods & string]: {
+    type: Name
+    args?: Parameters<Methods[Name]>
+    payload?: Parameters<Methods[Name]>[0]
+  }
 }[keyof Methods & string]
 
 /** The store's states as an observable, for libraries such as RxJS. */
@@ -99,7 +108,8 @@ export interface Store<State = any, Methods extends Functions = AnyMethods> {
   subscribe: (listener: () => void) => () => void
   /** Performs a method. Resolves to its action, or to `null` if there was nothing to do. A failed call rejects with a {@link ConfluxError}. */
   perform: <Name extends keyof Methods & string>(
-    name: Name, ...more: [] extends Parameters<Methods[Name]>
+    name: Name,
+    ...more: [] extends Parameters<Methods[Name]>
       ? [args?: Parameters<Methods[Name]>, options?: PerformOptions]
       : [args: Parameters<Methods[Name]>, options?: PerformOptions]
   ) => Promise<ActionOf<Methods[Name]>>
@@ -108,7 +118,9 @@ export interface Store<State = any, Methods extends Functions = AnyMethods> {
    * with an array of arguments. For a thunk, it resolves with the result of `thunk(dispatch, getState)`.
    */
   dispatch: {
-    <Result>(thunk: (dispatch: Store<State, Methods>['dispatch'], getState: () => State) => Result): Promise<Awaited<Result>>
+    <Result>(
+      thunk: (dispatch: Store<State, Methods>['dispatch'], getState: () => State) => Result,
+    ): Promise<Awaited<Result>>
     (call: Call<Methods>): Promise<any>
   }
   /** Uses another reducer for predictions. */
@@ -126,11 +138,13 @@ type Addresses = string | URL | readonly (string | URL)[]
  * node that served the module. With `initialState`, methods get a context before their arguments.
  */
 export function connect<State, Methods extends Functions>(
-  addresses: Addresses | undefined, options: Options<State, Methods> & { initialState: State, methods: Methods },
+  addresses: Addresses | undefined,
+  options: Options<State, Methods> & { initialState: State; methods: Methods },
 ): Store<State, WithoutContext<Methods>>
 /** Returns a store for a container without `initialState`, whose methods get no context. */
 export function connect<State, Methods extends Functions>(
-  addresses: Addresses | undefined, options: Options<State, Methods> & { initialState?: undefined, methods: Methods, reduce: Function },
+  addresses: Addresses | undefined,
+  options: Options<State, Methods> & { initialState?: undefined; methods: Methods; reduce: Function },
 ): Store<State, Methods>
 /** Returns a store whose `perform` accepts any name and any arguments. */
 export function connect<State = any>(addresses?: Addresses, options?: Options<State>): Store<State>

@@ -20,7 +20,7 @@ type Registered = Register extends { store: infer Own extends Store<any, any> } 
 type RegisteredState = ReturnType<Registered['getState']>
 
 /** Gives a store to all components inside. */
-export function Provider(props: { store: Store<any, any>, children?: ReactNode }): ReactElement
+export function Provider(props: { store: Store<any, any>; children?: ReactNode }): ReactElement
 
 /** Returns the store of the nearest `Provider`. */
 export function useStore(): Registered
@@ -31,7 +31,9 @@ export function useStore<State>(): Store<State>
  * Returns `selector(state)`, or the whole state. React renders the component again when the result has changed. Arrays and plain objects
  * are compared shallowly.
  */
-export function useConflux<State = RegisteredState, Selected = State>(selector?: (state: State) => Selected): Selected
+export function useConflux<State = RegisteredState, Selected = State>(
+  selector?: (state: State) => Selected,
+): Selected
 
 /** Returns `perform` of the store. */
 export function usePerform(): Registered['perform']

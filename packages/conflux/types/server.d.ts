@@ -6,7 +6,17 @@
  */
 
 import type {
-  Application, ArgumentsParameter, Container, ContainerOf, MethodArguments, MethodName, RoomName, SignalName, SignalValue, ViewArguments, ViewName,
+  Application,
+  ArgumentsParameter,
+  Container,
+  ContainerOf,
+  MethodArguments,
+  MethodName,
+  RoomName,
+  SignalName,
+  SignalValue,
+  ViewArguments,
+  ViewName,
   ViewValue,
 } from './users.js'
 
@@ -18,16 +28,31 @@ type KindName<Name extends string> = Name extends `${infer Kind}/${string}` ? Ki
  *
  * @group Helper types
  */
-export type KindOf<App, Name extends string = string> = IfTyped<App, App extends { rooms: infer Kinds extends object }
-  ? Kinds[KindName<Name> extends keyof Kinds ? KindName<Name> : keyof Kinds] : App, any>
+export type KindOf<App, Name extends string = string> = IfTyped<
+  App,
+  App extends { rooms: infer Kinds extends object }
+    ? Kinds[KindName<Name> extends keyof Kinds ? KindName<Name> : keyof Kinds]
+    : App,
+  any
+>
 
 /**
  * A container in which the internal methods count as methods.
  *
  * @group Helper types
  */
-export type Operated<Kind> = IfTyped<Kind, Kind extends { methods: infer Public extends Container['methods'] }
-  ? { views: {}, methods: Kind extends { internal: infer Internal extends Container['methods'] } ? Public & Internal : Public } : never, any>
+export type Operated<Kind> = IfTyped<
+  Kind,
+  Kind extends { methods: infer Public extends Container['methods'] }
+    ? {
+        views: {}
+        methods: Kind extends { internal: infer Internal extends Container['methods'] }
+          ? Public & Internal
+          : Public
+      }
+    : never,
+  any
+>
 
 /**
  * The state of a container.
@@ -48,8 +73,10 @@ export interface PerformOptions {
  * Performs a method. Rejects with an error whose `code` is `rejected`, `failed`, `unknown_method`, `invalid`, `never_proposed`, `unknown`,
  * `conflict` or `forgotten`.
  */
-export type Perform<Kind extends Container> =
-  <Name extends MethodName<Kind>>(name: Name, ...more: ArgumentsParameter<MethodArguments<Kind, Name>, [options?: PerformOptions]>) => Promise<void>
+export type Perform<Kind extends Container> = <Name extends MethodName<Kind>>(
+  name: Name,
+  ...more: ArgumentsParameter<MethodArguments<Kind, Name>, [options?: PerformOptions]>
+) => Promise<void>
 
 /** Acts with the rights of one user. */
 export interface AsUser<App = any, In extends string = string> {
@@ -59,7 +86,8 @@ export interface AsUser<App = any, In extends string = string> {
   perform: Perform<ContainerOf<App, In>>
   /** Runs a view on a state that includes every call that has ended, at any node. */
   query: <Name extends ViewName<ContainerOf<App, In>>>(
-    name: Name, ...more: ArgumentsParameter<ViewArguments<ContainerOf<App, In>, Name>>
+    name: Name,
+    ...more: ArgumentsParameter<ViewArguments<ContainerOf<App, In>, Name>>
   ) => Promise<ViewValue<ContainerOf<App, In>, Name>>
 }
 
@@ -79,7 +107,9 @@ export interface AsOperator<App = any, In extends string = string> {
   state: () => Promise<StateOf<KindOf<App, In>>>
   /** Sends a signal with the caller `null`, for `ttl` milliseconds (10,000 by default, at most 60,000). `null` withdraws it. */
   publish: <Name extends SignalName<ContainerOf<App, In>>>(
-    name: Name, value: SignalValue<ContainerOf<App, In>, Name> | null, options?: { ttl?: number }
+    name: Name,
+    value: SignalValue<ContainerOf<App, In>, Name> | null,
+    options?: { ttl?: number },
   ) => Promise<void>
 }
 
@@ -90,7 +120,10 @@ export type Context<App extends Application = any> = {
   /** Acts as any user, such as that of a cookie. The request's address pays, as for `asUser`. */
   as: (caller: string, claims?: Record<string, unknown>) => AsUser<App>
   asOperator: AsOperator<App>
-} & ({ caller: string, claims: Record<string, any>, asUser: AsUser<App> } | { caller: null, claims: null, asUser: null })
+} & (
+  | { caller: string; claims: Record<string, any>; asUser: AsUser<App> }
+  | { caller: null; claims: null; asUser: null }
+)
 
 /** The second argument of an effect's function. */
 export interface EffectContext<App extends Application = any> {
@@ -105,29 +138,50 @@ export interface EffectContext<App extends Application = any> {
   /** Aborts at the timeout of the effect's kind (`effectTimeouts`, 30 seconds by default), and when the node stops leading or closes. */
   signal: AbortSignal
   /** Sends a signal in the effect's room. It lasts until a second after the attempt, or for a minute. */
-  publish: <Name extends SignalName<ContainerOf<App>>>(name: Name, value: SignalValue<ContainerOf<App>, Name> | null) => void
+  publish: <Name extends SignalName<ContainerOf<App>>>(
+    name: Name,
+    value: SignalValue<ContainerOf<App>, Name> | null,
+  ) => void
   /** Reads the state and performs methods, without a caller. */
   asOperator: AsOperator<App>
 }
 
 /** The function for each kind of effect. `EffectFunction` in the module `conflux` lists what a function may return or throw. */
-export type Effects<App extends Application = any> = Record<string, (args: any, context: EffectContext<App>) => unknown>
+export type Effects<App extends Application = any> = Record<
+  string,
+  (args: any, context: EffectContext<App>) => unknown
+>
 
 /** The effects that a container lists, or the containers of a union. */
-type ListedEffect<Kind> = Kind extends { effects: (state: any) => infer Listed } ? Listed[keyof Listed] : never
+type ListedEffect<Kind> = Kind extends { effects: (state: any) => infer Listed }
+  ? Listed[keyof Listed]
+  : never
 type EffectKind<Effect> = Effect extends { run: infer Run extends string } ? Exclude<Run, 'room'> : never
-type EffectArguments<Effect, Kind> = Effect extends { run: infer Run, args?: infer Args } ? Kind extends Run ? Args : never : never
+type EffectArguments<Effect, Kind> = Effect extends { run: infer Run; args?: infer Args }
+  ? Kind extends Run
+    ? Args
+    : never
+  : never
 
 /**
  * Like {@link Effects}, but it requires exactly the kinds that the container lists, and each function gets the type of its `args`. In the
  * type that the container's `effects` returns, `run` must be a literal, such as `'mail'`. Use `Omit` for the kinds that webhooks run.
  */
-export type CheckedEffects<App extends Application> = string extends EffectKind<ListedEffect<KindOf<App>>>
-  ? "the container's `effects` must return a literal type for `run`, not string"
-  : { [Kind in EffectKind<ListedEffect<KindOf<App>>>]: (args: EffectArguments<ListedEffect<KindOf<App>>, Kind>, context: EffectContext<App>) => unknown }
+export type CheckedEffects<App extends Application> =
+  string extends EffectKind<ListedEffect<KindOf<App>>>
+    ? "the container's `effects` must return a literal type for `run`, not string"
+    : {
+        [Kind in EffectKind<ListedEffect<KindOf<App>>>]: (
+          args: EffectArguments<ListedEffect<KindOf<App>>, Kind>,
+          context: EffectContext<App>,
+        ) => unknown
+      }
 
 /** Answers a request to the users' port. */
-export type Fetch<App extends Application = any> = (request: Request, context: Context<App>) => Response | Promise<Response>
+export type Fetch<App extends Application = any> = (
+  request: Request,
+  context: Context<App>,
+) => Response | Promise<Response>
 
 /** The starts of further paths that `fetch` serves, beside `/api/`, and the limit of a request's body. The default limit is 1 MiB. */
 export type Routes = Record<`/${string}`, { bodyBytes?: number }>

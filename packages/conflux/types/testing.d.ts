@@ -5,7 +5,14 @@
  */
 
 import type { AsOperator, AsUser, Server } from './server.js'
-import type { ArgumentsParameter, ContainerOf, RoomName, SignalArguments, SignalName, SignalValue } from './users.js'
+import type {
+  ArgumentsParameter,
+  ContainerOf,
+  RoomName,
+  SignalArguments,
+  SignalName,
+  SignalValue,
+} from './users.js'
 
 /** The options of {@link start}. */
 export interface Options {
@@ -28,12 +35,16 @@ export interface Options {
 type Fetch = (path: string, init?: RequestInit) => Promise<Response>
 
 /** Acts as one user. No user is present in a test, even after a `query`, so perform `presence` yourself. */
-export interface TestUser<App = any, In extends string = string> extends Pick<AsUser<App, In>, 'perform' | 'query'> {
+export interface TestUser<App = any, In extends string = string> extends Pick<
+  AsUser<App, In>,
+  'perform' | 'query'
+> {
   /** Returns a handle for this user in one room. */
   room: <Name extends string>(name: RoomName<App, Name>) => TestUser<App, Name>
   /** Runs a signal's function, and resolves with the value that its audience would get. */
   signal: <Name extends SignalName<ContainerOf<App, In>>>(
-    name: Name, ...more: ArgumentsParameter<SignalArguments<ContainerOf<App, In>, Name>>
+    name: Name,
+    ...more: ArgumentsParameter<SignalArguments<ContainerOf<App, In>, Name>>
   ) => Promise<SignalValue<ContainerOf<App, In>, Name> | null>
   /** Resolves with whether the user is in the audience of a signal. */
   receives: (name: SignalName<ContainerOf<App, In>>) => Promise<boolean>
@@ -48,13 +59,18 @@ export interface TestUser<App = any, In extends string = string> extends Pick<As
  * Acts without a caller. `sql` returns the rows as objects, as `asOperator.sql` does in a server function, so the names of the result's
  * columns must differ.
  */
-export interface TestOperator<App = any, In extends string = string> extends Pick<AsOperator<App, In>, 'perform' | 'state' | 'sql'> {
+export interface TestOperator<App = any, In extends string = string> extends Pick<
+  AsOperator<App, In>,
+  'perform' | 'state' | 'sql'
+> {
   /** Returns a handle for one room. */
   room: <Name extends string>(name: RoomName<App, Name>) => TestOperator<App, Name>
   /** Returns a handle for one user. */
   as: (caller: string, claims?: Record<string, unknown>) => TestUser<App, In>
   /** Returns the values that server functions have published under this name in the room, oldest first. */
-  published: <Name extends SignalName<ContainerOf<App, In>>>(name: Name) => (SignalValue<ContainerOf<App, In>, Name> | null)[]
+  published: <Name extends SignalName<ContainerOf<App, In>>>(
+    name: Name,
+  ) => (SignalValue<ContainerOf<App, In>, Name> | null)[]
   /** Calls the server's `fetch` without a caller, and otherwise like {@link TestUser.fetch}. */
   fetch: Fetch
 }
@@ -102,7 +118,10 @@ export interface Test<App = any> extends TestOperator<App> {
  * Runs the container in a file as the program does: bundled, as a script, and with its limits. `file` is a URL, or a path from the working
  * directory. The clock stands still until `advance`. For the types, write `start<typeof app>(file)`.
  */
-export function start<App = any>(file: string | { readonly href: string }, options?: Options): Promise<Test<App>>
+export function start<App = any>(
+  file: string | { readonly href: string },
+  options?: Options,
+): Promise<Test<App>>
 
 /**
  * Runs a container, or an application with kinds, inside Node and without the limits of scripts. `Date` in its methods shows the test's

@@ -85,7 +85,7 @@ export interface LoggedCall<Action = any> extends CallResult<Action> {
   /** In the log of one room: the room of the call, if that is another one. */
   from?: string
   /** The parts of an action that has changed several rooms. In the log of one of them, `action` is its part. */
-  parts?: { room: string, action: any }[]
+  parts?: { room: string; action: any }[]
   /** Whether an operator, a user or the leader itself made the call, if that is known. */
   source: 'operator' | 'user' | 'leader' | null
   /** The name of the method, or `null` if the leader did not have the option `audit`. */

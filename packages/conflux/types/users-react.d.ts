@@ -6,8 +6,27 @@
 
 import type { ReactElement, ReactNode } from 'react'
 import type {
-  Application, Client, ContainerOf, Having, HavingSignal, MethodArguments, MethodName, Predict, PredictIn, QueryOptions, Signal, SignalArguments, SignalName,
-  SignalOptions, SignalValue, ViewArguments, ViewName, ViewOptions, ViewParameters, ViewSnapshot, ViewValue,
+  Application,
+  Client,
+  ContainerOf,
+  Having,
+  HavingSignal,
+  MethodArguments,
+  MethodName,
+  Predict,
+  PredictIn,
+  QueryOptions,
+  Signal,
+  SignalArguments,
+  SignalName,
+  SignalOptions,
+  SignalValue,
+  ViewArguments,
+  ViewName,
+  ViewOptions,
+  ViewParameters,
+  ViewSnapshot,
+  ViewValue,
 } from './users.js'
 
 /**
@@ -22,14 +41,18 @@ export interface Register {}
 type App = Register extends { container: infer Own extends Application } ? Own : any
 
 /** Gives a client to all components inside. */
-export function UsersProvider<Own extends Application>(props: { client: Client<Own>, children?: ReactNode }): ReactElement
+export function UsersProvider<Own extends Application>(props: {
+  client: Client<Own>
+  children?: ReactNode
+}): ReactElement
 
 /** Returns the client of the nearest `UsersProvider`. */
 export function useClient(): Client<App>
 
 /** Keeps a view open while the component is mounted. Arguments are compared as JSON. On a server, the status is `loading`. */
 export function useView<Name extends ViewName<ContainerOf<App>>, In extends string = string>(
-  name: Name, ...more: ViewParameters<App, In, Name, ViewOptions>
+  name: Name,
+  ...more: ViewParameters<App, In, Name, ViewOptions>
 ): ViewSnapshot<ViewValue<ContainerOf<App, In>, Name>>
 
 /** The arguments of a select without the last one, which is its `Page`. */
@@ -51,7 +74,8 @@ export interface Paging {
 
 /** Keeps the first rows of a select open, and lets the list grow. The select gets a `Page` after `args`. The default `size` is 50. */
 export function usePages<Name extends ViewName<ContainerOf<App>>, In extends string = string>(
-  name: Name, args: Readonly<BeforePage<ViewArguments<ContainerOf<App>, Name>>>,
+  name: Name,
+  args: Readonly<BeforePage<ViewArguments<ContainerOf<App>, Name>>>,
   options?: ViewOptions & Having<App, In, 'views', Name> & { size?: number },
 ): ViewSnapshot<ViewValue<ContainerOf<App, In>, Name>> & Paging
 
@@ -60,8 +84,11 @@ export function usePages<Name extends ViewName<ContainerOf<App>>, In extends str
  * `enabled: false`, nothing runs and the status stays `loading`.
  */
 export function useQuery<Name extends ViewName<ContainerOf<App>>, In extends string = string>(
-  name: Name, ...more: ViewParameters<App, In, Name, QueryOptions & { enabled?: boolean }>
-): Exclude<ViewSnapshot<ViewValue<ContainerOf<App, In>, Name>>, { status: 'offline' }> & { refresh: () => void }
+  name: Name,
+  ...more: ViewParameters<App, In, Name, QueryOptions & { enabled?: boolean }>
+): Exclude<ViewSnapshot<ViewValue<ContainerOf<App, In>, Name>>, { status: 'offline' }> & {
+  refresh: () => void
+}
 
 /**
  * Returns a function that performs a method with its arguments. `predict` and `predictIn` get the same arguments, and return the client's
@@ -70,23 +97,26 @@ export function useQuery<Name extends ViewName<ContainerOf<App>>, In extends str
 export function usePerform<Name extends MethodName<ContainerOf<App>>, In extends string = string>(
   name: Name,
   options?: Having<App, In, 'methods', Name> & {
-    predict?: (...args: MethodArguments<ContainerOf<App>, Name>) => Predict<ContainerOf<App>>, timeout?: number,
-    predictIn?: (...args: MethodArguments<ContainerOf<App>, Name>) => PredictIn<App>,
+    predict?: (...args: MethodArguments<ContainerOf<App>, Name>) => Predict<ContainerOf<App>>
+    timeout?: number
+    predictIn?: (...args: MethodArguments<ContainerOf<App>, Name>) => PredictIn<App>
   },
 ): (...args: MethodArguments<ContainerOf<App, In>, Name>) => Promise<void>
 
 /** Returns the values that all senders have for a signal. There are none while the page is offline or not in the audience. */
 export function useSignals<Name extends SignalName<ContainerOf<App>>, In extends string = string>(
-  name: Name, options?: HavingSignal<App, In, Name>
+  name: Name,
+  options?: HavingSignal<App, In, Name>,
 ): readonly Signal<SignalValue<ContainerOf<App, In>, Name>>[]
 
 /** Returns a function that sends a signal with its arguments. */
 export function useSignal<Name extends SignalName<ContainerOf<App>>, In extends string = string>(
-  name: Name, options?: SignalOptions & HavingSignal<App, In, Name>
+  name: Name,
+  options?: SignalOptions & HavingSignal<App, In, Name>,
 ): (...args: SignalArguments<ContainerOf<App, In>, Name>) => void
 
 /** Returns the user's id, or `null` until a node has signed the user in. */
 export function useCaller(): string | null
 
 /** Returns whether the application was deployed again since the page connected, and a function that reloads the page. */
-export function useOutdated(): { isOutdated: boolean, reload: () => void }
+export function useOutdated(): { isOutdated: boolean; reload: () => void }

@@ -56,17 +56,25 @@ export interface Page<Row = Record<string, any>> {
   after: Row | null
 }
 
-type RowOf<Declared> = typeof row extends keyof Declared ? NonNullable<Declared[typeof row]> : Record<string, any>
+type RowOf<Declared> = typeof row extends keyof Declared
+  ? NonNullable<Declared[typeof row]>
+  : Record<string, any>
 type ParamsOf<Declared> = 'params' extends keyof Declared ? Arguments<NonNullable<Declared['params']>> : []
 
 /** Pages use a select as they use a view. */
-type AsViews<Selects> = { [Name in keyof Selects]: (viewer: any, ...args: ParamsOf<Selects[Name]>) => RowOf<Selects[Name]>[] }
+type AsViews<Selects> = {
+  [Name in keyof Selects]: (viewer: any, ...args: ParamsOf<Selects[Name]>) => RowOf<Selects[Name]>[]
+}
 
 /** A kind without views admits no users. */
 type Reachable<Kind> = Kind extends Selecting
-  ? (AsViews<Kind['selects']> & (Kind extends Container ? Kind['views'] : {}) extends infer Views extends Functions
-    ? { methods: Kind['methods'], views: Views, signals: Signals<Kind> } : never)
-  : Kind extends Container ? Kind : { methods: {}, views: {} }
+  ? AsViews<Kind['selects']> & (Kind extends Container ? Kind['views'] : {}) extends infer Views extends
+      Functions
+    ? { methods: Kind['methods']; views: Views; signals: Signals<Kind> }
+    : never
+  : Kind extends Container
+    ? Kind
+    : { methods: {}; views: {} }
 
 type KindName<Name extends string> = Name extends `${infer Kind}/${string}` ? Kind : Name
 
@@ -75,16 +83,36 @@ type KindName<Name extends string> = Name extends `${infer Kind}/${string}` ? Ki
  *
  * @group Helper types
  */
-export type RoomName<App, Name extends string> = IfTyped<App, App extends Container | Selecting ? Name
-  : App extends Kinds ? (string extends Name ? Name : KindName<Name> extends keyof App['rooms'] ? Name : `${keyof App['rooms'] & string}/${string}`) : never, Name>
+export type RoomName<App, Name extends string> = IfTyped<
+  App,
+  App extends Container | Selecting
+    ? Name
+    : App extends Kinds
+      ? string extends Name
+        ? Name
+        : KindName<Name> extends keyof App['rooms']
+          ? Name
+          : `${keyof App['rooms'] & string}/${string}`
+      : never,
+  Name
+>
 
 /**
  * The container of the room `Name`. For a plain `string`, it is that of any kind.
  *
  * @group Helper types
  */
-export type ContainerOf<App, Name extends string = string> = IfTyped<App, App extends Container | Selecting ? Reachable<App>
-  : App extends Kinds ? Reachable<App['rooms'][KindName<Name> extends keyof App['rooms'] ? KindName<Name> : keyof App['rooms']]> : never, any>
+export type ContainerOf<App, Name extends string = string> = IfTyped<
+  App,
+  App extends Container | Selecting
+    ? Reachable<App>
+    : App extends Kinds
+      ? Reachable<
+          App['rooms'][KindName<Name> extends keyof App['rooms'] ? KindName<Name> : keyof App['rooms']]
+        >
+      : never,
+  any
+>
 
 /** The parameters after the context. */
 type Arguments<Run> = Run extends (context: any, ...args: infer Args) => unknown ? Args : never
@@ -113,7 +141,11 @@ export type MethodName<App extends Container> = Names<App['methods']>
  *
  * @group Helper types
  */
-export type MethodArguments<App extends Container, Name extends string> = IfTyped<App, Arguments<Member<App['methods'], Name>>, any[]>
+export type MethodArguments<App extends Container, Name extends string> = IfTyped<
+  App,
+  Arguments<Member<App['methods'], Name>>,
+  any[]
+>
 /**
  * The names of a container's views.
  *
@@ -125,13 +157,21 @@ export type ViewName<App extends Container> = Names<App['views']>
  *
  * @group Helper types
  */
-export type ViewArguments<App extends Container, Name extends string> = IfTyped<App, Arguments<Member<App['views'], Name>>, any[]>
+export type ViewArguments<App extends Container, Name extends string> = IfTyped<
+  App,
+  Arguments<Member<App['views'], Name>>,
+  any[]
+>
 /**
  * The value of a view.
  *
  * @group Helper types
  */
-export type ViewValue<App extends Container, Name extends string> = IfTyped<App, Returned<Member<App['views'], Name>>, any>
+export type ViewValue<App extends Container, Name extends string> = IfTyped<
+  App,
+  Returned<Member<App['views'], Name>>,
+  any
+>
 
 type Signals<App> = App extends { signals: infer Table } ? Table : {}
 /**
@@ -145,13 +185,21 @@ export type SignalName<App extends Container> = IfTyped<App, Names<Signals<App>>
  *
  * @group Helper types
  */
-export type SignalArguments<App extends Container, Name extends string> = IfTyped<App, Arguments<Member<Signals<App>, Name>>, any[]>
+export type SignalArguments<App extends Container, Name extends string> = IfTyped<
+  App,
+  Arguments<Member<Signals<App>, Name>>,
+  any[]
+>
 /**
  * The value of a signal.
  *
  * @group Helper types
  */
-export type SignalValue<App extends Container, Name extends string> = IfTyped<App, NonNullable<Returned<Member<Signals<App>, Name>>>, any>
+export type SignalValue<App extends Container, Name extends string> = IfTyped<
+  App,
+  NonNullable<Returned<Member<Signals<App>, Name>>>,
+  any
+>
 
 /** The latest value of one sender. */
 export interface Signal<Value = any> {
@@ -180,8 +228,9 @@ export interface SignalOptions {
  *
  * @group Helper types
  */
-export type ArgumentsParameter<Args extends unknown[], More extends unknown[] = []> =
-  [] extends Args ? [args?: Readonly<Args>, ...More] : [args: Readonly<Args>, ...More]
+export type ArgumentsParameter<Args extends unknown[], More extends unknown[] = []> = [] extends Args
+  ? [args?: Readonly<Args>, ...More]
+  : [args: Readonly<Args>, ...More]
 
 /**
  * The `code` of a {@link ConfluxError}.
@@ -289,7 +338,10 @@ export interface Options {
  * not change `value`.
  */
 export type Predict<App extends Container = any> = {
-  [Name in ViewName<App>]?: (value: ViewValue<App, Name>, viewArgs: ViewArguments<App, Name>) => Frozen<ViewValue<App, Name>>
+  [Name in ViewName<App>]?: (
+    value: ViewValue<App, Name>,
+    viewArgs: ViewArguments<App, Name>,
+  ) => Frozen<ViewValue<App, Name>>
 }
 
 /** Predictions by room, for a call that changes other rooms by `also`. A computed key is a plain `string`, so each room accepts the views of any kind. */
@@ -328,10 +380,10 @@ export interface PerformOptions<App extends Container = any, Whole = any> extend
  * may get a value later.
  */
 export type ViewSnapshot<Value = any> =
-  | { readonly status: 'loading', readonly value: undefined, readonly error: null }
-  | { readonly status: 'ready', readonly value: Value, readonly error: null }
-  | { readonly status: 'offline', readonly value: Value | undefined, readonly error: null }
-  | { readonly status: 'refused', readonly value: undefined, readonly error: ConfluxError }
+  | { readonly status: 'loading'; readonly value: undefined; readonly error: null }
+  | { readonly status: 'ready'; readonly value: Value; readonly error: null }
+  | { readonly status: 'offline'; readonly value: Value | undefined; readonly error: null }
+  | { readonly status: 'refused'; readonly value: undefined; readonly error: ConfluxError }
 
 /** The status of a view: `loading`, `ready`, `offline` or `refused`. */
 export type ViewStatus = ViewSnapshot['status']
@@ -363,17 +415,28 @@ export interface Room<App extends Container = any, Whole = any> {
   /** The name of the room. */
   readonly name: string
   /** Opens a view of this room, like {@link Client.view}. */
-  view: <Name extends ViewName<App>>(name: Name, ...more: ArgumentsParameter<ViewArguments<App, Name>, [options?: ViewOptions]>) => View<ViewValue<App, Name>>
+  view: <Name extends ViewName<App>>(
+    name: Name,
+    ...more: ArgumentsParameter<ViewArguments<App, Name>, [options?: ViewOptions]>
+  ) => View<ViewValue<App, Name>>
   /** Runs a view of this room once, like {@link Client.query}. */
   query: <Name extends ViewName<App>>(
-    name: Name, ...more: ArgumentsParameter<ViewArguments<App, Name>, [options?: QueryOptions]>
+    name: Name,
+    ...more: ArgumentsParameter<ViewArguments<App, Name>, [options?: QueryOptions]>
   ) => Promise<ViewValue<App, Name>>
   /** Performs a method in this room, like {@link Client.perform}. */
   perform: <Name extends MethodName<App>>(
-    name: Name, ...more: ArgumentsParameter<MethodArguments<App, Name>, [options?: Omit<PerformOptions<App, Whole>, 'room'>]>
+    name: Name,
+    ...more: ArgumentsParameter<
+      MethodArguments<App, Name>,
+      [options?: Omit<PerformOptions<App, Whole>, 'room'>]
+    >
   ) => Promise<void>
   /** Sends a signal in this room, like {@link Client.signal}. */
-  signal: <Name extends SignalName<App>>(name: Name, ...more: ArgumentsParameter<SignalArguments<App, Name>, [options?: SignalOptions]>) => void
+  signal: <Name extends SignalName<App>>(
+    name: Name,
+    ...more: ArgumentsParameter<SignalArguments<App, Name>, [options?: SignalOptions]>
+  ) => void
   /** Subscribes to a signal of this room, like {@link Client.signals}. */
   signals: <Name extends SignalName<App>>(name: Name) => SignalView<SignalValue<App, Name>>
 }
@@ -385,7 +448,13 @@ export interface Room<App extends Container = any, Whole = any> {
  */
 export interface Having<App, In extends string, Table extends 'methods' | 'views', Name extends string> {
   /** For a container with rooms: the room's name, of 1 to 128 bytes without control characters. */
-  room?: IfTyped<App, Name extends Names<ContainerOf<App, In>[Table]> ? RoomName<App, In> : `a room whose kind has ${Name}`, In> | undefined
+  room?:
+    | IfTyped<
+        App,
+        Name extends Names<ContainerOf<App, In>[Table]> ? RoomName<App, In> : `a room whose kind has ${Name}`,
+        In
+      >
+    | undefined
 }
 
 /**
@@ -395,7 +464,13 @@ export interface Having<App, In extends string, Table extends 'methods' | 'views
  */
 export interface HavingSignal<App, In extends string, Name extends string> {
   /** For a container with rooms: the room's name. */
-  room?: IfTyped<App, Name extends SignalName<ContainerOf<App, In>> ? RoomName<App, In> : `a room whose kind has ${Name}`, In> | undefined
+  room?:
+    | IfTyped<
+        App,
+        Name extends SignalName<ContainerOf<App, In>> ? RoomName<App, In> : `a room whose kind has ${Name}`,
+        In
+      >
+    | undefined
 }
 
 /**
@@ -403,8 +478,10 @@ export interface HavingSignal<App, In extends string, Name extends string> {
  *
  * @group Helper types
  */
-export type ViewParameters<App, In extends string, Name extends string, More> =
-  ArgumentsParameter<ViewArguments<ContainerOf<App>, Name>, [options?: More & Having<App, In, 'views', Name>]>
+export type ViewParameters<App, In extends string, Name extends string, More> = ArgumentsParameter<
+  ViewArguments<ContainerOf<App>, Name>,
+  [options?: More & Having<App, In, 'views', Name>]
+>
 
 /**
  * One user's connection to a cluster.
@@ -433,30 +510,41 @@ export interface Client<App extends Application = any> {
    * closes. Invalid arguments throw at once.
    */
   view: <Name extends ViewName<ContainerOf<App>>, In extends string = string>(
-    name: Name, ...more: ViewParameters<App, In, Name, ViewOptions>
+    name: Name,
+    ...more: ViewParameters<App, In, Name, ViewOptions>
   ) => View<ViewValue<ContainerOf<App, In>, Name>>
   /** Runs a view once, after all earlier calls of this client. It makes no user present, and counts as an open view while it runs. */
   query: <Name extends ViewName<ContainerOf<App>>, In extends string = string>(
-    name: Name, ...more: ViewParameters<App, In, Name, QueryOptions>
+    name: Name,
+    ...more: ViewParameters<App, In, Name, QueryOptions>
   ) => Promise<ViewValue<ContainerOf<App, In>, Name>>
   /** Returns the views, calls and signals of one room. This sends nothing. A name such as `table/${id}` gives them the types of its kind. */
   room: <In extends string>(name: RoomName<App, In>) => Room<ContainerOf<App, In>, App>
   /** Returns the state of a view if it is open, without opening it. */
   peek: <Name extends ViewName<ContainerOf<App>>, In extends string = string>(
-    name: Name, ...more: ViewParameters<App, In, Name, ViewOptions>
+    name: Name,
+    ...more: ViewParameters<App, In, Name, ViewOptions>
   ) => ViewSnapshot<ViewValue<ContainerOf<App, In>, Name>> | undefined
   /** Performs a method, after all earlier calls of this client. Resolves once the views include its effect. */
   perform: <Name extends MethodName<ContainerOf<App>>, In extends string = string>(
     name: Name,
-    ...more: ArgumentsParameter<MethodArguments<ContainerOf<App>, Name>, [options?: Omit<PerformOptions<ContainerOf<App>, App>, 'room'> & Having<App, In, 'methods', Name>]>
+    ...more: ArgumentsParameter<
+      MethodArguments<ContainerOf<App>, Name>,
+      [options?: Omit<PerformOptions<ContainerOf<App>, App>, 'room'> & Having<App, In, 'methods', Name>]
+    >
   ) => Promise<void>
   /** Sends a signal. Only the latest of each room and name counts. `onError` gets a refusal. */
   signal: <Name extends SignalName<ContainerOf<App>>, In extends string = string>(
-    name: Name, ...more: ArgumentsParameter<SignalArguments<ContainerOf<App>, Name>, [options?: SignalOptions & HavingSignal<App, In, Name>]>
+    name: Name,
+    ...more: ArgumentsParameter<
+      SignalArguments<ContainerOf<App>, Name>,
+      [options?: SignalOptions & HavingSignal<App, In, Name>]
+    >
   ) => void
   /** Subscribes to the values that all senders have for a signal, including this page. It counts as an open view. */
   signals: <Name extends SignalName<ContainerOf<App>>, In extends string = string>(
-    name: Name, options?: HavingSignal<App, In, Name>
+    name: Name,
+    options?: HavingSignal<App, In, Name>,
   ) => SignalView<SignalValue<ContainerOf<App, In>, Name>>
   /**
    * Requests a route of the server functions from the node that the client is connected to. The request is made as the user to whom a call
@@ -476,4 +564,7 @@ export interface Client<App extends Application = any> {
  *     import type * as app from './app.js'
  *     const client = connect<typeof app>('http://127.0.0.1:3000')
  */
-export function connect<App extends Application = any>(addresses?: string | URL | readonly (string | URL)[], options?: Options): Client<App>
+export function connect<App extends Application = any>(
+  addresses?: string | URL | readonly (string | URL)[],
+  options?: Options,
+): Client<App>

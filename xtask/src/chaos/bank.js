@@ -21,11 +21,14 @@ export const internal = {
   /** @param {Context} context @param {number} bytes */
   fill: (context, bytes) => ({ changes: { filler: 'x'.repeat(bytes) } }),
   /** @param {Context} context */
-  close: ({ state, elapsed }) => (state.bookings.length > 0 ? { changes: { closesAt: elapsed + 200 } } : null),
+  close: ({ state, elapsed }) =>
+    state.bookings.length > 0 ? { changes: { closesAt: elapsed + 200 } } : null,
   /** The first account of a group gets the others' balances, and closes last. @param {Context} context */
   settle({ state, room, also }) {
     if (room !== inGroup(room, 0)) also(inGroup(room, 0), 'take', [state.balance])
-    return { changes: { closesAt: null, closed: true, balance: room === inGroup(room, 0) ? state.balance : 0 } }
+    return {
+      changes: { closesAt: null, closed: true, balance: room === inGroup(room, 0) ? state.balance : 0 },
+    }
   },
   /** @param {Context} context @param {number} amount */
   take: (context, amount) => ({ id: 'taken', amount }),
@@ -36,14 +39,19 @@ export const views = {
   group: ({ room, read }) => [0, 1, 2, 3].map((nth) => read(inGroup(room, nth)).balance),
 }
 
-export const tables = { accounts: { from: '', columns: { balance: 'integer' } }, bookings: { from: 'bookings.$nth.$part', columns: { nth: 'integer', value: 'json' } } }
+export const tables = {
+  accounts: { from: '', columns: { balance: 'integer' } },
+  bookings: { from: 'bookings.$nth.$part', columns: { nth: 'integer', value: 'json' } },
+}
 
 export const selects = {
   /** The balances of a group, and the sum of all. */
   books: {
     sql: `select (select coalesce(sum(balance), 0) from accounts) as total, json_group_object(room, balance) as balances
           from accounts where room between :room and :last`,
-    rooms: 'all', scans: true, params: (/** @type {Context} */ { room }) => ({ last: inGroup(room, 3) }),
+    rooms: 'all',
+    scans: true,
+    params: (/** @type {Context} */ { room }) => ({ last: inGroup(room, 3) }),
   },
 }
 

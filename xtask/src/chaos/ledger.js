@@ -4,8 +4,12 @@ export const initialState = { dropped: 0, entries: [] }
 
 const place = (state) => state.dropped + state.entries.length
 
-const append = (state, caller, number, ballast) =>
-  ({ type: 'APPEND', tag: `${caller}.${number}`, seen: place(state), ballast: 'x'.repeat(ballast) })
+const append = (state, caller, number, ballast) => ({
+  type: 'APPEND',
+  tag: `${caller}.${number}`,
+  seen: place(state),
+  ballast: 'x'.repeat(ballast),
+})
 
 /** Two pages share a user, as two tabs do. */
 export const userOf = (page) => `user${page % 2}`

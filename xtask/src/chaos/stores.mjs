@@ -16,7 +16,11 @@ const report = (line) => console.log(JSON.stringify(line))
 
 /** A predicted entry ends with `@?`, so it differs from the committed one. */
 const methods = {
-  append: (/** @type {unknown} */ _, /** @type {number} */ caller, /** @type {number} */ number) => ({ type: 'APPEND', tag: `${caller}.${number}`, seen: '?' }),
+  append: (/** @type {unknown} */ _, /** @type {number} */ caller, /** @type {number} */ number) => ({
+    type: 'APPEND',
+    tag: `${caller}.${number}`,
+    seen: '?',
+  }),
 }
 
 /** @param {number} caller */
@@ -30,13 +34,21 @@ async function run(caller) {
     /** @param {string} url */
     constructor(url) {
       super(url)
-      this.addEventListener('message', ({ data }) => { if (typeof data !== 'string' || JSON.parse(data).type === 'update') socketUpdates += 1 })
+      this.addEventListener('message', ({ data }) => {
+        if (typeof data !== 'string' || JSON.parse(data).type === 'update') socketUpdates += 1
+      })
     }
   }
 
   /** @returns {Promise<ReturnType<typeof connect>>} */
   async function start() {
-    const options = { ...ledger, methods, timeout, WebSocket: usesSocket ? CountingSocket : null, onError() {} }
+    const options = {
+      ...ledger,
+      methods,
+      timeout,
+      WebSocket: usesSocket ? CountingSocket : null,
+      onError() {},
+    }
     const started = connect([...addresses.slice(turn), ...addresses.slice(0, turn)], options)
     await started.ready()
     if (!usesSocket || socketUpdates > 0 || nodes === 'released' || ending.signal.aborted) return started
@@ -56,8 +68,10 @@ async function run(caller) {
     const own = entries.filter((/** @type {string} */ entry) => entry.startsWith(`${caller}.`))
     const numbers = own.map((/** @type {string} */ entry) => Number(/\.(\d+)@/.exec(entry)?.[1]))
     if (index < lastIndex) broken(`went back from index ${lastIndex} to ${index}`)
-    if (!ledger.invariant({ dropped, entries: entries.slice(0, committed.length) })) broken(`shows entries out of place: ${entries.slice(-8)}`)
-    if (numbers.some((/** @type {number} */ one, /** @type {number} */ i) => one <= numbers[i - 1])) broken(`shows a call twice or out of order: ${own.slice(-8)}`)
+    if (!ledger.invariant({ dropped, entries: entries.slice(0, committed.length) }))
+      broken(`shows entries out of place: ${entries.slice(-8)}`)
+    if (numbers.some((/** @type {number} */ one, /** @type {number} */ i) => one <= numbers[i - 1]))
+      broken(`shows a call twice or out of order: ${own.slice(-8)}`)
     lastIndex = index
     // The first edition's reducer drops `edition`, so only a prediction may lack it.
     if (committed.length === entries.length) {
@@ -68,7 +82,7 @@ async function run(caller) {
   })
 
   async function perform() {
-    const own = number += 1
+    const own = (number += 1)
     try {
       const action = await store.perform('append', [caller, own, 0])
       if (lastIndex <= action.seen) broken(`resolved call ${own} before it showed index ${action.seen + 1}`)
@@ -89,7 +103,7 @@ async function run(caller) {
   }
   await Promise.all(open)
   // After a success, no earlier call can still take effect.
-  while (!await perform());
+  while (!(await perform()));
   const { dropped, entries, edition = 0 } = store.getState()
   report({ index: dropped + entries.length, state: { dropped, entries }, edition, socketUpdates })
   await store.close()

@@ -13,7 +13,7 @@ export class Links {
   async open(port) {
     const server = createServer({ noDelay: true }, (page) => {
       const node = connect({ host: '127.0.0.1', port, noDelay: true })
-      const link = this.#current = { page, node, held: /** @type {Buffer[] | null} */ (null) }
+      const link = (this.#current = { page, node, held: /** @type {Buffer[] | null} */ (null) })
       // `close` follows every error.
       for (const socket of [page, node]) socket.on('error', () => {}).unref()
       page.on('data', (chunk) => (link.held ? link.held.push(chunk) : node.write(chunk)))
@@ -52,7 +52,7 @@ export class Links {
     if (link === null) return
     link.node.unpipe(link.page).resume()
     await sleep(60)
-    const held = link.held = /** @type {Buffer[]} */ ([])
+    const held = (link.held = /** @type {Buffer[]} */ ([]))
     await sleep(60)
     link.page.destroy()
     setTimeout(() => link.node.end(Buffer.concat(held)), Math.random() * 500).unref()

@@ -18,12 +18,16 @@ const ending = new AbortController()
 process.on('SIGTERM', () => ending.abort())
 
 /** Sleeps for a random time, or until the run ends. @param {number} min @param {number} max */
-const pause = (min, max) => sleep(min + Math.random() * (max - min), undefined, { signal: ending.signal }).catch(() => {})
+const pause = (min, max) =>
+  sleep(min + Math.random() * (max - min), undefined, { signal: ending.signal }).catch(() => {})
 
 /** Returns a token that may expire while its page sleeps. @param {string} user */
 function tokenOf(user) {
   const seconds = ending.signal.aborted ? 60 : 1 + Math.random() * 2
-  const parts = [{ alg: 'HS256', typ: 'JWT' }, { iss: issuer, aud: audience, sub: user, exp: Date.now() / 1000 + seconds }]
+  const parts = [
+    { alg: 'HS256', typ: 'JWT' },
+    { iss: issuer, aud: audience, sub: user, exp: Date.now() / 1000 + seconds },
+  ]
   const signed = parts.map((part) => Buffer.from(JSON.stringify(part)).toString('base64url')).join('.')
   return `${signed}.${createHmac('sha256', key).update(signed).digest('base64url')}`
 }
@@ -53,7 +57,9 @@ async function run(page) {
     token: () => tokenOf(userOf(page)),
     // One page gives up early, so that some of its calls end as unknown.
     timeout: page % 3 === 0 ? 400 : 30_000,
-    onError: (/** @type {any} */ error) => ['unreachable', 'unauthorized'].includes(error.code) || report({ broken: `the client reported ${error}` }),
+    onError: (/** @type {any} */ error) =>
+      ['unreachable', 'unauthorized'].includes(error.code) ||
+      report({ broken: `the client reported ${error}` }),
   })
   // Two tokens in a row can expire while a paused node has not read them. The node then refuses the user, and the client starts as a new page,
   // whose calls are not ordered after the earlier ones. They get another caller in their tags.
@@ -69,14 +75,18 @@ async function run(page) {
 
   const [tail, mine] = [client.view('tail'), client.view('mine')]
   /** Returns the index of the state that each view shows. */
-  const indexes = () => [tail.get() ? tail.get().dropped + tail.get().entries.length : 0, mine.get()?.place ?? 0]
+  const indexes = () => [
+    tail.get() ? tail.get().dropped + tail.get().entries.length : 0,
+    mine.get()?.place ?? 0,
+  ]
   let [shownCount, lastShown, number] = [0, '', 0]
 
   function onChange() {
     const error = tail.error() ?? mine.error()
     if (error && error.code !== 'unauthorized') report({ broken: `a view has the error ${error}` })
     if (tail.get() === undefined || mine.get() === undefined) return
-    if (mine.get().caller !== client.caller) report({ broken: `${client.caller} got the view of ${mine.get().caller}` })
+    if (mine.get().caller !== client.caller)
+      report({ broken: `${client.caller} got the view of ${mine.get().caller}` })
     const shown = indexes()
     if (String(shown) === lastShown) return
     lastShown = String(shown)
@@ -88,8 +98,11 @@ async function run(page) {
 
   /** @param {string} method @param {{ timeout?: number }} [options] */
   async function perform(method, options) {
-    const call = { caller, number: number += 1 }
-    const outcome = await client.perform(method, [call.caller, call.number], options).then(() => 'done', (error) => error.code ?? String(error))
+    const call = { caller, number: (number += 1) }
+    const outcome = await client.perform(method, [call.caller, call.number], options).then(
+      () => 'done',
+      (error) => error.code ?? String(error),
+    )
     report({ ...call, method, outcome, index: Math.min(...indexes()) })
     return outcome
   }
@@ -101,7 +114,9 @@ async function run(page) {
       if (ending.signal.aborted) return
       if (client.status() !== 'ready') continue
       const event = ['moves', 'sleeps', 'slowdowns'][nth % 3]
-      await (event === 'moves' ? links.cut() : links[event === 'sleeps' ? 'stopReading' : 'slowDown'](pause(200, 2500)))
+      await (event === 'moves'
+        ? links.cut()
+        : links[event === 'sleeps' ? 'stopReading' : 'slowDown'](pause(200, 2500)))
       // A short run must have each kind while calls are open.
       if (open.size === 0) continue
       report({ event })
@@ -118,7 +133,11 @@ async function run(page) {
   }
   await Promise.all([...open, disturbed])
   // After a success, no earlier call can still take effect.
-  while (['rejected', 'unknown', 'never_proposed', 'unauthorized'].includes(await perform('post', { timeout: 30_000 })));
+  while (
+    ['rejected', 'unknown', 'never_proposed', 'unauthorized'].includes(
+      await perform('post', { timeout: 30_000 }),
+    )
+  );
   client.close()
 }
 

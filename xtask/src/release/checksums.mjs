@@ -5,4 +5,12 @@ import fs from 'node:fs'
 /** @param {string} name */
 const line = (name) => `${createHash('sha256').update(fs.readFileSync(name)).digest('hex')}  ${name}\n`
 
-fs.writeFileSync('SHA256SUMS', fs.readdirSync('.').filter((name) => name.startsWith(process.argv[2])).toSorted().map(line).join(''))
+fs.writeFileSync(
+  'SHA256SUMS',
+  fs
+    .readdirSync('.')
+    .filter((name) => name.startsWith(process.argv[2]))
+    .toSorted()
+    .map(line)
+    .join(''),
+)

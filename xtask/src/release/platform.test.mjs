@@ -47,13 +47,20 @@ function start([program, ...args], input = '') {
   const child = spawn(program, args, { stdio, timeout: 600_000, killSignal: 'SIGKILL' })
   stdio.forEach(fs.closeSync)
   children.push(child)
-  return Object.assign(child, { exited: once(child, 'exit'), output: (nth) => fs.readFileSync(files[nth], 'utf8') })
+  return Object.assign(child, {
+    exited: once(child, 'exit'),
+    output: (nth) => fs.readFileSync(files[nth], 'utf8'),
+  })
 }
 
 /** Returns the standard output and the standard error. */
 async function run(command, { input, status = 0 } = {}) {
   const child = start(command, input)
-  assert.deepEqual(await child.exited, [status, null], `${command.join(' ')}\n${child.output(1)}${child.output(2)}`)
+  assert.deepEqual(
+    await child.exited,
+    [status, null],
+    `${command.join(' ')}\n${child.output(1)}${child.output(2)}`,
+  )
   return [child.output(1), child.output(2)]
 }
 
@@ -65,7 +72,14 @@ async function eventually(attempt) {
     try {
       return await attempt()
     } catch (cause) {
-      if (Date.now() > deadline) throw new Error(children.slice(-3).map((child) => child.output(2)).join('\n'), { cause })
+      if (Date.now() > deadline)
+        throw new Error(
+          children
+            .slice(-3)
+            .map((child) => child.output(2))
+            .join('\n'),
+          { cause },
+        )
     }
   }
 }
@@ -102,32 +116,53 @@ async function evaluate(expressions) {
       export const initialState = 0, reduce = (state) => state
       export const methods = { go({ random }, nth) { try { return [text(all[nth](random))] } catch (error) { return [String(error)] } } }`,
   })
-  const [output] = await run([...PROGRAM, 'dev', 'expressions.js', '--nodes', '1', '--no-check'], { input: expressions.map((_, nth) => `go ${nth}\n`).join('') })
-  return output.trim().split('\n').map((line) => JSON.parse(line).action[0])
+  const [output] = await run([...PROGRAM, 'dev', 'expressions.js', '--nodes', '1', '--no-check'], {
+    input: expressions.map((_, nth) => `go ${nth}\n`).join(''),
+  })
+  return output
+    .trim()
+    .split('\n')
+    .map((line) => JSON.parse(line).action[0])
 }
 
 test('recorded expressions give their recorded results', async () => {
-  const lines = source('crates/script/tests/fixtures/rules.txt').trim().split('\n').slice(1).filter((line) => !/random\(|uuid|\.now\(|Date\(\)/.test(line))
+  const lines = source('crates/script/tests/fixtures/rules.txt')
+    .trim()
+    .split('\n')
+    .slice(1)
+    .filter((line) => !/random\(|uuid|\.now\(|Date\(\)/.test(line))
   const expressions = lines.map((line) => line.split('  =>  ')[0])
-  assert.deepEqual((await evaluate(expressions)).map((result, nth) => `${expressions[nth]}  =>  ${JSON.stringify(result)}`), lines)
+  assert.deepEqual(
+    (await evaluate(expressions)).map((result, nth) => `${expressions[nth]}  =>  ${JSON.stringify(result)}`),
+    lines,
+  )
 })
 
 /** Expressions of an integer `n` and a fraction `x`, each with the hash of its 5,000 results on x86-64 Linux. */
 const NUMBERS = {
-  'x * x + x / 3, x * 1e300 % 7.3, Math.sqrt(x), Math.fround(x), Math.round(-x), x * 1e12 | 0': '8f59129f280d',
-  'Math.sin(x), Math.tan(x * 1e9), Math.exp(x % 40), Math.log(x), Math.cbrt(x), Math.pow(x, 1.7), Math.hypot(x, n)': '3df81205a285',
-  'x.toFixed(n % 20), x.toPrecision(1 + n % 30), x.toString(2 + n % 35), parseFloat(`${x}e${n % 640 - 330}`)': '6221618b0bee',
-  'JSON.parse(`[${x}e${n % 640 - 330}, ${9007199254740993n + BigInt(n)}, ${x}${n}0000000000000000000001]`)': 'ae76447dfb51',
-  'Date.UTC(1970, 0, 213503982336, 0, 0, 0, -18446744073709552000 + n * 4096), new Date(x * 1e11 - 5e13).toString()': 'bcd956c574f5',
+  'x * x + x / 3, x * 1e300 % 7.3, Math.sqrt(x), Math.fround(x), Math.round(-x), x * 1e12 | 0':
+    '8f59129f280d',
+  'Math.sin(x), Math.tan(x * 1e9), Math.exp(x % 40), Math.log(x), Math.cbrt(x), Math.pow(x, 1.7), Math.hypot(x, n)':
+    '3df81205a285',
+  'x.toFixed(n % 20), x.toPrecision(1 + n % 30), x.toString(2 + n % 35), parseFloat(`${x}e${n % 640 - 330}`)':
+    '6221618b0bee',
+  'JSON.parse(`[${x}e${n % 640 - 330}, ${9007199254740993n + BigInt(n)}, ${x}${n}0000000000000000000001]`)':
+    'ae76447dfb51',
+  'Date.UTC(1970, 0, 213503982336, 0, 0, 0, -18446744073709552000 + n * 4096), new Date(x * 1e11 - 5e13).toString()':
+    'bcd956c574f5',
   '(n % 21 - 10) ** (n % 16), 2 ** (n % 2000 - 1000), (n * 9973) ** 2': '3ce4d082aea8',
 }
 
 test('numbers are computed, parsed and printed as on x86-64 Linux', async () => {
   const hashes = {}
   for (const expression of Object.keys(NUMBERS)) {
-    const part = (nth) => `Array.from({ length: 100 }, (_, i) => { const n = ${nth}e2 + i, x = (n * 7919 % 10007 + 1) / 9.973; return [${expression}] })`
+    const part = (nth) =>
+      `Array.from({ length: 100 }, (_, i) => { const n = ${nth}e2 + i, x = (n * 7919 % 10007 + 1) / 9.973; return [${expression}] })`
     const results = await evaluate(Array.from({ length: 50 }, (_, nth) => part(nth)))
-    assert.ok(results.every((result) => result.startsWith('[[')), results[0])
+    assert.ok(
+      results.every((result) => result.startsWith('[[')),
+      results[0],
+    )
     hashes[expression] = sha256(results.join()).slice(0, 12)
   }
   assert.deepEqual(hashes, NUMBERS)
@@ -139,25 +174,57 @@ test('endless recursion and loops fail only their call', async () => {
       export const initialState = 0, reduce = (state, action) => (action === 'deep' ? deeper() : 1)
       export const methods = { deeper, loop() { for (;;); }, act: (_, action) => action }`,
   })
-  const [output] = await run([...PROGRAM, 'dev', 'endless.js', '--nodes', '1'], { input: 'deeper\nact "deep"\nloop\nact 1\n', status: 1 })
+  const [output] = await run([...PROGRAM, 'dev', 'endless.js', '--nodes', '1'], {
+    input: 'deeper\nact "deep"\nloop\nact 1\n',
+    status: 1,
+  })
   assert.match(output, /stack.*\n.*stack.*\n.*500 ?ms.*\n.*"index":1/)
 })
 
-const ask = (node, route, body) => eventually(async () => {
-  const post = body && { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) }
-  const response = await fetch(`http://${node.http}/${route}`, post)
-  return response.ok ? response.json() : assert.fail(await response.text())
-})
+const ask = (node, route, body) =>
+  eventually(async () => {
+    const post = body && {
+      method: 'POST',
+      headers: { 'content-type': 'application/json' },
+      body: JSON.stringify(body),
+    }
+    const response = await fetch(`http://${node.http}/${route}`, post)
+    return response.ok ? response.json() : assert.fail(await response.text())
+  })
 
 test('three nodes with disks lose nothing when they are killed', async () => {
   const nodes = []
-  for (const id of 'abc') nodes.push({ id, listen: `127.0.0.1:${await freePort()}`, http: `127.0.0.1:${await freePort()}` })
+  for (const id of 'abc')
+    nodes.push({ id, listen: `127.0.0.1:${await freePort()}`, http: `127.0.0.1:${await freePort()}` })
   await run([...PROGRAM, 'tls', 'init', 'tls', '--names', 'a,b,c'])
   const command = ({ id, listen, http }, data = `data/${id}`) => [
-    ...PROGRAM, 'node', 'words.js', '--id', id, '--data', data, '--listen', listen, '--http', http, '--www', 'www', '--history', '1d',
-    '--peers', nodes.map((node) => `${node.id}=${node.listen}`).join(), '--tls-cert', `tls/${id}.pem`, '--tls-key', `tls/${id}-key.pem`, '--tls-ca', 'tls/ca.pem',
+    ...PROGRAM,
+    'node',
+    'words.js',
+    '--id',
+    id,
+    '--data',
+    data,
+    '--listen',
+    listen,
+    '--http',
+    http,
+    '--www',
+    'www',
+    '--history',
+    '1d',
+    '--peers',
+    nodes.map((node) => `${node.id}=${node.listen}`).join(),
+    '--tls-cert',
+    `tls/${id}.pem`,
+    '--tls-key',
+    `tls/${id}-key.pem`,
+    '--tls-ca',
+    'tls/ca.pem',
   ]
-  const boot = (node) => { node.child = start(command(node)) }
+  const boot = (node) => {
+    node.child = start(command(node))
+  }
   const words = []
   async function append(node) {
     for (let count = 0; count < 20; count++) {
@@ -165,7 +232,10 @@ test('three nodes with disks lose nothing when they are killed', async () => {
       await ask(node, 'perform', { method: 'append', args: [words.at(-1)], request_id: `r${words.length}` })
     }
   }
-  const allAgree = () => Promise.all(nodes.map((node) => eventually(async () => assert.deepEqual((await ask(node, 'state')).state, words))))
+  const allAgree = () =>
+    Promise.all(
+      nodes.map((node) => eventually(async () => assert.deepEqual((await ask(node, 'state')).state, words))),
+    )
 
   nodes.forEach(boot)
   await append(nodes[0])
@@ -182,12 +252,18 @@ test('three nodes with disks lose nothing when they are killed', async () => {
   await append(nodes[1])
 
   const statusOf = async (name) => (await fetch(`http://${nodes[0].http}/${name}`)).status
-  assert.deepEqual(await Promise.all(['assets/a.txt', 'assets%5Ca.txt', 'assets/a.txt::$DATA', '..%5Cwords.js'].map(statusOf)), [200, 404, 404, 404])
+  assert.deepEqual(
+    await Promise.all(
+      ['assets/a.txt', 'assets%5Ca.txt', 'assets/a.txt::$DATA', '..%5Cwords.js'].map(statusOf),
+    ),
+    [200, 404, 404, 404],
+  )
 
   await run([...PROGRAM, 'backup', 'words.backup', '--at', nodes[0].http])
   for (const secret of ['words.backup', 'tls/a-key.pem', 'data/a']) {
     // Wine turns an access list into a mode, in which the group has the user's rights.
-    if (process.platform === 'win32') assert.equal(execFileSync('icacls', [secret], { encoding: 'utf8' }).match(/:\(/g).length, 2, secret)
+    if (process.platform === 'win32')
+      assert.equal(execFileSync('icacls', [secret], { encoding: 'utf8' }).match(/:\(/g).length, 2, secret)
     else assert.equal(fs.statSync(secret).mode & (system === 'win32' ? 0o007 : 0o077), 0, secret)
   }
 
@@ -202,9 +278,14 @@ test('three nodes with disks lose nothing when they are killed', async () => {
 
 test("the main package installs this platform's part, whose addon runs nodes with disks", async () => {
   const file = (name) => `file:${path.join(PACKAGES, 'registry', `${name}-${version}.tgz`)}`
-  const parts = fs.readdirSync(path.join(PACKAGES, 'registry')).flatMap((name) => name.match(/^conflux-[a-z]\w+-\w+(-[a-z]+)?/)?.[0] ?? [])
+  const parts = fs
+    .readdirSync(path.join(PACKAGES, 'registry'))
+    .flatMap((name) => name.match(/^conflux-[a-z]\w+-\w+(-[a-z]+)?/)?.[0] ?? [])
   write({
-    'project/package.json': JSON.stringify({ dependencies: { conflux: file('conflux') }, overrides: Object.fromEntries(parts.map((name) => [name, file(name)])) }),
+    'project/package.json': JSON.stringify({
+      dependencies: { conflux: file('conflux') },
+      overrides: Object.fromEntries(parts.map((name) => [name, file(name)])),
+    }),
     'project/words.mjs': source('examples/words.js'),
     'project/main.mjs': `import conflux from 'conflux'
       import * as words from './words.mjs'
@@ -213,25 +294,48 @@ test("the main package installs this platform's part, whose addon runs nodes wit
       console.log(process.platform, process.arch, nodes[2].getState().join(''))
       await Promise.all(nodes.map((node) => node.close()))`,
   })
-  shell(`npm install --ignore-scripts --no-audit --no-fund --os ${system} --cpu ${cpu} ${libc ? `--libc ${libc.replace('gnu', 'glibc')}` : ''}`, 'project')
-  assert.deepEqual(fs.readdirSync('project/node_modules').filter((name) => name.startsWith('conflux-')), [`conflux-${PLATFORM}`])
+  shell(
+    `npm install --ignore-scripts --no-audit --no-fund --os ${system} --cpu ${cpu} ${libc ? `--libc ${libc.replace('gnu', 'glibc')}` : ''}`,
+    'project',
+  )
+  assert.deepEqual(
+    fs.readdirSync('project/node_modules').filter((name) => name.startsWith('conflux-')),
+    [`conflux-${PLATFORM}`],
+  )
   await run([...NODE, 'project/main.mjs', 'x'])
   assert.equal((await run([...NODE, 'project/main.mjs', 'é']))[0], `${system} ${cpu} xxxééé\n`)
 })
 
-test('TypeScript with imports gives the same bundle as on Linux', { skip: RUNNER?.startsWith('qemu') && 'qemu cannot start child processes' }, async () => {
-  write({
-    'project/src/app.ts': "export * from './deep/é rules.ts'\nexport const initialState: string = `a\nb`\n",
-    'project/src/deep/é rules.ts': "import twice from 'twice'\nexport const methods = { go: () => 1 }\nexport const reduce = (state: string) => twice(state)\n",
-    'project/node_modules/twice/index.js': 'module.exports = (text) => text + text\n',
-  })
-  const { text } = JSON.parse((await run([...NODE, 'project/node_modules/conflux/bin/bundle.js', 'project/src/app.ts']))[0])
-  assert.equal(sha256(text).slice(0, 12), '95200e5d47f3', text)
-  const [output] = await run([...NODE, 'project/node_modules/conflux/bin/conflux.js', 'dev', 'project/src/app.ts'], { input: 'go\n:state\n' })
-  assert.equal(JSON.parse(output.trim().split('\n').at(-1)).state, 'a\nba\nb')
-})
+test(
+  'TypeScript with imports gives the same bundle as on Linux',
+  { skip: RUNNER?.startsWith('qemu') && 'qemu cannot start child processes' },
+  async () => {
+    write({
+      'project/src/app.ts': "export * from './deep/é rules.ts'\nexport const initialState: string = `a\nb`\n",
+      'project/src/deep/é rules.ts':
+        "import twice from 'twice'\nexport const methods = { go: () => 1 }\nexport const reduce = (state: string) => twice(state)\n",
+      'project/node_modules/twice/index.js': 'module.exports = (text) => text + text\n',
+    })
+    const { text } = JSON.parse(
+      (await run([...NODE, 'project/node_modules/conflux/bin/bundle.js', 'project/src/app.ts']))[0],
+    )
+    assert.equal(sha256(text).slice(0, 12), '95200e5d47f3', text)
+    const [output] = await run(
+      [...NODE, 'project/node_modules/conflux/bin/conflux.js', 'dev', 'project/src/app.ts'],
+      { input: 'go\n:state\n' },
+    )
+    assert.equal(JSON.parse(output.trim().split('\n').at(-1)).state, 'a\nba\nb')
+  },
+)
 
-test('the application from `init` installs, builds and passes its tests', { skip: PLATFORM_NODE && 'npm runs only on the real platform' }, () => {
-  shell(`npx --yes --package ./${NAME}.tgz conflux init my-app`)
-  assert.match(shell('npm install && npm run build && npm test && npm run sim -- --seeds 10', 'my-app'), /^Passed: /m)
-})
+test(
+  'the application from `init` installs, builds and passes its tests',
+  { skip: PLATFORM_NODE && 'npm runs only on the real platform' },
+  () => {
+    shell(`npx --yes --package ./${NAME}.tgz conflux init my-app`)
+    assert.match(
+      shell('npm install && npm run build && npm test && npm run sim -- --seeds 10', 'my-app'),
+      /^Passed: /m,
+    )
+  },
+)

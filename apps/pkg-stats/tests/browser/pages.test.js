@@ -20,8 +20,17 @@ const REGISTRY = process.env.REGISTRY ?? path.join(built, 'examples', 'registry'
 const AXE = fs.readFileSync(require.resolve('axe-core/axe.min.js'), 'utf8')
 
 const PAGES = {
-  home: '/', package: '/pkg:redux', scoped: '/pkg:@reduxjs/toolkit', evil: '/pkg:evil', bare: '/pkg:no-readme', gone: '/pkg:all-unpublished',
-  missing: '/pkg:nothing', results: '/search?q=redux', nothing: '/search?q=nothing-fits-this', user: '/@many', about: '/about',
+  home: '/',
+  package: '/pkg:redux',
+  scoped: '/pkg:@reduxjs/toolkit',
+  evil: '/pkg:evil',
+  bare: '/pkg:no-readme',
+  gone: '/pkg:all-unpublished',
+  missing: '/pkg:nothing',
+  results: '/search?q=redux',
+  nothing: '/search?q=nothing-fits-this',
+  user: '/@many',
+  about: '/about',
   invented: '/pkg:@example/invented',
 }
 
@@ -43,12 +52,25 @@ async function started(program, args) {
 
 before(async () => {
   const registry = await started(REGISTRY, [])
-  site = await started(PROGRAM, ['--listen', '127.0.0.1:0', '--data', data, '--registry', registry, '--downloads', registry])
+  site = await started(PROGRAM, [
+    '--listen',
+    '127.0.0.1:0',
+    '--data',
+    data,
+    '--registry',
+    registry,
+    '--downloads',
+    registry,
+  ])
   browser = await puppeteer.launch({
     executablePath: process.env.CONFLUX_CHROMIUM ?? '/usr/bin/chromium',
     args: process.getuid?.() === 0 ? ['--no-sandbox'] : [],
   })
-  const answer = await fetch(`${site}/watch`, { method: 'POST', redirect: 'manual', body: new URLSearchParams({ package: 'redux' }) })
+  const answer = await fetch(`${site}/watch`, {
+    method: 'POST',
+    redirect: 'manual',
+    body: new URLSearchParams({ package: 'redux' }),
+  })
   Object.assign(PAGES, { watch: answer.headers.get('location') })
 })
 
@@ -71,7 +93,10 @@ async function opened(scheme, width) {
   return page
 }
 
-for (const [scheme, width] of /** @type {[string, number][]} */ ([['light', 1200], ['dark', 400]])) {
+for (const [scheme, width] of /** @type {[string, number][]} */ ([
+  ['light', 1200],
+  ['dark', 400],
+])) {
   test(`no page has an accessibility violation: ${scheme}, ${width} pixels`, async () => {
     const page = await opened(scheme, width)
     for (const [name, address] of Object.entries(PAGES)) {
@@ -79,12 +104,19 @@ for (const [scheme, width] of /** @type {[string, number][]} */ ([['light', 1200
       await page.evaluate(AXE)
       const { violations, passes } = await page.evaluate(() => /** @type {any} */ (globalThis).axe.run())
       assert.ok(passes.length > 10, 'it has looked')
-      const found = violations.map((/** @type {any} */ { id, nodes }) => `${id}: ${nodes.map((/** @type {any} */ node) => node.html).join(' ')}`)
+      const found = violations.map(
+        (/** @type {any} */ { id, nodes }) =>
+          `${id}: ${nodes.map((/** @type {any} */ node) => node.html).join(' ')}`,
+      )
       assert.deepEqual(found, [], `${name} (${address})`)
       const isWide = await page.evaluate(() => document.documentElement.scrollWidth > innerWidth)
       assert.ok(!isWide, `${name} is wider than the window`)
       const pictures = process.env.SCREENSHOTS
-      if (pictures) await page.screenshot({ path: path.join(pictures, `${name}-${width}.png`), fullPage: name !== 'user' })
+      if (pictures)
+        await page.screenshot({
+          path: path.join(pictures, `${name}-${width}.png`),
+          fullPage: name !== 'user',
+        })
     }
     await page.close()
   })
@@ -115,8 +147,15 @@ test('untrusted markup runs no script in a page', async () => {
   const page = await browser.newPage()
   /** @type {string[]} */
   const said = []
-  page.on('dialog', (dialog) => { said.push(dialog.message()); void dialog.dismiss() })
-  for (const address of ['/pkg:evil', '/search?q=alert', `/search?q=${encodeURIComponent('"><script>alert(3)</script>')}`]) {
+  page.on('dialog', (dialog) => {
+    said.push(dialog.message())
+    void dialog.dismiss()
+  })
+  for (const address of [
+    '/pkg:evil',
+    '/search?q=alert',
+    `/search?q=${encodeURIComponent('"><script>alert(3)</script>')}`,
+  ]) {
     await page.goto(site + address, { waitUntil: 'networkidle0' })
   }
   assert.deepEqual(said, [])

@@ -89,10 +89,15 @@ async function proxy(target, mood, time = () => 'pass') {
     const what = await (asksTime ? time() : mood(request, nth++))
     if (what === 'refuse') return request.socket.destroy()
     if (what === 'hang') return
-    if (what === 'mute') return response.writeHead(200, { 'content-type': 'text/event-stream' }).flushHeaders()
-    if (typeof what === 'number') return response.writeHead(what, { 'content-type': 'text/html' }).end('<h1>Sorry</h1>')
+    if (what === 'mute')
+      return response.writeHead(200, { 'content-type': 'text/event-stream' }).flushHeaders()
+    if (typeof what === 'number')
+      return response.writeHead(what, { 'content-type': 'text/html' }).end('<h1>Sorry</h1>')
     const { method, url, headers } = request
-    const passed = http.request(new URL(url, target), { method, headers: { ...headers, host: new URL(target).host } })
+    const passed = http.request(new URL(url, target), {
+      method,
+      headers: { ...headers, host: new URL(target).host },
+    })
     request.socket.on('close', () => passed.destroy())
     passed.on('error', () => request.socket.destroy())
     passed.on('response', (answer) => {
@@ -138,7 +143,9 @@ test('perform gives the action, by promise and by callback', async () => {
     assert.equal(nothing, undefined)
   })
   assert.deepEqual(called, [null, { appended: 'baz' }])
-  const timed = await new Promise((resolve) => client.perform('append', ['qux'], 5000, (...told) => resolve(told)))
+  const timed = await new Promise((resolve) =>
+    client.perform('append', ['qux'], 5000, (...told) => resolve(told)),
+  )
   assert.deepEqual(timed, [null, { appended: 'qux' }])
   const state = await client.getState()
   assert.deepEqual(state.slice(-4), ['foo', 'bar', 'baz', 'qux'])
@@ -160,7 +167,9 @@ test('a rejection is an error with message, data and index', async () => {
   assert.equal(error.code, 'rejected')
   assert.deepEqual(error.rejection, { message: 'too long' })
   assert.equal(typeof error.index, 'number')
-  const called = await new Promise((resolve) => client.perform('append', ['x'.repeat(81)], (...told) => resolve(told)))
+  const called = await new Promise((resolve) =>
+    client.perform('append', ['x'.repeat(81)], (...told) => resolve(told)),
+  )
   assert.equal(called.length, 1)
   assert.equal(called[0].message, 'too long')
 })
@@ -191,7 +200,9 @@ test('a subscriber receives new actions in order until it unsubscribes', async (
   const words = Array.from({ length: 50 }, (_, n) => `heard ${n}`)
   // At once: it is heard, although the stream cannot be open yet.
   for (const word of words) await client.perform('append', [word])
-  await Promise.all([first, second].map((heard) => heard.find((event) => event.action?.appended === 'heard 49')))
+  await Promise.all(
+    [first, second].map((heard) => heard.find((event) => event.action?.appended === 'heard 49')),
+  )
   assert.deepEqual(first.words(), words)
   assert.deepEqual(second.words(), words)
   assertContiguous(first.events)
@@ -210,7 +221,9 @@ test('a throwing subscriber does not affect the others', async () => {
   const heard = new Heard()
   const thrown = once(process, 'uncaughtException')
   // The test runner has its own ideas of uncaught errors.
-  const listeners = process.listeners('uncaughtException').filter((listener) => !listener.name.startsWith('bound'))
+  const listeners = process
+    .listeners('uncaughtException')
+    .filter((listener) => !listener.name.startsWith('bound'))
   const removed = listeners.slice(0, -1)
   removed.forEach((listener) => process.removeListener('uncaughtException', listener))
   client.subscribe(() => {
@@ -324,10 +337,14 @@ test('an undelivered perform is retried at another node', async () => {
 
 test('an unreadable success leaves the outcome unknown', async () => {
   const spoiled = await proxy(nodes[0], () => 200)
-  const error = await connect(spoiled.url).perform('append', ['spoiled'], 300).catch((error) => error)
+  const error = await connect(spoiled.url)
+    .perform('append', ['spoiled'], 300)
+    .catch((error) => error)
   assert.equal(error.code, 'unknown')
   assert.ok(spoiled.seen.length > 1)
-  assert.deepEqual(await connect([spoiled.url, nodes[0]]).perform('append', ['spoiled']), { appended: 'spoiled' })
+  assert.deepEqual(await connect([spoiled.url, nodes[0]]).perform('append', ['spoiled']), {
+    appended: 'spoiled',
+  })
   spoiled.close()
 })
 
@@ -349,7 +366,8 @@ test('a possibly forgotten call is not repeated, despite clock skew', async () =
     // The clock was set back, and the machine slept until the node had forgotten the call.
     Date.now = () => now() - 3_600_000
     const { request_id: id } = JSON.parse(between.seen[0].body)
-    while ((await fetch(`${forgetful}/outcome/${id}`)).status !== 404) await new Promise((wake) => setTimeout(wake, 50))
+    while ((await fetch(`${forgetful}/outcome/${id}`)).status !== 404)
+      await new Promise((wake) => setTimeout(wake, 50))
     return 'pass'
   })
   try {
@@ -368,7 +386,11 @@ test('a possibly forgotten call is not repeated, despite clock skew', async () =
 })
 
 test('no perform is sent without the cluster time', async () => {
-  const between = await proxy(nodes[0], () => 'pass', () => 'lose')
+  const between = await proxy(
+    nodes[0],
+    () => 'pass',
+    () => 'lose',
+  )
   await assert.rejects(connect(between.url).perform('append', ['x'], 300), { code: 'unreachable' })
   assert.equal(between.seen.length, 0)
   // Another node knows it.
@@ -380,8 +402,14 @@ test('no perform is sent without the cluster time', async () => {
 test('performs succeed through a proxy that allows nothing else', async () => {
   // A page of its own, one to log in at, a refusal, or what a load balancer always says.
   for (const status of [200, 302, 401, 403, 404, 503]) {
-    const between = await proxy(nodes[0], () => 'pass', () => status)
-    assert.deepEqual(await connect(between.url).perform('append', [`past ${status}`]), { appended: `past ${status}` })
+    const between = await proxy(
+      nodes[0],
+      () => 'pass',
+      () => status,
+    )
+    assert.deepEqual(await connect(between.url).perform('append', [`past ${status}`]), {
+      appended: `past ${status}`,
+    })
     between.close()
   }
 })
@@ -393,50 +421,83 @@ test('a committed call is not repeated once forgotten', async () => {
     () => [200, { time: `1-${(time += 1)}` }],
   )
   await assert.rejects(connect(node.url).perform('pay', [1]), { code: 'not_visible', index: 7 })
-  assert.deepEqual(node.seen.map(({ first_try: first }) => first), ['1-1', '1-1'])
+  assert.deepEqual(
+    node.seen.map(({ first_try: first }) => first),
+    ['1-1', '1-1'],
+  )
 })
 
 test('a committed outcome overrides answers from other nodes', async () => {
-  for (const [status, code] of [[503, 'closed'], [504, 'unknown'], [401, 'unauthorized'], [422, 'bad_body']]) {
+  for (const [status, code] of [
+    [503, 'closed'],
+    [504, 'unknown'],
+    [401, 'unauthorized'],
+    [422, 'bad_body'],
+  ]) {
     const [behind, other] = [await scripted(() => NOT_VISIBLE), await scripted(() => [status, refusal(code)])]
-    await assert.rejects(connect([behind.url, other.url]).perform('pay', [1], 1500), { code: 'not_visible' }, code)
+    await assert.rejects(
+      connect([behind.url, other.url]).perform('pay', [1], 1500),
+      { code: 'not_visible' },
+      code,
+    )
     assert.ok(other.seen.length > 0)
   }
 })
 
 test('a perform succeeds after a node is downgraded', async () => {
   let isOld = false
-  const answer = ({ first_try: first }) => (isOld && first ? [422, refusal('bad_body')] : [200, { index: 1, action: isOld }])
+  const answer = ({ first_try: first }) =>
+    isOld && first ? [422, refusal('bad_body')] : [200, { index: 1, action: isOld }]
   const node = await scripted(answer, () => (isOld ? [404, refusal('no_such_path')] : [200, { time: '1-1' }]))
   const client = connect(node.url)
   assert.equal(await client.perform('x'), false)
   isOld = true
   assert.equal(await client.perform('x'), true)
   assert.equal(await client.perform('x'), true)
-  assert.deepEqual(node.seen.map(({ first_try: first }) => first), ['1-1', '1-1', undefined, undefined])
+  assert.deepEqual(
+    node.seen.map(({ first_try: first }) => first),
+    ['1-1', '1-1', undefined, undefined],
+  )
 })
 
 test('a long call is resent with timeouts that nodes accept', async () => {
-  const node = await scripted((_, nth) => (nth === 0 ? [503, refusal('never_proposed')] : [200, { index: 1, action: 1 }]))
+  const node = await scripted((_, nth) =>
+    nth === 0 ? [503, refusal('never_proposed')] : [200, { index: 1, action: 1 }],
+  )
   assert.equal(await connect(node.url).perform('x', [], 7_200_000), 1)
-  assert.deepEqual(node.seen.map(({ timeout_ms: told }) => told), [240_000, 240_000])
+  assert.deepEqual(
+    node.seen.map(({ timeout_ms: told }) => told),
+    [240_000, 240_000],
+  )
 })
 
 test('an unready node is retried slowly, and its reason reported', async () => {
   let asked = 0
-  const node = await scripted(() => assert.fail('nothing is performed'), () => {
-    asked += 1
-    return [503, refusal('not_ready')]
+  const node = await scripted(
+    () => assert.fail('nothing is performed'),
+    () => {
+      asked += 1
+      return [503, refusal('not_ready')]
+    },
+  )
+  await assert.rejects(connect(node.url).perform('x', [], 1500), {
+    code: 'not_ready',
+    message: 'not_ready it is',
   })
-  await assert.rejects(connect(node.url).perform('x', [], 1500), { code: 'not_ready', message: 'not_ready it is' })
   assert.ok(asked > 2 && asked < 12, `it was asked ${asked} times`)
 })
 
 test('the last node error is reported despite an unreachable node', async () => {
   const gone = await nobody()
-  const opening = await scripted(() => [503, refusal('not_ready')], () => [503, refusal('not_ready')])
+  const opening = await scripted(
+    () => [503, refusal('not_ready')],
+    () => [503, refusal('not_ready')],
+  )
   const silent = await scripted(() => [503, refusal('never_proposed')])
-  for (const addresses of [[opening.url, gone], [gone, opening.url]]) {
+  for (const addresses of [
+    [opening.url, gone],
+    [gone, opening.url],
+  ]) {
     await assert.rejects(connect(addresses).perform('x', [], 500), { code: 'not_ready' })
     await assert.rejects(connect(addresses, { timeout: 500 }).getState(), { code: 'not_ready' })
   }
@@ -448,11 +509,15 @@ test('without cluster time, a possibly forgotten id is not resent', async () => 
   let later = 0
   Date.now = () => now() + later
   try {
-    const between = await proxy(nodes[0], () => {
-      // Six minutes go by before the answer is lost.
-      later = 360_000
-      return 'lose'
-    }, () => 404)
+    const between = await proxy(
+      nodes[0],
+      () => {
+        // Six minutes go by before the answer is lost.
+        later = 360_000
+        return 'lose'
+      },
+      () => 404,
+    )
     const client = connect(between.url)
     const error = await client.perform('append', ['forgotten'], 1_200_000).catch((error) => error)
     assert.equal(error.code, 'unknown')

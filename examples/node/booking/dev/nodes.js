@@ -8,7 +8,10 @@ import path from 'node:path'
 import { setTimeout } from 'node:timers/promises'
 
 /** The script that `npx conflux` runs. */
-export const CONFLUX = path.join(createRequire(import.meta.url).resolve('conflux/package.json'), '../bin/conflux.js')
+export const CONFLUX = path.join(
+  createRequire(import.meta.url).resolve('conflux/package.json'),
+  '../bin/conflux.js',
+)
 export const CONTAINER = path.join(import.meta.dirname, '../booking.js')
 
 /**
@@ -18,11 +21,31 @@ export const CONTAINER = path.join(import.meta.dirname, '../booking.js')
  */
 export async function startNodes({ ports, operatorPort, issuer, audience, www }) {
   const peers = (await freePorts(ports.length)).map((port, i) => `node-${i + 1}=127.0.0.1:${port}`)
-  const nodes = ports.map((port, i) => spawn(process.execPath, [
-    CONFLUX, 'node', CONTAINER, '--id', `node-${i + 1}`, '--peers', peers.join(','),
-    '--users', `127.0.0.1:${port}`, '--www', www, '--guests', '--issuer', `login=${issuer}`, '--audience', audience,
-    ...(i === 0 ? ['--http', `127.0.0.1:${operatorPort}`] : []),
-  ], { stdio: ['ignore', 'ignore', 'inherit'] }))
+  const nodes = ports.map((port, i) =>
+    spawn(
+      process.execPath,
+      [
+        CONFLUX,
+        'node',
+        CONTAINER,
+        '--id',
+        `node-${i + 1}`,
+        '--peers',
+        peers.join(','),
+        '--users',
+        `127.0.0.1:${port}`,
+        '--www',
+        www,
+        '--guests',
+        '--issuer',
+        `login=${issuer}`,
+        '--audience',
+        audience,
+        ...(i === 0 ? ['--http', `127.0.0.1:${operatorPort}`] : []),
+      ],
+      { stdio: ['ignore', 'ignore', 'inherit'] },
+    ),
+  )
   const exits = nodes.map((node) => once(node, 'exit'))
 
   async function stop() {
@@ -43,13 +66,16 @@ export async function startNodes({ ports, operatorPort, issuer, audience, www })
 }
 
 /** The system may give a port from 32768 on to another program before a node listens, or while it is down. */
-let lastPort = 20_000 + process.pid % 100 * 100
+let lastPort = 20_000 + (process.pid % 100) * 100
 
 /** @returns {Promise<number>} */
 async function freePort() {
   const port = ++lastPort
   const server = createServer().listen(port, '127.0.0.1')
-  const error = await once(server, 'listening').then(() => null, (failure) => failure)
+  const error = await once(server, 'listening').then(
+    () => null,
+    (failure) => failure,
+  )
   if (error?.code === 'EADDRINUSE') return freePort()
   if (error) throw error
   await once(server.close(), 'close')

@@ -49,7 +49,12 @@ function newKey() {
     publicKeyEncoding: { type: 'spki', format: 'pem' },
     privateKeyEncoding: { type: 'pkcs8', format: 'pem' },
   })
-  return { ...createPrivateKey(privateKey).export({ format: 'jwk' }), kid: randomUUID(), alg: 'RS256', use: 'sig' }
+  return {
+    ...createPrivateKey(privateKey).export({ format: 'jwk' }),
+    kid: randomUUID(),
+    alg: 'RS256',
+    use: 'sig',
+  }
 }
 
 /**
@@ -61,13 +66,15 @@ function handlerOf(provider, { clientId, pages, cookieKey }) {
   const addresses = pages.map((page) => `${page}/`)
   const oidc = new Provider(provider.issuer, {
     // A page cannot keep a secret, so the client has none. The provider then requires PKCE.
-    clients: [{
-      client_id: clientId,
-      token_endpoint_auth_method: 'none',
-      grant_types: ['authorization_code', 'refresh_token'],
-      redirect_uris: addresses,
-      post_logout_redirect_uris: addresses,
-    }],
+    clients: [
+      {
+        client_id: clientId,
+        token_endpoint_auth_method: 'none',
+        grant_types: ['authorization_code', 'refresh_token'],
+        redirect_uris: addresses,
+        post_logout_redirect_uris: addresses,
+      },
+    ],
     clientBasedCORS: (_, origin) => pages.includes(origin),
     jwks: { keys: [provider.key] },
     cookies: { keys: [cookieKey], long: { sameSite: 'lax' } },
@@ -76,7 +83,14 @@ function handlerOf(provider, { clientId, pages, cookieKey }) {
     // The container reads `name` and `roles` from its `claims`.
     extraTokenClaims: (_, token) => ('accountId' in token ? ACCOUNTS[token.accountId] : undefined),
     issueRefreshToken: () => true,
-    ttl: { AccessToken: 600, IdToken: 3600, Interaction: 3600, RefreshToken: 86_400, Grant: 86_400, Session: 86_400 },
+    ttl: {
+      AccessToken: 600,
+      IdToken: 3600,
+      Interaction: 3600,
+      RefreshToken: 86_400,
+      Grant: 86_400,
+      Session: 86_400,
+    },
     features: {
       devInteractions: { enabled: false },
       // The nodes verify tokens without asking the provider, so access tokens must be JWTs.
@@ -86,7 +100,12 @@ function handlerOf(provider, { clientId, pages, cookieKey }) {
         getResourceServerInfo: () => ({ audience: AUDIENCE, scope: '', accessTokenFormat: 'jwt' }),
       },
       rpInitiatedLogout: {
-        logoutSource: (context, form) => show(context, 'Sign out?', `${form}<button form="op.logoutForm" name="logout" value="yes">Yes, sign out</button>`),
+        logoutSource: (context, form) =>
+          show(
+            context,
+            'Sign out?',
+            `${form}<button form="op.logoutForm" name="logout" value="yes">Yes, sign out</button>`,
+          ),
         postLogoutSuccessSource: (context) => show(context, 'You are signed out', ''),
       },
     },
@@ -100,8 +119,10 @@ function handlerOf(provider, { clientId, pages, cookieKey }) {
     if (!context.path.startsWith('/interaction/')) return next()
     const accountId = String(context.query.account)
     if (!Object.hasOwn(ACCOUNTS, accountId)) {
-      const buttons = Object.entries(ACCOUNTS).map(([id, { name, roles }]) =>
-        `<button name="account" value="${id}">${name}${roles.includes('admin') ? ' (administrator)' : ''}</button>`)
+      const buttons = Object.entries(ACCOUNTS).map(
+        ([id, { name, roles }]) =>
+          `<button name="account" value="${id}">${name}${roles.includes('admin') ? ' (administrator)' : ''}</button>`,
+      )
       return show(context, 'Choose an account', `<form>${buttons.join('')}</form>`)
     }
     const grant = new oidc.Grant({ accountId, clientId })

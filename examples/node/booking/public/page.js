@@ -35,12 +35,21 @@ grid.addEventListener('focusin', ({ target }) => {
 /** @param {HTMLElement} button @param {string} seat */
 function choose(button, seat) {
   if (button.dataset.kind === 'held') return release(seat)
-  if (button.dataset.kind === 'booked') return say(`${seat} is booked for you. You can release it under "Your seats".`)
+  if (button.dataset.kind === 'booked')
+    return say(`${seat} is booked for you. You can release it under "Your seats".`)
   // The seat appears as held at once. The cluster's answer replaces this prediction.
   /** @param {Mine} value */
-  const withHold = (value) => ({ ...value, seats: [...value.seats.filter((own) => own.seat !== seat), { seat }] })
+  const withHold = (value) => ({
+    ...value,
+    seats: [...value.seats.filter((own) => own.seat !== seat), { seat }],
+  })
   const isLikely = button.dataset.kind === 'free' && mine.get()?.name
-  return perform('hold', [seat], `${seat} is held for you. Confirm it to keep it.`, isLikely ? { mine: withHold } : {})
+  return perform(
+    'hold',
+    [seat],
+    `${seat} is held for you. Confirm it to keep it.`,
+    isLikely ? { mine: withHold } : {},
+  )
 }
 
 /** @param {string} seat */
@@ -61,7 +70,11 @@ async function perform(method, args, success, predict) {
     await client.perform(method, args, { predict })
     say(success)
   } catch (/** @type {any} */ error) {
-    showProblem(error.code === 'rejected' ? error : { message: 'The service did not answer. Check your seats, and try again.' })
+    showProblem(
+      error.code === 'rejected'
+        ? error
+        : { message: 'The service did not answer. Check your seats, and try again.' },
+    )
   }
 }
 
@@ -81,7 +94,11 @@ function show() {
   element('#sign-in').hidden = own.name !== null
   element('#sign-out').hidden = own.name === null
   showHall(rows, own.seats)
-  showBookings(element('#mine'), own.seats, own.name === null ? 'Sign in to book seats.' : 'Choose a free seat to hold it.')
+  showBookings(
+    element('#mine'),
+    own.seats,
+    own.name === null ? 'Sign in to book seats.' : 'Choose a free seat to hold it.',
+  )
   const held = heldSeats().length
   element('#confirm').hidden = held === 0
   element('#confirm').textContent = held === 1 ? 'Confirm 1 seat' : `Confirm ${held} seats`
@@ -105,11 +122,13 @@ function showHall(rows, own) {
   for (const [place, { seat, isFree }] of rows.flat().entries()) {
     const booking = own.find((one) => one.seat === seat)
     const kind = booking ? kindOf(booking) : isFree ? 'free' : 'taken'
-    if (!booking && ['held', 'booked'].includes(buttons[place].dataset.kind ?? '')) say(`${seat} is no longer yours.`)
+    if (!booking && ['held', 'booked'].includes(buttons[place].dataset.kind ?? ''))
+      say(`${seat} is no longer yours.`)
     buttons[place].dataset.kind = kind
     buttons[place].ariaLabel = `${seat}, ${LABELS[kind]}`
   }
-  element('#free').textContent = `${rows.flat().filter(({ isFree }) => isFree).length} of ${buttons.length} free`
+  element('#free').textContent =
+    `${rows.flat().filter(({ isFree }) => isFree).length} of ${buttons.length} free`
 }
 
 /** @param {Rows} rows */
@@ -118,7 +137,12 @@ function buildHall(rows) {
     const line = grid.insertRow()
     for (const { seat } of row) {
       const tabIndex = seat === rows[0][0].seat ? 0 : -1
-      const button = Object.assign(document.createElement('button'), { type: 'button', className: 'seat', textContent: seat, tabIndex })
+      const button = Object.assign(document.createElement('button'), {
+        type: 'button',
+        className: 'seat',
+        textContent: seat,
+        tabIndex,
+      })
       button.addEventListener('click', () => choose(button, seat))
       line.insertCell().append(button)
     }
@@ -140,13 +164,17 @@ function showBookings(section, bookings, hint) {
     if (list.children[place] !== item) list.insertBefore(item, list.children[place] ?? null)
     element('.seat', item).dataset.kind = kindOf(booking)
     element('.who', item).textContent = name
-    element('.state', item).textContent = until === null ? 'Booked' : until === undefined ? 'Holding' : `Held until ${clock.format(until)}`
+    element('.state', item).textContent =
+      until === null ? 'Booked' : until === undefined ? 'Holding' : `Held until ${clock.format(until)}`
   }
 }
 
 /** @param {string} seat */
 function newItem(seat) {
-  const item = element('li', document.importNode(/** @type {HTMLTemplateElement} */ (element('#booking')).content, true))
+  const item = element(
+    'li',
+    document.importNode(/** @type {HTMLTemplateElement} */ (element('#booking')).content, true),
+  )
   item.dataset.seat = seat
   element('.seat', item).textContent = seat
   element('button', item).ariaLabel = `Release ${seat}`

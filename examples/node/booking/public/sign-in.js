@@ -34,10 +34,17 @@ export async function finishSignIn() {
   sessionStorage.removeItem('attempt')
   history.replaceState(null, '', here)
   // Without this check, a link could sign the visitor in to another person's account.
-  if (answer.get('state') !== attempt?.state) throw new Error('This sign-in did not start in this tab. Sign in again.')
+  if (answer.get('state') !== attempt?.state)
+    throw new Error('This sign-in did not start in this tab. Sign in again.')
   const code = answer.get('code')
-  if (code === null) throw new Error(`The sign-in failed: ${answer.get('error_description') ?? answer.get('error')}`)
-  await requestTokens({ grant_type: 'authorization_code', code, redirect_uri: here, code_verifier: attempt.verifier })
+  if (code === null)
+    throw new Error(`The sign-in failed: ${answer.get('error_description') ?? answer.get('error')}`)
+  await requestTokens({
+    grant_type: 'authorization_code',
+    code,
+    redirect_uri: here,
+    code_verifier: attempt.verifier,
+  })
 }
 
 /** Returns the access token, or null for a visitor who is not signed in. Renews the token after half of its life. */
@@ -64,14 +71,22 @@ export async function signOut() {
 
 /** If the renewal fails, the old token stays in use until it expires. @param {Session} session */
 async function renew({ refresh, expiresAt }) {
-  const isRenewed = refresh !== undefined && await requestTokens({ grant_type: 'refresh_token', refresh_token: refresh }).then(() => true, () => false)
+  const isRenewed =
+    refresh !== undefined &&
+    (await requestTokens({ grant_type: 'refresh_token', refresh_token: refresh }).then(
+      () => true,
+      () => false,
+    ))
   if (!isRenewed && Date.now() >= expiresAt) sessionStorage.removeItem('session')
 }
 
 /** @param {Record<string, string>} grant */
 async function requestTokens(grant) {
   const { token_endpoint } = await discover()
-  const tokens = await request(token_endpoint, { method: 'POST', body: new URLSearchParams({ ...grant, client_id: clientId }) })
+  const tokens = await request(token_endpoint, {
+    method: 'POST',
+    body: new URLSearchParams({ ...grant, client_id: clientId }),
+  })
   const [old, now, lifeMs] = [stored('session'), Date.now(), tokens.expires_in * 1000]
   /** @type {Session} */
   const session = {
@@ -98,7 +113,8 @@ async function request(url, options) {
 /** @param {string} endpoint @param {Record<string, string>} query */
 function leaveFor(endpoint, query) {
   const url = new URL(endpoint)
-  for (const [name, value] of Object.entries({ ...query, client_id: clientId })) url.searchParams.set(name, value)
+  for (const [name, value] of Object.entries({ ...query, client_id: clientId }))
+    url.searchParams.set(name, value)
   location.assign(url)
 }
 
@@ -108,4 +124,8 @@ const stored = (key) => JSON.parse(sessionStorage.getItem(key) ?? 'null')
 const randomText = () => base64url(crypto.getRandomValues(new Uint8Array(32)).buffer)
 
 /** @param {ArrayBuffer} bytes */
-const base64url = (bytes) => btoa(String.fromCharCode(...new Uint8Array(bytes))).replaceAll('+', '-').replaceAll('/', '_').replaceAll('=', '')
+const base64url = (bytes) =>
+  btoa(String.fromCharCode(...new Uint8Array(bytes)))
+    .replaceAll('+', '-')
+    .replaceAll('/', '_')
+    .replaceAll('=', '')

@@ -52,7 +52,19 @@ test('a confirmation fails whole after one hold has ended', () => {
 
 /** @param {string} file */
 function simulate(file) {
-  const args = [CONFLUX, 'sim', file, '--seeds', '1', '--seconds', '8', '--nodes', '3', '--claims', '{"roles":["admin"]}']
+  const args = [
+    CONFLUX,
+    'sim',
+    file,
+    '--seeds',
+    '1',
+    '--seconds',
+    '8',
+    '--nodes',
+    '3',
+    '--claims',
+    '{"roles":["admin"]}',
+  ]
   const { status, stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' })
   return { status, output: stdout + stderr }
 }
@@ -66,7 +78,11 @@ test('the simulation finds no leak in the container', () => {
 })
 
 for (const [where, correct, leaking] of [
-  ['view', 'isFree: !state.taken[seat]', 'isFree: !state.taken[seat], holder: state.taken[seat]?.holder ?? null'],
+  [
+    'view',
+    'isFree: !state.taken[seat]',
+    'isFree: !state.taken[seat], holder: state.taken[seat]?.holder ?? null',
+  ],
   ['rejection', '${seat} is taken.', '${seat} is taken by ${state.taken[seat].name}.'],
 ]) {
   test(`the simulation finds a leak planted in a ${where}`, (t) => {

@@ -49,7 +49,9 @@ before(async () => {
   nodes = await startNodes({ ports, operatorPort, issuer: provider.issuer, audience: AUDIENCE, www })
   const executablePath = process.env.CONFLUX_CHROMIUM ?? '/usr/bin/chromium'
   browser = await puppeteer.launch({ executablePath, args: process.getuid?.() === 0 ? ['--no-sandbox'] : [] })
-  ;[anna, ben, olga] = await Promise.all([ANNA, BEN, OLGA].map(async (name, i) => signIn(await visit(addresses[i]), name)))
+  ;[anna, ben, olga] = await Promise.all(
+    [ANNA, BEN, OLGA].map(async (name, i) => signIn(await visit(addresses[i]), name)),
+  )
 })
 
 afterEach(() => assert.deepEqual(pageErrors.splice(0), []))
@@ -86,15 +88,25 @@ async function signIn(page, name) {
 /** Repeats an assertion until it holds. @param {() => Promise<unknown>} check */
 async function eventually(check) {
   for (const deadline = Date.now() + PATIENCE_MS; Date.now() < deadline; await setTimeout(50)) {
-    if (await check().then(() => true, () => false)) return
+    if (
+      await check().then(
+        () => true,
+        () => false,
+      )
+    )
+      return
   }
   await check()
 }
 
 /** Waits until the elements have these texts. @param {Page} page @param {string} selector @param {string[]} texts */
-const shows = (page, selector, texts) => eventually(async () => {
-  assert.deepEqual(await page.$$eval(selector, (all) => all.map((one) => one.textContent?.replace(/\s+/g, ' ').trim())), texts)
-})
+const shows = (page, selector, texts) =>
+  eventually(async () => {
+    assert.deepEqual(
+      await page.$$eval(selector, (all) => all.map((one) => one.textContent?.replace(/\s+/g, ' ').trim())),
+      texts,
+    )
+  })
 
 /** @param {Page} page @param {string} seat */
 async function hold(page, seat) {
@@ -116,7 +128,8 @@ function clientWith(t, token) {
 }
 
 /** @param {string[]} args */
-const asOperator = (...args) => promisify(execFile)(process.execPath, [CONFLUX, 'perform', ...args, '--at', `127.0.0.1:${operatorPort}`])
+const asOperator = (...args) =>
+  promisify(execFile)(process.execPath, [CONFLUX, 'perform', ...args, '--at', `127.0.0.1:${operatorPort}`])
 
 test('customers see their own seats, and an administrator sees all', async () => {
   await hold(anna, 'A1')
@@ -126,12 +139,17 @@ test('customers see their own seats, and an administrator sees all', async () =>
 
   await button(ben, 'A1, taken').click()
   await shows(ben, '[role=alert]', ['A1 is taken.'])
-  for (const key of /** @type {const} */ (['ArrowRight', 'ArrowRight', 'Enter'])) await ben.keyboard.press(key)
+  for (const key of /** @type {const} */ (['ArrowRight', 'ArrowRight', 'Enter']))
+    await ben.keyboard.press(key)
   await button(ben, 'Confirm 1 seat').click()
   await shows(ben, '#mine li', ['A3 Booked Release'])
   await shows(ben, '#all:not([hidden])', [])
 
-  await shows(olga, '#all li', ['A1 Anna Berg Booked Release', 'A2 Anna Berg Booked Release', 'A3 Ben Okafor Booked Release'])
+  await shows(olga, '#all li', [
+    'A1 Anna Berg Booked Release',
+    'A2 Anna Berg Booked Release',
+    'A3 Ben Okafor Booked Release',
+  ])
   await button(olga, 'Release A2').click()
   await shows(anna, '[role=status]', ['A2 is no longer yours.'])
   await shows(anna, '#mine li', ['A1 Booked Release'])
@@ -142,7 +160,10 @@ test('customers see their own seats, and an administrator sees all', async () =>
 test('a customer without the page gains no rights', async (t) => {
   await hold(anna, 'B1')
   const client = clientWith(t, await tokenOf(ben))
-  await assert.rejects(client.view('all', []).ready(), { code: 'rejected', message: 'Only administrators can see all bookings.' })
+  await assert.rejects(client.view('all', []).ready(), {
+    code: 'rejected',
+    message: 'Only administrators can see all bookings.',
+  })
   assert.equal(client.caller, 'login:ben')
   await assert.rejects(client.perform('release', ['B1']), { code: 'rejected', message: 'B1 is not yours.' })
   await assert.rejects(client.perform('confirm', [['B1']]), { code: 'rejected' })
@@ -164,10 +185,16 @@ test('the timer frees a hold that is not confirmed', async (t) => {
 
 test('expired, unsigned, misdirected and forged tokens are refused', async (t) => {
   const real = await tokenOf(ben)
-  const [header, claims] = real.split('.', 2).map((part) => JSON.parse(Buffer.from(part, 'base64url').toString()))
+  const [header, claims] = real
+    .split('.', 2)
+    .map((part) => JSON.parse(Buffer.from(part, 'base64url').toString()))
   const key = createPrivateKey({ key: provider.key, format: 'jwk' })
   /** Returns Ben's token with changes. @param {object} changes */
-  function changed(changes, alg = 'RS256', signer = (/** @type {Buffer} */ text) => sign('sha256', text, key)) {
+  function changed(
+    changes,
+    alg = 'RS256',
+    signer = (/** @type {Buffer} */ text) => sign('sha256', text, key),
+  ) {
     const text = `${encode({ ...header, alg })}.${encode({ ...claims, ...changes })}`
     return `${text}.${signer(Buffer.from(text)).toString('base64url')}`
   }
@@ -177,14 +204,21 @@ test('expired, unsigned, misdirected and forged tokens are refused', async (t) =
   const publicKey = createPublicKey(key).export({ type: 'spki', format: 'pem' })
   const otherKey = generateKeyPairSync('rsa', { modulusLength: 2048 }).privateKey
   for (const [name, token] of Object.entries({
-    'expired': changed({ iat: claims.iat - 7200, exp: claims.iat - 3600 }),
-    'unsigned': changed({}, 'none', () => Buffer.alloc(0)),
+    expired: changed({ iat: claims.iat - 7200, exp: claims.iat - 3600 }),
+    unsigned: changed({}, 'none', () => Buffer.alloc(0)),
     'for another audience': changed({ aud: 'another-service' }),
-    'an ID token, whose audience is the page': await ben.evaluate(() => JSON.parse(sessionStorage.session).id),
-    'HS256, with the public key as the secret': changed({}, 'HS256', (text) => createHmac('sha256', publicKey).update(text).digest()),
+    'an ID token, whose audience is the page': await ben.evaluate(
+      () => JSON.parse(sessionStorage.session).id,
+    ),
+    'HS256, with the public key as the secret': changed({}, 'HS256', (text) =>
+      createHmac('sha256', publicKey).update(text).digest(),
+    ),
     'RS512, with the key for RS256': changed({}, 'RS512', (text) => sign('sha512', text, key)),
     'signed by another key': changed({}, 'RS256', (text) => sign('sha256', text, otherKey)),
-    'with a role added after signing': real.split('.').with(1, encode({ ...claims, roles: ['admin'] })).join('.'),
+    'with a role added after signing': real
+      .split('.')
+      .with(1, encode({ ...claims, roles: ['admin'] }))
+      .join('.'),
   })) {
     await assert.rejects(clientWith(t, token).ready(), { code: 'unauthorized' }, name)
   }
@@ -193,7 +227,9 @@ test('expired, unsigned, misdirected and forged tokens are refused', async (t) =
 test('a visitor whose sign-in is refused can sign out', async (t) => {
   const visitor = await visit(addresses[0])
   t.after(() => visitor.browserContext().close())
-  await visitor.evaluate(() => (sessionStorage.session = JSON.stringify({ access: 'forged', renewAt: Date.now() + 1e6 })))
+  await visitor.evaluate(
+    () => (sessionStorage.session = JSON.stringify({ access: 'forged', renewAt: Date.now() + 1e6 })),
+  )
   await visitor.reload()
   await shows(visitor, '[role=alert]', ['The service did not accept your sign-in. Sign out, and try again.'])
   await button(visitor, 'Sign out').wait()
@@ -226,7 +262,9 @@ test('a node follows a key rotation at the provider', async (t) => {
   const old = await tokenOf(anna)
   provider.rotateKey()
   // The page renews a token that is past half of its life.
-  await anna.evaluate(() => (sessionStorage.session = JSON.stringify({ ...JSON.parse(sessionStorage.session), renewAt: 0 })))
+  await anna.evaluate(
+    () => (sessionStorage.session = JSON.stringify({ ...JSON.parse(sessionStorage.session), renewAt: 0 })),
+  )
   await anna.reload()
   await hold(anna, 'E8')
   const [header] = (await tokenOf(anna)).split('.')

@@ -12,7 +12,16 @@ const TURN_MS = 60_000
 /** In a view, this stands for the id of the page's own player. */
 export const YOU = 'you'
 
-const LINES = [[0, 1, 2], [3, 4, 5], [6, 7, 8], [0, 3, 6], [1, 4, 7], [2, 5, 8], [0, 4, 8], [2, 4, 6]]
+const LINES = [
+  [0, 1, 2],
+  [3, 4, 5],
+  [6, 7, 8],
+  [0, 3, 6],
+  [1, 4, 7],
+  [2, 5, 8],
+  [0, 4, 8],
+  [2, 4, 6],
+]
 
 /** @type {Game} */
 export const initialState = {
@@ -34,7 +43,10 @@ export const methods = {
     if (state.seats[mark] !== null) {
       if (state.turn !== mark) return reject(`${mark} has a player.`)
       const leftMs = state.since + TURN_MS - elapsed
-      if (leftMs > 0) return reject(`${mark} has a player. You can take over in ${Math.ceil(leftMs / 1000)} s without a move.`)
+      if (leftMs > 0)
+        return reject(
+          `${mark} has a player. You can take over in ${Math.ceil(leftMs / 1000)} s without a move.`,
+        )
     }
     return { type: 'SAT', player: caller, mark, since: elapsed }
   },
@@ -108,7 +120,9 @@ export function markOf({ seats }, player) {
  * @returns {{ winner: Mark | null, line: number[] } | null}
  */
 export function resultOf({ fields }) {
-  const line = LINES.find(([a, b, c]) => fields[a] !== null && fields[a] === fields[b] && fields[a] === fields[c])
+  const line = LINES.find(
+    ([a, b, c]) => fields[a] !== null && fields[a] === fields[b] && fields[a] === fields[c],
+  )
   if (line) return { winner: fields[line[0]], line }
   return fields.includes(null) ? null : { winner: null, line: [] }
 }

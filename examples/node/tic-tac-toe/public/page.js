@@ -27,7 +27,9 @@ element('#restart').addEventListener('click', () => perform('restart'))
 const seats = [...document.querySelectorAll('.seat')].map((seat) => {
   const mark = /** @type {Mark} */ (/** @type {HTMLElement} */ (seat).dataset.mark)
   const button = /** @type {HTMLButtonElement} */ (seat.querySelector('button'))
-  button.addEventListener('click', () => (markOf(view.get(), YOU) === mark ? perform('stand') : perform('sit', mark)))
+  button.addEventListener('click', () =>
+    markOf(view.get(), YOU) === mark ? perform('stand') : perform('sit', mark),
+  )
   return { seat, mark, button, label: /** @type {HTMLElement} */ (seat.querySelector('p')) }
 })
 
@@ -37,7 +39,9 @@ view.subscribe(show)
 async function perform(method, ...args) {
   setText(refusal, '')
   try {
-    await client.perform(method, args, { predict: { game: (/** @type {Game} */ game) => predicted(game, method, args) } })
+    await client.perform(method, args, {
+      predict: { game: (/** @type {Game} */ game) => predicted(game, method, args) },
+    })
   } catch (/** @type {any} */ error) {
     setText(refusal, error.code === 'rejected' ? error.message : 'The cluster did not answer.')
   }
@@ -46,7 +50,10 @@ async function perform(method, ...args) {
 /** Returns the game after a call, unless the rules reject it. @param {Game} game @param {keyof typeof methods} method @param {any[]} args */
 function predicted(game, method, args) {
   // The page does not have the cluster's clock, so it never predicts a takeover.
-  const action = /** @type {any} */ (methods[method])({ state: game, caller: YOU, elapsed: game.since, reject: () => null }, ...args)
+  const action = /** @type {any} */ (methods[method])(
+    { state: game, caller: YOU, elapsed: game.since, reject: () => null },
+    ...args,
+  )
   return action ? reduce(game, action) : game
 }
 
@@ -74,7 +81,10 @@ function show() {
   for (const { seat, mark, button, label } of seats) {
     const holder = game.seats[mark]
     seat.classList.toggle('turn', result === null && holder !== null && game.turn === mark)
-    setText(label, holder === YOU ? 'You' : holder === null ? 'No player' : own ? 'Your opponent' : 'A player')
+    setText(
+      label,
+      holder === YOU ? 'You' : holder === null ? 'No player' : own ? 'Your opponent' : 'A player',
+    )
     setText(button, holder === YOU ? 'Stand up' : holder === null ? `Play ${mark}` : `Take over ${mark}`)
     button.hidden = own !== null && holder !== YOU
   }
@@ -85,7 +95,8 @@ function statusOf(game, own) {
   const result = resultOf(game)
   if (result?.winner) return result.winner === own ? 'You have won' : `${result.winner} has won`
   if (result) return 'A draw'
-  if (game.seats.X === null || game.seats.O === null) return own ? 'Waiting for a second player' : 'Take a seat to play'
+  if (game.seats.X === null || game.seats.O === null)
+    return own ? 'Waiting for a second player' : 'Take a seat to play'
   return game.turn === own ? 'Your turn' : `${game.turn}'s turn`
 }
 

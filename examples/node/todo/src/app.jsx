@@ -28,9 +28,13 @@ export function App() {
 
   return (
     <main>
-      <h1 ref={heading} tabIndex={-1}>To do</h1>
+      <h1 ref={heading} tabIndex={-1}>
+        To do
+      </h1>
       <AddForm attempt={attempt} />
-      <p className="problem" role="alert">{problem}</p>
+      <p className="problem" role="alert">
+        {problem}
+      </p>
       {/* The button that had the focus goes with the item. */}
       <List attempt={attempt} onRemove={() => heading.current?.focus()} />
     </main>
@@ -46,12 +50,17 @@ function AddForm({ attempt }) {
     event.preventDefault()
     setText('')
     // A refused text comes back, unless the user has begun another one.
-    if (!await attempt('add', crypto.randomUUID(), text)) setText((current) => current || text)
+    if (!(await attempt('add', crypto.randomUUID(), text))) setText((current) => current || text)
   }
 
   return (
     <form className="add" onSubmit={add}>
-      <input aria-label="New item" placeholder="What is to do?" value={text} onChange={({ target }) => setText(target.value)} />
+      <input
+        aria-label="New item"
+        placeholder="What is to do?"
+        value={text}
+        onChange={({ target }) => setText(target.value)}
+      />
       <button type="submit">Add</button>
     </form>
   )
@@ -71,11 +80,19 @@ function List({ attempt, onRemove }) {
   return (
     <>
       <ul aria-label="Items">
-        {items.map((item) => <Item key={item.id} item={item} attempt={attempt} onRemove={() => remove('remove', item.id)} />)}
+        {items.map((item) => (
+          <Item key={item.id} item={item} attempt={attempt} onRemove={() => remove('remove', item.id)} />
+        ))}
       </ul>
       <footer>
-        <p className="note" role="status">{items.length === 0 ? 'Nothing to do' : `${done} of ${items.length} done`}</p>
-        {done > 0 && <button type="button" onClick={() => remove('clear')}>Clear completed</button>}
+        <p className="note" role="status">
+          {items.length === 0 ? 'Nothing to do' : `${done} of ${items.length} done`}
+        </p>
+        {done > 0 && (
+          <button type="button" onClick={() => remove('clear')}>
+            Clear completed
+          </button>
+        )}
       </footer>
     </>
   )

@@ -34,7 +34,12 @@ export function Item({ item: { id, text, isDone }, attempt, onRemove }) {
         <input type="checkbox" checked={isDone} onChange={() => attempt('complete', id, !isDone)} />
         <span>{text}</span>
       </label>
-      <Button label={`Rename ${text}`} icon="M4 20l1-4L16 5l3 3L8 19z" onClick={() => setIsEditing(true)} autoFocus={wasEdited} />
+      <Button
+        label={`Rename ${text}`}
+        icon="M4 20l1-4L16 5l3 3L8 19z"
+        onClick={() => setIsEditing(true)}
+        autoFocus={wasEdited}
+      />
       <Button label={`Remove ${text}`} icon="M5 7h14M10 7V4h4v3M7 7l1 13h8l1-13" onClick={onRemove} />
     </li>
   )
@@ -43,6 +48,8 @@ export function Item({ item: { id, text, isDone }, attempt, onRemove }) {
 /** @param {{ label: string, icon: string } & import('react').ComponentProps<'button'>} props `icon`: the path of a drawing, 24 by 24 */
 const Button = ({ label, icon, ...rest }) => (
   <button type="button" className="icon" aria-label={label} title={label} {...rest}>
-    <svg viewBox="0 0 24 24" aria-hidden="true"><path d={icon} /></svg>
+    <svg viewBox="0 0 24 24" aria-hidden="true">
+      <path d={icon} />
+    </svg>
   </button>
 )

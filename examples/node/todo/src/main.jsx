@@ -10,4 +10,8 @@ const store = connect(import.meta.env.VITE_NODES.split(','), { ...todo, devTools
 const root = /** @type {HTMLElement} */ (document.querySelector('#root'))
 
 await store.ready()
-createRoot(root).render(<Provider store={store}><App /></Provider>)
+createRoot(root).render(
+  <Provider store={store}>
+    <App />
+  </Provider>,
+)

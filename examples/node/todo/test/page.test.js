@@ -30,7 +30,7 @@ let url = ''
 let addresses = []
 
 /** The system may give a port from 32768 on to another program before a node listens, or while it is down. */
-let lastPort = 20_000 + process.pid % 100 * 100
+let lastPort = 20_000 + (process.pid % 100) * 100
 
 before(async () => {
   addresses = await freeAddresses(3)
@@ -57,7 +57,10 @@ after(async () => {
 async function freePort() {
   const port = ++lastPort
   const server = createSocket().listen(port, '127.0.0.1')
-  const error = await once(server, 'listening').then(() => null, (failure) => failure)
+  const error = await once(server, 'listening').then(
+    () => null,
+    (failure) => failure,
+  )
   if (error?.code === 'EADDRINUSE') return freePort()
   if (error) throw error
   await once(server.close(), 'close')
@@ -86,10 +89,14 @@ async function add(page, text) {
 
 /** Waits until a page shows these items and no others. @param {Page} page @param {string[]} texts */
 async function shows(page, texts) {
-  await page.waitForFunction((wanted) => {
-    const shown = [...document.querySelectorAll('li')].map((item) => item.textContent)
-    return JSON.stringify(shown) === wanted
-  }, POLLING, JSON.stringify(texts))
+  await page.waitForFunction(
+    (wanted) => {
+      const shown = [...document.querySelectorAll('li')].map((item) => item.textContent)
+      return JSON.stringify(shown) === wanted
+    },
+    POLLING,
+    JSON.stringify(texts),
+  )
 }
 
 test('a page of Vite and a built page share one list', async () => {
@@ -123,10 +130,14 @@ test('an item shows at once, and is reverted if refused', async () => {
   await shows(other, ['Pay rent'])
   await one.setOfflineMode(false)
   await shows(one, ['Pay rent'])
-  await one.waitForFunction(() => (
-    document.querySelector('[role="alert"]')?.textContent === '“PAY RENT” is on the list already'
-  ), POLLING)
-  assert.equal(await one.$eval('.add input', (input) => /** @type {HTMLInputElement} */ (input).value), 'PAY RENT')
+  await one.waitForFunction(
+    () => document.querySelector('[role="alert"]')?.textContent === '“PAY RENT” is on the list already',
+    POLLING,
+  )
+  assert.equal(
+    await one.$eval('.add input', (input) => /** @type {HTMLInputElement} */ (input).value),
+    'PAY RENT',
+  )
   await other.click('::-p-aria(Remove Pay rent)')
   await shows(one, [])
 })
@@ -151,7 +162,10 @@ test('the Redux DevTools extension gets each action with its state', async () =>
   await page.waitForFunction(() => /** @type {any} */ (window).calls.at(-1)[1]?.type === 'ADDED', POLLING)
   const calls = await page.evaluate(() => /** @type {any} */ (window).calls)
   const [item] = nodes[0].getState()
-  assert.deepEqual(calls.slice(0, 2), [['connect', 'to-do list'], ['init', []]])
+  assert.deepEqual(calls.slice(0, 2), [
+    ['connect', 'to-do list'],
+    ['init', []],
+  ])
   assert.deepEqual(calls.at(-1), ['send', { type: 'ADDED', id: item.id, text: 'Read' }, [item]])
   await page.click('::-p-aria(Remove Read)')
   await shows(page, [])
@@ -165,7 +179,10 @@ test('react-redux works with the store', async () => {
   await shows(page, ['Write', 'Water plants'])
   await nodes[0].perform('remove', ['1'])
   await shows(page, ['Water plants'])
-  assert.deepEqual(nodes[0].getState().map(({ text }) => text), ['Water plants'])
+  assert.deepEqual(
+    nodes[0].getState().map(({ text }) => text),
+    ['Water plants'],
+  )
   await nodes[0].perform('remove', [nodes[0].getState()[0].id])
 })
 

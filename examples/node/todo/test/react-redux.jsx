@@ -12,11 +12,21 @@ function List() {
   const add = () => dispatch({ type: 'add', args: [crypto.randomUUID(), 'Water plants'] })
   return (
     <>
-      <ul>{items.map(({ id, text }) => <li key={id}>{text}</li>)}</ul>
-      <button type="button" onClick={add}>Add</button>
+      <ul>
+        {items.map(({ id, text }) => (
+          <li key={id}>{text}</li>
+        ))}
+      </ul>
+      <button type="button" onClick={add}>
+        Add
+      </button>
     </>
   )
 }
 
 const root = /** @type {HTMLElement} */ (document.querySelector('#root'))
-createRoot(root).render(<Provider store={store}><List /></Provider>)
+createRoot(root).render(
+  <Provider store={store}>
+    <List />
+  </Provider>,
+)

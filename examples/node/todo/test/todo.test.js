@@ -22,8 +22,11 @@ function list() {
 
 test('an item has a text of 1 to 100 characters', () => {
   const one = list()
-  for (const text of ['', '  ', undefined, 7]) assert.throws(() => one.perform('add', 'a', text), { message: 'an item needs a text' })
-  assert.throws(() => one.perform('add', 'a', 'x'.repeat(101)), { message: 'a text has at most 100 characters, not 101' })
+  for (const text of ['', '  ', undefined, 7])
+    assert.throws(() => one.perform('add', 'a', text), { message: 'an item needs a text' })
+  assert.throws(() => one.perform('add', 'a', 'x'.repeat(101)), {
+    message: 'a text has at most 100 characters, not 101',
+  })
   one.perform('add', 'a', ` ${'x'.repeat(100)} `)
   assert.deepEqual(one.state, [{ id: 'a', text: 'x'.repeat(100), isDone: false }])
   assert.throws(() => one.perform('rename', 'a', ''), { message: 'an item needs a text' })
@@ -35,9 +38,14 @@ test('two items have neither the same id nor the same text', () => {
   one.perform('add', 'b', 'Call Ada')
   assert.throws(() => one.perform('add', 'a', 'Read'), { message: 'a new item needs an id of its own' })
   assert.throws(() => one.perform('add', 'c', 'pay RENT'), { message: '“pay RENT” is on the list already' })
-  assert.throws(() => one.perform('rename', 'b', 'pay rent'), { message: '“pay rent” is on the list already' })
+  assert.throws(() => one.perform('rename', 'b', 'pay rent'), {
+    message: '“pay rent” is on the list already',
+  })
   one.perform('rename', 'a', 'pay rent')
-  assert.deepEqual(one.state.map(({ text }) => text), ['pay rent', 'Call Ada'])
+  assert.deepEqual(
+    one.state.map(({ text }) => text),
+    ['pay rent', 'Call Ada'],
+  )
 })
 
 test('a removed item cannot be changed', () => {

@@ -61,7 +61,19 @@ export class Calls {
       call.followers?.forEach((follow) => follow())
     }
     /** @type {Call} */
-    const call = { user, method, room, body: JSON.stringify({ room, method, args }), number: 0, since: '', isDue: false, predict, runs: null, settle, followers: null }
+    const call = {
+      user,
+      method,
+      room,
+      body: JSON.stringify({ room, method, args }),
+      number: 0,
+      since: '',
+      isDue: false,
+      predict,
+      runs: null,
+      settle,
+      followers: null,
+    }
     if (predict !== null) this.#predicting.add(call)
     this.#connection.add(call)
   }
@@ -77,10 +89,16 @@ export class Calls {
 
   /** Ends the predictions and calls that an update includes. @param {import('./views.js').Update} update */
   receive({ answers = [], last = 0 }) {
-    if (last > 0) for (const call of this.#predicting) if (call.number > 0 && call.number <= last) this.#predicting.delete(call)
+    if (last > 0)
+      for (const call of this.#predicting)
+        if (call.number > 0 && call.number <= last) this.#predicting.delete(call)
     for (const answer of answers) {
       const call = this.#connection.endedBy(answer)
-      call?.settle(answer.outcome === 'done' ? undefined : refusalOf(`the method ${call.method}`, answer.outcome, answer))
+      call?.settle(
+        answer.outcome === 'done'
+          ? undefined
+          : refusalOf(`the method ${call.method}`, answer.outcome, answer),
+      )
     }
   }
 
@@ -92,14 +110,19 @@ export class Calls {
   /** Ends calls before their answers. @param {Call[]} calls @param {ConfluxError} unsent the error of those that were not sent @param {string} why */
   end(calls, unsent, why) {
     for (const call of calls) {
-      call.settle(call.number > 0 ? new ConfluxError(`${call.method} may or may not take effect: ${why} before its answer`, 'unknown') : unsent)
+      call.settle(
+        call.number > 0
+          ? new ConfluxError(`${call.method} may or may not take effect: ${why} before its answer`, 'unknown')
+          : unsent,
+      )
     }
   }
 
   /** Returns a view's value with all predictions. @param {View} view */
   predictedValueOf(view) {
     let value = view.committed
-    if (value !== undefined && !view.mode.once) for (const call of this.#predicting) value = this.#predicted(call, view, value)
+    if (value !== undefined && !view.mode.once)
+      for (const call of this.#predicting) value = this.#predicted(call, view, value)
     return value
   }
 
@@ -108,7 +131,7 @@ export class Calls {
     const predict = call.predict?.get(view.room)
     const run = predict !== undefined && Object.hasOwn(predict, view.name) ? predict[view.name] : undefined
     if (run === undefined) return before
-    const runs = call.runs ??= new Map()
+    const runs = (call.runs ??= new Map())
     const last = runs.get(view)
     if (last === null) return before
     if (last !== undefined && last.before === before) return last.after
@@ -118,7 +141,11 @@ export class Calls {
       return after
     } catch (cause) {
       runs.set(view, null)
-      this.#report(new ConfluxError(`the prediction for the view ${view.name} failed: ${messageOf(cause)}`, 'invalid', { cause }))
+      this.#report(
+        new ConfluxError(`the prediction for the view ${view.name} failed: ${messageOf(cause)}`, 'invalid', {
+          cause,
+        }),
+      )
       return before
     }
   }
@@ -127,9 +154,17 @@ export class Calls {
   #giveUp(call, timeout) {
     const { lastFailure, isWelcomed } = this.#connection
     const why = isWelcomed || lastFailure === '' ? '' : ` (${lastFailure})`
-    call.settle(call.number > 0
-      ? new ConfluxError(`${call.method} got no answer within ${timeout} ms, and may still take effect${why}`, 'unknown')
-      : new ConfluxError(`${call.method} could not be sent within ${timeout} ms, and has no effect${why}`, 'never_proposed'))
+    call.settle(
+      call.number > 0
+        ? new ConfluxError(
+            `${call.method} got no answer within ${timeout} ms, and may still take effect${why}`,
+            'unknown',
+          )
+        : new ConfluxError(
+            `${call.method} could not be sent within ${timeout} ms, and has no effect${why}`,
+            'never_proposed',
+          ),
+    )
     // The next calls may be about to time out, too. They keep a definite outcome if they stay unsent.
     this.#connection.pauseCalls()
     this.#onChange()

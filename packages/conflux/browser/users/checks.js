@@ -1,5 +1,13 @@
 // Checks the arguments of the users' client. Each function throws the error `invalid`, unless it returns one.
-import { ENVELOPE_BYTES, NAME_BYTES_MAX, bytesOf, fits, messageOf, roomProblem, socketUrlOf } from '../connection.js'
+import {
+  ENVELOPE_BYTES,
+  NAME_BYTES_MAX,
+  bytesOf,
+  fits,
+  messageOf,
+  roomProblem,
+  socketUrlOf,
+} from '../connection.js'
 import { copied, isObject, isWellFormed } from '../values.js'
 import { invalid, kindOf, overLimit } from './errors.js'
 
@@ -8,7 +16,8 @@ export const roomOf = ({ room }) => (room === undefined ? undefined : checkedRoo
 
 /** @param {{ presence?: boolean }} options @returns {import('./view.js').Mode} */
 export function modeOf({ presence = true }) {
-  if (typeof presence !== 'boolean') throw invalid(`the option presence must be true or false, got ${kindOf(presence)}`)
+  if (typeof presence !== 'boolean')
+    throw invalid(`the option presence must be true or false, got ${kindOf(presence)}`)
   return presence ? {} : { presence }
 }
 
@@ -35,7 +44,9 @@ export function socketUrl(address) {
   const base = text.startsWith('/') ? globalThis.location?.href : undefined
   const url = parsedUrl(text, base)
   if (url === null || !/^(http|ws)s?:$/.test(url.protocol)) {
-    throw invalid(`${JSON.stringify(text)} is not the address of a users' port; pass one such as http://127.0.0.1:3000`)
+    throw invalid(
+      `${JSON.stringify(text)} is not the address of a users' port; pass one such as http://127.0.0.1:3000`,
+    )
   }
   return socketUrlOf(url)
 }
@@ -44,11 +55,13 @@ export function socketUrl(address) {
 export function checkOptions(action, options, names) {
   if (!isObject(options)) throw invalid(`the options of ${action} must be an object, got ${kindOf(options)}`)
   const unknown = Object.keys(options).find((name) => !names.includes(name))
-  if (unknown !== undefined) throw invalid(`"${unknown}" is not an option of ${action}; the options are ${names.join(', ')}`)
+  if (unknown !== undefined)
+    throw invalid(`"${unknown}" is not an option of ${action}; the options are ${names.join(', ')}`)
 }
 
 /** @param {import('./calls.js').Predict} predict */
-const isPredict = (predict) => isObject(predict) && Object.values(predict).every((run) => run === undefined || typeof run === 'function')
+const isPredict = (predict) =>
+  isObject(predict) && Object.values(predict).every((run) => run === undefined || typeof run === 'function')
 
 /**
  * Returns a copy of the options `predict` and `predictIn` by room, or `null` if they are empty.
@@ -58,15 +71,23 @@ const isPredict = (predict) => isObject(predict) && Object.values(predict).every
  * @returns {import('./calls.js').Predictions | null}
  */
 export function checkedPredictions(room, { predict = {}, predictIn = {} }) {
-  if (!isPredict(predict)) throw invalid('the option predict must have a function for each view, as in { predict: { mine: (seats) => [...seats, 12] } }')
+  if (!isPredict(predict))
+    throw invalid(
+      'the option predict must have a function for each view, as in { predict: { mine: (seats) => [...seats, 12] } }',
+    )
   if (!isObject(predictIn) || Array.isArray(predictIn) || !Object.values(predictIn).every(isPredict)) {
-    throw invalid("the option predictIn must have the predictions for each room, as in { predictIn: { 'list/b': { items: (items) => [...items, item] } } }")
+    throw invalid(
+      "the option predictIn must have the predictions for each room, as in { predictIn: { 'list/b': { items: (items) => [...items, item] } } }",
+    )
   }
   const all = new Map([[room, { ...predict }]])
   for (const [other, its] of Object.entries(predictIn)) {
     if (room === undefined) throw invalid('the option predictIn needs a call in a room')
     const twice = Object.keys(its).find((view) => other === room && Object.hasOwn(predict, view))
-    if (twice !== undefined) throw invalid(`the view ${twice} of the room ${JSON.stringify(room)} is in both predict and predictIn: keep one`)
+    if (twice !== undefined)
+      throw invalid(
+        `the view ${twice} of the room ${JSON.stringify(room)} is in both predict and predictIn: keep one`,
+      )
     all.set(checkedRoom(other), { ...all.get(other), ...its })
   }
   return [...all.values()].some((its) => Object.keys(its).length > 0) ? all : null
@@ -90,9 +111,12 @@ export function checkedTtl(ttl) {
  * @param {'view' | 'query' | 'perform' | 'signal' | 'signals'} action @param {string} name @param {any[]} args @returns {any[]}
  */
 export function checkedArguments(action, name, args) {
-  if (typeof name !== 'string') throw invalid(`${action} takes a name and an array of arguments, got ${kindOf(name)} as the name`)
+  if (typeof name !== 'string')
+    throw invalid(`${action} takes a name and an array of arguments, got ${kindOf(name)} as the name`)
   if (!isWellFormed(name) || !fits(name, NAME_BYTES_MAX)) {
-    throw invalid(`a name must be well-formed text of at most ${NAME_BYTES_MAX} bytes, got ${JSON.stringify(name.slice(0, 40))}...`)
+    throw invalid(
+      `a name must be well-formed text of at most ${NAME_BYTES_MAX} bytes, got ${JSON.stringify(name.slice(0, 40))}...`,
+    )
   }
   if (!Array.isArray(args)) throw invalid(`the arguments of ${name} must be an array, got ${kindOf(args)}`)
   try {
@@ -106,5 +130,7 @@ export function checkedArguments(action, name, args) {
 /** Returns an error if a message would make the node close the socket. @param {string} name @param {string} json @param {number} messageBytes */
 export function sizeError(name, json, messageBytes) {
   const max = messageBytes - ENVELOPE_BYTES
-  return fits(json, max) ? null : overLimit(`the arguments of ${name} have ${bytesOf(json)} bytes as JSON; send at most ${max} at a time`)
+  return fits(json, max)
+    ? null
+    : overLimit(`the arguments of ${name} have ${bytesOf(json)} bytes as JSON; send at most ${max} at a time`)
 }

@@ -39,8 +39,10 @@ export function refusalOf(subject, code, { message = '', data, reason, at }) {
   if (code === 'rejected') return new ConfluxError(message, code, data === undefined ? {} : { data })
   if (code === 'failed') {
     // Only a node in development sends the message.
-    const what = message ? `failed: ${message}${at ? ` at ${at}` : ''}` : REASONS[reason ?? ''] ?? "failed; the node's log has the reason"
-    return new ConfluxError(`${subject} ${what}`, code, { ...reason && { reason }, ...at && { at } })
+    const what = message
+      ? `failed: ${message}${at ? ` at ${at}` : ''}`
+      : (REASONS[reason ?? ''] ?? "failed; the node's log has the reason")
+    return new ConfluxError(`${subject} ${what}`, code, { ...(reason && { reason }), ...(at && { at }) })
   }
   return new ConfluxError(`${subject} may have taken effect; the cluster no longer knows`, 'unknown')
 }

@@ -34,8 +34,10 @@ export class Identity {
 
   /** @param {string | null | undefined | TokenFunction} token @param {string | undefined} guest */
   constructor(token, guest) {
-    if (token !== null && !['undefined', 'string', 'function'].includes(typeof token)) throw invalid(`the option token must be a function or a string, got ${kindOf(token)}`)
-    if (guest !== undefined && !isSecret(guest)) throw invalid('the option guest must be a random string of 32 to 256 bytes')
+    if (token !== null && !['undefined', 'string', 'function'].includes(typeof token))
+      throw invalid(`the option token must be a function or a string, got ${kindOf(token)}`)
+    if (guest !== undefined && !isSecret(guest))
+      throw invalid('the option guest must be a random string of 32 to 256 bytes')
     this.#token = token
     this.#guest = guest
   }
@@ -88,7 +90,9 @@ export class Identity {
 
   /** Returns the fields of `hello`. A user who was a guest in this browser proves that, too. @param {string | null} token */
   credentials(token) {
-    return token === null ? { guest: this.#guest ??= guestSecret() } : { token, formerGuest: this.#guest ?? storedSecret() }
+    return token === null
+      ? { guest: (this.#guest ??= guestSecret()) }
+      : { token, formerGuest: this.#guest ?? storedSecret() }
   }
 
   /** @param {User} user */
@@ -96,12 +100,14 @@ export class Identity {
     user.isAsked = true
     const { refusal } = this
     // An application may pass its provider's function, which must not get an argument needlessly.
-    const args = refusal === null || refusal.token === null ? [] : [{ token: refusal.token, message: refusal.message }]
+    const args =
+      refusal === null || refusal.token === null ? [] : [{ token: refusal.token, message: refusal.message }]
     const result = typeof this.#token === 'function' ? this.#token(...args) : this.#token
     const isLate = typeof result === 'object' && result !== null
     const token = checkedToken((isLate ? await result : result) ?? null)
     // A promise that resolves after `reset` may have the next user's token.
-    if (user === this.user && user.token === undefined && (token !== null || user.mayBeGuest)) setToken(user, token)
+    if (user === this.user && user.token === undefined && (token !== null || user.mayBeGuest))
+      setToken(user, token)
     return token
   }
 }
@@ -149,15 +155,19 @@ function setToken(user, token) {
 /** @param {unknown} token */
 function checkedToken(token) {
   if (token === null) return null
-  if (typeof token !== 'string') throw invalid(`the token function must return a string or null, got ${kindOf(token)}`)
+  if (typeof token !== 'string')
+    throw invalid(`the token function must return a string or null, got ${kindOf(token)}`)
   if (token === '' || !isWellFormed(token) || bytesOf(JSON.stringify(token)) > TOKEN_BYTES_MAX) {
-    throw invalid(`a token must be well-formed text of 1 to ${TOKEN_BYTES_MAX} bytes, got ${bytesOf(token)} bytes; return null for a guest`)
+    throw invalid(
+      `a token must be well-formed text of 1 to ${TOKEN_BYTES_MAX} bytes, got ${bytesOf(token)} bytes; return null for a guest`,
+    )
   }
   return token
 }
 
 /** @param {unknown} value @returns {value is string} */
-const isSecret = (value) => typeof value === 'string' && isWellFormed(value) && bytesOf(value) >= 32 && bytesOf(value) <= 256
+const isSecret = (value) =>
+  typeof value === 'string' && isWellFormed(value) && bytesOf(value) >= 32 && bytesOf(value) <= 256
 
 function storedSecret() {
   try {

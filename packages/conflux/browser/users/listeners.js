@@ -14,7 +14,8 @@ export class Listeners {
 
   /** @param {() => void} listener @returns {() => void} unsubscribes */
   add(listener) {
-    if (typeof listener !== 'function') throw invalid(`a listener must be a function, got ${kindOf(listener)}`)
+    if (typeof listener !== 'function')
+      throw invalid(`a listener must be a function, got ${kindOf(listener)}`)
     /** @type {{ run: (() => void) | null }} */
     const entry = { run: listener }
     this.#entries.add(entry)

@@ -10,7 +10,9 @@ export class Release {
 
   /** @param {string[]} urls the addresses of the sockets */
   constructor(urls) {
-    this.#build = urls.some((url) => url.split('/')[2] === globalThis.location?.host) ? loadedBuild() : undefined
+    this.#build = urls.some((url) => url.split('/')[2] === globalThis.location?.host)
+      ? loadedBuild()
+      : undefined
   }
 
   /** Takes in a node's release, and returns whether `isOutdated` has changed. @param {string} release */

@@ -59,21 +59,25 @@ export class Session {
     this.release = new Release(urls)
     this.#identity = identity
     this.#report = report
-    this.#connection = new Connection(urls, {
-      createSocket,
-      prepare: () => this.#prepare(),
-      onWelcome: (welcome, isRenewal) => this.#onWelcome(welcome, isRenewal),
-      onReady: show,
-      onUpdate: (update) => this.views.receive(update),
-      onBehind: () => {
-        this.#isBehind = true
-        show()
+    this.#connection = new Connection(
+      urls,
+      {
+        createSocket,
+        prepare: () => this.#prepare(),
+        onWelcome: (welcome, isRenewal) => this.#onWelcome(welcome, isRenewal),
+        onReady: show,
+        onUpdate: (update) => this.views.receive(update),
+        onBehind: () => {
+          this.#isBehind = true
+          show()
+        },
+        onRelease: (release) => this.release.update(release) && this.listeners.notify(report),
+        onRefusal: (error) => this.#onRefusal(error),
+        onLoss: () => this.#onLoss(),
+        admits: (call) => this.#calls.admits(call),
       },
-      onRelease: (release) => this.release.update(release) && this.listeners.notify(report),
-      onRefusal: (error) => this.#onRefusal(error),
-      onLoss: () => this.#onLoss(),
-      admits: (call) => this.#calls.admits(call),
-    }, false)
+      false,
+    )
     this.#calls = new Calls(this.#connection, show, report)
     this.signals = new Signals(this.#connection, report)
     this.views = new Views(this.#connection, (updates) => this.#apply(updates), show)
@@ -124,25 +128,43 @@ export class Session {
     const owner = identity.user
     let token = await identity.ask()
     // After `reconnect`, the token may be the next user's.
-    if (owner.token === undefined && owner !== identity.user) throw new ConfluxError('the request was not sent, because the user has changed', 'unauthorized')
+    if (owner.token === undefined && owner !== identity.user)
+      throw new ConfluxError('the request was not sent, because the user has changed', 'unauthorized')
     // The page changes its user only when a node has welcomed the next one. Until then, the last token proves the current one.
     const isCurrent = owner.caller !== null && this.status !== 'refused'
     // Without a connection, that token may have expired, so one that only a node can read counts as its successor.
-    if (isCurrent && (this.status === 'ready' ? compare(owner.token, token) !== 'same' : !mayOwn(owner, token))) token = owner.token ?? null
-    else if (token === null && !owner.mayBeGuest) throw new ConfluxError('the request was not sent, because the token function returned no token for a signed-in user', 'unauthorized')
+    if (
+      isCurrent &&
+      (this.status === 'ready' ? compare(owner.token, token) !== 'same' : !mayOwn(owner, token))
+    )
+      token = owner.token ?? null
+    else if (token === null && !owner.mayBeGuest)
+      throw new ConfluxError(
+        'the request was not sent, because the token function returned no token for a signed-in user',
+        'unauthorized',
+      )
     const { guest } = identity.credentials(token)
     return { url: this.#connection.url, header: token === null ? `Guest ${guest}` : `Bearer ${token}` }
   }
 
   /** Resolves once all calls that are unanswered now have ended. */
   afterCalls() {
-    return Promise.all(this.#calls.all().map((call) => new Promise((resolve) => void (call.followers ??= []).push(() => resolve(undefined)))))
+    return Promise.all(
+      this.#calls
+        .all()
+        .map((call) => new Promise((resolve) => void (call.followers ??= []).push(() => resolve(undefined)))),
+    )
   }
 
   /** Returns whether the view's snapshot has changed. @param {View} view */
   refresh(view) {
     const { status } = this
-    return view.show(view.mode.signals ? view.committed : this.#calls.predictedValueOf(view), status === 'offline' || status === 'closed', this.#isBehind, status === 'refused' ? this.stopped : null)
+    return view.show(
+      view.mode.signals ? view.committed : this.#calls.predictedValueOf(view),
+      status === 'offline' || status === 'closed',
+      this.#isBehind,
+      status === 'refused' ? this.stopped : null,
+    )
   }
 
   /** Changes the status. Every event ends the use of the previous socket. @param {import('./status.js').StatusEvent} event */
@@ -166,8 +188,10 @@ export class Session {
     if (link === this.#connection.link) {
       const { refusal } = identity
       // A client that has given up tries a refused token again, because the node may have lacked its key.
-      if (refusal?.token === token && (token === null || this.status !== 'refused')) this.#onUnusableToken(refusal.message)
-      else if (identity.isMissing(token)) this.#onUnusableToken(refusal?.message ?? 'the token function returned no token for a signed-in user')
+      if (refusal?.token === token && (token === null || this.status !== 'refused'))
+        this.#onUnusableToken(refusal.message)
+      else if (identity.isMissing(token))
+        this.#onUnusableToken(refusal?.message ?? 'the token function returned no token for a signed-in user')
       else this.#adopt(token)
     }
     return () => identity.credentials(token)
@@ -215,17 +239,21 @@ export class Session {
   #renewBefore(expiresAt) {
     const { link } = this.#connection
     const left = expiresAt - Date.now()
-    this.#connection.after('renew', Math.min(Math.max(left - RENEW_AHEAD_MS, left / 2, RENEW_MS_MIN), RENEW_MS_MAX), async () => {
-      const token = await this.#identity.ask().catch((error) => {
-        if (link === this.#connection.link) this.#report(error)
-        return null
-      })
-      if (link !== this.#connection.link) return
-      if (token === null) return this.#renewBefore(expiresAt)
-      if (compare(this.#sentToken, token) === 'other') return this.#onOtherUser()
-      this.#sentToken = token
-      this.#connection.send({ type: 'token', token })
-    })
+    this.#connection.after(
+      'renew',
+      Math.min(Math.max(left - RENEW_AHEAD_MS, left / 2, RENEW_MS_MIN), RENEW_MS_MAX),
+      async () => {
+        const token = await this.#identity.ask().catch((error) => {
+          if (link === this.#connection.link) this.#report(error)
+          return null
+        })
+        if (link !== this.#connection.link) return
+        if (token === null) return this.#renewBefore(expiresAt)
+        if (compare(this.#sentToken, token) === 'other') return this.#onOtherUser()
+        this.#sentToken = token
+        this.#connection.send({ type: 'token', token })
+      },
+    )
   }
 
   /** @param {{ code: string, message: string }} error */
@@ -235,7 +263,10 @@ export class Session {
       this.#identity.refusal = { token: this.#sentToken, message }
       this.#onUnusableToken(message)
     } else if (code === 'bad_message') {
-      const error = new ConfluxError(`the client is closed, because the node refused a message: ${message}`, 'closed')
+      const error = new ConfluxError(
+        `the client is closed, because the node refused a message: ${message}`,
+        'closed',
+      )
       this.#report(error)
       this.close(error)
     } else this.#connection.moveOn({ code, message })
@@ -254,7 +285,10 @@ export class Session {
     this.#connection.disconnect()
     this.#connection.lastFailure = message
     if (this.status !== 'refused' && (failures >= TOKEN_FAILURES_MAX[kind] || !identity.canChange)) {
-      const error = new ConfluxError(`${message}; call reconnect() after a sign-in or sign-out`, 'unauthorized')
+      const error = new ConfluxError(
+        `${message}; call reconnect() after a sign-in or sign-out`,
+        'unauthorized',
+      )
       this.#report(error)
       this.#enter('refusal')
       this.stopped = error
@@ -274,7 +308,13 @@ export class Session {
     this.#enter(rounds >= 1 ? 'outage' : 'loss')
     this.#hideUnlessUserIsKnown()
     // Once for each outage.
-    if (rounds === 3) this.#report(new ConfluxError(`no node accepts the connection, and the client keeps trying (${lastFailure})`, 'unreachable'))
+    if (rounds === 3)
+      this.#report(
+        new ConfluxError(
+          `no node accepts the connection, and the client keeps trying (${lastFailure})`,
+          'unreachable',
+        ),
+      )
     this.#show()
   }
 
@@ -315,7 +355,12 @@ export class Session {
   #endCalls(isEnded, reason) {
     const calls = this.#calls.all().filter(isEnded)
     if (calls.length === 0) return
-    this.#calls.end(calls, reason ?? new ConfluxError('the call was not sent, because the user may have changed', 'never_proposed'), 'the user was signed out')
+    this.#calls.end(
+      calls,
+      reason ??
+        new ConfluxError('the call was not sent, because the user may have changed', 'never_proposed'),
+      'the user was signed out',
+    )
   }
 
   /** @param {import('./views.js').Update[]} updates */

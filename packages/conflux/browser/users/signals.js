@@ -54,7 +54,8 @@ export class Signals {
 
   /** Reports the refusals among the answers of an update. @param {import('./views.js').Update} update */
   receive({ answers = [] }) {
-    for (const { signal, error } of answers) if (signal !== undefined) this.#fail(signal, refusalOf(`the signal ${signal}`, error.code, error))
+    for (const { signal, error } of answers)
+      if (signal !== undefined) this.#fail(signal, refusalOf(`the signal ${signal}`, error.code, error))
   }
 
   /** @param {string} name @param {Error} error */
@@ -70,7 +71,13 @@ export class Signals {
       if (this.#isPaused || this.#isSupported === null) return
       this.#waiting.delete(key)
       const ttl = Math.min(end - Date.now(), signal.ttl)
-      if (!this.#isSupported) this.#fail(signal.name, invalid(`the signal ${signal.name} was not sent: the node runs a release of conflux without signals`))
+      if (!this.#isSupported)
+        this.#fail(
+          signal.name,
+          invalid(
+            `the signal ${signal.name} was not sent: the node runs a release of conflux without signals`,
+          ),
+        )
       else if (ttl > 0) {
         this.#connection.send({ type: 'signal', ...signal, ttl })
         this.#isPaused = true

@@ -16,8 +16,21 @@
 /** An event that is not listed leaves the status as it is. @type {Record<Status, Partial<Record<StatusEvent, Status>>>} */
 const TRANSITIONS = {
   loading: { welcome: 'ready', outage: 'offline', refusal: 'refused', close: 'closed' },
-  ready: { loss: 'offline', outage: 'offline', newUser: 'loading', refusal: 'refused', reconnect: 'loading', close: 'closed' },
-  offline: { welcome: 'ready', newUser: 'loading', refusal: 'refused', reconnect: 'loading', close: 'closed' },
+  ready: {
+    loss: 'offline',
+    outage: 'offline',
+    newUser: 'loading',
+    refusal: 'refused',
+    reconnect: 'loading',
+    close: 'closed',
+  },
+  offline: {
+    welcome: 'ready',
+    newUser: 'loading',
+    refusal: 'refused',
+    reconnect: 'loading',
+    close: 'closed',
+  },
   refused: { welcome: 'ready', reconnect: 'loading', close: 'closed' },
   closed: {},
 }

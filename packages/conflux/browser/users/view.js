@@ -11,7 +11,8 @@ import { Listeners } from './listeners.js'
 /** @typedef {{ presence?: false, once?: true, signals?: true }} Mode the fields of the message that opens a view. By default, it stays live and makes its user present */
 
 /** @param {string | undefined} room @param {string} name @param {any[]} args @param {Mode} mode */
-export const keyOf = (room, name, args, { presence, signals }) => JSON.stringify([room, name, args, signals ?? presence])
+export const keyOf = (room, name, args, { presence, signals }) =>
+  JSON.stringify([room, name, args, signals ?? presence])
 
 /** The value of a signal without senders. @type {readonly any[]} */
 export const NO_SIGNALS = Object.freeze([])
@@ -55,14 +56,20 @@ export class View {
 
   /** The same object until `show` changes anything. */
   get snapshot() {
-    return this.#snapshot ??= Object.freeze({ value: this.value, status: this.status, error: this.shownError })
+    return (this.#snapshot ??= Object.freeze({
+      value: this.value,
+      status: this.status,
+      error: this.shownError,
+    }))
   }
 
   /** Applies an item of an update. @param {{ value?: any, patch?: any[], error?: any }} item */
   receive({ value, patch, error }) {
     if (error) this.committed = undefined
     else this.committed = patch ? patched(this.committed, patch) : adopted(this.committed, value)
-    this.error = error ? refusalOf(`the ${this.mode.signals ? 'signal' : 'view'} ${this.name}`, error.code, error) : null
+    this.error = error
+      ? refusalOf(`the ${this.mode.signals ? 'signal' : 'view'} ${this.name}`, error.code, error)
+      : null
     this.isLive = true
   }
 
@@ -87,7 +94,13 @@ export class View {
     if (isPredicted || this.#wasPredicted) value = reusing(this.value, value)
     if (!isPredicted) this.committed = value
     this.#wasPredicted = isPredicted
-    const status = error ? 'refused' : this.isLive && !isBehind ? 'ready' : isOffline || value !== undefined ? 'offline' : 'loading'
+    const status = error
+      ? 'refused'
+      : this.isLive && !isBehind
+        ? 'ready'
+        : isOffline || value !== undefined
+          ? 'offline'
+          : 'loading'
     if (this.mode.signals) value = this.#list(status === 'ready' ? value : undefined)
     if (value === this.value && status === this.status && error === this.shownError) return false
     this.value = value

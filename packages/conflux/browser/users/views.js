@@ -120,7 +120,9 @@ export class Views {
     this.#credit = CREDIT_MAX
     this.#unsent = new Set(this.all())
     this.#flush()
-    const stale = [...this.#sent.values()].filter(({ committed }) => committed !== undefined).map(({ id }) => id)
+    const stale = [...this.#sent.values()]
+      .filter(({ committed }) => committed !== undefined)
+      .map(({ id }) => id)
     this.#held = stale.length > 0 ? { stale: new Set(stale), updates: [] } : null
   }
 
@@ -197,15 +199,22 @@ export class Views {
     const unanswered = this.#unanswered
     // The node may close that view before it has run.
     if (closed.includes(unanswered.id)) unanswered.bytes = 0
-    const [changes, bytesMax] = [[...closed, ...opened], this.#connection.limits.messageBytes - ENVELOPE_BYTES]
+    const [changes, bytesMax] = [
+      [...closed, ...opened],
+      this.#connection.limits.messageBytes - ENVELOPE_BYTES,
+    ]
     const sizes = changes.map((change) => bytesOf(JSON.stringify(change)) + 1)
     for (let start = 0, end = 0; start < changes.length; start = end) {
       let bytes = sizes[end++]
       while (end < changes.length && bytes + sizes[end] <= bytesMax) bytes += sizes[end++]
       const some = changes.slice(start, end)
-      const [close, open] = [some.filter((it) => typeof it === 'number'), some.filter((it) => typeof it === 'object')]
+      const [close, open] = [
+        some.filter((it) => typeof it === 'number'),
+        some.filter((it) => typeof it === 'object'),
+      ]
       this.#send({ type: 'views', close, open }, 1 + Math.floor(bytes / MESSAGE_BYTES))
-      if (open.length > 0) Object.assign(unanswered, { bytes: unanswered.bytes + bytes, id: open[open.length - 1].id })
+      if (open.length > 0)
+        Object.assign(unanswered, { bytes: unanswered.bytes + bytes, id: open[open.length - 1].id })
     }
   }
 
@@ -257,16 +266,25 @@ export class Views {
   /** If the node would not accept a view beside the open ones, returns a function that creates the error. @param {View} view */
   #excessOf({ name, key, bytes, mode }) {
     if ((mode.once || mode.presence === false) && this.#isLive && !this.#takesModes) {
-      return () => invalid(`the view ${name} cannot be opened: the node runs a release of conflux without queries and the option presence`)
+      return () =>
+        invalid(
+          `the view ${name} cannot be opened: the node runs a release of conflux without queries and the option presence`,
+        )
     }
     if (mode.signals && this.#isLive && !this.#takesSignals) {
-      return () => invalid(`the signal ${name} cannot be received: the node runs a release of conflux without signals`)
+      return () =>
+        invalid(`the signal ${name} cannot be received: the node runs a release of conflux without signals`)
     }
     const { views, argumentBytes, messageBytes } = this.#connection.limits
     const total = this.#sentBytes + bytes
-    if (this.#sent.size >= views) return () => overLimit(`the view ${name} cannot be opened: ${views} views are open; close one, or combine some`)
+    if (this.#sent.size >= views)
+      return () =>
+        overLimit(`the view ${name} cannot be opened: ${views} views are open; close one, or combine some`)
     if (total > argumentBytes) {
-      return () => overLimit(`the view ${name} cannot be opened: the arguments of all open views would have ${total} bytes; the limit is ${argumentBytes}`)
+      return () =>
+        overLimit(
+          `the view ${name} cannot be opened: the arguments of all open views would have ${total} bytes; the limit is ${argumentBytes}`,
+        )
     }
     const error = sizeError(name, key, messageBytes)
     return error && (() => error)

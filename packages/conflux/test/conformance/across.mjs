@@ -45,12 +45,30 @@ const boxes = (count) => Array.from({ length: count }, (_, nth) => `box/${nth}`)
 const AFTER_FAILURES = { has: { n: 1 }, lists: ['box/a', 'box/b', 'box/c'] }
 
 const STEPS = [
-  call('a', { action: { n: 1 }, also: [to('b', { action: { n: 2 }, read: ['box/a', 'org'], signs: true })] }, { user: 'anna', lists: ['box/a', 'box/b'] }),
+  call(
+    'a',
+    { action: { n: 1 }, also: [to('b', { action: { n: 2 }, read: ['box/a', 'org'], signs: true })] },
+    { user: 'anna', lists: ['box/a', 'box/b'] },
+  ),
   holds('b', { n: 2, seen: [0, 100], by: ['box/b', 'login:anna', ['host']] }),
-  call('none', { also: [to('b', { also: [to('c', { action: { n: 3 }, signs: true })] })] }, { lists: ['box/a', 'box/b', 'box/c'] }),
+  call(
+    'none',
+    { also: [to('b', { also: [to('c', { action: { n: 3 }, signs: true })] })] },
+    { lists: ['box/a', 'box/b', 'box/c'] },
+  ),
   holds('c', { n: 3, by: ['box/c', null, null] }),
-  call('a', { also: [to('none', {})], read: ['box/a', 'box/b', 'box/none'], action: {} }, { has: { seen: [1, 2, 0] } }),
-  ...[undefined, 'anna'].map((user) => call('a', { action: { n: 9 }, also: [to('new', { action: {} }), to('b', { rejects: true })] }, { user, code: 'rejected', ...AFTER_FAILURES })),
+  call(
+    'a',
+    { also: [to('none', {})], read: ['box/a', 'box/b', 'box/none'], action: {} },
+    { has: { seen: [1, 2, 0] } },
+  ),
+  ...[undefined, 'anna'].map((user) =>
+    call(
+      'a',
+      { action: { n: 9 }, also: [to('new', { action: {} }), to('b', { rejects: true })] },
+      { user, code: 'rejected', ...AFTER_FAILURES },
+    ),
+  ),
   call('a', { rejects: true, also: [to('b', { fails: true })] }, { code: 'rejected' }),
   ...[
     { also: [to('new', { action: {} }), to('b', { fails: true })] },
@@ -59,7 +77,16 @@ const STEPS = [
     { also: [to('a', {})] },
     { also: [to('b', {}), to('b', {})] },
     { also: [to('b', { also: [to('a', {})] })] },
-    ...[['box/b', 'unknown'], ['box/b', 'toString'], ['org', 'run'], ['chair/1', 'run'], ['', 'run'], [1, 'run'], ['box/b'], ['box/b', 'run', {}]].map((args) => ({ also: [args] })),
+    ...[
+      ['box/b', 'unknown'],
+      ['box/b', 'toString'],
+      ['org', 'run'],
+      ['chair/1', 'run'],
+      ['', 'run'],
+      [1, 'run'],
+      ['box/b'],
+      ['box/b', 'run', {}],
+    ].map((args) => ({ also: [args] })),
     ...['chair/1', '', 'box/\n', null].map((name) => ({ read: [name] })),
     { read: boxes(16) },
     { read: boxes(15), also: [to('b', {})] },
@@ -71,15 +98,31 @@ const STEPS = [
 
   { room: 'box/a', user: 'anna', view: 'sum', args: ['box/b', 'box/none', 'org'], value: 103 },
   { room: 'box/none', user: 'anna', view: 'sum', args: ['box/c'], once: true, value: 3 },
-  ...[boxes(16), ['chair/1']].map((args) => ({ room: 'box/a', user: 'anna', view: 'sum', args, code: 'failed' })),
+  ...[boxes(16), ['chair/1']].map((args) => ({
+    room: 'box/a',
+    user: 'anna',
+    view: 'sum',
+    args,
+    code: 'failed',
+  })),
   { room: 'box/a', user: 'anna', view: 'changing', code: 'failed' },
   { room: 'box/a', user: 'anna', view: 'secret', once: true, code: 'rejected' },
   call('a', { also: [['org', 'set', [['login:anna']]]] }),
   { room: 'box/a', user: 'anna', view: 'secret', once: true, value: 'open' },
 
-  call('a', { action: { plan: { action: { plan: null }, also: [to('c', { action: { n: 4 } })] } } }, { until: ({ plan }) => plan === null }),
+  call(
+    'a',
+    { action: { plan: { action: { plan: null }, also: [to('c', { action: { n: 4 } })] } } },
+    { until: ({ plan }) => plan === null },
+  ),
   holds('c', { n: 4 }),
-  call('a', { also: [to('c', { action: { isClosed: true } })] }, { until: hasThreeRooms, lists: ['box/a', 'box/b', 'org'] }),
+  call(
+    'a',
+    { also: [to('c', { action: { isClosed: true } })] },
+    { until: hasThreeRooms, lists: ['box/a', 'box/b', 'org'] },
+  ),
 ]
 
-export const ACROSS_SCENARIOS = { 'across rooms: reads, joint actions, failures and timers': { source: ACROSS, steps: STEPS } }
+export const ACROSS_SCENARIOS = {
+  'across rooms: reads, joint actions, failures and timers': { source: ACROSS, steps: STEPS },
+}

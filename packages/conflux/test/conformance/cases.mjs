@@ -1,7 +1,11 @@
 // The table of cases. The differences that remain on purpose are in docs/reference/scripts.md, and not here.
 import { UNPREDICTABLE } from './conform.mjs'
 
-const lines = (text) => text.trim().split('\n').map((line) => line.trim())
+const lines = (text) =>
+  text
+    .trim()
+    .split('\n')
+    .map((line) => line.trim())
 
 /** Bodies of reducers that succeed, as `reducers.mjs` packs them. */
 export const SUCCEEDING = lines(`
@@ -91,7 +95,8 @@ export const FAILING = lines(`
   return Promise.resolve(s)
 `)
 
-export const TOOLKIT_IMPORTS = "import { createNextState as produce, createEntityAdapter, createReducer, current, original } from '@reduxjs/toolkit'"
+export const TOOLKIT_IMPORTS =
+  "import { createNextState as produce, createEntityAdapter, createReducer, current, original } from '@reduxjs/toolkit'"
 
 /** Bodies of reducers that use Immer or Redux Toolkit. */
 export const TOOLKIT = lines(`

@@ -6,11 +6,15 @@ import { EXPORTS, PACKAGE, containerOf, productAt, projectWith, timeout } from '
 
 export const read = (file) => fs.readFileSync(path.join(PACKAGE, '../..', file), 'utf8')
 
-const docs = fs.readdirSync(path.join(PACKAGE, '../../docs'), { recursive: true }).filter((name) => name.endsWith('.md'))
+const docs = fs
+  .readdirSync(path.join(PACKAGE, '../../docs'), { recursive: true })
+  .filter((name) => name.endsWith('.md'))
 
 const PAGES = ['README.md', 'packages/conflux/README.md', ...docs.map((name) => `docs/${name}`)]
 
-const TEMPLATES = ['app.js', 'react/src/app.ts', 'web/src/poker.ts'].map((name) => `crates/commands/templates/${name}`)
+const TEMPLATES = ['app.js', 'react/src/app.ts', 'web/src/poker.ts'].map(
+  (name) => `crates/commands/templates/${name}`,
+)
 
 /** Turns a program into the container of its first node. Everything else that the program uses does nothing. */
 const containerIn = (program) => `
@@ -26,19 +30,36 @@ for (const key of ${JSON.stringify(EXPORTS)}) if (key in options) module.exports
 `
 
 /** Turns a container with rooms into a single room without the leader's own calls, whose timing differs between clusters. */
-const singleRoom = (source) => (/^export const (rooms|ended)\b/m.test(source) ? source.replace(/^export (?=\w+ (rooms|ended|present|effects|wake)\b)/gm, '') : source)
+const singleRoom = (source) =>
+  /^export const (rooms|ended)\b/m.test(source)
+    ? source.replace(/^export (?=\w+ (rooms|ended|present|effects|wake)\b)/gm, '')
+    : source
 
 function* containersOf(page) {
   for (const [nth, [, block]] of [...read(page).matchAll(/^```[jt]s\n(.*?)^```/gms)].entries()) {
     const title = `example ${nth + 1} of ${page}`
     if (/^export const methods\b/m.test(block)) yield { title, name: 'app.ts', source: singleRoom(block) }
-    else if (/^module\.exports\b/m.test(block) && /\bmethods\b/.test(block)) yield { title, name: 'app.cjs', source: block }
-    else if (/\bconflux\(\{/.test(block) && /\bmethods\b/.test(block)) yield { title, name: 'app.cjs', source: containerIn(block) }
+    else if (/^module\.exports\b/m.test(block) && /\bmethods\b/.test(block))
+      yield { title, name: 'app.cjs', source: block }
+    else if (/\bconflux\(\{/.test(block) && /\bmethods\b/.test(block))
+      yield { title, name: 'app.cjs', source: containerIn(block) }
   }
 }
 
 /** Each method gets each of these, whether it expects them or not. No lease among them ends during a test. */
-const ARGUMENTS = [['foo'], ['A1'], [2], [1], ['anna', 'ben', 5], ['anna', 3_600_000], ['ben', 3_600_000], ['anna'], ['Zoë 名'.repeat(20)], [{ a: [null], title: 'tea' }], []]
+const ARGUMENTS = [
+  ['foo'],
+  ['A1'],
+  [2],
+  [1],
+  ['anna', 'ben', 5],
+  ['anna', 3_600_000],
+  ['ben', 3_600_000],
+  ['anna'],
+  ['Zoë 名'.repeat(20)],
+  [{ a: [null], title: 'tea' }],
+  [],
+]
 
 /** The calls of internal methods, which a store cannot predict. */
 const internalCalls = new WeakSet()
@@ -46,7 +67,9 @@ const internalCalls = new WeakSet()
 const describe = (call) => JSON.stringify(call) + (internalCalls.has(call) ? UNPREDICTABLE : '')
 
 function calls({ methods, internal, sample }) {
-  const round = ARGUMENTS.flatMap((args) => Object.keys({ ...methods, ...internal }).map((name) => [name].concat(args)))
+  const round = ARGUMENTS.flatMap((args) =>
+    Object.keys({ ...methods, ...internal }).map((name) => [name].concat(args)),
+  )
   for (const call of round) if (!Object.hasOwn(methods, call[0])) internalCalls.add(call)
   let drawn = 0
   const random = () => (drawn += 0.618_033) % 1
@@ -54,10 +77,11 @@ function calls({ methods, internal, sample }) {
 }
 
 /** Two users take turns to call, and the caller then opens every view. */
-const stepsOf = (container) => calls(container).flatMap(([method, ...args], nth) => {
-  const user = nth % 3 === 0 ? 'ben' : 'anna'
-  return [{ user, method, args }].concat(Object.keys(container.views).map((view) => ({ user, view, args })))
-})
+const stepsOf = (container) =>
+  calls(container).flatMap(([method, ...args], nth) => {
+    const user = nth % 3 === 0 ? 'ben' : 'anna'
+    return [{ user, method, args }].concat(Object.keys(container.views).map((view) => ({ user, view, args })))
+  })
 
 export const documents = [
   ...TEMPLATES.map((file) => ({ title: file, name: path.basename(file), source: singleRoom(read(file)) })),
@@ -65,19 +89,35 @@ export const documents = [
 ].map((container) => Object.assign(container, { calls, stepsOf, describe }))
 
 /** Keys that every object inherits, each with an ordinary word of the same form. */
-const INHERITED = [['constructor', 'constrictor'], ['toString', 'toSpring'], ['__proto__', '__photo__']]
+const INHERITED = [
+  ['constructor', 'constrictor'],
+  ['toString', 'toSpring'],
+  ['__proto__', '__photo__'],
+]
 
 /** Passes `word` to the public methods and views of a new node. Returns the name and the kind of outcome for each step. */
 async function outcomesWith(word, file) {
   const container = { ...containerOf(file), wake: undefined }
-  const node = productAt(PACKAGE).conflux({ ...container, id: 'a', clusterSize: 1, channel: { name: 'memory', channelName: file + word }, check: false, timeout })
-  const steps = [...Object.keys(container.methods).map((name) => ['perform', name]), ...Object.keys(container.views ?? {}).map((name) => ['view', name])]
+  const node = productAt(PACKAGE).conflux({
+    ...container,
+    id: 'a',
+    clusterSize: 1,
+    channel: { name: 'memory', channelName: file + word },
+    check: false,
+    timeout,
+  })
+  const steps = [
+    ...Object.keys(container.methods).map((name) => ['perform', name]),
+    ...Object.keys(container.views ?? {}).map((name) => ['view', name]),
+  ]
   const outcomes = []
   try {
     for (const caller of ['login:anna', 'login:ben']) {
       for (const args of [[word], [word, 5], [word, 'ben', 5], ['anna', word, 5], [1, word]]) {
         for (const [operation, name] of steps) {
-          const { code, action } = await outcomeOf(node[operation](name, args, container.views ? { caller } : {}))
+          const { code, action } = await outcomeOf(
+            node[operation](name, args, container.views ? { caller } : {}),
+          )
           outcomes.push({ name, kind: code ?? (action === null ? 'nothing' : typeof action) })
         }
       }
@@ -92,11 +132,15 @@ async function outcomesWith(word, file) {
 export async function misreadKeys({ name, source }) {
   const { directory, file } = projectWith(name, source)
   try {
-    return (await Promise.all(INHERITED.map(async ([key, word]) => {
-      const [found, wanted] = await Promise.all([outcomesWith(key, file), outcomesWith(word, file)])
-      const step = found.find(({ kind }, nth) => kind !== wanted[nth].kind)
-      return step ? [`${key} in ${step.name}`] : []
-    }))).flat()
+    return (
+      await Promise.all(
+        INHERITED.map(async ([key, word]) => {
+          const [found, wanted] = await Promise.all([outcomesWith(key, file), outcomesWith(word, file)])
+          const step = found.find(({ kind }, nth) => kind !== wanted[nth].kind)
+          return step ? [`${key} in ${step.name}`] : []
+        }),
+      )
+    ).flat()
   } finally {
     fs.rmSync(directory, { recursive: true })
   }

@@ -23,7 +23,10 @@ export function drawing(seed) {
 /** Returns the arguments of `count` calls of the method `run` in `operations.mjs`. */
 export function generateOperations(seed, count) {
   const below = drawing(seed)
-  return Array.from({ length: count }, () => [below(256), Array.from({ length: 6 * (1 + below(1 + below(12))) }, () => below(256))])
+  return Array.from({ length: count }, () => [
+    below(256),
+    Array.from({ length: 6 * (1 + below(1 + below(12))) }, () => below(256)),
+  ])
 }
 
 const copied = (value) => JSON.parse(JSON.stringify(value))
@@ -43,76 +46,89 @@ export function generate(seed, count) {
   const object = () => `s.${pick(OBJECTS)}`
   const list = () => `s.${pick(LISTS)}`
 
-  const value = () => choose(
-    () => String(below(9) + 1),
-    () => pick(["'text'", 'null', 'true', '[]', '{}']),
-    () => 'random()',
-    () => `{ n: ${value()}, tags: [${value()}] }`,
-    () => pick(['shared', 'shared', 'a.row', 'CONSTANT']),
-    () => `${list()}.length`,
-    () => `(${list()}[${below(3)}] ?? null)`,
-    () => `(s.deep.inner.tags ?? null)`,
-    () => `{ ...s.rows.find((row) => row?.id > ${below(3)}) }`,
-    () => `s.list.slice(${below(2)}, 3)`,
-    () => `Object.keys(${object()}).slice(-3)`,
-  )
+  const value = () =>
+    choose(
+      () => String(below(9) + 1),
+      () => pick(["'text'", 'null', 'true', '[]', '{}']),
+      () => 'random()',
+      () => `{ n: ${value()}, tags: [${value()}] }`,
+      () => pick(['shared', 'shared', 'a.row', 'CONSTANT']),
+      () => `${list()}.length`,
+      () => `(${list()}[${below(3)}] ?? null)`,
+      () => `(s.deep.inner.tags ?? null)`,
+      () => `{ ...s.rows.find((row) => row?.id > ${below(3)}) }`,
+      () => `s.list.slice(${below(2)}, 3)`,
+      () => `Object.keys(${object()}).slice(-3)`,
+    )
 
-  const write = () => choose(
-    () => `${object()}[${key()}] = ${value()}`,
-    () => `delete ${object()}[${key()}]`,
-    () => `Object.assign(${object()}, { [${key()}]: ${value()}, [${key()}]: ${value()} })`,
-    () => `${list()}.${pick(['push', 'unshift'])}(${value()})`,
-    () => `${list()}.${pick(['pop', 'shift', 'reverse'])}()`,
-    () => `${list()}.splice(${below(3)}, ${below(2)}, ${value()})`,
-    () => `${list()}[0] = ${value()}`,
-    () => `${list()}.sort((x, y) => (typeof x).length - (typeof y).length)`,
-    (target = list()) => `${target} = ${changedList(target)}`,
-    (target = object()) => `${target} = ${changedObject(target)}`,
-    () => `for (const row of ${list()}) if (row?.id) row.k = ${value()}`,
-    () => `(${list()}.find((row) => row?.tags) ?? shared).tags.push(${below(9)})`,
-    () => `shared.n = ${below(9) + 1}`,
-    () => 'random()',
-  )
+  const write = () =>
+    choose(
+      () => `${object()}[${key()}] = ${value()}`,
+      () => `delete ${object()}[${key()}]`,
+      () => `Object.assign(${object()}, { [${key()}]: ${value()}, [${key()}]: ${value()} })`,
+      () => `${list()}.${pick(['push', 'unshift'])}(${value()})`,
+      () => `${list()}.${pick(['pop', 'shift', 'reverse'])}()`,
+      () => `${list()}.splice(${below(3)}, ${below(2)}, ${value()})`,
+      () => `${list()}[0] = ${value()}`,
+      () => `${list()}.sort((x, y) => (typeof x).length - (typeof y).length)`,
+      (target = list()) => `${target} = ${changedList(target)}`,
+      (target = object()) => `${target} = ${changedObject(target)}`,
+      () => `for (const row of ${list()}) if (row?.id) row.k = ${value()}`,
+      () => `(${list()}.find((row) => row?.tags) ?? shared).tags.push(${below(9)})`,
+      () => `shared.n = ${below(9) + 1}`,
+      () => 'random()',
+    )
 
-  const statement = () => choose(
-    write, write, write, write,
-    () => `try { ${write()}; ${write()} } catch {}`,
-    () => `try { ${write()}; s.missing.n = 1 } catch { ${write()} }`,
-    () => `if (${list()}.length > ${below(5)}) { ${write()} }`,
-  )
+  const statement = () =>
+    choose(
+      write,
+      write,
+      write,
+      write,
+      () => `try { ${write()}; ${write()} } catch {}`,
+      () => `try { ${write()}; s.missing.n = 1 } catch { ${write()} }`,
+      () => `if (${list()}.length > ${below(5)}) { ${write()} }`,
+    )
 
-  const changedList = (from) => choose(
-    () => `[...${from}, ${value()}]`,
-    () => `[${value()}, ...${from}.slice(1)]`,
-    () => `${from}.filter((_, i) => i !== ${below(3)})`,
-    () => `${from}.map((item, i) => (i === ${below(3)} ? ${value()} : item))`,
-    () => `${from}.concat(${list()}.slice(0, 1))`,
-  )
+  const changedList = (from) =>
+    choose(
+      () => `[...${from}, ${value()}]`,
+      () => `[${value()}, ...${from}.slice(1)]`,
+      () => `${from}.filter((_, i) => i !== ${below(3)})`,
+      () => `${from}.map((item, i) => (i === ${below(3)} ? ${value()} : item))`,
+      () => `${from}.concat(${list()}.slice(0, 1))`,
+    )
 
-  const changedObject = (from) => choose(
-    () => `{ ...${from}, [${key()}]: ${value()} }`,
-    () => `{ [${key()}]: ${value()}, ...${from} }`,
-    () => `Object.fromEntries(Object.entries(${from}).filter(([key]) => key !== ${key()}).reverse())`,
-  )
+  const changedObject = (from) =>
+    choose(
+      () => `{ ...${from}, [${key()}]: ${value()} }`,
+      () => `{ [${key()}]: ${value()}, ...${from} }`,
+      () => `Object.fromEntries(Object.entries(${from}).filter(([key]) => key !== ${key()}).reverse())`,
+    )
 
-  const spread = () => choose(
-    () => `list: ${changedList('s.list')}`,
-    () => `rows: ${changedList('s.rows')}`,
-    () => `map: ${changedObject('s.map')}`,
-    () => `wide: ${changedObject('s.wide')}`,
-    () => `deep: { ...s.deep, items: ${changedList('s.deep.items')}, inner: ${changedObject('s.deep.inner')} }`,
-  )
+  const spread = () =>
+    choose(
+      () => `list: ${changedList('s.list')}`,
+      () => `rows: ${changedList('s.rows')}`,
+      () => `map: ${changedObject('s.map')}`,
+      () => `wide: ${changedObject('s.wide')}`,
+      () =>
+        `deep: { ...s.deep, items: ${changedList('s.deep.items')}, inner: ${changedObject('s.deep.inner')} }`,
+    )
 
   const inPlace = () => Array.from({ length: 1 + below(4) }, statement).join('; ')
 
-  const body = () => choose(
-    inPlace, inPlace, inPlace,
-    () => `${inPlace()}; return s`,
-    () => `return { ...s, ${spread()} }`,
-    () => `return { ...s, ${spread()}, out: ${value()} }`,
-    () => `${inPlace()}; return { ...s, ${spread()} }`,
-    () => `${inPlace()}; if (s.list.length % 2) throw new Error('odd')`,
-  )
+  const body = () =>
+    choose(
+      inPlace,
+      inPlace,
+      inPlace,
+      () => `${inPlace()}; return s`,
+      () => `return { ...s, ${spread()} }`,
+      () => `return { ...s, ${spread()}, out: ${value()} }`,
+      () => `${inPlace()}; return { ...s, ${spread()} }`,
+      () => `${inPlace()}; if (s.list.length % 2) throw new Error('odd')`,
+    )
 
   return Array.from({ length: count }, () => `const shared = { n: 1, tags: [] }; ${body()}`)
 }

@@ -13,7 +13,8 @@ import { PROGRAM, timeout } from './subjects.mjs'
 import { IN } from './users.mjs'
 
 /** Returns a guide's first block in that language. */
-const block = (guide, language) => read(`docs/guide/${guide}.md`).split(`\`\`\`${language}\n`)[1].split('```')[0]
+const block = (guide, language) =>
+  read(`docs/guide/${guide}.md`).split(`\`\`\`${language}\n`)[1].split('```')[0]
 
 const room = 'kitchen'
 
@@ -24,9 +25,22 @@ export const GUIDES = {
     steps: [
       { room, user: 'anna', method: 'say', args: [1], code: 'rejected', lists: [] },
       { room, user: 'ben', view: 'chat', stays: true, value: { room, messages: [], here: [] }, lists: [] },
-      { room, user: 'anna', method: 'say', args: ['hello'], until: ({ here }) => here.length > 0, lists: [room] },
+      {
+        room,
+        user: 'anna',
+        method: 'say',
+        args: ['hello'],
+        until: ({ here }) => here.length > 0,
+        lists: [room],
+      },
       // Other arguments open a second view, which cannot lag behind the state.
-      { room, user: 'ben', view: 'chat', args: [2], value: { room, messages: [{ from: 'login:anna', text: 'hello' }], here: ['login:ben'] } },
+      {
+        room,
+        user: 'ben',
+        view: 'chat',
+        args: [2],
+        value: { room, messages: [{ from: 'login:anna', text: 'hello' }], here: ['login:ben'] },
+      },
       { room, user: 'ben', method: 'close', code: 'failed' },
       { room, method: 'close', until: (state) => state === undefined, lists: [] },
     ],
@@ -36,7 +50,13 @@ export const GUIDES = {
     titles: IN.operators,
     kinds: ['mail'],
     steps: [
-      { method: 'signUp', args: ['anna@example.com'], until: ({ welcomed }) => welcomed.length > 0, has: { outbox: {}, welcomed: ['anna@example.com'] }, attempts: 1 },
+      {
+        method: 'signUp',
+        args: ['anna@example.com'],
+        until: ({ welcomed }) => welcomed.length > 0,
+        has: { outbox: {}, welcomed: ['anna@example.com'] },
+        attempts: 1,
+      },
       { method: 'sent', args: ['closed', { result: null }], code: 'failed' },
     ],
   },
@@ -54,7 +74,9 @@ async function answersOf(t, guide, command, lines) {
     fs.rmSync(directory, { recursive: true })
   })
   let log = ''
-  child.stderr.on('data', (text) => { log += text })
+  child.stderr.on('data', (text) => {
+    log += text
+  })
   child.stdin.write(`${lines.join('\n')}\n`)
   const answers = []
   for await (const line of createInterface(child.stdout)) {
@@ -65,10 +87,18 @@ async function answersOf(t, guide, command, lines) {
 
 export const SESSIONS = {
   async 'guide: the prompt lines create, view and list a room'(t) {
-    const [command, ...lines] = block('rooms', 'console').trim().split('\n').map((line) => line.slice(2))
+    const [command, ...lines] = block('rooms', 'console')
+      .trim()
+      .split('\n')
+      .map((line) => line.slice(2))
     const answers = await answersOf(t, 'rooms', command.replace(':3000', ':0'), lines)
-    assert.deepEqual(answers.filter(({ error }) => error !== undefined), [])
-    assert.deepEqual(answers.find(({ view }) => view === 'chat').value.messages, [{ from: 'anna', text: 'hello' }])
+    assert.deepEqual(
+      answers.filter(({ error }) => error !== undefined),
+      [],
+    )
+    assert.deepEqual(answers.find(({ view }) => view === 'chat').value.messages, [
+      { from: 'anna', text: 'hello' },
+    ])
     assert.deepEqual(answers.at(-1).rooms, [room])
   },
 
@@ -76,9 +106,12 @@ export const SESSIONS = {
     const receiver = new Receiver()
     t.after(() => receiver.close())
     const { type, room: none, data } = JSON.parse(block('effects', 'json'))
-    const command = block('effects', 'sh').trim().replace(/http:\S+/, await receiver.listen())
+    const command = block('effects', 'sh')
+      .trim()
+      .replace(/http:\S+/, await receiver.listen())
     await answersOf(t, 'effects', command, [`signUp ${JSON.stringify(data.to)}`])
-    for (const deadline = Date.now() + timeout; receiver.attempts().length === 0 && Date.now() < deadline;) await sleep(5)
+    for (const deadline = Date.now() + timeout; receiver.attempts().length === 0 && Date.now() < deadline;)
+      await sleep(5)
     assert.deepEqual(receiver.attempts()[0], [type, none, data])
   },
 }

@@ -19,7 +19,9 @@ export class Receiver {
   #gate(name) {
     if (!this.#gates.has(name)) {
       const gate = {}
-      gate.opened = new Promise((resolve) => { gate.open = resolve })
+      gate.opened = new Promise((resolve) => {
+        gate.open = resolve
+      })
       this.#gates.set(name, gate)
     }
     return this.#gates.get(name)
@@ -38,7 +40,13 @@ export class Receiver {
   async listen() {
     this.#server = createServer(async (request, response) => {
       const { type, id, room, data } = await json(request)
-      const { status, result } = await this.#answer({ kind: type, id, room, args: data, key: request.headers['webhook-id'] })
+      const { status, result } = await this.#answer({
+        kind: type,
+        id,
+        room,
+        args: data,
+        key: request.headers['webhook-id'],
+      })
       response.writeHead(status).end(JSON.stringify(result))
     })
     await once(this.#server.listen(0, '127.0.0.1'), 'listening')
@@ -47,17 +55,33 @@ export class Receiver {
 
   /** Returns the option `runEffects`. Its errors have the same messages as those of a webhook. */
   functions(kinds) {
-    return Object.fromEntries(kinds.map((kind) => [kind, async (args, { id, room, key }) => {
-      const { status, result } = await this.#answer({ kind, id, room, args, key })
-      if (status === 200) return result
-      throw Object.assign(new Error(`the receiver answered ${status}`), { permanent: status === 410 || status === 422 })
-    }]))
+    return Object.fromEntries(
+      kinds.map((kind) => [
+        kind,
+        async (args, { id, room, key }) => {
+          const { status, result } = await this.#answer({ kind, id, room, args, key })
+          if (status === 200) return result
+          throw Object.assign(new Error(`the receiver answered ${status}`), {
+            permanent: status === 410 || status === 422,
+          })
+        },
+      ]),
+    )
   }
 
   /** Returns `[kind, room, args]` of each attempt, sorted because effects run in no order. */
   attempts() {
-    for (const { id, room, key } of this.#attempts) assert.equal(key, createHash('sha256').update(`${room ?? ''}\n${id}`).digest('hex'))
-    return this.#attempts.map(({ kind, room, args }) => JSON.stringify([kind, room, args])).toSorted().map((text) => JSON.parse(text))
+    for (const { id, room, key } of this.#attempts)
+      assert.equal(
+        key,
+        createHash('sha256')
+          .update(`${room ?? ''}\n${id}`)
+          .digest('hex'),
+      )
+    return this.#attempts
+      .map(({ kind, room, args }) => JSON.stringify([kind, room, args]))
+      .toSorted()
+      .map((text) => JSON.parse(text))
   }
 
   close() {

@@ -2,10 +2,17 @@
 
 const firstState = (size) => ({
   list: [3, 1, 2, ...Array.from({ length: size }, (_, i) => i)],
-  rows: [{ id: 1, k: 'b' }, { id: 2, k: 'a' }, { id: 3, k: 'b' }, ...Array.from({ length: size }, (_, i) => ({ id: 4 + i }))],
+  rows: [
+    { id: 1, k: 'b' },
+    { id: 2, k: 'a' },
+    { id: 3, k: 'b' },
+    ...Array.from({ length: size }, (_, i) => ({ id: 4 + i })),
+  ],
   map: { b: 1, a: 2, 10: 3, 2: 4 },
   deep: { items: [[1], [2, [3]]], inner: { n: 0, tags: ['x'] } },
-  wide: Object.fromEntries(Array.from({ length: 40 + size }, (_, i) => [i % 3 ? `k${40 - i}` : `${100 - i}`, i])),
+  wide: Object.fromEntries(
+    Array.from({ length: 40 + size }, (_, i) => [i % 3 ? `k${40 - i}` : `${100 - i}`, i]),
+  ),
   out: null,
 })
 

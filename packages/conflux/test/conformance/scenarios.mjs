@@ -14,9 +14,11 @@ export async function conformScenario({ steps, ...scenario }) {
   for (const [nth, { outcome, state, rooms, attempts }] of results.entries()) {
     const { room, code, value, lists, has, attempts: count } = steps[nth]
     const own = stateIn(state, room)
-    const expect = (found, wanted) => assert.deepEqual(found, wanted, `${JSON.stringify(steps[nth])}\ngot ${JSON.stringify(found)}`)
+    const expect = (found, wanted) =>
+      assert.deepEqual(found, wanted, `${JSON.stringify(steps[nth])}\ngot ${JSON.stringify(found)}`)
     // The leader records presence after a view has its value. Without `until`, the subjects would agree only most of the time.
-    if (nth > 0 && steps[nth].view !== undefined && steps[nth].until === undefined) expect(state, results[nth - 1].state)
+    if (nth > 0 && steps[nth].view !== undefined && steps[nth].until === undefined)
+      expect(state, results[nth - 1].state)
     expect(outcome.code, code)
     expect(rooms, lists)
     if (value !== undefined) expect(outcome.action, value)
@@ -27,11 +29,33 @@ export async function conformScenario({ steps, ...scenario }) {
 
 /** Results of hooks that the leader must report: the hook, and the source of its result. */
 const WRONG_RESULTS = [
-  ...['[]', 'false', '"mail"', 'new Map()', 'new Set([1])', 'new (class Outbox {})()', 'Promise.resolve({})', 'null.x', '{ [ID]: null }', '{ welcome: EFFECT }']
-    .map((result) => ['effects', result]),
-  ...['run: ""', 'run: 1', 'method: "set"', 'method: "toString"', 'until: "1"', 'until: NaN', 'until: 1.7e12', 'args: [NaN]', 'args: () => {}']
-    .map((field) => ['effects', `{ [ID]: { ...EFFECT, ${field} } }`]),
-  ...['null', '{}', '"anna"', '[1]', 'Array(1)', '["\\ud800"]', 'new Set()'].map((result) => ['present', result]),
+  ...[
+    '[]',
+    'false',
+    '"mail"',
+    'new Map()',
+    'new Set([1])',
+    'new (class Outbox {})()',
+    'Promise.resolve({})',
+    'null.x',
+    '{ [ID]: null }',
+    '{ welcome: EFFECT }',
+  ].map((result) => ['effects', result]),
+  ...[
+    'run: ""',
+    'run: 1',
+    'method: "set"',
+    'method: "toString"',
+    'until: "1"',
+    'until: NaN',
+    'until: 1.7e12',
+    'args: [NaN]',
+    'args: () => {}',
+  ].map((field) => ['effects', `{ [ID]: { ...EFFECT, ${field} } }`]),
+  ...['null', '{}', '"anna"', '[1]', 'Array(1)', '["\\ud800"]', 'new Set()'].map((result) => [
+    'present',
+    result,
+  ]),
   ...['1', '0', '"true"', 'Promise.resolve(true)', 'null.x'].map((result) => ['ended', result]),
 ]
 
@@ -68,93 +92,190 @@ const TABLE = {
   }`,
 }
 
-const table = (changes) => Object.entries({ ...TABLE, ...changes }).flatMap(([name, text]) => (text === null ? [] : `export const ${name} = ${text}`)).join('\n')
+const table = (changes) =>
+  Object.entries({ ...TABLE, ...changes })
+    .flatMap(([name, text]) => (text === null ? [] : `export const ${name} = ${text}`))
+    .join('\n')
 
 const inRoom = (room, steps) => steps.map((step) => Object.assign({ room }, step))
 
 const set = (changes, more) => ({ method: 'set', args: [changes], ...more })
 
-const hasOutcomes = (count) => ({ outcomes }) => outcomes.length === count
+const hasOutcomes =
+  (count) =>
+  ({ outcomes }) =>
+    outcomes.length === count
 
 /** Opens an effect, and expects it to be the only one that its room records. */
-const sending = (effect, outcome, more) => ({ method: 'send', args: [[effect]], until: hasOutcomes(1), has: { outcomes: [outcome], outbox: {} }, ...more })
+const sending = (effect, outcome, more) => ({
+  method: 'send',
+  args: [[effect]],
+  until: hasOutcomes(1),
+  has: { outcomes: [outcome], outbox: {} },
+  ...more,
+})
 
 const mail = (args) => ({ run: 'mail', args })
 
 const isGone = (state) => state === undefined
 
-const noticed = (pattern) => (_, { notice }) => pattern.test(notice)
+const noticed =
+  (pattern) =>
+  (_, { notice }) =>
+    pattern.test(notice)
 
 /** A timer fires only after the leader has read the room's agenda. */
 const RING = set({ due: 0 }, { until: (state) => state?.due === null })
 
 /** In the order of their bytes, which differs from that of UTF-16 and that of an object's keys. */
-const NAMES = [' a/b?c=%20 ', '"\\', '12', '9', '__proto__', 'constructor', 'toJSON', 'é'.repeat(64), '～', '😀']
+const NAMES = [
+  ' a/b?c=%20 ',
+  '"\\',
+  '12',
+  '9',
+  '__proto__',
+  'constructor',
+  'toJSON',
+  'é'.repeat(64),
+  '～',
+  '😀',
+]
 
 const ROOMS = [
-  ...[undefined, 'anna'].flatMap((user) => inRoom('new', [
-    { user, method: 'nothing', lists: [] },
-    { user, method: 'refuse', code: 'rejected', lists: [] },
-    { user, method: 'fail', code: 'failed', lists: [] },
-    { user, method: 'crash', code: 'failed', lists: [] },
-  ])),
+  ...[undefined, 'anna'].flatMap((user) =>
+    inRoom('new', [
+      { user, method: 'nothing', lists: [] },
+      { user, method: 'refuse', code: 'rejected', lists: [] },
+      { user, method: 'fail', code: 'failed', lists: [] },
+      { user, method: 'crash', code: 'failed', lists: [] },
+    ]),
+  ),
   { room: 'new', user: 'anna', method: 'ring', code: 'failed', lists: [] },
   { room: 'new', user: 'anna', view: 'table', value: ['new', 0], lists: [] },
-  ...inRoom('new', [{ method: 'add', args: [2], value: { by: 2, room: 'new' } }, { method: 'crash', code: 'failed', has: { n: 2 }, lists: ['new'] }]),
+  ...inRoom('new', [
+    { method: 'add', args: [2], value: { by: 2, room: 'new' } },
+    { method: 'crash', code: 'failed', has: { n: 2 }, lists: ['new'] },
+  ]),
   ...inRoom('new', [
     set({ isClosed: true }, { until: isGone, lists: [] }),
     { user: 'anna', view: 'table', value: ['new', 0] },
     { method: 'add', args: [1], has: { n: 1 } },
     set({ isClosed: true }, { until: isGone }),
   ]),
-  ...['', 'a\nb', '\u0085', `${'é'.repeat(64)}a`, '$serde_json::private::RawValue', undefined].map((room) => ({ room, method: 'add', args: [1], code: 'invalid' })),
-  ...['', 'a\nb', '\ud800', 12].flatMap((room) => [{ room, user: 'anna', method: 'add', args: [1], code: 'invalid' }, { room, user: 'anna', view: 'table', code: 'invalid' }]),
-  ...NAMES.toReversed().flatMap((room, n) => inRoom(room, [{ user: 'anna', method: 'add', args: [n], has: { n } }, { user: 'ben', view: 'table', value: [room, n] }])),
+  ...['', 'a\nb', '\u0085', `${'é'.repeat(64)}a`, '$serde_json::private::RawValue', undefined].map(
+    (room) => ({ room, method: 'add', args: [1], code: 'invalid' }),
+  ),
+  ...['', 'a\nb', '\ud800', 12].flatMap((room) => [
+    { room, user: 'anna', method: 'add', args: [1], code: 'invalid' },
+    { room, user: 'anna', view: 'table', code: 'invalid' },
+  ]),
+  ...NAMES.toReversed().flatMap((room, n) =>
+    inRoom(room, [
+      { user: 'anna', method: 'add', args: [n], has: { n } },
+      { user: 'ben', view: 'table', value: [room, n] },
+    ]),
+  ),
   { room: '12', method: 'nothing', lists: NAMES, until: (_, { rooms }) => rooms === NAMES.length },
   { room: '9', ...set({ due: 3_600_000 }) },
   { room: '12', ...set({ due: 0, refuses: true }, { until: noticed(/room "12".*not now/) }) },
   { room: '__proto__', ...RING, has: { rang: '__proto__' } },
   { room: '12', ...set({ refuses: false }, { until: RING.until, has: { rang: '12' } }) },
   { room: '9', method: 'nothing', has: { due: 3_600_000 } },
-  { room: '__proto__', ...set({ isClosed: true }, { until: isGone, lists: NAMES.filter((name) => name !== '__proto__') }) },
+  {
+    room: '__proto__',
+    ...set({ isClosed: true }, { until: isGone, lists: NAMES.filter((name) => name !== '__proto__') }),
+  },
 ]
 
 const RESULTS = [{ z: [1, 'Zoë 名', null], a: {}, 2: true }, 'text', 0, false]
 
 const EFFECTS = [
-  ...RESULTS.map((result, n) => sending(mail({ result }), { result }, { room: `result ${n}`, user: 'anna', attempts: 1 })),
-  { room: '__proto__', ...sending({ run: 'mail', note: 'other properties are allowed' }, { result: null }, { has: { by: ['__proto__', null] } }) },
-  { room: 'refused', ...sending(mail({ statuses: [422] }), { error: 'the receiver answered 422' }, { attempts: 1 }) },
+  ...RESULTS.map((result, n) =>
+    sending(mail({ result }), { result }, { room: `result ${n}`, user: 'anna', attempts: 1 }),
+  ),
+  {
+    room: '__proto__',
+    ...sending(
+      { run: 'mail', note: 'other properties are allowed' },
+      { result: null },
+      { has: { by: ['__proto__', null] } },
+    ),
+  },
+  {
+    room: 'refused',
+    ...sending(mail({ statuses: [422] }), { error: 'the receiver answered 422' }, { attempts: 1 }),
+  },
   { room: 'retried', ...sending(mail({ statuses: [500], result: 1 }), { result: 1 }, { attempts: 2 }) },
   { room: 'in time', ...sending({ ...mail({ result: 1 }), until: 3_600_000.5 }, { result: 1 }) },
   { room: 'too late', ...sending({ ...mail(), until: -1 }, { error: 'no result in time' }, { attempts: 0 }) },
   ...inRoom('no runner', [
-    { method: 'send', args: [[{ run: 'toString' }], { isClosed: true }], until: (_, { effects }) => effects.some(({ kind, stuck }) => kind === 'toString' && stuck === 1) },
+    {
+      method: 'send',
+      args: [[{ run: 'toString' }], { isClosed: true }],
+      until: (_, { effects }) => effects.some(({ kind, stuck }) => kind === 'toString' && stuck === 1),
+    },
     RING,
     set({ outbox: {} }, { until: isGone }),
   ]),
   ...inRoom('invalid', [
-    { method: 'send', args: [[{ ...mail(), until: '60000' }, mail({ result: 1 })], {}], until: hasOutcomes(1), has: { outcomes: [{ result: 1 }] } },
-    set({}, { until: noticed(/1 effect is stuck, of the kind "mail": room "invalid": the effect .* has "60000" as `until`/) }),
+    {
+      method: 'send',
+      args: [[{ ...mail(), until: '60000' }, mail({ result: 1 })], {}],
+      until: hasOutcomes(1),
+      has: { outcomes: [{ result: 1 }] },
+    },
+    set(
+      {},
+      {
+        until: noticed(
+          /1 effect is stuck, of the kind "mail": room "invalid": the effect .* has "60000" as `until`/,
+        ),
+      },
+    ),
     set({ outbox: {} }, { until: (_, { effects }) => effects.every(({ stuck }) => stuck === 0) }),
   ]),
   ...inRoom('rejects', [
-    { method: 'send', args: [[mail({ result: 1 })], { refuses: true }], until: noticed(/room "rejects".*not now/), has: { outcomes: [] } },
+    {
+      method: 'send',
+      args: [[mail({ result: 1 })], { refuses: true }],
+      until: noticed(/room "rejects".*not now/),
+      has: { outcomes: [] },
+    },
     set({ refuses: false }, { until: hasOutcomes(1), has: { outcomes: [{ result: 1 }] }, attempts: 1 }),
   ]),
   ...inRoom('race', [
-    { method: 'send', args: [[mail({ opens: 'sent', awaits: 'over', result: 'slow' }), mail({ awaits: 'sent', result: 'fast' })], { races: true }], until: hasOutcomes(1) },
+    {
+      method: 'send',
+      args: [
+        [mail({ opens: 'sent', awaits: 'over', result: 'slow' }), mail({ awaits: 'sent', result: 'fast' })],
+        { races: true },
+      ],
+      until: hasOutcomes(1),
+    },
     { method: 'send', args: [[mail({ opens: 'over', result: 'next' })]], until: hasOutcomes(2) },
     { ...RING, has: { outcomes: [{ result: 'fast' }, { result: 'next' }], outbox: {} }, attempts: 3 },
   ]),
   { room: 'last words', method: 'send', args: [[mail()], { isClosed: true }], until: isGone, attempts: 1 },
   ...[['add', [3]], ['ring'], ['nothing', []]].map(([method, args]) => ({
-    room: `calls ${method}`, method: 'send', args: [[{ run: 'room', args: { room: 'lobby', method, args } }]], until: hasOutcomes(1),
+    room: `calls ${method}`,
+    method: 'send',
+    args: [[{ run: 'room', args: { room: 'lobby', method, args } }]],
+    until: hasOutcomes(1),
   })),
   { room: 'lobby', method: 'nothing', has: { n: 3, rang: 'lobby' } },
-  ...[{ method: 'refuse' }, { method: 'crash' }, { method: 'unknown' }, { room: '' }, { room: null }, { args: 1 }].map((wrong, n) => ({
-    room: `wrong call ${n}`, method: 'send', args: [[{ run: 'room', args: { room: 'never', method: 'add', args: [1], ...wrong }, method: 'failed' }]],
-    until: hasOutcomes(1), has: { outcomes: ['string'] },
+  ...[
+    { method: 'refuse' },
+    { method: 'crash' },
+    { method: 'unknown' },
+    { room: '' },
+    { room: null },
+    { args: 1 },
+  ].map((wrong, n) => ({
+    room: `wrong call ${n}`,
+    method: 'send',
+    args: [[{ run: 'room', args: { room: 'never', method: 'add', args: [1], ...wrong }, method: 'failed' }]],
+    until: hasOutcomes(1),
+    has: { outcomes: ['string'] },
   })),
 ]
 
@@ -166,12 +287,28 @@ const PRESENCE = [
     { user: 'cy', view: 'table', stays: true, presence: false, value: ['__proto__', 1] },
     { user: 'cy', view: 'table', once: true, value: ['__proto__', 1] },
     { user: 'cy', view: 'secret', once: true, code: 'rejected' },
-    { user: 'anna', view: 'table', stays: true, until: ({ here }) => here.length > 0, has: { here: ['login:anna'], by: ['__proto__', null] }, lists: ['__proto__'] },
+    {
+      user: 'anna',
+      view: 'table',
+      stays: true,
+      until: ({ here }) => here.length > 0,
+      has: { here: ['login:anna'], by: ['__proto__', null] },
+      lists: ['__proto__'],
+    },
     { user: 'anna', view: 'table', args: ['again'], stays: true },
     { user: 'anna', method: 'presence', args: [['login:cy'], []], code: 'failed' },
-    { user: 'ben', view: 'table', stays: true, until: ({ here }) => here.length > 1, has: { here: ['login:anna', 'login:ben'] } },
+    {
+      user: 'ben',
+      view: 'table',
+      stays: true,
+      until: ({ here }) => here.length > 1,
+      has: { here: ['login:anna', 'login:ben'] },
+    },
   ]),
-  { room: 'none', ...set({ here: [''] }, { until: ({ here }) => here.length > 1, has: { here: ['', 'login:ben'] } }) },
+  {
+    room: 'none',
+    ...set({ here: [''] }, { until: ({ here }) => here.length > 1, has: { here: ['', 'login:ben'] } }),
+  },
 ]
 
 const NOTES = `{
@@ -181,13 +318,26 @@ const NOTES = `{
   reduce(state, { text }) { state.notes.push(text) },
 }`
 
-const WITH_KINDS = `const table = { ${Object.entries({ ...TABLE, rooms: undefined, present: '({ here }) => here' }).map(([name, text]) => `${name}: ${text}`).join(',\n')} }
+const WITH_KINDS = `const table = { ${Object.entries({
+  ...TABLE,
+  rooms: undefined,
+  present: '({ here }) => here',
+})
+  .map(([name, text]) => `${name}: ${text}`)
+  .join(',\n')} }
 export const rooms = { table, notes: ${NOTES} }`
 
 /** Both kinds have the methods `add` and `ring`, and the view `table`. */
 const KINDS = [
   { room: 'table/a/b', user: 'anna', method: 'add', args: [2], has: { n: 2 } },
-  { room: 'notes', user: 'anna', method: 'add', args: [2], has: { notes: [2] }, lists: ['notes', 'table/a/b'] },
+  {
+    room: 'notes',
+    user: 'anna',
+    method: 'add',
+    args: [2],
+    has: { notes: [2] },
+    lists: ['notes', 'table/a/b'],
+  },
   { room: 'table/a/b', user: 'anna', method: 'ring', code: 'failed' },
   { room: 'notes/1', user: 'anna', method: 'ring', has: { notes: ['public here'] } },
   { room: 'notes', user: 'anna', view: 'table', value: [2] },
@@ -195,11 +345,30 @@ const KINDS = [
   { room: 'table/new', user: 'anna', view: 'table', value: ['table/new', 0] },
   { room: 'table/a/b', user: 'anna', view: 'count', code: 'failed' },
   { room: 'notes', method: 'set', args: [{}], code: 'invalid' },
-  ...['chair/1', 'tables', '/table', 'constructor/1'].map((room) => ({ room, method: 'add', args: [1], code: 'invalid' })),
-  ...inRoom('table/timer', [{ ...RING, has: { rang: 'table/timer' } }, set({ isClosed: true }, { until: isGone })]),
+  ...['chair/1', 'tables', '/table', 'constructor/1'].map((room) => ({
+    room,
+    method: 'add',
+    args: [1],
+    code: 'invalid',
+  })),
+  ...inRoom('table/timer', [
+    { ...RING, has: { rang: 'table/timer' } },
+    set({ isClosed: true }, { until: isGone }),
+  ]),
   { room: 'table/mail', ...sending(mail({ result: 1 }), { result: 1 }, { attempts: 1 }) },
-  { room: 'table/call', method: 'send', args: [[{ run: 'room', args: { room: 'notes', method: 'add', args: ['sent'] } }]], until: hasOutcomes(1) },
-  { room: 'notes', user: 'ben', view: 'table', value: [2, 'sent'], lists: ['notes', 'notes/1', 'table/a/b', 'table/call', 'table/mail'] },
+  {
+    room: 'table/call',
+    method: 'send',
+    args: [[{ run: 'room', args: { room: 'notes', method: 'add', args: ['sent'] } }]],
+    until: hasOutcomes(1),
+  },
+  {
+    room: 'notes',
+    user: 'ben',
+    view: 'table',
+    value: [2, 'sent'],
+    lists: ['notes', 'notes/1', 'table/a/b', 'table/call', 'table/mail'],
+  },
 ]
 
 /** A node's own functions throw for these mistakes, and a port answers. */
@@ -209,12 +378,21 @@ const KINDS_THROUGH_PORTS = [
   { room: 'chair/1', user: 'anna', view: 'table', code: 'failed', lists: [] },
   ...['notes', 'table/a'].map((room) => ({ room, method: 'add', args: [1] })),
   { room: 'notes', user: 'anna', view: 'table', stays: true },
-  { room: 'table/a', user: 'anna', view: 'table', stays: true, until: ({ here }) => here.length > 0, has: { here: ['login:anna'] } },
+  {
+    room: 'table/a',
+    user: 'anna',
+    view: 'table',
+    stays: true,
+    until: ({ here }) => here.length > 0,
+    has: { here: ['login:anna'] },
+  },
 ]
 
 /** Returns a hook whose result the state's `wrong` selects. */
 function wrongHook(hook, otherwise) {
-  const cases = WRONG_RESULTS.flatMap(([name, result], n) => (name === hook ? `if (wrong === ${n}) return ${result}` : []))
+  const cases = WRONG_RESULTS.flatMap(([name, result], n) =>
+    name === hook ? `if (wrong === ${n}) return ${result}` : [],
+  )
   return `({ wrong }) => {
     const [ID, EFFECT] = ['0f8fad5b-d9cb-469f-a165-70867728950e', { run: 'mail', method: 'sent' }]
     ${cases.join('\n')}
@@ -223,7 +401,10 @@ function wrongHook(hook, otherwise) {
 }
 
 /** Expects a warning for each of these exports. */
-const warnsOf = (...names) => ({ until: (_, { log }) => names.every((name) => log.some((line) => new RegExp(`[\`"]${name}[\`"].*ignored`).test(line))) })
+const warnsOf = (...names) => ({
+  until: (_, { log }) =>
+    names.every((name) => log.some((line) => new RegExp(`[\`"]${name}[\`"].*ignored`).test(line))),
+})
 
 /** Steps that would run an effect and end the room, if those exports counted. */
 const IGNORED = [
@@ -237,7 +418,11 @@ const WAKE_BY_SET = "({ due }) => (due === null ? null : { at: due, method: 'set
 const ROOT = path.join(PACKAGE, '../..')
 
 /** `cargo build --workspace --examples` builds it. */
-const BENCH_SERVER = path.resolve(ROOT, process.env.CARGO_TARGET_DIR ?? 'target', 'debug/examples/bench_server')
+const BENCH_SERVER = path.resolve(
+  ROOT,
+  process.env.CARGO_TARGET_DIR ?? 'target',
+  'debug/examples/bench_server',
+)
 
 /** The benchmark's table with presence. The Rust table tracks it from the first call of `track` on. */
 const TRACKED_TABLE = `
@@ -269,11 +454,21 @@ const TABLE_AND_BANK = `
 const benchmark = (contents, keys, steps, container = 'table') => ({
   titles: IN.rust,
   program: ['env', `BENCH_CONTAINER=${container}`, BENCH_SERVER],
-  source: buildSync({ stdin: { contents, resolveDir: path.join(ROOT, 'bench/cards/containers') }, bundle: true, format: 'esm', write: false }).outputFiles[0].text,
+  source: buildSync({
+    stdin: { contents, resolveDir: path.join(ROOT, 'bench/cards/containers') },
+    bundle: true,
+    format: 'esm',
+    write: false,
+  }).outputFiles[0].text,
   common: ({ outcome: { code, message, action }, state, ...rest }, { view }) => ({
     ...rest,
     outcome: { code, message, action: view && action },
-    state: Object.fromEntries(Object.entries(state).map(([room, own]) => [room, Object.fromEntries(keys.map((key) => [key, own[key]]))])),
+    state: Object.fromEntries(
+      Object.entries(state).map(([room, own]) => [
+        room,
+        Object.fromEntries(keys.map((key) => [key, own[key]])),
+      ]),
+    ),
   }),
   steps,
 })
@@ -281,66 +476,162 @@ const benchmark = (contents, keys, steps, container = 'table') => ({
 export const SCENARIOS = {
   'rooms: creation, names, timers and ends': { source: table(), steps: ROOMS },
   'effects: results, errors, races and calls in other rooms': {
-    source: table({ internal: `{ ...${TABLE.internal}, failed: (_, id, { error }) => ({ id, outcome: typeof error }) }` }),
+    source: table({
+      internal: `{ ...${TABLE.internal}, failed: (_, id, { error }) => ({ id, outcome: typeof error }) }`,
+    }),
     kinds: ['mail'],
     steps: EFFECTS,
   },
-  'presence: users arrive by views of existing rooms': { source: table({ present: '({ here }) => here' }), titles: IN.ports, steps: PRESENCE },
-  'kinds: each has its own methods, views, timer and effects': { source: WITH_KINDS, kinds: ['mail'], steps: KINDS },
-  'kinds: users reach only their kind': { source: WITH_KINDS, kinds: ['mail'], titles: IN.ports, steps: KINDS_THROUGH_PORTS },
+  'presence: users arrive by views of existing rooms': {
+    source: table({ present: '({ here }) => here' }),
+    titles: IN.ports,
+    steps: PRESENCE,
+  },
+  'kinds: each has its own methods, views, timer and effects': {
+    source: WITH_KINDS,
+    kinds: ['mail'],
+    steps: KINDS,
+  },
+  'kinds: users reach only their kind': {
+    source: WITH_KINDS,
+    kinds: ['mail'],
+    titles: IN.ports,
+    steps: KINDS_THROUGH_PORTS,
+  },
   'hooks: the status reports wrong results': {
-    source: table({ effects: wrongHook('effects', 'undefined'), present: wrongHook('present', '[]'), ended: wrongHook('ended', 'null') }),
+    source: table({
+      effects: wrongHook('effects', 'undefined'),
+      present: wrongHook('present', '[]'),
+      ended: wrongHook('ended', 'null'),
+    }),
     titles: IN.operators,
     kinds: ['mail'],
-    steps: inRoom('a', WRONG_RESULTS.flatMap(([hook, result], wrong) => [
-      set({ wrong }, { result, until: noticed(new RegExp(`room "a".*${hook.replace(/s$/, '')}`)), attempts: 0, lists: ['a'] }),
-      set({ wrong: null }, { until: (_, { notice }) => !/room "a"/.test(notice) }),
-    ])),
+    steps: inRoom(
+      'a',
+      WRONG_RESULTS.flatMap(([hook, result], wrong) => [
+        set(
+          { wrong },
+          {
+            result,
+            until: noticed(new RegExp(`room "a".*${hook.replace(/s$/, '')}`)),
+            attempts: 0,
+            lists: ['a'],
+          },
+        ),
+        set({ wrong: null }, { until: (_, { notice }) => !/room "a"/.test(notice) }),
+      ]),
+    ),
   },
-  'Rust: rooms and views': benchmark("export * from './table.js'", ['counter', 'top', 'seats', 'hands'], [
-    { room: 'a', user: 'anna', method: 'move', args: [0, 1], code: 'rejected', lists: [] },
-    { room: 'a', user: 'anna', view: 'table', code: 'rejected', lists: [] },
-    ...['', undefined].map((room) => ({ room, method: 'sit', args: [0], code: 'invalid' })),
-    ...NAMES.flatMap((room, n) => inRoom(room, [{ user: 'anna', method: 'sit', args: [0] }, { user: 'anna', method: 'move', args: [n, 51] }])),
-    ...inRoom('__proto__', [{ user: 'anna', view: 'table' }, { user: 'ben', method: 'sit', args: [0], code: 'rejected', lists: NAMES }]),
-  ]),
-  'Rust: presence': benchmark(TRACKED_TABLE, ['seats', 'here'], inRoom('a', [
-    { method: 'track', args: [[], []] },
-    { user: 'anna', method: 'track', args: [['login:cy'], []], code: 'failed' },
-    { user: 'ben', view: 'table', stays: true, code: 'rejected' },
-    { user: 'anna', method: 'sit', args: [0] },
-    { user: 'anna', view: 'table', stays: true, until: ({ here }) => here.length > 0, has: { here: ['login:anna'] } },
-    // A refused view makes its user present once it gets a value.
-    { user: 'ben', method: 'sit', args: [1], until: ({ here }) => here.length > 1, has: { here: ['login:anna', 'login:ben'] } },
-    // A recorded user without a view leaves.
-    { method: 'track', args: [['login:cy'], []], until: ({ here }) => here.length < 3, has: { here: ['login:anna', 'login:ben'] } },
-  ])),
-  'Rust: kinds': benchmark(TABLE_AND_BANK, ['counter', 'seats', 'notice'], [
-    ...inRoom('table/1', [{ user: 'anna', method: 'sit', args: [0] }, { user: 'anna', method: 'move', args: [0, 51] }, { user: 'anna', view: 'table' }]),
-    ...inRoom('bank', [{ user: 'anna', method: 'announce', args: [7], has: { notice: 7 } }, { user: 'ben', view: 'notice', once: true, value: 7 }]),
-    { room: 'table/2', user: 'anna', view: 'table', code: 'rejected' },
-    ...['bank', 'chair/1'].flatMap((room) => inRoom(room, [
-      { user: 'anna', method: 'sit', args: [0], code: 'failed' },
-      { user: 'anna', view: 'table', code: 'failed' },
-      { method: 'sit', args: [0], code: 'invalid', lists: ['bank', 'table/1'] },
-    ])),
-    ...inRoom('bank', [
-      { user: 'anna', method: 'relay', args: [6, 'bank/2'], has: { notice: 6 }, lists: ['bank', 'bank/2', 'table/1'] },
-      { user: 'anna', method: 'relay', args: [1, 'bank/2'], code: 'rejected', has: { notice: 6 } },
-      ...['bank', 'chair/1', 'table/1'].map((other) => ({ user: 'anna', method: 'relay', args: [1, other], code: 'failed', has: { notice: 6 } })),
-      ...[['bank/2', 7], ['bank/3', 0]].map(([other, value]) => ({ user: 'ben', view: 'other', args: [other], value })),
+  'Rust: rooms and views': benchmark(
+    "export * from './table.js'",
+    ['counter', 'top', 'seats', 'hands'],
+    [
+      { room: 'a', user: 'anna', method: 'move', args: [0, 1], code: 'rejected', lists: [] },
+      { room: 'a', user: 'anna', view: 'table', code: 'rejected', lists: [] },
+      ...['', undefined].map((room) => ({ room, method: 'sit', args: [0], code: 'invalid' })),
+      ...NAMES.flatMap((room, n) =>
+        inRoom(room, [
+          { user: 'anna', method: 'sit', args: [0] },
+          { user: 'anna', method: 'move', args: [n, 51] },
+        ]),
+      ),
+      ...inRoom('__proto__', [
+        { user: 'anna', view: 'table' },
+        { user: 'ben', method: 'sit', args: [0], code: 'rejected', lists: NAMES },
+      ]),
+    ],
+  ),
+  'Rust: presence': benchmark(
+    TRACKED_TABLE,
+    ['seats', 'here'],
+    inRoom('a', [
+      { method: 'track', args: [[], []] },
+      { user: 'anna', method: 'track', args: [['login:cy'], []], code: 'failed' },
+      { user: 'ben', view: 'table', stays: true, code: 'rejected' },
+      { user: 'anna', method: 'sit', args: [0] },
+      {
+        user: 'anna',
+        view: 'table',
+        stays: true,
+        until: ({ here }) => here.length > 0,
+        has: { here: ['login:anna'] },
+      },
+      // A refused view makes its user present once it gets a value.
+      {
+        user: 'ben',
+        method: 'sit',
+        args: [1],
+        until: ({ here }) => here.length > 1,
+        has: { here: ['login:anna', 'login:ben'] },
+      },
+      // A recorded user without a view leaves.
+      {
+        method: 'track',
+        args: [['login:cy'], []],
+        until: ({ here }) => here.length < 3,
+        has: { here: ['login:anna', 'login:ben'] },
+      },
     ]),
-  ], 'kinds'),
+  ),
+  'Rust: kinds': benchmark(
+    TABLE_AND_BANK,
+    ['counter', 'seats', 'notice'],
+    [
+      ...inRoom('table/1', [
+        { user: 'anna', method: 'sit', args: [0] },
+        { user: 'anna', method: 'move', args: [0, 51] },
+        { user: 'anna', view: 'table' },
+      ]),
+      ...inRoom('bank', [
+        { user: 'anna', method: 'announce', args: [7], has: { notice: 7 } },
+        { user: 'ben', view: 'notice', once: true, value: 7 },
+      ]),
+      { room: 'table/2', user: 'anna', view: 'table', code: 'rejected' },
+      ...['bank', 'chair/1'].flatMap((room) =>
+        inRoom(room, [
+          { user: 'anna', method: 'sit', args: [0], code: 'failed' },
+          { user: 'anna', view: 'table', code: 'failed' },
+          { method: 'sit', args: [0], code: 'invalid', lists: ['bank', 'table/1'] },
+        ]),
+      ),
+      ...inRoom('bank', [
+        {
+          user: 'anna',
+          method: 'relay',
+          args: [6, 'bank/2'],
+          has: { notice: 6 },
+          lists: ['bank', 'bank/2', 'table/1'],
+        },
+        { user: 'anna', method: 'relay', args: [1, 'bank/2'], code: 'rejected', has: { notice: 6 } },
+        ...['bank', 'chair/1', 'table/1'].map((other) => ({
+          user: 'anna',
+          method: 'relay',
+          args: [1, other],
+          code: 'failed',
+          has: { notice: 6 },
+        })),
+        ...[
+          ['bank/2', 7],
+          ['bank/3', 0],
+        ].map(([other, value]) => ({ user: 'ben', view: 'other', args: [other], value })),
+      ]),
+    ],
+    'kinds',
+  ),
   'Rust: timers and effects': {
     kinds: ['hook'],
-    ...benchmark("export * from './limits.js'", ['counter', 'due'], [
-      { room: 'later', method: 'arm', args: [Date.now() + 86_400_000] },
-      ...inRoom('12', [
-        { user: 'anna', method: 'ring', code: 'failed', lists: ['later'] },
-        { method: 'arm', args: [1], until: ({ counter }) => counter === 1 },
-        { user: 'anna', method: 'send', until: ({ counter }) => counter === 2, attempts: 1 },
-      ]),
-    ]),
+    ...benchmark(
+      "export * from './limits.js'",
+      ['counter', 'due'],
+      [
+        { room: 'later', method: 'arm', args: [Date.now() + 86_400_000] },
+        ...inRoom('12', [
+          { user: 'anna', method: 'ring', code: 'failed', lists: ['later'] },
+          { method: 'arm', args: [1], until: ({ counter }) => counter === 1 },
+          { user: 'anna', method: 'send', until: ({ counter }) => counter === 2, attempts: 1 },
+        ]),
+      ],
+    ),
   },
 }
 
@@ -350,7 +641,12 @@ export const WRONG_EXPORTS = {
     source: table({ rooms: '1', effects: '{}', present: '() => []', views: null, wake: WAKE_BY_SET }),
     titles: IN.operators,
     steps: [
-      { method: 'add', args: [1], value: { by: 1, room: null }, ...warnsOf('rooms', 'effects', 'present', 'ended', 'internal') },
+      {
+        method: 'add',
+        args: [1],
+        value: { by: 1, room: null },
+        ...warnsOf('rooms', 'effects', 'present', 'ended', 'internal'),
+      },
       { room: 'a', method: 'add', args: [1], code: 'invalid' },
       ...IGNORED,
     ],
@@ -358,7 +654,10 @@ export const WRONG_EXPORTS = {
   'exports: wrong forms leave rooms without hooks': {
     source: table({ internal: '{ sent: 1 }', present: '[]', ended: 'true', wake: WAKE_BY_SET }),
     titles: IN.operators,
-    steps: inRoom('a', [{ method: 'add', args: [1], ...warnsOf('views', 'effects', 'present', 'ended') }, ...IGNORED]),
+    steps: inRoom('a', [
+      { method: 'add', args: [1], ...warnsOf('views', 'effects', 'present', 'ended') },
+      ...IGNORED,
+    ]),
   },
   'exports: methods without a context have no effects': {
     name: 'app.cjs',

@@ -19,7 +19,20 @@ export const PROGRAM = path.join(PACKAGE, 'bin/conflux.js')
 export const timeout = 60_000
 
 /** The exports that make a container. */
-export const EXPORTS = ['initialState', 'methods', 'reduce', 'wake', 'invariant', 'sample', 'views', 'internal', 'rooms', 'effects', 'present', 'ended']
+export const EXPORTS = [
+  'initialState',
+  'methods',
+  'reduce',
+  'wake',
+  'invariant',
+  'sample',
+  'views',
+  'internal',
+  'rooms',
+  'effects',
+  'present',
+  'ended',
+]
 
 let clusters = 0
 
@@ -33,30 +46,58 @@ export function productAt(directory) {
 export function containerOf(file) {
   const text = fs.readFileSync(file, 'utf8')
   const module = { exports: {} }
-  const code = file.endsWith('.cjs') ? text : `'use strict';${transformSync(text, { loader: 'ts', format: 'cjs' }).code}`
+  const code = file.endsWith('.cjs')
+    ? text
+    : `'use strict';${transformSync(text, { loader: 'ts', format: 'cjs' }).code}`
   new Function('module', 'require', code)(module, createRequire(file))
   return Object.fromEntries(EXPORTS.map((name) => [name, module.exports[name]]))
 }
 
 /** `command` can name a Rust program, which has its own container. */
-async function scriptCluster(file, more = [], command = [process.execPath, PROGRAM, 'node', file], data = `${file}.data-${clusters += 1}`) {
-  const flags = ['--id', 'a', '--cluster-size', '1', '--data', data, '--listen', '127.0.0.1:0', '--http', '127.0.0.1:0']
-  const child = spawn(command[0], [...command.slice(1), ...flags, ...more], { stdio: ['ignore', 'ignore', 'pipe'] })
+async function scriptCluster(
+  file,
+  more = [],
+  command = [process.execPath, PROGRAM, 'node', file],
+  data = `${file}.data-${(clusters += 1)}`,
+) {
+  const flags = [
+    '--id',
+    'a',
+    '--cluster-size',
+    '1',
+    '--data',
+    data,
+    '--listen',
+    '127.0.0.1:0',
+    '--http',
+    '127.0.0.1:0',
+  ]
+  const child = spawn(command[0], [...command.slice(1), ...flags, ...more], {
+    stdio: ['ignore', 'ignore', 'pipe'],
+  })
   const ended = once(child, 'exit')
   const [urls, lines] = [{}, []]
   await new Promise((resolve, reject) => {
-    createInterface(child.stderr).on('close', () => reject(new Error(lines.join('\n')))).on('line', (line) => {
-      lines.push(line)
-      const [found] = /http:\/\/127\.0\.0\.1:\d+/.exec(line) ?? []
-      if (found) urls[/\busers\b/.test(line) ? 'usersUrl' : 'url'] ??= found
-      if (urls.url && (urls.usersUrl || !more.includes('--users'))) resolve()
-    })
+    createInterface(child.stderr)
+      .on('close', () => reject(new Error(lines.join('\n'))))
+      .on('line', (line) => {
+        lines.push(line)
+        const [found] = /http:\/\/127\.0\.0\.1:\d+/.exec(line) ?? []
+        if (found) urls[/\busers\b/.test(line) ? 'usersUrl' : 'url'] ??= found
+        if (urls.url && (urls.usersUrl || !more.includes('--users'))) resolve()
+      })
   })
   return { ...urls, lines, close: () => child.kill() && ended }
 }
 
 function openNode({ conflux }, options) {
-  return conflux({ id: 'a', clusterSize: 1, channel: { name: 'memory', channelName: `conformance ${clusters += 1}` }, timeout, ...options })
+  return conflux({
+    id: 'a',
+    clusterSize: 1,
+    channel: { name: 'memory', channelName: `conformance ${(clusters += 1)}` },
+    timeout,
+    ...options,
+  })
 }
 
 export async function nodeCluster(product, file, options) {
@@ -72,15 +113,22 @@ const stateAt = async (url) => (await jsonAt(`${url}/state`)).state
 export async function script(file, flags, command, data) {
   const { url, usersUrl, lines, close } = await scriptCluster(file, flags, command, data)
   async function perform(method, args, room) {
-    const request = { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify({ method, args, room }) }
+    const request = {
+      method: 'POST',
+      headers: { 'content-type': 'application/json' },
+      body: JSON.stringify({ method, args, room }),
+    }
     const { action, error } = await (await fetch(`${url}/perform`, request)).json()
     if (error) throw { ...error, ...error.rejection }
     if (room === undefined || action === null) return action
     assert.equal(action.room, room)
-    return action.parts ? action.parts.find((part) => part.room === room)?.action ?? null : action.action
+    return action.parts ? (action.parts.find((part) => part.room === room)?.action ?? null) : action.action
   }
   return {
-    perform, url, usersUrl, close,
+    perform,
+    url,
+    usersUrl,
+    close,
     state: () => stateAt(url),
     rooms: async () => (await jsonAt(`${url}/rooms`)).rooms,
     status: () => jsonAt(`${url}/status`),
@@ -94,7 +142,11 @@ export async function restarting(_, file) {
   let [node, calls] = [await open(), 0]
   async function perform(method, args) {
     if ((calls += 1) % 25 === 0) {
-      const answer = await fetch(`${node.url}/snapshot`, { method: 'POST', headers: { 'content-type': 'application/json' }, body: '{}' })
+      const answer = await fetch(`${node.url}/snapshot`, {
+        method: 'POST',
+        headers: { 'content-type': 'application/json' },
+        body: '{}',
+      })
       assert.ok(answer.ok, await answer.text())
       await node.close()
       node = await open()
@@ -106,16 +158,28 @@ export async function restarting(_, file) {
 
 /** A node inside Node. At the end, its log must lead to the same state in a script, and after a restart. */
 async function inNode(product, file, check) {
-  const disk = `${file}.data-${clusters += 1}`
+  const disk = `${file}.data-${(clusters += 1)}`
   const options = { check, disk, code: 'fixed' }
   const { node, url, close } = await nodeCluster(product, file, options)
   async function finish() {
     const expected = JSON.stringify(node.getState())
     fs.writeFileSync(`${disk}.incident`, Buffer.from(await (await fetch(`${url}/incident`)).arrayBuffer()))
     await close()
-    assert.equal(await replayed(`${disk}.incident`, file), expected, 'a script reduces the log, with its random numbers, to another state')
-    assert.equal(await reopened(product, { ...containerOf(file), ...options }), expected, 'a restart leads to another state')
-    const changed = await reopened(product, { ...containerOf(file), ...options, reduce: ignoringActions(containerOf(file).reduce) }).catch((error) => {
+    assert.equal(
+      await replayed(`${disk}.incident`, file),
+      expected,
+      'a script reduces the log, with its random numbers, to another state',
+    )
+    assert.equal(
+      await reopened(product, { ...containerOf(file), ...options }),
+      expected,
+      'a restart leads to another state',
+    )
+    const changed = await reopened(product, {
+      ...containerOf(file),
+      ...options,
+      reduce: ignoringActions(containerOf(file).reduce),
+    }).catch((error) => {
       assert.match(error.message, /previous/)
       return expected
     })
@@ -124,7 +188,10 @@ async function inNode(product, file, check) {
   return { perform: (name, args) => node.perform(name, args), state: () => node.getState(), finish, close }
 }
 
-const ignoringActions = (reduce) => (state, ...rest) => (state === undefined ? reduce(state, ...rest) : state)
+const ignoringActions =
+  (reduce) =>
+  (state, ...rest) =>
+    state === undefined ? reduce(state, ...rest) : state
 
 async function reopened(product, options) {
   const node = openNode(product, options)
@@ -138,7 +205,13 @@ async function reopened(product, options) {
 
 async function replayed(incident, file) {
   // The exit status says that the code differs from that of the incident.
-  const ran = await promisify(execFile)(process.execPath, [PROGRAM, 'replay', incident, file, '--state']).catch((error) => error)
+  const ran = await promisify(execFile)(process.execPath, [
+    PROGRAM,
+    'replay',
+    incident,
+    file,
+    '--state',
+  ]).catch((error) => error)
   assert.notEqual(ran.stdout, '', ran.stderr)
   return JSON.stringify(JSON.parse(ran.stdout).state)
 }
@@ -158,11 +231,16 @@ async function store({ connect }, { url, close }, container) {
       return performed
     },
     async state() {
-      assert.equal(JSON.stringify(own.getState()), JSON.stringify(await stateAt(url)), 'the store differs from its cluster')
+      assert.equal(
+        JSON.stringify(own.getState()),
+        JSON.stringify(await stateAt(url)),
+        'the store differs from its cluster',
+      )
       return own.getState()
     },
     finish() {
-      for (const [state, text] of shown) assert.equal(JSON.stringify(state), text, 'a state changed after it was shown')
+      for (const [state, text] of shown)
+        assert.equal(JSON.stringify(state), text, 'a state changed after it was shown')
     },
     close: () => own.close().then(close),
   }
@@ -174,7 +252,10 @@ const forPage = ({ initialState, methods, reduce }) => ({ initialState, methods,
 /** The container of a page that was loaded before an upgrade: its reducer gives wrong states. */
 function outdated(file) {
   const { reduce, ...rest } = forPage(containerOf(file))
-  return { ...rest, reduce: (state, ...more) => (state === undefined ? reduce(state, ...more) : { outdated: true }) }
+  return {
+    ...rest,
+    reduce: (state, ...more) => (state === undefined ? reduce(state, ...more) : { outdated: true }),
+  }
 }
 
 /** Opens each subject. The first is the reference. */
@@ -182,10 +263,14 @@ export const SUBJECTS = {
   'a script': (_, file) => script(file),
   'Node with the check': (product, file) => inNode(product, file, true),
   'Node without the check': (product, file) => inNode(product, file, false),
-  'a store on a script': async (product, file) => store(product, await scriptCluster(file), forPage(containerOf(file))),
-  'a store on Node': async (product, file) => store(product, await nodeCluster(product, file), forPage(containerOf(file))),
+  'a store on a script': async (product, file) =>
+    store(product, await scriptCluster(file), forPage(containerOf(file))),
+  'a store on Node': async (product, file) =>
+    store(product, await nodeCluster(product, file), forPage(containerOf(file))),
   async 'an outdated store'(product, file) {
-    return Object.assign(await store(product, await nodeCluster(product, file), outdated(file)), { predictsWrongly: true })
+    return Object.assign(await store(product, await nodeCluster(product, file), outdated(file)), {
+      predictsWrongly: true,
+    })
   },
 }
 

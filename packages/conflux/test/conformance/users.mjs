@@ -23,7 +23,8 @@ const optionsOf = (user, room) => ({ caller: `login:${user}`, claims: claimsOfUs
 function throughPort(operator, url) {
   const clients = new Map()
   function clientOf(user) {
-    if (!clients.has(user)) clients.set(user, connect(url, { token: () => tokenOf(claimsOfUser(user)), WebSocket, timeout }))
+    if (!clients.has(user))
+      clients.set(user, connect(url, { token: () => tokenOf(claimsOfUser(user)), WebSocket, timeout }))
     return clients.get(user)
   }
   return {
@@ -43,13 +44,24 @@ function throughPort(operator, url) {
 
 /** Starts a script, or the Rust program that `command` names. */
 async function inProgram({ file, key, secret, kinds, hasUsers }, receiver, command) {
-  const forUsers = { users: '127.0.0.1:0', issuer, audience: LOGIN.audience, 'issuer-key': key, 'user-rate': RATE, 'address-rate': RATE }
+  const forUsers = {
+    users: '127.0.0.1:0',
+    issuer,
+    audience: LOGIN.audience,
+    'issuer-key': key,
+    'user-rate': RATE,
+    'address-rate': RATE,
+  }
   const flags = hasUsers ? Object.entries(forUsers) : []
   if (kinds.length > 0) {
     const url = await receiver.listen()
     flags.push(['effect-secret-file', secret], ...kinds.map((kind) => ['effect', `${kind}=${url}`]))
   }
-  const operator = await script(file, flags.flatMap(([name, value]) => [`--${name}`, String(value)]), command)
+  const operator = await script(
+    file,
+    flags.flatMap(([name, value]) => [`--${name}`, String(value)]),
+    command,
+  )
   return throughPort(operator, operator.usersUrl)
 }
 
@@ -58,9 +70,13 @@ const warnings = []
 process.on('warning', ({ message }) => warnings.push(message))
 
 async function inNode({ file, kinds, earlierWarnings }, receiver, check) {
-  const { node, close } = await nodeCluster(productAt(PACKAGE), file, { check, runEffects: kinds.length > 0 ? receiver.functions(kinds) : undefined })
+  const { node, close } = await nodeCluster(productAt(PACKAGE), file, {
+    check,
+    runEffects: kinds.length > 0 ? receiver.functions(kinds) : undefined,
+  })
   return {
-    node, close,
+    node,
+    close,
     perform: (name, args, room) => node.perform(name, args, { room }),
     state: () => node.linearizableState(),
     rooms: () => node.rooms(),
@@ -79,7 +95,12 @@ const SUBJECTS = {
   async "Node's port"(setting, receiver) {
     const operator = await inNode(setting, receiver, true)
     const limits = { userRate: RATE, addressRate: RATE }
-    const { port } = await operator.node.listenForUsers({ issuer, audience: LOGIN.audience, issuerKey: setting.key, limits })
+    const { port } = await operator.node.listenForUsers({
+      issuer,
+      audience: LOGIN.audience,
+      issuerKey: setting.key,
+      limits,
+    })
     return throughPort(operator, `http://127.0.0.1:${port}`)
   },
   Rust: (setting, receiver) => inProgram(setting, receiver, [...setting.program, 'node']),
@@ -109,22 +130,32 @@ function invalidOf(error) {
 }
 
 /** A script's state has its rooms in the order of their creation, and the others sort them. No container can observe that order. */
-const withSortedRooms = (state) => Object.fromEntries(Object.entries(state).toSorted(([one], [other]) => (one < other ? -1 : 1)))
+const withSortedRooms = (state) =>
+  Object.fromEntries(Object.entries(state).toSorted(([one], [other]) => (one < other ? -1 : 1)))
 
 /** Returns the state of a room, or `undefined`. Without a room, returns the whole state. */
-export const stateIn = (state, room) => (room === undefined ? state : new Map(Object.entries(state)).get(room))
+export const stateIn = (state, room) =>
+  room === undefined ? state : new Map(Object.entries(state)).get(room)
 
 /** Runs a step, and waits for its `until`. */
 async function resultOf({ title, subject, receiver }, step, hasRooms) {
   const outcome = await outcomeOf(run(subject, step)).catch(invalidOf)
   for (const deadline = Date.now() + timeout; ; await sleep(5)) {
     // The state is read last, so that it is at least as new as the status that ends the wait.
-    const status = step.until && await subject.status()
+    const status = step.until && (await subject.status())
     const state = await subject.state()
     if (step.until?.(stateIn(state, step.room), { ...status, log: subject.log(), whole: state }) ?? true) {
-      return { outcome, state: hasRooms ? withSortedRooms(state) : state, rooms: step.lists && await subject.rooms(), attempts: receiver.attempts() }
+      return {
+        outcome,
+        state: hasRooms ? withSortedRooms(state) : state,
+        rooms: step.lists && (await subject.rooms()),
+        attempts: receiver.attempts(),
+      }
     }
-    assert.ok(Date.now() < deadline, `${JSON.stringify(step)}\nin ${title}, never: ${step.until}\n${JSON.stringify({ outcome, notice: status.notice, state })}`)
+    assert.ok(
+      Date.now() < deadline,
+      `${JSON.stringify(step)}\nin ${title}, never: ${step.until}\n${JSON.stringify({ outcome, notice: status.notice, state })}`,
+    )
   }
 }
 
@@ -141,20 +172,50 @@ async function resultOf({ title, subject, receiver }, step, hasRooms) {
  * A `Receiver` runs the effects of `kinds`. `program` is the command of the subject Rust, and `common` reduces a result to what is compared.
  * Returns the reference's results. A view's value is in the outcome's `action`.
  */
-export async function conformUsers({ source, name = 'app.mjs', stepsOf, titles = IN.all, kinds = [], program, common = (result) => result }) {
+export async function conformUsers({
+  source,
+  name = 'app.mjs',
+  stepsOf,
+  titles = IN.all,
+  kinds = [],
+  program,
+  common = (result) => result,
+}) {
   const { directory, file } = projectWith(name, source)
   const [key, secret] = ['key', 'secret'].map((part) => path.join(directory, part))
   fs.writeFileSync(key, LOGIN.secret, { mode: 0o600 })
   fs.writeFileSync(secret, SECRET, { mode: 0o600 })
-  const setting = { file, key, secret, kinds, program, earlierWarnings: warnings.length, hasUsers: titles.includes("Node's port") }
+  const setting = {
+    file,
+    key,
+    secret,
+    kinds,
+    program,
+    earlierWarnings: warnings.length,
+    hasUsers: titles.includes("Node's port"),
+  }
   const receivers = titles.map(() => new Receiver())
-  const opened = await Promise.allSettled(titles.map((title, nth) => SUBJECTS[title](setting, receivers[nth])))
+  const opened = await Promise.allSettled(
+    titles.map((title, nth) => SUBJECTS[title](setting, receivers[nth])),
+  )
   try {
-    const subjects = opened.map(({ value, reason }, nth) => ({ title: titles[nth], subject: value ?? assert.ifError(reason), receiver: receivers[nth] }))
+    const subjects = opened.map(({ value, reason }, nth) => ({
+      title: titles[nth],
+      subject: value ?? assert.ifError(reason),
+      receiver: receivers[nth],
+    }))
     const [container, references] = [containerOf(file), []]
     for (const step of stepsOf(container)) {
-      const results = await Promise.all(subjects.map(async (one) => common(await resultOf(one, step, container.rooms === true || typeof container.rooms === 'object'), step)))
-      for (const [nth, title] of titles.entries()) assertSame(results[nth], results[0], `${JSON.stringify(step)}\n${title} differs from a script`)
+      const results = await Promise.all(
+        subjects.map(async (one) =>
+          common(
+            await resultOf(one, step, container.rooms === true || typeof container.rooms === 'object'),
+            step,
+          ),
+        ),
+      )
+      for (const [nth, title] of titles.entries())
+        assertSame(results[nth], results[0], `${JSON.stringify(step)}\n${title} differs from a script`)
       references.push(results[0])
     }
     return references

@@ -1,7 +1,8 @@
 // A fake clock for one device and the world around it. The device's timers stop while it sleeps, and `Date.now` does not.
 import { setImmediate as settle } from 'node:timers/promises'
 
-const set = (functions) => ([globalThis.setTimeout, globalThis.clearTimeout, Date.now, Math.random] = functions)
+const set = (functions) =>
+  ([globalThis.setTimeout, globalThis.clearTimeout, Date.now, Math.random] = functions)
 
 export class Clock {
   now = 1_700_000_000_000

@@ -79,7 +79,7 @@ class Socket extends EventTarget {
   }
 
   #arrival(direction) {
-    return this.#last[direction] = Math.max(this.#last[direction], this.#clock.now + this.#cluster.latency)
+    return (this.#last[direction] = Math.max(this.#last[direction], this.#clock.now + this.#cluster.latency))
   }
 
   #toNode(run) {
@@ -109,10 +109,12 @@ class Socket extends EventTarget {
     if (this.#user === null) return observer.violation(`${message.type} was sent before the welcome`)
     if (message.type === 'call') return this.#call(message)
     if (message.type === 'views' && this.#isOld) observer.violation('an old node got a list of views')
-    const { close = [], open = [] } = { views: message, view: { open: [message] }, close: { close: [message.id] } }[message.type] ?? {}
+    const { close = [], open = [] } =
+      { views: message, view: { open: [message] }, close: { close: [message.id] } }[message.type] ?? {}
     for (const id of close) this.#views.delete(id)
     for (const { id } of open) {
-      if (this.#views.has(id) || this.#views.size >= VIEWS_MAX) observer.violation(`the view ${id} is one too many`)
+      if (this.#views.has(id) || this.#views.size >= VIEWS_MAX)
+        observer.violation(`the view ${id} is one too many`)
       this.#views.add(id)
     }
     if (open.length > 0) this.#update()
@@ -120,13 +122,21 @@ class Socket extends EventTarget {
 
   #signIn({ type, token, page }) {
     const { now } = this.#clock
-    const user = token === undefined ? { caller: 'guest', expiresAt: Infinity } : this.#cluster.observer.userOf(token)
+    const user =
+      token === undefined ? { caller: 'guest', expiresAt: Infinity } : this.#cluster.observer.userOf(token)
     if (user.expiresAt <= now) return this.end('unauthorized')
     if (type === 'token' && user.caller !== this.#user.caller) return this.end('other_user')
     this.#user = user
     const limits = { views: VIEWS_MAX, messageBytes: 65_536, argumentBytes: 65_536 }
     const features = this.#isOld ? undefined : ['views']
-    this.#say({ type: 'welcome', features, caller: user.caller, time: String(now), expires: token === undefined ? null : user.expiresAt - now, limits })
+    this.#say({
+      type: 'welcome',
+      features,
+      caller: user.caller,
+      time: String(now),
+      expires: token === undefined ? null : user.expiresAt - now,
+      limits,
+    })
     if (type === 'token') return
     const { pages } = this.#cluster
     const key = `${user.caller} ${page}`

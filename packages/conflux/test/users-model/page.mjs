@@ -47,13 +47,24 @@ class Page {
 
   constructor(connect, clock, random, seen) {
     Object.assign(this, { clock, random, seen })
-    this.provider = new Provider(clock, { isOpaque: random() < 0.4, lifeMs: this.pick([20_000, 90_000, 3_600_000]) })
+    this.provider = new Provider(clock, {
+      isOpaque: random() < 0.4,
+      lifeMs: this.pick([20_000, 90_000, 3_600_000]),
+    })
     this.provider.account = this.pick(['anna', 'anna', null])
     this.cluster = new Cluster(clock, this)
     if (random() < 0.3) HOSTS.forEach((host) => this.cluster.stop(host))
     this.epoch = newEpoch(clock.now, false)
-    const options = { WebSocket: this.cluster.WebSocket, token: (refusal) => this.token(refusal), guest: 'g'.repeat(32), onError: (error) => this.onError(error) }
-    this.client = connect(HOSTS.map((host) => `http://${host}`), options)
+    const options = {
+      WebSocket: this.cluster.WebSocket,
+      token: (refusal) => this.token(refusal),
+      guest: 'g'.repeat(32),
+      onError: (error) => this.onError(error),
+    }
+    this.client = connect(
+      HOSTS.map((host) => `http://${host}`),
+      options,
+    )
     this.client.subscribe(() => {
       this.count(`status ${this.client.status()}`)
       this.check()
@@ -111,7 +122,9 @@ class Page {
     const name = this.pick(Object.keys(this.EVENTS))
     const result = this.EVENTS[name]()
     const pause = this.pick([0, 0, 1, 30, 400, 3000, 20_000])
-    this.trace.push(`${name} (${this.provider.account}, ${this.provider.fault}, ${this.client.status()}), then ${pause} ms`)
+    this.trace.push(
+      `${name} (${this.provider.account}, ${this.provider.fault}, ${this.client.status()}), then ${pause} ms`,
+    )
     if (result instanceof Promise) await result
     // Without a pause, the next event comes while the client's promises are still running.
     if (pause > 0) await this.pass(pause)
@@ -126,8 +139,14 @@ class Page {
     const call = this.perform()
     await this.pass(1000)
     const ready = this.views.filter((view) => view.status() === 'ready').length
-    if (this.client.status() !== 'ready' || call.outcome !== 'done' || ready !== Math.min(this.views.length, VIEWS_MAX)) {
-      this.violation(`the page did not recover: it is ${this.client.status()}, its call is ${call.outcome}, and ${ready} of ${this.views.length} views are ready`)
+    if (
+      this.client.status() !== 'ready' ||
+      call.outcome !== 'done' ||
+      ready !== Math.min(this.views.length, VIEWS_MAX)
+    ) {
+      this.violation(
+        `the page did not recover: it is ${this.client.status()}, its call is ${call.outcome}, and ${ready} of ${this.views.length} views are ready`,
+      )
     }
     if (this.calls.some(({ outcome }) => outcome === undefined)) this.violation('a call never ended')
   }
@@ -156,7 +175,13 @@ class Page {
     const users = new Set([provider.account ?? 'guest', ...(isShown ? [client.caller] : epoch.users)])
     const call = { users, epoch: epoch.first === null ? epoch : null, madeAt: this.clock.now }
     this.calls.push(call)
-    client.perform('add', [id]).then(() => 'done', (error) => error.code).then((outcome) => this.onOutcome(id, outcome))
+    client
+      .perform('add', [id])
+      .then(
+        () => 'done',
+        (error) => error.code,
+      )
+      .then((outcome) => this.onOutcome(id, outcome))
     return call
   }
 
@@ -164,12 +189,18 @@ class Page {
     this.calls[id].outcome = outcome
     this.count(`outcome ${outcome}`)
     const place = this.cluster.log.indexOf(id)
-    if (outcome !== 'unknown' && (outcome === 'done') !== (place >= 0)) this.violation(`call ${id} ended as ${outcome}, and the log disagrees`)
-    if (outcome === 'done' && this.views.some((view) => view.status() === 'ready' && view.get().calls <= place)) this.violation(`a view lacks call ${id}`)
+    if (outcome !== 'unknown' && (outcome === 'done') !== place >= 0)
+      this.violation(`call ${id} ended as ${outcome}, and the log disagrees`)
+    if (
+      outcome === 'done' &&
+      this.views.some((view) => view.status() === 'ready' && view.get().calls <= place)
+    )
+      this.violation(`a view lacks call ${id}`)
   }
 
   onError(error) {
-    if (!['unauthorized', 'unreachable'].includes(error.code) && error.message !== 'the provider is down') this.violation(`unexpected error: ${error.stack}`)
+    if (!['unauthorized', 'unreachable'].includes(error.code) && error.message !== 'the provider is down')
+      this.violation(`unexpected error: ${error.stack}`)
   }
 
   async token(refusal) {
@@ -186,14 +217,21 @@ class Page {
   }
 
   check() {
-    const { client, clock: { now, wakeAt }, epoch } = this
+    const {
+      client,
+      clock: { now, wakeAt },
+      epoch,
+    } = this
     for (const view of this.views) {
       const value = view.get()
       if (view.error()?.code === 'invalid') this.count('view over the limit')
       if (value === undefined) continue
-      if (value.user !== client.caller) this.violation(`a view shows the value of ${value.user} to ${client.caller}`)
-      if (now > Math.max(epoch.startedAt, wakeAt) + RECONNECT_MS && !epoch.users.has(value.user)) this.violation(`a view shows the previous user ${value.user}`)
-      if (view.status() === 'ready' && now > wakeAt + WAKE_MS && now - value.at > AGE_MS_MAX) this.violation(`a ready view is ${now - value.at} ms old`)
+      if (value.user !== client.caller)
+        this.violation(`a view shows the value of ${value.user} to ${client.caller}`)
+      if (now > Math.max(epoch.startedAt, wakeAt) + RECONNECT_MS && !epoch.users.has(value.user))
+        this.violation(`a view shows the previous user ${value.user}`)
+      if (view.status() === 'ready' && now > wakeAt + WAKE_MS && now - value.at > AGE_MS_MAX)
+        this.violation(`a ready view is ${now - value.at} ms old`)
     }
   }
 
@@ -202,7 +240,8 @@ class Page {
   userOf = (token) => this.provider.userOf(token)
 
   hello({ token }) {
-    if (token === undefined && this.epoch.isSignedIn) this.violation('a signed-in page became a guest by itself')
+    if (token === undefined && this.epoch.isSignedIn)
+      this.violation('a signed-in page became a guest by itself')
     this.epoch.isSignedIn ||= token !== undefined
   }
 
@@ -213,12 +252,15 @@ class Page {
 
   performed(id, caller) {
     const { users, epoch, outcome } = this.calls[id]
-    if (!users.has(caller) && epoch?.first !== caller) this.violation(`call ${id} of ${[...users].join(' or ')} ran as another user, ${caller}`)
-    if (outcome !== undefined && outcome !== 'unknown') this.violation(`call ${id} ran after it ended as ${outcome}`)
+    if (!users.has(caller) && epoch?.first !== caller)
+      this.violation(`call ${id} of ${[...users].join(' or ')} ran as another user, ${caller}`)
+    if (outcome !== undefined && outcome !== 'unknown')
+      this.violation(`call ${id} ran after it ended as ${outcome}`)
     if (this.cluster.log.includes(id)) this.violation(`call ${id} ran twice`)
   }
 
   tooOld(id) {
-    if (this.clock.now - this.calls[id].madeAt < 60_000) this.violation(`the new call ${id} has a time from before a sleep`)
+    if (this.clock.now - this.calls[id].madeAt < 60_000)
+      this.violation(`the new call ${id} has a time from before a sleep`)
   }
 }

@@ -9,12 +9,19 @@ const browser = await launch()
 try {
   const room = `${await startDev()}rooms/sprint-12`
   const pages = []
-  for (const [name, nth] of [['Anna', 4], ['Ben', 5]]) {
+  for (const [name, nth] of [
+    ['Anna', 4],
+    ['Ben', 5],
+  ]) {
     const page = await openWindow(browser, room)
     await page.setViewport({ width: 370, height: 570 })
     await page.locator('[name=name]').fill(name)
     await page.keyboard.press('Enter')
-    await page.waitForFunction((count) => document.querySelectorAll('.online').length === count, {}, pages.push(page))
+    await page.waitForFunction(
+      (count) => document.querySelectorAll('.online').length === count,
+      {},
+      pages.push(page),
+    )
     await page.locator(`fieldset button:nth-child(${nth})`).click()
   }
   await hasText(pages[0], 'li:last-child small', 'online')
@@ -23,7 +30,8 @@ try {
   await devtools.locator(`.call ::-p-text("8")`).click()
   await devtools.waitForSelector('#details ::-p-text(State after)')
 
-  let html = '<body style="display: flex; gap: 12px; width: max-content; margin: 0; padding: 12px; background: #d9d7ee">'
+  let html =
+    '<body style="display: flex; gap: 12px; width: max-content; margin: 0; padding: 12px; background: #d9d7ee">'
   for (const page of [...pages, devtools]) {
     html += `<img height="570" style="border-radius: 10px" src="data:image/png;base64,${await page.screenshot({ encoding: 'base64' })}">`
   }

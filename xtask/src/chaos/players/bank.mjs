@@ -23,15 +23,23 @@ function follow() {
   followed = pages.map(({ client }, nth) => {
     const view = client.view('group', [], { room: `${firstGroup + nth}-0` })
     view.subscribe(() => {
-      if (view.status() === 'ready' && sum(view.get()) !== 0) fail(`a view shows half of a payment: ${shown(view.get())}`)
+      if (view.status() === 'ready' && sum(view.get()) !== 0)
+        fail(`a view shows half of a payment: ${shown(view.get())}`)
       count('updates added up')
     })
-    const [group, select] = [firstGroup + nth, nth % 2 === 0 ? client.view('books', [], { room: `${firstGroup + nth}-0` }) : null]
+    const [group, select] = [
+      firstGroup + nth,
+      nth % 2 === 0 ? client.view('books', [], { room: `${firstGroup + nth}-0` }) : null,
+    ]
     for (const open of select ? [view, select] : []) {
       open.subscribe(() => {
         if (view.status() !== 'ready' || select.status() !== 'ready') return
         const [{ total, balances }] = select.get()
-        expectEqual(`the select of group ${group}`, [total, roomsOf(group).map((room) => JSON.parse(balances)[room] ?? 0)], [0, view.get()])
+        expectEqual(
+          `the select of group ${group}`,
+          [total, roomsOf(group).map((room) => JSON.parse(balances)[room] ?? 0)],
+          [0, view.get()],
+        )
         count('selects compared')
       })
     }
@@ -42,8 +50,16 @@ follow()
 
 /** @param {number} group @param {number} from @param {number[]} others */
 function pay(group, from, others) {
-  const id = `p${number += 1}`
-  return payments.add(id, pages[number % pages.length].perform('pay', [id, others, 1 + number % 20], `${group}-${from}`, 'room_full'))
+  const id = `p${(number += 1)}`
+  return payments.add(
+    id,
+    pages[number % pages.length].perform(
+      'pay',
+      [id, others, 1 + (number % 20)],
+      `${group}-${from}`,
+      'room_full',
+    ),
+  )
 }
 
 export const method = 'pay'
@@ -52,45 +68,72 @@ export const method = 'pay'
 export const sizeOf = (rooms) => Object.keys(rooms).length
 
 /** @param {number} size */
-export const grow = (size) => forEach(range(Math.ceil(size / 4)), () => {
-  const [group, old] = [nextGroup++, firstGroup + Math.floor(Math.random() * (nextGroup - firstGroup))]
-  return Promise.all([pay(group, 0, [1, 2, 3]), pay(old, number % 4, [(number + 1) % 4]), pay(firstGroup + number % 6, 3, [0, 2])])
-})
+export const grow = (size) =>
+  forEach(range(Math.ceil(size / 4)), () => {
+    const [group, old] = [nextGroup++, firstGroup + Math.floor(Math.random() * (nextGroup - firstGroup))]
+    return Promise.all([
+      pay(group, 0, [1, 2, 3]),
+      pay(old, number % 4, [(number + 1) % 4]),
+      pay(firstGroup + (number % 6), 3, [0, 2]),
+    ])
+  })
 
 /** @param {Record<string, any>} rooms */
 export function check(rooms) {
   /** @type {Map<string, number[]>} */
   const amounts = new Map()
   for (const [room, { balance, bookings }] of Object.entries(rooms)) {
-    expectEqual(`the balance of ${room}`, balance, sum(bookings.map((/** @type {any} */ [, amount]) => amount)))
-    for (const [id, amount] of bookings) amounts.set(id, [...amounts.get(id) ?? [], amount])
+    expectEqual(
+      `the balance of ${room}`,
+      balance,
+      sum(bookings.map((/** @type {any} */ [, amount]) => amount)),
+    )
+    for (const [id, amount] of bookings) amounts.set(id, [...(amounts.get(id) ?? []), amount])
   }
-  for (const [id, parts] of amounts) if (sum(parts) !== 0) fail(`the payment ${id} has the parts ${shown(parts)}`)
+  for (const [id, parts] of amounts)
+    if (sum(parts) !== 0) fail(`the payment ${id} has the parts ${shown(parts)}`)
   payments.check([...amounts].flatMap(([id, parts]) => parts.filter((amount) => amount < 0).map(() => id)))
 }
 
 /** Waits until each page shows what the view returns in V8. */
-const expectViews = () => until('the views show the state', async () => {
-  const { state } = await read()
-  const wrong = followed.filter(({ group, view, select }) => (select && select.status() !== 'ready') || !isDeepStrictEqual(view.get(), views.group({ room: `${group}-0`, read: (/** @type {string} */ room) => state[room] ?? { balance: 0 } })))
-  return wrong.length === 0 || wrong.map(({ group, view }) => [group, view.status(), view.get()])
-})
+const expectViews = () =>
+  until('the views show the state', async () => {
+    const { state } = await read()
+    const wrong = followed.filter(
+      ({ group, view, select }) =>
+        (select && select.status() !== 'ready') ||
+        !isDeepStrictEqual(
+          view.get(),
+          views.group({
+            room: `${group}-0`,
+            read: (/** @type {string} */ room) => state[room] ?? { balance: 0 },
+          }),
+        ),
+    )
+    return wrong.length === 0 || wrong.map(({ group, view }) => [group, view.status(), view.get()])
+  })
 
 /** Compares the tables of a node with its rooms at their index. Returns `false` if the node cannot say now. @param {string} node */
 async function compareTables(node) {
-  const sql = 'select room, balance, (select json_group_array(json(value) order by nth, part) from bookings where room = accounts.room) from accounts order by room'
+  const sql =
+    'select room, balance, (select json_group_array(json(value) order by nth, part) from bookings where room = accounts.room) from accounts order by room'
   const { status, body } = await request(node, '/sql', { sql })
   if (![0, 200, 503].includes(status)) fail(`${node} answered ${status} for its tables: ${shown(body)}`)
   const { body: list } = await request(node, '/rooms?limit=10000')
-  const rooms = status === 200 && list.index === body.index && await roomsAt(node, body.index, list.rooms)
+  const rooms = status === 200 && list.index === body.index && (await roomsAt(node, body.index, list.rooms))
   if (!rooms) return false
-  const built = Object.entries(rooms).map((/** @type {[string, any]} */ [room, { balance, bookings }]) => [room, balance, JSON.stringify(bookings.flat())])
+  const built = Object.entries(rooms).map((/** @type {[string, any]} */ [room, { balance, bookings }]) => [
+    room,
+    balance,
+    JSON.stringify(bookings.flat()),
+  ])
   expectEqual(`the tables of ${node} at index ${body.index}`, body.rows, built)
   count('tables compared')
   return true
 }
 
-export const healed = () => forEach(settings.operators, (node) => until(`${node} shows its tables`, () => compareTables(node)))
+export const healed = () =>
+  forEach(settings.operators, (node) => until(`${node} shows its tables`, () => compareTables(node)))
 
 /** Pays a room until it is full, and adds up its group at each of the last indexes. */
 export async function atPeak() {
@@ -105,9 +148,17 @@ export async function atPeak() {
   const { index, state } = await read()
   check(state)
   for (const past of range(Math.min(16, index))) {
-    const group = await roomsAt(settings.operators[past % settings.operators.length], index - past, roomsOf(firstGroup).filter((room) => room in state))
+    const group = await roomsAt(
+      settings.operators[past % settings.operators.length],
+      index - past,
+      roomsOf(firstGroup).filter((room) => room in state),
+    )
     if (group === null) continue
-    expectEqual(`the sum of a group at index ${index - past}`, sum(Object.values(group).map((/** @type {any} */ account) => account?.balance ?? 0)), 0)
+    expectEqual(
+      `the sum of a group at index ${index - past}`,
+      sum(Object.values(group).map((/** @type {any} */ account) => account?.balance ?? 0)),
+      0,
+    )
     count('past sums checked')
   }
   await forEach(settings.operators, compareTables)
@@ -117,8 +168,17 @@ export async function atPeak() {
 /** @param {Record<string, any>} rooms */
 export function drain(rooms) {
   expectEqual('the sum of all accounts', sum(Object.values(rooms).map(({ balance }) => balance)), 0)
-  const mayClose = (/** @type {string} */ room) => !room.endsWith('-0') || roomsOf(parseInt(room)).slice(1).every((other) => !(other in rooms))
-  return forEach(Object.keys(rooms).filter((room) => rooms[room].closesAt === null && !rooms[room].closed && mayClose(room)), (room) => operate('close', [], room))
+  const mayClose = (/** @type {string} */ room) =>
+    !room.endsWith('-0') ||
+    roomsOf(parseInt(room))
+      .slice(1)
+      .every((other) => !(other in rooms))
+  return forEach(
+    Object.keys(rooms).filter(
+      (room) => rooms[room].closesAt === null && !rooms[room].closed && mayClose(room),
+    ),
+    (room) => operate('close', [], room),
+  )
 }
 
 export async function drained() {

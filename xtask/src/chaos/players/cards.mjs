@@ -9,7 +9,8 @@ import { count, expectEqual } from './report.mjs'
 
 const LOBBY = 'lobby'
 /** The release fa43cd89 runs the game's first version, which has one container for all rooms. */
-const [lobbyKind, tableKind, PREFIX] = app.rooms === true ? [app, app, ''] : [app.rooms.lobby, app.rooms.table, 'table/']
+const [lobbyKind, tableKind, PREFIX] =
+  app.rooms === true ? [app, app, ''] : [app.rooms.lobby, app.rooms.table, 'table/']
 /** The game closes a table that was idle for ten minutes. */
 const IDLE_MS = 540_000
 /** A person leaves a game that has lasted this many moves, which ends it too. */
@@ -27,15 +28,21 @@ export const method = 'sit'
 export const sizeOf = (rooms) => Object.keys(rooms).length
 
 /** @param {number} tables */
-export const grow = (tables) => forEach(range(tables), () => {
-  const [page, room] = [pages[(number += 1) % pages.length], `${PREFIX}table-${number}`]
-  return seats.add(`${room} ${page.caller}`, page.perform('sit', [`Player ${number % pages.length}`], room))
-})
+export const grow = (tables) =>
+  forEach(range(tables), () => {
+    const [page, room] = [pages[(number += 1) % pages.length], `${PREFIX}table-${number}`]
+    return seats.add(`${room} ${page.caller}`, page.perform('sit', [`Player ${number % pages.length}`], room))
+  })
 
 /** @param {Record<string, any>} rooms */
 export function check(rooms) {
-  if (performance.now() - begun > IDLE_MS) throw new Error('the first tables will close before the last are open: pass a smaller --size')
-  seats.check(Object.entries(rooms).flatMap(([room, { seats: taken = [] }]) => taken.map((/** @type {any} */ { id }) => `${room} ${id}`)))
+  if (performance.now() - begun > IDLE_MS)
+    throw new Error('the first tables will close before the last are open: pass a smaller --size')
+  seats.check(
+    Object.entries(rooms).flatMap(([room, { seats: taken = [] }]) =>
+      taken.map((/** @type {any} */ { id }) => `${room} ${id}`),
+    ),
+  )
 }
 
 export async function atPeak() {
@@ -45,7 +52,11 @@ export async function atPeak() {
     const open = Object.values(state).filter(({ outbox = {} }) => Object.keys(outbox).length > 0).length
     if (open > 0) return open
     for (const { room, players } of state[LOBBY].tables) {
-      expectEqual(`the lobby's players of ${room}`, players, state[PREFIX + room]?.seats.map((/** @type {any} */ { name }) => name))
+      expectEqual(
+        `the lobby's players of ${room}`,
+        players,
+        state[PREFIX + room]?.seats.map((/** @type {any} */ { name }) => name),
+      )
     }
     return true
   })
@@ -59,7 +70,7 @@ export async function atPeak() {
  * @param {Page[]} people
  */
 async function playGame(people) {
-  const room = `${PREFIX}game-${number += 1}`
+  const room = `${PREFIX}game-${(number += 1)}`
   const tables = people.map(({ client }) => client.view('table', [], { room }))
   let moves = 0
   const isBotGame = people.length === 1
@@ -67,9 +78,13 @@ async function playGame(people) {
     const { state } = await read(room)
     const { game, result } = state
     expectEqual(`the invariant of ${room}`, tableKind.invariant(state), true)
-    const absent = people.find(({ caller }) => !state.seats.some((/** @type {any} */ { id }) => id === caller))
+    const absent = people.find(
+      ({ caller }) => !state.seats.some((/** @type {any} */ { id }) => id === caller),
+    )
     if (result?.delivery === 'saved') {
-      expectEqual(`the scores that the receiver got from ${room}`, receiver.effects.get(result.id)?.data, { scores: result.scores })
+      expectEqual(`the scores that the receiver got from ${room}`, receiver.effects.get(result.id)?.data, {
+        scores: result.scores,
+      })
       return true
     }
     if (result) return result.delivery
@@ -94,8 +109,13 @@ async function playGame(people) {
       const table = tables[nth].get()
       if (!table?.game || !table.seats.some((/** @type {any} */ seat) => seat.isMe && seat.hasTurn)) continue
       const { top, suit, hasDrawn } = table.game
-      const card = table.hand.find((/** @type {string} */ one) => one.endsWith(suit) || ['8', top.slice(0, -1)].includes(one.slice(0, -1)))
-      await (card ? people[nth].perform('play', [card, 'S'], room) : people[nth].perform(hasDrawn ? 'pass' : 'draw', [], room))
+      const card = table.hand.find(
+        (/** @type {string} */ one) =>
+          one.endsWith(suit) || ['8', top.slice(0, -1)].includes(one.slice(0, -1)),
+      )
+      await (card
+        ? people[nth].perform('play', [card, 'S'], room)
+        : people[nth].perform(hasDrawn ? 'pass' : 'draw', [], room))
       moves += 1
     }
   }
@@ -103,7 +123,11 @@ async function playGame(people) {
 
 /** @param {Record<string, any>} rooms */
 export function drain(rooms) {
-  const taken = Object.entries(rooms).flatMap(([room, state]) => pages.filter(({ caller }) => state.seats?.some((/** @type {any} */ { id }) => id === caller)).map((page) => ({ room, page })))
+  const taken = Object.entries(rooms).flatMap(([room, state]) =>
+    pages
+      .filter(({ caller }) => state.seats?.some((/** @type {any} */ { id }) => id === caller))
+      .map((page) => ({ room, page })),
+  )
   return forEach(taken, ({ room, page }) => page.perform('leave', [], room))
 }
 

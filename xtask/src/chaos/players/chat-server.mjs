@@ -20,6 +20,8 @@ export default {
   async fetch(request, { asOperator }) {
     const room = `workspace/${new URL(request.url).pathname.slice('/w/'.length)}`
     const page = asOperator.as('server').room(room).query('publicPage')
-    return page.then(Response.json, (/** @type {any} */ { code }) => Response.json({ code }, { status: code === 'rejected' ? 404 : 503 }))
+    return page.then(Response.json, (/** @type {any} */ { code }) =>
+      Response.json({ code }, { status: code === 'rejected' ? 404 : 503 }),
+    )
   },
 }

@@ -27,7 +27,9 @@ let posts = new Outcomes()
 /** The users of this round. @type {Map<number, Promise<import('./cluster.mjs').Page>>} */
 const owners = new Map()
 
-const model = createServer(async (incoming, response) => response.end(`Re: ${await bodyOf(incoming).catch(() => '')}`))
+const model = createServer(async (incoming, response) =>
+  response.end(`Re: ${await bodyOf(incoming).catch(() => '')}`),
+)
 
 const [quiet, watcher, guest] = await Promise.all([openPage('quiet'), openPage('quiet'), openPage()])
 await until('the quiet user has a workspace', async () => {
@@ -42,7 +44,8 @@ const quietTimes = []
 let isEnding = false
 
 /** @param {number} part */
-const percentile = (part) => Math.round(quietTimes.toSorted((a, b) => a - b)[Math.floor(part * quietTimes.length)])
+const percentile = (part) =>
+  Math.round(quietTimes.toSorted((a, b) => a - b)[Math.floor(part * quietTimes.length)])
 
 async function postQuietly() {
   // oxlint-disable-next-line no-unmodified-loop-condition
@@ -60,7 +63,8 @@ async function pester(nth) {
   while (!isEnding) {
     const slug = `w${Math.max(0, number - Math.floor(Math.random() * settings.size))}`
     if (nth % 4 > 0) {
-      if (await guest.perform('join', ['guessed'], `workspace/${slug}`) === 'kept') fail(`a guest joined ${slug}`)
+      if ((await guest.perform('join', ['guessed'], `workspace/${slug}`)) === 'kept')
+        fail(`a guest joined ${slug}`)
     } else {
       const { status } = await request(settings.users[nth % settings.users.length], `/w/${slug}`)
       if (status === 200) fail(`a guest read the private workspace ${slug}`)
@@ -75,30 +79,40 @@ const background = [postQuietly(), ...range(GUEST_CALLS).map(pester)]
 export const method = 'post'
 
 /** @param {Record<string, any>} rooms @returns {[string, any][]} */
-const workspacesOf = (rooms) => Object.entries(rooms).filter(([room]) => room.startsWith('workspace/') && room !== QUIET_ROOM)
+const workspacesOf = (rooms) =>
+  Object.entries(rooms).filter(([room]) => room.startsWith('workspace/') && room !== QUIET_ROOM)
 
 /** @param {Record<string, any>} rooms */
 export const sizeOf = (rooms) => workspacesOf(rooms).length
 
 /** @param {number} length */
-export const grow = (length) => forEach(range(length), async () => {
-  const nth = number += 1
-  const user = Math.floor(nth / WORKSPACES_OF_USER)
-  const owner = owners.get(user) ?? openPage(`user-${round}-${user}`)
-  owners.set(user, owner)
-  const [page, room, text] = [await owner, `workspace/w${nth}`, `${nth % ASKS_EVERY === 0 ? '@bot ' : ''}${markerOf(round)} ${nth}`]
-  await page.perform('create', [`Team ${nth}`], room)
-  await posts.add(`${room} ${text}`, page.perform('post', [CHANNEL, text], room))
-})
+export const grow = (length) =>
+  forEach(range(length), async () => {
+    const nth = (number += 1)
+    const user = Math.floor(nth / WORKSPACES_OF_USER)
+    const owner = owners.get(user) ?? openPage(`user-${round}-${user}`)
+    owners.set(user, owner)
+    const [page, room, text] = [
+      await owner,
+      `workspace/w${nth}`,
+      `${nth % ASKS_EVERY === 0 ? '@bot ' : ''}${markerOf(round)} ${nth}`,
+    ]
+    await page.perform('create', [`Team ${nth}`], room)
+    await posts.add(`${room} ${text}`, page.perform('post', [CHANNEL, text], room))
+  })
 
 /** @param {any} state @returns {string[]} */
-const textsOf = (state) => state.messages.filter((/** @type {any} */ { kind }) => kind === 'user').map((/** @type {any} */ { text }) => text)
+const textsOf = (state) =>
+  state.messages
+    .filter((/** @type {any} */ { kind }) => kind === 'user')
+    .map((/** @type {any} */ { text }) => text)
 
 /** Every upgrade writes its number into each workspace, whether that sleeps or not. @param {Record<string, any>} rooms */
 export function check(rooms) {
   const workspaces = workspacesOf(rooms)
   posts.check(workspaces.flatMap(([room, state]) => textsOf(state).map((text) => `${room} ${text}`)))
-  for (const [room, { edition }] of workspaces) expectEqual(`the edition of ${room}`, edition, rooms[QUIET_ROOM].edition)
+  for (const [room, { edition }] of workspaces)
+    expectEqual(`the edition of ${room}`, edition, rooms[QUIET_ROOM].edition)
 }
 
 /** A signal reaches a page at another node, and a route shows the state. */
@@ -131,7 +145,9 @@ export async function drained() {
 
 /** Returns the files of the nodes that contain a text. @param {string} text @returns {string[]} */
 function filesWith(text) {
-  const entries = settings.directories.flatMap((directory) => readdirSync(directory, { recursive: true, withFileTypes: true }))
+  const entries = settings.directories.flatMap((directory) =>
+    readdirSync(directory, { recursive: true, withFileTypes: true }),
+  )
   const files = entries.filter((entry) => entry.isFile()).map((entry) => `${entry.parentPath}/${entry.name}`)
   try {
     return files.filter((file) => readFileSync(file).includes(text))
@@ -146,17 +162,24 @@ export async function healed() {
   isEnding = true
   await Promise.all(background)
   quietPosts.check(textsOf((await read(QUIET_ROOM)).state))
-  Object.assign(counts, { "ms for the quiet user's median call": percentile(0.5), 'ms at p90': percentile(0.9) })
+  Object.assign(counts, {
+    "ms for the quiet user's median call": percentile(0.5),
+    'ms at p90': percentile(0.9),
+  })
   if (percentile(0.5) > QUIET_MEDIAN_MAX_MS) fail(`the quiet user's median call took ${percentile(0.5)} ms`)
 
   await once(model.listen(settings.receiver, '127.0.0.1'), 'listening')
   await quiet.perform('post', [CHANNEL, '@bot back?'], QUIET_ROOM)
-  await until('the bot answers', async () => (await read(QUIET_ROOM)).state.messages.at(-1).text === 'Re: @bot back?')
+  await until(
+    'the bot answers',
+    async () => (await read(QUIET_ROOM)).state.messages.at(-1).text === 'Re: @bot back?',
+  )
 }
 
 export async function ended() {
   if (!settings.purges) return
   expectEqual('the status of a purge', (await ask('/purge', {})).status, 200)
   if (filesWith('@bot back?').length === 0) fail('the search of the files does not find a text that remains')
-  for (const erased of range(round)) expectEqual(`the files with the erased ${markerOf(erased)}`, filesWith(markerOf(erased)), [])
+  for (const erased of range(round))
+    expectEqual(`the files with the erased ${markerOf(erased)}`, filesWith(markerOf(erased)), [])
 }

@@ -35,7 +35,8 @@ export async function until(what, step) {
     const result = await step()
     if (result === true) return
     if (!seen.has(shown(result))) deadline = performance.now() + PATIENCE_MS
-    else if (performance.now() > deadline) fail(`no progress for ${PATIENCE_MS} ms while waiting until ${what}: ${shown(result)}`)
+    else if (performance.now() > deadline)
+      fail(`no progress for ${PATIENCE_MS} ms while waiting until ${what}: ${shown(result)}`)
     seen.add(shown(result))
   }
 }
@@ -43,9 +44,11 @@ export async function until(what, step) {
 /** Runs `work` for all items, a few at a time. @template T @param {T[]} items @param {(item: T, nth: number) => Promise<unknown>} work */
 export async function forEach(items, work) {
   const entries = items.entries()
-  await Promise.all(Array.from({ length: 48 }, async () => {
-    for (const [nth, item] of entries) await work(item, nth)
-  }))
+  await Promise.all(
+    Array.from({ length: 48 }, async () => {
+      for (const [nth, item] of entries) await work(item, nth)
+    }),
+  )
 }
 
 /** @param {number} length */
@@ -53,7 +56,11 @@ export const range = (length) => Array.from({ length }, (_, nth) => nth)
 
 /** Sends one request to a node. The status is 0 without a response. @param {string} node @param {string} path @param {object} [body] */
 export async function request(node, path, body) {
-  const post = body && { method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify(body) }
+  const post = body && {
+    method: 'POST',
+    headers: { 'content-type': 'application/json' },
+    body: JSON.stringify(body),
+  }
   try {
     const response = await fetch(node + path, { ...post, signal: AbortSignal.timeout(PATIENCE_MS / 2) })
     return { status: response.status, body: /** @type {any} */ (await response.json()) }
@@ -108,7 +115,7 @@ async function readRooms(node) {
  * @param {string} [room] @returns {Promise<{ index: number, state: any }>}
  */
 export async function read(room) {
-  for (;; await sleep(100)) {
+  for (; ; await sleep(100)) {
     const isDurable = durability()
     if (!isDurable()) continue
     if (settings.sleeps && !room) {
@@ -136,15 +143,24 @@ export async function operate(method, args, room) {
   const isDurable = durability()
   const { status, body } = await ask('/perform', { method, args, room, request_id: randomUUID() })
   if (settings.purges && body.error?.code === 'forgotten') return counted('maybe', isDurable)
-  if (status !== 200 && body.error?.code !== 'rejected') fail(`${method} ${shown(args)} got the status ${status}: ${shown(body)}`)
+  if (status !== 200 && body.error?.code !== 'rejected')
+    fail(`${method} ${shown(args)} got the status ${status}: ${shown(body)}`)
   return counted(status === 200 ? 'kept' : 'refused', isDurable)
 }
 
 /** @param {string} user */
 function tokenOf(user) {
   const { key, ...issuer } = settings.issuer
-  const claims = { ...issuer, sub: user, name: user, email: `${user}@example.com`, exp: Date.now() / 1000 + 3600 }
-  const signed = [{ alg: 'HS256', typ: 'JWT' }, claims].map((part) => Buffer.from(JSON.stringify(part)).toString('base64url')).join('.')
+  const claims = {
+    ...issuer,
+    sub: user,
+    name: user,
+    email: `${user}@example.com`,
+    exp: Date.now() / 1000 + 3600,
+  }
+  const signed = [{ alg: 'HS256', typ: 'JWT' }, claims]
+    .map((part) => Buffer.from(JSON.stringify(part)).toString('base64url'))
+    .join('.')
   return `${signed}.${createHmac('sha256', key).update(signed).digest('base64url')}`
 }
 
@@ -152,7 +168,7 @@ function tokenOf(user) {
 export async function openPage(user) {
   const first = turn++ % settings.users.length
   const client = connect([...settings.users.slice(first), ...settings.users.slice(0, first)], {
-    ...user === undefined ? { guest: randomUUID() } : { token: () => tokenOf(user) },
+    ...(user === undefined ? { guest: randomUUID() } : { token: () => tokenOf(user) }),
     timeout: PATIENCE_MS,
     onError: (/** @type {any} */ error) => error.code === 'unreachable' || fail(`a page reported ${error}`),
   })
@@ -166,7 +182,10 @@ export async function openPage(user) {
       const error = await client.perform(method, args, { room }).catch((/** @type {any} */ thrown) => thrown)
       if (error === undefined) return counted('kept', isDurable)
       if (reason !== undefined && error.reason === reason) count(reason)
-      else if (!['rejected', 'never_proposed', 'unknown'].includes(error.code) || performance.now() - begun > PATIENCE_MS - 1000) {
+      else if (
+        !['rejected', 'never_proposed', 'unknown'].includes(error.code) ||
+        performance.now() - begun > PATIENCE_MS - 1000
+      ) {
         fail(`a page's ${method} ${shown(args)} ended with ${error.code}: ${error.message}`)
       }
       return counted(error.code === 'unknown' ? 'maybe' : 'refused', isDurable)
@@ -185,7 +204,14 @@ export async function expectView({ client, caller }, views, name, room) {
   const view = client.view(name, [], { room })
   await until(`the view ${name} shows the state`, async () => {
     const expected = views[name]({ state: (await read(room)).state, caller, room, claims: {} })
-    return isDeepStrictEqual(view.get(), expected) || { status: view.status(), error: view.error()?.message, got: view.get(), expected }
+    return (
+      isDeepStrictEqual(view.get(), expected) || {
+        status: view.status(),
+        error: view.error()?.message,
+        got: view.get(),
+        expected,
+      }
+    )
   })
   view.close()
   count('views compared')
@@ -202,6 +228,6 @@ export async function expectVisit(view, room) {
   client.view(view, [], { room })
   await until('a visitor is present', isPresent)
   client.close()
-  await until('a visitor has left', async () => !await isPresent())
+  await until('a visitor has left', async () => !(await isPresent()))
   count('visits')
 }

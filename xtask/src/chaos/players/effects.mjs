@@ -16,17 +16,20 @@ export const method = 'signUp'
 export const sizeOf = ({ outbox }) => Object.keys(outbox).length
 
 /** @param {number} count */
-export const grow = (count) => forEach(range(count), () => {
-  const address = `${(number += 1) % 10 === 0 ? 'bounce' : 'user'}${number}@example.com`
-  return signUps.add(address, operate('signUp', [address]))
-})
+export const grow = (count) =>
+  forEach(range(count), () => {
+    const address = `${(number += 1) % 10 === 0 ? 'bounce' : 'user'}${number}@example.com`
+    return signUps.add(address, operate('signUp', [address]))
+  })
 
 /** Each address is in one place, so its outcome is recorded once. @param {any} state */
 export function check({ outbox, welcomed, failed }) {
   signUps.check([...Object.values(outbox).map(({ args }) => args.to), ...welcomed, ...failed])
   const answers = new Map([...receiver.effects.values()].map(({ data, status }) => [data.to, status]))
-  for (const address of welcomed) expectEqual(`the receiver's answer for the welcomed ${address}`, answers.get(address), 200)
-  for (const address of failed) expectEqual(`the receiver's answer for the failed ${address}`, answers.get(address), 422)
+  for (const address of welcomed)
+    expectEqual(`the receiver's answer for the welcomed ${address}`, answers.get(address), 200)
+  for (const address of failed)
+    expectEqual(`the receiver's answer for the failed ${address}`, answers.get(address), 422)
 }
 
 export const drain = receiver.release

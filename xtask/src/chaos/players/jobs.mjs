@@ -10,7 +10,9 @@ let number = 0
 let peak = null
 
 /** A retried job has a new id, and is accepted. */
-const receiver = await receive(({ subject }, id) => (id in peak.pending && Number(subject) % 2 === 0 ? 422 : 204))
+const receiver = await receive(({ subject }, id) =>
+  id in peak.pending && Number(subject) % 2 === 0 ? 422 : 204,
+)
 receiver.hold()
 
 /** @param {string} subject */
@@ -23,10 +25,11 @@ export const method = 'enqueue'
 export const sizeOf = ({ pending, dead }) => Object.keys(pending).length + Object.keys(dead).length
 
 /** @param {number} count */
-export const grow = (count) => forEach(range(count), () => {
-  const subject = String(number += 1)
-  return jobs.add(subject, operate('enqueue', [{ to: 'anna@example.com', subject, text: 'Hello' }]))
-})
+export const grow = (count) =>
+  forEach(range(count), () => {
+    const subject = String((number += 1))
+    return jobs.add(subject, operate('enqueue', [{ to: 'anna@example.com', subject, text: 'Hello' }]))
+  })
 
 /** @param {any} state */
 export function check(state) {
@@ -46,9 +49,17 @@ export async function drain({ pending, dead }) {
 
 /** @param {any} state */
 export function drained({ sent }) {
-  const subjects = Object.values(peak.pending).map(({ mail }) => mail.subject).filter((subject) => !isDiscarded(subject))
-  const accepted = new Set([...receiver.effects.values()].filter(({ status }) => status === 204).map(({ data }) => data.subject))
-  expectEqual('the mails that were never delivered', subjects.filter((subject) => !accepted.has(subject)), [])
+  const subjects = Object.values(peak.pending)
+    .map(({ mail }) => mail.subject)
+    .filter((subject) => !isDiscarded(subject))
+  const accepted = new Set(
+    [...receiver.effects.values()].filter(({ status }) => status === 204).map(({ data }) => data.subject),
+  )
+  expectEqual(
+    'the mails that were never delivered',
+    subjects.filter((subject) => !accepted.has(subject)),
+    [],
+  )
   expectEqual('the number of mails that are recorded as sent', sent - peak.sent, subjects.length)
   jobs = new Outcomes()
   receiver.hold()

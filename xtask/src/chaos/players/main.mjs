@@ -18,7 +18,9 @@ import { count, counts, expectEqual, fail, report, shown } from './report.mjs'
 const STEP_MAX = 500
 
 let isEnding = false
-process.on('SIGTERM', () => { isEnding = true })
+process.on('SIGTERM', () => {
+  isEnding = true
+})
 process.on('uncaughtException', (error) => fail(`the players failed: ${error.stack}`))
 
 const application = await import(`./${settings.application}.mjs`)
@@ -51,13 +53,16 @@ async function drain() {
  * @param {{ index: number, state: any }} past
  */
 async function compare({ index, state }) {
-  const replies = await Promise.all(settings.operators.map(async (node) => {
-    if (!settings.sleeps) return request(node, `/state?index=${index}`)
-    const rooms = await roomsAt(node, index, Object.keys(state))
-    return { status: rooms ? 200 : 404, body: { state: rooms } }
-  }))
+  const replies = await Promise.all(
+    settings.operators.map(async (node) => {
+      if (!settings.sleeps) return request(node, `/state?index=${index}`)
+      const rooms = await roomsAt(node, index, Object.keys(state))
+      return { status: rooms ? 200 : 404, body: { state: rooms } }
+    }),
+  )
   for (const [nth, { status, body }] of replies.entries()) {
-    if (![0, 200, 404, 503].includes(status)) fail(`node ${nth + 1} answered ${status} for its state at ${index}: ${shown(body)}`)
+    if (![0, 200, 404, 503].includes(status))
+      fail(`node ${nth + 1} answered ${status} for its state at ${index}: ${shown(body)}`)
     if (status !== 200) continue
     expectEqual(`the state of node ${nth + 1} at index ${index}`, body.state, state)
     count('past states compared')
@@ -81,10 +86,15 @@ const { index: before } = await read()
 const last = await grow(2, () => false)
 await application.healed?.()
 await drain()
-await until('all nodes have a past state in their history', async () => await compare(last) === settings.operators.length)
+await until(
+  'all nodes have a past state in their history',
+  async () => (await compare(last)) === settings.operators.length,
+)
 const { body: log } = await ask(`/inspect/log?method=${application.method}&limit=1`)
-if (!(log.calls?.[0]?.index >= before) || log.calls[0].args === null) fail(`the audit log lacks the last ${application.method}: ${shown(log)}`)
-if (settings.sleeps && !counts['reads while rooms slept']) fail('no room has slept: pass a smaller --rooms-awake')
+if (!(log.calls?.[0]?.index >= before) || log.calls[0].args === null)
+  fail(`the audit log lacks the last ${application.method}: ${shown(log)}`)
+if (settings.sleeps && !counts['reads while rooms slept'])
+  fail('no room has slept: pass a smaller --rooms-awake')
 await application.ended?.()
 report({ counts })
 // A closing socket would wait for its node.

@@ -15,10 +15,12 @@ export class Outcomes {
     const found = new Set()
     for (const item of items) {
       if (found.has(item)) fail(`a call took effect twice: ${item}`)
-      if ((this.#byItem.get(item) ?? 'refused') === 'refused') fail(`a call took effect that was refused or never made: ${item}`)
+      if ((this.#byItem.get(item) ?? 'refused') === 'refused')
+        fail(`a call took effect that was refused or never made: ${item}`)
       found.add(item)
       this.#byItem.set(item, 'kept')
     }
-    for (const [item, outcome] of this.#byItem) if (outcome === 'kept' && !found.has(item)) fail(`an acknowledged call was lost: ${item}`)
+    for (const [item, outcome] of this.#byItem)
+      if (outcome === 'kept' && !found.has(item)) fail(`an acknowledged call was lost: ${item}`)
   }
 }

@@ -23,7 +23,9 @@ export async function receive(statusOf) {
     const body = await text(request).catch(() => null)
     if (body === null) return
     if (request.url !== '/hook') fail(`a restored cluster sent an effect before its release: ${body}`)
-    const [key, timestamp, signatures] = ['id', 'timestamp', 'signature'].map((name) => String(request.headers[`webhook-${name}`]))
+    const [key, timestamp, signatures] = ['id', 'timestamp', 'signature'].map((name) =>
+      String(request.headers[`webhook-${name}`]),
+    )
     const signature = createHmac('sha256', secret).update(`${key}.${timestamp}.${body}`).digest('base64')
     if (!signatures.split(' ').includes(`v1,${signature}`)) fail(`an effect has a wrong signature: ${body}`)
 
@@ -31,7 +33,11 @@ export async function receive(statusOf) {
     const isFirst = !effects.has(id)
     if (isFirst && keys.has(key)) fail(`two effects have the key ${key}`)
     const effect = effects.get(id) ?? { key, data }
-    expectEqual(`every attempt of the effect ${id} is the same`, { key, data }, { key: effect.key, data: effect.data })
+    expectEqual(
+      `every attempt of the effect ${id} is the same`,
+      { key, data },
+      { key: effect.key, data: effect.data },
+    )
     effects.set(id, effect)
     keys.add(key)
     count(isFirst ? 'effects' : 'repeated attempts')
@@ -45,7 +51,11 @@ export async function receive(statusOf) {
   return {
     effects,
     /** Answers no effect until `release`. */
-    hold() { opened = new Promise((resolve) => { open = resolve }) },
+    hold() {
+      opened = new Promise((resolve) => {
+        open = resolve
+      })
+    },
     release: () => open(),
   }
 }

@@ -24,5 +24,6 @@ export const shown = (value) => String(JSON.stringify(value)).slice(0, 1000)
 
 /** @param {string} what @param {unknown} got @param {unknown} expected */
 export function expectEqual(what, got, expected) {
-  if (!isDeepStrictEqual(got, expected)) fail(`${what}\n    expected: ${shown(expected)}\n    got:      ${shown(got)}`)
+  if (!isDeepStrictEqual(got, expected))
+    fail(`${what}\n    expected: ${shown(expected)}\n    got:      ${shown(got)}`)
 }

@@ -20,25 +20,38 @@ export const method = 'say'
 export const sizeOf = (rooms) => Object.keys(rooms).length
 
 /** @param {number} count */
-export const grow = (count) => forEach(range(count), () => {
-  const [page, room, text] = [pages[(number += 1) % pages.length], `room-${number}`, `hello ${number} 👋`]
-  return messages.add(`${room} ${page.caller} ${text}`, page.perform('say', [text], room))
-})
+export const grow = (count) =>
+  forEach(range(count), () => {
+    const [page, room, text] = [pages[(number += 1) % pages.length], `room-${number}`, `hello ${number} 👋`]
+    return messages.add(`${room} ${page.caller} ${text}`, page.perform('say', [text], room))
+  })
 
 /** @param {Record<string, any>} rooms */
 export function check(rooms) {
-  messages.check(Object.entries(rooms).flatMap(([room, state]) => state.messages.map((/** @type {any} */ { from, text }) => `${room} ${from} ${text}`)))
+  messages.check(
+    Object.entries(rooms).flatMap(([room, state]) =>
+      state.messages.map((/** @type {any} */ { from, text }) => `${room} ${from} ${text}`),
+    ),
+  )
 }
 
 /** Fills the hall beyond its limit. Each page's messages must stay in order, and all pages are present. */
 export async function atPeak() {
   await until('the hall is full', async () => {
-    await forEach(range(MESSAGES_MAX + 20), (nth) => pages[nth % pages.length].perform('say', [String(number += 1)], HALL))
+    await forEach(range(MESSAGES_MAX + 20), (nth) =>
+      pages[nth % pages.length].perform('say', [String((number += 1))], HALL),
+    )
     const { state } = await read(HALL)
     for (const { caller } of pages) {
       /** @type {number[]} */
-      const own = state.messages.filter((/** @type {any} */ { from }) => from === caller).map((/** @type {any} */ { text }) => Number(text))
-      expectEqual("the order of a page's messages", own, [...new Set(own)].toSorted((one, other) => one - other))
+      const own = state.messages
+        .filter((/** @type {any} */ { from }) => from === caller)
+        .map((/** @type {any} */ { text }) => Number(text))
+      expectEqual(
+        "the order of a page's messages",
+        own,
+        [...new Set(own)].toSorted((one, other) => one - other),
+      )
     }
     return state.messages.length === MESSAGES_MAX || state.messages.length
   })
@@ -52,7 +65,11 @@ export async function atPeak() {
 const expectViews = () => Promise.all(pages.map((page) => expectView(page, views, 'chat', HALL)))
 
 /** @param {Record<string, any>} rooms */
-export const drain = (rooms) => forEach(Object.keys(rooms).filter((room) => !rooms[room].closed), (room) => operate('close', [], room))
+export const drain = (rooms) =>
+  forEach(
+    Object.keys(rooms).filter((room) => !rooms[room].closed),
+    (room) => operate('close', [], room),
+  )
 
 export async function drained() {
   messages = new Outcomes()

@@ -17,7 +17,10 @@ export const sizeOf = ({ seats }) => Object.keys(seats).length
 
 /** @param {number} count @param {any} state */
 export function grow(count, { seats }) {
-  const free = range(sizeMax).map((nth) => nth + 1).filter((seat) => !(seat in seats)).slice(0, count)
+  const free = range(sizeMax)
+    .map((nth) => nth + 1)
+    .filter((seat) => !(seat in seats))
+    .slice(0, count)
   return forEach(free, (seat) => Promise.all([seat, seat + 1].map((lot) => book(lot % pages.length, seat))))
 }
 
@@ -27,13 +30,16 @@ async function book(nth, seat) {
   const call = pages[nth].perform('book', [seat])
   await bookings.add(`${seat} of ${pages[nth].caller}`, call)
   const isMissing = mine[nth].status() === 'ready' && !mine[nth].get().includes(seat)
-  if (await call === 'kept' && isMissing && isDurable()) fail(`a page's view lacks the seat ${seat} after its call has resolved`)
+  if ((await call) === 'kept' && isMissing && isDurable())
+    fail(`a page's view lacks the seat ${seat} after its call has resolved`)
 }
 
 /** @param {any} state */
-export const check = ({ seats }) => bookings.check(Object.entries(seats).map(([seat, caller]) => `${seat} of ${caller}`))
+export const check = ({ seats }) =>
+  bookings.check(Object.entries(seats).map(([seat, caller]) => `${seat} of ${caller}`))
 
-const expectViews = () => Promise.all(pages.flatMap((page) => ['taken', 'mine'].map((name) => expectView(page, views, name))))
+const expectViews = () =>
+  Promise.all(pages.flatMap((page) => ['taken', 'mine'].map((name) => expectView(page, views, name))))
 
 export const atPeak = expectViews
 export const drain = () => operate('clear', [])

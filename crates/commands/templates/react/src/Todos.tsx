@@ -25,7 +25,12 @@ export function Todos() {
     <main>
       <h1>Todos</h1>
       <form onSubmit={add}>
-        <input aria-label="New todo" placeholder="What needs to be done?" value={text} onChange={({ target }) => setText(target.value)} />
+        <input
+          aria-label="New todo"
+          placeholder="What needs to be done?"
+          value={text}
+          onChange={({ target }) => setText(target.value)}
+        />
         <button>Add</button>
       </form>
       <p role="alert">{problem}</p>
@@ -33,7 +38,11 @@ export function Todos() {
         {todos.map((todo) => (
           <li key={todo.id}>
             <label>
-              <input type="checkbox" checked={todo.isDone} onChange={({ target }) => report(perform('complete', [todo.id, target.checked]))} />
+              <input
+                type="checkbox"
+                checked={todo.isDone}
+                onChange={({ target }) => report(perform('complete', [todo.id, target.checked]))}
+              />
               <span>{todo.text}</span>
             </label>
           </li>
@@ -41,7 +50,9 @@ export function Todos() {
       </ul>
       <footer>
         <span>{open} open. Open this page in a second window.</span>
-        <button disabled={open === todos.length} onClick={() => report(perform('clear'))}>Clear completed</button>
+        <button disabled={open === todos.length} onClick={() => report(perform('clear'))}>
+          Clear completed
+        </button>
       </footer>
     </main>
   )

@@ -18,10 +18,10 @@ const slice = createSlice({
   name: 'todos',
   initialState,
   reducers: {
-    added(state, { payload }: PayloadAction<{ id: string, text: string }>) {
+    added(state, { payload }: PayloadAction<{ id: string; text: string }>) {
       state.todos.push({ ...payload, isDone: false })
     },
-    completed(state, { payload }: PayloadAction<{ id: string, isDone: boolean }>) {
+    completed(state, { payload }: PayloadAction<{ id: string; isDone: boolean }>) {
       const todo = state.todos.find(({ id }) => id === payload.id)
       if (todo) todo.isDone = payload.isDone
     },
@@ -40,9 +40,11 @@ export const reduce = slice.reducer
  */
 export const methods = {
   add({ state, reject }: Context<State>, id: string, text: string) {
-    if (typeof id !== 'string' || state.todos.some((todo) => todo.id === id)) return reject('a new todo needs an id of its own')
+    if (typeof id !== 'string' || state.todos.some((todo) => todo.id === id))
+      return reject('a new todo needs an id of its own')
     if (typeof text !== 'string' || text.trim() === '') return reject('a todo needs a text')
-    if (state.todos.some((todo) => !todo.isDone && todo.text === text.trim())) return reject(`"${text.trim()}" is on the list already`)
+    if (state.todos.some((todo) => !todo.isDone && todo.text === text.trim()))
+      return reject(`"${text.trim()}" is on the list already`)
     return slice.actions.added({ id, text: text.trim() })
   },
 

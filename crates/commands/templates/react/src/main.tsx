@@ -6,4 +6,10 @@ import { Todos } from './Todos.tsx'
 
 const root = document.querySelector('#root')!
 
-void store.ready().then(() => createRoot(root).render(<Provider store={store}><Todos /></Provider>))
+void store.ready().then(() =>
+  createRoot(root).render(
+    <Provider store={store}>
+      <Todos />
+    </Provider>,
+  ),
+)

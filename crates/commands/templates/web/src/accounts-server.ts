@@ -4,11 +4,22 @@ import { jwt } from 'better-auth/plugins/jwt'
 import { authServer } from 'conflux/better-auth'
 
 // better-auth reads its secret and its address from the variables of run.js.
-const auth = authServer((database) => betterAuth({
-  database,
-  emailAndPassword: { enabled: true },
-  plugins: [jwt({ disableSettingJwtHeader: true, jwt: { issuer: 'accounts', audience: 'accounts', definePayload: ({ user }) => ({ email: user.email }) } })],
-}))
+const auth = authServer((database) =>
+  betterAuth({
+    database,
+    emailAndPassword: { enabled: true },
+    plugins: [
+      jwt({
+        disableSettingJwtHeader: true,
+        jwt: {
+          issuer: 'accounts',
+          audience: 'accounts',
+          definePayload: ({ user }) => ({ email: user.email }),
+        },
+      }),
+    ],
+  }),
+)
 
 export const routes = { '/api/auth/': { bodyBytes: 8192 } }
 export const fetch = auth.fetch

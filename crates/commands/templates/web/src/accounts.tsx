@@ -19,16 +19,25 @@ function SignIn() {
     event.preventDefault()
     const form = new FormData(event.currentTarget, (event.nativeEvent as SubmitEvent).submitter)
     const user = { email: String(form.get('email')), password: String(form.get('password')) }
-    const { error } = await (form.has('new') ? auth.signUp.email({ ...user, name: '' }) : auth.signIn.email(user))
+    const { error } = await (form.has('new')
+      ? auth.signUp.email({ ...user, name: '' })
+      : auth.signIn.email(user))
     if (error) setProblem(error.message || 'The server is not available. Try again.')
     else location.reload()
   }
   return (
     <form onSubmit={send}>
-      <label>Email address <input name="email" type="email" autoComplete="username" required autoFocus /></label>
-      <label>Password <input name="password" type="password" autoComplete="current-password" minLength={8} required /></label>
+      <label>
+        Email address <input name="email" type="email" autoComplete="username" required autoFocus />
+      </label>
+      <label>
+        Password{' '}
+        <input name="password" type="password" autoComplete="current-password" minLength={8} required />
+      </label>
       <button>Continue</button>
-      <button className="link" name="new">Create an account</button>
+      <button className="link" name="new">
+        Create an account
+      </button>
       <p role="alert">{problem}</p>
     </form>
   )

@@ -6,7 +6,9 @@ import type * as app from './app.ts'
 const MINUTE = 60_000
 
 let site: Test<typeof app>
-beforeEach(async () => { site = await start<typeof app>(new URL('app.ts', import.meta.url)) })
+beforeEach(async () => {
+  site = await start<typeof app>(new URL('app.ts', import.meta.url))
+})
 afterEach(() => site.close())
 
 const as = (user: string) => site.room('poker/planning').as(user)

@@ -7,14 +7,21 @@ import './style.css'
 
 // Gives the hooks the types of the container's methods and views.
 declare module 'conflux/users/react' {
-  interface Register { container: typeof app }
+  interface Register {
+    container: typeof app
+  }
 }
 
-const randomId = (bytes: number): string => (
-  Array.from(crypto.getRandomValues(new Uint8Array(bytes)), (byte) => byte.toString(16).padStart(2, '0')).join('')
-)
+const randomId = (bytes: number): string =>
+  Array.from(crypto.getRandomValues(new Uint8Array(bytes)), (byte) =>
+    byte.toString(16).padStart(2, '0'),
+  ).join('')
 
-const auth = import.meta.env.VITE_ACCOUNTS ? await import('./accounts.tsx') : import.meta.env.VITE_ISSUER ? await import('./sign-in.ts') : null
+const auth = import.meta.env.VITE_ACCOUNTS
+  ? await import('./accounts.tsx')
+  : import.meta.env.VITE_ISSUER
+    ? await import('./sign-in.ts')
+    : null
 
 // The link is the invitation, so a room's name must be hard to guess.
 const room = /^\/rooms\/([\w-]{1,64})/.exec(location.pathname)?.[1] ?? randomId(10)
@@ -32,10 +39,22 @@ function Header() {
   return (
     <header>
       <h1>Planning poker</h1>
-      {isOutdated && <button className="link" onClick={reload}>Load the new version</button>}
-      {import.meta.env.DEV && <a href={location.href} target="_blank" rel="noreferrer">Add a player</a>}
+      {isOutdated && (
+        <button className="link" onClick={reload}>
+          Load the new version
+        </button>
+      )}
+      {import.meta.env.DEV && (
+        <a href={location.href} target="_blank" rel="noreferrer">
+          Add a player
+        </a>
+      )}
       <a href="/">New room</a>
-      {auth && <button className="link" onClick={isSignedIn ? auth.signOut : auth.signIn}>{isSignedIn ? 'Sign out' : 'Sign in'}</button>}
+      {auth && (
+        <button className="link" onClick={isSignedIn ? auth.signOut : auth.signIn}>
+          {isSignedIn ? 'Sign out' : 'Sign in'}
+        </button>
+      )}
     </header>
   )
 }

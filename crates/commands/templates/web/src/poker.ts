@@ -3,12 +3,19 @@ import type { Context, ViewContext, World } from 'conflux'
 import { checked } from 'conflux/checked'
 import * as v from 'valibot'
 
-type Player = { id: string, name: string, card: string | null }
-type State = { players: Player[], isRevealed: boolean, online: string[], openedAt: number | null, closesAt: number | null, isClosed: boolean }
+type Player = { id: string; name: string; card: string | null }
+type State = {
+  players: Player[]
+  isRevealed: boolean
+  online: string[]
+  openedAt: number | null
+  closesAt: number | null
+  isClosed: boolean
+}
 type Action =
-  | { type: 'JOINED', id: string, name: string, replaces: string | null }
-  | { type: 'VOTED', id: string, card: string }
-  | { type: 'PRESENCE_CHANGED', arrived: string[], left: string[] }
+  | { type: 'JOINED'; id: string; name: string; replaces: string | null }
+  | { type: 'VOTED'; id: string; card: string }
+  | { type: 'PRESENCE_CHANGED'; arrived: string[]; left: string[] }
   | { type: 'REVEALED' | 'RESTARTED' | 'CLOSED' }
 
 const CARDS = ['1', '2', '3', '5', '8', '13', '21', '?']
@@ -25,7 +32,14 @@ const Name = v.pipe(
   v.regex(/^.{1,20}$/u, 'A name has 1 to 20 characters.'),
 )
 
-export const initialState: State = { players: [], isRevealed: false, online: [], openedAt: null, closesAt: null, isClosed: false }
+export const initialState: State = {
+  players: [],
+  isRevealed: false,
+  online: [],
+  openedAt: null,
+  closesAt: null,
+  isClosed: false,
+}
 
 function requirePlayer({ state, caller, reject }: Context<State>): Player {
   return state.players.find(({ id }) => id === caller) ?? reject('Join the table first.')
@@ -38,8 +52,11 @@ export const methods = {
     if (state.players.some(({ id }) => id === caller)) reject('You have already joined.')
     // A guest who has signed in replaces their earlier self. At a full table, a newcomer replaces a player who is away.
     let replaces = state.players.find(({ id }) => id === claims?.conflux_guest)?.id ?? null
-    if (state.players.length >= PLAYERS_MAX) replaces ??= state.players.find(({ id }) => !state.online.includes(id))?.id ?? reject('The table is full.')
-    if (state.players.some((player) => player.name === name && player.id !== replaces)) reject('That name is taken.')
+    if (state.players.length >= PLAYERS_MAX)
+      replaces ??=
+        state.players.find(({ id }) => !state.online.includes(id))?.id ?? reject('The table is full.')
+    if (state.players.some((player) => player.name === name && player.id !== replaces))
+      reject('That name is taken.')
     return { type: 'JOINED', id: caller, name, replaces }
   }),
   vote: checked([v.picklist(CARDS, 'There is no such card.')], (context: Context<State>, card): Action => {
@@ -60,11 +77,16 @@ export const methods = {
 
 // Users cannot call these. The cluster does, because of `present` and `wake`.
 export const internal = {
-  presence: (_: Context<State>, arrived: string[], left: string[]): Action => ({ type: 'PRESENCE_CHANGED', arrived, left }),
+  presence: (_: Context<State>, arrived: string[], left: string[]): Action => ({
+    type: 'PRESENCE_CHANGED',
+    arrived,
+    left,
+  }),
   close: (): Action => ({ type: 'CLOSED' }),
 }
 export const present = (state: State) => state.online
-export const wake = ({ closesAt, isClosed }: State) => (isClosed || closesAt === null ? null : { at: closesAt, method: 'close' })
+export const wake = ({ closesAt, isClosed }: State) =>
+  isClosed || closesAt === null ? null : { at: closesAt, method: 'close' }
 export const ended = (state: State) => state.isClosed
 
 // Users see the views, and nothing else of the state. A hidden card never reaches another player's browser.
@@ -109,23 +131,34 @@ export function reduce(state: State, action: Action, { elapsed }: World): void {
   }
   // Any visitor can create a room, so every room must end. An empty one ends sooner.
   state.openedAt ??= elapsed
-  state.closesAt = Math.min(state.openedAt + ROOM_AGE_MAX_MS, state.online.length > 0 ? Infinity : elapsed + EMPTY_ROOM_MS)
+  state.closesAt = Math.min(
+    state.openedAt + ROOM_AGE_MAX_MS,
+    state.online.length > 0 ? Infinity : elapsed + EMPTY_ROOM_MS,
+  )
 }
 
 // The rest is for `npm run sim`.
 
 /** Must hold in every state. */
-export const invariant = ({ players }: State) => new Set(players.map(({ name }) => name)).size === players.length
+export const invariant = ({ players }: State) =>
+  new Set(players.map(({ name }) => name)).size === players.length
 
 /** Returns a random call. */
 export function sample({ random }: { random: () => number }): string[] {
   const pick = <Item>(items: Item[]) => items[Math.floor(random() * items.length)]
-  return pick([['join', pick(['Anna', 'Ben', 'Cleo'])], ['vote', pick(CARDS)], ['vote', pick(CARDS)], ['reveal'], ['restart']])
+  return pick([
+    ['join', pick(['Anna', 'Ben', 'Cleo'])],
+    ['vote', pick(CARDS)],
+    ['vote', pick(CARDS)],
+    ['reveal'],
+    ['restart'],
+  ])
 }
 
 /** Changes the cards that a user must not know. The simulation reports a leak if that user can see a difference. */
 export function disguise(state: State, caller: string, random: () => number): void {
   for (const player of state.players) {
-    if (!state.isRevealed && player.id !== caller && player.card !== null) player.card = CARDS[Math.floor(random() * CARDS.length)]
+    if (!state.isRevealed && player.id !== caller && player.card !== null)
+      player.card = CARDS[Math.floor(random() * CARDS.length)]
   }
 }

@@ -22,7 +22,7 @@ export async function token(): Promise<string | null> {
   let user = await manager.getUser()
   const secondsLeft = () => (user?.profile.exp ?? 0) - Date.now() / 1000
   if (user?.refresh_token && secondsLeft() < 120) user = await manager.signinSilent().catch(() => user)
-  return secondsLeft() > 0 ? user?.id_token ?? null : null
+  return secondsLeft() > 0 ? (user?.id_token ?? null) : null
 }
 
 export function signIn(): Promise<void> {

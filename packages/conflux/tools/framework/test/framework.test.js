@@ -9,19 +9,48 @@ import puppeteer from 'puppeteer-core'
 const root = path.join(import.meta.dirname, '..')
 
 test('React Router renders, streams, hydrates and posts through a node', async (t) => {
-  const args = ['dev', 'container.js', '--nodes', '1', '--devtools', 'off', '--users', '127.0.0.1:0', '--server', 'server.js', '--www', 'build/client']
-  const node = spawn(process.execPath, ['node_modules/conflux/bin/conflux.js', ...args], { cwd: root, env: { ...process.env, NODE_ENV: 'production', NODE_TEST_CONTEXT: undefined } })
+  const args = [
+    'dev',
+    'container.js',
+    '--nodes',
+    '1',
+    '--devtools',
+    'off',
+    '--users',
+    '127.0.0.1:0',
+    '--server',
+    'server.js',
+    '--www',
+    'build/client',
+  ]
+  const node = spawn(process.execPath, ['node_modules/conflux/bin/conflux.js', ...args], {
+    cwd: root,
+    env: { ...process.env, NODE_ENV: 'production', NODE_TEST_CONTEXT: undefined },
+  })
   const exited = once(node, 'exit')
   t.after(() => node.kill() && exited)
   let log = ''
-  node.stderr.on('data', (text) => { log += text })
-  while (!log.includes('server.js serves') || !log.includes('serves users at')) assert.equal(await sleep(50, node.exitCode ?? /cannot be loaded/.exec(log)), null, log)
+  node.stderr.on('data', (text) => {
+    log += text
+  })
+  while (!log.includes('server.js serves') || !log.includes('serves users at'))
+    assert.equal(await sleep(50, node.exitCode ?? /cannot be loaded/.exec(log)), null, log)
   const [, url] = /serves users at (\S+),/.exec(log)
 
-  const posted = await fetch(`${url}/?index`, { method: 'POST', body: new URLSearchParams({ word: 'first' }), redirect: 'manual' })
-  assert.deepEqual([posted.status, posted.headers.get('location'), posted.headers.getSetCookie()], [302, '/', ['posted=1']])
+  const posted = await fetch(`${url}/?index`, {
+    method: 'POST',
+    body: new URLSearchParams({ word: 'first' }),
+    redirect: 'manual',
+  })
+  assert.deepEqual(
+    [posted.status, posted.headers.get('location'), posted.headers.getSetCookie()],
+    [302, '/', ['posted=1']],
+  )
   assert.match(await (await fetch(url)).text(), /<p>first<\/p>[^]*<i>streamed<\/i>/)
-  assert.deepEqual([(await fetch(`${url}/missing`)).status, (await fetch(url, { method: 'HEAD' })).status], [404, 200])
+  assert.deepEqual(
+    [(await fetch(`${url}/missing`)).status, (await fetch(url, { method: 'HEAD' })).status],
+    [404, 200],
+  )
 
   const browser = await puppeteer.launch({
     executablePath: process.env.CONFLUX_CHROMIUM ?? '/usr/bin/chromium',
@@ -32,7 +61,9 @@ test('React Router renders, streams, hydrates and posts through a node', async (
   page.on('pageerror', (error) => errors.push(error.message))
   await page.goto(url)
   await (await page.waitForSelector('button:enabled')).click()
-  await page.waitForFunction(() => document.querySelector('p')?.textContent === 'first page' && document.querySelector('i') !== null)
+  await page.waitForFunction(
+    () => document.querySelector('p')?.textContent === 'first page' && document.querySelector('i') !== null,
+  )
   assert.deepEqual(errors, [])
   assert.doesNotMatch(log, /is down|failed:/)
 })

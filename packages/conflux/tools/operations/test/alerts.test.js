@@ -34,12 +34,33 @@ const nodes = {}
 
 function startNode(id, app = 'app.js', keep = ['--keep', ...KEEP]) {
   const peers = IDS.map((name, nth) => `${name}=127.0.0.1:${7001 + nth}`).join()
-  const flags = ['--id', id, '--data', id, '--peers', peers, '--http', AT[IDS.indexOf(id)], '--server', 'server.mjs', '--users', `127.0.0.1:${3001 + IDS.indexOf(id)}`, '--issuer', 'login=http://127.0.0.1:9 aud=notes', '--keep-every', '100ms']
-  nodes[id] = start(CONFLUX, ['node', app, ...keep.length > 0 ? flags : flags.slice(0, -2), ...keep], { env: bucket.variables })
+  const flags = [
+    '--id',
+    id,
+    '--data',
+    id,
+    '--peers',
+    peers,
+    '--http',
+    AT[IDS.indexOf(id)],
+    '--server',
+    'server.mjs',
+    '--users',
+    `127.0.0.1:${3001 + IDS.indexOf(id)}`,
+    '--issuer',
+    'login=http://127.0.0.1:9 aud=notes',
+    '--keep-every',
+    '100ms',
+  ]
+  nodes[id] = start(CONFLUX, ['node', app, ...(keep.length > 0 ? flags : flags.slice(0, -2)), ...keep], {
+    env: bucket.variables,
+  })
 }
 
-const conflux = (status, ...args) => run(status, CONFLUX, args, { env: { ...bucket.variables, CONFLUX_AT: AT.join() } })
-const set = (change) => conflux(0, 'perform', 'set', JSON.stringify(change), '--room', 'one', '--timeout', '60s')
+const conflux = (status, ...args) =>
+  run(status, CONFLUX, args, { env: { ...bucket.variables, CONFLUX_AT: AT.join() } })
+const set = (change) =>
+  conflux(0, 'perform', 'set', JSON.stringify(change), '--room', 'one', '--timeout', '60s')
 
 async function prometheus(route) {
   const answer = await (await fetch(`http://127.0.0.1:9090/api/v1/${route}`)).json()
@@ -61,7 +82,9 @@ const cleared = (name) => until(`the end of ${name}`, async () => !(await alerts
 /** Waits until a trouble has an alert, an exit status and a next step. */
 async function troubled(kind) {
   await raised(kind)
-  await until(`the status of ${kind}`, async () => new RegExp(`needs attention \\(${kind}\\): .*\\.$`, 'm').test((await conflux(1, 'status')).stdout))
+  await until(`the status of ${kind}`, async () =>
+    new RegExp(`needs attention \\(${kind}\\): .*\\.$`, 'm').test((await conflux(1, 'status')).stdout),
+  )
 }
 
 before(async () => {
@@ -72,8 +95,19 @@ before(async () => {
   // Only the lag that raises an alert is shortened, from minutes to seconds.
   write('alerts.yml', shipped('alerts.yml').replace('lag_seconds > 300', 'lag_seconds > 3'))
   const scraped = { job_name: 'conflux', static_configs: [{ targets: AT }] }
-  write('prometheus.yml', JSON.stringify({ global: { scrape_interval: '1s', evaluation_interval: '1s' }, rule_files: ['alerts.yml'], scrape_configs: [scraped] }))
-  start('prometheus', ['--config.file=prometheus.yml', '--storage.tsdb.path=series', '--web.listen-address=127.0.0.1:9090'])
+  write(
+    'prometheus.yml',
+    JSON.stringify({
+      global: { scrape_interval: '1s', evaluation_interval: '1s' },
+      rule_files: ['alerts.yml'],
+      scrape_configs: [scraped],
+    }),
+  )
+  start('prometheus', [
+    '--config.file=prometheus.yml',
+    '--storage.tsdb.path=series',
+    '--web.listen-address=127.0.0.1:9090',
+  ])
   for (const id of IDS) startNode(id)
   await until('the cluster', () => set({}))
 })
@@ -82,14 +116,24 @@ after(endAll)
 
 test('a healthy cluster has no alert, and every metric that the rules and the dashboard name', async () => {
   await run(0, 'promtool', ['check', 'rules', 'alerts.yml'])
-  const panels = JSON.parse(shipped('dashboard.json')).panels.flatMap(({ targets }) => targets.map(({ expr }) => expr))
+  const panels = JSON.parse(shipped('dashboard.json')).panels.flatMap(({ targets }) =>
+    targets.map(({ expr }) => expr),
+  )
   const named = new Set((shipped('alerts.yml') + shipped('dashboard.json')).match(/\bconflux_\w+/g))
   // Only a busy room has its metric.
-  const isBusy = async () => await conflux(0, 'perform', 'spin', '--room', 'one') && (await prometheus('label/__name__/values')).includes('conflux_busiest_room_ratio')
+  const isBusy = async () =>
+    (await conflux(0, 'perform', 'spin', '--room', 'one')) &&
+    (await prometheus('label/__name__/values')).includes('conflux_busiest_room_ratio')
   await until('a busy room', isBusy)
   const known = await prometheus('label/__name__/values')
-  assert.deepEqual([...named].filter((name) => !known.includes(name)), [])
-  for (const query of panels) await prometheus(`query?query=${encodeURIComponent(query.replaceAll('$job', 'conflux').replaceAll('$__rate_interval', '1m'))}`)
+  assert.deepEqual(
+    [...named].filter((name) => !known.includes(name)),
+    [],
+  )
+  for (const query of panels)
+    await prometheus(
+      `query?query=${encodeURIComponent(query.replaceAll('$job', 'conflux').replaceAll('$__rate_interval', '1m'))}`,
+    )
   await until('no alert', async () => (await alerts()).length === 0 && conflux(0, 'status'))
 })
 
@@ -100,29 +144,53 @@ test('a bucket that hangs raises alerts, and the backup catches up afterwards', 
   if (process.env.WHOLE) await troubled('backup')
   bucket.server.signal('SIGCONT')
   await cleared('ConfluxBackupLags')
-  await until('the upload', async () => JSON.parse((await conflux(0, 'state', '--from', ...KEEP, '--room', 'one')).stdout).state.during)
+  await until(
+    'the upload',
+    async () =>
+      JSON.parse((await conflux(0, 'state', '--from', ...KEEP, '--room', 'one')).stdout).state.during,
+  )
 })
 
 test('a list of several pages is read to its end, and a purge deletes the batches', async () => {
   // These names sort before the backup's own.
   for (let page = 0; page < 21; page++) {
-    await Promise.all(Array.from({ length: 50 }, (_, nth) => bucket.request(`/notes/bases/0-${page}-${nth}`, { method: 'PUT', body: '' })))
+    await Promise.all(
+      Array.from({ length: 50 }, (_, nth) =>
+        bucket.request(`/notes/bases/0-${page}-${nth}`, { method: 'PUT', body: '' }),
+      ),
+    )
   }
   await conflux(0, 'verify', ...KEEP, '--at', AT[0])
-  const keys = async () => (await (await bucket.request('?list-type=2&prefix=notes/batches/')).text()).match(/<Key>.*?<\/Key>/g) ?? []
+  const keys = async () =>
+    (await (await bucket.request('?list-type=2&prefix=notes/batches/')).text()).match(/<Key>.*?<\/Key>/g) ??
+    []
   assert.notDeepEqual(await keys(), [])
   assert.match((await conflux(0, 'purge')).stdout, /s3:\/\/backups\/notes: purged/)
   assert.deepEqual(await keys(), [])
-  const refused = await run(1, CONFLUX, ['verify', ...KEEP], { env: { ...bucket.variables, AWS_SECRET_ACCESS_KEY: 'wrong' } })
+  const refused = await run(1, CONFLUX, ['verify', ...KEEP], {
+    env: { ...bucket.variables, AWS_SECRET_ACCESS_KEY: 'wrong' },
+  })
   assert.match(refused.output, /403.*check AWS_ACCESS_KEY_ID/)
 })
 
-if (process.env.WHOLE) test('an issuer that is down raises an alert', async () => {
-  const parts = [{ alg: 'RS256' }, { iss: 'http://127.0.0.1:9', aud: 'notes', sub: 'anna', exp: 2 ** 32 }, 'signature']
-  const headers = { authorization: `Bearer ${parts.map((part) => Buffer.from(JSON.stringify(part)).toString('base64url')).join('.')}` }
-  await until('the alert', async () => (await fetch('http://127.0.0.1:3001/api/me', { headers })).status === 503 && (await alerts()).includes('sign_in'))
-  await troubled('sign_in')
-})
+if (process.env.WHOLE)
+  test('an issuer that is down raises an alert', async () => {
+    const parts = [
+      { alg: 'RS256' },
+      { iss: 'http://127.0.0.1:9', aud: 'notes', sub: 'anna', exp: 2 ** 32 },
+      'signature',
+    ]
+    const headers = {
+      authorization: `Bearer ${parts.map((part) => Buffer.from(JSON.stringify(part)).toString('base64url')).join('.')}`,
+    }
+    await until(
+      'the alert',
+      async () =>
+        (await fetch('http://127.0.0.1:3001/api/me', { headers })).status === 503 &&
+        (await alerts()).includes('sign_in'),
+    )
+    await troubled('sign_in')
+  })
 
 test('a failing timer and a failing server raise alerts', async () => {
   write('broken', '')

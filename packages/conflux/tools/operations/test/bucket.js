@@ -9,12 +9,36 @@ const PORT = 10_000 + 4 * (process.pid % 2000)
 const PORTS = ['s3', 'master', 'volume', 'filer'].map((part, nth) => `-${part}.port=${PORT + nth}`)
 
 export async function startBucket(address) {
-  const variables = { AWS_ACCESS_KEY_ID: 'test', AWS_SECRET_ACCESS_KEY: 'a/secret+with$signs', AWS_ENDPOINT_URL: `http://${address}:${PORT}` }
+  const variables = {
+    AWS_ACCESS_KEY_ID: 'test',
+    AWS_SECRET_ACCESS_KEY: 'a/secret+with$signs',
+    AWS_ENDPOINT_URL: `http://${address}:${PORT}`,
+  }
   const [accessKey, secretKey] = Object.values(variables)
   const data = fs.mkdtempSync(path.join(directory, 's3-'))
-  fs.writeFileSync(`${data}/s3.json`, JSON.stringify({ identities: [{ name: 'test', credentials: [{ accessKey, secretKey }], actions: ['Admin'] }] }))
-  const server = start('weed', ['server', '-s3', `-dir=${data}`, `-s3.config=${data}/s3.json`, `-ip=${address}`, `-ip.bind=${address}`, '-master.volumeSizeLimitMB=200', '-volume.max=20', ...PORTS])
-  const client = new AwsClient({ accessKeyId: accessKey, secretAccessKey: secretKey, service: 's3', retries: 0 })
+  fs.writeFileSync(
+    `${data}/s3.json`,
+    JSON.stringify({
+      identities: [{ name: 'test', credentials: [{ accessKey, secretKey }], actions: ['Admin'] }],
+    }),
+  )
+  const server = start('weed', [
+    'server',
+    '-s3',
+    `-dir=${data}`,
+    `-s3.config=${data}/s3.json`,
+    `-ip=${address}`,
+    `-ip.bind=${address}`,
+    '-master.volumeSizeLimitMB=200',
+    '-volume.max=20',
+    ...PORTS,
+  ])
+  const client = new AwsClient({
+    accessKeyId: accessKey,
+    secretAccessKey: secretKey,
+    service: 's3',
+    retries: 0,
+  })
   const request = (name, options) => client.fetch(`${variables.AWS_ENDPOINT_URL}/backups${name}`, options)
   await until('the bucket', async () => (await request('', { method: 'PUT' })).ok)
   // SeaweedFS creates a bucket's volumes at its first object.

@@ -36,7 +36,8 @@ function step(name, work, isLong = false) {
     assert.ok(!hasFailed, 'an earlier step has failed')
     hasFailed = true
     await work().catch(async (error) => {
-      for (const machine of machines) console.log(await machine.run('journalctl --unit conflux --lines 15 --output cat').catch(String))
+      for (const machine of machines)
+        console.log(await machine.run('journalctl --unit conflux --lines 15 --output cat').catch(String))
       throw error
     })
     hasFailed = false
@@ -44,29 +45,51 @@ function step(name, work, isLong = false) {
 }
 
 async function useMachines(count, kept = []) {
-  machines = [...kept, ...await Promise.all(Array.from({ length: count - kept.length }, createMachine))]
-  const settings = { site: SITE, machines: Object.fromEntries(machines.map(({ ssh }, nth) => ['abc'[nth], ssh])), keep: 's3://backups/poker' }
+  machines = [...kept, ...(await Promise.all(Array.from({ length: count - kept.length }, createMachine)))]
+  const settings = {
+    site: SITE,
+    machines: Object.fromEntries(machines.map(({ ssh }, nth) => ['abc'[nth], ssh])),
+    keep: 's3://backups/poker',
+  }
   write('deploy.json', JSON.stringify({ ...JSON.parse(read('deploy.json')), ...settings }))
 }
 
 /** Gives the container, the server and the page one version. */
-function writeVersion(version, { methods = 'add: (_: unknown, number: number) => ({ number })', server = '' } = {}) {
-  write('src/notes.ts', `
+function writeVersion(
+  version,
+  { methods = 'add: (_: unknown, number: number) => ({ number })', server = '' } = {},
+) {
+  write(
+    'src/notes.ts',
+    `
     export const initialState: { numbers: number[] } = { numbers: [] }
     export const methods = { ${methods} }
     export const views = { all: ({ state }: { state: typeof initialState }) => ({ version: 'version ${version}', numbers: state.numbers }) }
-    export function reduce(state: typeof initialState, { number }: { number: number }) { state.numbers.push(number) }`)
-  write('src/server.ts', `${server}\nexport const fetch = async (request: Request) => new Response(await request.text() || 'version ${version} ' + (globalThis as any).process.env.GREETING)`)
+    export function reduce(state: typeof initialState, { number }: { number: number }) { state.numbers.push(number) }`,
+  )
+  write(
+    'src/server.ts',
+    `${server}\nexport const fetch = async (request: Request) => new Response(await request.text() || 'version ${version} ' + (globalThis as any).process.env.GREETING)`,
+  )
   write('index.html', read('index.html').replace(/<title>.*<\/title>/, `<title>version ${version}</title>`))
 }
 
 const GREETING = "it's $HOME `id`"
-const via = ({ address }) => ({ rejectUnauthorized: false, lookup: (_, { all }, found) => (all ? found(null, [{ address, family: 4 }]) : found(null, address, 4)) })
-const get = (machine, url, sent) => new Promise((resolve, reject) => {
-  const answer = (response) => text(response).then((body) => resolve(`${response.statusCode} ${body}`), reject)
-  const request = (url.startsWith('https') ? https : http).request(url, { ...via(machine), agent: false, method: sent ? 'POST' : 'GET' }, answer)
-  request.on('error', reject).end(sent)
+const via = ({ address }) => ({
+  rejectUnauthorized: false,
+  lookup: (_, { all }, found) => (all ? found(null, [{ address, family: 4 }]) : found(null, address, 4)),
 })
+const get = (machine, url, sent) =>
+  new Promise((resolve, reject) => {
+    const answer = (response) =>
+      text(response).then((body) => resolve(`${response.statusCode} ${body}`), reject)
+    const request = (url.startsWith('https') ? https : http).request(
+      url,
+      { ...via(machine), agent: false, method: sent ? 'POST' : 'GET' },
+      answer,
+    )
+    request.on('error', reject).end(sent)
+  })
 
 function openPage(machine) {
   class Socket extends WebSocket {
@@ -95,19 +118,29 @@ async function assertVersion(version) {
 /** The numbers whose calls were answered. */
 const answered = []
 
-const add = (page) => page.perform('add', [answered.length], { ...ROOM, timeout: 120_000 }).then(() => answered.push(answered.length))
+const add = (page) =>
+  page
+    .perform('add', [answered.length], { ...ROOM, timeout: 120_000 })
+    .then(() => answered.push(answered.length))
 
 /** Calls and requests the page throughout `work`, and asserts that none fails. */
 async function whileUsed(machine, work) {
   const page = openPage(machine)
   const state = { isOver: false }
-  const repeat = async (act) => { for (; !state.isOver; await pause(200)) await act() }
+  const repeat = async (act) => {
+    for (; !state.isOver; await pause(200)) await act()
+  }
   const used = Promise.all([
     repeat(() => add(page)),
     repeat(async () => assert.match(await get(machine, `https://${SITE}/`), /^200 /)),
   ])
   try {
-    const [result] = await Promise.all([work().finally(() => { state.isOver = true }), used])
+    const [result] = await Promise.all([
+      work().finally(() => {
+        state.isOver = true
+      }),
+      used,
+    ])
     assert.deepEqual((await notesAt(machine)).numbers, answered)
     return result
   } finally {
@@ -115,13 +148,22 @@ async function whileUsed(machine, work) {
   }
 }
 
-const processIds = () => Promise.all(machines.map((machine) => machine.run('systemctl show conflux --property MainPID')))
+const processIds = () =>
+  Promise.all(machines.map((machine) => machine.run('systemctl show conflux --property MainPID')))
 
 before(async () => {
   createNetwork()
   const { variables } = await startBucket(HUB)
-  write('.env.production', Object.entries({ ...variables, GREETING }).map(([name, value]) => `${name}="${value}"\r\n`).join(''))
-  write('src/app.ts', `import * as notes from './notes.ts'\n${read('src/app.ts').replace('{ poker,', '{ poker, notes,')}`)
+  write(
+    '.env.production',
+    Object.entries({ ...variables, GREETING })
+      .map(([name, value]) => `${name}="${value}"\r\n`)
+      .join(''),
+  )
+  write(
+    'src/app.ts',
+    `import * as notes from './notes.ts'\n${read('src/app.ts').replace('{ poker,', '{ poker, notes,')}`,
+  )
   writeVersion(1)
 })
 
@@ -132,14 +174,21 @@ step('one command sets up a machine', async () => {
   await useMachines(1)
   assert.match(await deploy(0), /created keep.key.*the backup in s3:\/\/backups\/poker is up to date/s)
   await assertVersion(1)
-  assert.match(await machines[0].run('sh /opt/conflux/current/.run sh -c \'curl -s $LOCAL_URL/api/hello\''), /^version 1/)
+  assert.match(
+    await machines[0].run("sh /opt/conflux/current/.run sh -c 'curl -s $LOCAL_URL/api/hello'"),
+    /^version 1/,
+  )
 })
 
-step('a second deploy restarts nothing', async () => {
-  const ids = await processIds()
-  assert.match(await deploy(0), /a: runs this release already/)
-  assert.deepEqual(await processIds(), ids)
-}, true)
+step(
+  'a second deploy restarts nothing',
+  async () => {
+    const ids = await processIds()
+    assert.match(await deploy(0), /a: runs this release already/)
+    assert.deepEqual(await processIds(), ids)
+  },
+  true,
+)
 
 step('pages wait during a deploy to one machine, and lose no call', async () => {
   writeVersion(2)
@@ -147,51 +196,76 @@ step('pages wait during a deploy to one machine, and lose no call', async () => 
   await assertVersion(2)
   // One request finds the node stopped before Caddy does, and one afterwards.
   await machines[0].run('systemctl stop conflux')
-  const posts = [0, 1500].map((delay) => pause(delay).then(() => get(machines[0], `https://${SITE}/api/hook`, 'paid')))
+  const posts = [0, 1500].map((delay) =>
+    pause(delay).then(() => get(machines[0], `https://${SITE}/api/hook`, 'paid')),
+  )
   await machines[0].run('sleep 2; systemctl start conflux')
   assert.deepEqual(await Promise.all(posts), ['200 paid', '200 paid'])
 })
 
-step('a container that fails the dry run changes nothing', async () => {
-  const ids = await processIds()
-  writeVersion(3, { methods: 'renamed: (_: unknown, number: number) => ({ number })' })
-  assert.match(await deploy(1), /removed methods: .*add.*nothing was changed/s)
-  assert.deepEqual(await processIds(), ids)
-  await assertVersion(2)
-}, true)
+step(
+  'a container that fails the dry run changes nothing',
+  async () => {
+    const ids = await processIds()
+    writeVersion(3, { methods: 'renamed: (_: unknown, number: number) => ({ number })' })
+    assert.match(await deploy(1), /removed methods: .*add.*nothing was changed/s)
+    assert.deepEqual(await processIds(), ids)
+    await assertVersion(2)
+  },
+  true,
+)
 
-step('a deploy that would lose a variable changes nothing', async () => {
-  const variables = read('.env.production')
-  write('.env.production', variables.replace(/^GREETING=.*/m, ''))
-  assert.match(await deploy(1), /the running release has GREETING, which/)
-  write('.env.production', variables)
-}, true)
+step(
+  'a deploy that would lose a variable changes nothing',
+  async () => {
+    const variables = read('.env.production')
+    write('.env.production', variables.replace(/^GREETING=.*/m, ''))
+    assert.match(await deploy(1), /the running release has GREETING, which/)
+    write('.env.production', variables)
+  },
+  true,
+)
 
-step('the machine serves again after a loss of power', async () => {
-  await machines[0].powerOff()
-  await machines[0].boot()
-  await until('the node', () => deploy(0, 'status'), 60)
-  await assertVersion(2)
-}, true)
+step(
+  'the machine serves again after a loss of power',
+  async () => {
+    await machines[0].powerOff()
+    await machines[0].boot()
+    await until('the node', () => deploy(0, 'status'), 60)
+    await assertVersion(2)
+  },
+  true,
+)
 
-step('one machine becomes three without a stop', async () => {
-  writeVersion(2)
-  await useMachines(3, machines)
-  await whileUsed(machines[0], () => deploy(0))
-  assert.match(await deploy(0, 'status'), /voters: a, b, c/)
-  await assertVersion(2)
-  // A challenge that no machine knows passes each of them once.
-  assert.equal(await get(machines[1], `http://${SITE}/.well-known/acme-challenge/unknown`), '404 ')
-  assert.equal(await get(machines[1], `http://${SITE}/`), '308 ')
-}, true)
+step(
+  'one machine becomes three without a stop',
+  async () => {
+    writeVersion(2)
+    await useMachines(3, machines)
+    await whileUsed(machines[0], () => deploy(0))
+    assert.match(await deploy(0, 'status'), /voters: a, b, c/)
+    await assertVersion(2)
+    // A challenge that no machine knows passes each of them once.
+    assert.equal(await get(machines[1], `http://${SITE}/.well-known/acme-challenge/unknown`), '404 ')
+    assert.equal(await get(machines[1], `http://${SITE}/`), '308 ')
+  },
+  true,
+)
 
-step('a deploy stops at the first node that fails, and goes back', async () => {
-  const ids = await processIds()
-  writeVersion(4, { server: "throw new Error('a secret is missing')" })
-  assert.match(await whileUsed(machines[0], () => deploy(1)), /a secret is missing.*The cluster runs the release \w+ again/s)
-  assert.equal((await processIds()).filter((id) => ids.includes(id)).length, 2)
-  await assertVersion(2)
-}, true)
+step(
+  'a deploy stops at the first node that fails, and goes back',
+  async () => {
+    const ids = await processIds()
+    writeVersion(4, { server: "throw new Error('a secret is missing')" })
+    assert.match(
+      await whileUsed(machines[0], () => deploy(1)),
+      /a secret is missing.*The cluster runs the release \w+ again/s,
+    )
+    assert.equal((await processIds()).filter((id) => ids.includes(id)).length, 2)
+    await assertVersion(2)
+  },
+  true,
+)
 
 async function interrupt(...args) {
   const interrupted = start('npm', ['run', 'deploy', '--', ...args], inProject)
@@ -199,34 +273,49 @@ async function interrupt(...args) {
   await interrupted.kill()
 }
 
-step('an interrupted deploy is finished by the next, and can be taken back', async () => {
-  writeVersion(5)
-  await whileUsed(machines[2], async () => {
-    await interrupt()
-    await deploy(0)
-    await assertVersion(5)
-    await interrupt('back')
-    await deploy(0, 'back')
-  })
-  await assertVersion(2)
-  writeVersion(2)
-}, true)
+step(
+  'an interrupted deploy is finished by the next, and can be taken back',
+  async () => {
+    writeVersion(5)
+    await whileUsed(machines[2], async () => {
+      await interrupt()
+      await deploy(0)
+      await assertVersion(5)
+      await interrupt('back')
+      await deploy(0, 'back')
+    })
+    await assertVersion(2)
+    writeVersion(2)
+  },
+  true,
+)
 
-step('a lost machine is replaced', async () => {
-  await machines[2].destroy()
-  await until('the trouble', async () => /needs attention \(member\)/.test(await deploy(1, 'status')))
-  await useMachines(3, machines.slice(0, 2))
-  await whileUsed(machines[0], () => deploy(0))
-  await assertVersion(2)
-}, true)
+step(
+  'a lost machine is replaced',
+  async () => {
+    await machines[2].destroy()
+    await until('the trouble', async () => /needs attention \(member\)/.test(await deploy(1, 'status')))
+    await useMachines(3, machines.slice(0, 2))
+    await whileUsed(machines[0], () => deploy(0))
+    await assertVersion(2)
+  },
+  true,
+)
 
-step('a restore beside the running application is refused', async () => {
-  const [settings, spare] = [read('deploy.json'), await createMachine()]
-  write('deploy.json', JSON.stringify({ ...JSON.parse(settings), machines: { a: spare.ssh } }))
-  assert.match(await whileUsed(machines[0], () => deploy(1, 'restore')), /the application still runs elsewhere/)
-  write('deploy.json', settings)
-  await spare.destroy()
-}, true)
+step(
+  'a restore beside the running application is refused',
+  async () => {
+    const [settings, spare] = [read('deploy.json'), await createMachine()]
+    write('deploy.json', JSON.stringify({ ...JSON.parse(settings), machines: { a: spare.ssh } }))
+    assert.match(
+      await whileUsed(machines[0], () => deploy(1, 'restore')),
+      /the application still runs elsewhere/,
+    )
+    write('deploy.json', settings)
+    await spare.destroy()
+  },
+  true,
+)
 
 step('one command brings back the application after all machines are destroyed', async () => {
   assert.match(await deploy(0, 'verify'), /the running cluster has the same digest/)
@@ -243,33 +332,64 @@ step('one command brings back the application after all machines are destroyed',
   await assertVersion(2)
 })
 
-step('a running cluster returns to an earlier time', async () => {
-  const time = new Date().toJSON()
-  const page = openPage(machines[0])
-  await page.perform('add', [-1], ROOM).finally(() => page.close())
-  assert.match(await deploy(1, 'restore', '--time', time), /add --replace/)
-  assert.deepEqual(JSON.parse(await deploy(0, 'run', 'state', '--from', 's3://backups/poker', '--time', time, '--room', ROOM.room)).state.numbers, answered)
-  await deploy(0, 'restore', '--time', time, '--replace')
-  assert.deepEqual((await notesAt(machines[1])).numbers, answered)
-  assert.match(await deploy(0, 'run', 'purge'), /s3:\/\/backups\/poker: purged/)
-}, true)
+step(
+  'a running cluster returns to an earlier time',
+  async () => {
+    const time = new Date().toJSON()
+    const page = openPage(machines[0])
+    await page.perform('add', [-1], ROOM).finally(() => page.close())
+    assert.match(await deploy(1, 'restore', '--time', time), /add --replace/)
+    assert.deepEqual(
+      JSON.parse(
+        await deploy(0, 'run', 'state', '--from', 's3://backups/poker', '--time', time, '--room', ROOM.room),
+      ).state.numbers,
+      answered,
+    )
+    await deploy(0, 'restore', '--time', time, '--replace')
+    assert.deepEqual((await notesAt(machines[1])).numbers, answered)
+    assert.match(await deploy(0, 'run', 'purge'), /s3:\/\/backups\/poker: purged/)
+  },
+  true,
+)
 
-step('the instructions of the Dockerfile serve the page and the server functions', async () => {
-  const machine = await createMachine()
-  const ignored = read('.dockerignore').trim().split('\n').map((name) => `--exclude='./${name}'`).join(' ')
-  // A package from a file outside the build's context would be missing in Docker. Here the machine has this system's files.
-  const script = ['useradd --create-home node', `export GREETING='${GREETING.replace("'", "'\\''")}' npm_config_cache=/var/cache/conflux`, 'chmod a+w /var/cache/conflux']
-  let user = 'root'
-  for (const [, instruction, rest] of read('Dockerfile').matchAll(/^([A-Z]+) (.*)/gm)) {
-    if (instruction === 'WORKDIR') script.push(`mkdir -p ${rest}; cd ${rest}`)
-    if (instruction === 'USER') user = rest
-    if (instruction === 'COPY') script.push(`tar -c -C /context ${ignored} . | tar -x; chown -R ${/--chown=(\S+)/.exec(rest)[1]} .`)
-    if (instruction === 'RUN') script.push(`runuser -u ${user} -- ${rest}`)
-    if (instruction === 'ENTRYPOINT') script.push(`setsid runuser -u ${user} -- ${JSON.parse(rest).join(' ')} > /log 2>&1 &`)
-  }
-  await run(0, 'sh', ['-c', `tar -c --exclude=node_modules . | ssh ${machine.ssh} 'mkdir /context; tar -x -C /context'`], inProject)
-  await machine.run(`set -e\n${script.join('\n')}`)
-  await until('the server', async () => await get(machine, `http://${SITE}:3000/api/hello`) === `200 version 2 ${GREETING}`)
-  assert.match(await get(machine, `http://${SITE}:3000/`), /<title>version 2</)
-  assert.match(await machine.run('ls -A /app /data/node'), /^(?!.*(?:keep\.key|\.env)).*\bdisk\b/s)
-}, true)
+step(
+  'the instructions of the Dockerfile serve the page and the server functions',
+  async () => {
+    const machine = await createMachine()
+    const ignored = read('.dockerignore')
+      .trim()
+      .split('\n')
+      .map((name) => `--exclude='./${name}'`)
+      .join(' ')
+    // A package from a file outside the build's context would be missing in Docker. Here the machine has this system's files.
+    const script = [
+      'useradd --create-home node',
+      `export GREETING='${GREETING.replace("'", "'\\''")}' npm_config_cache=/var/cache/conflux`,
+      'chmod a+w /var/cache/conflux',
+    ]
+    let user = 'root'
+    for (const [, instruction, rest] of read('Dockerfile').matchAll(/^([A-Z]+) (.*)/gm)) {
+      if (instruction === 'WORKDIR') script.push(`mkdir -p ${rest}; cd ${rest}`)
+      if (instruction === 'USER') user = rest
+      if (instruction === 'COPY')
+        script.push(`tar -c -C /context ${ignored} . | tar -x; chown -R ${/--chown=(\S+)/.exec(rest)[1]} .`)
+      if (instruction === 'RUN') script.push(`runuser -u ${user} -- ${rest}`)
+      if (instruction === 'ENTRYPOINT')
+        script.push(`setsid runuser -u ${user} -- ${JSON.parse(rest).join(' ')} > /log 2>&1 &`)
+    }
+    await run(
+      0,
+      'sh',
+      ['-c', `tar -c --exclude=node_modules . | ssh ${machine.ssh} 'mkdir /context; tar -x -C /context'`],
+      inProject,
+    )
+    await machine.run(`set -e\n${script.join('\n')}`)
+    await until(
+      'the server',
+      async () => (await get(machine, `http://${SITE}:3000/api/hello`)) === `200 version 2 ${GREETING}`,
+    )
+    assert.match(await get(machine, `http://${SITE}:3000/`), /<title>version 2</)
+    assert.match(await machine.run('ls -A /app /data/node'), /^(?!.*(?:keep\.key|\.env)).*\bdisk\b/s)
+  },
+  true,
+)

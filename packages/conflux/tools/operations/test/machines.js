@@ -23,18 +23,24 @@ export function createNetwork() {
     ip link add hub type bridge; ip address add ${HUB}/24 dev hub; ip link set hub up
     ssh-keygen -q -t ed25519 -N '' -f ${directory}/id`)
   const options = `-F /dev/null -i ${directory}/id -o UserKnownHostsFile=/dev/null -o StrictHostKeyChecking=no -o LogLevel=ERROR -o BatchMode=yes`
-  fs.writeFileSync(path.join(programs, 'ssh'), `#!/bin/sh\nexec /usr/bin/ssh ${options} "$@"\n`, { mode: 0o755 })
+  fs.writeFileSync(path.join(programs, 'ssh'), `#!/bin/sh\nexec /usr/bin/ssh ${options} "$@"\n`, {
+    mode: 0o755,
+  })
 }
 
 export async function removeNetwork() {
   await Promise.all([...machines].map((machine) => machine.destroy()))
-  await until('the control groups to be empty', () => shell(`find ${cgroup} -depth -type d -delete 2>/dev/null; echo done`))
+  await until('the control groups to be empty', () =>
+    shell(`find ${cgroup} -depth -type d -delete 2>/dev/null; echo done`),
+  )
   shell(`umount ${layers} ${cgroups}`)
 }
 
 /** Returns the script that makes a fresh machine of this system. It has no registry, so its npm installs from this system's cache. */
 function setupScript() {
-  const [cache, registry] = ['cache', 'registry'].map((name) => execFileSync('npm', ['config', 'get', name], { encoding: 'utf8' }).trim())
+  const [cache, registry] = ['cache', 'registry'].map((name) =>
+    execFileSync('npm', ['config', 'get', name], { encoding: 'utf8' }).trim(),
+  )
   const node = fs.realpathSync(process.execPath)
   const npm = fs.realpathSync(shell('command -v npm').trim())
   return `
@@ -71,11 +77,14 @@ export async function createMachine() {
   const machine = {
     address,
     ssh: `root@${address}`,
-    run: async (script, status = 0) => (await run(status, 'ssh', [machine.ssh, script], { env: ACCESS })).stdout,
+    run: async (script, status = 0) =>
+      (await run(status, 'ssh', [machine.ssh, script], { env: ACCESS })).stdout,
     async boot() {
       const group = fs.mkdtempSync(path.join(cgroup, name))
       system = start('sh', [path.join(import.meta.dirname, 'boot.sh'), layer, group, name])
-      await until(`${name} to boot`, () => machine.run('echo up')).catch((error) => Promise.reject(new Error(`${error.message}\n${system.output}`)))
+      await until(`${name} to boot`, () => machine.run('echo up')).catch((error) =>
+        Promise.reject(new Error(`${error.message}\n${system.output}`)),
+      )
     },
     /** Kills all processes at once, as a loss of power does. */
     powerOff: () => system.kill(),

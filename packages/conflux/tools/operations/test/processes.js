@@ -12,22 +12,41 @@ export const CONFLUX = path.join(root, 'node_modules/.bin/conflux')
 export const directory = fs.mkdtempSync(path.join(os.tmpdir(), 'operations-'))
 
 // A user's shell has none of the variables that `npm test` and the test runner add.
-const variables = Object.fromEntries(Object.entries(process.env).filter(([name]) => !/^(npm_|NODE_TEST_CONTEXT|AWS_)|_proxy$/i.test(name)))
+const variables = Object.fromEntries(
+  Object.entries(process.env).filter(([name]) => !/^(npm_|NODE_TEST_CONTEXT|AWS_)|_proxy$/i.test(name)),
+)
 
 export const shell = (script) => execFileSync('sh', ['-ec', script], { encoding: 'utf8' })
 
-assert.deepEqual(Object.keys(os.networkInterfaces()).filter((name) => name !== 'lo'), [], 'run `npm test`, which creates a network for the tests')
+assert.deepEqual(
+  Object.keys(os.networkInterfaces()).filter((name) => name !== 'lo'),
+  [],
+  'run `npm test`, which creates a network for the tests',
+)
 shell('ip link set lo up')
 
 const running = new Set()
 
 /** Starts a program in a process group of its own. */
 export function start(program, args, { env, ...options } = {}) {
-  const child = spawn(program, args, { cwd: directory, env: { ...variables, ...env }, detached: true, stdio: ['ignore', 'pipe', 'pipe'], ...options })
+  const child = spawn(program, args, {
+    cwd: directory,
+    env: { ...variables, ...env },
+    detached: true,
+    stdio: ['ignore', 'pipe', 'pipe'],
+    ...options,
+  })
   const started = { pid: child.pid, output: '', stdout: '' }
-  child.stdout.setEncoding('utf8').on('data', (text) => { started.stdout += text })
-  for (const stream of [child.stdout, child.stderr]) stream.setEncoding('utf8').on('data', (text) => { started.output += text })
-  started.ended = once(child, 'close').then(([status]) => running.delete(started) && Object.assign(started, { status }))
+  child.stdout.setEncoding('utf8').on('data', (text) => {
+    started.stdout += text
+  })
+  for (const stream of [child.stdout, child.stderr])
+    stream.setEncoding('utf8').on('data', (text) => {
+      started.output += text
+    })
+  started.ended = once(child, 'close').then(
+    ([status]) => running.delete(started) && Object.assign(started, { status }),
+  )
   started.signal = (name) => running.has(started) && process.kill(-child.pid, name)
   started.kill = (name = 'SIGKILL') => Promise.resolve(started.signal(name)).then(() => started.ended)
   running.add(started)
@@ -49,7 +68,9 @@ export async function endAll() {
 /** Polls until `probe` returns a truthy value, and returns that. */
 export async function until(description, probe, seconds = 120) {
   for (const end = Date.now() + seconds * 1000; ; await pause(100)) {
-    const value = await Promise.resolve().then(probe).catch((error) => (Date.now() < end ? false : Promise.reject(error)))
+    const value = await Promise.resolve()
+      .then(probe)
+      .catch((error) => (Date.now() < end ? false : Promise.reject(error)))
     if (value) return value
     assert.ok(Date.now() < end, `timed out waiting for ${description}`)
   }

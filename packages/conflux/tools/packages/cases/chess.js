@@ -8,6 +8,9 @@ function played(...moves) {
 
 export default {
   moves: () => played('e4', 'e5').moves(),
-  mate: () => { const game = played('f3', 'e5', 'g4', 'Qh4#'); return [game.isCheckmate(), game.fen(), game.pgn(), game.hash()] },
+  mate: () => {
+    const game = played('f3', 'e5', 'g4', 'Qh4#')
+    return [game.isCheckmate(), game.fen(), game.pgn(), game.hash()]
+  },
   illegal: () => played('e5'),
 }

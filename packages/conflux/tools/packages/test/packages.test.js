@@ -25,18 +25,30 @@ export function reduce(state, { name, result }) {
   state.results = name in cases.default ? [result, resultOf(name, state)] : [result]
 }`
 
-for (const file of fs.readdirSync(path.join(root, 'cases')).filter((name) => name !== 'rows.js')) test(file, async (t) => {
-  const app = path.join(root, `app-${file}`)
-  fs.writeFileSync(app, containerOf(file))
-  const log = t.mock.method(console, 'log', () => {})
-  const [site, { initialState, resultOf }, cases] = await Promise.all([start(app), import(app), import(`../cases/${file}`)])
-  t.after(site.close)
-  for (const name of Object.keys({ ...cases.default, ...cases.inMethods })) {
-    await site.perform('call', [name])
-    const results = [...(await site.state()).results, ...(name in cases.default ? [await site.as('anna').query('call', [name])] : [])]
-    const expected = resultOf(name, initialState)
-    assert.doesNotMatch(expected, /^(?:Type|Reference)Error/)
-    for (const result of results) assert.equal(result, expected, name)
-  }
-  assert.deepEqual(log.mock.calls.map((call) => call.arguments[1]), [], 'the script has warnings')
-})
+for (const file of fs.readdirSync(path.join(root, 'cases')).filter((name) => name !== 'rows.js'))
+  test(file, async (t) => {
+    const app = path.join(root, `app-${file}`)
+    fs.writeFileSync(app, containerOf(file))
+    const log = t.mock.method(console, 'log', () => {})
+    const [site, { initialState, resultOf }, cases] = await Promise.all([
+      start(app),
+      import(app),
+      import(`../cases/${file}`),
+    ])
+    t.after(site.close)
+    for (const name of Object.keys({ ...cases.default, ...cases.inMethods })) {
+      await site.perform('call', [name])
+      const results = [
+        ...(await site.state()).results,
+        ...(name in cases.default ? [await site.as('anna').query('call', [name])] : []),
+      ]
+      const expected = resultOf(name, initialState)
+      assert.doesNotMatch(expected, /^(?:Type|Reference)Error/)
+      for (const result of results) assert.equal(result, expected, name)
+    }
+    assert.deepEqual(
+      log.mock.calls.map((call) => call.arguments[1]),
+      [],
+      'the script has warnings',
+    )
+  })

@@ -1,6 +1,14 @@
 const conflux = require('conflux')
 
 const node = conflux({
-  id: 'a', clusterSize: 1, channel: { name: 'memory' }, initialState: 0, methods: { add: (_, by) => by }, reduce: (sum, by) => sum + by,
+  id: 'a',
+  clusterSize: 1,
+  channel: { name: 'memory' },
+  initialState: 0,
+  methods: { add: (_, by) => by },
+  reduce: (sum, by) => sum + by,
 })
-node.perform('add', [2]).then(() => console.log(`sum: ${node.getState()}`)).finally(() => node.close())
+node
+  .perform('add', [2])
+  .then(() => console.log(`sum: ${node.getState()}`))
+  .finally(() => node.close())

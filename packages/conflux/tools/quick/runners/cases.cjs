@@ -3,7 +3,10 @@
 
 const container = {
   initialState: { items: [] },
-  methods: { add: ({ state, reject }, item) => (state.items.some(({ id }) => id === item.id) ? reject('known', { id: item.id }) : { item }) },
+  methods: {
+    add: ({ state, reject }, item) =>
+      state.items.some(({ id }) => id === item.id) ? reject('known', { id: item.id }) : { item },
+  },
   reduce(state, { item }) {
     state.items.push(item)
   },
@@ -30,10 +33,16 @@ exports.defineCases = ({ conflux, connect, start, test, expect, afterEach, timer
     test(`nodes perform, reject, notify and close with ${kind} timers`, async () => {
       useTimers()
       const nodes = openNodes(['a', 'b', 'c'])
-      const change = new Promise((resolve) => { nodes[2].subscribe(resolve) })
+      const change = new Promise((resolve) => {
+        nodes[2].subscribe(resolve)
+      })
       const item = { id: 1, tags: ['red'] }
       expect(await nodes[0].perform('add', [item])).toStrictEqual({ item })
-      await expect(nodes[1].perform('add', [item])).rejects.toMatchObject({ code: 'rejected', message: 'known', data: { id: 1 } })
+      await expect(nodes[1].perform('add', [item])).rejects.toMatchObject({
+        code: 'rejected',
+        message: 'known',
+        data: { id: 1 },
+      })
       expect(await nodes[1].linearizableState()).toStrictEqual({ items: [item] })
       expect(await change).toMatchObject({ index: 1, action: { item } })
       await Promise.all(nodes.map((node) => node.close()))
@@ -41,12 +50,21 @@ exports.defineCases = ({ conflux, connect, start, test, expect, afterEach, timer
 
     test(`conflux/testing moves its own clock with ${kind} timers`, async () => {
       useTimers()
-      const app = await start({ ...container, wake: ({ items }) => (items.length === 0 ? { time: 5000, method: 'add', args: [{ id: 1 }] } : null) }, { time: 0 })
+      const app = await start(
+        {
+          ...container,
+          wake: ({ items }) => (items.length === 0 ? { time: 5000, method: 'add', args: [{ id: 1 }] } : null),
+        },
+        { time: 0 },
+      )
       opened.push(app)
       await app.advance(4999)
       expect(await app.state()).toEqual({ items: [] })
       await app.advance(1)
-      await expect(app.perform('add', [{ id: 1 }])).rejects.toMatchObject({ code: 'rejected', data: { id: 1 } })
+      await expect(app.perform('add', [{ id: 1 }])).rejects.toMatchObject({
+        code: 'rejected',
+        data: { id: 1 },
+      })
     })
 
     test(`conflux/testing runs a script with ${kind} timers`, async () => {
@@ -64,12 +82,20 @@ exports.defineCases = ({ conflux, connect, start, test, expect, afterEach, timer
       await node.linearizableState()
       useTimers()
       const errors = []
-      const store = connect(`http://${host}:${port}`, { ...container, onError: (error) => errors.push(error) })
+      const store = connect(`http://${host}:${port}`, {
+        ...container,
+        onError: (error) => errors.push(error),
+      })
       opened.push(store)
       await store.ready()
       await store.perform('add', [{ id: 1 }])
-      await expect(store.perform('add', [{ id: 1 }])).rejects.toMatchObject({ code: 'rejected', data: { id: 1 } })
-      const changed = new Promise((resolve) => { store.subscribe(resolve) })
+      await expect(store.perform('add', [{ id: 1 }])).rejects.toMatchObject({
+        code: 'rejected',
+        data: { id: 1 },
+      })
+      const changed = new Promise((resolve) => {
+        store.subscribe(resolve)
+      })
       await node.perform('add', [{ id: 2 }])
       await changed
       expect(store.getState()).toEqual({ items: [{ id: 1 }, { id: 2 }] })

@@ -23,7 +23,10 @@ async function bundleWithWebpack(entry, filename, config) {
     ...config,
   })
   const { errors, warnings } = stats.toJson({ all: false, errors: true, warnings: true })
-  assert.deepEqual(errors.map(({ message }) => message), [])
+  assert.deepEqual(
+    errors.map(({ message }) => message),
+    [],
+  )
   return { file: path.join(output, filename), warnings: warnings.map(({ message }) => message) }
 }
 
@@ -49,14 +52,23 @@ const SERVER_BUNDLERS = {
   },
   async esbuild(filename, external) {
     const outfile = path.join(output, filename)
-    await esbuild.build({ entryPoints: [path.join(root, 'bundles', 'server.cjs')], bundle: true, platform: 'node', outfile, external })
+    await esbuild.build({
+      entryPoints: [path.join(root, 'bundles', 'server.cjs')],
+      bundle: true,
+      platform: 'node',
+      outfile,
+      external,
+    })
     return outfile
   },
 }
 
 for (const [name, bundle] of Object.entries(SERVER_BUNDLERS)) {
   test(`a server bundled by ${name} runs with conflux external`, async () => {
-    assert.deepEqual(run(process.execPath, [await bundle(`${name}-external.cjs`, ['conflux'])]), { status: 0, output: 'sum: 2\n' })
+    assert.deepEqual(run(process.execPath, [await bundle(`${name}-external.cjs`, ['conflux'])]), {
+      status: 0,
+      output: 'sum: 2\n',
+    })
   })
 
   test(`a server bundled whole by ${name} says to keep conflux external`, async (t) => {

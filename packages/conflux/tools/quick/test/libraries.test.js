@@ -6,10 +6,18 @@ import { firstValueFrom, from, take, toArray } from 'rxjs'
 import { serve, words } from './support.js'
 
 const adapter = createEntityAdapter({ sortComparer: (one, other) => one.id.localeCompare(other.id) })
-const slice = createSlice({ name: 'items', initialState: adapter.getInitialState(), reducers: { added: adapter.addOne } })
+const slice = createSlice({
+  name: 'items',
+  initialState: adapter.getInitialState(),
+  reducers: { added: adapter.addOne },
+})
 
 const CONTAINERS = {
-  'a Redux Toolkit slice': { initialState: slice.getInitialState(), methods: { add: (_, item) => slice.actions.added(item) }, reduce: slice.reducer },
+  'a Redux Toolkit slice': {
+    initialState: slice.getInitialState(),
+    methods: { add: (_, item) => slice.actions.added(item) },
+    reduce: slice.reducer,
+  },
   'an Immer producer': {
     initialState: { ids: [], entities: {} },
     methods: { add: (_, item) => item },

@@ -8,9 +8,8 @@ import { renderToString } from 'react-dom/server'
 import * as redux from 'react-redux'
 import { serve, words } from './support.js'
 
-const page = (store, Component, StoreProvider = Provider) => (
+const page = (store, Component, StoreProvider = Provider) =>
   createElement(StrictMode, null, createElement(StoreProvider, { store }, createElement(Component)))
-)
 
 async function render(t, Component, StoreProvider) {
   const store = (await serve(t, words)).connectStore()
@@ -21,10 +20,11 @@ async function render(t, Component, StoreProvider) {
 }
 
 /** Clicks the button, and waits until the store has the answers to all earlier calls. */
-const click = (element, store) => act(async () => {
-  element.querySelector('button').click()
-  await store.perform('append', ['last'])
-})
+const click = (element, store) =>
+  act(async () => {
+    element.querySelector('button').click()
+    await store.perform('append', ['last'])
+  })
 
 const SELECTORS = {
   'a Set': (state) => new Set(state),
@@ -59,15 +59,26 @@ test('useConflux does not render again for an equal selection', async (t) => {
 
 function Words() {
   const perform = usePerform()
-  return createElement('button', { onClick: () => perform('append', ['foo']) }, useConflux((state) => `words: ${state}`))
+  return createElement(
+    'button',
+    { onClick: () => perform('append', ['foo']) },
+    useConflux((state) => `words: ${state}`),
+  )
 }
 
 function ReduxWords() {
   const dispatch = redux.useDispatch()
-  return createElement('button', { onClick: () => dispatch({ type: 'append', payload: 'foo' }) }, redux.useSelector((state) => `words: ${state}`))
+  return createElement(
+    'button',
+    { onClick: () => dispatch({ type: 'append', payload: 'foo' }) },
+    redux.useSelector((state) => `words: ${state}`),
+  )
 }
 
-for (const [library, Component, StoreProvider] of [['conflux/react', Words, Provider], ['react-redux', ReduxWords, redux.Provider]]) {
+for (const [library, Component, StoreProvider] of [
+  ['conflux/react', Words, Provider],
+  ['react-redux', ReduxWords, redux.Provider],
+]) {
   test(`a component of ${library} performs and shows the result`, async (t) => {
     const { store, element } = await render(t, Component, StoreProvider)
     await click(element, store)
@@ -85,7 +96,9 @@ test("hydration succeeds when the cluster's state arrives first", async (t) => {
   const store = connectStore()
   await store.ready()
   const errors = []
-  await act(async () => hydrateRoot(element, page(store, Words), { onRecoverableError: (error) => errors.push(error) }))
+  await act(async () =>
+    hydrateRoot(element, page(store, Words), { onRecoverableError: (error) => errors.push(error) }),
+  )
   assert.deepEqual(errors, [])
   assert.equal(element.textContent, 'words: foo')
 })

@@ -14,7 +14,12 @@ export const words = {
 
 /** Opens a cluster of one node with HTTP, until the test ends. */
 export async function serve(t, container) {
-  const node = conflux({ id: 'a', clusterSize: 1, channel: { name: 'memory', channelName: randomUUID() }, ...container })
+  const node = conflux({
+    id: 'a',
+    clusterSize: 1,
+    channel: { name: 'memory', channelName: randomUUID() },
+    ...container,
+  })
   const stores = []
   t.after(async () => {
     await Promise.all(stores.map((store) => store.close()))
@@ -33,7 +38,13 @@ export async function serve(t, container) {
 export function run(program, args, input) {
   // With this variable, a child process would report to this test runner.
   const env = { ...process.env, NODE_TEST_CONTEXT: undefined }
-  const { status, stdout, stderr, error } = spawnSync(program, args, { cwd: root, env, input, encoding: 'utf8', timeout: 100_000 })
+  const { status, stdout, stderr, error } = spawnSync(program, args, {
+    cwd: root,
+    env,
+    input,
+    encoding: 'utf8',
+    timeout: 100_000,
+  })
   return { status, output: `${stdout}${stderr}${error ?? ''}` }
 }
 

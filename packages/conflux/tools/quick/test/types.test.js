@@ -5,9 +5,16 @@ import { runTool } from './support.js'
 const MODULES = { node16: 'node16', bundler: 'preserve' }
 
 for (const [resolution, module] of Object.entries(MODULES)) {
-  for (const project of ['types/tsconfig.json', 'types/tsconfig.registered.json', 'types/tsconfig.kinds.json']) {
+  for (const project of [
+    'types/tsconfig.json',
+    'types/tsconfig.registered.json',
+    'types/tsconfig.kinds.json',
+  ]) {
     test(`${project} compiles with ${resolution} resolution`, () => {
-      assert.deepEqual(runTool('tsc', ['--project', project, '--module', module, '--moduleResolution', resolution]), { status: 0, output: '' })
+      assert.deepEqual(
+        runTool('tsc', ['--project', project, '--module', module, '--moduleResolution', resolution]),
+        { status: 0, output: '' },
+      )
     })
   }
 }

@@ -6,7 +6,16 @@ import path from 'node:path'
 import { test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { connect } from 'conflux/users'
-import { UsersProvider, useCaller, useOutdated, usePerform, useQuery, useSignal, useSignals, useView } from 'conflux/users/react'
+import {
+  UsersProvider,
+  useCaller,
+  useOutdated,
+  usePerform,
+  useQuery,
+  useSignal,
+  useSignals,
+  useView,
+} from 'conflux/users/react'
 import { act, createElement, StrictMode } from 'react'
 import { createRoot, hydrateRoot } from 'react-dom/client'
 import { renderToString } from 'react-dom/server'
@@ -25,9 +34,8 @@ const seats = {
   reduce: (state, booking) => ({ ...state, ...booking }),
 }
 
-const page = (client, Component, props) => (
+const page = (client, Component, props) =>
   createElement(StrictMode, null, createElement(UsersProvider, { client }, createElement(Component, props)))
-)
 
 /** Returns a signed-in client, and the types of the messages about views that it sends. */
 async function signIn(t, token = () => 'anna', www = undefined) {
@@ -56,7 +64,10 @@ async function signIn(t, token = () => 'anna', www = undefined) {
 const quietly = (run) => async (t) => {
   const logged = t.mock.method(console, 'error', () => {})
   await run(t)
-  assert.deepEqual(logged.mock.calls.map((call) => call.arguments[0]).filter((text) => !/not wrapped in act/.test(text)), [])
+  assert.deepEqual(
+    logged.mock.calls.map((call) => call.arguments[0]).filter((text) => !/not wrapped in act/.test(text)),
+    [],
+  )
 }
 
 function Seats() {
@@ -70,98 +81,129 @@ function Row({ row }) {
   return value ?? error?.code ?? status
 }
 
-test('a component follows its view through a prediction, another user and an outage', quietly(async (t) => {
-  let user = 'anna'
-  const { node, client, element, shows } = await signIn(t, () => user)
-  await act(async () => createRoot(element).render(page(client, Seats)))
-  await shows('anna ready []')
-  act(() => element.querySelector('button').click())
-  assert.equal(element.textContent, 'anna ready [12?]')
-  await shows('anna ready [12]')
-  user = 'bob'
-  await act(client.reconnect)
-  await shows('bob ready []')
-  await act(() => node.close())
-  await shows('bob offline []')
-}))
+test(
+  'a component follows its view through a prediction, another user and an outage',
+  quietly(async (t) => {
+    let user = 'anna'
+    const { node, client, element, shows } = await signIn(t, () => user)
+    await act(async () => createRoot(element).render(page(client, Seats)))
+    await shows('anna ready []')
+    act(() => element.querySelector('button').click())
+    assert.equal(element.textContent, 'anna ready [12?]')
+    await shows('anna ready [12]')
+    user = 'bob'
+    await act(client.reconnect)
+    await shows('bob ready []')
+    await act(() => node.close())
+    await shows('bob offline []')
+  }),
+)
 
-test('a view opens once under StrictMode, follows its arguments, and closes on unmount', quietly(async (t) => {
-  const { client, sent, element, shows } = await signIn(t)
-  const root = createRoot(element)
-  const render = (props) => act(async () => root.render(page(client, Row, props)))
-  await render({ row: 1 })
-  await shows('row 1')
-  await render({ row: 1, key: 'another component' })
-  assert.deepEqual([element.textContent, sent], ['row 1', ['view']])
-  await render({ row: 10 })
-  await shows('rejected')
-  await render({ row: undefined })
-  await shows('invalid')
-  await render({ row: 2 })
-  await shows('row 2')
-  await act(async () => root.unmount())
-  assert.deepEqual(sent.toSorted(), ['close', 'close', 'close', 'view', 'view', 'view'])
-}))
+test(
+  'a view opens once under StrictMode, follows its arguments, and closes on unmount',
+  quietly(async (t) => {
+    const { client, sent, element, shows } = await signIn(t)
+    const root = createRoot(element)
+    const render = (props) => act(async () => root.render(page(client, Row, props)))
+    await render({ row: 1 })
+    await shows('row 1')
+    await render({ row: 1, key: 'another component' })
+    assert.deepEqual([element.textContent, sent], ['row 1', ['view']])
+    await render({ row: 10 })
+    await shows('rejected')
+    await render({ row: undefined })
+    await shows('invalid')
+    await render({ row: 2 })
+    await shows('row 2')
+    await act(async () => root.unmount())
+    assert.deepEqual(sent.toSorted(), ['close', 'close', 'close', 'view', 'view', 'view'])
+  }),
+)
 
 function Query({ name, args }) {
   const { value, status, error, refresh } = useQuery(name, args ?? [], { enabled: args !== undefined })
   return createElement('button', { onClick: refresh }, `${status} [${value ?? error?.code ?? ''}]`)
 }
 
-test('a query runs again only for a refresh, other arguments or another user', quietly(async (t) => {
-  let user = 'anna'
-  const { client, element, shows } = await signIn(t, () => user)
-  const root = createRoot(element)
-  const render = (props) => act(async () => root.render(page(client, Query, props)))
-  await render({ name: 'mine', args: [] })
-  await shows('ready []')
-  await act(() => client.perform('book', [12]))
-  await shows('ready []')
-  act(() => element.querySelector('button').click())
-  await shows('ready [12]')
-  user = 'bob'
-  await act(client.reconnect)
-  await shows('ready []')
-  await render({ name: 'row' })
-  await shows('loading []')
-  await render({ name: 'row', args: [10] })
-  await shows('refused [rejected]')
-}))
+test(
+  'a query runs again only for a refresh, other arguments or another user',
+  quietly(async (t) => {
+    let user = 'anna'
+    const { client, element, shows } = await signIn(t, () => user)
+    const root = createRoot(element)
+    const render = (props) => act(async () => root.render(page(client, Query, props)))
+    await render({ name: 'mine', args: [] })
+    await shows('ready []')
+    await act(() => client.perform('book', [12]))
+    await shows('ready []')
+    act(() => element.querySelector('button').click())
+    await shows('ready [12]')
+    user = 'bob'
+    await act(client.reconnect)
+    await shows('ready []')
+    await render({ name: 'row' })
+    await shows('loading []')
+    await render({ name: 'row', args: [10] })
+    await shows('refused [rejected]')
+  }),
+)
 
 function Pointer({ seat }) {
   const point = useSignal('point', { ttl: 60_000 })
-  return createElement('button', { onClick: () => point(seat) }, `[${useSignals('point').map(({ caller, value }) => `${caller} ${value}`)}]`)
+  return createElement(
+    'button',
+    { onClick: () => point(seat) },
+    `[${useSignals('point').map(({ caller, value }) => `${caller} ${value}`)}]`,
+  )
 }
 
-test('the hooks send, show and withdraw a signal', quietly(async (t) => {
-  const { client, element, shows } = await signIn(t)
-  const root = createRoot(element)
-  for (const [seat, text] of [[12, '[anna 12]'], [null, '[]']]) {
-    await act(async () => root.render(page(client, Pointer, { seat })))
-    act(() => element.querySelector('button').click())
-    await shows(text)
-  }
-}))
+test(
+  'the hooks send, show and withdraw a signal',
+  quietly(async (t) => {
+    const { client, element, shows } = await signIn(t)
+    const root = createRoot(element)
+    for (const [seat, text] of [
+      [12, '[anna 12]'],
+      [null, '[]'],
+    ]) {
+      await act(async () => root.render(page(client, Pointer, { seat })))
+      act(() => element.querySelector('button').click())
+      await shows(text)
+    }
+  }),
+)
 
-test('a server renders without a socket, and hydration succeeds when the view arrives first', quietly(async (t) => {
-  const { client, element, shows } = await signIn(t)
-  element.innerHTML = renderToString(page(connect('http://127.0.0.1:1', { lazy: true, token: assert.fail }), Seats))
-  assert.equal(element.textContent, 'null loading []')
-  await client.view('mine').ready()
-  const errors = []
-  await act(async () => hydrateRoot(element, page(client, Seats), { onRecoverableError: (error) => errors.push(error) }))
-  await shows('anna ready []')
-  assert.deepEqual(errors, [])
-}))
+test(
+  'a server renders without a socket, and hydration succeeds when the view arrives first',
+  quietly(async (t) => {
+    const { client, element, shows } = await signIn(t)
+    element.innerHTML = renderToString(
+      page(connect('http://127.0.0.1:1', { lazy: true, token: assert.fail }), Seats),
+    )
+    assert.equal(element.textContent, 'null loading []')
+    await client.view('mine').ready()
+    const errors = []
+    await act(async () =>
+      hydrateRoot(element, page(client, Seats), { onRecoverableError: (error) => errors.push(error) }),
+    )
+    await shows('anna ready []')
+    assert.deepEqual(errors, [])
+  }),
+)
 
-test('a component learns of a new build', quietly(async (t) => {
-  const www = fs.mkdtempSync(path.join(os.tmpdir(), 'conflux-www-'))
-  t.after(() => fs.rmSync(www, { recursive: true }))
-  fs.writeFileSync(path.join(www, 'index.html'), 'one')
-  const { client, element, shows } = await signIn(t, undefined, www)
-  await act(async () => createRoot(element).render(page(client, () => (useOutdated().isOutdated ? 'reload' : 'current'))))
-  await shows('current')
-  fs.writeFileSync(path.join(www, 'index.html'), 'two')
-  await act(client.reconnect)
-  await shows('reload')
-}))
+test(
+  'a component learns of a new build',
+  quietly(async (t) => {
+    const www = fs.mkdtempSync(path.join(os.tmpdir(), 'conflux-www-'))
+    t.after(() => fs.rmSync(www, { recursive: true }))
+    fs.writeFileSync(path.join(www, 'index.html'), 'one')
+    const { client, element, shows } = await signIn(t, undefined, www)
+    await act(async () =>
+      createRoot(element).render(page(client, () => (useOutdated().isOutdated ? 'reload' : 'current'))),
+    )
+    await shows('current')
+    fs.writeFileSync(path.join(www, 'index.html'), 'two')
+    await act(client.reconnect)
+    await shows('reload')
+  }),
+)

@@ -19,7 +19,7 @@ const org = {
 const project = {
   initialState: { org: '', issues: [] as Issue[] },
   methods: {
-    move({ state, read, also }: Context<{ org: string, issues: Issue[] }>, key: string): { left: string } {
+    move({ state, read, also }: Context<{ org: string; issues: Issue[] }>, key: string): { left: string } {
       exact<string[]>()(read(`org/${state.org}`).members)
       also(`project/${state.org}/${key}`, 'receive', [state.issues[0]])
       also(`org/${state.org}`, 'count')
@@ -34,20 +34,27 @@ const project = {
       return { left: key }
     },
   },
-  internal: { receive: (_: Context<{ org: string, issues: Issue[] }>, issue: Issue) => ({ issue }) },
-  views: { members: ({ state, read }: ViewContext<{ org: string, issues: Issue[] }>) => read(`org/${state.org}`).members },
-  reduce: (state: { org: string, issues: Issue[] }) => state,
+  internal: { receive: (_: Context<{ org: string; issues: Issue[] }>, issue: Issue) => ({ issue }) },
+  views: {
+    members: ({ state, read }: ViewContext<{ org: string; issues: Issue[] }>) =>
+      read(`org/${state.org}`).members,
+  },
+  reduce: (state: { org: string; issues: Issue[] }) => state,
 }
 
 const rooms = { org, project }
 
 declare module 'conflux' {
-  interface Register { rooms: typeof rooms }
+  interface Register {
+    rooms: typeof rooms
+  }
 }
 
 const web = connect<{ rooms: typeof rooms }>('http://127.0.0.1:3000').room('project/acme/web')
 exact<string[]>()(await web.query('members'))
 declare const target: string
-await web.perform('move', [target], { predictIn: { [`project/acme/${target}`]: { members: (members) => [...members, 'anna'] } } })
+await web.perform('move', [target], {
+  predictIn: { [`project/acme/${target}`]: { members: (members) => [...members, 'anna'] } },
+})
 // @ts-expect-error: there is no such view
 await web.perform('move', ['app'], { predictIn: { 'project/acme/app': { issues: () => [] } } })

@@ -6,8 +6,18 @@ import * as v from 'valibot'
 const Digits = v.pipe(v.string(), v.transform(Number))
 
 const app = {
-  methods: { add: checked([v.object({ title: v.string() }), Digits, v.optional(v.boolean(), false)], (_: Context<null>, { title }, rank, isDone) => [title.length + rank, isDone satisfies boolean]) },
-  views: { page: checked([v.optional(v.number()), v.string()], (_: ViewContext<null>, page, text) => ({ page, text })) },
+  methods: {
+    add: checked(
+      [v.object({ title: v.string() }), Digits, v.optional(v.boolean(), false)],
+      (_: Context<null>, { title }, rank, isDone) => [title.length + rank, isDone satisfies boolean],
+    ),
+  },
+  views: {
+    page: checked([v.optional(v.number()), v.string()], (_: ViewContext<null>, page, text) => ({
+      page,
+      text,
+    })),
+  },
 }
 
 const client = connect<typeof app>('')

@@ -5,7 +5,14 @@ import { useConflux } from 'conflux/react'
 import * as users from 'conflux/users'
 import { useCaller } from 'conflux/users/react'
 
-export const node = conflux({ id: 'a', clusterSize: 1, channel: { name: 'memory' }, initialState: 0, methods: {}, reduce: (sum) => sum })
+export const node = conflux({
+  id: 'a',
+  clusterSize: 1,
+  channel: { name: 'memory' },
+  initialState: 0,
+  methods: {},
+  reduce: (sum) => sum,
+})
 export const words: string[] = connect<string[]>('http://127.0.0.1:8001').getState()
 export const count: number = useConflux((all: string[]) => all.length)
 export const codeOf = (error: unknown) => (error instanceof ConfluxError ? error.code : null)

@@ -3,7 +3,9 @@ import { exact } from './exact.mjs'
 import type { app } from './kinds.mjs'
 
 declare module 'conflux/users/react' {
-  interface Register { container: typeof app }
+  interface Register {
+    container: typeof app
+  }
 }
 
 declare const id: string

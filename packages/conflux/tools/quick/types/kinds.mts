@@ -8,7 +8,10 @@ import * as seats from './seats.mjs'
 const notes = {
   initialState: [] as string[],
   methods: { book: (_: conflux.Context<string[]>, title: string) => ({ title }) },
-  views: { search: ({ state }: conflux.ViewContext<string[]>, text: string) => state.filter((title) => title.includes(text)) },
+  views: {
+    search: ({ state }: conflux.ViewContext<string[]>, text: string) =>
+      state.filter((title) => title.includes(text)),
+  },
   internal: { clear: (_: conflux.Context<string[]>, reason: string) => ({ title: reason }) },
   signals: { cursor: (_: conflux.ViewContext<string[]>, x: number) => (x < 0 ? null : { x }) },
   reduce: (state: string[], { title }: { title: string }) => [...state, title],
@@ -55,9 +58,22 @@ await node.room('notes').perform('book', [12])
 node.room('note/1')
 await conflux.recover({ id: 'a', disk: 'data', ...app })
 
-type Listing<Effect> = { initialState: {}, methods: {}, views: {}, effects: (state: {}) => Record<string, Effect & { method: 'done' }> }
-type Shop = { rooms: { cart: Listing<{ run: 'mail', args: { to: string } } | { run: 'room', args: {} }>, stock: Listing<{ run: 'order', args: number }> } }
-const effects: CheckedEffects<Shop> = { mail: ({ to }) => exact<string>()(to), order: (count) => exact<number>()(count) }
+type Listing<Effect> = {
+  initialState: {}
+  methods: {}
+  views: {}
+  effects: (state: {}) => Record<string, Effect & { method: 'done' }>
+}
+type Shop = {
+  rooms: {
+    cart: Listing<{ run: 'mail'; args: { to: string } } | { run: 'room'; args: {} }>
+    stock: Listing<{ run: 'order'; args: number }>
+  }
+}
+const effects: CheckedEffects<Shop> = {
+  mail: ({ to }) => exact<string>()(to),
+  order: (count) => exact<number>()(count),
+}
 export const server: Server<Shop> = { effects }
 // @ts-expect-error: the container lists no such kind
 export const misspelt: CheckedEffects<Shop> = { ...effects, mial() {} }

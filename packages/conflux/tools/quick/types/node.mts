@@ -6,14 +6,18 @@ const options = { id: 'a', clusterSize: 1, channel: { name: 'memory' } } as cons
 const node = conflux({ ...options, ...words })
 
 exact<words.State>()(node.getState())
-exact<{ type: 'APPEND', word: string } | null>()(await node.perform('append', ['foo']))
+exact<{ type: 'APPEND'; word: string } | null>()(await node.perform('append', ['foo']))
 await node.perform('clear')
 // @ts-expect-error: the method is misspelt
 await node.perform('apend', ['foo'])
 // @ts-expect-error: a word is a string
 await node.perform('append', [7])
 
-conflux({ ...options, ...words, wake: (state) => (state.clearAt === null ? null : { at: state.clearAt, method: 'clear', args: [] }) })
+conflux({
+  ...options,
+  ...words,
+  wake: (state) => (state.clearAt === null ? null : { at: state.clearAt, method: 'clear', args: [] }),
+})
 // @ts-expect-error: a wake call needs a time
 conflux({ ...options, ...words, wake: () => ({ method: 'clear' }) })
 // @ts-expect-error: the invariant is for another state

@@ -14,12 +14,22 @@ const useAppDispatch = useDispatch.withTypes<typeof store.dispatch>()
 
 function Sum() {
   const dispatch = useAppDispatch()
-  return <button onClick={() => dispatch({ type: 'add', payload: 1 })}>{useAppSelector(({ sum }) => sum)}</button>
+  return (
+    <button onClick={() => dispatch({ type: 'add', payload: 1 })}>{useAppSelector(({ sum }) => sum)}</button>
+  )
 }
 
 export const pages = [
-  <Provider key="typed" store={store}><Sum /></Provider>,
-  <Provider key="untyped" store={untyped}><Sum /></Provider>,
-  <ReduxProvider key="redux, typed" store={store}><Sum /></ReduxProvider>,
-  <ReduxProvider key="redux, untyped" store={untyped}><Sum /></ReduxProvider>,
+  <Provider key="typed" store={store}>
+    <Sum />
+  </Provider>,
+  <Provider key="untyped" store={untyped}>
+    <Sum />
+  </Provider>,
+  <ReduxProvider key="redux, typed" store={store}>
+    <Sum />
+  </ReduxProvider>,
+  <ReduxProvider key="redux, untyped" store={untyped}>
+    <Sum />
+  </ReduxProvider>,
 ]

@@ -6,7 +6,9 @@ import * as words from './words.mjs'
 const store = connect('http://127.0.0.1:8001', words)
 
 declare module 'conflux/react' {
-  interface Register { store: typeof store }
+  interface Register {
+    store: typeof store
+  }
 }
 
 exact<words.State>()(useConflux())
@@ -16,7 +18,7 @@ exact<typeof store>()(useStore())
 useConflux((state) => state.wrds)
 
 const perform = usePerform()
-exact<{ type: 'APPEND', word: string } | null>()(await perform('append', ['foo']))
+exact<{ type: 'APPEND'; word: string } | null>()(await perform('append', ['foo']))
 // @ts-expect-error: the method is misspelt
 await perform('apend', ['foo'])
 // @ts-expect-error: a word is a string

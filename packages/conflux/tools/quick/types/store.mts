@@ -9,7 +9,7 @@ const url = 'http://127.0.0.1:8001'
 const store = connect(url, words)
 
 exact<words.State>()(store.getState())
-exact<{ type: 'APPEND', word: string } | null>()(await store.perform('append', ['foo']))
+exact<{ type: 'APPEND'; word: string } | null>()(await store.perform('append', ['foo']))
 await store.perform('clear')
 await store.perform('clear', [], { requestId: 'once' })
 // @ts-expect-error: the method is misspelt
@@ -29,7 +29,10 @@ await store.dispatch({ type: 'apend', payload: 'foo' })
 await store.dispatch({ type: 'append', args: [7] })
 
 // Without `initialState`, methods take no context.
-const sums = connect(url, { methods: { add: (by: number) => by }, reduce: (sum: number = 0, by: number | null) => sum + (by ?? 0) })
+const sums = connect(url, {
+  methods: { add: (by: number) => by },
+  reduce: (sum: number = 0, by: number | null) => sum + (by ?? 0),
+})
 exact<number>()(sums.getState())
 await sums.perform('add', [1])
 // @ts-expect-error: the argument is a number

@@ -4,7 +4,9 @@ import { exact } from './exact.mjs'
 import type * as seats from './seats.mjs'
 
 declare module 'conflux/users/react' {
-  interface Register { container: typeof seats }
+  interface Register {
+    container: typeof seats
+  }
 }
 
 const client = connect<typeof seats>('http://127.0.0.1:3000')

@@ -7,7 +7,7 @@ export interface State {
   clearAt: number | null
 }
 
-export type Action = { type: 'APPEND', word: string } | { type: 'CLEAR' }
+export type Action = { type: 'APPEND'; word: string } | { type: 'CLEAR' }
 
 export const version = 2
 export const previous = first
@@ -21,9 +21,9 @@ export const methods = {
   clear: ({ state }: Context<State>) => (state.words.length === 0 ? null : { type: 'CLEAR' as const }),
 }
 
-export const reduce = (state: State, action: Action): State => (
+export const reduce = (state: State, action: Action): State =>
   action.type === 'APPEND' ? { ...state, words: [...state.words, action.word] } : initialState
-)
-export const wake = ({ clearAt }: State): Wake | null => (clearAt === null ? null : { at: clearAt, method: 'clear' })
+export const wake = ({ clearAt }: State): Wake | null =>
+  clearAt === null ? null : { at: clearAt, method: 'clear' }
 export const invariant = ({ words }: State) => new Set(words).size === words.length || 'a word occurs twice'
 export const migrate = (words: string[]): State => ({ words, clearAt: null })

@@ -6,7 +6,11 @@ import { methods, reduce } from '../words.js'
 
 export function Words({ url, initialState }) {
   const [store] = useState(() => connect(url, { initialState, methods, reduce, lazy: true }))
-  return <Provider store={store}><List /></Provider>
+  return (
+    <Provider store={store}>
+      <List />
+    </Provider>
+  )
 }
 
 function List() {
@@ -17,7 +21,9 @@ function List() {
   return (
     <main>
       <p>{words.join(' ')}</p>
-      <button disabled={!isHydrated} onClick={() => perform('append', ['page'])}>Append</button>
+      <button disabled={!isHydrated} onClick={() => perform('append', ['page'])}>
+        Append
+      </button>
     </main>
   )
 }

@@ -8,11 +8,17 @@ import puppeteer from 'puppeteer-core'
 
 const root = path.join(import.meta.dirname, '..')
 const next = path.join(root, 'node_modules', '.bin', 'next')
-const options = { cwd: root, env: { ...process.env, NEXT_TELEMETRY_DISABLED: '1', NODE_TEST_CONTEXT: undefined } }
+const options = {
+  cwd: root,
+  env: { ...process.env, NEXT_TELEMETRY_DISABLED: '1', NODE_TEST_CONTEXT: undefined },
+}
 
 /** Starts the built application on a free port until the test ends, and returns its address. */
 function start(t) {
-  const server = spawn(next, ['start', '--hostname', '127.0.0.1', '--port', '0'], { ...options, stdio: ['ignore', 'pipe', 'inherit'] })
+  const server = spawn(next, ['start', '--hostname', '127.0.0.1', '--port', '0'], {
+    ...options,
+    stdio: ['ignore', 'pipe', 'inherit'],
+  })
   const exited = once(server, 'exit')
   t.after(async () => {
     server.kill('SIGKILL')
@@ -36,11 +42,16 @@ async function newPage(t) {
   return browser.newPage()
 }
 
-const shows = (page, text) => page.waitForFunction((wanted) => document.querySelector('p')?.textContent === wanted, { polling: 20 }, text)
+const shows = (page, text) =>
+  page.waitForFunction((wanted) => document.querySelector('p')?.textContent === wanted, { polling: 20 }, text)
 
 for (const bundler of ['turbopack', 'webpack']) {
   test(`a Next.js application built with ${bundler} renders, hydrates and follows`, async (t) => {
-    const build = spawnSync(next, ['build', `--${bundler}`], { ...options, encoding: 'utf8', timeout: 400_000 })
+    const build = spawnSync(next, ['build', `--${bundler}`], {
+      ...options,
+      encoding: 'utf8',
+      timeout: 400_000,
+    })
     assert.equal(build.status, 0, build.stdout + build.stderr)
     assert.doesNotMatch(build.stdout + build.stderr, /warning/i)
 

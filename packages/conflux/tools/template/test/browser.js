@@ -3,10 +3,11 @@ import puppeteer from 'puppeteer-core'
 /** Animation frames, on which puppeteer polls by default, are rare in a window without focus. */
 export const POLLING = { polling: 20 }
 
-export const launch = () => puppeteer.launch({
-  executablePath: process.env.CONFLUX_CHROMIUM ?? '/usr/bin/chromium',
-  args: ['--disable-background-networking', ...(process.getuid?.() === 0 ? ['--no-sandbox'] : [])],
-})
+export const launch = () =>
+  puppeteer.launch({
+    executablePath: process.env.CONFLUX_CHROMIUM ?? '/usr/bin/chromium',
+    args: ['--disable-background-networking', ...(process.getuid?.() === 0 ? ['--no-sandbox'] : [])],
+  })
 
 /** Opens a window, and not a tab: a tab in the background is hidden, and the store of a hidden page does not follow. */
 export async function openWindow(browser, url) {
@@ -15,6 +16,10 @@ export async function openWindow(browser, url) {
   return page
 }
 
-export const hasText = (page, selector, text) => page.waitForFunction((where, wanted) => (
-  document.querySelector(where)?.textContent === wanted
-), POLLING, selector, text)
+export const hasText = (page, selector, text) =>
+  page.waitForFunction(
+    (where, wanted) => document.querySelector(where)?.textContent === wanted,
+    POLLING,
+    selector,
+    text,
+  )

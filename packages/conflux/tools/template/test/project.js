@@ -9,9 +9,11 @@ import { setTimeout as pause } from 'node:timers/promises'
 
 const root = path.join(import.meta.dirname, '..')
 // A user's shell has none of the variables that `npm test` and the test runner add.
-const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => (
-  !/^(npm_(command|package_|lifecycle_|config_local_prefix)|NODE_TEST_CONTEXT)/.test(name)
-)))
+const env = Object.fromEntries(
+  Object.entries(process.env).filter(
+    ([name]) => !/^(npm_(command|package_|lifecycle_|config_local_prefix)|NODE_TEST_CONTEXT)/.test(name),
+  ),
+)
 
 /** The running script, which leads a process group of its own. */
 export let dev
@@ -20,7 +22,12 @@ export let firstPort
 export let project
 
 export function run(cwd, program, ...args) {
-  const { status, stdout, stderr } = spawnSync(program, args, { cwd, env, encoding: 'utf8', timeout: 300_000 })
+  const { status, stdout, stderr } = spawnSync(program, args, {
+    cwd,
+    env,
+    encoding: 'utf8',
+    timeout: 300_000,
+  })
   assert.equal(status, 0, `${program} ${args.join(' ')}\n${stdout}${stderr}`)
   return stdout
 }
@@ -38,9 +45,13 @@ export async function until(description, probe) {
 
 export const printed = (pattern) => until(pattern, () => pattern.exec(output))
 
-const isFree = (port) => new Promise((resolve) => {
-  const server = net.createServer().on('error', () => resolve(false)).listen(port, '127.0.0.1', () => server.close(() => resolve(true)))
-})
+const isFree = (port) =>
+  new Promise((resolve) => {
+    const server = net
+      .createServer()
+      .on('error', () => resolve(false))
+      .listen(port, '127.0.0.1', () => server.close(() => resolve(true)))
+  })
 
 /** Returns the first of three free ports, below the range that the system uses for outgoing connections. */
 export async function freePorts() {
@@ -62,27 +73,38 @@ export function create(name, ...flags) {
 export function followInstructions() {
   const text = fs.readFileSync(path.join(project, 'AGENTS.md'), 'utf8')
   const index = path.join(project, /`(node_modules\S+index\.md)`/.exec(text)[1])
-  for (const [, page] of text.matchAll(/`(guide\/\S+\.md)`/g)) assert.ok(fs.readFileSync(index, 'utf8').includes(`](${page})`), page)
+  for (const [, page] of text.matchAll(/`(guide\/\S+\.md)`/g))
+    assert.ok(fs.readFileSync(index, 'utf8').includes(`](${page})`), page)
   assert.match(run(project, 'sh', '-c', /^ {4}(printf .*)$/m.exec(text)[1]), /^[1-9] actions/m)
 }
 
 export function startScript(name, variables) {
   output = ''
   dev = spawn('npm', ['run', name], { cwd: project, env: { ...env, ...variables }, detached: true })
-  for (const stream of [dev.stdout, dev.stderr]) stream.setEncoding('utf8').on('data', (text) => { output += text })
+  for (const stream of [dev.stdout, dev.stderr])
+    stream.setEncoding('utf8').on('data', (text) => {
+      output += text
+    })
 }
 
 export async function startDev() {
   firstPort = await freePorts()
   startScript('dev', { NODES_PORT: String(firstPort) })
   const [, url] = await printed(/^the page: (\S+)\n/m)
-  await until('the first node to be ready', () => fetch(`http://127.0.0.1:${firstPort}/readyz`).then(({ ok }) => ok, () => false))
+  await until('the first node to be ready', () =>
+    fetch(`http://127.0.0.1:${firstPort}/readyz`).then(
+      ({ ok }) => ok,
+      () => false,
+    ),
+  )
   return url
 }
 
 /** Lists the processes of `npm run dev` that still run. */
 function devProcesses() {
-  const rows = execFileSync('ps', ['-A', '-o', 'pgid=,stat=,args='], { encoding: 'utf8' }).split('\n').map((row) => row.trim().split(/\s+/))
+  const rows = execFileSync('ps', ['-A', '-o', 'pgid=,stat=,args='], { encoding: 'utf8' })
+    .split('\n')
+    .map((row) => row.trim().split(/\s+/))
   return rows.filter(([group, state]) => Number(group) === dev.pid && !state.startsWith('Z'))
 }
 

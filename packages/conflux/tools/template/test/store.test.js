@@ -11,7 +11,12 @@ let browser
 
 before(async () => {
   node = conflux({
-    id: 'a', clusterSize: 1, channel: { name: 'memory' }, initialState: 0, methods: { add: () => 1 }, reduce: (sum, by) => sum + by,
+    id: 'a',
+    clusterSize: 1,
+    channel: { name: 'memory' },
+    initialState: 0,
+    methods: { add: () => 1 },
+    reduce: (sum, by) => sum + by,
   })
   const { host, port } = await node.listen({ port: 0, cors: '*' })
   site = http.createServer((request, response) => {
@@ -35,7 +40,8 @@ after(async () => {
   await node?.close()
 })
 
-const hasNodeState = (page) => page.waitForFunction((sum) => window.store?.getState() === sum, POLLING, node.getState())
+const hasNodeState = (page) =>
+  page.waitForFunction((sum) => window.store?.getState() === sum, POLLING, node.getState())
 
 async function visit(t, path) {
   const page = await openWindow(browser, `http://127.0.0.1:${site.address().port}${path}`)
@@ -53,19 +59,27 @@ async function follows(...pages) {
   for (const page of pages) assert.deepEqual(await page.evaluate(() => window.errors), [])
 }
 
-const hasLocks = (page, kind) => page.waitForFunction(async (name) => (await navigator.locks.query())[name].length > 0, POLLING, kind)
+const hasLocks = (page, kind) =>
+  page.waitForFunction(async (name) => (await navigator.locks.query())[name].length > 0, POLLING, kind)
 
 test('the store follows and performs by its socket alone', async (t) => {
   const page = await visit(t, '/socket')
   await page.evaluate(() => Promise.all([1, 2, 3].map(() => window.store.perform('add'))))
   await follows(page)
-  const fetched = await page.evaluate(() => performance.getEntriesByType('resource').filter(({ initiatorType }) => initiatorType === 'fetch').length)
+  const fetched = await page.evaluate(
+    () =>
+      performance.getEntriesByType('resource').filter(({ initiatorType }) => initiatorType === 'fetch')
+        .length,
+  )
   assert.equal(fetched, 0)
 })
 
 test('the store follows when Web Locks are refused', async (t) => {
   const page = await visit(t, '/sandboxed')
-  assert.equal(await page.evaluate(() => navigator.locks.request('probe', () => 'granted').catch(({ name }) => name)), 'SecurityError')
+  assert.equal(
+    await page.evaluate(() => navigator.locks.request('probe', () => 'granted').catch(({ name }) => name)),
+    'SecurityError',
+  )
   await follows(page)
 })
 
@@ -78,7 +92,9 @@ test('the store follows while the tab with the lock is paused', async (t) => {
 
   const devTools = await holder.createCDPSession()
   await devTools.send('Debugger.enable')
-  const paused = new Promise((resolve) => { devTools.once('Debugger.paused', resolve) })
+  const paused = new Promise((resolve) => {
+    devTools.once('Debugger.paused', resolve)
+  })
   const resumed = devTools.send('Runtime.evaluate', { expression: 'debugger' })
   await paused
   try {

@@ -5,25 +5,52 @@ import fs from 'node:fs'
 import path from 'node:path'
 import { after, before, test } from 'node:test'
 import { hasText, launch, openWindow, POLLING } from './browser.js'
-import { create, dev, edit, firstPort, followInstructions, killDev, noProcessIsLeft, printed, project, run, startDev, until } from './project.js'
+import {
+  create,
+  dev,
+  edit,
+  firstPort,
+  followInstructions,
+  killDev,
+  noProcessIsLeft,
+  printed,
+  project,
+  run,
+  startDev,
+  until,
+} from './project.js'
 
 let browser
 let windows
 const pageErrors = []
 
 /** Returns the answer to a call that is always rejected, or an empty string while the node restarts. */
-const addEmptyTodo = () => fetch(`http://127.0.0.1:${firstPort}/perform`, {
-  method: 'POST', headers: { 'content-type': 'application/json' }, body: JSON.stringify({ method: 'add', args: ['empty', ''] }),
-}).then((response) => response.text()).catch(() => '')
+const addEmptyTodo = () =>
+  fetch(`http://127.0.0.1:${firstPort}/perform`, {
+    method: 'POST',
+    headers: { 'content-type': 'application/json' },
+    body: JSON.stringify({ method: 'add', args: ['empty', ''] }),
+  })
+    .then((response) => response.text())
+    .catch(() => '')
 
 async function add(page, text) {
   await page.type('form input', text)
   await page.keyboard.press('Enter')
 }
 
-const bothShow = (texts) => Promise.all(windows.map((page) => page.waitForFunction((wanted) => (
-  document.querySelector('ul') && JSON.stringify([...document.querySelectorAll('li')].map((item) => item.textContent)) === wanted
-), POLLING, JSON.stringify(texts))))
+const bothShow = (texts) =>
+  Promise.all(
+    windows.map((page) =>
+      page.waitForFunction(
+        (wanted) =>
+          document.querySelector('ul') &&
+          JSON.stringify([...document.querySelectorAll('li')].map((item) => item.textContent)) === wanted,
+        POLLING,
+        JSON.stringify(texts),
+      ),
+    ),
+  )
 
 before(async () => {
   create('todo', '--react')
@@ -64,8 +91,14 @@ test('an edit of the page takes effect and keeps the list', async () => {
 
 test('an edit of the container takes effect and keeps the list', async () => {
   const reloads = windows.map((page) => page.waitForNavigation())
-  edit('src/app.ts', { 'text: text.trim() }': 'text: text.trim().toUpperCase() }', 'needs a text': 'needs a title' })
-  await Promise.all([...reloads, until('the nodes to run the edit', async () => (await addEmptyTodo()).includes('needs a title'))])
+  edit('src/app.ts', {
+    'text: text.trim() }': 'text: text.trim().toUpperCase() }',
+    'needs a text': 'needs a title',
+  })
+  await Promise.all([
+    ...reloads,
+    until('the nodes to run the edit', async () => (await addEmptyTodo()).includes('needs a title')),
+  ])
   await bothShow(['milk'])
   await add(windows[0], 'bread')
   await bothShow(['milk', 'BREAD'])

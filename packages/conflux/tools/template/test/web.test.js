@@ -9,7 +9,21 @@ import { after, before, test } from 'node:test'
 import { promisify } from 'node:util'
 import Provider from 'oidc-provider'
 import { hasText, launch, openWindow, POLLING } from './browser.js'
-import { create, dev, edit, followInstructions, freePorts, killDev, noProcessIsLeft, printed, project, run, startDev, startScript, until } from './project.js'
+import {
+  create,
+  dev,
+  edit,
+  followInstructions,
+  freePorts,
+  killDev,
+  noProcessIsLeft,
+  printed,
+  project,
+  run,
+  startDev,
+  startScript,
+  until,
+} from './project.js'
 
 let browser, anna, ben, port
 const pageErrors = []
@@ -20,11 +34,21 @@ export const routes = { '/p/': {} }`
 /** Checks that routes have the address of the page, their prefixes and their secrets, and that other paths get the page. */
 async function checkRoutes(site) {
   await until('the server', async () => (await fetch(new URL('/api/', site))).ok)
-  for (const [to, status] of [['/api/hello?a=1', 200], ['/p/1', 200], ['/p/gone', 404]]) {
+  for (const [to, status] of [
+    ['/api/hello?a=1', 200],
+    ['/p/1', 200],
+    ['/p/gone', 404],
+  ]) {
     const response = await fetch(new URL(to, site), { headers: { accept: 'text/html' } })
-    assert.deepEqual([response.status, await response.text(), response.headers.get('secret')], [status, `You asked for ${new URL(to, site)}`, 'k7$Qm'])
+    assert.deepEqual(
+      [response.status, await response.text(), response.headers.get('secret')],
+      [status, `You asked for ${new URL(to, site)}`, 'k7$Qm'],
+    )
   }
-  assert.match(await (await fetch(new URL('/other/1', site), { headers: { accept: 'text/html' } })).text(), /<title>Planning poker/)
+  assert.match(
+    await (await fetch(new URL('/other/1', site), { headers: { accept: 'text/html' } })).text(),
+    /<title>Planning poker/,
+  )
 }
 
 async function open(url, context = browser) {
@@ -35,32 +59,57 @@ async function open(url, context = browser) {
   return page
 }
 
-const findButton = (wanted) => [...document.querySelectorAll('button:enabled')].find((each) => each.textContent === wanted)
+const findButton = (wanted) =>
+  [...document.querySelectorAll('button:enabled')].find((each) => each.textContent === wanted)
 
 async function click(page, text) {
   await (await page.waitForFunction(findButton, POLLING, text)).evaluate((button) => button.click())
 }
 
 async function join(page, name) {
-  await page.$eval('[name=name]', (input, value) => { input.value = value }, name)
+  await page.$eval(
+    '[name=name]',
+    (input, value) => {
+      input.value = value
+    },
+    name,
+  )
   await click(page, 'Join')
 }
 
 /** Waits until the page shows each player's card, name and presence. */
-const shows = (page, ...players) => page.waitForFunction((wanted) => (
-  [...document.querySelectorAll('li')].map((item) => [...item.children].map((part) => part.textContent).join(' ').trim()).join() === wanted
-), POLLING, players.join())
+const shows = (page, ...players) =>
+  page.waitForFunction(
+    (wanted) =>
+      [...document.querySelectorAll('li')]
+        .map((item) =>
+          [...item.children]
+            .map((part) => part.textContent)
+            .join(' ')
+            .trim(),
+        )
+        .join() === wanted,
+    POLLING,
+    players.join(),
+  )
 
 async function deploy() {
   process.kill(-dev.pid, 'SIGTERM')
   await noProcessIsLeft()
   startScript('start', { PORT: String(port) })
-  await until('the node to be ready', () => fetch(`http://127.0.0.1:${port}/readyz`).then(({ ok }) => ok, () => false))
+  await until('the node to be ready', () =>
+    fetch(`http://127.0.0.1:${port}/readyz`).then(
+      ({ ok }) => ok,
+      () => false,
+    ),
+  )
 }
 
 before(async () => {
   create('my-app')
-  const example = /^ {4}(export const fetch = .*)$/m.exec(fs.readFileSync(path.join(project, 'README.md'), 'utf8'))[1]
+  const example = /^ {4}(export const fetch = .*)$/m.exec(
+    fs.readFileSync(path.join(project, 'README.md'), 'utf8'),
+  )[1]
   fs.writeFileSync(path.join(project, 'src/server.ts'), example + MORE_ROUTES)
   fs.writeFileSync(path.join(project, '.env'), "SECRET='k7$Qm'\n")
   const url = await startDev()
@@ -144,7 +193,13 @@ test('two lines in .env add sign-in, and the next deploy keeps the room', async 
   const issuer = `http://127.0.0.1:${server.address().port}`
   const { privateKey } = await promisify(generateKeyPair)('rsa', { modulusLength: 2048 })
   const provider = new Provider(issuer, {
-    clients: [{ client_id: 'my-app', redirect_uris: [`http://127.0.0.1:${port}/signed-in`], token_endpoint_auth_method: 'none' }],
+    clients: [
+      {
+        client_id: 'my-app',
+        redirect_uris: [`http://127.0.0.1:${port}/signed-in`],
+        token_endpoint_auth_method: 'none',
+      },
+    ],
     clientBasedCORS: () => true,
     jwks: { keys: [privateKey.export({ format: 'jwk' })] },
     cookies: { keys: [randomUUID()] },
@@ -155,7 +210,12 @@ test('two lines in .env add sign-in, and the next deploy keeps the room', async 
     if (!context.path.startsWith('/interaction/')) return next()
     const grant = new provider.Grant({ accountId: 'cleo', clientId: 'my-app' })
     grant.addOIDCScope('openid profile')
-    return context.redirect(await provider.interactionResult(context.req, context.res, { login: { accountId: 'cleo' }, consent: { grantId: await grant.save() } }))
+    return context.redirect(
+      await provider.interactionResult(context.req, context.res, {
+        login: { accountId: 'cleo' },
+        consent: { grantId: await grant.save() },
+      }),
+    )
   })
   server.on('request', provider.callback())
   fs.writeFileSync(path.join(project, '.env'), `VITE_ISSUER=${issuer}\r\nVITE_CLIENT_ID=my-app\r\n`)
@@ -175,13 +235,21 @@ test('two lines in .env add sign-in, and the next deploy keeps the room', async 
     await click(cleo, 'Sign out')
     await cleo.waitForSelector('[name=name]')
   }
-  assert.match(run(project, 'npx', '--no', 'conflux', 'state', '--at', `127.0.0.1:${port + 2}`), /"login:cleo"/)
+  assert.match(
+    run(project, 'npx', '--no', 'conflux', 'state', '--at', `127.0.0.1:${port + 2}`),
+    /"login:cleo"/,
+  )
 })
 
 test('the command of the README adds accounts with passwords', async () => {
   fs.writeFileSync(path.join(project, '.env'), `BETTER_AUTH_URL=http://127.0.0.1:${port}\n`)
   fs.rmSync(path.join(project, 'src/server.ts'))
-  run(project, 'sh', '-c', /^ {4}(node -p .*)$/m.exec(fs.readFileSync(path.join(project, 'README.md'), 'utf8'))[1])
+  run(
+    project,
+    'sh',
+    '-c',
+    /^ {4}(node -p .*)$/m.exec(fs.readFileSync(path.join(project, 'README.md'), 'utf8'))[1],
+  )
   await deploy()
   await until('the server', async () => (await fetch(`http://127.0.0.1:${port}/api/auth/ok`)).ok)
   for (const button of ['Create an account', 'Continue']) {

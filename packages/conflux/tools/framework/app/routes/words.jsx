@@ -3,7 +3,12 @@ import { Await, Form, redirect } from 'react-router'
 
 /** The context is that of the server function. */
 export async function loader({ context }) {
-  return { words: await context.asOperator.state(), late: new Promise((resolve) => { setTimeout(resolve, 100, 'streamed') }) }
+  return {
+    words: await context.asOperator.state(),
+    late: new Promise((resolve) => {
+      setTimeout(resolve, 100, 'streamed')
+    }),
+  }
 }
 
 export async function action({ request, context }) {
@@ -17,7 +22,9 @@ export default function Words({ loaderData: { words, late } }) {
   return (
     <Form method="post">
       <p>{words.join(' ')}</p>
-      <Suspense fallback="waiting"><Await resolve={late}>{(text) => <i>{text}</i>}</Await></Suspense>
+      <Suspense fallback="waiting">
+        <Await resolve={late}>{(text) => <i>{text}</i>}</Await>
+      </Suspense>
       <input name="word" defaultValue="page" />
       <button disabled={!isHydrated}>Append</button>
     </Form>
