@@ -74,7 +74,7 @@ impl Bundle {
         println!("cargo::rerun-if-changed={path}");
         let source = fs::read_to_string(&path).map_err(|error| io::Error::other(format!("{path}: {error}")))?;
         let mut text = String::new();
-        for line in source.lines() {
+        for line in &lines_with_whole_imports(&source) {
             match line.strip_prefix("import ") {
                 None => text += line,
                 Some(import) => {
@@ -113,6 +113,21 @@ impl Bundle {
     }
 }
 
+/// Returns the lines of a module. An import that the formatter has wrapped counts as one line.
+fn lines_with_whole_imports(source: &str) -> Vec<String> {
+    let mut lines: Vec<String> = Vec::new();
+    for line in source.lines() {
+        match lines.last_mut() {
+            Some(import) if import.starts_with("import {") && !import.contains('}') => {
+                import.push('\n');
+                import.push_str(line);
+            }
+            _ => lines.push(line.to_owned()),
+        }
+    }
+    lines
+}
+
 /// Returns the name of the module that `importer` calls `specifier`.
 fn resolve(importer: &str, specifier: &str) -> String {
     let mut parts: Vec<&str> = importer.split('/').collect();
@@ -133,5 +148,5 @@ fn variable(module: &str) -> String {
 }
 
 fn unsupported(module: &str, line: &str, form: &str) -> io::Error {
-    io::Error::other(format!("{CLIENTS}/{module}: cannot join `{line}`; use `{form}`, on one line"))
+    io::Error::other(format!("{CLIENTS}/{module}: cannot join `{line}`; use `{form}`"))
 }
