@@ -37,9 +37,9 @@ conflux({
   clusterSize: 1,
   channel,
   initialState: { n: 0 },
-  // @ts-expect-error: methods only read the state
   methods: {
     add({ state }) {
+      // @ts-expect-error: methods only read the state
       state.n = 1
     },
   },

@@ -78,8 +78,8 @@ const BUGS = {
   ],
   'a call is sent after a sleep': [
     'connection.js',
-    ' || this.#silence() > OVERDUE_MS',
-    '',
+    'this.#silence() > OVERDUE_MS',
+    'false',
     /time from before a sleep/,
   ],
 }

@@ -112,8 +112,8 @@ const OBJECTS = {
       const { [key]: _, ...rest } = o
       return rest
     },
-    // oxlint-disable-next-line no-accumulating-spread -- a chain of copies is the case under test
     (o, t) => {
+      // oxlint-disable-next-line no-accumulating-spread -- a chain of copies is the case under test
       for (let i = 0; i < Math.min(t.count, 66); i++) o = { ...o, [t.key(i)]: t.value(i) }
       return o
     },
