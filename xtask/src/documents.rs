@@ -30,7 +30,9 @@ const FOLDERS: [&str; 9] = [
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Pages and the files that they quote. An earlier step compares the examples' output with these files.
-const SHOWN: [(&str, &str); 5] = [
+const SHOWN: [(&str, &str); 7] = [
+    ("README.md", "examples/poker/app.js"),
+    ("README.md", "examples/poker/public/page.js"),
     ("docs/how-it-works.md", "examples/words.js"),
     ("docs/how-it-works.md", "examples/words.lines"),
     ("docs/how-it-works.md", "examples/words.expected"),
@@ -69,6 +71,10 @@ pub(crate) fn check(root: &Path) -> Result<(), Failure> {
             Some((arguments, file)) => (arguments, read(&root.join(file.trim()))?),
             None => (rest, String::new()),
         };
+        if rest.contains(" --users ") {
+            println!("     not run here, because it serves until it is stopped; `check` runs it in a browser: {line}");
+            continue;
+        }
         println!("     {PROGRAM}{rest}");
         let arguments: Vec<&str> = arguments.split_whitespace().collect();
         // Use the existing debug build.

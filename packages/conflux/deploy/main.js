@@ -4,6 +4,7 @@ import fs from 'node:fs'
 import os from 'node:os'
 import path from 'node:path'
 import { parseArgs } from 'node:util'
+import { OPTIMIZE, isUnoptimized } from '../lib/native.js'
 import { back, deploy, restore } from './commands.js'
 import { HOME, KEY, OPERATORS, inRelease } from './layout.js'
 import { Machine, quoted } from './machine.js'
@@ -158,6 +159,10 @@ export async function main(words) {
   /** @type {Machine[]} */
   let machines = []
   try {
+    // The other commands use only what is already on the machines.
+    const installsPackage = parsed.command === deploy || parsed.command === restore
+    if (installsPackage && isUnoptimized())
+      refuse(`this package is not optimized, and cannot be deployed. ${OPTIMIZE}`)
     const project = readProject()
     machines = project.machines.map((destination) => new Machine(destination, directory))
     return await parsed.command({ project, machines, directory, flags: parsed.flags }, parsed.rest)

@@ -39,8 +39,24 @@ function libc() {
 /** This machine, as packages call it. */
 const target = `${process.platform}-${process.arch}${libc()}`
 
+/** Returns whether `cargo xtask init` has built this package, for a first try. */
+const isUnoptimized = () => fs.existsSync(path.join(__dirname, '..', 'native', 'UNOPTIMIZED'))
+
+const OPTIMIZE = 'Run `cargo xtask npm` in the repository of conflux, and install the .tgz that it names.'
+
+let hasWarned = false
+
+function warnIfUnoptimized() {
+  if (hasWarned || !isUnoptimized()) return
+  hasWarned = true
+  console.error(
+    `conflux: this package is not optimized, so it is slow, and only for a first try. ${OPTIMIZE}`,
+  )
+}
+
 /** A file that was built for this machine: a part of this package, or one of the package for this platform. @param {string} name */
 function built(name) {
+  warnIfUnoptimized()
   const file = path.join(__dirname, '..', 'native', target, name)
   if (fs.existsSync(file)) return file
   try {
@@ -104,4 +120,4 @@ const programEnvironment = () => ({
   CONFLUX_BUNDLER: path.join(__dirname, '..', 'bin', 'bundle.js'),
 })
 
-module.exports = { built, load, oldLibc, programEnvironment }
+module.exports = { OPTIMIZE, built, isUnoptimized, load, oldLibc, programEnvironment }

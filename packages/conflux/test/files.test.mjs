@@ -1,4 +1,4 @@
-// Tests both stores against one contract. `cargo xtask soak --only files` uses a real S3 server.
+// Tests both stores against one contract. `cargo xtask full --only files` uses a real S3 server.
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import fs from 'node:fs'

@@ -1,42 +1,40 @@
-// Runs the README's room and its page in Chromium.
+// Runs the README's first command, and plays its application in Chromium.
 import assert from 'node:assert/strict'
 import fs from 'node:fs'
 import { test } from 'node:test'
 import { click, launch, shows } from './devtools.mjs'
 import { Programs } from './programs.mjs'
 
-const readme = fs.readFileSync(new URL('../../../README.md', import.meta.url), 'utf8')
+const root = new URL('../../../', import.meta.url)
 
-test('two guests vote in secret, and reveal their cards', async (t) => {
-  const files = [...readme.matchAll(/, `(app\.js|public\/index\.html)`:\n\n```\w+\n(.*?)^```/gms)].map(
-    ([, name, text]) => [name, text],
-  )
-  assert.equal(files.length, 2)
-  const command = readme.match(/`npx conflux (dev app\.js .*?)`/)[1].replace(':3000', ':0')
-  const { users } = await new Programs(t, Object.fromEntries(files)).serving([
-    ...command.split(' '),
-    '--devtools',
-    'off',
-  ])
+test('two guests vote in secret, reveal their cards, and start again', async (t) => {
+  const readme = fs.readFileSync(new URL('README.md', root), 'utf8')
+  const command = readme.match(/^cargo run -- (dev examples\/poker\/.*)$/m)[1].replace(':3000', ':0')
+  const programs = new Programs(t, {})
+  fs.cpSync(new URL('examples/poker', root), `${programs.directory}/examples/poker`, { recursive: true })
+  const dev = await programs.serving([...command.split(' '), '--devtools', 'off'])
+  const address = await programs.until(() => dev.log.match(/^open (\S+) in a browser$/m)?.[1])
   const browser = await launch()
   t.after(() => browser.close())
   async function vote(card, expected, search = '') {
     const page = await (await browser.createBrowserContext()).newPage()
-    await page.goto(users + search)
-    await page.$eval(
-      '#card',
-      (input, value) => {
-        input.value = value
-      },
-      card,
-    )
-    await click(page, 'Vote')
+    await page.goto(address + search)
+    await click(page, card)
     await shows(page, '#table', expected)
     return page
   }
-  const [anna, ben] = [await vote(3, /^3$/), await vote(8, /^\? 8$/)]
-  await shows(anna, '#table', /^3 \?$/)
+
+  const anna = await vote('3', /^3$/)
+  const ben = await vote('8', /^\?\s*8$/)
+  await shows(anna, '#table', /^3\s*\?$/)
   await click(ben, 'Reveal')
-  await shows(anna, '#table', /^3 8$/)
-  await vote(5, /^5$/, '?other')
+  await shows(anna, '#table', /^3\s*8$/)
+  await click(anna, '5')
+  await shows(anna, '#problem', /this round is over/)
+  await click(anna, 'New round')
+  await shows(ben, '#table', /^$/)
+  await click(ben, '2')
+  await shows(anna, '#table', /^\?$/)
+  await vote('5', /^5$/, '?other')
+  assert.match(await anna.$eval('#table', (table) => table.textContent), /^\?$/)
 })

@@ -154,6 +154,13 @@ impl DevHttp {
         &self.user_addresses
     }
 
+    /// Returns the address at which a user opens the page of `--www`, if there is one.
+    pub(crate) fn page_url(&self) -> Option<String> {
+        let users = self.users.as_ref().filter(|_| self.www.is_some())?;
+        let (_, address) = self.user_addresses.first()?;
+        Some(format!("{}://{address}", users.scheme()))
+    }
+
     /// Whether an option names a port. The devtools' default port does not count.
     pub(crate) fn has_explicit_ports(&self) -> bool {
         !self.addresses.is_empty() || !self.user_addresses.is_empty() || self.has_explicit_devtools

@@ -1,4 +1,4 @@
-//! The keys that `serde_json` reserves are ordinary keys. `cargo xtask check` also runs these tests with the features
+//! The keys that `serde_json` reserves are ordinary keys. `cargo xtask full` also runs these tests with the features
 //! that give them a meaning.
 
 use conflux_core::plain_json::{self, from_slice, from_str, from_value};

@@ -138,6 +138,9 @@ pub(crate) async fn run<F: Factory>(factory: F, options: DevOptions, edits: Opti
     if let Some(devtools) = &cluster.http().devtools {
         tell!("devtools: http://{}/devtools/", devtools.address);
     }
+    if let Some(url) = cluster.http().page_url() {
+        tell!("open {url} in a browser");
+    }
     let prompted = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
     let printer = Printer::new(tokio::io::stdout(), deadline, prompted);
     let mut session = Session::new(cluster, printer, prompted.then(|| interrupt.patience()));
