@@ -21,6 +21,7 @@ mod regression;
 mod relay;
 mod released;
 mod released_rooms;
+mod released_tables;
 mod rooms;
 mod sleep;
 mod slow;

@@ -33,7 +33,7 @@ const ASLEEP: Bank = Bank {
 
 /// Compares the fields that the release had, except for those in `skipped`. Later releases may add some.
 #[track_caller]
-fn assert_includes(got: &Value, wanted: &Value, skipped: &[&str], context: &str) {
+pub(crate) fn assert_includes(got: &Value, wanted: &Value, skipped: &[&str], context: &str) {
     for (name, value) in wanted.as_object().expect("an answer is an object") {
         assert!(
             skipped.contains(&name.as_str()) || got[name] == *value,
