@@ -148,25 +148,29 @@ pub fn program() -> ExitCode {
 pub fn main<C: Container>(container: C) -> ExitCode {
     let name = own_name(std::env::args_os().next().as_deref());
     let factory = SharedFactory::new(container, name.clone());
+    // Only `dev` checks the invariant, but all commands that run a node use the same type of container.
+    let unchecked = Guarding::switched_off;
     run(&name, |program: OwnProgram| match program.command {
         OwnCommand::Dev { options } => block_on(None, commands::dev::run(Guarding::new(factory), options, None)),
-        OwnCommand::Node { arguments } => block_on(None, commands::node::run(factory, Settings::of(None, *arguments)?)),
-        OwnCommand::Recover { arguments } => commands::recover::recover(&factory, &arguments),
-        OwnCommand::Restore { options } => commands::recover::restore(&factory, &options),
+        OwnCommand::Node { arguments } => {
+            block_on(None, commands::node::run(unchecked(factory), Settings::of(None, *arguments)?))
+        }
+        OwnCommand::Recover { arguments } => commands::recover::recover(&unchecked(factory), &arguments),
+        OwnCommand::Restore { options } => commands::recover::restore(&unchecked(factory), &options),
         OwnCommand::Replay { options } => {
             replayed(factory, incident::replay::read(&options.file)?, options, &format!("{name} check"))
         }
         OwnCommand::Check { options } => commands::check::run(&factory, &options.files),
         OwnCommand::Upgrade(how) => commands::remote::upgrade::run_own(&name, &how),
-        OwnCommand::Verify(options) => kept::verify(&name, &factory, &options),
+        OwnCommand::Verify(options) => kept::verify(&name, &unchecked(factory), &options),
         OwnCommand::Remote(RemoteCommand::State { from: Some(location), time, room, read, .. }) => {
-            kept::state(&factory, (&location, &read), time, room.as_ref())
+            kept::state(&unchecked(factory), (&location, &read), time, room.as_ref())
         }
         OwnCommand::Remote(command) => commands::remote::run(&name, command),
         #[cfg(feature = "sim")]
         OwnCommand::Sim { options } => commands::sim::run(factory, options, None, |_| false, &format!("{name} sim")),
         #[cfg(feature = "bench")]
-        OwnCommand::Bench { call, options } => measure(factory, &call, options),
+        OwnCommand::Bench { call, options } => measure(unchecked(factory), &call, options),
     })
 }
 

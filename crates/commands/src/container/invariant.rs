@@ -6,7 +6,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use conflux_core::container::holds;
 use conflux_core::room_access::changed_rooms;
-use conflux_core::{BatchContext, Container, Failure, Index, NodeName, Payload, PayloadError, Reduction, on_copy};
+use conflux_core::{
+    BatchContext, Container, Failure, Index, NodeName, Payload, PayloadError, Reduction, hints, on_copy,
+};
 
 use crate::container::factory::{Factory, Instances};
 use crate::ui::exit::Refusal;
@@ -14,6 +16,7 @@ use crate::ui::exit::Refusal;
 /// A factory that wraps each container of another factory in `Guarded`, to check its invariant.
 pub(crate) struct Guarding<F: Factory> {
     factory: F,
+    is_checking: bool,
     instances: Instances<Guarded<F::Container>>,
 }
 
@@ -24,6 +27,8 @@ pub(crate) struct Guarding<F: Factory> {
 /// Time travel, dry runs and edited actions bypass the check.
 pub(crate) struct Guarded<C> {
     container: C,
+    /// If this is false, the wrapper only forwards.
+    is_checking: bool,
     seen: Mutex<Seen>,
 }
 
@@ -56,7 +61,13 @@ pub(crate) enum By {
 
 impl<F: Factory> Guarding<F> {
     pub(crate) fn new(factory: F) -> Self {
-        Guarding { factory, instances: Instances::new() }
+        Guarding { factory, is_checking: true, instances: Instances::new() }
+    }
+
+    /// Creates a factory that checks nothing. Its containers have the same type as those of [`new`](Self::new), so a
+    /// program that uses both compiles the node only once.
+    pub(crate) fn switched_off(factory: F) -> Self {
+        Guarding { is_checking: false, ..Guarding::new(factory) }
     }
 }
 
@@ -64,7 +75,8 @@ impl<F: Factory> Factory for Guarding<F> {
     type Container = Arc<Guarded<F::Container>>;
 
     fn make(&self) -> Result<Self::Container, Refusal> {
-        Ok(self.instances.add(Guarded { container: self.factory.make()?, seen: Mutex::default() }))
+        let container = self.factory.make()?;
+        Ok(self.instances.add(Guarded { container, is_checking: self.is_checking, seen: Mutex::default() }))
     }
 
     fn name(&self) -> String {
@@ -90,8 +102,9 @@ impl<F: Factory> Factory for Guarding<F> {
 }
 
 impl<C: Container> Guarded<C> {
-    fn new(container: C) -> Self {
-        Guarded { container, seen: Mutex::default() }
+    /// Wraps another version of the container in the same way.
+    fn around(&self, container: C) -> Self {
+        Guarded { container, is_checking: self.is_checking, seen: Mutex::default() }
     }
 
     fn inner(&self) -> &C {
@@ -117,6 +130,9 @@ impl<C: Container> Guarded<C> {
 
     /// Checks a state that no action has produced here. A known violation is not recorded again.
     fn check_loaded(&self, state: &C::State, by: By) {
+        if !self.is_checking {
+            return;
+        }
         let Some(message) = self.violation(state, None) else { return };
         let mut seen = self.seen();
         if seen.reported.insert(message.clone()) {
@@ -125,11 +141,11 @@ impl<C: Container> Guarded<C> {
     }
 }
 
-conflux_core::forward_runtime!(C, Guarded<C>, Guarded::inner, Guarded::new);
+conflux_core::forward_runtime!(C, Guarded<C>, Guarded::inner, Guarded::around);
 
 #[deny(clippy::missing_trait_methods)]
 impl<C: Container> Container for Guarded<C> {
-    conflux_core::forward_container!(C, Guarded::inner, Guarded::new);
+    conflux_core::forward_container!(C, Guarded::inner, Guarded::around);
 
     fn initial(&self) -> C::State {
         let state = self.container.initial();
@@ -149,7 +165,7 @@ impl<C: Container> Container for Guarded<C> {
         batch: &BatchContext,
         actions: &[Reduction<'_, C::Action>],
     ) -> Result<(), Failure> {
-        if on_copy::is_active() {
+        if !self.is_checking || on_copy::is_active() {
             return self.container.reduce_batch(state, batch, actions);
         }
         for reduction in actions {
@@ -174,9 +190,9 @@ impl<C: Container> Container for Guarded<C> {
         Ok(())
     }
 
-    // Make the leader reduce committed actions too, so that every node checks each of them.
+    // While checking, the leader reduces committed actions too, so that every node checks each of them.
     fn copies_at_once(&self) -> bool {
-        false
+        !self.is_checking && hints::copies_at_once(&self.container)
     }
 }
 
@@ -236,6 +252,18 @@ mod tests {
         take(&node, &mut node.initial(), &["good", "bad"]);
         take(&node, &mut node.initial(), &["good"]);
         take(&node, &mut state, &["innocent"]);
+        assert_eq!(factory.findings(), Vec::<String>::new());
+    }
+
+    #[test]
+    fn a_guard_that_is_switched_off_checks_nothing() {
+        let factory = Guarding::switched_off(SharedFactory::new(Words::default(), "words".into()));
+        let node = factory.make().expect("it is made");
+        let mut bytes = Vec::new();
+        node.save(&vec!["bad".into()], &mut bytes).expect("it is written");
+        let mut state = node.restore(&mut &*bytes).expect("it is read");
+        take(&node, &mut state, &["", "bad"]);
+        assert_eq!(state, ["bad"]);
         assert_eq!(factory.findings(), Vec::<String>::new());
     }
 

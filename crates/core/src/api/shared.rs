@@ -8,11 +8,15 @@ use crate::api::hints;
 use crate::base::failure::Failure;
 use crate::base::payload_error::PayloadError;
 
-crate::forward_runtime!(C, Arc<C>, Arc::<C>::as_ref, Arc::new);
+fn share<C>(_: &Arc<C>, container: C) -> Arc<C> {
+    Arc::new(container)
+}
+
+crate::forward_runtime!(C, Arc<C>, Arc::<C>::as_ref, share);
 
 #[deny(clippy::missing_trait_methods)]
 impl<C: Container> Container for Arc<C> {
-    crate::forward_container!(C, Arc::<C>::as_ref, Arc::new);
+    crate::forward_container!(C, Arc::<C>::as_ref, share);
 
     fn initial(&self) -> C::State {
         (**self).initial()

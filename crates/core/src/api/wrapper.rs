@@ -6,7 +6,8 @@ pub use crate::api::table_rows::Replacements;
 
 /// Expands to the associated types and methods of `Container` for a wrapper around a container of type `$C`.
 ///
-/// `$inner` borrows that container from the wrapper, and `$wrap` creates a wrapper. The wrapper implements the methods
+/// `$inner` borrows that container from the wrapper, and `$wrap` creates a wrapper like a given one around
+/// another container. The wrapper implements the methods
 /// that produce committed states itself: `initial`, `restore`, `reduce_batch` and `copies_at_once`. It also needs
 /// [`forward_runtime`].
 #[doc(hidden)]
@@ -52,11 +53,11 @@ macro_rules! forward_container {
         }
 
         fn of_edition(&self, edition: &[u8]) -> Result<Self, String> {
-            $inner(self).of_edition(edition).map($wrap)
+            $inner(self).of_edition(edition).map(|inner| $wrap(self, inner))
         }
 
         fn other_version(&self) -> Option<Self> {
-            $inner(self).other_version().map($wrap)
+            $inner(self).other_version().map(|inner| $wrap(self, inner))
         }
 
         fn take_over(&self, before: &Self, state: &mut Self::State, is_trial: bool) -> Result<(), $crate::Failure> {
@@ -211,7 +212,7 @@ macro_rules! forward_runtime {
             }
 
             fn for_history(&self, version: u32, code: $crate::Digest) -> Option<Self> {
-                $inner(self).runtime().for_history(version, code).map($wrap)
+                $inner(self).runtime().for_history(version, code).map(|inner| $wrap(self, inner))
             }
 
             fn ignored_version(&self) -> Option<u32> {
