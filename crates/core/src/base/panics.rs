@@ -35,13 +35,20 @@ pub fn caught<T>(what: &str, run: impl FnOnce() -> T) -> Result<T, Failure> {
     let before = CATCHING.replace(true);
     let ended = catch_unwind(AssertUnwindSafe(run));
     CATCHING.set(before);
-    ended.map_err(|panic| {
-        let place = PLACE.take();
-        // A container with an external runtime panics with a `Failure` that has its own location.
-        panic
-            .downcast()
-            .map_or_else(|panic| Failure { at: place, ..Failure::of_panic(what, &*panic) }, |failure| *failure)
-    })
+    match ended {
+        Ok(value) => Ok(value),
+        Err(panic) => Err(failure_of(what, panic)),
+    }
+}
+
+/// Describes a caught panic. This is not part of [`caught`], which is compiled again for each of its many callers.
+fn failure_of(what: &str, panic: Box<dyn std::any::Any + Send>) -> Failure {
+    let place = PLACE.take();
+    // A container with an external runtime panics with a `Failure` that has its own location.
+    match panic.downcast() {
+        Ok(failure) => *failure,
+        Err(panic) => Failure { at: place, ..Failure::of_panic(what, &*panic) },
+    }
 }
 
 /// Returns the value, or panics so that [`caught`] returns the same failure.
