@@ -15,13 +15,14 @@ use crate::plan::schedule::{Schedule, Wanted};
 use crate::record::observations::{Claim, OutcomeKind};
 use crate::run::{Looked, run_and_inspect};
 use crate::subject::Subject;
+use crate::subject::erased::AnyMethod;
 use crate::subject::observed::Observed;
 use crate::tests::ledger::{Ledger, Method, seeds_of_the_environment};
 
 /// Runs a seed and calls `inspect` with the final world.
-fn after<R>(seed: u64, inspect: impl FnOnce(&World<Ledger>) -> R) -> R {
+fn after<R>(seed: u64, inspect: impl FnOnce(&World) -> R) -> R {
     let mut subject = Subject::new(|| Ok(Arc::new(Ledger { wakes: true, upgrades: true })));
-    subject.draw = Some(Arc::new(Method::draw));
+    subject.draw = Some(Arc::new(|random| AnyMethod::new(Method::draw(random))));
     subject.has_upgrades = true;
     let schedule = Schedule::draw(seed, &Wanted { length: Duration::from_secs(20), ..Wanted::default() });
     let (run, seen) = run_and_inspect(&schedule, &subject, Looked::default(), inspect).expect("it can be run");
@@ -32,7 +33,7 @@ fn after<R>(seed: u64, inspect: impl FnOnce(&World<Ledger>) -> R) -> R {
 type Sessions = BTreeMap<SessionKey, String>;
 
 /// Converts a batch for the model. Sessions in a batch that is never applied get placeholder names.
-fn in_short(batch: &Batch<Observed<Ledger>>, sessions: &Sessions) -> model::Batch {
+fn in_short(batch: &Batch<Observed>, sessions: &Sessions) -> model::Batch {
     let name = |key: &SessionKey| sessions.get(key).cloned().unwrap_or_else(|| format!("key {}", key.0));
     let nanos = |time: &Duration| time.as_nanos() as u64;
     let records = batch.records.iter().map(|record| match record {
@@ -73,15 +74,15 @@ fn in_short(batch: &Batch<Observed<Ledger>>, sessions: &Sessions) -> model::Batc
 }
 
 /// Returns the model's events: all proposals, all commits with the store's verdicts, and all answers to callers.
-fn events(world: &World<Ledger>) -> Vec<Event> {
+fn events(world: &World) -> Vec<Event> {
     let known = world.known();
     let container = Observed::plain(
-        Arc::new(Ledger { wakes: true, upgrades: true }),
+        world.subject.make().expect("the ledger is always made"),
         world.decided.clone(),
         world.founded_by().of_checker(),
     );
     let mut store = Store::new(Arc::new(container));
-    let decoded = |bytes| Batch::<Observed<Ledger>>::decode(bytes).expect("it was read before");
+    let decoded = |bytes| Batch::<Observed>::decode(bytes).expect("it was read before");
     let mut named = BTreeMap::new();
     let mut committed = Vec::new();
     for line in &known.logs.committed {
@@ -91,7 +92,7 @@ fn events(world: &World<Ledger>) -> Vec<Event> {
         };
         let batch = decoded(bytes);
         let mut sessions = Sessions::new();
-        let mut note = |store: &Store<Observed<Ledger>>| {
+        let mut note = |store: &Store<Observed>| {
             for record in batch.records.iter() {
                 if let Record::Call { session, .. } | Record::Void { session, .. } = record
                     && let Some(known) = store.sessions().get(*session)
@@ -230,7 +231,7 @@ impl SequentialSpec for Places {
 /// A perform's start time, answer time and observed index.
 type Interval = (u64, u64, Seeing);
 
-fn intervals(world: &World<Ledger>) -> Vec<Interval> {
+fn intervals(world: &World) -> Vec<Interval> {
     let known = world.known();
     let seen = known.tries.iter().filter(|one| one.chosen.is_none()).filter_map(|one| {
         let seeing = match one.claims.first()? {

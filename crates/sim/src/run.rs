@@ -128,16 +128,16 @@ pub(crate) fn without_panic_output<R>(work: impl FnOnce() -> R) -> R {
 }
 
 /// Runs a schedule on its own runtime, whose clock only advances when all tasks are idle.
-pub(crate) fn run<C: Container>(schedule: &Schedule, subject: &Subject<C>, looked: Looked) -> Result<Run, String> {
+pub(crate) fn run(schedule: &Schedule, subject: &Subject, looked: Looked) -> Result<Run, String> {
     run_and_inspect(schedule, subject, looked, |_| ()).map(|(run, ())| run)
 }
 
 /// Like `run`, but also calls `inspect` with the simulated cluster at the end and returns its result.
-pub(crate) fn run_and_inspect<C: Container, R>(
+pub(crate) fn run_and_inspect<R>(
     schedule: &Schedule,
-    subject: &Subject<C>,
+    subject: &Subject,
     looked: Looked,
-    inspect: impl FnOnce(&World<C>) -> R,
+    inspect: impl FnOnce(&World) -> R,
 ) -> Result<(Run, R), String> {
     catch_panics();
     PANICS.set(Some(Panics::default()));
@@ -148,7 +148,7 @@ pub(crate) fn run_and_inspect<C: Container, R>(
         let begun = Instant::now();
         let trace = Arc::new(Trace::new(looked.view, looked.print));
         trace.listen();
-        let world = World::new(schedule.clone(), subject.clone(), trace, receivers::deliver::<C>)?;
+        let world = World::new(schedule.clone(), subject.clone(), trace, receivers::deliver)?;
         PANICS.with_borrow_mut(|panics| {
             if let Some(panics) = panics {
                 panics.alarm = Some(world.alarm.clone());
@@ -204,7 +204,7 @@ pub(crate) fn run_and_inspect<C: Container, R>(
     Ok((run, seen))
 }
 
-async fn live<C: Container>(world: &Arc<World<C>>, looked: Looked, has_purges: bool) -> Result<(), Wrong> {
+async fn live(world: &Arc<World>, looked: Looked, has_purges: bool) -> Result<(), Wrong> {
     let settings = &world.schedule.settings;
     let mut random = world.random(7000);
     world.log_line(Lane::World, format_args!("seed {}: {settings}", world.schedule.seed));
@@ -261,8 +261,8 @@ async fn live<C: Container>(world: &Arc<World<C>>, looked: Looked, has_purges: b
 }
 
 /// Ends all faults and checks that all nodes come back, serve calls and agree.
-async fn recover<C: Container>(
-    world: &Arc<World<C>>,
+async fn recover(
+    world: &Arc<World>,
     callers: JoinHandle<()>,
     operator: JoinHandle<()>,
     purger: JoinHandle<Option<conflux::BatchId>>,
@@ -274,7 +274,7 @@ async fn recover<C: Container>(
     if timeout(BACK_WITHIN, operator).await.is_err() {
         return Err(stuck("a deploy does not take effect", BACK_WITHIN, &how_they_are(world)));
     }
-    let busy = |world: &World<C>| {
+    let busy = |world: &World| {
         let known = world.known();
         let founders = &known.slots[..world.schedule.settings.nodes];
         known.members_change
@@ -342,7 +342,7 @@ async fn recover<C: Container>(
 }
 
 /// Waits until the pages have caught up, and the leader has done what the state asks for.
-async fn settle<C: Container>(world: &World<C>) -> Checked {
+async fn settle(world: &World) -> Checked {
     let (healed, by) = (world.known().history.index(), Instant::now() + SETTLED_WITHIN);
     while let Err(Wrong { promise, what }) = is_settled(world, healed) {
         if Instant::now() > by {
@@ -355,7 +355,7 @@ async fn settle<C: Container>(world: &World<C>) -> Checked {
 }
 
 /// Checks that no work is left from the actions up to the index `healed`. Timers may cause new work forever.
-fn is_settled<C: Container>(world: &World<C>, healed: u64) -> Checked {
+fn is_settled(world: &World, healed: u64) -> Checked {
     let has_rooms = {
         let known = world.known();
         let pages = &known.unsettled_pages;
@@ -372,7 +372,7 @@ fn is_settled<C: Container>(world: &World<C>, healed: u64) -> Checked {
 
 /// Checks that no room's timer is overdue, unless the leader reports a problem. Lateness counts from the elapsed time
 /// `since` at the earliest.
-fn timers_are_on_time<C: Container>(world: &World<C>, leader: &Node<Observed<C>>, since: Duration) -> Checked {
+fn timers_are_on_time(world: &World, leader: &Node<Observed>, since: Duration) -> Checked {
     if leader.status().notice.is_some() {
         return Ok(());
     }
@@ -397,7 +397,7 @@ fn timers_are_on_time<C: Container>(world: &World<C>, leader: &Node<Observed<C>>
 
 /// Lets the cluster idle, transfers leadership, and checks that the cluster's clock keeps pace and its timers fire on
 /// time.
-async fn hand_over_quietly<C: Container>(world: &Arc<World<C>>) -> Result<(), Wrong> {
+async fn hand_over_quietly(world: &Arc<World>) -> Result<(), Wrong> {
     const IDLE: Duration = Duration::from_secs(4);
     let logged = || world.known().history.store().stamps().elapsed;
     let Some((at, (node, _))) = world.leader().and_then(|at| Some((at, world.node(at)?))) else { return Ok(()) };
@@ -415,7 +415,7 @@ async fn hand_over_quietly<C: Container>(world: &Arc<World<C>>) -> Result<(), Wr
     Ok(())
 }
 
-fn how_they_are<C: Container>(world: &World<C>) -> String {
+fn how_they_are(world: &World) -> String {
     let nodes: Vec<_> = {
         let known = world.known();
         known.slots.iter().map(|slot| (slot.node.clone(), slot.busy, slot.excuses.clone())).collect()
@@ -441,7 +441,7 @@ fn how_they_are<C: Container>(world: &World<C>) -> String {
 }
 
 /// Checks that all nodes end up healthy and show the committed state.
-async fn one_state<C: Container>(world: &Arc<World<C>>) -> Result<(), Wrong> {
+async fn one_state(world: &Arc<World>) -> Result<(), Wrong> {
     for at in world.open_nodes() {
         let Some((node, _)) = world.node(at) else { continue };
         let before = world.known().stand();
@@ -480,7 +480,7 @@ async fn one_state<C: Container>(world: &Arc<World<C>>) -> Result<(), Wrong> {
 
 /// Makes calls on node `at` until one is decided, and fails after the time `by`. `nth` offsets the calls' ids, to keep
 /// them unique.
-async fn serve<C: Container>(world: &Arc<World<C>>, at: usize, mut nth: u64, by: Instant) -> Result<(), Wrong> {
+async fn serve(world: &Arc<World>, at: usize, mut nth: u64, by: Instant) -> Result<(), Wrong> {
     loop {
         let served = match world.node(at) {
             Some((node, _)) => node.linearizable_index().await.is_ok() && serves(world, at, nth, &node).await,
@@ -499,7 +499,7 @@ async fn serve<C: Container>(world: &Arc<World<C>>, at: usize, mut nth: u64, by:
     }
 }
 
-async fn serves<C: Container>(world: &Arc<World<C>>, at: usize, nth: u64, node: &Node<Observed<C>>) -> bool {
+async fn serves(world: &Arc<World>, at: usize, nth: u64, node: &Node<Observed>) -> bool {
     // The call must not depend on the preceding schedule, or each shrinking step would end with a different call.
     let number = 10_000 * at as u64 + nth;
     let tag = TAGS_AT_THE_END + 2 * number;
@@ -507,7 +507,7 @@ async fn serves<C: Container>(world: &Arc<World<C>>, at: usize, nth: u64, node: 
     let opening = world.known().slots[at].opening;
     let number = world.began(&method, at, opening, None);
     let answer = world.perform(node, method).timeout(Duration::from_secs(2)).await;
-    let claim = Claim::of::<C>(&answer);
+    let claim = Claim::of(&answer);
     let decided = matches!(claim, Claim::Decided { .. });
     world.record_answer(number, tag, claim);
     world.stopped_waiting();

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::io::Write;
+use std::marker::PhantomData;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -20,6 +21,7 @@ use crate::plan::schedule::{Kept, Schedule, TAGS_AT_THE_END, Wanted};
 use crate::run::{Looked, Run, run};
 use crate::shrink::shrink;
 use crate::subject::Subject;
+use crate::subject::erased::{AnyMethod, AnyState};
 use crate::subject::receiver::ReceiverFactory;
 use crate::trace::counters::{ERROR_AFTER_RECEIPT, RECEIVED, REPEATED, Tally};
 
@@ -29,7 +31,8 @@ pub const AGAIN: &str = "CONFLUX_SIM";
 /// Simulates a container. See the crate's documentation.
 #[must_use = "nothing is simulated until it is run"]
 pub struct Simulation<C: Container> {
-    subject: Subject<C>,
+    subject: Subject,
+    container: PhantomData<fn() -> C>,
     seeds: Range<u64>,
     wanted: Wanted,
     /// Whether the user selected the faults explicitly.
@@ -144,10 +147,11 @@ pub enum Failed {
 }
 
 impl<C: Container> Simulation<C> {
-    pub(crate) fn new(subject: Subject<C>) -> Self {
+    pub(crate) fn new(subject: Subject) -> Self {
         let threads = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
         Simulation {
             subject,
+            container: PhantomData,
             seeds: 0..100,
             wanted: Wanted::default(),
             chosen: false,
@@ -190,7 +194,7 @@ impl<C: Container> Simulation<C> {
 
     /// Sets the function that generates calls. The default is the container's own [samples](Container::sample).
     pub fn calls(mut self, draw: impl Fn(&mut Random) -> C::Method + Send + Sync + 'static) -> Self {
-        self.subject.draw = Some(Arc::new(draw));
+        self.subject.draw = Some(Arc::new(move |random| AnyMethod::new(draw(random))));
         self
     }
 
@@ -213,6 +217,7 @@ impl<C: Container> Simulation<C> {
         receive: impl Fn(&mut S, &EffectCall) -> Result<Value, EffectError> + Send + Sync + 'static,
         check: impl Fn(&S, &C::State) -> Result<(), String> + Send + Sync + 'static,
     ) -> Self {
+        let check = move |memory: &S, state: &AnyState| check(memory, state.get());
         self.subject.receivers.insert(kind.into(), Arc::new(ReceiverFactory::new(receive, check)));
         self
     }

@@ -19,6 +19,7 @@ use crate::cluster::World;
 use crate::cluster::history::History;
 use crate::plan::schedule::{Ask, Deed, HUGE, RETRY_MAX, Timed};
 use crate::record::observations::Claim;
+use crate::subject::erased::{AnyMethod, AnyRejection, Erased};
 use crate::subject::observed::Observed;
 use crate::subject::tagged::{Tagged, Trail};
 use crate::trace::lane::Lane;
@@ -34,7 +35,7 @@ const SENDS_FIRST_TRY: u64 = 4;
 const MADE_UP_PERCENT: u64 = 50;
 
 /// The task that issues each request at its scheduled time, or as soon after as a node is up.
-pub(crate) async fn call_all<C: Container>(world: Arc<World<C>>) {
+pub(crate) async fn call_all(world: Arc<World>) {
     let begun = Instant::now();
     let asks = world.schedule.asks.clone();
     for ask in asks {
@@ -45,7 +46,7 @@ pub(crate) async fn call_all<C: Container>(world: Arc<World<C>>) {
 }
 
 /// Returns `wanted` or the next node that is up, waiting if there is none.
-async fn running_node<C: Container>(world: &World<C>, wanted: usize) -> usize {
+async fn running_node(world: &World, wanted: usize) -> usize {
     let nodes = world.schedule.settings.nodes;
     loop {
         let is_up = |node: &usize| world.node(*node).is_some();
@@ -56,7 +57,7 @@ async fn running_node<C: Container>(world: &World<C>, wanted: usize) -> usize {
     }
 }
 
-fn act<C: Container>(world: &Arc<World<C>>, ask: &Timed<Ask>, node: usize) {
+fn act(world: &Arc<World>, ask: &Timed<Ask>, node: usize) {
     let Ask { deed, chosen, padding, seed, .. } = ask.what;
     match deed {
         Deed::Read => drop(tokio::spawn(read(world.clone(), node))),
@@ -84,12 +85,7 @@ fn act<C: Container>(world: &Arc<World<C>>, ask: &Timed<Ask>, node: usize) {
     }
 }
 
-pub(crate) fn method<C: Container>(
-    world: &World<C>,
-    tag: u64,
-    padding: u32,
-    random: &mut Random,
-) -> Option<Tagged<C::Method>> {
+pub(crate) fn method(world: &World, tag: u64, padding: u32, random: &mut Random) -> Option<Tagged<AnyMethod>> {
     let container = world.known().history.store().container().clone();
     let value = world.subject.call(&container.inner, random).unwrap_or_else(|wrong| {
         world.note(wrong);
@@ -99,13 +95,9 @@ pub(crate) fn method<C: Container>(
 }
 
 /// Moves some generated calls to a room whose name a method has made up.
-pub(crate) fn spread<C: Container>(
-    world: &World<C>,
-    call: Tagged<C::Method>,
-    random: &mut Random,
-) -> Tagged<C::Method> {
+pub(crate) fn spread(world: &World, call: Tagged<AnyMethod>, random: &mut Random) -> Tagged<AnyMethod> {
     let container = world.known().history.store().container().clone();
-    let Some(rooms) = C::rooms(&container.inner) else { return call };
+    let Some(rooms) = Erased::rooms(&container.inner) else { return call };
     let state = world.known().history.whole().clone();
     let mut made_up = world.subject.possible_rooms(&container.inner, &state.state, &call.value);
     made_up.retain(|room| !room_kind::is_sample_room(rooms.kinds(), room));
@@ -116,12 +108,12 @@ pub(crate) fn spread<C: Container>(
 }
 
 /// One attempt of a call: the method to run, the target node, and how the caller waits and retries.
-struct Call<C: Container> {
-    world: Arc<World<C>>,
+struct Call {
+    world: Arc<World>,
     node: usize,
     deed: Deed,
     patience: Duration,
-    method: Tagged<C::Method>,
+    method: Tagged<AnyMethod>,
     chosen: Option<String>,
     /// When the request id was first used.
     first: Instant,
@@ -131,12 +123,9 @@ struct Call<C: Container> {
     random: Random,
 }
 
-type Predicted<C> = Result<
-    (Prediction<Observed<C>>, PerformHandle<Observed<C>>),
-    conflux::PerformError<Tagged<<C as Container>::Rejection>>,
->;
+type Predicted = Result<(Prediction<Observed>, PerformHandle<Observed>), conflux::PerformError<Tagged<AnyRejection>>>;
 
-impl<C: Container> Call<C> {
+impl Call {
     /// Starts the call. Does nothing if its node is down.
     fn begin(mut self) {
         let world = self.world.clone();
@@ -167,7 +156,7 @@ impl<C: Container> Call<C> {
                 // After one poll the call is queued and runs even if the future is dropped.
                 let mut request = Box::pin(request);
                 match (&mut request).now_or_never() {
-                    Some(answer) => world.record_answer(number, self.method.tag, Claim::of::<C>(&answer)),
+                    Some(answer) => world.record_answer(number, self.method.tag, Claim::of(&answer)),
                     None => world.count("call dropped"),
                 }
                 world.stopped_waiting();
@@ -237,14 +226,14 @@ impl<C: Container> Call<C> {
         }
     }
 
-    async fn wait(self, number: usize, process: Process, started: PerformHandle<Observed<C>>) {
+    async fn wait(self, number: usize, process: Process, started: PerformHandle<Observed>) {
         match answer_within(&self.world, self.node, self.patience, started).await {
             Some(answer) => self.answered(number, &answer),
             None => self.late(number, &process, "answer"),
         }
     }
 
-    async fn wait_proposed(self, number: usize, process: Process, predicted: impl Future<Output = Predicted<C>>) {
+    async fn wait_proposed(self, number: usize, process: Process, predicted: impl Future<Output = Predicted>) {
         match answer_within(&self.world, self.node, self.patience, predicted).await {
             None => self.late(number, &process, "prediction"),
             Some(Err(error)) => self.answered(number, &Err(error)),
@@ -255,8 +244,8 @@ impl<C: Container> Call<C> {
         }
     }
 
-    fn answered(mut self, number: usize, answer: &Performed<Observed<C>>) {
-        let claim = Claim::of::<C>(answer);
+    fn answered(mut self, number: usize, answer: &Performed<Observed>) {
+        let claim = Claim::of(answer);
         let given = self.given(number, &claim);
         // A leader that cannot read a call's room refuses the call at once.
         if !(matches!(claim, Claim::NeverProposed { .. }) && self.world.known().history.had_damage) {
@@ -303,8 +292,8 @@ impl<C: Container> Call<C> {
 }
 
 /// Waits for `answer` until its deadline, which is extended while the node is paused.
-async fn answer_within<C: Container, T>(
-    world: &World<C>,
+async fn answer_within<T>(
+    world: &World,
     node: usize,
     patience: Duration,
     answer: impl Future<Output = T>,
@@ -323,7 +312,7 @@ async fn answer_within<C: Container, T>(
 }
 
 /// Returns whether a purge may have erased the outcome of the call with this tag, or of the other call with its id.
-fn is_erased<C: Container>(history: &History<C>, tag: u64, id: Option<&RequestId>) -> bool {
+fn is_erased(history: &History, tag: u64, id: Option<&RequestId>) -> bool {
     // No method runs for a call that the leader refuses, as in a full room, so only its request id identifies its outcome.
     let sessions = history.store().sessions();
     let is_stored = id.is_some_and(|id| match id {
@@ -335,7 +324,7 @@ fn is_erased<C: Container>(history: &History<C>, tag: u64, id: Option<&RequestId
 }
 
 /// Asks a random node for the outcome of attempt `number` by its request id, and checks the answer.
-async fn ask<C: Container>(world: Arc<World<C>>, number: usize, id: RequestId, mut random: Random) {
+async fn ask(world: Arc<World>, number: usize, id: RequestId, mut random: Random) {
     sleep(Duration::from_millis(random.below(3000))).await;
     let open = world.open_nodes();
     if open.is_empty() {
@@ -375,7 +364,7 @@ async fn ask<C: Container>(world: Arc<World<C>>, number: usize, id: RequestId, m
         None if process.is_dead() => return,
         None => return world.note(late(number, "answer to whoever asks again", deadline)),
     };
-    let claim = Claim::of::<C>(&performed);
+    let claim = Claim::of(&performed);
     world.count("asked again: decided");
     world.log_line(Lane::Node(at), format_args!("is asked for perform {number}: {claim}"));
     let tag = {
@@ -407,7 +396,7 @@ fn about(tries: &[crate::record::observations::Try], asked: usize, claim: &Claim
 }
 
 /// Runs and checks a linearizable read.
-async fn read<C: Container>(world: Arc<World<C>>, at: usize) {
+async fn read(world: Arc<World>, at: usize) {
     let Some((node, _)) = world.node(at) else { return };
     let reported = world.known().reported;
     let process = world.process(at);
@@ -430,7 +419,7 @@ async fn read<C: Container>(world: Arc<World<C>>, at: usize) {
 }
 
 /// Checks that a node's provisional state equals the committed state plus the uncommitted actions in its log.
-fn check_provisional<C: Container>(world: &Arc<World<C>>, at: usize) {
+fn check_provisional(world: &Arc<World>, at: usize) {
     let Some((node, _)) = world.node(at) else { return };
     let committed = node.state().index().0;
     let ahead = node.provisional_state();

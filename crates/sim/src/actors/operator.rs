@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use conflux::{Container, NewEdition, Random, UpgradeError};
+use conflux::{NewEdition, Random, UpgradeError};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::actors::nemesis::close_for;
@@ -23,8 +23,8 @@ const PATIENCE: Duration = Duration::from_secs(4);
 /// The operator's polling interval.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-struct Operator<C: Container> {
-    world: Arc<World<C>>,
+struct Operator {
+    world: Arc<World>,
     random: Random,
     /// Whether all nodes have at some point had a snapshot that contains the script. From then on, they can be
     /// restarted with other script files.
@@ -32,7 +32,7 @@ struct Operator<C: Container> {
 }
 
 /// The operator's task. It ends after the faults, once the last deploy has taken effect.
-pub(crate) async fn operate<C: Container>(world: Arc<World<C>>) {
+pub(crate) async fn operate(world: Arc<World>) {
     if !world.has_editions() {
         return;
     }
@@ -56,7 +56,7 @@ pub(crate) async fn operate<C: Container>(world: Arc<World<C>>) {
 }
 
 /// Raises the version of the disk and wire formats at a random time, if the cluster was founded with the lowest one.
-pub(crate) async fn raise_level<C: Container>(world: Arc<World<C>>) {
+pub(crate) async fn raise_level(world: Arc<World>) {
     let mut random = world.random(DRAWN_AS + 1);
     while world.starts_low() && world.founded_by() != Program::Released && world.is_going() {
         sleep(Duration::from_millis(random.below(20_000))).await;
@@ -69,7 +69,7 @@ pub(crate) async fn raise_level<C: Container>(world: Arc<World<C>>) {
     }
 }
 
-impl<C: Container> Operator<C> {
+impl Operator {
     async fn pause(&mut self, ms_max: u64) {
         sleep(Duration::from_millis(self.random.below(ms_max))).await;
     }

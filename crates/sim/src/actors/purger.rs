@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use conflux::BatchId;
 use conflux::codec::Writer;
-use conflux::{BatchId, Container};
 use tokio::time::{Instant, sleep};
 
 use crate::base::names::name;
@@ -26,7 +26,7 @@ pub(crate) fn purges(seed: u64) -> bool {
 }
 
 /// Purges until the faults end. Returns a batch that precedes the last successful purge.
-pub(crate) async fn purge_all<C: Container>(world: Arc<World<C>>, has_purges: bool) -> Option<BatchId> {
+pub(crate) async fn purge_all(world: Arc<World>, has_purges: bool) -> Option<BatchId> {
     let (mut random, mut erased) = (world.random(DRAWN_AS), None);
     while has_purges && purges(world.schedule.seed) && world.is_going() {
         sleep(Duration::from_millis(random.below(6_000))).await;
@@ -58,7 +58,7 @@ pub(crate) async fn purge_all<C: Container>(world: Arc<World<C>>, has_purges: bo
 }
 
 /// Checks that all running nodes erase `batch`, including those that missed the purge.
-pub(crate) async fn check_all<C: Container>(world: &World<C>, batch: BatchId) -> Checked {
+pub(crate) async fn check_all(world: &World, batch: BatchId) -> Checked {
     let until = Instant::now() + RETURN_MAX;
     loop {
         let checked = world.open_nodes().into_iter().try_for_each(|slot| is_erased(world, slot, batch));
@@ -69,7 +69,7 @@ pub(crate) async fn check_all<C: Container>(world: &World<C>, batch: BatchId) ->
     }
 }
 
-fn is_erased<C: Container>(world: &World<C>, slot: usize, batch: BatchId) -> Checked {
+fn is_erased(world: &World, slot: usize, batch: BatchId) -> Checked {
     let Medium::Files(files, _) = world.known().slots[slot].disk.medium.clone() else { return Ok(()) };
     let mut id = Vec::new();
     id.put_batch_id(batch);

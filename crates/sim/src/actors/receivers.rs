@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conflux::panics::caught;
-use conflux::{Container, EffectCall, EffectError, Random};
+use conflux::{EffectCall, EffectError, Random};
 use serde_json::Value;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
@@ -25,11 +25,7 @@ const DRAWN_AS: u64 = 1 << 32;
 const ARGUMENT_CHARS: usize = 80;
 
 /// Checks and starts one attempt of the node `node`.
-pub(crate) fn deliver<C: Container>(
-    world: Arc<World<C>>,
-    node: usize,
-    call: EffectCall,
-) -> JoinHandle<Result<Value, EffectError>> {
+pub(crate) fn deliver(world: Arc<World>, node: usize, call: EffectCall) -> JoinHandle<Result<Value, EffectError>> {
     let (checked, nth) = {
         let mut known = world.known();
         known.deliveries.attempts += 1;
@@ -49,12 +45,7 @@ pub(crate) fn deliver<C: Container>(
     })
 }
 
-async fn attempt<C: Container>(
-    world: &Arc<World<C>>,
-    node: usize,
-    call: &EffectCall,
-    mut random: Random,
-) -> Result<Value, EffectError> {
+async fn attempt(world: &Arc<World>, node: usize, call: &EffectCall, mut random: Random) -> Result<Value, EffectError> {
     delay(world, &mut random).await;
     let roll = world.is_going().then(|| random.below(100));
     match roll {
@@ -85,16 +76,16 @@ async fn attempt<C: Container>(
 }
 
 /// Returns whether the schedule allows killing `node`, so that the choice of faults and shrinking apply here too.
-fn may_kill<C: Container>(world: &World<C>, node: usize) -> bool {
+fn may_kill(world: &World, node: usize) -> bool {
     node < world.schedule.settings.nodes && world.schedule.faults.iter().any(|fault| fault.what.kind == FaultKind::Kill)
 }
 
-async fn delay<C: Container>(world: &World<C>, random: &mut Random) {
+async fn delay(world: &World, random: &mut Random) {
     let ms_max = if world.is_going() && chance(random, 30) { pick(random, &[500, 500, 4_000]) } else { 20 };
     sleep(Duration::from_millis(random.below(ms_max))).await;
 }
 
-fn receive<C: Container>(world: &World<C>, call: &EffectCall) -> Result<Value, EffectError> {
+fn receive(world: &World, call: &EffectCall) -> Result<Value, EffectError> {
     let (answer, is_repeat) = {
         let mut known = world.known();
         let is_repeat = !known.deliveries.received.insert(call.key());
@@ -114,7 +105,7 @@ fn receive<C: Container>(world: &World<C>, call: &EffectCall) -> Result<Value, E
 }
 
 /// Runs the final check of each of the user's receivers.
-pub(crate) fn check_all<C: Container>(world: &World<C>) -> Checked {
+pub(crate) fn check_all(world: &World) -> Checked {
     let known = world.known();
     let state = &known.history.whole().state;
     for (kind, receiver) in &known.receivers {

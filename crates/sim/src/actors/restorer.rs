@@ -7,7 +7,7 @@ use conflux::disk::SimulatedFiles;
 use conflux::keep::{KeepError, PastState};
 use conflux::process::Process;
 use conflux::sleep::Totals;
-use conflux::{Container, FileDisk, MemoryChannel, MemoryDisk, Node, Recovery};
+use conflux::{FileDisk, MemoryChannel, MemoryDisk, Node, Recovery};
 use tokio::time::{Instant, sleep};
 
 use crate::base::violation::{Checked, Promise, Wrong, hold};
@@ -27,7 +27,7 @@ fn broken(what: impl ToString) -> Wrong {
 }
 
 /// Returns a container that can replay the whole history, and that the checkers do not observe.
-fn container<C: Container>(world: &World<C>) -> Observed<C> {
+fn container(world: &World) -> Observed {
     let inner = world.subject.make().expect("the container could be made once");
     let program = world.known().history.store().container().program;
     Observed::plain(inner, Arc::default(), program)
@@ -38,11 +38,7 @@ fn scratch() -> FileDisk {
 }
 
 /// Reads a state. The latest one must be readable by the newest program, and an earlier one by a program that ran before.
-fn read<C: Container>(
-    world: &World<C>,
-    bucket: &SimulatedBucket,
-    time_ms: Option<u64>,
-) -> Result<PastState<Observed<C>>, KeepError> {
+fn read(world: &World, bucket: &SimulatedBucket, time_ms: Option<u64>) -> Result<PastState<Observed>, KeepError> {
     let mut program = container(world).program;
     loop {
         let container = Arc::new(Observed { program, ..container(world) });
@@ -53,7 +49,7 @@ fn read<C: Container>(
     }
 }
 
-pub(crate) async fn check_all<C: Container>(world: &World<C>) -> Checked {
+pub(crate) async fn check_all(world: &World) -> Checked {
     let Some(bucket) = &world.bucket else { return Ok(()) };
     let early_base = bucket.contents().early_base.clone();
     hold!(Backup, early_base.is_none(), "a base was marked as complete before its parts: {early_base:?}")?;
@@ -93,7 +89,7 @@ pub(crate) async fn check_all<C: Container>(world: &World<C>) -> Checked {
 }
 
 /// Checks that the reference history has the same state after the same batch, and returns that batch's position.
-fn compare<C: Container>(world: &World<C>, past: &PastState<Observed<C>>) -> Result<usize, Wrong> {
+fn compare(world: &World, past: &PastState<Observed>) -> Result<usize, Wrong> {
     let (store, mut totals) = (past.store(), Totals::default());
     for rows in store.sleeping().chunks((64, 1 << 20)) {
         rows.map_err(broken)?.iter().for_each(|(room, it)| it.row.iter().for_each(|row| totals.add(room, row)));
@@ -106,7 +102,7 @@ fn compare<C: Container>(world: &World<C>, past: &PastState<Observed<C>>) -> Res
 }
 
 /// Restores times up to that of the batch at `reached`.
-fn check_times<C: Container>(world: &World<C>, bucket: &SimulatedBucket, reached: usize) -> Checked {
+fn check_times(world: &World, bucket: &SimulatedBucket, reached: usize) -> Checked {
     let times = Vec::from_iter(world.known().history.moments[..=reached].iter().map(|moment| moment.time_ms));
     let earliest = bucket.backup().earliest_ms().map_err(broken)?.unwrap_or_default();
     let first = times.partition_point(|time_ms| *time_ms < earliest);
@@ -131,7 +127,7 @@ fn check_times<C: Container>(world: &World<C>, bucket: &SimulatedBucket, reached
 }
 
 /// Removes the last but one object with batches. A restore must then fail, unless it does not need that object.
-fn check_lost_object<C: Container>(world: &World<C>, bucket: &SimulatedBucket, reached: usize) -> Checked {
+fn check_lost_object(world: &World, bucket: &SimulatedBucket, reached: usize) -> Checked {
     let lost = bucket.contents().objects.keys().rev().filter(|name| name.starts_with("batches/")).nth(1).cloned();
     lost.and_then(|name| bucket.contents().objects.remove(&name));
     match read(world, bucket, None) {
@@ -144,11 +140,7 @@ fn check_lost_object<C: Container>(world: &World<C>, bucket: &SimulatedBucket, r
 }
 
 /// Checks that neither a restored copy nor an empty node touches the bucket.
-async fn check_strangers<C: Container>(
-    world: &World<C>,
-    bucket: &SimulatedBucket,
-    past: &PastState<Observed<C>>,
-) -> Checked {
+async fn check_strangers(world: &World, bucket: &SimulatedBucket, past: &PastState<Observed>) -> Checked {
     let (restored, process) = (MemoryDisk::new(), Process::new(|| {}));
     Recovery::new(container(world), "copy").restore_past(&restored, past).map_err(broken)?;
     let mut nodes = Vec::new();

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use conflux::{Container, Event, Index};
+use conflux::{Event, Index};
 use tokio::time::sleep;
 
 use crate::base::random::{chance, pick};
@@ -11,7 +11,7 @@ use crate::cluster::World;
 use crate::record::observations::{Listener, Received};
 use crate::subject::observed::Observed;
 
-fn to_received<C: Container>(event: &Event<Observed<C>>) -> Received {
+fn to_received(event: &Event<Observed>) -> Received {
     match event {
         Event::Change(change) => Received::Change {
             previous: change.previous.0,
@@ -25,7 +25,7 @@ fn to_received<C: Container>(event: &Event<Observed<C>>) -> Received {
 
 /// The task of one subscriber. It subscribes on node `home`, or on any running node if `roams` is set. A `slow`
 /// subscriber sometimes stalls between events.
-pub(crate) async fn listen<C: Container>(world: Arc<World<C>>, home: usize, roams: bool, slow: bool) {
+pub(crate) async fn listen(world: Arc<World>, home: usize, roams: bool, slow: bool) {
     let listener = {
         let mut known = world.known();
         known.listeners.push(Listener::default());

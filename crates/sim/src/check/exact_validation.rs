@@ -1,21 +1,22 @@
 //! Promise 2: each action was decided on exactly the state that it is applied to. Its method saw that state, and
 //! running the method on it again gives the same result.
 
-use conflux::{BatchId, CallNumber, Container, Decision, Index, Payload, SessionId, Verdict};
+use conflux::{BatchId, CallNumber, Decision, Index, Payload, SessionId, Verdict};
 
 use crate::base::violation::{Checked, hold};
+use crate::subject::erased::{AnyAction, AnyRejection};
 use crate::subject::observed::Observed;
 use crate::subject::tagged::{Tagged, Trail};
 
 /// One call of a batch, with the result that the leader recorded for it in the log.
-pub(crate) struct Judged<'a, C: Container> {
+pub(crate) struct Judged<'a> {
     pub(crate) session: SessionId,
     pub(crate) number: CallNumber,
-    pub(crate) verdict: &'a Verdict<Observed<C>>,
+    pub(crate) verdict: &'a Verdict<Observed>,
 }
 
 /// The result of running a call's method a second time, to compare with the leader's.
-pub(crate) type Again<C> = Decision<Tagged<<C as Container>::Action>, Tagged<<C as Container>::Rejection>>;
+pub(crate) type Again = Decision<Tagged<AnyAction>, Tagged<AnyRejection>>;
 
 /// Checks that the action at `index` is applied to the state that its method saw. `seen` and `there` are the
 /// fingerprints of those two states.
@@ -24,11 +25,11 @@ pub(crate) fn judged_on(index: Index, seen: Trail, there: Trail) -> Checked {
 }
 
 /// Checks that running a batch's calls again on the preceding state (`again`) gave the results in the log (`judged`).
-pub(crate) fn comes_to_the_same<C: Container>(batch: BatchId, judged: &[Judged<'_, C>], again: &[Again<C>]) -> Checked {
+pub(crate) fn comes_to_the_same(batch: BatchId, judged: &[Judged<'_>], again: &[Again]) -> Checked {
     let (was, now) = (judged.len(), again.len());
     hold!(ExactValidation, was == now, "batch {batch} has {was} decided calls, but {now} when they are run again")?;
     for (Judged { session, number, verdict }, again) in judged.iter().zip(again) {
-        let (was, now) = (verdict_in_words(verdict), decision_in_words::<C>(again));
+        let (was, now) = (verdict_in_words(verdict), decision_in_words(again));
         let number = number.0;
         hold!(
             ExactValidation,
@@ -42,7 +43,7 @@ pub(crate) fn comes_to_the_same<C: Container>(batch: BatchId, judged: &[Judged<'
 }
 
 /// Returns a call's recorded result as bytes for comparison and as text for messages.
-fn verdict_in_words<C: Container>(verdict: &Verdict<Observed<C>>) -> (Vec<u8>, String) {
+fn verdict_in_words(verdict: &Verdict<Observed>) -> (Vec<u8>, String) {
     match verdict {
         Verdict::Action(action) => (written(0, &**action), format!("{action:?}")),
         Verdict::Rejected(rejection) => (written(1, &**rejection), format!("the rejection {rejection:?}")),
@@ -53,7 +54,7 @@ fn verdict_in_words<C: Container>(verdict: &Verdict<Observed<C>>) -> (Vec<u8>, S
     }
 }
 
-fn decision_in_words<C: Container>(decision: &Again<C>) -> (Vec<u8>, String) {
+fn decision_in_words(decision: &Again) -> (Vec<u8>, String) {
     match decision {
         Decision::Action(action) => (written(0, action), format!("{action:?}")),
         Decision::Rejected(rejection) => (written(1, rejection), format!("the rejection {rejection:?}")),

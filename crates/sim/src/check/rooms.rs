@@ -6,13 +6,14 @@ use conflux::{Container, RoomName};
 
 use crate::base::display::in_room;
 use crate::base::violation::{Checked, hold};
+use crate::subject::erased::{AnyState, Erased};
 use crate::subject::tagged::fnv;
 
 /// A hash of each room's JSON. Only comparable within one copy of a state, because hash maps differ in order.
 pub(crate) struct RoomDigests(BTreeMap<RoomName, u64>);
 
 impl RoomDigests {
-    pub(crate) fn of<C: Container>(container: &C, state: &C::State) -> RoomDigests {
+    pub(crate) fn of(container: &Erased, state: &AnyState) -> RoomDigests {
         let Some(rooms) = container.rooms() else { return RoomDigests(BTreeMap::new()) };
         let digest = |room: RoomName| {
             let mut text = Vec::new();
@@ -24,10 +25,10 @@ impl RoomDigests {
     }
 
     /// Advances to `state`, and checks that the action at `index` changed only `rooms`.
-    pub(crate) fn changed_only<C: Container>(
+    pub(crate) fn changed_only(
         &mut self,
-        container: &C,
-        state: &C::State,
+        container: &Erased,
+        state: &AnyState,
         rooms: &[Option<RoomName>],
         index: u64,
     ) -> Checked {

@@ -7,10 +7,11 @@ use serde_json::Value;
 use crate::base::display::in_room;
 use crate::base::violation::{Checked, hold};
 use crate::subject::all_rooms;
+use crate::subject::erased::{AnyState, Erased};
 use crate::subject::observed::Observed;
 
 /// Returns a room's JSON, or `None` if the state lacks the room.
-fn content<C: Container>(container: &C, state: &C::State, room: &RoomName) -> Option<Value> {
+fn content(container: &Erased, state: &AnyState, room: &RoomName) -> Option<Value> {
     let (rooms, mut text) = (container.rooms().filter(|rooms| rooms.contains(state, room))?, Vec::new());
     // A state that is not JSON only counts as existing.
     let _ = rooms.write_room(state, room, &mut text);
@@ -18,10 +19,10 @@ fn content<C: Container>(container: &C, state: &C::State, room: &RoomName) -> Op
 }
 
 /// Checks that `state` has a room as `whole` does. `what` says where `state` is from.
-pub(crate) fn is_same_room<C: Container>(
-    container: &C,
+pub(crate) fn is_same_room(
+    container: &Erased,
     room: &RoomName,
-    (state, whole): (&C::State, &C::State),
+    (state, whole): (&AnyState, &AnyState),
     what: &str,
 ) -> Checked {
     let (found, expected) = (content(container, state, room), content(container, whole, room));
@@ -36,9 +37,9 @@ pub(crate) fn is_same_room<C: Container>(
 }
 
 /// Checks the list of rooms in `all`, and the rooms whose position in it `is_selected`. A read may fail, unless `must_read`.
-pub(crate) fn has_same_rooms<C: Container>(
-    all: &AllRooms<Observed<C>>,
-    whole: &C::State,
+pub(crate) fn has_same_rooms(
+    all: &AllRooms<Observed>,
+    whole: &AnyState,
     is_selected: impl Fn(usize) -> bool,
     (what, must_read): (&str, bool),
 ) -> Checked {

@@ -5,10 +5,7 @@ use std::time::Duration;
 
 use conflux::disk::EntryId;
 use conflux::observe::{MemberId, Vote};
-use conflux::{
-    BatchId, CallNumber, Container, Context, Decision, Digest, Halt, Incarnation, Index, RequestId, Role, SessionId,
-    Verdict,
-};
+use conflux::{BatchId, CallNumber, Decision, Digest, Halt, Incarnation, Index, RequestId, Role, SessionId, Verdict};
 
 use super::exact_validation::Again;
 use super::*;
@@ -16,6 +13,7 @@ use crate::base::violation::Promise;
 use crate::check::step::Step;
 use crate::record::disk_logs::{Line, Log, Logs, Noted, Shelf, Taken, Voters};
 use crate::record::observations::{Claim, Listener, OutcomeKind, Received, Try};
+use crate::subject::erased::{AnyAction, AnyRejection};
 use crate::subject::observed::Observed;
 use crate::subject::tagged::{Tagged, Trail};
 
@@ -350,45 +348,24 @@ fn subscription_gaps_duplicates_and_regressions_are_found() {
     assert_eq!(receive(&[began(), other]), Err(Promise::Subscriptions));
 }
 
-/// A container that only supplies types: these tests compare recorded verdicts.
-struct Words;
-
-impl Container for Words {
-    type State = Vec<String>;
-    type Method = String;
-    type Action = String;
-    type Rejection = String;
-
-    fn initial(&self) -> Vec<String> {
-        Vec::new()
-    }
-
-    fn decide(&self, _: &Vec<String>, word: String, _: &Context<'_>) -> Result<Option<String>, String> {
-        Ok(Some(word))
-    }
-
-    fn reduce(&self, words: &mut Vec<String>, word: &String, _: &Context<'_>) {
-        words.push(word.clone());
-    }
-}
-
 #[test]
 fn a_call_decided_on_the_wrong_state_is_found() {
     assert_eq!(judged_on(Index(4), trail(3), trail(3)), Ok(()));
     assert_breaks(Promise::ExactValidation, judged_on(Index(4), trail(2), trail(3)));
-    let tagged = |value: &str| Tagged { tag: 4, seen: trail(3), value: value.to_owned(), padding: 0 };
-    let action = |value: &str| Verdict::<Observed<Words>>::Action(conflux::SharedAction::new(tagged(value)));
+    let tagged = |value: &str| Tagged::new(4, AnyAction::new(value.to_owned()));
+    let rejection = Tagged::new(4, AnyRejection::new("no".to_owned()));
+    let action = |value: &str| Verdict::<Observed>::Action(conflux::SharedAction::new(tagged(value)));
     let session = || SessionId { node: "a".into(), incarnation: Incarnation(1), number: 1 };
-    let comes = |verdict: &Verdict<Observed<Words>>, again: &[Again<Words>]| {
+    let comes = |verdict: &Verdict<Observed>, again: &[Again]| {
         let judged = [Judged { session: session(), number: CallNumber(9), verdict }];
-        comes_to_the_same::<Words>(BatchId { term: 1, incarnation: Incarnation(1), counter: 1 }, &judged, again)
+        comes_to_the_same(BatchId { term: 1, incarnation: Incarnation(1), counter: 1 }, &judged, again)
             .map_err(|wrong| wrong.promise)
     };
     let broken = Err(Promise::ExactValidation);
     assert_eq!(comes(&action("x"), &[Decision::Action(tagged("x"))]), Ok(()));
     assert_eq!(comes(&action("x"), &[Decision::Action(tagged("y"))]), broken);
     assert_eq!(comes(&action("x"), &[Decision::Nothing]), broken);
-    assert_eq!(comes(&Verdict::Nothing, &[Decision::Rejected(tagged("no"))]), broken);
+    assert_eq!(comes(&Verdict::Nothing, &[Decision::Rejected(rejection)]), broken);
     assert_eq!(comes(&Verdict::Nothing, &[]), broken);
 }
 

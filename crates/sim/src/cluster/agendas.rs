@@ -9,6 +9,7 @@ use crate::base::display::in_room;
 use crate::base::violation::{Checked, Promise, Wrong};
 use crate::check::{EffectChecks, PresenceChecks, may_be_removed, may_sleep, was_removed};
 use crate::subject::calls::Purpose;
+use crate::subject::erased::{AnyState, Erased};
 
 #[derive(Default)]
 pub(crate) struct Agendas {
@@ -19,10 +20,10 @@ pub(crate) struct Agendas {
 
 impl Agendas {
     /// Records the agenda of a room in the committed state at an index and elapsed time.
-    pub(crate) fn list<C: Container>(
+    pub(crate) fn list(
         &mut self,
-        container: &C,
-        state: &C::State,
+        container: &Erased,
+        state: &AnyState,
         room: &Option<RoomName>,
         (index, elapsed): (u64, Duration),
     ) -> Checked {

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use conflux::Container;
 use conflux::disk::{
     Change, Disk, DiskError, Done, Draft, Finished, Incidents, Journal, KeptSnapshot, Opened, SnapshotBytes,
     SnapshotHead,
@@ -11,12 +10,12 @@ use conflux::disk::{
 use crate::cluster::disk_watch::DiskWatch;
 use crate::record::disk_logs::{Log, Noted, Taken};
 
-pub(crate) struct WatchedDisk<C: Container> {
+pub(crate) struct WatchedDisk {
     pub(crate) inner: Arc<dyn Disk>,
-    pub(crate) watch: Arc<DiskWatch<C>>,
+    pub(crate) watch: Arc<DiskWatch>,
 }
 
-impl<C: Container> Disk for WatchedDisk<C> {
+impl Disk for WatchedDisk {
     fn open(&self, node: &str) -> Result<Opened, DiskError> {
         let (contents, inner) = self.inner.open(node)?;
         self.watch.opened(&Log::of(&contents));
@@ -32,12 +31,12 @@ impl<C: Container> Disk for WatchedDisk<C> {
     }
 }
 
-struct WatchedJournal<C: Container> {
+struct WatchedJournal {
     inner: Arc<dyn Journal>,
-    watch: Arc<DiskWatch<C>>,
+    watch: Arc<DiskWatch>,
 }
 
-impl<C: Container> Journal for WatchedJournal<C> {
+impl Journal for WatchedJournal {
     fn write(&self, change: Change, done: Done) {
         self.watch.handed(&Noted::of(&change));
         let watch = self.watch.clone();
@@ -98,15 +97,15 @@ impl<C: Container> Journal for WatchedJournal<C> {
     }
 }
 
-struct WatchedDraft<C: Container> {
+struct WatchedDraft {
     /// The wrapped snapshot writer, or `None` once the snapshot is finished.
     inner: Option<Box<dyn Draft>>,
     taken: Taken,
     is_begun: bool,
-    watch: Arc<DiskWatch<C>>,
+    watch: Arc<DiskWatch>,
 }
 
-impl<C: Container> Draft for WatchedDraft<C> {
+impl Draft for WatchedDraft {
     fn write(&mut self, bytes: &[u8]) -> Result<(), DiskError> {
         if !std::mem::replace(&mut self.is_begun, true) && conflux::snapshot::carries_code(bytes) {
             self.watch.writes_code();
@@ -121,7 +120,7 @@ impl<C: Container> Draft for WatchedDraft<C> {
     }
 }
 
-impl<C: Container> Drop for WatchedDraft<C> {
+impl Drop for WatchedDraft {
     fn drop(&mut self) {
         if self.inner.is_some() {
             self.watch.gives_up();
@@ -129,19 +128,19 @@ impl<C: Container> Drop for WatchedDraft<C> {
     }
 }
 
-struct WatchedFinished<C: Container> {
+struct WatchedFinished {
     inner: Arc<dyn Finished>,
     taken: Taken,
-    watch: Arc<DiskWatch<C>>,
+    watch: Arc<DiskWatch>,
 }
 
-impl<C: Container> std::fmt::Debug for WatchedFinished<C> {
+impl std::fmt::Debug for WatchedFinished {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         self.inner.fmt(f)
     }
 }
 
-impl<C: Container> Finished for WatchedFinished<C> {
+impl Finished for WatchedFinished {
     fn bytes(&self) -> Arc<dyn SnapshotBytes> {
         self.inner.bytes()
     }

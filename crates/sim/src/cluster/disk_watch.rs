@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::sync::Weak;
 
-use conflux::Container;
 use conflux::observe::MemberId;
 
 use crate::base::names::name;
@@ -14,15 +13,15 @@ use crate::subject::program::Program;
 use crate::trace::lane::Lane;
 
 /// Records the activity of one disk in the simulation, and runs the checks on it.
-pub(crate) struct DiskWatch<C: Container> {
-    pub(crate) world: Weak<World<C>>,
+pub(crate) struct DiskWatch {
+    pub(crate) world: Weak<World>,
     pub(crate) node: usize,
     pub(crate) disk: DiskNumber,
     /// Identifies the run of the node, between two restarts, that uses this disk. Unique across all nodes.
     pub(crate) opening: u64,
 }
 
-impl<C: Container> DiskWatch<C> {
+impl DiskWatch {
     /// Called when a node opens the disk and finds `found`.
     pub(crate) fn opened(&self, found: &Log) {
         let Some(world) = self.world.upgrade() else { return };

@@ -32,6 +32,7 @@ use crate::cluster::agendas::Agendas;
 use crate::record::disk_logs::{Line, Voters};
 use crate::record::observations::OutcomeKind;
 use crate::subject::calls::{Purpose, is_woken};
+use crate::subject::erased::{AnyAction, AnyMethod, AnyState, Erased};
 use crate::subject::observed::Observed;
 use crate::subject::program::Program;
 use crate::subject::tagged::{Marked, Tagged, Trail};
@@ -52,12 +53,12 @@ pub(crate) struct Moment {
     pub(crate) asleep: Totals,
 }
 
-pub(crate) struct History<C: Container> {
+pub(crate) struct History {
     /// The container that ran the last batch.
-    container: Arc<Observed<C>>,
-    store: Store<Observed<C>>,
+    container: Arc<Observed>,
+    store: Store<Observed>,
     /// If rooms may sleep: the state without the actions that put them to sleep and load them.
-    whole: Option<Arc<Marked<C::State>>>,
+    whole: Option<Arc<Marked<AnyState>>>,
     /// How many rooms were loaded.
     pub(crate) loads: u64,
     /// The fingerprint of every committed state, by index, starting with the initial state.
@@ -88,11 +89,11 @@ pub(crate) struct History<C: Container> {
     /// Trace lines for commits, until the disk watcher takes them.
     pub(crate) news: Vec<String>,
     pub(crate) failures: Failures,
-    subject: Subject<C>,
+    subject: Subject,
     /// A description of each call, for messages.
     words: BTreeMap<u64, String>,
     /// The container's rules for users.
-    pub(crate) rules: Rules<C>,
+    pub(crate) rules: Rules,
     /// The tables for fresh runs of selects, if the container has any.
     tables: Option<RefCell<Scratch>>,
     /// The views that pages open. One that loops on the initial state is left to the leak check, because each run of it
@@ -109,7 +110,7 @@ pub(crate) struct History<C: Container> {
     changed: Vec<Vec<Option<RoomName>>>,
     /// The states after the latest batches, with their indexes and all rooms. Empty unless the container has views or
     /// tables, or rooms sleep.
-    states: VecDeque<(u64, Arc<Marked<C::State>>)>,
+    states: VecDeque<(u64, Arc<Marked<AnyState>>)>,
 }
 
 /// A summary of the calls that failed because their method or reducer had a bug or exceeded a limit.
@@ -130,12 +131,12 @@ impl Failures {
     }
 }
 
-impl<C: Container> History<C> {
-    pub(crate) fn new(container: Arc<Observed<C>>, subject: Subject<C>) -> Self {
+impl History {
+    pub(crate) fn new(container: Arc<Observed>, subject: Subject) -> Self {
         let store = Store::new(container.clone());
-        let rules = C::users(&container.inner);
-        let rooms = C::rooms(&container.inner).map(|rooms| room_kind::one_of_each(rooms.kinds(), "r1"));
-        let kinds = conflux::addressing::kinds::<C>(&container.inner);
+        let rules = Erased::users(&container.inner);
+        let rooms = Erased::rooms(&container.inner).map(|rooms| room_kind::one_of_each(rooms.kinds(), "r1"));
+        let kinds = conflux::addressing::kinds::<Erased>(&container.inner);
         let usable_views = |room: Option<RoomName>| {
             let kind = room_kind::find(kinds, room.as_ref());
             let is_usable = |name: &&str| {
@@ -201,24 +202,24 @@ impl<C: Container> History<C> {
 
     /// Returns the user who makes a scheduled call, or `None` for an operator. It follows from the call's id, so all
     /// attempts agree on it, and so does a call that reuses its request id.
-    pub(crate) fn caller_of(&self, method: &Tagged<C::Method>) -> Option<Caller> {
+    pub(crate) fn caller_of(&self, method: &Tagged<AnyMethod>) -> Option<Caller> {
         self.subject.users.draw(&self.rules, &method.value, &mut Random::new(method.tag & !1))
     }
 
     /// Returns the committed state at `index`, if it is recent and ends a batch.
-    pub(crate) fn state_at(&self, index: u64) -> Option<&C::State> {
+    pub(crate) fn state_at(&self, index: u64) -> Option<&AnyState> {
         self.states.iter().rev().find(|(at, _)| *at == index).map(|(_, marked)| &marked.state)
     }
 
     /// Returns the recent states from `index` on, newest first.
-    pub(crate) fn states_from(&self, index: u64) -> impl Iterator<Item = &C::State> {
+    pub(crate) fn states_from(&self, index: u64) -> impl Iterator<Item = &AnyState> {
         self.states.iter().rev().take_while(move |(at, _)| *at >= index).map(|(_, marked)| &marked.state)
     }
 
     /// Runs a view, or a select on a fresh build of the tables.
     pub(crate) fn fresh_run(
         &self,
-        state: &C::State,
+        state: &AnyState,
         (room, name): (Option<&RoomName>, &str),
         user: &Caller,
         arguments: &[Value],
@@ -237,12 +238,12 @@ impl<C: Container> History<C> {
     }
 
     /// Like [`state_at`](Self::state_at), for use without the lock.
-    pub(crate) fn kept_state(&self, index: u64) -> Option<Arc<Marked<C::State>>> {
+    pub(crate) fn kept_state(&self, index: u64) -> Option<Arc<Marked<AnyState>>> {
         self.states.iter().rev().find(|(at, _)| *at == index).map(|(_, marked)| marked.clone())
     }
 
     /// Returns the latest state with all rooms. Its trail has no meaning.
-    pub(crate) fn whole(&self) -> &Arc<Marked<C::State>> {
+    pub(crate) fn whole(&self) -> &Arc<Marked<AnyState>> {
         self.whole.as_ref().unwrap_or(self.store.state())
     }
 
@@ -253,7 +254,7 @@ impl<C: Container> History<C> {
     }
 
     /// Records a call as its caller sent it. Returns `true` if it was sent before.
-    pub(crate) fn asks(&mut self, tag: u64, method: &C::Method, caller: Option<Caller>) -> bool {
+    pub(crate) fn asks(&mut self, tag: u64, method: &AnyMethod, caller: Option<Caller>) -> bool {
         // A method that cannot be encoded fails its call.
         if let Ok(digest) = method.digest() {
             self.asked.insert(tag, digest);
@@ -281,7 +282,7 @@ impl<C: Container> History<C> {
         self.actions.len() as u64
     }
 
-    pub(crate) fn store(&self) -> &Store<Observed<C>> {
+    pub(crate) fn store(&self) -> &Store<Observed> {
         &self.store
     }
 
@@ -320,7 +321,7 @@ impl<C: Container> History<C> {
             self.voters.clone_from(voters);
         }
         let Some(bytes) = &line.batch else { return Ok(()) };
-        let batch = Batch::<Observed<C>>::decode(bytes).map_err(|error| unreadable(line.id, &error.to_string()))?;
+        let batch = Batch::<Observed>::decode(bytes).map_err(|error| unreadable(line.id, &error.to_string()))?;
         let (before, container) = (self.store.state().clone(), self.store.container().clone());
         self.settled.clone_from(self.store.settled_files());
         let mut sessions = Vec::new();
@@ -388,7 +389,7 @@ impl<C: Container> History<C> {
             if let Some(method) = self.method_of(&sessions, *session, *number)
                 && let Some(Purpose::Presence { arrived, .. }) = self.container.decided.purpose(method.tag)
             {
-                let rooms = C::rooms(&self.container.inner);
+                let rooms = Erased::rooms(&self.container.inner);
                 let room = rooms.and_then(|rooms| rooms.room_of_method(&method.value)).cloned();
                 self.agendas.presence.offered(&room, &arrived);
             }
@@ -427,7 +428,7 @@ impl<C: Container> History<C> {
 
     /// Records the sessions of a batch's calls. Called before and after applying it, as a batch may open and end
     /// sessions.
-    fn note_sessions(&self, batch: &Batch<Observed<C>>, sessions: &mut Vec<(SessionKey, SessionId)>) {
+    fn note_sessions(&self, batch: &Batch<Observed>, sessions: &mut Vec<(SessionKey, SessionId)>) {
         for record in batch.records.iter() {
             if let Record::Call { session, .. } = record
                 && !sessions.iter().any(|(known, _)| known == session)
@@ -447,7 +448,7 @@ impl<C: Container> History<C> {
         sessions: &[(SessionKey, SessionId)],
         session: SessionKey,
         number: CallNumber,
-    ) -> Option<Tagged<C::Method>> {
+    ) -> Option<Tagged<AnyMethod>> {
         let (_, id) = sessions.iter().find(|(known, _)| *known == session)?;
         Some(self.container.decided.get(id, number)?.0)
     }
@@ -462,27 +463,27 @@ impl<C: Container> History<C> {
         self.trails.iter().rposition(|known| *known == trail).map_or(trail.length, |index| index as u64)
     }
 
-    fn is_transition(&self, action: &Tagged<C::Action>) -> bool {
-        C::rooms(&self.container.inner).is_some_and(|rooms| rooms.transition_of(&action.value).is_some())
+    fn is_transition(&self, action: &Tagged<AnyAction>) -> bool {
+        Erased::rooms(&self.container.inner).is_some_and(|rooms| rooms.transition_of(&action.value).is_some())
     }
 
     /// Returns whether a room exists, and is not in `state`.
-    fn sleeps(&self, state: &C::State, room: &RoomName) -> bool {
-        let rooms = C::rooms(&self.container.inner).zip(self.whole.as_ref());
+    fn sleeps(&self, state: &AnyState, room: &RoomName) -> bool {
+        let rooms = Erased::rooms(&self.container.inner).zip(self.whole.as_ref());
         rooms.is_some_and(|(rooms, whole)| rooms.contains(&whole.state, room) && !rooms.contains(state, room))
     }
 
     /// Returns the rooms that an action changes, or only `None` if the container has no rooms.
-    fn rooms_of(&self, action: &C::Action) -> Vec<Option<RoomName>> {
-        let rooms = C::rooms(&self.container.inner);
+    fn rooms_of(&self, action: &AnyAction) -> Vec<Option<RoomName>> {
+        let rooms = Erased::rooms(&self.container.inner);
         rooms.map_or(vec![None], |rooms| changed_rooms(rooms, action).cloned().map(Some).collect())
     }
 
     /// Checks that running a batch's methods again on the state before it gives the recorded results (promise 2).
     fn judge_again(
         &mut self,
-        batch: &Batch<Observed<C>>,
-        before: &Arc<Marked<C::State>>,
+        batch: &Batch<Observed>,
+        before: &Arc<Marked<AnyState>>,
         sessions: &[(SessionKey, SessionId)],
     ) -> Checked {
         let id = batch.header.id;
@@ -538,19 +539,19 @@ impl<C: Container> History<C> {
         let decide = || batch.with_context(|context| self.container.runtime().decide_calls(&mut state, context, calls));
         let Decided { decisions, .. } =
             reach::with_kept_seeds(self.container.decided.kept_seeds(batch.header.seed), decide);
-        comes_to_the_same::<C>(id, &judged, &decisions)
+        comes_to_the_same(id, &judged, &decisions)
     }
 
     /// Reduces the actions one by one and checks each intermediate state.
     fn walk(
         &mut self,
-        before: &Arc<Marked<C::State>>,
-        changes: &Changes<Observed<C>>,
+        before: &Arc<Marked<AnyState>>,
+        changes: &Changes<Observed>,
         order: &impl Fn(u64) -> Option<(u64, usize)>,
     ) -> Checked {
         let mut state = Marked::clone(before);
         let inner = self.container.inner.clone();
-        let mut digests = RoomDigests::of(&*inner, &state.state);
+        let mut digests = RoomDigests::of(&inner, &state.state);
         for change in changes.iter() {
             let Tagged { tag, seen, .. } = &*change.action;
             let there = state.trail;
@@ -569,7 +570,7 @@ impl<C: Container> History<C> {
             }
             self.trails.push(state.trail);
             self.actions.push(*tag);
-            let room = C::rooms(&inner).and_then(|rooms| rooms.room_of_action(&change.action.value)).cloned();
+            let room = Erased::rooms(&inner).and_then(|rooms| rooms.room_of_action(&change.action.value)).cloned();
             let purpose = self.container.decided.purpose(*tag);
             // A state may ask for the same call again, for example in a room that was removed and created again.
             if purpose.is_none() {
@@ -578,12 +579,12 @@ impl<C: Container> History<C> {
             self.woken += u64::from(is_woken(*tag) && matches!(purpose, None | Some(Purpose::Timer(_))));
             self.news.push(format!("{index} is call {tag}: {action}"));
             let rooms = self.rooms_of(&change.action.value);
-            digests.changed_only(&*inner, &state.state, &rooms, index.0)?;
+            digests.changed_only(&inner, &state.state, &rooms, index.0)?;
             self.agendas.allows(&room, purpose.as_ref())?;
             if let Some(room) = room.as_ref().filter(|_| purpose == Some(Purpose::Load)) {
                 self.loads += 1;
                 is_same_room(
-                    &*inner,
+                    &inner,
                     room,
                     (&state.state, &self.whole().state),
                     &format!("when it is loaded at {index}"),
@@ -591,11 +592,11 @@ impl<C: Container> History<C> {
             }
             let changed = if is_transition { Vec::new() } else { rooms };
             for room in &changed {
-                self.agendas.list(&*inner, &state.state, room, (index.0, change.stamps().elapsed))?;
+                self.agendas.list(&inner, &state.state, room, (index.0, change.stamps().elapsed))?;
             }
             self.changed.push(changed);
             let whole = &self.whole.as_deref().unwrap_or(&state).state;
-            if let Some(Err(broken)) = C::rooms(&inner).map(|rooms| rooms.invariant_of_all(whole)) {
+            if let Some(Err(broken)) = Erased::rooms(&inner).map(|rooms| rooms.invariant_of_all(whole)) {
                 let (call, after) = (self.words(*tag), display::state(whole));
                 let what = format!(
                     "at {index}: {broken}\n  by call {tag}, {call}, whose action is {action}\n  after: {after}"
@@ -628,7 +629,7 @@ impl<C: Container> History<C> {
     pub(crate) fn ahead<'a>(&self, tail: impl Iterator<Item = &'a Line>) -> (u64, Trail) {
         let mut store = self.store.clone();
         for bytes in tail.filter_map(|line| line.batch.as_ref()) {
-            if let Ok(batch) = Batch::<Observed<C>>::decode(bytes) {
+            if let Ok(batch) = Batch::<Observed>::decode(bytes) {
                 // A batch that cannot be applied only stops the node once it is committed.
                 let _ = store.apply(&batch, |_, _, _| {});
             }
@@ -642,7 +643,7 @@ fn is_refusal(failure: &Failure) -> bool {
     failure.message == PARTS_NEED_LEVEL || Reason::of(&failure.message) == Some(Reason::RoomFull)
 }
 
-fn outcome_kind<C: Container>(outcome: &Outcome<C>) -> Option<(OutcomeKind, u64)> {
+fn outcome_kind(outcome: &Outcome<Observed>) -> Option<(OutcomeKind, u64)> {
     match outcome {
         Outcome::Committed { index, .. } => Some((OutcomeKind::Action, index.0)),
         Outcome::Nothing { index } => Some((OutcomeKind::Nothing, index.0)),

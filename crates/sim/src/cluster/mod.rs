@@ -47,6 +47,7 @@ use crate::record::disk_logs::{DiskNumber, Logs, Noted, Shelf};
 use crate::record::observations::{Claim, Deliveries, Listener, Received, Try};
 use crate::subject::Subject;
 use crate::subject::calls::Calls;
+use crate::subject::erased::{AnyMethod, AnyState};
 use crate::subject::observed::Observed;
 use crate::subject::program::Program;
 use crate::subject::receiver::Receiver;
@@ -56,30 +57,30 @@ use crate::trace::counters::Tally;
 use crate::trace::lane::Lane;
 
 /// Starts one attempt to deliver an effect from the node with the given number.
-pub(crate) type Deliver<C> = fn(Arc<World<C>>, usize, EffectCall) -> JoinHandle<Result<Value, EffectError>>;
+pub(crate) type Deliver = fn(Arc<World>, usize, EffectCall) -> JoinHandle<Result<Value, EffectError>>;
 
-pub(crate) struct World<C: Container> {
+pub(crate) struct World {
     pub(crate) schedule: Schedule,
-    pub(crate) subject: Subject<C>,
+    pub(crate) subject: Subject,
     pub(crate) channel: MemoryChannel,
     pub(crate) trace: Arc<Trace>,
-    pub(crate) decided: Arc<Calls<C>>,
+    pub(crate) decided: Arc<Calls>,
     /// Notified to end the run early: on a violation, a panic or a request to stop.
     pub(crate) alarm: Arc<Notify>,
     /// Whether the container admits users.
     pub(crate) has_views: bool,
     /// The bucket of the continuous backup, if the nodes have one.
     pub(crate) bucket: Option<SimulatedBucket>,
-    deliver: Deliver<C>,
-    known: Mutex<Known<C>>,
+    deliver: Deliver,
+    known: Mutex<Known>,
 }
 
-pub(crate) struct Known<C: Container> {
-    pub(crate) slots: Vec<Slot<C>>,
+pub(crate) struct Known {
+    pub(crate) slots: Vec<Slot>,
     pub(crate) logs: Logs,
     raft: RaftChecks,
     membership: SafeMembership,
-    pub(crate) history: History<C>,
+    pub(crate) history: History,
     pub(crate) tries: Vec<Try>,
     /// For each call id, the position of its only attempt in `tries`, or `None` if it has several attempts.
     tried: BTreeMap<u64, Option<usize>>,
@@ -112,7 +113,7 @@ pub(crate) struct Known<C: Container> {
     pub(crate) unsettled_pages: BTreeSet<u64>,
     pub(crate) deliveries: Deliveries,
     /// The user's models of the receivers of effects, by kind.
-    pub(crate) receivers: BTreeMap<String, Box<dyn Receiver<C::State>>>,
+    pub(crate) receivers: BTreeMap<String, Box<dyn Receiver<AnyState>>>,
     pub(super) openings: u64,
     leaders: BTreeMap<usize, u64>,
     /// The session number last seen in request ids, for each run of a node between two restarts. A change means that a
@@ -120,7 +121,7 @@ pub(crate) struct Known<C: Container> {
     sessions: BTreeMap<u64, u64>,
 }
 
-impl<C: Container> World<C> {
+impl World {
     pub(crate) fn founded_by(&self) -> Program {
         self.subject.founded_by(self.schedule.seed)
     }
@@ -138,12 +139,12 @@ impl<C: Container> World<C> {
 
     pub(crate) fn new(
         schedule: Schedule,
-        subject: Subject<C>,
+        subject: Subject,
         trace: Arc<Trace>,
-        deliver: Deliver<C>,
+        deliver: Deliver,
     ) -> Result<Arc<Self>, String> {
         let channel = MemoryChannel::seeded(schedule.seed);
-        let decided = Arc::<Calls<C>>::default();
+        let decided = Arc::<Calls>::default();
         let program = subject.founded_by(schedule.seed);
         let container = Arc::new(Observed::plain(subject.make()?, decided.clone(), program.of_checker()));
         match subject.rooms_awake {
@@ -227,7 +228,7 @@ impl<C: Container> World<C> {
 
     /// Locks the simulation's mutable state. Never hold the guard across an await or a call into a node that might call
     /// back.
-    pub(crate) fn known(&self) -> MutexGuard<'_, Known<C>> {
+    pub(crate) fn known(&self) -> MutexGuard<'_, Known> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -286,7 +287,7 @@ impl<C: Container> World<C> {
         SlotDisk { number, medium }
     }
 
-    pub(crate) fn node(&self, node: usize) -> Option<(Node<Observed<C>>, u64)> {
+    pub(crate) fn node(&self, node: usize) -> Option<(Node<Observed>, u64)> {
         let known = self.known();
         let slot = &known.slots[node];
         slot.node.clone().map(|node| (node, slot.opening))
@@ -321,7 +322,7 @@ impl<C: Container> World<C> {
     }
 
     /// Prepares a scheduled call on `node`, on behalf of its user if it has one.
-    pub(crate) fn perform(&self, node: &Node<Observed<C>>, method: Tagged<C::Method>) -> Perform<Observed<C>> {
+    pub(crate) fn perform(&self, node: &Node<Observed>, method: Tagged<AnyMethod>) -> Perform<Observed> {
         let caller = self.known().history.caller_of(&method);
         match caller {
             Some(caller) => node.perform(method).caller(caller),
@@ -330,7 +331,7 @@ impl<C: Container> World<C> {
     }
 
     /// Records an attempt of a call that is about to start, and returns the attempt's number.
-    pub(crate) fn began(&self, method: &Tagged<C::Method>, node: usize, opening: u64, chosen: Option<String>) -> usize {
+    pub(crate) fn began(&self, method: &Tagged<AnyMethod>, node: usize, opening: u64, chosen: Option<String>) -> usize {
         let tag = method.tag;
         let mut known = self.known();
         known.tally.count("perform");
@@ -441,7 +442,7 @@ impl<C: Container> World<C> {
         self.alarm.notify_one();
     }
 
-    fn check_node(&self, node: usize, opened: &Node<Observed<C>>, opening: u64) {
+    fn check_node(&self, node: usize, opened: &Node<Observed>, opening: u64) {
         let status = opened.status();
         let state = opened.state();
         let (index, trail) = (state.index().0, state.trail);
@@ -485,7 +486,7 @@ impl<C: Container> World<C> {
 
     /// Describes how a node's state differs from another node's or from the committed state. Returns `None` if no
     /// different state is found at the same index.
-    fn difference(&self, node: usize, opened: &Node<Observed<C>>) -> Option<String> {
+    fn difference(&self, node: usize, opened: &Node<Observed>) -> Option<String> {
         let own = opened.state();
         let others = self.open_nodes().into_iter().filter(|other| *other != node);
         let of_other = others.into_iter().find_map(|other| {
@@ -506,7 +507,7 @@ impl<C: Container> World<C> {
     }
 }
 
-impl<C: Container> Known<C> {
+impl Known {
     /// Returns the index, fingerprint and digest of the latest committed state.
     pub(crate) fn stand(&self) -> Stand {
         let store = self.history.store();

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use conflux::Node;
 use conflux::sleep::AllRooms;
-use conflux::{Container, Node};
 
 use crate::base::names::name;
 use crate::base::violation::{Checked, Promise, Wrong};
@@ -15,7 +15,7 @@ use crate::subject::observed::Observed;
 /// While a run lasts, each new state of a node has one of this many rooms read.
 const READ_EVERY: u64 = 8;
 
-impl<C: Container> World<C> {
+impl World {
     /// Checks that only a flipped bit has damaged a node's cold store. No crash may.
     pub(crate) fn check_cold_store(&self, node: usize, notice: Option<&str>) {
         let Some(notice) = notice.filter(|notice| notice.contains("rooms is damaged")) else { return };
@@ -25,7 +25,7 @@ impl<C: Container> World<C> {
         }
     }
 
-    fn compare(&self, all: &AllRooms<Observed<C>>, is_complete: bool, what: &str) -> Checked {
+    fn compare(&self, all: &AllRooms<Observed>, is_complete: bool, what: &str) -> Checked {
         let index = all.index.0;
         let Some(whole) = self.known().history.kept_state(index) else { return Ok(()) };
         let is_selected = |nth: usize| is_complete || (nth as u64 + index).is_multiple_of(READ_EVERY);
@@ -33,14 +33,14 @@ impl<C: Container> World<C> {
     }
 
     /// Checks some of a node's rooms. Its disk may fail.
-    pub(super) fn sample_rooms(&self, node: usize, opened: &Node<Observed<C>>) {
+    pub(super) fn sample_rooms(&self, node: usize, opened: &Node<Observed>) {
         if self.subject.rooms_awake.is_some() {
             self.check(self.compare(&opened.all_rooms(), false, &format!("on {}", name(node))));
         }
     }
 
     /// Checks all rooms of a healthy node, and those of its backup.
-    pub(crate) async fn check_all_rooms(&self, node: usize, opened: &Node<Observed<C>>) -> Checked {
+    pub(crate) async fn check_all_rooms(&self, node: usize, opened: &Node<Observed>) -> Checked {
         if self.subject.rooms_awake.is_none() {
             return Ok(());
         }

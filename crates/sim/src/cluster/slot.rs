@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 
 use conflux::disk::{Keep, SimulatedFiles};
 use conflux::process::Process;
-use conflux::{Container, FileDisk, MemoryDisk, Node};
+use conflux::{FileDisk, MemoryDisk, Node};
 use tokio::time::Instant;
 
 use crate::record::disk_logs::DiskNumber;
@@ -15,8 +15,8 @@ use crate::subject::observed::Observed;
 use crate::subject::program::Program;
 
 /// The simulation's record of one node, which persists across the node's restarts.
-pub(crate) struct Slot<C: Container> {
-    pub(crate) node: Option<Node<Observed<C>>>,
+pub(crate) struct Slot {
+    pub(crate) node: Option<Node<Observed>>,
     pub(crate) life: Option<Life>,
     pub(crate) opening: u64,
     pub(crate) disk: SlotDisk,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use conflux::disk::{Disk, DiskError, Keep};
 use conflux::process::Process;
-use conflux::{Container, EffectError, Node, NodeBuilder, OpenError, Retention};
+use conflux::{EffectError, Node, NodeBuilder, OpenError, Retention};
 use tokio::time::{Instant, sleep};
 
 use crate::base::names::name;
@@ -24,7 +24,7 @@ use crate::trace::lane::Lane;
 /// A run is too short for rooms to sleep with timers that are a minute away.
 const TIMER_NEAR: Duration = Duration::from_millis(1500);
 
-impl<C: Container> World<C> {
+impl World {
     /// Starts a node, retrying after crashes. Returns `false` if it fails to start, which is a violation unless an
     /// injected fault explains it.
     pub(crate) async fn open(self: &Arc<Self>, node: usize) -> bool {
@@ -84,7 +84,7 @@ impl<C: Container> World<C> {
         }
     }
 
-    fn prepare(self: &Arc<Self>, node: usize) -> (Life, NodeBuilder<Observed<C>>, u64) {
+    fn prepare(self: &Arc<Self>, node: usize) -> (Life, NodeBuilder<Observed>, u64) {
         let (disk, opening, clock_ms, version_ahead, next_death) = {
             let mut known = self.known();
             known.openings += 1;
@@ -137,7 +137,7 @@ impl<C: Container> World<C> {
         opening: u64,
         clock_ms: Arc<AtomicI64>,
         version_ahead: u32,
-    ) -> NodeBuilder<Observed<C>> {
+    ) -> NodeBuilder<Observed> {
         let settings = &self.schedule.settings;
         // This already succeeded once, for the history.
         let inner = self.subject.make().expect("the container could be made once");

@@ -21,9 +21,9 @@ fn sorted(rows: Vec<Vec<Value>>) -> Vec<String> {
     rows
 }
 
-impl<C: Container> World<C> {
+impl World {
     /// Checks all tables of a healthy node.
-    pub(crate) async fn check_tables(&self, node: usize, opened: &Node<Observed<C>>) -> Checked {
+    pub(crate) async fn check_tables(&self, node: usize, opened: &Node<Observed>) -> Checked {
         let (tables, by) = (self.known().history.store().container().tables(), Instant::now() + BUILT_WITHIN);
         for table in tables {
             let (sql, subject) =

@@ -15,6 +15,7 @@ use serde_json::Value;
 use crate::base::display::split_room;
 use crate::base::names::name;
 use crate::subject::all_rooms;
+use crate::subject::erased::{AnyAction, AnyMethod, AnyRejection, AnyState, Erased};
 
 /// The wall-clock time at which every history starts: 2026-01-01.
 const START_MS: u64 = 1_767_225_600_000;
@@ -23,9 +24,9 @@ const START_MS: u64 = 1_767_225_600_000;
 const WAIT_MAX: Duration = Duration::from_secs(366 * 24 * 3600);
 
 /// One step of a history. Each has its own seed, so that removing a step does not change the others' random numbers.
-pub(super) enum Step<M> {
+pub(super) enum Step {
     /// Waits for `pause`, then makes a call. An operator has no `caller`.
-    Call { caller: Option<Caller>, method: M, pause: Duration, seed: u64 },
+    Call { caller: Option<Caller>, method: AnyMethod, pause: Duration, seed: u64 },
     /// Waits until the earliest timer is due, then calls the timer's method. Does nothing if there is no timer.
     Timer { seed: u64 },
     /// Does one of the leader's other jobs in a room, if its state asks for it.
@@ -42,9 +43,9 @@ pub(super) enum Job {
 }
 
 /// The state and the clocks after some steps.
-pub(super) struct History<'a, C: Container> {
-    pub(super) container: &'a C,
-    pub(super) state: C::State,
+pub(super) struct History<'a> {
+    pub(super) container: &'a Erased,
+    pub(super) state: AnyState,
     /// The steps so far, as commands for the `conflux dev` prompt, so that a report can show how to reproduce a leak.
     pub(super) lines: Vec<String>,
     /// The room that `lines` selected last.
@@ -56,8 +57,8 @@ pub(super) struct History<'a, C: Container> {
     tables: RefCell<Option<Scratch>>,
 }
 
-impl<'a, C: Container> History<'a, C> {
-    pub(super) fn new(container: &'a C) -> Self {
+impl<'a> History<'a> {
+    pub(super) fn new(container: &'a Erased) -> Self {
         let state = container.initial();
         History {
             container,
@@ -74,7 +75,7 @@ impl<'a, C: Container> History<'a, C> {
     /// Runs a select on the tables of `state`, and returns its JSON.
     pub(super) fn select(
         &self,
-        (rules, state): (&Users<C::State, C::Method>, &C::State),
+        (rules, state): (&Users<AnyState, AnyMethod>, &AnyState),
         select: (Option<&RoomName>, &str),
         caller: &Caller,
         arguments: &[Value],
@@ -87,12 +88,12 @@ impl<'a, C: Container> History<'a, C> {
         tables.select((self.container, rules, state), select, caller, arguments)
     }
 
-    fn agendas(&self, rooms: &[Option<RoomName>], is_whole: bool) -> Vec<Agenda<C::Method>> {
+    fn agendas(&self, rooms: &[Option<RoomName>], is_whole: bool) -> Vec<Agenda<AnyMethod>> {
         agendas(self.container, &self.state, (rooms, is_whole), self.elapsed)
     }
 
     /// Returns the time until the earliest timer is due, and its method. A failing `wake` sets no timer, as on a leader.
-    pub(super) fn timer(&self) -> Option<(Duration, C::Method)> {
+    pub(super) fn timer(&self) -> Option<(Duration, AnyMethod)> {
         let agendas = self.agendas(&all_rooms(self.container, &self.state), false);
         let wakes = agendas.into_iter().filter_map(|agenda| agenda.wake.ok().flatten());
         let timers = wakes.map(|wake| (wake.remaining(self.stamps().time_ms, self.elapsed), wake.method));
@@ -119,7 +120,7 @@ impl<'a, C: Container> History<'a, C> {
     }
 
     /// Returns the call that does a job, or `None` if the state does not ask for it.
-    fn call_of(&mut self, room: &Option<RoomName>, job: &Job, seed: u64) -> Option<C::Method> {
+    fn call_of(&mut self, room: &Option<RoomName>, job: &Job, seed: u64) -> Option<AnyMethod> {
         let agenda = self.agendas(std::slice::from_ref(room), true).pop()?;
         match job {
             Job::Removal if is_removable(room, &agenda) => Some(self.container.rooms()?.removal(room.as_ref()?)),
@@ -143,7 +144,7 @@ impl<'a, C: Container> History<'a, C> {
     }
 
     /// Performs the call that the effect `room` describes. Returns `None` unless the call is valid and accepted.
-    fn run_room_effect(&mut self, effect: &Effect<C::Method>, seed: u64) -> Option<()> {
+    fn run_room_effect(&mut self, effect: &Effect<AnyMethod>, seed: u64) -> Option<()> {
         let call: Value = conflux::plain_json::from_str(&effect.arguments).ok()?;
         let arguments = call["args"].as_array().cloned().unwrap_or_default();
         let room = RoomName::new(call["room"].as_str()?).ok()?;
@@ -159,7 +160,7 @@ impl<'a, C: Container> History<'a, C> {
     }
 
     /// Performs a step. Returns whether it made a call that was accepted.
-    pub(super) fn perform(&mut self, step: &Step<C::Method>) -> Result<bool, Failure> {
+    pub(super) fn perform(&mut self, step: &Step) -> Result<bool, Failure> {
         let (caller, method, seed) = match step {
             Step::Call { caller, method, pause, seed } => {
                 self.elapsed += *pause;
@@ -183,7 +184,7 @@ impl<'a, C: Container> History<'a, C> {
     }
 
     /// Makes a call on the history's state, and returns whether it was accepted.
-    fn call(&mut self, caller: Option<&Caller>, method: C::Method, seed: u64) -> Result<bool, Failure> {
+    fn call(&mut self, caller: Option<&Caller>, method: AnyMethod, seed: u64) -> Result<bool, Failure> {
         let room = room_of(self.container, &method);
         let select = self.line_to_select(room.as_ref());
         self.lines.extend(select);
@@ -205,16 +206,16 @@ impl<'a, C: Container> History<'a, C> {
     /// call would get. After a failure, `state` may be partly changed.
     pub(super) fn decide(
         &self,
-        state: &mut C::State,
+        state: &mut AnyState,
         caller: Option<&Caller>,
-        method: C::Method,
+        method: AnyMethod,
         seed: u64,
-    ) -> Decision<C::Action, C::Rejection> {
+    ) -> Decision<AnyAction, AnyRejection> {
         let batch = BatchContext { base: self.index, stamps: self.stamps(), seed };
         let session = SessionId { node: name(0).into(), incarnation: Incarnation(1), number: 1 };
         let (origin, requester) = (Origin { session, number: self.number }, caller.cloned().into());
         let mut decided =
-            C::runtime(self.container).decide_calls(state, &batch, vec![Submission { method, origin, requester }]);
+            Erased::runtime(self.container).decide_calls(state, &batch, vec![Submission { method, origin, requester }]);
         decided.decisions.pop().expect("a container decides at least one call of a batch")
     }
 
@@ -223,16 +224,16 @@ impl<'a, C: Container> History<'a, C> {
     }
 }
 
-fn is_removable<M>(room: &Option<RoomName>, agenda: &Agenda<M>) -> bool {
+fn is_removable<AnyMethod>(room: &Option<RoomName>, agenda: &Agenda<AnyMethod>) -> bool {
     room.is_some() && matches!(agenda.is_ended, Ok(true)) && agenda.effects.as_ref().is_ok_and(Vec::is_empty)
 }
 
-pub(super) fn room_of<C: Container>(container: &C, method: &C::Method) -> Option<RoomName> {
+pub(super) fn room_of(container: &Erased, method: &AnyMethod) -> Option<RoomName> {
     container.rooms()?.room_of_method(method).cloned()
 }
 
 /// Formats a call as input for `conflux dev`, without its room.
-pub(super) fn call_line<C: Container>(container: &C, caller: Option<&Caller>, method: &C::Method) -> String {
+pub(super) fn call_line(container: &Erased, caller: Option<&Caller>, method: &AnyMethod) -> String {
     if container.rooms().is_some() && method.to_json().is_ok_and(|json| json["removed"] == true) {
         return "# the leader removes the room, which has ended".into();
     }
@@ -244,7 +245,7 @@ pub(super) fn call_line<C: Container>(container: &C, caller: Option<&Caller>, me
 
 /// Splits a call into its method name and arguments, the inverse of [`Container::method`]. If the name cannot be
 /// determined, returns `None` and the whole call as a single argument.
-pub(super) fn name_and_arguments<C: Container>(container: &C, method: &C::Method) -> (Option<String>, Vec<Value>) {
+pub(super) fn name_and_arguments(container: &Erased, method: &AnyMethod) -> (Option<String>, Vec<Value>) {
     let json = method.to_json().unwrap_or_else(|error| format!("a call that is not JSON: {error}").into());
     let json = if container.rooms().is_some() { split_room(json).1 } else { json };
     // The form of a script's calls.

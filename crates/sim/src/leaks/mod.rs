@@ -21,6 +21,7 @@ use crate::leaks::report::{Leak, failed_disguise};
 use crate::run::without_panic_output;
 use crate::shrink::least;
 use crate::subject::Subject;
+use crate::subject::erased::{AnyMethod, Erased};
 use crate::subject::tagged::mix;
 use crate::subject::users::{Rules, SimulatedUsers};
 use crate::trace::leak_coverage::LeakCoverage;
@@ -71,13 +72,9 @@ const TRIES_MAX: usize = 1_000;
 
 /// Runs the leak check for a seed. The inner error is a leak, with its shrunk history. The outer error is the reason
 /// that the check cannot run.
-pub(crate) fn check<C: Container>(
-    subject: &Subject<C>,
-    seed: u64,
-    length: Duration,
-) -> Result<Result<LeakCoverage, Wrong>, String> {
+pub(crate) fn check(subject: &Subject, seed: u64, length: Duration) -> Result<Result<LeakCoverage, Wrong>, String> {
     let container = subject.make()?;
-    let container: &C = &container;
+    let container: &Erased = &container;
     let run = || -> Result<Result<LeakCoverage, Wrong>, String> {
         conflux::tables::check(container)?;
         let rules = container.users();
@@ -91,31 +88,31 @@ pub(crate) fn check<C: Container>(
     without_panic_output(|| caught("the container", run)).map_err(|failure| format!("seed {seed}: {failure}"))?
 }
 
-struct Check<'a, C: Container> {
-    subject: &'a Subject<C>,
-    container: &'a C,
-    rules: Rules<C>,
+struct Check<'a> {
+    subject: &'a Subject,
+    container: &'a Erased,
+    rules: Rules,
 }
 
 /// A leak that was found, or a failure of the container's `disguise` function.
-struct Finding<M> {
+struct Finding {
     user: Caller,
     /// The random seed with which `disguise` was called.
     seed: u64,
     /// The view or call that exposed the leak, or `None` if `disguise` itself failed.
-    probe: Option<Probe<M>>,
+    probe: Option<Probe>,
     report: String,
 }
 
 /// The reason that a search ends before its history does.
-enum Stop<M> {
-    Found(Box<Finding<M>>),
+enum Stop {
+    Found(Box<Finding>),
     /// The container cannot continue, for this reason.
     Early(String),
 }
 
 /// A call, and its user unless an operator makes it.
-type UserCall<M> = (Option<Caller>, M);
+type UserCall = (Option<Caller>, AnyMethod);
 
 /// The records of a history that guide the choice of its next call.
 #[derive(Default)]
@@ -127,9 +124,9 @@ struct Steering {
 }
 
 /// The views and calls used to look for leaks, each with its answer on the real state.
-type Answered<'a, M> = [(&'a Probe<M>, Answer)];
+type Answered<'a> = [(&'a Probe, Answer)];
 
-impl<C: Container> Check<'_, C> {
+impl Check<'_> {
     fn run(&self, seed: u64, calls: u64) -> Result<LeakCoverage, Wrong> {
         let mut coverage = LeakCoverage::default();
         if self.rules.views_and_selects().next().is_none() {
@@ -156,11 +153,11 @@ impl<C: Container> Check<'_, C> {
         &self,
         mut calls_left: u64,
         random: &mut Random,
-        steps: &mut Vec<Step<C::Method>>,
+        steps: &mut Vec<Step>,
         coverage: &mut LeakCoverage,
-    ) -> Result<(), Stop<C::Method>> {
+    ) -> Result<(), Stop> {
         let mut history = History::new(self.container);
-        let mut called: Vec<C::Method> = Vec::new();
+        let mut called: Vec<AnyMethod> = Vec::new();
         let (mut timers, mut steering) = (0, Steering::default());
         self.examine(&history, &called, random, coverage)?;
         while calls_left > 0 && !self.subject.is_stopped() {
@@ -195,7 +192,7 @@ impl<C: Container> Check<'_, C> {
         Ok(())
     }
 
-    fn draw_call(&self, random: &mut Random) -> Result<Option<C::Method>, Stop<C::Method>> {
+    fn draw_call(&self, random: &mut Random) -> Result<Option<AnyMethod>, Stop> {
         let call = self.subject.call(self.container, random);
         call.map_err(|wrong| Stop::Early(format!("no call could be generated: {}", wrong.what)))
     }
@@ -204,11 +201,11 @@ impl<C: Container> Check<'_, C> {
     /// fewest calls so far. If none would, it returns the first.
     fn choose_call(
         &self,
-        history: &History<'_, C>,
+        history: &History<'_>,
         steering: &mut Steering,
         seed: u64,
         random: &mut Random,
-    ) -> Result<Option<UserCall<C::Method>>, Stop<C::Method>> {
+    ) -> Result<Option<UserCall>, Stop> {
         if chance(random, REFOCUS_PERCENT) {
             steering.focus.clear();
         }
@@ -235,11 +232,11 @@ impl<C: Container> Check<'_, C> {
     /// whose name a method has made up.
     fn focused(
         &self,
-        method: C::Method,
-        history: &History<'_, C>,
+        method: AnyMethod,
+        history: &History<'_>,
         focus: &mut BTreeMap<String, RoomName>,
         random: &mut Random,
-    ) -> C::Method {
+    ) -> AnyMethod {
         let Some(rooms) = self.container.rooms().filter(|_| chance(random, FOCUS_PERCENT)) else { return method };
         let existing = self.subject.possible_rooms(self.container, &history.state, &method);
         let Some(first) = existing.first() else { return method };
@@ -249,7 +246,7 @@ impl<C: Container> Check<'_, C> {
     }
 
     /// Returns the name of a call's method, after its kind of room if the container has kinds.
-    fn label(&self, method: &C::Method) -> String {
+    fn label(&self, method: &AnyMethod) -> String {
         let name = name_and_arguments(self.container, method).0.or_else(|| method.call_name()).unwrap_or_default();
         let has_kinds = self.container.rooms().is_some_and(|rooms| !rooms.kinds().is_empty());
         match room_of(self.container, method).filter(|_| has_kinds) {
@@ -260,7 +257,7 @@ impl<C: Container> Check<'_, C> {
 
     /// Returns an error that ends the search if `failure` is fatal, such as an endless loop, which would slow down
     /// every later step too. Other failures are ignored.
-    fn tolerate(&self, failure: &Failure, line: impl FnOnce() -> String) -> Result<(), Stop<C::Method>> {
+    fn tolerate(&self, failure: &Failure, line: impl FnOnce() -> String) -> Result<(), Stop> {
         // A failure without a location is not in the container's code: a view got arguments of the wrong type.
         if failure.at.is_some() && self.subject.is_fatal(failure) {
             return Err(Stop::Early(format!("`{}` failed: {failure}", line())));
@@ -272,11 +269,11 @@ impl<C: Container> Check<'_, C> {
     /// copies in which the data hidden from that user is altered.
     fn examine(
         &self,
-        history: &History<'_, C>,
-        recent: &[C::Method],
+        history: &History<'_>,
+        recent: &[AnyMethod],
         random: &mut Random,
         coverage: &mut LeakCoverage,
-    ) -> Result<(), Stop<C::Method>> {
+    ) -> Result<(), Stop> {
         let mut calls = recent.to_vec();
         for _ in 0..NEW_CALLS {
             calls.extend(self.draw_call(random)?);
@@ -316,11 +313,11 @@ impl<C: Container> Check<'_, C> {
     /// Otherwise returns whether disguising changed the state.
     fn compare(
         &self,
-        history: &History<'_, C>,
+        history: &History<'_>,
         user: &Caller,
-        answered: &Answered<'_, C::Method>,
+        answered: &Answered<'_>,
         seed: u64,
-    ) -> Result<bool, Box<Finding<C::Method>>> {
+    ) -> Result<bool, Box<Finding>> {
         let disguised = match self.rules.disguised(&history.state, user, &mut Random::new(seed)) {
             None => return Ok(false),
             Some(Ok(disguised)) => disguised,
@@ -346,7 +343,7 @@ impl<C: Container> Check<'_, C> {
 
     /// Removes steps from the history as long as the same user still sees a leak through the same view or call. Returns
     /// the report for the shortest such history.
-    fn shrink(&self, steps: &[Step<C::Method>], finding: Finding<C::Method>) -> String {
+    fn shrink(&self, steps: &[Step], finding: Finding) -> String {
         let Finding { user, seed, probe, mut report } = finding;
         let mut tries = 0;
         least((0..steps.len()).collect(), |kept| {

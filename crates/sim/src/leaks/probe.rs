@@ -10,6 +10,7 @@ use crate::base::display::cut;
 use crate::base::random::pick;
 use crate::leaks::history::{History, call_line, name_and_arguments, room_of};
 use crate::subject::all_rooms;
+use crate::subject::erased::{AnyMethod, AnyState, Erased};
 use crate::subject::users::Rules;
 
 /// The maximum number of method calls that are tried on each state to look for leaks.
@@ -25,7 +26,7 @@ const MISSING_ROOM: &str = "missing";
 const ANSWER_CHARS: usize = 200;
 
 #[derive(Clone)]
-pub(super) enum Probe<M> {
+pub(super) enum Probe {
     View {
         room: Option<RoomName>,
         name: String,
@@ -39,7 +40,7 @@ pub(super) enum Probe<M> {
         sender: Option<Caller>,
     },
     Call {
-        method: M,
+        method: AnyMethod,
         seed: u64,
     },
 }
@@ -58,13 +59,13 @@ pub(super) enum Answer {
 
 /// Picks random views and calls with which to test one state for leaks. The calls are taken from `calls`, which also
 /// supplies arguments for the views.
-pub(super) fn draw<C: Container>(
-    history: &History<'_, C>,
-    rules: &Rules<C>,
+pub(super) fn draw(
+    history: &History<'_>,
+    rules: &Rules,
     users: &[Caller],
-    calls: &[C::Method],
+    calls: &[AnyMethod],
     random: &mut Random,
-) -> Vec<Probe<C::Method>> {
+) -> Vec<Probe> {
     let container = history.container;
     let mut rooms = all_rooms(container, &history.state);
     while rooms.len() > ROOMS {
@@ -120,16 +121,10 @@ pub(super) fn draw<C: Container>(
     probes
 }
 
-impl<M: Payload + Clone> Probe<M> {
+impl Probe {
     /// Runs this view or call as `user` on `state`, with the index and clocks at the end of `history`. Changes neither
     /// `state` nor `history`.
-    pub(super) fn answer<C: Container<Method = M>>(
-        &self,
-        rules: &Rules<C>,
-        history: &History<'_, C>,
-        state: &C::State,
-        user: &Caller,
-    ) -> Answer {
+    pub(super) fn answer(&self, rules: &Rules, history: &History<'_>, state: &AnyState, user: &Caller) -> Answer {
         let run = |room: Option<&RoomName>, (reader, name), user, arguments| match reader {
             Reader::View if rules.has_select(room, name) => {
                 history.select((rules, state), (room, name), user, arguments)
@@ -170,7 +165,7 @@ impl<M: Payload + Clone> Probe<M> {
         }
     }
 
-    pub(super) fn room<C: Container<Method = M>>(&self, container: &C) -> Option<RoomName> {
+    pub(super) fn room(&self, container: &Erased) -> Option<RoomName> {
         match self {
             Probe::View { room, .. } | Probe::Signal { room, .. } => room.clone(),
             Probe::Call { method, .. } => room_of(container, method),
@@ -178,7 +173,7 @@ impl<M: Payload + Clone> Probe<M> {
     }
 
     /// Formats the probe as input for `conflux dev`, without its room.
-    pub(super) fn line<C: Container<Method = M>>(&self, container: &C, user: &Caller) -> String {
+    pub(super) fn line(&self, container: &Erased, user: &Caller) -> String {
         match self {
             Probe::View { name, arguments, .. } => {
                 let start = format!(":view {} {name}", user.id());

@@ -1,28 +1,29 @@
 //! The text that describes a leak.
 
 use conflux::difference::{Difference, paths_in_texts, paths_that_differ};
-use conflux::{Caller, Container, Failure, Payload};
+use conflux::{Caller, Failure, Payload};
 
 use crate::base::display;
 use crate::leaks::history::History;
 use crate::leaks::probe::{Answer, Probe};
+use crate::subject::erased::AnyState;
 
 /// The maximum number of differing paths that are listed.
 const PATHS_MAX: usize = 5;
 
 /// A view or call that answered differently on the real state and on a copy with the user's hidden data altered.
-pub(super) struct Leak<'a, C: Container> {
-    pub(super) history: &'a History<'a, C>,
-    pub(super) disguised: &'a C::State,
+pub(super) struct Leak<'a> {
+    pub(super) history: &'a History<'a>,
+    pub(super) disguised: &'a AnyState,
     pub(super) user: &'a Caller,
-    pub(super) probe: &'a Probe<C::Method>,
+    pub(super) probe: &'a Probe,
     /// The answers on the real and on the disguised state.
     pub(super) answers: [&'a Answer; 2],
     /// Whether the view or call gave the same answer when it ran on the real state again.
     pub(super) is_repeatable: bool,
 }
 
-impl<C: Container> Leak<'_, C> {
+impl Leak<'_> {
     pub(super) fn report(&self, users: &[Caller]) -> String {
         let (id, [real, disguised]) = (self.user.id(), self.answers);
         let (subject, fix) = match self.probe {
@@ -52,12 +53,7 @@ impl<C: Container> Leak<'_, C> {
 }
 
 /// Describes a failure of `disguise` on the state of a history.
-pub(super) fn failed_disguise<C: Container>(
-    history: &History<'_, C>,
-    user: &Caller,
-    failure: &Failure,
-    users: &[Caller],
-) -> String {
+pub(super) fn failed_disguise(history: &History<'_>, user: &Caller, failure: &Failure, users: &[Caller]) -> String {
     let mut text = format!("it cannot be checked, because `disguise` failed for {}: {failure}", user.id());
     if !history.lines.is_empty() {
         text += &input(history, None, users);
@@ -65,7 +61,7 @@ pub(super) fn failed_disguise<C: Container>(
     format!("{text}\n\nThe state: {}", display::state(&history.state))
 }
 
-fn input<C: Container>(history: &History<'_, C>, last: impl IntoIterator<Item = String>, users: &[Caller]) -> String {
+fn input(history: &History<'_>, last: impl IntoIterator<Item = String>, users: &[Caller]) -> String {
     let claims = users.iter().filter(|user| !user.claims().is_empty());
     let claims = claims.map(|user| format!("# {} has the claims {}", user.id(), user.claims_json()));
     let lines: Vec<String> = claims.chain(history.lines.iter().cloned()).chain(last).collect();

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use conflux::{Container, Done, PerformError, Performed, RequestId};
+use conflux::{Done, PerformError, Performed, RequestId};
 
 use crate::subject::observed::Observed;
 use crate::subject::tagged::{Tagged, Trail};
@@ -51,7 +51,7 @@ pub(crate) enum Claim {
 }
 
 impl Claim {
-    pub(crate) fn of<C: Container>(performed: &Performed<Observed<C>>) -> Claim {
+    pub(crate) fn of(performed: &Performed<Observed>) -> Claim {
         let decided = |kind, index: &conflux::Index, tag| Claim::Decided { fate: kind, index: index.0, tag };
         let tag = |tagged: &Tagged<_>| Some(tagged.tag);
         match performed {

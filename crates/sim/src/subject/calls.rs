@@ -9,9 +9,10 @@ use std::time::Duration;
 
 use conflux::reach::{self, MethodSeed};
 use conflux::runtime::Submission;
-use conflux::{CallNumber, Container, Digest, Payload, Requester, RoomName, SessionId, Wake};
+use conflux::{CallNumber, Digest, Payload, Requester, RoomName, SessionId, Wake};
 use tokio::time::Instant;
 
+use crate::subject::erased::AnyMethod;
 use crate::subject::tagged::{Tagged, fnv, mix};
 
 /// The bit that is set in the tags of the calls that leaders make by themselves.
@@ -63,31 +64,31 @@ pub(crate) enum Purpose {
 }
 
 /// The calls of a run.
-pub(crate) struct Calls<C: Container>(Mutex<Tables<C::Method>>);
+pub(crate) struct Calls(Mutex<Tables>);
 
-struct Tables<M> {
+struct Tables {
     /// The calls that any leader has decided, kept so that their methods can be run again.
-    decided: BTreeMap<(SessionId, CallNumber), (Tagged<M>, Requester)>,
+    decided: BTreeMap<(SessionId, CallNumber), (Tagged<AnyMethod>, Requester)>,
     /// When each call of a page has run and the time that it has reported, by its tag and the seed of its batch.
     costs: BTreeMap<(u64, u64), (Instant, Duration)>,
     /// The seeds that the calls of a batch have kept from their trials, by the seed of that batch.
     kept_seeds: BTreeMap<u64, Vec<(usize, MethodSeed)>>,
     /// The tags of pages' calls by their fingerprints, which identify those that the leader has refused.
     fingerprints: BTreeMap<Digest, u64>,
-    prepared: BTreeMap<u64, Tagged<M>>,
+    prepared: BTreeMap<u64, Tagged<AnyMethod>>,
     purposes: BTreeMap<u64, Purpose>,
 }
 
-impl<C: Container> Default for Calls<C> {
+impl Default for Calls {
     fn default() -> Self {
         let (decided, costs, kept_seeds, fingerprints, prepared, purposes) = Default::default();
         Calls(Mutex::new(Tables { decided, costs, kept_seeds, fingerprints, prepared, purposes }))
     }
 }
 
-impl<C: Container> Calls<C> {
+impl Calls {
     /// Records calls that are about to be decided in the batch with this seed.
-    pub(crate) fn record(&self, calls: &[Submission<Tagged<C::Method>>], seed: u64) {
+    pub(crate) fn record(&self, calls: &[Submission<Tagged<AnyMethod>>], seed: u64) {
         let mut tables = self.lock();
         tables.kept_seeds.extend(Some((seed, reach::kept_seeds())).filter(|(_, kept)| !kept.is_empty()));
         for Submission { method, origin, requester } in calls {
@@ -95,7 +96,7 @@ impl<C: Container> Calls<C> {
         }
     }
 
-    pub(crate) fn get(&self, session: &SessionId, number: CallNumber) -> Option<(Tagged<C::Method>, Requester)> {
+    pub(crate) fn get(&self, session: &SessionId, number: CallNumber) -> Option<(Tagged<AnyMethod>, Requester)> {
         self.lock().decided.get(&(session.clone(), number)).cloned()
     }
 
@@ -119,13 +120,13 @@ impl<C: Container> Calls<C> {
     }
 
     /// Stores a call for a page, which can only send a name and JSON.
-    pub(crate) fn prepare(&self, method: Tagged<C::Method>) {
+    pub(crate) fn prepare(&self, method: Tagged<AnyMethod>) {
         let mut tables = self.lock();
         tables.fingerprints.extend(method.digest().map(|fingerprint| (fingerprint, method.tag)));
         tables.prepared.insert(method.tag, method);
     }
 
-    pub(crate) fn prepared(&self, tag: u64) -> Option<Tagged<C::Method>> {
+    pub(crate) fn prepared(&self, tag: u64) -> Option<Tagged<AnyMethod>> {
         self.lock().prepared.get(&tag).cloned()
     }
 
@@ -137,7 +138,7 @@ impl<C: Container> Calls<C> {
     }
 
     /// Tags a timer's call. There is one tag for each room and due time.
-    pub(crate) fn timer(&self, room: Option<&RoomName>, wake: Wake<C::Method>) -> Wake<Tagged<C::Method>> {
+    pub(crate) fn timer(&self, room: Option<&RoomName>, wake: Wake<AnyMethod>) -> Wake<Tagged<AnyMethod>> {
         let Wake { at, method } = wake;
         let method = match room {
             Some(_) => self.own(room, Purpose::Timer(at), method),
@@ -160,7 +161,7 @@ impl<C: Container> Calls<C> {
         by_tag
     }
 
-    fn lock(&self) -> MutexGuard<'_, Tables<C::Method>> {
+    fn lock(&self) -> MutexGuard<'_, Tables> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,6 +1,7 @@
 //! The subject of a simulation: a container and the calls made to it.
 
 pub(crate) mod calls;
+pub(crate) mod erased;
 pub(crate) mod observed;
 pub(crate) mod program;
 pub(crate) mod receiver;
@@ -17,23 +18,25 @@ use conflux::panics::caught;
 use conflux::{Container, Failure, Random, RoomName};
 
 use crate::base::violation::{Promise, Wrong};
+use crate::subject::erased::{AnyMethod, AnyState, Erased};
 use crate::subject::program::Program;
 use crate::subject::receiver::ReceiverFactory;
 use crate::subject::users::SimulatedUsers;
 
-type Make<C> = Arc<dyn Fn() -> Result<Arc<C>, String> + Send + Sync>;
+type Make = Arc<dyn Fn() -> Result<Arc<Erased>, String> + Send + Sync>;
 type Fatal = Arc<dyn Fn(&Failure) -> bool + Send + Sync>;
-type Draw<C> = Arc<dyn Fn(&mut Random) -> <C as Container>::Method + Send + Sync>;
+type Draw = Arc<dyn Fn(&mut Random) -> AnyMethod + Send + Sync>;
 
 /// The code under test: a factory for the user's container, and a generator of calls to it.
-pub(crate) struct Subject<C: Container> {
-    make: Make<C>,
+#[derive(Clone)]
+pub(crate) struct Subject {
+    make: Make,
     /// Generates calls. If `None`, the container's own samples are used.
-    pub(crate) draw: Option<Draw<C>>,
+    pub(crate) draw: Option<Draw>,
     /// The users who make calls, if the container admits users.
     pub(crate) users: SimulatedUsers,
     /// The user's models of the receivers of effects, by kind.
-    pub(crate) receivers: BTreeMap<String, Arc<ReceiverFactory<C::State>>>,
+    pub(crate) receivers: BTreeMap<String, Arc<ReceiverFactory<AnyState>>>,
     /// Selects the call failures that end a run.
     pub(crate) fatal: Option<Fatal>,
     /// Whether an operator occasionally upgrades the cluster, in two out of three runs.
@@ -50,29 +53,11 @@ pub(crate) struct Subject<C: Container> {
     pub(crate) stopped: Arc<AtomicBool>,
 }
 
-impl<C: Container> Clone for Subject<C> {
-    fn clone(&self) -> Self {
-        Subject {
-            make: self.make.clone(),
-            draw: self.draw.clone(),
-            users: self.users.clone(),
-            receivers: self.receivers.clone(),
-            fatal: self.fatal.clone(),
-            has_upgrades: self.has_upgrades,
-            has_purges: self.has_purges,
-            has_bucket: self.has_bucket,
-            rooms_awake: self.rooms_awake,
-            room_bytes_max: self.room_bytes_max,
-            stopped: self.stopped.clone(),
-        }
-    }
-}
-
-impl<C: Container> Subject<C> {
+impl Subject {
     /// Creates a subject whose containers come from `make`, which is called each time a node starts.
-    pub(crate) fn new(make: impl Fn() -> Result<Arc<C>, String> + Send + Sync + 'static) -> Self {
+    pub(crate) fn new<C: Container>(make: impl Fn() -> Result<Arc<C>, String> + Send + Sync + 'static) -> Self {
         Subject {
-            make: Arc::new(make),
+            make: Arc::new(move || Ok(Arc::new(Erased::new(make()?)))),
             draw: None,
             users: SimulatedUsers::default(),
             receivers: BTreeMap::new(),
@@ -104,13 +89,13 @@ impl<C: Container> Subject<C> {
         self.fatal.as_ref().is_some_and(|fatal| fatal(failure))
     }
 
-    pub(crate) fn make(&self) -> Result<Arc<C>, String> {
+    pub(crate) fn make(&self) -> Result<Arc<Erased>, String> {
         (self.make)()
     }
 
     /// Generates a call, in a random room if it needs one and names none. Returns `None` if there is nothing to call this
     /// time.
-    pub(crate) fn call(&self, container: &C, random: &mut Random) -> Result<Option<C::Method>, Wrong> {
+    pub(crate) fn call(&self, container: &Erased, random: &mut Random) -> Result<Option<AnyMethod>, Wrong> {
         let broken = |error: String| Wrong::new(Promise::Samples, error);
         let call = match &self.draw {
             Some(draw) => {
@@ -129,7 +114,7 @@ impl<C: Container> Subject<C> {
 
     /// Returns the rooms of `state` to which a generated call can be moved, which are those of its kind. A call that the
     /// user has supplied keeps its room, so there are none for it.
-    pub(crate) fn possible_rooms(&self, container: &C, state: &C::State, call: &C::Method) -> Vec<RoomName> {
+    pub(crate) fn possible_rooms(&self, container: &Erased, state: &AnyState, call: &AnyMethod) -> Vec<RoomName> {
         let Some(rooms) = container.rooms().filter(|_| self.draw.is_none()) else { return Vec::new() };
         let kind = rooms.room_of_method(call).map(RoomName::kind);
         let existing = all_rooms(container, state).into_iter().flatten();
@@ -138,7 +123,7 @@ impl<C: Container> Subject<C> {
 }
 
 /// Returns the rooms of a state in the order of their names, or only `None` if the container has no rooms.
-pub(crate) fn all_rooms<C: Container>(container: &C, state: &C::State) -> Vec<Option<RoomName>> {
+pub(crate) fn all_rooms(container: &Erased, state: &AnyState) -> Vec<Option<RoomName>> {
     let Some(rooms) = container.rooms() else { return vec![None] };
     let mut names: Vec<_> = rooms.names(state).into_iter().map(Some).collect();
     names.sort_unstable();

@@ -16,6 +16,7 @@ use conflux::{
 use serde_json::{Value, json};
 
 use crate::subject::calls::{Calls, Purpose, page_and_number};
+use crate::subject::erased::{AnyAction, AnyMethod, AnyRejection, AnyState, Erased};
 use crate::subject::program::{BROKEN, Program};
 use crate::subject::tagged::{Marked, Tagged, Trail, fnv, marked, mix};
 use crate::subject::users::reader_of;
@@ -51,8 +52,8 @@ fn call_cost(seed: u64, tag: u64) -> Duration {
 const BATCH_TIME_MAX: Duration = Duration::from_millis(25);
 
 /// The user's container as simulated nodes run it, with ids added to its calls and fingerprints to its states.
-pub(crate) struct Observed<C: Container> {
-    pub(crate) inner: Arc<C>,
+pub(crate) struct Observed {
+    pub(crate) inner: Arc<Erased>,
     /// Added to the version, to simulate a different release.
     pub(crate) version_ahead: u32,
     /// The number of filler bytes in snapshots.
@@ -63,22 +64,22 @@ pub(crate) struct Observed<C: Container> {
     /// The seed from which calls and views draw the time that they report, or `None` if they take no time.
     pub(crate) costs: Option<u64>,
     /// The calls that leaders have decided.
-    pub(crate) decided: Arc<Calls<C>>,
+    pub(crate) decided: Arc<Calls>,
     pub(crate) program: Program,
 }
 
-impl<C: Container> Observed<C> {
+impl Observed {
     /// Wraps a container with call ids and state fingerprints only: no version offset and no filler in snapshots.
-    pub(crate) fn plain(inner: Arc<C>, decided: Arc<Calls<C>>, program: Program) -> Observed<C> {
+    pub(crate) fn plain(inner: Arc<Erased>, decided: Arc<Calls>, program: Program) -> Observed {
         Observed { inner, version_ahead: 0, ballast: 0, copies_at_once: false, costs: None, decided, program }
     }
 
-    fn running(&self, program: Program) -> Observed<C> {
+    fn running(&self, program: Program) -> Observed {
         Observed { inner: self.inner.clone(), decided: self.decided.clone(), program, ..*self }
     }
 
-    fn inner_rooms(&self) -> &dyn RoomAccess<C::State, C::Method, C::Action> {
-        C::rooms(&self.inner).expect("the wrapper has rooms only if the container does")
+    fn inner_rooms(&self) -> &dyn RoomAccess<AnyState, AnyMethod, AnyAction> {
+        Erased::rooms(&self.inner).expect("the wrapper has rooms only if the container does")
     }
 
     /// Removes the version from a sleeping room's bytes. Fails if the room is older than this code.
@@ -90,8 +91,8 @@ impl<C: Container> Observed<C> {
     }
 
     /// Returns the action that the user's container gets in place of `action`, if that loads a room.
-    fn inner_load(&self, action: &C::Action) -> Result<Option<C::Action>, PayloadError> {
-        let Some(rooms) = C::rooms(&self.inner) else { return Ok(None) };
+    fn inner_load(&self, action: &AnyAction) -> Result<Option<AnyAction>, PayloadError> {
+        let Some(rooms) = Erased::rooms(&self.inner) else { return Ok(None) };
         let loaded = rooms.transition_of(action).and_then(Transition::loaded);
         let Some((room, bytes)) = rooms.room_of_action(action).zip(loaded) else { return Ok(None) };
         let row = Row { bytes: self.without_version(bytes)?, alarms: Default::default() };
@@ -99,13 +100,13 @@ impl<C: Container> Observed<C> {
     }
 
     /// Tags the calls that an agenda asks the leader for.
-    fn tag_agenda(&self, room: &Option<RoomName>, agenda: Agenda<C::Method>) -> Agenda<Tagged<C::Method>> {
-        let effect = |Effect { id, kind, arguments, until, method }: Effect<C::Method>| {
+    fn tag_agenda(&self, room: &Option<RoomName>, agenda: Agenda<AnyMethod>) -> Agenda<Tagged<AnyMethod>> {
+        let effect = |Effect { id, kind, arguments, until, method }: Effect<AnyMethod>| {
             let (calls, room, purpose) = (self.decided.clone(), room.clone(), Purpose::Outcome(id.clone()));
             let method = Box::new(move |outcome| calls.own(room.as_ref(), purpose.clone(), method(outcome)));
             Effect { id, kind, arguments, until, method }
         };
-        let presence = |Presence { users, method }: Presence<C::Method>| {
+        let presence = |Presence { users, method }: Presence<AnyMethod>| {
             let (calls, room) = (self.decided.clone(), room.clone());
             Presence::new(users, move |arrived: Vec<String>, left: Vec<String>| {
                 let purpose = Purpose::Presence { arrived: arrived.clone(), left: left.clone() };
@@ -121,7 +122,7 @@ impl<C: Container> Observed<C> {
         }
     }
 
-    fn follow(&self, trail: Trail, batch: &BatchContext, reduction: &Reduction<'_, Tagged<C::Action>>) -> Trail {
+    fn follow(&self, trail: Trail, batch: &BatchContext, reduction: &Reduction<'_, Tagged<AnyAction>>) -> Trail {
         let input = [
             batch.base.0,
             batch.stamps.time_ms,
@@ -142,7 +143,7 @@ impl<C: Container> Observed<C> {
     }
 }
 
-impl<C: Container> RoomAccess<Marked<C::State>, Tagged<C::Method>, Tagged<C::Action>> for Observed<C> {
+impl RoomAccess<Marked<AnyState>, Tagged<AnyMethod>, Tagged<AnyAction>> for Observed {
     fn kinds(&self) -> &[RoomKind] {
         self.inner_rooms().kinds()
     }
@@ -152,114 +153,114 @@ impl<C: Container> RoomAccess<Marked<C::State>, Tagged<C::Method>, Tagged<C::Act
         room: &RoomName,
         name: &str,
         arguments: Vec<Value>,
-    ) -> Result<Tagged<C::Method>, CallError> {
+    ) -> Result<Tagged<AnyMethod>, CallError> {
         if name == PREPARED_CALL {
             return self.method(name, arguments).map(|method| self.in_room(room, method));
         }
         Ok(self.decided.own(None, Purpose::RoomEffect, self.inner_rooms().method_of_kind(room, name, arguments)?))
     }
 
-    fn room_of_method<'a>(&self, method: &'a Tagged<C::Method>) -> Option<&'a RoomName> {
+    fn room_of_method<'a>(&self, method: &'a Tagged<AnyMethod>) -> Option<&'a RoomName> {
         self.inner_rooms().room_of_method(&method.value)
     }
 
-    fn room_of_action<'a>(&self, action: &'a Tagged<C::Action>) -> Option<&'a RoomName> {
+    fn room_of_action<'a>(&self, action: &'a Tagged<AnyAction>) -> Option<&'a RoomName> {
         self.inner_rooms().room_of_action(&action.value)
     }
 
-    fn rooms_of_parts<'a>(&self, action: &'a Tagged<C::Action>) -> Vec<&'a RoomName> {
+    fn rooms_of_parts<'a>(&self, action: &'a Tagged<AnyAction>) -> Vec<&'a RoomName> {
         self.inner_rooms().rooms_of_parts(&action.value)
     }
 
-    fn in_room(&self, room: &RoomName, method: Tagged<C::Method>) -> Tagged<C::Method> {
+    fn in_room(&self, room: &RoomName, method: Tagged<AnyMethod>) -> Tagged<AnyMethod> {
         let Tagged { tag, seen, value, padding } = method;
         Tagged { tag, seen, value: self.inner_rooms().in_room(room, value), padding }
     }
 
-    fn removal(&self, room: &RoomName) -> Tagged<C::Method> {
+    fn removal(&self, room: &RoomName) -> Tagged<AnyMethod> {
         self.decided.own(Some(room), Purpose::Removal, self.inner_rooms().removal(room))
     }
 
-    fn count(&self, state: &Marked<C::State>) -> usize {
+    fn count(&self, state: &Marked<AnyState>) -> usize {
         self.inner_rooms().count(&state.state)
     }
 
-    fn contains(&self, state: &Marked<C::State>, room: &RoomName) -> bool {
+    fn contains(&self, state: &Marked<AnyState>, room: &RoomName) -> bool {
         self.inner_rooms().contains(&state.state, room)
     }
 
-    fn names(&self, state: &Marked<C::State>) -> Vec<RoomName> {
+    fn names(&self, state: &Marked<AnyState>) -> Vec<RoomName> {
         self.inner_rooms().names(&state.state)
     }
 
-    fn invariant_in(&self, _: &Marked<C::State>, _: &RoomName) -> Option<Result<(), String>> {
+    fn invariant_in(&self, _: &Marked<AnyState>, _: &RoomName) -> Option<Result<(), String>> {
         None
     }
 
-    fn invariant_of_all(&self, state: &Marked<C::State>) -> Result<(), String> {
+    fn invariant_of_all(&self, state: &Marked<AnyState>) -> Result<(), String> {
         self.inner_rooms().invariant_of_all(&state.state)
     }
 
-    fn levels_in(&self, _: &Marked<C::State>, _: &RoomName, _: usize) -> Option<usize> {
+    fn levels_in(&self, _: &Marked<AnyState>, _: &RoomName, _: usize) -> Option<usize> {
         None
     }
 
-    fn write_room(&self, state: &Marked<C::State>, room: &RoomName, text: &mut Vec<u8>) -> Result<(), PayloadError> {
+    fn write_room(&self, state: &Marked<AnyState>, room: &RoomName, text: &mut Vec<u8>) -> Result<(), PayloadError> {
         self.inner_rooms().write_room(&state.state, room, text)
     }
 
     // A sleeping room starts with the version that wrote it, so that a missing conversion shows.
-    fn save_room(&self, state: &Marked<C::State>, room: &RoomName) -> Result<Vec<u8>, PayloadError> {
+    fn save_room(&self, state: &Marked<AnyState>, room: &RoomName) -> Result<Vec<u8>, PayloadError> {
         Ok([&Container::version(self).to_le_bytes()[..], &self.inner_rooms().save_room(&state.state, room)?].concat())
     }
 
     fn state_of(
         &self,
-        like: &Marked<C::State>,
+        like: &Marked<AnyState>,
         rooms: &[(RoomName, Arc<[u8]>)],
-    ) -> Result<Marked<C::State>, PayloadError> {
+    ) -> Result<Marked<AnyState>, PayloadError> {
         let rooms = rooms.iter().map(|(room, bytes)| Ok((room.clone(), self.without_version(bytes)?)));
         let rooms = rooms.collect::<Result<Vec<_>, PayloadError>>()?;
         Ok(Marked { state: self.inner_rooms().state_of(&like.state, &rooms)?, trail: like.trail })
     }
 
-    fn merged(&self, state: &Marked<C::State>, more: &Marked<C::State>) -> Marked<C::State> {
+    fn merged(&self, state: &Marked<AnyState>, more: &Marked<AnyState>) -> Marked<AnyState> {
         Marked { state: self.inner_rooms().merged(&state.state, &more.state), trail: state.trail }
     }
 
-    fn transition(&self, room: &RoomName, transition: Transition) -> Tagged<C::Action> {
+    fn transition(&self, room: &RoomName, transition: Transition) -> Tagged<AnyAction> {
         let purpose = if transition.loaded().is_some() { Purpose::Load } else { Purpose::Sleep };
         self.decided.own(Some(room), purpose, self.inner_rooms().transition(room, transition))
     }
 
-    fn transition_of<'a>(&self, action: &'a Tagged<C::Action>) -> Option<&'a Transition> {
+    fn transition_of<'a>(&self, action: &'a Tagged<AnyAction>) -> Option<&'a Transition> {
         self.inner_rooms().transition_of(&action.value)
     }
 }
 
-impl<C: Container> Agendas<Marked<C::State>, Tagged<C::Method>> for Observed<C> {
+impl Agendas<Marked<AnyState>, Tagged<AnyMethod>> for Observed {
     fn agendas(
         &self,
-        state: &Marked<C::State>,
+        state: &Marked<AnyState>,
         rooms: &[Option<RoomName>],
         is_whole: bool,
         since: &[Option<Bookmark>],
-    ) -> Vec<Agenda<Tagged<C::Method>>> {
-        let agendas = C::runtime(&self.inner).agendas(&state.state, rooms, is_whole, since);
+    ) -> Vec<Agenda<Tagged<AnyMethod>>> {
+        let agendas = Erased::runtime(&self.inner).agendas(&state.state, rooms, is_whole, since);
         rooms.iter().zip(agendas).map(|(room, agenda)| self.tag_agenda(room, agenda)).collect()
     }
 
-    fn is_effect_open(&self, state: &Marked<C::State>, method: &Tagged<C::Method>, id: &Arc<str>) -> bool {
-        C::runtime(&self.inner).is_effect_open(&state.state, &method.value, id)
+    fn is_effect_open(&self, state: &Marked<AnyState>, method: &Tagged<AnyMethod>, id: &Arc<str>) -> bool {
+        Erased::runtime(&self.inner).is_effect_open(&state.state, &method.value, id)
     }
 }
 
-impl<C: Container> Runtime<Self> for Observed<C> {
+impl Runtime<Self> for Observed {
     fn decide_calls(
         &self,
-        state: &mut Marked<C::State>,
+        state: &mut Marked<AnyState>,
         batch: &BatchContext,
-        mut calls: Vec<Submission<Tagged<C::Method>>>,
+        mut calls: Vec<Submission<Tagged<AnyMethod>>>,
     ) -> Decided<Self> {
         if let Some(seed) = self.costs.filter(|_| laps::is_timed()) {
             let (mut sum, mut nth) = (Duration::ZERO, 0);
@@ -280,7 +281,7 @@ impl<C: Container> Runtime<Self> for Observed<C> {
             requester,
         };
         let calls = calls.into_iter().map(untagged).collect();
-        let Decided { decisions, damaged } = C::runtime(&self.inner).decide_calls(&mut state.state, batch, calls);
+        let Decided { decisions, damaged } = Erased::runtime(&self.inner).decide_calls(&mut state.state, batch, calls);
         let mut index = batch.base;
         let mut marked = Decided::with_capacity(decisions.len());
         marked.damaged = damaged;
@@ -303,11 +304,11 @@ impl<C: Container> Runtime<Self> for Observed<C> {
         marked
     }
 
-    fn judge(&self, state: &Marked<C::State>, method: Tagged<C::Method>, context: &Context<'_>) -> Judgement<Self> {
+    fn judge(&self, state: &Marked<AnyState>, method: Tagged<AnyMethod>, context: &Context<'_>) -> Judgement<Self> {
         Derived(self).judge(state, method, context)
     }
 
-    fn fingerprint(&self, method: &Tagged<C::Method>) -> Result<Digest, PayloadError> {
+    fn fingerprint(&self, method: &Tagged<AnyMethod>) -> Result<Digest, PayloadError> {
         method.digest()
     }
 
@@ -329,8 +330,8 @@ impl<C: Container> Runtime<Self> for Observed<C> {
 
     fn rows(
         &self,
-        earlier: Option<&Marked<C::State>>,
-        state: &Marked<C::State>,
+        earlier: Option<&Marked<AnyState>>,
+        state: &Marked<AnyState>,
         rooms: &[Option<RoomName>],
         tables: &[&conflux::Table],
     ) -> conflux::tables::Replacements {
@@ -338,11 +339,11 @@ impl<C: Container> Runtime<Self> for Observed<C> {
     }
 }
 
-impl<C: Container> Container for Observed<C> {
-    type State = Marked<C::State>;
-    type Method = Tagged<C::Method>;
-    type Action = Tagged<C::Action>;
-    type Rejection = Tagged<C::Rejection>;
+impl Container for Observed {
+    type State = Marked<AnyState>;
+    type Method = Tagged<AnyMethod>;
+    type Action = Tagged<AnyAction>;
+    type Rejection = Tagged<AnyRejection>;
 
     fn initial(&self) -> Self::State {
         Marked { state: self.inner.initial(), trail: Trail::default() }
@@ -419,7 +420,7 @@ impl<C: Container> Container for Observed<C> {
     }
 
     fn rooms(&self) -> Option<&dyn RoomAccess<Self::State, Self::Method, Self::Action>> {
-        C::rooms(&self.inner)?;
+        Erased::rooms(&self.inner)?;
         Some(self)
     }
 
@@ -433,7 +434,7 @@ impl<C: Container> Container for Observed<C> {
 
     fn users(&self) -> Users<Self::State, Self::Method> {
         let costs = self.costs;
-        let users = C::users(&self.inner).wrapped(
+        let users = Erased::users(&self.inner).wrapped(
             move |outer: &Self::State, _| {
                 costs.into_iter().for_each(|seed| conflux::long::pretend(cost(seed, outer.trail.length)));
                 Ok(&outer.state)
@@ -453,7 +454,7 @@ impl<C: Container> Container for Observed<C> {
                 .audience(|outer, viewer, _| is_in_audience(outer.trail.length, viewer.caller())),
             false => users,
         };
-        let inner = C::users(&self.inner);
+        let inner = Erased::users(&self.inner);
         users.json_view(POSITION_VIEW, move |outer, viewer, arguments| {
             let rooms = match (viewer.room(), arguments) {
                 (room @ Some(_), [Value::String(name), arguments @ ..]) => {
@@ -475,7 +476,7 @@ impl<C: Container> Container for Observed<C> {
         match tag.and_then(|tag| self.decided.prepared(tag)) {
             Some(method) => Ok(method),
             // Apart from pages, only the effect `room` builds a call from its name.
-            None => Ok(self.decided.own(None, Purpose::RoomEffect, C::method(&self.inner, name, arguments)?)),
+            None => Ok(self.decided.own(None, Purpose::RoomEffect, Erased::method(&self.inner, name, arguments)?)),
         }
     }
 

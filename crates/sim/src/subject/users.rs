@@ -1,12 +1,13 @@
 //! The users on whose behalf a simulation makes calls.
 
 use conflux::runtime::Reader;
-use conflux::{Caller, Container, Random, RoomName, Users};
+use conflux::{Caller, Random, RoomName, Users};
 
 use crate::base::random::{chance, pick};
+use crate::subject::erased::{AnyMethod, AnyState};
 
 /// A container's access rules for end users: the methods they may call and the views they may read.
-pub(crate) type Rules<C> = Users<<C as Container>::State, <C as Container>::Method>;
+pub(crate) type Rules = Users<AnyState, AnyMethod>;
 
 /// Returns whether a name that a page opens is that of a view or of a select.
 pub(crate) fn reader_of<S: 'static, M: 'static>(rules: &Users<S, M>, room: Option<&RoomName>, name: &str) -> Reader {

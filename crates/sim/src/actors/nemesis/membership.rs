@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use conflux::disk::Keep;
-use conflux::{Batch, Container, Record, Role};
+use conflux::{Batch, Record, Role};
 use tokio::time::sleep;
 
 use crate::actors::nemesis::node_lock::{announce, dies, excuse, guest, kill, seize, seize_when_free, take_guest};
@@ -19,11 +19,7 @@ use crate::trace::lane::Lane;
 
 /// Runs the membership fault `change` unless another is in progress, and returns whether it had an effect. A fault that
 /// destroys a disk only runs if a majority of the nodes keep theirs.
-pub(super) async fn change_members<C: Container>(
-    world: &Arc<World<C>>,
-    fault: &Fault,
-    change: impl Future<Output = bool>,
-) -> bool {
+pub(super) async fn change_members(world: &Arc<World>, fault: &Fault, change: impl Future<Output = bool>) -> bool {
     let nodes = world.schedule.settings.nodes;
     let takes_memory = fault.kind.takes_memory();
     if nodes < 2 || (takes_memory && world.schedule.settings.minority() == 0) {
@@ -46,7 +42,7 @@ pub(super) async fn change_members<C: Container>(
 /// After this time, a requested membership change has either taken effect or never will.
 const LATE_CHANGE: Duration = Duration::from_secs(6);
 
-pub(super) async fn seat<C: Container>(world: Arc<World<C>>, fault: Fault) -> bool {
+pub(super) async fn seat(world: Arc<World>, fault: Fault) -> bool {
     let Some((node, _)) = world.node(fault.other) else { return false };
     world.known().slots[fault.node].unseated = true;
     let done = node.demote_member(name(fault.node)).await.is_ok();
@@ -55,7 +51,7 @@ pub(super) async fn seat<C: Container>(world: Arc<World<C>>, fault: Fault) -> bo
     done
 }
 
-pub(super) async fn interrupt<C: Container>(world: Arc<World<C>>, fault: Fault) -> bool {
+pub(super) async fn interrupt(world: Arc<World>, fault: Fault) -> bool {
     let Some((node, _)) = world.node(fault.other) else { return false };
     world.known().slots[fault.node].unseated = true;
     let changing = tokio::spawn(async move { node.demote_member(name(fault.node)).await.is_ok() });
@@ -77,12 +73,12 @@ pub(super) async fn interrupt<C: Container>(world: Arc<World<C>>, fault: Fault) 
 }
 
 /// Returns whether a node's log contains an uncommitted membership change.
-fn is_changing<C: Container>(world: &World<C>, node: usize) -> bool {
+fn is_changing(world: &World, node: usize) -> bool {
     let known = world.known();
     let log = &known.logs.shelves[known.slots[node].disk.number].present;
     let open = log.lines.iter().filter(|line| known.logs.committed_at(line.id.index).is_none());
     let changes = |bytes: &Bytes| {
-        let batch = Batch::<Observed<C>>::decode(bytes);
+        let batch = Batch::<Observed>::decode(bytes);
         batch.is_ok_and(|batch| {
             batch.records.iter().any(|record| matches!(record, Record::Roster(it) if it.addendum().is_none()))
         })
@@ -90,7 +86,7 @@ fn is_changing<C: Container>(world: &World<C>, node: usize) -> bool {
     open.into_iter().any(|line| line.voters.is_some() || line.batch.as_ref().is_some_and(changes))
 }
 
-pub(super) async fn replace<C: Container>(world: Arc<World<C>>, fault: Fault) -> bool {
+pub(super) async fn replace(world: Arc<World>, fault: Fault) -> bool {
     let Some((node, _)) = world.node(fault.other) else { return false };
     excuse(&world, fault.node, Excuse::Removed);
     world.known().slots[fault.node].unseated = true;
@@ -107,7 +103,7 @@ pub(super) async fn replace<C: Container>(world: Arc<World<C>>, fault: Fault) ->
 }
 
 /// Adds a new node as a voter, then removes it again.
-pub(super) async fn join<C: Container>(world: Arc<World<C>>, fault: Fault) -> bool {
+pub(super) async fn join(world: Arc<World>, fault: Fault) -> bool {
     // Before the cluster exists, the node would become a founder.
     if world.known().logs.committed.is_empty() {
         return false;
@@ -144,7 +140,7 @@ pub(super) async fn join<C: Container>(world: Arc<World<C>>, fault: Fault) -> bo
 }
 
 /// Restarts a node on an empty disk.
-pub(super) async fn fresh<C: Container>(world: &Arc<World<C>>, node: usize, keep: Keep) {
+pub(super) async fn fresh(world: &Arc<World>, node: usize, keep: Keep) {
     let life = seize_when_free(world, node).await;
     kill(world, node, &life, keep);
     put_in(world, node, world.new_disk());
@@ -154,14 +150,14 @@ pub(super) async fn fresh<C: Container>(world: &Arc<World<C>>, node: usize, keep
 
 /// Replaces the disk of a stopped node. Also clears the node's list of expected failures, which applied to the old
 /// disk.
-pub(super) fn put_in<C: Container>(world: &World<C>, node: usize, disk: SlotDisk) {
+pub(super) fn put_in(world: &World, node: usize, disk: SlotDisk) {
     world.count_losses(node);
     let mut known = world.known();
     known.slots[node].disk = disk;
     known.slots[node].excuses.clear();
 }
 
-pub(super) async fn wipe<C: Container>(world: Arc<World<C>>, fault: Fault, comes_back: bool) -> bool {
+pub(super) async fn wipe(world: Arc<World>, fault: Fault, comes_back: bool) -> bool {
     let old = world.known().slots[fault.node].disk.clone();
     fresh(&world, fault.node, fault.keep).await;
     if !comes_back {
@@ -194,7 +190,7 @@ pub(super) async fn wipe<C: Container>(world: Arc<World<C>>, fault: Fault, comes
 
 /// Makes a node a voter again, and waits until the committed membership lists it with its current disk rather than a
 /// lost one.
-pub(crate) async fn reseat<C: Container>(world: &Arc<World<C>>, node: usize) {
+pub(crate) async fn reseat(world: &Arc<World>, node: usize) {
     loop {
         if let Some((opened, _)) = world.node(node) {
             let status = opened.status();
@@ -217,7 +213,7 @@ pub(crate) async fn reseat<C: Container>(world: &Arc<World<C>>, node: usize) {
 
 /// Returns whether, according to a node's log, all nodes vote (this one under the identity on its current disk) and no
 /// membership change is in progress.
-fn all_vote<C: Container>(world: &World<C>, node: usize) -> bool {
+fn all_vote(world: &World, node: usize) -> bool {
     let known = world.known();
     let shelf = &known.logs.shelves[known.slots[node].disk.number];
     let Some([group]) = shelf.present.voters().map(Vec::as_slice) else { return false };
@@ -226,7 +222,7 @@ fn all_vote<C: Container>(world: &World<C>, node: usize) -> bool {
 }
 
 /// Returns whether the committed list of intended voters includes a node. If not, a leader will demote it.
-fn is_meant<C: Container>(world: &World<C>, node: usize) -> bool {
+fn is_meant(world: &World, node: usize) -> bool {
     let known = world.known();
     known.history.store().roster().seats().is_none_or(|seats| seats.iter().any(|seat| **seat == *name(node)))
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use conflux::channel::{FaultCounts, Faults};
 use conflux::disk::Keep;
-use conflux::{Container, Random, Role};
+use conflux::{Random, Role};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::base::names::name;
@@ -31,7 +31,7 @@ use self::node_lock::{announce, dies, excuse, guest, kill, seize, take_guest};
 const LONG_ISOLATION: Duration = Duration::from_secs(8);
 
 /// The task that starts each fault at its scheduled time.
-pub(crate) async fn break_all<C: Container>(world: Arc<World<C>>) {
+pub(crate) async fn break_all(world: Arc<World>) {
     let begun = Instant::now();
     let faults = world.schedule.faults.clone();
     for fault in faults {
@@ -44,7 +44,7 @@ pub(crate) async fn break_all<C: Container>(world: Arc<World<C>>) {
 }
 
 /// Runs one fault from start to end, and counts it if it had an effect.
-async fn run_fault<C: Container>(world: Arc<World<C>>, mut fault: Fault) {
+async fn run_fault(world: Arc<World>, mut fault: Fault) {
     if world.has_views && fault.kind == FaultKind::LeaderAlone && fault.seed.is_multiple_of(2) {
         fault.lasts += LONG_ISOLATION;
     }
@@ -87,7 +87,7 @@ async fn run_fault<C: Container>(world: Arc<World<C>>, mut fault: Fault) {
 }
 
 /// Partitions the network, or cuts or slows a link, for a while. Returns whether a message was affected.
-async fn part<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
+async fn part(world: &Arc<World>, fault: &Fault) -> bool {
     if world.schedule.settings.nodes < 2 {
         return false;
     }
@@ -140,7 +140,7 @@ async fn part<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
 }
 
 /// Resets a connection while messages are in flight.
-async fn reset<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
+async fn reset(world: &Arc<World>, fault: &Fault) -> bool {
     announce(world, fault);
     let (one, other) = (name(fault.node), name(fault.other));
     // Slow the link first, so that messages are in flight.
@@ -156,14 +156,14 @@ async fn reset<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
 
 /// Has the next method call padded to a very large size. Returns `false` (no effect yet), because the fault is counted
 /// when the leader runs that call.
-fn make_huge<C: Container>(world: &World<C>, fault: &Fault) -> bool {
+fn make_huge(world: &World, fault: &Fault) -> bool {
     announce(world, fault);
     world.known().huge = Some(HUGE << (1 + Random::new(fault.seed).below(6)));
     false
 }
 
 /// Loses, duplicates, corrupts or delays messages for a while. Returns whether a message was affected.
-async fn rain<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
+async fn rain(world: &Arc<World>, fault: &Fault) -> bool {
     announce(world, fault);
     let strength = fault.strength;
     let mut faults = Faults::default();
@@ -186,7 +186,7 @@ async fn rain<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
     met(world.channel.fault_counts()) > before
 }
 
-async fn kill_for<C: Container>(world: &Arc<World<C>>, fault: &Fault, keep: Keep) -> bool {
+async fn kill_for(world: &Arc<World>, fault: &Fault, keep: Keep) -> bool {
     let Some(life) = seize(world, fault.node) else { return false };
     announce(world, fault);
     kill(world, fault.node, &life, keep);
@@ -197,7 +197,7 @@ async fn kill_for<C: Container>(world: &Arc<World<C>>, fault: &Fault, keep: Keep
 }
 
 /// Kills a node outside the schedule, and restarts it after `lasts`. Returns `false` if another fault has reserved it.
-pub(crate) fn kill_now<C: Container>(world: &Arc<World<C>>, node: usize, lasts: Duration) -> bool {
+pub(crate) fn kill_now(world: &Arc<World>, node: usize, lasts: Duration) -> bool {
     let Some(life) = seize(world, node) else { return false };
     kill(world, node, &life, Keep::Everything);
     let world = world.clone();
@@ -209,7 +209,7 @@ pub(crate) fn kill_now<C: Container>(world: &Arc<World<C>>, node: usize, lasts: 
 }
 
 /// Sometimes makes a killed node crash again during startup, because recovery must be safe to repeat.
-fn may_die_as_it_opens<C: Container>(world: &World<C>, fault: &Fault, keep: Keep) {
+fn may_die_as_it_opens(world: &World, fault: &Fault, keep: Keep) {
     let random = &mut Random::new(fault.seed);
     if chance(random, 40) {
         let at = if chance(random, 50) { Strikes::AtAwait } else { Strikes::AtDisk };
@@ -218,7 +218,7 @@ fn may_die_as_it_opens<C: Container>(world: &World<C>, fault: &Fault, keep: Keep
     }
 }
 
-async fn kill_all<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
+async fn kill_all(world: &Arc<World>, fault: &Fault) -> bool {
     announce(world, fault);
     let seized: Vec<_> = world.open_nodes().into_iter().filter_map(|node| Some((node, seize(world, node)?))).collect();
     let all = world.known().slots.iter().enumerate().all(|(node, slot)| {
@@ -240,7 +240,7 @@ async fn kill_all<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
 const FLUSH_OPERATIONS: u64 = 48;
 
 /// Crashes a node at one of the next polls of its tasks, or during one of its next disk operations.
-async fn kill_later<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
+async fn kill_later(world: &Arc<World>, fault: &Fault) -> bool {
     let at_disk = fault.kind == FaultKind::KillAtDisk;
     let medium = world.known().slots[fault.node].disk.medium.clone();
     if at_disk && matches!(medium, Medium::Memory(_)) {
@@ -274,7 +274,7 @@ async fn kill_later<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool 
 }
 
 /// Closes a node gracefully and reopens it after `lasts`.
-pub(crate) async fn close_for<C: Container>(world: &Arc<World<C>>, node: usize, lasts: Duration) -> bool {
+pub(crate) async fn close_for(world: &Arc<World>, node: usize, lasts: Duration) -> bool {
     if seize(world, node).is_none() {
         return false;
     }
@@ -285,7 +285,7 @@ pub(crate) async fn close_for<C: Container>(world: &Arc<World<C>>, node: usize, 
     true
 }
 
-async fn roll<C: Container>(world: &Arc<World<C>>) -> bool {
+async fn roll(world: &Arc<World>) -> bool {
     let mut rolled = 0;
     for node in 0..world.schedule.settings.nodes {
         rolled += usize::from(close_for(world, node, Duration::from_millis(50)).await);
@@ -294,7 +294,7 @@ async fn roll<C: Container>(world: &Arc<World<C>>) -> bool {
     rolled == world.schedule.settings.nodes
 }
 
-async fn pause<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
+async fn pause(world: &Arc<World>, fault: &Fault) -> bool {
     let Some(life) = seize(world, fault.node) else { return false };
     announce(world, fault);
     world.known().slots[fault.node].stands_still = true;
@@ -312,7 +312,7 @@ async fn pause<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
 }
 
 /// Makes a disk fail. The node stops, and is reopened once the disk works again.
-async fn fail_disk<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
+async fn fail_disk(world: &Arc<World>, fault: &Fault) -> bool {
     let medium = world.known().slots[fault.node].disk.medium.clone();
     let Medium::Files(files, _) = medium else { return false };
     let Some(life) = seize(world, fault.node) else { return false };
@@ -349,7 +349,7 @@ async fn fail_disk<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
     failed
 }
 
-async fn slow_disk<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
+async fn slow_disk(world: &Arc<World>, fault: &Fault) -> bool {
     let medium = world.known().slots[fault.node].disk.medium.clone();
     let Medium::Files(_, disk) = medium else { return false };
     announce(world, fault);
@@ -367,7 +367,7 @@ async fn slow_disk<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
     number == same && after > before
 }
 
-fn jump<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
+fn jump(world: &Arc<World>, fault: &Fault) -> bool {
     announce(world, fault);
     let year_ms = 365 * 24 * 3_600_000;
     let by = Random::new(fault.seed).below(2 * year_ms) as i64 - year_ms as i64;
@@ -377,7 +377,7 @@ fn jump<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
     slot.node.is_some()
 }
 
-async fn transfer<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
+async fn transfer(world: &Arc<World>, fault: &Fault) -> bool {
     let Some((node, _)) = world.node(fault.node) else { return false };
     announce(world, fault);
     node.transfer_leadership(None).await.is_ok()
@@ -385,7 +385,7 @@ async fn transfer<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
 
 /// Starts a node with a different container version, either on an existing node's data, which it must refuse, or as a
 /// new node, which the cluster must not admit.
-async fn other_version<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
+async fn other_version(world: &Arc<World>, fault: &Fault) -> bool {
     // Before the cluster exists, the node could found one with its own version.
     if world.known().logs.committed.is_empty() {
         return false;
@@ -439,7 +439,7 @@ async fn other_version<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bo
 }
 
 /// Closes a node, if it is open.
-async fn close<C: Container>(world: &World<C>, node: usize) {
+async fn close(world: &World, node: usize) {
     let closed = world.known().slots[node].node.take();
     if let Some(closed) = closed {
         closed.close().await;
@@ -448,7 +448,7 @@ async fn close<C: Container>(world: &World<C>, node: usize) {
 
 /// Damages the files of sleeping rooms of all voters but one, and waits until they have repaired them. Returns whether any
 /// file was damaged.
-async fn damage_rooms<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
+async fn damage_rooms(world: &Arc<World>, fault: &Fault) -> bool {
     const PAGE: usize = 4096;
     if std::mem::replace(&mut world.known().members_change, true) {
         return false;
@@ -508,7 +508,7 @@ async fn damage_rooms<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> boo
 
 /// Flips a bit in a file on a node's disk, and later replaces the disk. The node must detect the damage unless it is
 /// harmless. Returns whether a bit was flipped.
-async fn flip<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
+async fn flip(world: &Arc<World>, fault: &Fault) -> bool {
     let medium = world.known().slots[fault.node].disk.medium.clone();
     let Medium::Files(files, _) = medium else { return false };
     if world.schedule.settings.minority() == 0 || std::mem::replace(&mut world.known().members_change, true) {
@@ -557,7 +557,7 @@ async fn flip<C: Container>(world: &Arc<World<C>>, fault: &Fault) -> bool {
 }
 
 /// Checks that a node shows the committed state once it has caught up with the history.
-async fn is_whole<C: Container>(world: &World<C>, node: usize) {
+async fn is_whole(world: &World, node: usize) {
     let until = Instant::now() + Duration::from_secs(1);
     while Instant::now() < until {
         let Some((opened, _)) = world.node(node) else { return };

@@ -3,7 +3,6 @@
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use conflux::Container;
 use conflux::disk::Keep;
 use tokio::time::{Instant, sleep};
 
@@ -12,19 +11,19 @@ use crate::cluster::slot::{Excuse, Life};
 use crate::plan::fault::{Fault, kept};
 use crate::trace::lane::Lane;
 
-pub(crate) fn announce<C: Container>(world: &World<C>, fault: &Fault) {
+pub(crate) fn announce(world: &World, fault: &Fault) {
     world.log_line(Lane::World, format_args!("{fault}"));
     world.trace.begin_span(fault.seed, fault.kind.name(), format_args!("{fault}"));
 }
 
 /// Returns the node number of the extra node that temporarily joins the cluster.
-pub(crate) fn guest<C: Container>(world: &World<C>) -> usize {
+pub(crate) fn guest(world: &World) -> usize {
     world.schedule.settings.nodes
 }
 
 /// Reserves a running node, so that other tasks neither kill nor start it, and returns its process. Returns `None` if
 /// the node is down or already reserved.
-pub(crate) fn seize<C: Container>(world: &World<C>, node: usize) -> Option<Life> {
+pub(crate) fn seize(world: &World, node: usize) -> Option<Life> {
     let mut known = world.known();
     let slot = known.slots.get_mut(node)?;
     if slot.busy || slot.node.is_none() {
@@ -35,7 +34,7 @@ pub(crate) fn seize<C: Container>(world: &World<C>, node: usize) -> Option<Life>
 }
 
 /// Like `seize`, but waits until the node is available.
-pub(crate) async fn seize_when_free<C: Container>(world: &World<C>, node: usize) -> Life {
+pub(crate) async fn seize_when_free(world: &World, node: usize) -> Life {
     loop {
         if let Some(life) = seize(world, node) {
             return life;
@@ -45,12 +44,12 @@ pub(crate) async fn seize_when_free<C: Container>(world: &World<C>, node: usize)
 }
 
 /// Allows a node to stop, or fail to start, for the given reason without failing the run.
-pub(crate) fn excuse<C: Container>(world: &World<C>, node: usize, why: Excuse) {
+pub(crate) fn excuse(world: &World, node: usize, why: Excuse) {
     world.known().slots[node].excuses.insert(why);
 }
 
 /// Kills a node immediately.
-pub(crate) fn kill<C: Container>(world: &World<C>, node: usize, life: &Life, keep: Keep) {
+pub(crate) fn kill(world: &World, node: usize, life: &Life, keep: Keep) {
     world.log_line(Lane::Node(node), format_args!("dies, and its disk keeps {}", kept(keep)));
     *life.death.keep.lock().unwrap_or_else(PoisonError::into_inner) = keep;
     life.process.kill();
@@ -60,7 +59,7 @@ pub(crate) fn kill<C: Container>(world: &World<C>, node: usize, life: &Life, kee
 }
 
 /// Waits for a process to crash. Returns `false` on timeout.
-pub(crate) async fn dies<C: Container>(world: &Arc<World<C>>, node: usize, life: &Life) -> bool {
+pub(crate) async fn dies(world: &Arc<World>, node: usize, life: &Life) -> bool {
     let until = Instant::now() + Duration::from_secs(2);
     while !life.process.is_dead() {
         if Instant::now() > until {
@@ -75,7 +74,7 @@ pub(crate) async fn dies<C: Container>(world: &Arc<World<C>>, node: usize, life:
 }
 
 /// Reserves the extra node that temporarily joins the cluster. Returns `false` if another fault is using it.
-pub(crate) fn take_guest<C: Container>(world: &World<C>) -> bool {
+pub(crate) fn take_guest(world: &World) -> bool {
     let mut known = world.known();
     let free = !std::mem::replace(&mut known.guest, true);
     known.slots[guest(world)].busy |= free;

@@ -28,6 +28,7 @@ use crate::base::violation::{Checked, Wrong, hold};
 use crate::check::{ended_in_time, page_answered};
 use crate::cluster::World;
 use crate::subject::calls::{direct_tag, page_tag};
+use crate::subject::erased::AnyMethod;
 use crate::subject::observed::{Observed, PREPARED_CALL};
 use crate::subject::tagged::Tagged;
 use crate::trace::lane::Lane;
@@ -45,7 +46,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 type Ports = Arc<Mutex<BTreeMap<u64, Weak<Pages>>>>;
 
 /// Starts the pages of a run, if the container admits users.
-pub(crate) fn open_all<C: Container>(world: &Arc<World<C>>) {
+pub(crate) fn open_all(world: &Arc<World>) {
     if !world.has_views {
         return;
     }
@@ -72,8 +73,8 @@ pub(crate) fn open_all<C: Container>(world: &Arc<World<C>>) {
     }
 }
 
-struct Tab<C: Container> {
-    world: Arc<World<C>>,
+struct Tab {
+    world: Arc<World>,
     ports: Ports,
     senders: Senders,
     number: u64,
@@ -98,9 +99,9 @@ struct OpenCall {
     due: Option<Instant>,
 }
 
-struct Connection<C: Container> {
+struct Connection {
     at: usize,
-    node: Node<Observed<C>>,
+    node: Node<Observed>,
     process: Process,
     page: Page,
     /// `None` if the container has no signals.
@@ -114,7 +115,7 @@ enum End {
     Leave,
 }
 
-impl<C: Container> Tab<C> {
+impl Tab {
     async fn browse(mut self) {
         loop {
             let Some(mut connection) = self.connect().await else {
@@ -137,7 +138,7 @@ impl<C: Container> Tab<C> {
         }
     }
 
-    async fn connect(&mut self) -> Option<Connection<C>> {
+    async fn connect(&mut self) -> Option<Connection> {
         let nodes = self.world.schedule.settings.nodes as u64;
         let at = self.home.unwrap_or_else(|| self.random.below(nodes) as usize);
         let (node, opening) = self.world.node(at)?;
@@ -167,7 +168,7 @@ impl<C: Container> Tab<C> {
         Some(connection)
     }
 
-    fn log_line(&self, connection: &Connection<C>, what: std::fmt::Arguments<'_>) {
+    fn log_line(&self, connection: &Connection, what: std::fmt::Arguments<'_>) {
         self.world.log_line(Lane::Node(connection.at), format_args!("page {} {what}", self.number));
     }
 
@@ -176,7 +177,7 @@ impl<C: Container> Tab<C> {
     }
 
     /// Sends calls and reads updates for a while, then does one thing that a user does.
-    async fn step(&mut self, connection: &mut Connection<C>) -> ControlFlow<End> {
+    async fn step(&mut self, connection: &mut Connection) -> ControlFlow<End> {
         let until = Instant::now() + Duration::from_millis(1 + self.random.below(800));
         let mut signal_at = Instant::now();
         while Instant::now() < until {
@@ -208,7 +209,7 @@ impl<C: Container> Tab<C> {
         if self.world.is_going() { self.act(connection).await } else { self.settle(connection) }
     }
 
-    fn check_cut_off(&self, connection: &Connection<C>) {
+    fn check_cut_off(&self, connection: &Connection) {
         let (silent, is_paused) = {
             let known = self.world.known();
             let slot = &known.slots[connection.at];
@@ -221,7 +222,7 @@ impl<C: Container> Tab<C> {
     }
 
     /// Reports the page as settled once it has all answers, and current views and signals.
-    fn settle(&mut self, connection: &Connection<C>) -> ControlFlow<End> {
+    fn settle(&mut self, connection: &Connection) -> ControlFlow<End> {
         let (healed, since) = *self.healed.get_or_insert((self.world.known().history.index(), Instant::now()));
         let signals = connection.signals.as_ref().map_or(Ok(true), |signals| signals.are_current(since));
         let has_signals = signals.map_err(|wrong| self.world.note(wrong)).unwrap_or(true);
@@ -235,7 +236,7 @@ impl<C: Container> Tab<C> {
         ControlFlow::Continue(())
     }
 
-    async fn act(&mut self, connection: &mut Connection<C>) -> ControlFlow<End> {
+    async fn act(&mut self, connection: &mut Connection) -> ControlFlow<End> {
         let (roams, ids) = (self.home.is_none(), self.views.ids());
         match self.random.below(100) {
             0..50 if ids.len() < VIEWS_MAX => self.open_view(connection),
@@ -264,7 +265,7 @@ impl<C: Container> Tab<C> {
     }
 
     /// Stops reading for a while.
-    async fn pause_reading(&mut self, connection: &Connection<C>) {
+    async fn pause_reading(&mut self, connection: &Connection) {
         self.log_line(connection, format_args!("sleeps"));
         self.world.count("page: slept");
         // The page does not learn whether its views are still granted.
@@ -277,7 +278,7 @@ impl<C: Container> Tab<C> {
         self.grant(self.views.granted_rooms());
     }
 
-    fn renew(&mut self, connection: &mut Connection<C>) {
+    fn renew(&mut self, connection: &mut Connection) {
         let mut claims = self.user.claims().clone();
         claims.insert("jti".into(), self.random.below(1_000_000).to_string().into());
         let Ok(user) = self.user.clone().with_claims(&claims) else { return };
@@ -287,7 +288,7 @@ impl<C: Container> Tab<C> {
     }
 
     /// Generates a call, and returns it with its room.
-    fn draw(&mut self, tag: u64) -> Option<(Tagged<C::Method>, Option<RoomName>)> {
+    fn draw(&mut self, tag: u64) -> Option<(Tagged<AnyMethod>, Option<RoomName>)> {
         let method = callers::method(&self.world, tag, 0, &mut self.random)?;
         let method = callers::spread(&self.world, method, &mut self.random);
         let container = self.world.known().history.store().container().clone();
@@ -295,7 +296,7 @@ impl<C: Container> Tab<C> {
         Some((method, room))
     }
 
-    fn open_view(&mut self, connection: &mut Connection<C>) {
+    fn open_view(&mut self, connection: &mut Connection) {
         // View the rooms that calls go to.
         let Some((_, room)) = self.draw(0) else { return };
         let names = self.world.known().history.usable_views(room.as_ref());
@@ -310,7 +311,7 @@ impl<C: Container> Tab<C> {
         self.views.open(&mut connection.page, room, pick(&mut self.random, &names), arguments);
     }
 
-    fn call(&mut self, connection: &Connection<C>) {
+    fn call(&mut self, connection: &Connection) {
         let number = self.next_call;
         if self.calls.keys().next().is_some_and(|oldest| number >= oldest + PageCall::WINDOW) {
             return;
@@ -344,7 +345,7 @@ impl<C: Container> Tab<C> {
         self.next_call += 1;
     }
 
-    fn send_due(&mut self, connection: &mut Connection<C>) {
+    fn send_due(&mut self, connection: &mut Connection) {
         let Some(oldest) = self.calls.keys().next().copied() else { return };
         for (&number, call) in &mut self.calls {
             if call.due.take_if(|due| *due <= Instant::now()).is_some() {
@@ -355,7 +356,7 @@ impl<C: Container> Tab<C> {
         }
     }
 
-    fn read(&mut self, connection: &mut Connection<C>, text: &str) -> ControlFlow<End> {
+    fn read(&mut self, connection: &mut Connection, text: &str) -> ControlFlow<End> {
         let Ok(update) = conflux::plain_json::from_str::<Value>(text) else {
             // JavaScript reads more than serde_json does, such as half of a surrogate pair.
             self.world.count("page: update not readable in Rust");

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use conflux::pages::Page;
-use conflux::{Caller, Container, RoomName, ViewError};
+use conflux::{Caller, RoomName, ViewError};
 use serde_json::{Map, Value, json};
 
 use crate::base::display::{cut, in_room};
@@ -14,6 +14,7 @@ use crate::base::patch;
 use crate::base::violation::{Checked, Promise, Wrong, hold};
 use crate::check::shown;
 use crate::cluster::history::History;
+use crate::subject::erased::AnyState;
 use crate::subject::observed::POSITION_VIEW;
 use crate::subject::tagged::Trail;
 
@@ -56,7 +57,7 @@ impl View {
     }
 
     /// Returns whether a room that the view depends on has changed since its last run, up to `index`.
-    fn is_behind<C: Container>(&self, index: u64, history: &History<C>) -> bool {
+    fn is_behind(&self, index: u64, history: &History) -> bool {
         self.reads.iter().chain([&self.room]).any(|room| history.has_changed(room, self.index, index))
     }
 
@@ -66,7 +67,7 @@ impl View {
     }
 
     /// Returns the value or the error that the view has on `state`.
-    fn expected<C: Container>(&self, state: &C::State, user: &Caller, history: &History<C>) -> Result<Value, Value> {
+    fn expected(&self, state: &AnyState, user: &Caller, history: &History) -> Result<Value, Value> {
         as_sent(history.fresh_run(state, (self.room.as_ref(), &self.name), user, &self.arguments))
     }
 
@@ -130,7 +131,7 @@ impl Views {
     }
 
     /// Applies the items of one update, and checks that all views then show one committed state, and no older one.
-    pub(super) fn update<C: Container>(&mut self, items: &[Value], user: &Caller, history: &History<C>) -> Checked {
+    pub(super) fn update(&mut self, items: &[Value], user: &Caller, history: &History) -> Checked {
         let mut indexes = BTreeSet::new();
         for item in items {
             let id = item["id"].as_u64().unwrap_or_default() as u32;
@@ -176,7 +177,7 @@ impl Views {
     }
 
     /// Checks that the views include all actions up to `index`, at which the page's call `number` was decided.
-    pub(super) fn include<C: Container>(&self, number: u64, index: u64, history: &History<C>) -> Checked {
+    pub(super) fn include(&self, number: u64, index: u64, history: &History) -> Checked {
         self.open.values().filter(|view| view.has_result()).try_for_each(|view| {
             hold!(
                 ViewsBeforeAnswers,
@@ -189,7 +190,7 @@ impl Views {
     }
 
     /// Returns whether all views have run with the user's present claims, and include all actions up to `index`.
-    pub(super) fn are_current<C: Container>(&self, user: &Caller, index: u64, history: &History<C>) -> bool {
+    pub(super) fn are_current(&self, user: &Caller, index: u64, history: &History) -> bool {
         // A select over all rooms can change while its companion does not.
         let has_rows = |view: &View| {
             !history.rules.has_select(view.room.as_ref(), &view.name)
