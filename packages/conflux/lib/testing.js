@@ -1,9 +1,11 @@
 'use strict'
 // `conflux/testing`: one real node, without ports or files, whose clock and effects a test controls.
+// `launcher.js` has the functions for real processes.
 
 const { clearTimeout, setTimeout } = require('node:timers')
 const { fileURLToPath } = require('node:url')
 const { checkNames, failure, wrong } = require('./error')
+const { eventually, filesWith, freePort, launch, until } = require('./launcher')
 const { checkedServer } = require('./server')
 const { checkedArguments, userOf } = require('./server-context')
 const { checkedResponse } = require('./server-response')
@@ -273,4 +275,4 @@ class Test {
   }
 }
 
-module.exports = { start }
+module.exports = { start, eventually, filesWith, freePort, launch, until }

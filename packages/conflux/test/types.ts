@@ -1,6 +1,7 @@
 // Compiled and not run: what the types know.
 
 import conflux from '..'
+import { eventually, launch, until } from 'conflux/testing'
 
 const channel = { name: 'memory' } as const
 
@@ -134,3 +135,10 @@ seats.log({ rejected: true }).then(({ next }) => seats.log({ before: next }))
 tables.dryRun('add', [1])
 
 void [past, seat, name, all, action, sum, by, isMine, freed]
+
+const program = launch(['--version'], { env: { NODE_OPTIONS: undefined } })
+const leader: Promise<string> = program.until('a leader', async () => program.log || null)
+const checked: Promise<boolean> = eventually(() => program.status === 0, { timeout: 1 })
+// @ts-expect-error: a condition is a function
+void until('a leader', leader)
+void checked

@@ -1,5 +1,6 @@
 /**
- * Runs an application on one node, with a clock that the test moves. It runs in Node. The guide is `docs/guide/testing.md`.
+ * Runs an application on one node, with a clock that the test moves, or as real processes. It runs in Node.
+ * The guide is `docs/guide/testing.md`.
  *
  * @module conflux/testing
  */
@@ -128,3 +129,86 @@ export function start<App = any>(
  * clock. Use this form only if the container runs inside Node in production, too.
  */
 export function start<App extends object>(app: App, options?: Options): Promise<Test<App>>
+
+/**
+ * Resolves with a free port of `127.0.0.1`, or with the first of `count` consecutive ones, at most 99. No other caller
+ * gets these ports while this process runs, even in another process, so a node can restart on them.
+ */
+export function freePort(count?: number): Promise<number>
+
+/** The options of a wait. */
+export interface WaitOptions {
+  /** The milliseconds of real time after which one last attempt begins. It also limits each attempt. Default: 60,000. */
+  timeout?: number
+  /** Returns what the error shows after a timeout, such as a status or the text of a page. */
+  seen?: () => unknown
+}
+
+/** A result that ends a wait. */
+type Truthy<T> = Exclude<Awaited<T>, false | 0 | '' | null | undefined>
+
+/**
+ * Repeats `condition` until its result is truthy, and resolves with that result. If `condition` throws, the wait fails
+ * at once. The error of a timeout names `what`.
+ */
+export function until<T>(what: string, condition: () => T, options?: WaitOptions): Promise<Truthy<T>>
+/** The error of a timeout quotes the source of `condition`. */
+export function until<T>(condition: () => T, options?: WaitOptions): Promise<Truthy<T>>
+
+/**
+ * Repeats `check` until it does not throw, and resolves with its result. The error of a timeout names `what`, and has
+ * the message of the last failure.
+ */
+export function eventually<T>(what: string, check: () => T, options?: WaitOptions): Promise<Awaited<T>>
+/** The error of a timeout quotes the source of `check`. */
+export function eventually<T>(check: () => T, options?: WaitOptions): Promise<Awaited<T>>
+
+/** The options of {@link launch}. */
+export interface LaunchOptions {
+  /** The program to run. Default: this package's `conflux`. */
+  program?: string
+  /** The working directory. Default: the test's. */
+  cwd?: string
+  /** Variables to add to the test's environment. The value `undefined` removes a variable. */
+  env?: Record<string, string | undefined>
+  /**
+   * Starts a process group, so that signals also reach the program's children, as `npm run` needs. Ctrl+C in the terminal
+   * does not reach such a group. Windows ignores this option.
+   */
+  group?: boolean
+}
+
+/** A process that {@link launch} has started. */
+export interface Program {
+  /** The id of the process, or `undefined` if it could not start. */
+  readonly pid: number | undefined
+  /** The standard input. */
+  readonly stdin: { write(text: string): unknown; end(text?: string): unknown }
+  /** The standard output so far. */
+  readonly stdout: string
+  /** The standard output and the standard error so far. */
+  readonly log: string
+  /** The exit code, or the name of the signal that ended the program. It is `null` until all output has arrived. */
+  readonly status: number | string | null
+  /** Resolves with the status. */
+  readonly ended: Promise<number | string>
+  /** Sends a signal, unless the program has ended. Default: `SIGKILL`, which is a crash. */
+  kill(signal?: `SIG${string}`): void
+  /** Calls {@link Program.kill}, and resolves with the status. */
+  stop(signal?: `SIG${string}`): Promise<number | string>
+  /** Waits as {@link until} does, but fails as soon as the program has ended. The error shows the end of the log. */
+  until: typeof until
+  /** Waits until the log matches, and resolves with the match. */
+  prints(pattern: RegExp, options?: WaitOptions): Promise<RegExpExecArray>
+  /** Waits until a URL, such as a node's `/readyz`, answers with a status from 200 to 299. */
+  ready(url: string, options?: WaitOptions): Promise<void>
+}
+
+/** Starts `conflux` with these arguments, and collects its output. The test must stop the program. */
+export function launch(args: string[], options?: LaunchOptions): Program
+
+/**
+ * Returns the files below a directory that contain a text, as sorted relative paths with `/`. The search repeats if a
+ * running node adds, renames or removes a file meanwhile. It follows no links.
+ */
+export function filesWith(directory: string, text: string): string[]
