@@ -7,7 +7,7 @@ import { browsing, openWindow, startNode } from './subjects.js'
 /** @typedef {{ conflux: string, rounds: number, scale: number, record: (figure: string, value: number) => void }} Run */
 /** @typedef {import('puppeteer-core').Page} Page */
 
-const { click, launch, shows, textOf, type } = browsing
+const { click, launchBrowser, shows, textOf, type } = browsing
 
 /** Returns a condition that holds for this long. @param {number} seconds */
 const during =
@@ -21,7 +21,7 @@ const timed = (work, begun = performance.now()) => work().then(() => performance
 /** Gives a section a node with `itemsOf(scale)` items, and Chromium.
  * @param {(scale: number) => number} itemsOf @param {(run: Run, node: Awaited<ReturnType<typeof startNode>>, browser: import('puppeteer-core').Browser) => Promise<void>} measure */
 const section = (itemsOf, measure) => async (/** @type {Run} */ run) => {
-  const [node, browser] = [await startNode(run.conflux, itemsOf(run.scale)), await launch()]
+  const [node, browser] = [await startNode(run.conflux, itemsOf(run.scale)), await launchBrowser()]
   await measure(run, node, browser).finally(() => browser.close().finally(node.stop))
 }
 

@@ -2,14 +2,12 @@
 // The program of the package takes TypeScript and imports.
 
 const assert = require('node:assert/strict')
-const { spawn, spawnSync } = require('node:child_process')
-const { once } = require('node:events')
+const { spawnSync } = require('node:child_process')
 const fs = require('node:fs')
 const os = require('node:os')
 const path = require('node:path')
 const { after, test } = require('node:test')
-const { setTimeout: sleep } = require('node:timers/promises')
-const { freePort } = require('./port')
+const { freePort, launch } = require('conflux/testing')
 
 const PROGRAM = path.join(__dirname, '../bin/conflux.js')
 
@@ -105,12 +103,10 @@ test('node, upgrade, backup and restore take TypeScript, and an upgrade sees a c
     '--http',
     address,
   ]
-  const node = spawn(process.execPath, [PROGRAM, 'node', 'src/app.ts', ...flags], { cwd, stdio: 'ignore' })
-  const ended = once(node, 'exit')
+  const node = launch(['node', 'src/app.ts', ...flags], { cwd })
   const ask = (...args) => run([...args, '--at', address])
   try {
-    while (node.exitCode === null && !(await fetch(`http://${address}/readyz`).catch(() => null))?.ok)
-      await sleep(20)
+    await node.ready(`http://${address}/readyz`)
     ask('perform', 'add', '1', '--timeout', '60s')
     fs.writeFileSync(path.join(cwd, 'node_modules/steps/index.js'), 'exports.step = 10\n')
     ask('upgrade', 'src/app.ts')
@@ -118,8 +114,7 @@ test('node, upgrade, backup and restore take TypeScript, and an upgrade sees a c
     assert.deepEqual(JSON.parse(ask('state').stdout).state, { n: 11 })
     ask('backup', 'backup')
   } finally {
-    node.kill()
-    await ended
+    await node.stop('SIGTERM')
   }
   run(['restore', 'backup', 'src/app.ts', '--id', 'a', '--data', 'restored'])
 })

@@ -2,22 +2,21 @@
 
 import assert from 'node:assert/strict'
 import { after, before, test } from 'node:test'
+import { freePort, until } from 'conflux/testing'
 import { connect } from 'conflux/users'
 import { WebSocket } from 'ws'
 import { APP, SERVER } from './chat.mjs'
 import {
   assertAccessible,
   click,
-  launch,
+  launchBrowser,
   openPage,
   shows,
   startDev,
   startProgram,
   textOf,
   type,
-  until,
 } from './devtools.mjs'
-import { freePort } from './port.js'
 
 const WORDS = `
 export const initialState = []
@@ -50,7 +49,7 @@ const MARKUP = '<img src=x>'
 const [TAB, NODES, ROOMS, GO] = ['[role=tab]', '#panel-nodes', '#panel-rooms', '#tour [data-key=go]']
 
 let browser
-before(async () => (browser = await launch()))
+before(async () => (browser = await launchBrowser()))
 after(() => browser.close())
 
 async function open(t, source) {
@@ -69,7 +68,7 @@ const assertNoExceptions = (errors) =>
 /** Waits until the tour's button has the focus and is enabled, and returns its label. */
 const ready = (page) =>
   until(
-    async () => `the button of the tour, which shows:\n${await textOf(page, '#tour')}`,
+    'the button of the tour',
     () =>
       page.evaluate(
         (go) =>
@@ -78,6 +77,7 @@ const ready = (page) =>
             document.activeElement.textContent),
         GO,
       ),
+    { seen: () => textOf(page, '#tour') },
   )
 
 test('a person makes a dry run, performs as a caller, cuts the leader off and heals', async (t) => {

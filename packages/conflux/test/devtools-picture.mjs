@@ -6,7 +6,7 @@ import assert from 'node:assert/strict'
 import { writeFileSync } from 'node:fs'
 import { test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { click, launch, openPage, shows, startDev } from './devtools.mjs'
+import { click, launchBrowser, openPage, shows, startDev } from './devtools.mjs'
 
 const PICTURE = new URL('../../../docs/images/devtools.png', import.meta.url)
 const BYTES_MAX = 150_000
@@ -57,7 +57,7 @@ test('the picture shows the difference of an action', async (t) => {
     // The calls should have different times.
     await sleep(400)
   }
-  const browser = await launch()
+  const browser = await launchBrowser()
   t.after(() => browser.close())
   const { page, errors } = await openPage(t, browser, dev.url)
   await page.setViewport({ width: 1280, height: 611 })

@@ -3,35 +3,19 @@
 // With CONFLUX_DEVTOOLS_FILES=1 the browser gets the page from crates/http/devtools, so a change needs no build.
 
 import assert from 'node:assert/strict'
-import { spawn } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
-import { once } from 'node:events'
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { extname, join } from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import axe from 'axe-core'
+import { launch, until } from 'conflux/testing'
 import puppeteer from 'puppeteer-core'
 
 /** @typedef {import('puppeteer-core').Page} Page */
 /** @typedef {import('node:test').TestContext} TestContext */
 
 export const PAGE_FILES = fileURLToPath(new URL('../../../crates/http/devtools', import.meta.url))
-const PROGRAM = fileURLToPath(new URL('../bin/conflux.js', import.meta.url))
-
-/**
- * Returns the first truthy result of `check`.
- *
- * @template T @param {string | (() => Promise<string> | string)} what @param {() => T | Promise<T>} check
- */
-export async function until(what, check) {
-  for (const deadline = Date.now() + 60_000; Date.now() < deadline; await sleep(30)) {
-    const result = await check()
-    if (result) return result
-  }
-  throw new Error(`timed out waiting for ${typeof what === 'string' ? what : await what()}`)
-}
 
 /**
  * Runs the program in a new directory with `files`, until the test ends.
@@ -41,23 +25,12 @@ export async function until(what, check) {
 export function startProgram(t, files, args) {
   const cwd = mkdtempSync(join(tmpdir(), 'conflux-devtools-'))
   for (const [name, text] of Object.entries(files)) writeFileSync(join(cwd, name), text, { mode: 0o600 })
-  const child = spawn(process.execPath, [PROGRAM, ...args], { cwd })
-  const exited = once(child, 'exit')
-  let output = ''
-  for (const stream of [child.stdout, child.stderr])
-    stream.setEncoding('utf8').on('data', (text) => (output += text))
+  const program = launch(args, { cwd })
   t.after(async () => {
-    child.kill()
-    await exited
+    await program.stop('SIGTERM')
     rmSync(cwd, { recursive: true, force: true })
   })
-  /** Waits for output that matches. @param {RegExp} pattern */
-  const prints = (pattern) =>
-    until(
-      () => `${pattern} in:\n${output}`,
-      () => pattern.exec(output) ?? assert.equal(child.exitCode, null, output),
-    )
-  return { cwd, prints }
+  return { cwd, prints: (/** @type {RegExp} */ pattern) => program.prints(pattern) }
 }
 
 /** Runs `conflux dev` on a container's source. @param {TestContext} t @param {string} source @param {string[]} [args] */
@@ -88,7 +61,7 @@ export const post = (url, body, headers) =>
     return response.status !== 503 && answer
   })
 
-export const launch = () =>
+export const launchBrowser = () =>
   puppeteer.launch({
     executablePath: process.env.CONFLUX_CHROMIUM ?? '/usr/bin/chromium',
     args: [
@@ -158,14 +131,14 @@ export const textOf = (page, selector) =>
   )
 
 /** Waits until the elements show a text. @param {Page} page @param {string} selector @param {string | RegExp} text */
-export const shows = (page, selector, text) =>
-  until(
-    async () => `${text} in ${selector}, which shows:\n${await textOf(page, selector)}`,
-    async () => {
-      const shown = await textOf(page, selector)
-      return typeof text === 'string' ? shown.includes(text) : text.test(shown)
-    },
-  )
+export function shows(page, selector, text) {
+  let shown = ''
+  async function isShown() {
+    shown = await textOf(page, selector)
+    return typeof text === 'string' ? shown.includes(text) : text.test(shown)
+  }
+  return until(`${text} in ${selector}`, isShown, { seen: () => shown })
+}
 
 /**
  * Waits for a visible, enabled element whose label or text contains `text`, and prefers an exact match.

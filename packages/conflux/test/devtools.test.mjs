@@ -4,11 +4,12 @@ import assert from 'node:assert/strict'
 import { readFileSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { after, before, test } from 'node:test'
+import { freePort, until } from 'conflux/testing'
 import {
   PAGE_FILES,
   assertAccessible,
   click,
-  launch,
+  launchBrowser,
   openPage,
   post,
   shows,
@@ -16,9 +17,7 @@ import {
   startProgram,
   textOf,
   type,
-  until,
 } from './devtools.mjs'
-import { freePort } from './port.js'
 
 const BANK = `
 export const initialState = { accounts: {}, serials: Array.from({ length: 250 }, (_, n) => 'serial ' + n) }
@@ -35,7 +34,7 @@ export function reduce(state, { type, name, amount }) {
 const [ROW, ITEM, TAB] = ['.call', '#panel-state [role=treeitem]', '[role=tab]']
 
 let browser
-before(async () => (browser = await launch()))
+before(async () => (browser = await launchBrowser()))
 after(() => browser.close())
 
 /** Starts a cluster in which anna has an account with 12, at index 3. */

@@ -1,10 +1,7 @@
 // Runs the examples of docs/guide/importing.md.
 import assert from 'node:assert/strict'
-import { once } from 'node:events'
-import { text } from 'node:stream/consumers'
 import { test } from 'node:test'
-import { start } from 'conflux/testing'
-import { freePort } from './port.js'
+import { freePort, start } from 'conflux/testing'
 import { Programs, blockOf, manualPage } from './programs.mjs'
 
 const page = manualPage('guide/importing.md')
@@ -37,8 +34,8 @@ test('the files of the guide are imported', async (t) => {
   )
   async function run(words) {
     const child = programs.start([...words, '--at', operator])
-    const [output, [status]] = await Promise.all([text(child.stdout), once(child, 'close')])
-    return [status, JSON.parse(output || 'null')]
+    const status = await child.ended
+    return [status, JSON.parse(child.stdout || 'null')]
   }
   assert.deepEqual(await run(blockOf(page, 'sh').trim().replaceAll("'", '').split(' ').slice(1)), [
     3,

@@ -6,7 +6,7 @@ const fs = require('node:fs')
 const os = require('node:os')
 const path = require('node:path')
 const { test } = require('node:test')
-const { setTimeout: pause } = require('node:timers/promises')
+const { until } = require('conflux/testing')
 const conflux = require('..')
 
 const first = {
@@ -22,9 +22,13 @@ const second = {
   migrate: ({ notes }) => ({ notes: notes.map((note) => note.toUpperCase()) }),
 }
 
-async function until(node, holds) {
-  for (const end = Date.now() + 60_000; !holds(await node.status()); await pause(20))
-    assert.ok(Date.now() < end, JSON.stringify(await node.status()))
+function untilStatus(node, holds) {
+  let status
+  async function isReached() {
+    status = await node.status()
+    return holds(status)
+  }
+  return until(`a status with ${holds}`, isReached, { seen: () => status })
 }
 
 test('sleeping rooms are restored from before and after an upgrade', async (t) => {
@@ -44,7 +48,7 @@ test('sleeping rooms are restored from before and after an upgrade', async (t) =
   let node = conflux({ ...first, ...options })
   t.after(() => node.close().then(() => fs.rmSync(directory, { recursive: true })))
   for (const room of ['x', 'y', 'z']) await node.perform('note', [room], { room, timeout: 60_000 })
-  await until(node, ({ roomsAsleep, backup }) => roomsAsleep === 2 && backup.lag === 0)
+  await untilStatus(node, ({ roomsAsleep, backup }) => roomsAsleep === 2 && backup.lag === 0)
   await node.close()
   const { time } = await conflux.readBackup({ ...first, ...options, room: 'x' })
 
@@ -61,12 +65,12 @@ test('sleeping rooms are restored from before and after an upgrade', async (t) =
   assert.ok(problems.length === 0 && compared.length > 0, problems.join())
 
   node = conflux({ ...second, ...options, disk: at('b') })
-  await until(node, ({ notice }) => /call conflux.restore/.test(notice))
+  await untilStatus(node, ({ notice }) => /call conflux.restore/.test(notice))
   await node.close()
   const { generation, time: restored } = await conflux.restore({ ...second, ...options, disk: at('b') })
   assert.ok(restored > time)
   node = conflux({ ...second, ...options, disk: at('b') })
-  await until(node, ({ troubles }) =>
+  await untilStatus(node, ({ troubles }) =>
     troubles.some(
       ({ kind, problem }) => kind === 'backup' && problem.includes(`releaseEffects: ${generation}`),
     ),

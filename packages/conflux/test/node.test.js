@@ -7,8 +7,8 @@ const os = require('node:os')
 const path = require('node:path')
 const { test } = require('node:test')
 const { setTimeout: sleep } = require('node:timers/promises')
+const { freePort, until } = require('conflux/testing')
 const { cluster, opened, words } = require('./cluster')
-const { freePort } = require('./port')
 
 test('three nodes reach the same state', async () => {
   const [a, b, c] = cluster(words)
@@ -91,13 +91,8 @@ test('a node reports its status while its server is down', async () => {
   const port = await freePort()
   const channel = { name: 'redis', connectionString: `redis://127.0.0.1:${port}` }
   const node = opened({ ...words, id: 'a', clusterSize: 1, channel })
-  for (;;) {
-    const status = await Promise.race([node.status(), sleep(20)])
-    if (status !== undefined) {
-      assert.match(status.notice, /^the node cannot open yet: /)
-      break
-    }
-  }
+  const status = await until('a status', () => Promise.race([node.status(), sleep(20)]))
+  assert.match(status.notice, /^the node cannot open yet: /)
 })
 
 test('an error names the line that performed', async () => {

@@ -9,12 +9,11 @@ const net = require('node:net')
 const os = require('node:os')
 const path = require('node:path')
 const { after, test } = require('node:test')
-const { setTimeout: sleep } = require('node:timers/promises')
 const { combineReducers, createReducer } = require('@reduxjs/toolkit')
 const { connect } = require('conflux/client')
+const { freePort, until } = require('conflux/testing')
 const conflux = require('..')
 const { cluster, opened } = require('./cluster')
-const { freePort } = require('./port')
 
 const root = fs.mkdtempSync(path.join(os.tmpdir(), 'conflux-operations-'))
 after(() => fs.rmSync(root, { recursive: true, maxRetries: 5 }))
@@ -31,11 +30,6 @@ function onDisks(name, clusterSize = 1) {
     })
   open.disk = (id = 'a') => path.join(root, name, id)
   return open
-}
-
-async function until(isDone) {
-  for (const deadline = Date.now() + 60_000; !(await isDone()); await sleep(10))
-    assert.ok(Date.now() < deadline, `never: ${isDone}`)
 }
 
 const v1 = {

@@ -1,26 +1,27 @@
 // Runs processes of `conflux` and servers on loopback, in a temporary directory, until a test ends.
-import assert from 'node:assert/strict'
-import { execFileSync, spawn } from 'node:child_process'
+import { execFileSync } from 'node:child_process'
 import { once } from 'node:events'
 import fs from 'node:fs'
 import os from 'node:os'
 import path from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
+import { freePort, launch, until } from 'conflux/testing'
 import { connect } from 'conflux/users'
 import { WebSocket } from 'ws'
 import { built, programEnvironment } from '../lib/native.js'
-import { freePort } from './port.js'
 
 /** The variables with which the package starts the program. */
 export const BY_NODE = (({ CONFLUX_NODE, CONFLUX_BUNDLER }) => ({ CONFLUX_NODE, CONFLUX_BUNDLER }))(
   programEnvironment(),
 )
 
+const TIMEOUT_MS = 120_000
+
 export class Programs {
   directory = fs.mkdtempSync(path.join(os.tmpdir(), 'conflux-programs-'))
-  log = ''
   #ends = []
+  #programs = []
+  #clientErrors = ''
 
   constructor(t, files = {}) {
     this.write(files)
@@ -28,6 +29,11 @@ export class Programs {
       for (const end of this.#ends.toReversed()) await end()
       fs.rmSync(this.directory, { recursive: true })
     })
+  }
+
+  /** The output of all programs, and the errors of all clients. */
+  get log() {
+    return this.#programs.map((program) => program.log).join('') + this.#clientErrors
   }
 
   write(files) {
@@ -71,19 +77,10 @@ export class Programs {
 
   start(args, { program = built('conflux'), env } = {}) {
     // Debian keeps nginx in /usr/sbin, which only root has in its PATH.
-    const child = spawn(program, args, {
-      cwd: this.directory,
-      env: { ...process.env, PATH: `${process.env.PATH}:/usr/sbin`, ...env },
-    })
-    child.log = ''
-    for (const stream of [child.stdout, child.stderr])
-      stream.on('data', (text) =>
-        [this, child].forEach((it) => {
-          it.log += text
-        }),
-      )
-    child.stop = async (signal) => child.kill(signal) && once(child, 'exit')
-    this.#ends.push(() => child.stop('SIGKILL'))
+    const PATH = `${process.env.PATH}:/usr/sbin`
+    const child = launch(args, { program, cwd: this.directory, env: { PATH, ...env } })
+    this.#programs.push(child)
+    this.#ends.push(() => child.stop())
     return child
   }
 
@@ -104,10 +101,8 @@ export class Programs {
 
   async serving(args, env) {
     const child = this.start(args, { env })
-    child.users = await this.until(() => {
-      assert.equal(child.exitCode, null, child.log)
-      return child.log.match(/serves users at (\S+),/)?.[1]
-    })
+    const [, users] = await child.prints(/serves users at (\S+),/, { timeout: TIMEOUT_MS })
+    child.users = users
     return child
   }
 
@@ -122,9 +117,9 @@ export class Programs {
   connect(address, options) {
     const client = connect(address, {
       WebSocket,
-      timeout: 120_000,
+      timeout: TIMEOUT_MS,
       onError: (error) => {
-        this.log += `${error}\n`
+        this.#clientErrors += `${error}\n`
       },
       ...options,
     })
@@ -132,12 +127,11 @@ export class Programs {
     return client
   }
 
-  async until(condition) {
-    for (const end = Date.now() + 120_000; ; await sleep(10)) {
-      const result = await condition()
-      if (result) return result
-      assert.ok(Date.now() < end, `still false: ${condition}\n${this.log.slice(-4000)}`)
-    }
+  /** After a timeout, the error shows the end of each program's log. */
+  until(condition) {
+    const seen = () =>
+      [...this.#programs.map((program) => program.log.slice(-2000)), this.#clientErrors].join('\n')
+    return until(condition, { timeout: TIMEOUT_MS, seen })
   }
 }
 

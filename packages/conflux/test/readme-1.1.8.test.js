@@ -2,15 +2,12 @@
 // The examples of the README of conflux 1.1.8 (2016, Ben Ng, MIT licence), as they stand. What an example leaves out is around it.
 
 const assert = require('node:assert/strict')
-const { spawn } = require('node:child_process')
-const { once } = require('node:events')
 const fs = require('node:fs')
-const net = require('node:net')
 const os = require('node:os')
 const path = require('node:path')
 const { after, before, test } = require('node:test')
+const { freePort, launch, until } = require('conflux/testing')
 const conflux = require('..')
-const { freePort } = require('./port')
 
 const uuid = { v4: () => crypto.randomUUID() }
 
@@ -24,34 +21,24 @@ function opened(options) {
   return node
 }
 
-/** @type {import('node:child_process').ChildProcess} */
+/** @type {import('conflux/testing').Program} */
 let redis
 let directory = ''
 
 before(async () => {
   const port = await freePort()
   directory = fs.mkdtempSync(path.join(os.tmpdir(), 'conflux-redis-'))
-  redis = spawn(
-    'redis-server',
-    ['--port', `${port}`, '--bind', '127.0.0.1', '--save', '', '--dir', directory],
-    { stdio: 'ignore' },
-  )
+  redis = launch(['--port', `${port}`, '--bind', '127.0.0.1', '--save', '', '--dir', directory], {
+    program: 'redis-server',
+  })
   // What an example says of its server is `name: 'redis'`.
   process.env.REDIS_URL = `redis://127.0.0.1:${port}`
-  for (;;) {
-    const socket = net.connect(port, '127.0.0.1')
-    const isThere = await once(socket, 'connect').then(
-      () => true,
-      () => false,
-    )
-    socket.destroy()
-    if (isThere) break
-  }
+  await redis.prints(/ready to accept connections/i)
 })
 
 after(async () => {
   await Promise.all(open.map((node) => node.close()))
-  redis.kill()
+  await redis.stop()
   fs.rmSync(directory, { recursive: true })
 })
 
@@ -101,21 +88,12 @@ node.perform('append', ['foo'])
   const nodes = Array.from({ length: 5 }, () =>
     run(`${example}; return node`, { conflux: opened, uuid, nodeB: { getState: () => ({}) } }),
   )
-  const state = await until(
-    () => nodes[0].getState(),
-    (words) => words.filter((/** @type {any} */ word) => word === 'foo').length === 5,
-  )
+  const state = await until('five times foo', () => {
+    const words = nodes[0].getState()
+    return words.filter((/** @type {any} */ word) => word === 'foo').length === 5 && words
+  })
   assert.equal(state.at(-1), 'foo')
 })
-
-/** @template T @param {() => T} look @param {(seen: T) => boolean} isGood */
-async function until(look, isGood) {
-  for (;;) {
-    const seen = look()
-    if (isGood(seen)) return seen
-    await new Promise(setImmediate)
-  }
-}
 
 test('an instance is created as documented', async () => {
   const node = run(
@@ -242,7 +220,7 @@ c.perform('bonk', [], 5000)
         }),
     },
   )
-  await until(said, ({ length }) => length === 4)
+  await until('four callbacks', () => said().length === 4, { seen: said })
   assert.deepEqual(new Set(said()), new Set([null, { type: 'FOOBAR', foo: 'a', bar: 'b' }, 'Error: Whoops']))
   let calls = 0
   const unsubscribe = c.subscribe(() => {

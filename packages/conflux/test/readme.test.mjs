@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import fs from 'node:fs'
 import { test } from 'node:test'
-import { click, launch, shows } from './devtools.mjs'
+import { click, launchBrowser, shows } from './devtools.mjs'
 import { Programs } from './programs.mjs'
 
 const root = new URL('../../../', import.meta.url)
@@ -14,7 +14,7 @@ test('two guests vote in secret, reveal their cards, and start again', async (t)
   fs.cpSync(new URL('examples/poker', root), `${programs.directory}/examples/poker`, { recursive: true })
   const dev = await programs.serving([...command.split(' '), '--devtools', 'off'])
   const address = await programs.until(() => dev.log.match(/^open (\S+) in a browser$/m)?.[1])
-  const browser = await launch()
+  const browser = await launchBrowser()
   t.after(() => browser.close())
   async function vote(card, expected, search = '') {
     const page = await (await browser.createBrowserContext()).newPage()

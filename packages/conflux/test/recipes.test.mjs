@@ -1,12 +1,10 @@
 // Runs the examples of docs/guide/recipes.md and of the guides to rooms.
 // Also checks that no container in the documents misreads a key such as `constructor`.
 import assert from 'node:assert/strict'
-import { once } from 'node:events'
 import path from 'node:path'
 import { describe, test } from 'node:test'
-import { start as startTest } from 'conflux/testing'
+import { freePort, start as startTest } from 'conflux/testing'
 import { documents, misreadKeys, read } from './conformance/documents.mjs'
-import { freePort } from './port.js'
 import { Programs, blockOf, manualPage } from './programs.mjs'
 import { LOGIN, claimsOf, tokenOf } from './token.js'
 
@@ -252,7 +250,7 @@ test("the guide's test of a migration passes", async (t) => {
     program: process.execPath,
     env: { NODE_TEST_CONTEXT: undefined },
   })
-  assert.deepEqual(await once(child, 'close'), [0, null], child.log)
+  assert.equal(await child.ended, 0, child.log)
   assert.match(child.log, /pass 1/)
 })
 

@@ -7,7 +7,7 @@ const fs = require('node:fs')
 const os = require('node:os')
 const path = require('node:path')
 const { after, test } = require('node:test')
-const { setTimeout: sleep } = require('node:timers/promises')
+const { until } = require('conflux/testing')
 const { WebSocket } = require('ws')
 const conflux = require('..')
 const { Editions } = require('../lib/editions')
@@ -62,11 +62,6 @@ const place = (name) => ({
   channel: { name: 'memory', channelName: name },
   disk: path.join(root, name),
 })
-
-async function until(isDone) {
-  for (const deadline = Date.now() + timeout; !(await isDone()); await sleep(10))
-    assert.ok(Date.now() < deadline, `never: ${isDone}`)
-}
 
 test('rooms have their own states, views, timers and ends on every node', async () => {
   const nodes = cluster(tables)

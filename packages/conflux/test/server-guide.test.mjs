@@ -1,7 +1,6 @@
 // Runs the manual's examples of server functions, signals and unit tests.
 import assert from 'node:assert/strict'
 import { createHmac } from 'node:crypto'
-import { once } from 'node:events'
 import http from 'node:http'
 import { text } from 'node:stream/consumers'
 import { test } from 'node:test'
@@ -85,6 +84,6 @@ test('the unit test of the guide passes', async (t) => {
     program: process.execPath,
     env: { NODE_TEST_CONTEXT: undefined },
   })
-  assert.deepEqual(await once(child, 'close'), [0, null], child.log)
+  assert.equal(await child.ended, 0, child.log)
   assert.match(child.log, /pass 1/)
 })

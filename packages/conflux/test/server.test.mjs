@@ -8,8 +8,8 @@ import path from 'node:path'
 import { describe, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import conflux from 'conflux'
+import { filesWith, freePort } from 'conflux/testing'
 import { APP, SERVER, load } from './chat.mjs'
-import { freePort } from './port.js'
 import { BY_NODE, Programs } from './programs.mjs'
 import { LOGIN, claimsOf, tokenOf } from './token.js'
 
@@ -32,20 +32,6 @@ const allowed = ({ headers }) =>
   ['origin', 'methods', 'headers', 'credentials'].map((name) => headers.get(`access-control-allow-${name}`))
 
 const answering = (text) => ({ 'text.ts': `export const text: string = ${text}` })
-
-/** Returns the files under a directory that contain a text. */
-function holding(directory, text) {
-  const holds = (name) =>
-    fs.statSync(path.join(directory, name)).isFile() &&
-    fs.readFileSync(path.join(directory, name)).includes(text)
-  try {
-    return fs.readdirSync(directory, { recursive: true }).filter(holds)
-  } catch (error) {
-    if (error.code !== 'ENOENT' || !fs.existsSync(directory)) throw error
-    // A node has replaced a file during the search, so the text may be in one that was not listed.
-    return holding(directory, text)
-  }
-}
 
 async function member(programs, address, name, options) {
   const client = programs.connect(address, { token: tokenOf(claimsOf(name)), ...options })
@@ -374,7 +360,8 @@ describe('the process of --server', { concurrency: true }, () => {
         ['dev', 'app.js', '--devtools', 'off', '--users', '127.0.0.1:0', ...flags],
         { env },
       )
-      await programs.until(() => child.exitCode === 2 && child.log)
+      await programs.until(() => child.status !== null)
+      assert.equal(child.status, 2, child.log)
       return child.log
     }
     return Promise.all([
@@ -563,12 +550,12 @@ describe('three processes', { concurrency: true }, () => {
     note()
     await anna.perform('leave')
     await programs.until(() =>
-      holding(programs.directory, 'erase-me').some((file) => file.startsWith('c/history')),
+      filesWith(programs.directory, 'erase-me').some((file) => file.startsWith('c/history')),
     )
     await nodes[2].stop('SIGKILL')
     await anna.perform('join')
     await programs.until(() => cursors.status() === 'ready' && cursors.get().length === 0)
-    assert.deepEqual(holding(programs.directory, 'a-cursor'), [])
+    assert.deepEqual(filesWith(programs.directory, 'a-cursor'), [])
 
     programs.write({ 'a/incident-0000000000000001': 'old' })
     assert.throws(() => programs.run('purge', '--at', operator[1]), {
@@ -576,10 +563,10 @@ describe('three processes', { concurrency: true }, () => {
       stdout: /^a: purged\na: left .*incident-0+1.*\nb: purged\nc: not purged yet: it is down/,
     })
     programs.run('backup', '--at', operator[0], 'backup')
-    assert.deepEqual([...new Set(holding(programs.directory, 'erase-me').map((file) => file[0]))], ['c'])
+    assert.deepEqual([...new Set(filesWith(programs.directory, 'erase-me').map((file) => file[0]))], ['c'])
     assert.doesNotMatch(programs.run('log', '--at', operator[0]), /erase-me/)
     await start(2)
-    await programs.until(() => holding(programs.directory, 'erase-me').length === 0)
+    await programs.until(() => filesWith(programs.directory, 'erase-me').length === 0)
     assert.throws(note, { status: 4, stderr: /no longer known/ })
     assert.equal(await anna.query('note'), null)
 
@@ -618,9 +605,9 @@ describe('three processes', { concurrency: true }, () => {
     const { nodes } = await cluster(programs, ['--forget-after', '10s'])
     const anna = await member(programs, nodes[0].users, 'anna')
     await anna.perform('note', ['erase-me'])
-    assert.notDeepEqual(holding(programs.directory, 'erase-me'), [])
+    assert.notDeepEqual(filesWith(programs.directory, 'erase-me'), [])
     await anna.perform('note', ['keep-me'])
-    await programs.until(() => holding(programs.directory, 'erase-me').length === 0)
+    await programs.until(() => filesWith(programs.directory, 'erase-me').length === 0)
     assert.equal(await anna.query('note'), 'keep-me')
   })
 
@@ -645,9 +632,10 @@ describe('three processes', { concurrency: true }, () => {
     )
     programs.run('perform', '--at', operator, '--room', 'r', '--as', 'anna', 'leave')
     await node.stop('SIGKILL')
+    // This time must pass while the node is down.
     await sleep(8000)
     await programs.node(flags)
-    await programs.until(() => holding(programs.directory, 'erase-me').length === 0)
+    await programs.until(() => filesWith(programs.directory, 'erase-me').length === 0)
   })
 })
 
@@ -679,7 +667,7 @@ test('a node inside Node purges its disk, and refuses wrong server functions', a
   ])
     await node.room('r').perform(method, args, { caller: 'anna', requestId: method })
   assert.deepEqual((await node.purge()).members, [{ name: 'a', pending: null, left: [] }])
-  assert.deepEqual(holding(directory, 'erase-me'), [])
+  assert.deepEqual(filesWith(directory, 'erase-me'), [])
   await assert.rejects(node.stateAt(2, { room: 'r' }), { code: 'not_held' })
   await node.close()
 })

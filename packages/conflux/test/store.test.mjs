@@ -3,9 +3,9 @@ import { once } from 'node:events'
 import http from 'node:http'
 import { after, before, test } from 'node:test'
 import * as client from 'conflux/client'
+import { freePort } from 'conflux/testing'
 import { WebSocket } from 'ws'
 import * as clusters from './cluster.js'
-import { freePort } from './port.js'
 
 /** @typedef {{ n: number, log: string[] }} State */
 

@@ -1,13 +1,10 @@
 // Tests tables and selects in scripts and inside Node, with the container of docs/guide/tables.md and against a plain model.
 import assert from 'node:assert/strict'
-import { once } from 'node:events'
 import fs from 'node:fs'
 import path from 'node:path'
-import { text } from 'node:stream/consumers'
 import { describe, test } from 'node:test'
-import { start } from 'conflux/testing'
+import { freePort, start } from 'conflux/testing'
 import { load } from './chat.mjs'
-import { freePort } from './port.js'
 import { Programs, blockOf, manualPage } from './programs.mjs'
 
 const page = manualPage('guide/tables.md')
@@ -237,8 +234,8 @@ async function operated(t, files) {
   async function run(words, input = '') {
     const child = programs.start([...words, '--at', operator])
     child.stdin.end(input)
-    const [output, [status]] = await Promise.all([text(child.stdout), once(child, 'close')])
-    return [status, output]
+    const status = await child.ended
+    return [status, child.stdout]
   }
   return { programs, node, run }
 }

@@ -12,15 +12,12 @@
 // The test uses free ports, installs the package from its directory, and skips the slow start of `npx`.
 
 const assert = require('node:assert/strict')
-const { spawn } = require('node:child_process')
-const { once } = require('node:events')
 const fs = require('node:fs')
 const os = require('node:os')
 const path = require('node:path')
 const { test } = require('node:test')
-const { setTimeout: sleep } = require('node:timers/promises')
+const { eventually, freePort, launch } = require('conflux/testing')
 const { version } = require('../package.json')
-const { freePort } = require('./port')
 
 const PACKAGE = path.join(__dirname, '..')
 const PAGE = path.join(PACKAGE, '../../docs/tutorial.md')
@@ -32,30 +29,13 @@ const PORT = /(?<=127\.0\.0\.1:|listen\()\d+/g
 const REPEATABLE = /^npx conflux (?:status|leader transfer|perform open|upgrade .*--dry-run)\b/
 
 /** Only a failing test waits this long. */
-const PATIENCE_MS = 120_000
-
-/** Retries `attempt` until it succeeds. @param {() => unknown} attempt */
-async function eventually(attempt) {
-  const deadline = Date.now() + PATIENCE_MS
-  for (;;) {
-    try {
-      return await attempt()
-    } catch (error) {
-      if (Date.now() > deadline) throw error
-    }
-    await sleep(50)
-  }
-}
+const WAIT = { timeout: 120_000 }
 
 /** Maps the page's ports to free ones. These are consecutive, as `conflux dev` needs. @param {string} page */
 async function freePortsFor(page) {
   const wanted = [...new Set(page.match(PORT))].toSorted()
-  let free = []
-  while (free.length < wanted.length) {
-    const port = await freePort()
-    free = port === free.at(-1) + 1 ? [...free, port] : [port]
-  }
-  return Object.fromEntries(wanted.map((port, nth) => [port, free[nth]]))
+  const first = await freePort(wanted.length)
+  return Object.fromEntries(wanted.map((port, nth) => [port, first + nth]))
 }
 
 /** The reader's terminals: a working directory, an environment and the running processes. */
@@ -64,13 +44,13 @@ class Terminals {
   #directory = this.#root
   /** @type {NodeJS.ProcessEnv} */
   #env = {
-    ...process.env,
     NODE: process.execPath,
     PACKAGE,
     npm_config_offline: 'true',
     npm_config_audit: 'false',
   }
-  #running = new Set()
+  /** @type {import('conflux/testing').Program[]} */
+  #jobs = []
   /** The running servers by name. */
   servers = new Map()
 
@@ -86,24 +66,13 @@ class Terminals {
       .replace(/^npx conflux /, '"$NODE" node_modules/.bin/conflux ')
       .replace(`/path/to/conflux-${version}.tgz`, '--install-links=false "$PACKAGE"')
     // A process group of its own lets `close` kill the program together with its launcher.
-    const child = spawn('sh', ['-c', `exec ${command}`], {
+    const job = launch(['-c', `exec ${command}`], {
+      program: 'sh',
       cwd: this.#directory,
       env: this.#env,
-      detached: true,
+      group: true,
     })
-    const job = {
-      child,
-      stdout: '',
-      stderr: '',
-      ended: once(child, 'close').finally(() => this.#running.delete(job)),
-    }
-    child.stdout.setEncoding('utf8').on('data', (text) => {
-      job.stdout += text
-    })
-    child.stderr.setEncoding('utf8').on('data', (text) => {
-      job.stderr += text
-    })
-    this.#running.add(job)
+    this.#jobs.push(job)
     return job
   }
 
@@ -129,9 +98,9 @@ class Terminals {
       return
     }
     const job = this.#spawn(line)
-    job.child.stdin.end()
-    const [status] = await job.ended
-    assert.equal(status, 0, `${line}\nexited with ${status} and printed\n${job.stdout}${job.stderr}`)
+    job.stdin.end()
+    const status = await job.ended
+    assert.equal(status, 0, `${line}\nexited with ${status} and printed\n${job.log}`)
   }
 
   /** Starts a server and waits until it is ready. @param {string} line */
@@ -140,30 +109,19 @@ class Terminals {
       /(?<=--id )\w+|\bdev\b|\bmailer\b/.exec(line) ?? assert.fail(`not the command of a server: ${line}`)
     const job = this.#spawn(line)
     this.servers.set(name, job)
-    await eventually(async () => {
-      if (!this.#running.has(job)) return
-      if (name === 'mailer') assert.match(job.stdout, /ready/)
-      for (const [, address] of line.matchAll(/--(?:users|http) (\S+)/g)) {
-        const answer = await fetch(`http://${address}/readyz`)
-        assert.ok(answer.ok, `${name} is not ready: ${await answer.text()}\n${job.stderr}`)
-      }
-    })
-    assert.ok(this.#running.has(job), `${name} exited:\n${job.stderr}`)
+    if (name === 'mailer') await job.prints(/ready/, WAIT)
+    for (const [, address] of line.matchAll(/--(?:users|http) (\S+)/g))
+      await job.ready(`http://${address}/readyz`, WAIT)
   }
 
   /** Waits for a server's output, and returns the match. @param {string} name @param {RegExp} pattern */
   prints(name, pattern) {
-    const job = this.servers.get(name)
-    return eventually(
-      () =>
-        pattern.exec(job.stdout + job.stderr) ??
-        assert.fail(`${name} did not print ${pattern}:\n${job.stdout}${job.stderr}`),
-    )
+    return this.servers.get(name).prints(pattern, WAIT)
   }
 
   /** Types at the prompt of `dev`, and waits for an action. @param {string} text */
   async prompt(text) {
-    this.servers.get('dev').child.stdin.write(text)
+    this.servers.get('dev').stdin.write(text)
     await this.prints('dev', /"action"/)
   }
 
@@ -171,25 +129,18 @@ class Terminals {
   async stop(name) {
     const job = this.servers.get(name)
     this.servers.delete(name)
-    job.child.kill('SIGINT')
-    const [status, signal] = await job.ended
+    // The launcher passes the signal on, so the program would get a signal to the group twice.
+    process.kill(job.pid, 'SIGINT')
     assert.equal(
-      status ?? signal,
+      await job.ended,
       { dev: 130, mailer: 'SIGINT' }[name] ?? 0,
-      `${name} did not exit cleanly:\n${job.stderr}`,
+      `${name} did not exit cleanly:\n${job.log}`,
     )
   }
 
   /** Kills every process that is left, and removes the directory. */
   close() {
-    for (const { child } of this.#running) {
-      try {
-        process.kill(-child.pid, 'SIGKILL')
-      } catch {
-        // The group has just ended.
-      }
-    }
-    this.#running.clear()
+    for (const job of this.#jobs) job.kill()
     fs.rmSync(this.#root, { recursive: true, force: true, maxRetries: 5 })
   }
 }
@@ -229,8 +180,8 @@ async function assertRejected(page, calls) {
  * @param {import('node:test').TestContext} t @param {Terminals} terminals @param {string} url
  */
 async function browserSteps(t, terminals, url) {
-  const { launch, shows, textOf, type } = await import('./devtools.mjs')
-  const browser = await launch()
+  const { launchBrowser, shows, textOf, type } = await import('./devtools.mjs')
+  const browser = await launchBrowser()
   t.after(() => browser.close())
   const windows = await Promise.all(
     [browser, await browser.createBrowserContext()].map((context) => context.newPage({ type: 'window' })),
@@ -311,7 +262,7 @@ async function browserSteps(t, terminals, url) {
   }
 }
 
-test('two guests book seats through every step of the tutorial', { timeout: 3 * PATIENCE_MS }, async (t) => {
+test('two guests book seats through every step of the tutorial', { timeout: 3 * WAIT.timeout }, async (t) => {
   const page = fs.readFileSync(PAGE, 'utf8')
   const ports = await freePortsFor(page)
   const terminals = new Terminals(`http://127.0.0.1:${ports[8001]}`)
@@ -343,7 +294,9 @@ test('two guests book seats through every step of the tutorial', { timeout: 3 * 
       assert.equal(language, 'console', `this block is not a step:\n${text}`)
       for (const line of text.trimEnd().split('\n')) {
         const [, command] = /^\$ (.+)/.exec(line) ?? assert.fail(`not a command: ${line}`)
-        await (REPEATABLE.test(command) ? eventually(() => terminals.run(command)) : terminals.run(command))
+        await (REPEATABLE.test(command)
+          ? eventually(command, () => terminals.run(command), WAIT)
+          : terminals.run(command))
       }
     }
   }

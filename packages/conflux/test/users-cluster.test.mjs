@@ -1,17 +1,14 @@
 // The users' client against three processes of `conflux node`.
 import assert from 'node:assert/strict'
-import { spawn } from 'node:child_process'
 import { createHmac, randomBytes } from 'node:crypto'
-import { once } from 'node:events'
 import fs from 'node:fs'
 import os from 'node:os'
 import path from 'node:path'
 import { after, before, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { freePort, launch, until } from 'conflux/testing'
 import { connect } from 'conflux/users'
 import { WebSocket } from 'ws'
-import { built } from '../lib/native.js'
-import { freePort } from './port.js'
 
 const APP = `
 export const initialState = { lists: {}, total: 0 }
@@ -31,7 +28,7 @@ const IDS = ['a', 'b', 'c']
 const SECRET = randomBytes(32).toString('hex')
 const directory = fs.mkdtempSync(path.join(os.tmpdir(), 'conflux-users-'))
 
-/** @type {{ peer: string, http: string, users: string, child?: import('node:child_process').ChildProcess }[]} */
+/** @type {{ peer: string, http: string, users: string, child?: import('conflux/testing').Program }[]} */
 const nodes = []
 
 /** @param {number} place */
@@ -54,32 +51,23 @@ function start(place) {
     '--guests',
     ...Object.entries(flags).map(([name, value]) => `--${name}=${value}`),
   ]
-  const log = fs.openSync(path.join(directory, 'log'), 'a')
-  nodes[place].child = spawn(built('conflux'), args, { cwd: directory, stdio: ['ignore', log, log] })
-  fs.closeSync(log)
+  nodes[place].child = launch(args, { cwd: directory })
 }
 
 /** @param {number} place */
-async function kill(place) {
-  const { child } = nodes[place]
-  if (child?.kill('SIGKILL')) await once(child, 'exit')
-}
+const kill = (place) => nodes[place].child?.stop()
 
 /** @template T @param {() => T | Promise<T>} condition */
-async function until(condition) {
-  for (const end = Date.now() + 120_000; Date.now() < end; await sleep(5)) {
-    const result = await condition()
-    if (result) return result
-  }
-  assert.fail(
-    `still false: ${condition}\n${fs.readFileSync(path.join(directory, 'log'), 'utf8').slice(-4000)}`,
-  )
-}
+const waitFor = (condition) =>
+  until(condition, {
+    timeout: 120_000,
+    seen: () => nodes.map(({ child }) => child?.log.slice(-2000)).join('\n'),
+  })
 
 /** Returns the leader's place, once all nodes agree on it. */
 async function leader() {
   return IDS.indexOf(
-    await until(async () => {
+    await waitFor(async () => {
       const all = await Promise.all(
         nodes.map(({ http }) =>
           fetch(`http://${http}/status`)
@@ -95,9 +83,8 @@ async function leader() {
 before(async () => {
   fs.writeFileSync(path.join(directory, 'app.js'), APP)
   fs.writeFileSync(path.join(directory, 'key'), SECRET)
-  const ports = new Set()
-  while (ports.size < 9) ports.add(await freePort())
-  const addresses = [...ports].map((port) => `127.0.0.1:${port}`)
+  const first = await freePort(9)
+  const addresses = Array.from({ length: 9 }, (_, nth) => `127.0.0.1:${first + nth}`)
   nodes.push(...IDS.map((_, i) => ({ peer: addresses[i], http: addresses[3 + i], users: addresses[6 + i] })))
   for (const place of nodes.keys()) start(place)
   await leader()
@@ -180,7 +167,7 @@ test('calls take effect once and in order while nodes and leaders are killed', a
   )
   for (const victims of [[0], [1], [0], [0, 1, 2]]) {
     const answered = users.map((user) => user.answered)
-    await until(() => problems.length > 0 || users.every((user, i) => user.answered > answered[i] + 40))
+    await waitFor(() => problems.length > 0 || users.every((user, i) => user.answered > answered[i] + 40))
     const first = await leader()
     const places = victims.map((offset) => (first + offset) % nodes.length)
     await Promise.all(places.map(kill))
@@ -227,7 +214,7 @@ test('a renewed token brings its claims to the views', async (t) => {
   const role = client.view('role')
   await assert.rejects(role.ready(), { code: 'rejected', message: 'no role' })
   claims = { role: 'admin' }
-  await until(() => role.get() === 'admin')
+  await waitFor(() => role.get() === 'admin')
   assert.equal(client.caller, 'login:carl')
 })
 
@@ -240,7 +227,7 @@ test("one user's calls and views never become another's", async (t) => {
 
   // The renewal finds another user.
   token = () => tokenOf('bob')
-  await until(() => client.caller === 'login:bob')
+  await waitFor(() => client.caller === 'login:bob')
   assert.deepEqual(await list.ready(), [])
 
   const calls = range(20).map(() => client.perform('add', ['bob']).catch(({ code }) => code))

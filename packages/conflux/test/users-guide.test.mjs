@@ -5,8 +5,8 @@ import fs from 'node:fs'
 import https from 'node:https'
 import path from 'node:path'
 import { test } from 'node:test'
+import { freePort } from 'conflux/testing'
 import { WebSocket } from 'ws'
-import { freePort } from './port.js'
 import { Programs, blockOf, manualPage } from './programs.mjs'
 
 const PAGE = manualPage('guide/users.md')
@@ -35,14 +35,10 @@ test('the console session books a seat and shows it', async (t) => {
     .split('\n')
     .map((line) => line.slice(2))
   const dev = programs.start(command.replace(':3000', ':0').split(' ').slice(1))
-  let output = ''
-  dev.stdout.on('data', (text) => {
-    output += text
-  })
   dev.stdin.end(`${lines.join('\n')}\n`)
-  await programs.until(() => output.split('\n').length > lines.length || dev.exitCode !== null)
-  assert.equal(dev.exitCode, null, dev.log)
-  const answers = output
+  await dev.until('the answers', () => dev.stdout.split('\n').length > lines.length)
+  assert.equal(dev.status, null, dev.log)
+  const answers = dev.stdout
     .trim()
     .split('\n')
     .map((line) => JSON.parse(line))
@@ -164,7 +160,7 @@ for (const [name, startProxy] of Object.entries(PROXIES)) {
       }
     }
     for (const i of IDS.keys()) {
-      await nodes[i].stop()
+      await nodes[i].stop('SIGTERM')
       await loadPages()
       nodes[i] = await deploy(i, 2)
       await loadPages()
@@ -175,7 +171,7 @@ for (const [name, startProxy] of Object.entries(PROXIES)) {
     assert.doesNotMatch(programs.log, /user_proxy/)
 
     if (name !== 'nginx') return
-    await Promise.all(nodes.map((node) => node.stop()))
+    await Promise.all(nodes.map((node) => node.stop('SIGTERM')))
     assert.equal(await get('/'), 502)
     await Promise.all(IDS.map((_, i) => deploy(i, 2)))
     assert.notEqual(await get('/'), 502, 'nginx still avoids the nodes')

@@ -8,9 +8,9 @@ const fs = require('node:fs')
 const os = require('node:os')
 const path = require('node:path')
 const { after, test } = require('node:test')
-const { setTimeout: sleep } = require('node:timers/promises')
 const { promisify } = require('node:util')
 const { Worker } = require('node:worker_threads')
+const { until } = require('conflux/testing')
 const { WebSocket } = require('ws')
 const { Editions } = require('../lib/editions')
 const { cluster, opened } = require('./cluster')
@@ -45,11 +45,6 @@ const seats = {
 const anna = { caller: 'anna' }
 
 const single = (options) => cluster(options, ['a'])[0]
-
-async function until(isDone) {
-  for (const deadline = Date.now() + timeout; !(await isDone()); await sleep(10))
-    assert.ok(Date.now() < deadline, `never: ${isDone}`)
-}
 
 /** Opens a socket and says `hello`. `first` is the node's answer, and `received` has all of its messages. */
 async function page(t, { port }, hello, options) {

@@ -10,8 +10,7 @@ import fs from 'node:fs'
 import os from 'node:os'
 import path from 'node:path'
 import { after, before, test } from 'node:test'
-import { setTimeout as sleep } from 'node:timers/promises'
-import { freePort } from '../../../packages/conflux/test/port.js'
+import { eventually, freePort } from '../../../packages/conflux/lib/launcher.js'
 
 const { PLATFORM, PACKAGES, RUNNER, PLATFORM_NODE } = process.env
 const source = (name) => fs.readFileSync(path.join(import.meta.dirname, '../../..', name), 'utf8')
@@ -66,22 +65,14 @@ async function run(command, { input, status = 0 } = {}) {
 
 const kill = (...some) => Promise.all(some.map((child) => (child.kill('SIGKILL'), child.exited)))
 
-/** Repeats `attempt` until it does not throw. */
-async function eventually(attempt) {
-  for (const deadline = Date.now() + 90_000; ; await sleep(50)) {
-    try {
-      return await attempt()
-    } catch (cause) {
-      if (Date.now() > deadline)
-        throw new Error(
-          children
-            .slice(-3)
-            .map((child) => child.output(2))
-            .join('\n'),
-          { cause },
-        )
-    }
-  }
+/** After a timeout, a wait shows the logs of the three newest programs. */
+const WAIT = {
+  timeout: 90_000,
+  seen: () =>
+    children
+      .slice(-3)
+      .map((child) => child.output(2))
+      .join('\n'),
 }
 
 before(() => {
@@ -190,7 +181,7 @@ const ask = (node, route, body) =>
     }
     const response = await fetch(`http://${node.http}/${route}`, post)
     return response.ok ? response.json() : assert.fail(await response.text())
-  })
+  }, WAIT)
 
 test('three nodes with disks lose nothing when they are killed', async () => {
   const nodes = []
@@ -234,7 +225,9 @@ test('three nodes with disks lose nothing when they are killed', async () => {
   }
   const allAgree = () =>
     Promise.all(
-      nodes.map((node) => eventually(async () => assert.deepEqual((await ask(node, 'state')).state, words))),
+      nodes.map((node) =>
+        eventually(async () => assert.deepEqual((await ask(node, 'state')).state, words), WAIT),
+      ),
     )
 
   nodes.forEach(boot)

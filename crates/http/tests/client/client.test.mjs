@@ -6,7 +6,7 @@ import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import http from 'node:http'
 import { after, test } from 'node:test'
-import { freePort } from '../../../../packages/conflux/test/port.js'
+import { freePort } from '../../../../packages/conflux/lib/launcher.js'
 import conflux, { ConfluxError } from '../../browser/client.js'
 
 const nodes = process.env.CONFLUX_AT.split(',')

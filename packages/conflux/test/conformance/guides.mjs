@@ -1,15 +1,12 @@
 // The containers of the guides to rooms and effects, and the commands that those pages show for them.
 import assert from 'node:assert/strict'
-import { spawn } from 'node:child_process'
-import { once } from 'node:events'
 import fs from 'node:fs'
 import os from 'node:os'
 import path from 'node:path'
-import { createInterface } from 'node:readline'
-import { setTimeout as sleep } from 'node:timers/promises'
+import { launch, until } from 'conflux/testing'
 import { read } from './documents.mjs'
 import { Receiver } from './receiver.mjs'
-import { PROGRAM, timeout } from './subjects.mjs'
+import { timeout } from './subjects.mjs'
 import { IN } from './users.mjs'
 
 /** Returns a guide's first block in that language. */
@@ -66,23 +63,14 @@ export const GUIDES = {
 async function answersOf(t, guide, command, lines) {
   const directory = fs.mkdtempSync(path.join(os.tmpdir(), 'conflux-guide-'))
   fs.writeFileSync(path.join(directory, 'app.js'), block(guide, 'js'))
-  const child = spawn(process.execPath, [PROGRAM, ...command.split(' ').slice(1)], { cwd: directory })
-  const ended = once(child, 'exit')
+  const program = launch(command.split(' ').slice(1), { cwd: directory })
   t.after(async () => {
-    child.kill()
-    await ended
+    await program.stop('SIGTERM')
     fs.rmSync(directory, { recursive: true })
   })
-  let log = ''
-  child.stderr.on('data', (text) => {
-    log += text
-  })
-  child.stdin.write(`${lines.join('\n')}\n`)
-  const answers = []
-  for await (const line of createInterface(child.stdout)) {
-    if (answers.push(JSON.parse(line)) === lines.length) return answers
-  }
-  return assert.fail(log)
+  program.stdin.write(`${lines.join('\n')}\n`)
+  await program.until('the answers', () => program.stdout.split('\n').length > lines.length, { timeout })
+  return program.stdout.split('\n', lines.length).map((line) => JSON.parse(line))
 }
 
 export const SESSIONS = {
@@ -110,8 +98,7 @@ export const SESSIONS = {
       .trim()
       .replace(/http:\S+/, await receiver.listen())
     await answersOf(t, 'effects', command, [`signUp ${JSON.stringify(data.to)}`])
-    for (const deadline = Date.now() + timeout; receiver.attempts().length === 0 && Date.now() < deadline;)
-      await sleep(5)
+    await until('the webhook', () => receiver.attempts().length > 0, { timeout })
     assert.deepEqual(receiver.attempts()[0], [type, none, data])
   },
 }

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import fs from 'node:fs'
 import path from 'node:path'
-import { setTimeout as sleep } from 'node:timers/promises'
+import { until } from 'conflux/testing'
 import { connect } from 'conflux/users'
 import { WebSocket } from 'ws'
 import { LOGIN, claimsOf, tokenOf } from '../token.js'
@@ -140,22 +140,21 @@ export const stateIn = (state, room) =>
 /** Runs a step, and waits for its `until`. */
 async function resultOf({ title, subject, receiver }, step, hasRooms) {
   const outcome = await outcomeOf(run(subject, step)).catch(invalidOf)
-  for (const deadline = Date.now() + timeout; ; await sleep(5)) {
+  let status
+  let state
+  async function isDone() {
     // The state is read last, so that it is at least as new as the status that ends the wait.
-    const status = step.until && (await subject.status())
-    const state = await subject.state()
-    if (step.until?.(stateIn(state, step.room), { ...status, log: subject.log(), whole: state }) ?? true) {
-      return {
-        outcome,
-        state: hasRooms ? withSortedRooms(state) : state,
-        rooms: step.lists && (await subject.rooms()),
-        attempts: receiver.attempts(),
-      }
-    }
-    assert.ok(
-      Date.now() < deadline,
-      `${JSON.stringify(step)}\nin ${title}, never: ${step.until}\n${JSON.stringify({ outcome, notice: status.notice, state })}`,
-    )
+    status = step.until && (await subject.status())
+    state = await subject.state()
+    return step.until?.(stateIn(state, step.room), { ...status, log: subject.log(), whole: state }) ?? true
+  }
+  const seen = () => JSON.stringify({ outcome, notice: status?.notice, state })
+  await until(`${step.until} after ${JSON.stringify(step)} in ${title}`, isDone, { timeout, seen })
+  return {
+    outcome,
+    state: hasRooms ? withSortedRooms(state) : state,
+    rooms: step.lists && (await subject.rooms()),
+    attempts: receiver.attempts(),
   }
 }
 
