@@ -1,9 +1,7 @@
 import assert from 'node:assert/strict'
-import { spawn } from 'node:child_process'
-import { once } from 'node:events'
 import path from 'node:path'
 import { test } from 'node:test'
-import { setTimeout as sleep } from 'node:timers/promises'
+import { launch } from 'conflux/testing'
 import puppeteer from 'puppeteer-core'
 
 const root = path.join(import.meta.dirname, '..')
@@ -23,19 +21,11 @@ test('React Router renders, streams, hydrates and posts through a node', async (
     '--www',
     'build/client',
   ]
-  const node = spawn(process.execPath, ['node_modules/conflux/bin/conflux.js', ...args], {
-    cwd: root,
-    env: { ...process.env, NODE_ENV: 'production', NODE_TEST_CONTEXT: undefined },
-  })
-  const exited = once(node, 'exit')
-  t.after(() => node.kill() && exited)
-  let log = ''
-  node.stderr.on('data', (text) => {
-    log += text
-  })
-  while (!log.includes('server.js serves') || !log.includes('serves users at'))
-    assert.equal(await sleep(50, node.exitCode ?? /cannot be loaded/.exec(log)), null, log)
-  const [, url] = /serves users at (\S+),/.exec(log)
+  const node = launch(args, { cwd: root, env: { NODE_ENV: 'production', NODE_TEST_CONTEXT: undefined } })
+  t.after(() => node.stop('SIGTERM'))
+  await node.prints(/server\.js serves|cannot be loaded/)
+  assert.doesNotMatch(node.log, /cannot be loaded/)
+  const [, url] = await node.prints(/serves users at (\S+),/)
 
   const posted = await fetch(`${url}/?index`, {
     method: 'POST',
@@ -65,5 +55,5 @@ test('React Router renders, streams, hydrates and posts through a node', async (
     () => document.querySelector('p')?.textContent === 'first page' && document.querySelector('i') !== null,
   )
   assert.deepEqual(errors, [])
-  assert.doesNotMatch(log, /is down|failed:/)
+  assert.doesNotMatch(node.log, /is down|failed:/)
 })

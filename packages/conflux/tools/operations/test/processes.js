@@ -5,7 +5,7 @@ import { once } from 'node:events'
 import fs from 'node:fs'
 import os from 'node:os'
 import path from 'node:path'
-import { setTimeout as pause } from 'node:timers/promises'
+import { eventually } from 'conflux/testing'
 
 export const root = path.join(import.meta.dirname, '..')
 export const CONFLUX = path.join(root, 'node_modules/.bin/conflux')
@@ -65,13 +65,12 @@ export async function endAll() {
   fs.rmSync(directory, { recursive: true, force: true })
 }
 
-/** Polls until `probe` returns a truthy value, and returns that. */
-export async function until(description, probe, seconds = 120) {
-  for (const end = Date.now() + seconds * 1000; ; await pause(100)) {
-    const value = await Promise.resolve()
-      .then(probe)
-      .catch((error) => (Date.now() < end ? false : Promise.reject(error)))
-    if (value) return value
-    assert.ok(Date.now() < end, `timed out waiting for ${description}`)
+/** Repeats `probe` until it returns a truthy value. It may also throw, as long as a service is starting. */
+export function until(description, probe, seconds = 120) {
+  async function check() {
+    const value = await probe()
+    assert.ok(value, `the result is ${value}`)
+    return value
   }
+  return eventually(description, check, { timeout: seconds * 1000 })
 }

@@ -1,23 +1,19 @@
 // Creates one project from a template, and runs its scripts.
 import assert from 'node:assert/strict'
-import { execFileSync, spawn, spawnSync } from 'node:child_process'
-import { randomInt } from 'node:crypto'
+import { execFileSync, spawnSync } from 'node:child_process'
 import fs from 'node:fs'
-import net from 'node:net'
 import path from 'node:path'
-import { setTimeout as pause } from 'node:timers/promises'
+import { freePort, launch, until } from 'conflux/testing'
 
 const root = path.join(import.meta.dirname, '..')
 // A user's shell has none of the variables that `npm test` and the test runner add.
+const ADDED = /^(npm_(command|package_|lifecycle_|config_local_prefix)|NODE_TEST_CONTEXT)/
 const env = Object.fromEntries(
-  Object.entries(process.env).filter(
-    ([name]) => !/^(npm_(command|package_|lifecycle_|config_local_prefix)|NODE_TEST_CONTEXT)/.test(name),
-  ),
+  Object.entries(process.env).map(([name, value]) => [name, ADDED.test(name) ? undefined : value]),
 )
 
 /** The running script, which leads a process group of its own. */
 export let dev
-let output = ''
 export let firstPort
 export let project
 
@@ -32,34 +28,7 @@ export function run(cwd, program, ...args) {
   return stdout
 }
 
-/** Polls until `probe` returns a truthy value, and returns that. */
-export async function until(description, probe) {
-  const deadline = Date.now() + 60_000
-  for (;;) {
-    const value = await probe()
-    if (value) return value
-    assert.ok(Date.now() < deadline, `timed out waiting for ${description}; npm printed:\n${output}`)
-    await pause(20)
-  }
-}
-
-export const printed = (pattern) => until(pattern, () => pattern.exec(output))
-
-const isFree = (port) =>
-  new Promise((resolve) => {
-    const server = net
-      .createServer()
-      .on('error', () => resolve(false))
-      .listen(port, '127.0.0.1', () => server.close(() => resolve(true)))
-  })
-
-/** Returns the first of three free ports, below the range that the system uses for outgoing connections. */
-export async function freePorts() {
-  for (;;) {
-    const first = randomInt(10_000, 20_000)
-    if ((await Promise.all([first, first + 1, first + 2].map(isFree))).every(Boolean)) return first
-  }
-}
+export const printed = (pattern) => dev.prints(pattern)
 
 /** Runs `conflux init` and `npm install`. */
 export function create(name, ...flags) {
@@ -79,24 +48,14 @@ export function followInstructions() {
 }
 
 export function startScript(name, variables) {
-  output = ''
-  dev = spawn('npm', ['run', name], { cwd: project, env: { ...env, ...variables }, detached: true })
-  for (const stream of [dev.stdout, dev.stderr])
-    stream.setEncoding('utf8').on('data', (text) => {
-      output += text
-    })
+  dev = launch(['run', name], { program: 'npm', cwd: project, env: { ...env, ...variables }, group: true })
 }
 
 export async function startDev() {
-  firstPort = await freePorts()
+  firstPort = await freePort(3)
   startScript('dev', { NODES_PORT: String(firstPort) })
   const [, url] = await printed(/^the page: (\S+)\n/m)
-  await until('the first node to be ready', () =>
-    fetch(`http://127.0.0.1:${firstPort}/readyz`).then(
-      ({ ok }) => ok,
-      () => false,
-    ),
-  )
+  await dev.ready(`http://127.0.0.1:${firstPort}/readyz`)
   return url
 }
 
@@ -108,7 +67,8 @@ function devProcesses() {
   return rows.filter(([group, state]) => Number(group) === dev.pid && !state.startsWith('Z'))
 }
 
-export const noProcessIsLeft = () => until('all processes to end', () => devProcesses().length === 0)
+export const noProcessIsLeft = () =>
+  until('all processes to end', () => devProcesses().length === 0, { seen: devProcesses })
 
 export function killDev() {
   if (dev && devProcesses().length > 0) process.kill(-dev.pid, 'SIGKILL')

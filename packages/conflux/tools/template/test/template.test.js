@@ -1,6 +1,5 @@
 // Follows the README of `conflux init --react`. Each test continues from the state that the previous one left.
 import assert from 'node:assert/strict'
-import { once } from 'node:events'
 import fs from 'node:fs'
 import path from 'node:path'
 import { after, before, test } from 'node:test'
@@ -17,7 +16,6 @@ import {
   project,
   run,
   startDev,
-  until,
 } from './project.js'
 
 let browser
@@ -97,7 +95,7 @@ test('an edit of the container takes effect and keeps the list', async () => {
   })
   await Promise.all([
     ...reloads,
-    until('the nodes to run the edit', async () => (await addEmptyTodo()).includes('needs a title')),
+    dev.until('the nodes to run the edit', async () => (await addEmptyTodo()).includes('needs a title')),
   ])
   await bothShow(['milk'])
   await add(windows[0], 'bread')
@@ -117,16 +115,15 @@ test('both windows continue after the leader is killed', async () => {
 })
 
 test(':quit ends all processes', async () => {
-  const exited = once(dev, 'exit')
   dev.stdin.write(':quit\n')
   await noProcessIsLeft()
-  assert.deepEqual(await exited, [0, null])
+  assert.equal(await dev.ended, 0)
 })
 
 test('Ctrl+C ends all processes', async () => {
   killDev()
   await startDev()
-  process.kill(-dev.pid, 'SIGINT')
+  dev.kill('SIGINT')
   await noProcessIsLeft()
 })
 

@@ -7,6 +7,7 @@ import { createServer } from 'node:http'
 import path from 'node:path'
 import { after, before, test } from 'node:test'
 import { promisify } from 'node:util'
+import { freePort } from 'conflux/testing'
 import Provider from 'oidc-provider'
 import { hasText, launch, openWindow, POLLING } from './browser.js'
 import {
@@ -14,7 +15,6 @@ import {
   dev,
   edit,
   followInstructions,
-  freePorts,
   killDev,
   noProcessIsLeft,
   printed,
@@ -22,7 +22,6 @@ import {
   run,
   startDev,
   startScript,
-  until,
 } from './project.js'
 
 let browser, anna, ben, port
@@ -33,7 +32,7 @@ export const routes = { '/p/': {} }`
 
 /** Checks that routes have the address of the page, their prefixes and their secrets, and that other paths get the page. */
 async function checkRoutes(site) {
-  await until('the server', async () => (await fetch(new URL('/api/', site))).ok)
+  await dev.until('the server', async () => (await fetch(new URL('/api/', site))).ok)
   for (const [to, status] of [
     ['/api/hello?a=1', 200],
     ['/p/1', 200],
@@ -94,15 +93,10 @@ const shows = (page, ...players) =>
   )
 
 async function deploy() {
-  process.kill(-dev.pid, 'SIGTERM')
+  dev.kill('SIGTERM')
   await noProcessIsLeft()
   startScript('start', { PORT: String(port) })
-  await until('the node to be ready', () =>
-    fetch(`http://127.0.0.1:${port}/readyz`).then(
-      ({ ok }) => ok,
-      () => false,
-    ),
-  )
+  await dev.ready(`http://127.0.0.1:${port}/readyz`)
 }
 
 before(async () => {
@@ -138,9 +132,9 @@ test('two players join a room, and see only their own cards', async () => {
 })
 
 test('a vote is predicted while the nodes are frozen', async () => {
-  process.kill(-dev.pid, 'SIGSTOP')
+  dev.kill('SIGSTOP')
   await click(anna, '13')
-  await shows(anna, '13 Anna you', '✓ <i>Ben online').finally(() => process.kill(-dev.pid, 'SIGCONT'))
+  await shows(anna, '13 Anna you', '✓ <i>Ben online').finally(() => dev.kill('SIGCONT'))
   await click(anna, 'Reveal')
   await hasText(ben, '[role=status]', 'The average is 10.5')
 })
@@ -173,7 +167,7 @@ test('a player who closed the page is away', async () => {
 })
 
 test('npm start serves the game, and neither the state nor the code', async () => {
-  port = await freePorts()
+  port = await freePort(3)
   edit('conflux.toml', { '0.0.0.0': '127.0.0.1', ':7001': `:${port + 1}`, ':8001': `:${port + 2}` })
   await deploy()
   await checkRoutes(`http://127.0.0.1:${port}`)
@@ -251,7 +245,7 @@ test('the command of the README adds accounts with passwords', async () => {
     /^ {4}(node -p .*)$/m.exec(fs.readFileSync(path.join(project, 'README.md'), 'utf8'))[1],
   )
   await deploy()
-  await until('the server', async () => (await fetch(`http://127.0.0.1:${port}/api/auth/ok`)).ok)
+  await dev.until('the server', async () => (await fetch(`http://127.0.0.1:${port}/api/auth/ok`)).ok)
   for (const button of ['Create an account', 'Continue']) {
     const dan = await open(anna.url(), await browser.createBrowserContext())
     await click(dan, 'Sign in')
