@@ -1,79 +1,46 @@
 // Runs the queue inside Node and as a script, each against an SMTP server on loopback.
 
 import assert from 'node:assert/strict'
-import { spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { mkdtempSync, rmSync } from 'node:fs'
-import { createRequire } from 'node:module'
-import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { text } from 'node:stream/consumers'
 import { describe, test } from 'node:test'
-import { setTimeout } from 'node:timers/promises'
+import { freePort, launch } from 'conflux/testing'
 import { SMTPServer } from 'smtp-server'
 
-const CONFLUX = path.join(createRequire(import.meta.url).resolve('conflux/package.json'), '../bin/conflux.js')
-
-/** @param {string} what @param {() => Promise<any>} condition */
-async function until(what, condition) {
-  for (const deadline = Date.now() + 45_000; Date.now() < deadline; await setTimeout(25)) {
-    const value = await condition()
-    if (value) return value
-  }
-  throw new Error(`timed out waiting for ${what}`)
-}
-
-/** The system may give a port from 32768 on to another program before a node listens, or while it is down. */
-let lastPort = 20_000 + (process.pid % 100) * 100
-
-/** @returns {Promise<number>} */
-async function freePort() {
-  const port = ++lastPort
-  const server = createServer().listen(port, '127.0.0.1')
-  const error = await once(server, 'listening').then(
-    () => null,
-    (failure) => failure,
-  )
-  if (error?.code === 'EADDRINUSE') return freePort()
-  if (error) throw error
-  await once(server.close(), 'close')
-  return port
-}
-
-/** Each function starts the queue with `run(args, env)`, and returns the port of its HTTP. */
+/** Each function starts the queue with `run(args, options)`, and returns its program and the port of its HTTP. */
 const VARIANTS = {
   async 'inside Node'(run, data) {
     const port = await freePort()
-    run(['main.js'], { PORT: port, DATA: data })
-    return port
+    const queue = run(['main.js'], { program: process.execPath, env: { PORT: String(port), DATA: data } })
+    return { queue, port }
   },
   async 'as a script'(run, data) {
     const env = { CONFLUX_EFFECT_SECRET: `whsec_${randomBytes(32).toString('base64')}` }
-    const gateway = String(await once(run(['gateway.js'], { ...env, PORT: 0 }).stdout, 'data')).trim()
-    const [port, peerPort] = await Promise.all([freePort(), freePort()])
-    run(
-      [
-        CONFLUX,
-        'node',
-        'queue.js',
-        '--id',
-        'a',
-        '--listen',
-        `127.0.0.1:${peerPort}`,
-        '--cluster-size',
-        '1',
-        '--data',
-        data,
-        '--http',
-        `127.0.0.1:${port}`,
-        '--effect',
-        `mail=${gateway}`,
-      ],
-      env,
-    )
-    return port
+    const gateway = run(['gateway.js'], { program: process.execPath, env: { ...env, PORT: '0' } })
+    const [, url] = await gateway.prints(/^(http:\S+)\n/m)
+    const port = await freePort()
+    const peerPort = await freePort()
+    const args = [
+      'node',
+      'queue.js',
+      '--id',
+      'a',
+      '--listen',
+      `127.0.0.1:${peerPort}`,
+      '--cluster-size',
+      '1',
+      '--data',
+      data,
+      '--http',
+      `127.0.0.1:${port}`,
+      '--effect',
+      `mail=${url}`,
+    ]
+    return { queue: run(args, { env }), port }
   },
 }
 
@@ -106,26 +73,23 @@ describe('the queue retries mails and keeps dead letters', { concurrency: true }
       await once(smtp.listen(0, '127.0.0.1'), 'listening')
 
       const directory = mkdtempSync(path.join(tmpdir(), 'jobs-'))
-      const stops = []
+      const programs = []
       t.after(async () => {
-        await Promise.all(stops.map((stop) => stop()))
+        await Promise.all(programs.map((program) => program.stop('SIGTERM')))
         smtp.close()
         rmSync(directory, { recursive: true })
       })
-      const port = await start(
-        (args, env) => {
-          const SMTP_URL = `smtp://127.0.0.1:${smtp.server.address().port}`
-          const child = spawn(process.execPath, args, {
-            cwd: import.meta.dirname,
-            env: { ...process.env, ...env, SMTP_URL },
-            stdio: ['ignore', 'pipe', 'inherit'],
-          })
-          const exit = once(child, 'exit')
-          stops.push(() => (child.kill(), exit))
-          return child
-        },
-        path.join(directory, 'a'),
-      )
+      const SMTP_URL = `smtp://127.0.0.1:${smtp.server.address().port}`
+      function run(args, options) {
+        const program = launch(args, {
+          ...options,
+          cwd: import.meta.dirname,
+          env: { ...options.env, SMTP_URL },
+        })
+        programs.push(program)
+        return program
+      }
+      const { queue, port } = await start(run, path.join(directory, 'a'))
 
       const ask = async (route, options) => (await fetch(`http://127.0.0.1:${port}/${route}`, options)).json()
       const perform = (method, ...args) =>
@@ -137,11 +101,11 @@ describe('the queue retries mails and keeps dead letters', { concurrency: true }
       const enqueue = (to, ...seconds) =>
         perform('enqueue', { to, subject: 'Hello', text: 'Hello' }, ...seconds)
       const drained = () =>
-        until('an empty queue', async () => {
+        queue.until('an empty queue', async () => {
           const { state } = await ask('state')
           return Object.keys(state.pending).length === 0 && state
         })
-      await until('a leader', async () => (await ask('status').catch(() => null))?.leader)
+      await queue.until('a leader', async () => (await ask('status').catch(() => null))?.leader)
 
       assert.match(
         JSON.stringify(await enqueue('anna@example.com, ben@example.com')),

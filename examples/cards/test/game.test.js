@@ -9,9 +9,10 @@ import { createInterface } from 'node:readline'
 import { text } from 'node:stream/consumers'
 import { test } from 'node:test'
 import { promisify } from 'node:util'
+import { until } from 'conflux/testing'
 import puppeteer from 'puppeteer-core'
 import { Webhook } from 'standardwebhooks'
-import { CONFLUX, createCluster, until } from './cluster.js'
+import { CONFLUX, createCluster } from './cluster.js'
 
 /** @typedef {import('puppeteer-core').Page} Page */
 

@@ -5,7 +5,8 @@ import { execFile } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { test } from 'node:test'
 import { promisify } from 'node:util'
-import { CONFLUX, ROOT, createCluster, until } from './cluster.js'
+import { until } from 'conflux/testing'
+import { CONFLUX, ROOT, createCluster } from './cluster.js'
 
 test('a running game continues after the upgrade to kinds of room', async (t) => {
   const cluster = await createCluster({

@@ -4,15 +4,14 @@ import { fork } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
 import fs from 'node:fs'
-import { createServer } from 'node:net'
 import os from 'node:os'
 import path from 'node:path'
+import { freePort } from 'conflux/testing'
 import { save } from './report.js'
 
 const ids = ['worker-1', 'worker-2', 'worker-3']
 const directory = fs.mkdtempSync(path.join(os.tmpdir(), 'locks-'))
 const file = path.join(directory, 'report.json')
-let lastPort = 10_000 + (process.pid % 100) * 100
 /** The write of the killed worker. @type {any} */
 let late
 
@@ -59,18 +58,4 @@ async function tcp() {
     await Promise.all(ids.map(async (id) => [id, `127.0.0.1:${await freePort()}`])),
   )
   return (/** @type {string} */ id) => ({ name: 'tcp', listen: peers[id], peers })
-}
-
-/** The system gives the ports from 32768 on to any program that asks, so this looks below them. @returns {Promise<number>} */
-async function freePort() {
-  const port = ++lastPort
-  const server = createServer().listen(port, '127.0.0.1')
-  const error = await once(server, 'listening').then(
-    () => null,
-    (failure) => failure,
-  )
-  if (error?.code === 'EADDRINUSE') return freePort()
-  if (error) throw error
-  await once(server.close(), 'close')
-  return port
 }

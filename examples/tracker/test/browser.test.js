@@ -6,8 +6,9 @@ import { existsSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'no
 import path from 'node:path'
 import { test } from 'node:test'
 import { fileURLToPath } from 'node:url'
+import { until } from 'conflux/testing'
 import puppeteer from 'puppeteer-core'
-import { createCluster, until } from './cluster.js'
+import { createCluster } from './cluster.js'
 
 const [WIDE, NARROW] = [
   { width: 1280, height: 760 },

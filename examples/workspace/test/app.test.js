@@ -1,17 +1,16 @@
 // Tests the kinds and server.ts on one real node, whose clock and effects the tests control.
 
 import { hashPassword } from 'better-auth/crypto'
-import { start } from 'conflux/testing'
 import assert from 'node:assert/strict'
 import { mkdtempSync, readdirSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { after, test } from 'node:test'
+import { start, until } from 'conflux/testing'
 import { Stripe } from 'stripe'
 import * as app from '../app.ts'
 import { startStandIns } from '../dev/stand-ins.ts'
 import { DAY, POSTS_A_MINUTE, WORKSPACES_MAX, accountRoom, callerOf } from '../rules.ts'
-import { until } from './cluster.js'
 
 const APP = new URL('../app.ts', import.meta.url)
 const HOUR = 3_600_000

@@ -2,14 +2,15 @@
 
 import assert from 'node:assert/strict'
 import { createHash, randomBytes } from 'node:crypto'
-import { readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs'
+import { readdirSync, rmSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:http'
 import { once } from 'node:events'
 import path from 'node:path'
 import { test } from 'node:test'
+import { filesWith, freePort, launch, until } from 'conflux/testing'
 import puppeteer from 'puppeteer-core'
 import { startStandIns } from '../dev/stand-ins.ts'
-import { createCluster, freePort, isUp, run, until } from './cluster.js'
+import { ROOT, createCluster } from './cluster.js'
 
 const PASSWORD = 'correct horse'
 const [WIDE, NARROW] = [
@@ -98,21 +99,6 @@ const deliver = ({ site }, { body, headers }) =>
     body,
     headers: { 'stripe-signature': headers['stripe-signature'] },
   })
-
-function filesWith(directory, text) {
-  const files = readdirSync(directory, { recursive: true, withFileTypes: true }).filter((entry) =>
-    entry.isFile(),
-  )
-  try {
-    return files
-      .map((entry) => path.join(entry.parentPath, entry.name))
-      .filter((file) => readFileSync(file).includes(text))
-  } catch (error) {
-    if (error.code !== 'ENOENT') throw error
-    // A node has replaced a file during the search, so the text may be in one that was not listed.
-    return filesWith(directory, text)
-  }
-}
 
 test('a team works through two killed leaders, and a deleted account leaves no text', async (t) => {
   /** The bot stops after its fourth word, and Stripe's events wait at a proxy, until the test lets them continue. */
@@ -329,11 +315,16 @@ test('a team works through two killed leaders, and a deleted account leaves no t
 
 test('npm run dev serves the page and signs up a user, without any keys', async (t) => {
   // `dev` also takes the next two ports.
-  const [port] = [await freePort(), await freePort(), await freePort()]
-  const dev = run('npm', ['run', 'dev', '--', '--devtools', 'off'], { PORT: String(port) })
-  t.after(dev.kill)
+  const port = await freePort(3)
+  const dev = launch(['run', 'dev', '--', '--devtools', 'off'], {
+    program: 'npm',
+    cwd: ROOT,
+    env: { PORT: String(port) },
+    group: true,
+  })
+  t.after(() => dev.stop())
   const site = `http://127.0.0.1:${port}`
-  await dev.until('the server', () => isUp(`${site}/api/auth/ok`))
+  await dev.ready(`${site}/api/auth/ok`)
   assert.match(await (await fetch(site)).text(), /<title>Workspace/)
   const response = await fetch(`${site}/api/auth/sign-up/email`, {
     method: 'POST',

@@ -8,10 +8,11 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { test } from 'node:test'
 import { s3Store } from 'conflux/files'
+import { freePort, launch, until } from 'conflux/testing'
 import { connect } from 'conflux/users'
 import { WebSocket } from 'ws'
 import { startStandIns } from '../dev/stand-ins.ts'
-import { createCluster, freePort, run, until } from './cluster.js'
+import { createCluster } from './cluster.js'
 
 const KEYS = { accessKeyId: 'workspace', secretAccessKey: 'only for tests', region: 'us-east-1' }
 const hashOf = (bytes) => createHash('sha256').update(new Uint8Array(bytes)).digest('hex')
@@ -34,7 +35,7 @@ async function startBucket(t) {
   const ports = {}
   for (const part of ['master', 'volume', 'filer', 's3'])
     for (const name of [`${part}.port`, `${part}.port.grpc`]) ports[name] = await freePort()
-  const weed = run('weed', [
+  const args = [
     'server',
     '-s3',
     `-dir=${directory}`,
@@ -44,8 +45,9 @@ async function startBucket(t) {
     '-master.volumeSizeLimitMB=200',
     '-volume.max=20',
     ...Object.entries(ports).map(([name, port]) => `-${name}=${port}`),
-  ])
-  t.after(() => weed.kill().then(() => rmSync(directory, { recursive: true })))
+  ]
+  const weed = launch(args, { program: 'weed', cwd: directory })
+  t.after(() => weed.stop().then(() => rmSync(directory, { recursive: true })))
   const [url, s3] = [
     `http://127.0.0.1:${ports['s3.port']}/files`,
     new AwsClient({ ...KEYS, service: 's3', retries: 0 }),

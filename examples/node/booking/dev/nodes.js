@@ -3,9 +3,8 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { createRequire } from 'node:module'
-import { createServer } from 'node:net'
 import path from 'node:path'
-import { setTimeout } from 'node:timers/promises'
+import { freePort, until } from 'conflux/testing'
 
 /** The script that `npx conflux` runs. */
 export const CONFLUX = path.join(
@@ -20,7 +19,8 @@ export const CONTAINER = path.join(import.meta.dirname, '../booking.js')
  * @param {{ ports: number[], operatorPort: number, issuer: string, audience: string, www: string }} options
  */
 export async function startNodes({ ports, operatorPort, issuer, audience, www }) {
-  const peers = (await freePorts(ports.length)).map((port, i) => `node-${i + 1}=127.0.0.1:${port}`)
+  const firstPeerPort = await freePort(ports.length)
+  const peers = ports.map((_, i) => `node-${i + 1}=127.0.0.1:${firstPeerPort + i}`)
   const nodes = ports.map((port, i) =>
     spawn(
       process.execPath,
@@ -53,36 +53,19 @@ export async function startNodes({ ports, operatorPort, issuer, audience, www })
     await Promise.all(exits)
   }
 
-  for (const port of ports) {
-    while (!(await fetch(`http://127.0.0.1:${port}/users.js`, { method: 'HEAD' }).catch(() => null))?.ok) {
-      if (nodes.some((node) => node.exitCode !== null || node.signalCode !== null)) {
-        await stop()
-        throw new Error('a node exited at its start; its message is above')
-      }
-      await setTimeout(50)
-    }
+  /** @param {number} port */
+  async function serves(port) {
+    if (nodes.some((node) => node.exitCode !== null || node.signalCode !== null))
+      throw new Error('a node exited at its start; its message is above')
+    const response = await fetch(`http://127.0.0.1:${port}/users.js`, { method: 'HEAD' }).catch(() => null)
+    return response?.ok
+  }
+
+  try {
+    for (const port of ports) await until(`the node at the port ${port}`, () => serves(port))
+  } catch (error) {
+    await stop()
+    throw error
   }
   return { stop }
-}
-
-/** The system may give a port from 32768 on to another program before a node listens, or while it is down. */
-let lastPort = 20_000 + (process.pid % 100) * 100
-
-/** @returns {Promise<number>} */
-async function freePort() {
-  const port = ++lastPort
-  const server = createServer().listen(port, '127.0.0.1')
-  const error = await once(server, 'listening').then(
-    () => null,
-    (failure) => failure,
-  )
-  if (error?.code === 'EADDRINUSE') return freePort()
-  if (error) throw error
-  await once(server.close(), 'close')
-  return port
-}
-
-/** @param {number} count */
-export function freePorts(count) {
-  return Promise.all(Array.from({ length: count }, freePort))
 }

@@ -8,12 +8,12 @@ import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:f
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { after, afterEach, before, test } from 'node:test'
-import { setTimeout } from 'node:timers/promises'
 import { promisify } from 'node:util'
+import { eventually, freePort } from 'conflux/testing'
 import { connect } from 'conflux/users'
 import puppeteer from 'puppeteer-core'
 import { WebSocket } from 'ws'
-import { CONFLUX, freePorts, startNodes } from '../dev/nodes.js'
+import { CONFLUX, startNodes } from '../dev/nodes.js'
 import { AUDIENCE, startProvider } from '../dev/provider.js'
 
 /** @typedef {import('puppeteer-core').Page} Page */
@@ -22,7 +22,9 @@ import { AUDIENCE, startProvider } from '../dev/provider.js'
 const PATIENCE_MS = 30_000
 const [ANNA, BEN, OLGA] = ['Anna Berg', 'Ben Okafor', 'Olga Marin (administrator)']
 
-const [port, operatorPort, ...ports] = await freePorts(5)
+const port = await freePort()
+const operatorPort = await freePort()
+const ports = [await freePort(), await freePort(), await freePort()]
 const addresses = ports.map((one) => `http://127.0.0.1:${one}`)
 const www = mkdtempSync(path.join(tmpdir(), 'booking-'))
 
@@ -85,23 +87,9 @@ async function signIn(page, name) {
   return page
 }
 
-/** Repeats an assertion until it holds. @param {() => Promise<unknown>} check */
-async function eventually(check) {
-  for (const deadline = Date.now() + PATIENCE_MS; Date.now() < deadline; await setTimeout(50)) {
-    if (
-      await check().then(
-        () => true,
-        () => false,
-      )
-    )
-      return
-  }
-  await check()
-}
-
 /** Waits until the elements have these texts. @param {Page} page @param {string} selector @param {string[]} texts */
 const shows = (page, selector, texts) =>
-  eventually(async () => {
+  eventually(`the texts of ${selector}`, async () => {
     assert.deepEqual(
       await page.$$eval(selector, (all) => all.map((one) => one.textContent?.replace(/\s+/g, ' ').trim())),
       texts,

@@ -2,11 +2,11 @@ import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import fs from 'node:fs'
-import { createServer as createSocket } from 'node:net'
 import os from 'node:os'
 import path from 'node:path'
 import { createInterface } from 'node:readline'
 import { after, before, test } from 'node:test'
+import { freePort } from 'conflux/testing'
 import puppeteer from 'puppeteer-core'
 import { build, createServer } from 'vite'
 import { openNodes } from '../nodes.js'
@@ -29,11 +29,9 @@ let url = ''
 /** @type {string[]} */
 let addresses = []
 
-/** The system may give a port from 32768 on to another program before a node listens, or while it is down. */
-let lastPort = 20_000 + (process.pid % 100) * 100
-
 before(async () => {
-  addresses = await freeAddresses(3)
+  const port = await freePort(3)
+  addresses = [0, 1, 2].map((nth) => `http://127.0.0.1:${port + nth}`)
   process.env.VITE_NODES = addresses.join(',')
   await build({ root, logLevel: 'error', build: { outDir: www, emptyOutDir: true } })
   vite = await createServer({ root, logLevel: 'error', server: { port: 0 } })
@@ -52,25 +50,6 @@ after(async () => {
   await Promise.all(nodes.map((node) => node.close()))
   fs.rmSync(www, { recursive: true })
 })
-
-/** @returns {Promise<number>} */
-async function freePort() {
-  const port = ++lastPort
-  const server = createSocket().listen(port, '127.0.0.1')
-  const error = await once(server, 'listening').then(
-    () => null,
-    (failure) => failure,
-  )
-  if (error?.code === 'EADDRINUSE') return freePort()
-  if (error) throw error
-  await once(server.close(), 'close')
-  return port
-}
-
-/** @param {number} count */
-function freeAddresses(count) {
-  return Promise.all(Array.from({ length: count }, async () => `http://127.0.0.1:${await freePort()}`))
-}
 
 /** Opens a page as another user, who shares no connection with the others. @param {string} address @param {() => void} [prepare] */
 async function visit(address, prepare) {
