@@ -1,7 +1,7 @@
 // Plays the team chat. Users create workspaces and post in them, while the bot's model is down and a guest tries to get into all
 // of them. Then their accounts are deleted. One quiet user posts in a workspace of her own throughout.
 import { once } from 'node:events'
-import { readFileSync, readdirSync } from 'node:fs'
+import { existsSync, readFileSync, readdirSync } from 'node:fs'
 import { createServer } from 'node:http'
 import { text as bodyOf } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -145,14 +145,17 @@ export async function drained() {
 
 /** Returns the files of the nodes that contain a text. @param {string} text @returns {string[]} */
 function filesWith(text) {
-  const entries = settings.directories.flatMap((directory) =>
-    readdirSync(directory, { recursive: true, withFileTypes: true }),
-  )
-  const files = entries.filter((entry) => entry.isFile()).map((entry) => `${entry.parentPath}/${entry.name}`)
   try {
+    const entries = settings.directories.flatMap((directory) =>
+      readdirSync(directory, { recursive: true, withFileTypes: true }),
+    )
+    const files = entries
+      .filter((entry) => entry.isFile())
+      .map((entry) => `${entry.parentPath}/${entry.name}`)
     return files.filter((file) => readFileSync(file).includes(text))
   } catch (error) {
     if (/** @type {NodeJS.ErrnoException} */ (error).code !== 'ENOENT') throw error
+    if (!settings.directories.every(existsSync)) throw error
     // A node has replaced a file during the search, so the text may be in one that was not listed.
     return filesWith(text)
   }
