@@ -13,7 +13,7 @@ test('two guests vote in secret, reveal their cards, and start again', async (t)
   const programs = new Programs(t, {})
   fs.cpSync(new URL('examples/poker', root), `${programs.directory}/examples/poker`, { recursive: true })
   const dev = await programs.serving([...command.split(' '), '--devtools', 'off'])
-  const address = await programs.until(() => dev.log.match(/^open (\S+) in a browser$/m)?.[1])
+  const [, address] = await dev.prints(/^open (\S+) in a browser$/m)
   const browser = await launchBrowser()
   t.after(() => browser.close())
   async function vote(card, expected, search = '') {
