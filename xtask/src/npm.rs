@@ -123,7 +123,7 @@ pub(crate) fn test_machines(root: &Path) -> Result<(), Failure> {
     let path = path_with_seaweedfs(root)?;
     with_package(root, |elsewhere, file| {
         let project = install_project(&root.join(PACKAGE).join("tools/operations"), elsewhere, file)?;
-        run(&project, "npm run --silent soak", &[("PATH", &path)])
+        run(&project, "npm test --silent", &[("PATH", &path)])
     })
 }
 

@@ -141,7 +141,7 @@ test('a bucket that hangs raises alerts, and the backup catches up afterwards', 
   bucket.server.signal('SIGSTOP')
   await set({ during: true })
   await raised('ConfluxBackupLags')
-  if (process.env.WHOLE) await troubled('backup')
+  await troubled('backup')
   bucket.server.signal('SIGCONT')
   await cleared('ConfluxBackupLags')
   await until(
@@ -173,24 +173,23 @@ test('a list of several pages is read to its end, and a purge deletes the batche
   assert.match(refused.output, /403.*check AWS_ACCESS_KEY_ID/)
 })
 
-if (process.env.WHOLE)
-  test('an issuer that is down raises an alert', async () => {
-    const parts = [
-      { alg: 'RS256' },
-      { iss: 'http://127.0.0.1:9', aud: 'notes', sub: 'anna', exp: 2 ** 32 },
-      'signature',
-    ]
-    const headers = {
-      authorization: `Bearer ${parts.map((part) => Buffer.from(JSON.stringify(part)).toString('base64url')).join('.')}`,
-    }
-    await until(
-      'the alert',
-      async () =>
-        (await fetch('http://127.0.0.1:3001/api/me', { headers })).status === 503 &&
-        (await alerts()).includes('sign_in'),
-    )
-    await troubled('sign_in')
-  })
+test('an issuer that is down raises an alert', async () => {
+  const parts = [
+    { alg: 'RS256' },
+    { iss: 'http://127.0.0.1:9', aud: 'notes', sub: 'anna', exp: 2 ** 32 },
+    'signature',
+  ]
+  const headers = {
+    authorization: `Bearer ${parts.map((part) => Buffer.from(JSON.stringify(part)).toString('base64url')).join('.')}`,
+  }
+  await until(
+    'the alert',
+    async () =>
+      (await fetch('http://127.0.0.1:3001/api/me', { headers })).status === 503 &&
+      (await alerts()).includes('sign_in'),
+  )
+  await troubled('sign_in')
+})
 
 test('a failing timer and a failing server raise alerts', async () => {
   write('broken', '')
@@ -198,7 +197,7 @@ test('a failing timer and a failing server raise alerts', async () => {
   await troubled('timers')
   await troubled('server')
   await raised('ConfluxServerRestarts')
-  if (process.env.WHOLE) await troubled('effects')
+  await troubled('effects')
   fs.rmSync(path.join(directory, 'broken'))
   await set({ alarm: false, mail: false })
   await cleared('timers')

@@ -30,8 +30,7 @@ async function deploy(status, ...args) {
 let machines = []
 let hasFailed = false
 
-function step(name, work, isLong = false) {
-  if (isLong && !process.env.WHOLE) return
+function step(name, work) {
   test(name, async () => {
     assert.ok(!hasFailed, 'an earlier step has failed')
     hasFailed = true
@@ -180,15 +179,11 @@ step('one command sets up a machine', async () => {
   )
 })
 
-step(
-  'a second deploy restarts nothing',
-  async () => {
-    const ids = await processIds()
-    assert.match(await deploy(0), /a: runs this release already/)
-    assert.deepEqual(await processIds(), ids)
-  },
-  true,
-)
+step('a second deploy restarts nothing', async () => {
+  const ids = await processIds()
+  assert.match(await deploy(0), /a: runs this release already/)
+  assert.deepEqual(await processIds(), ids)
+})
 
 step('pages wait during a deploy to one machine, and lose no call', async () => {
   writeVersion(2)
@@ -203,69 +198,49 @@ step('pages wait during a deploy to one machine, and lose no call', async () => 
   assert.deepEqual(await Promise.all(posts), ['200 paid', '200 paid'])
 })
 
-step(
-  'a container that fails the dry run changes nothing',
-  async () => {
-    const ids = await processIds()
-    writeVersion(3, { methods: 'renamed: (_: unknown, number: number) => ({ number })' })
-    assert.match(await deploy(1), /removed methods: .*add.*nothing was changed/s)
-    assert.deepEqual(await processIds(), ids)
-    await assertVersion(2)
-  },
-  true,
-)
+step('a container that fails the dry run changes nothing', async () => {
+  const ids = await processIds()
+  writeVersion(3, { methods: 'renamed: (_: unknown, number: number) => ({ number })' })
+  assert.match(await deploy(1), /removed methods: .*add.*nothing was changed/s)
+  assert.deepEqual(await processIds(), ids)
+  await assertVersion(2)
+})
 
-step(
-  'a deploy that would lose a variable changes nothing',
-  async () => {
-    const variables = read('.env.production')
-    write('.env.production', variables.replace(/^GREETING=.*/m, ''))
-    assert.match(await deploy(1), /the running release has GREETING, which/)
-    write('.env.production', variables)
-  },
-  true,
-)
+step('a deploy that would lose a variable changes nothing', async () => {
+  const variables = read('.env.production')
+  write('.env.production', variables.replace(/^GREETING=.*/m, ''))
+  assert.match(await deploy(1), /the running release has GREETING, which/)
+  write('.env.production', variables)
+})
 
-step(
-  'the machine serves again after a loss of power',
-  async () => {
-    await machines[0].powerOff()
-    await machines[0].boot()
-    await until('the node', () => deploy(0, 'status'), 60)
-    await assertVersion(2)
-  },
-  true,
-)
+step('the machine serves again after a loss of power', async () => {
+  await machines[0].powerOff()
+  await machines[0].boot()
+  await until('the node', () => deploy(0, 'status'), 60)
+  await assertVersion(2)
+})
 
-step(
-  'one machine becomes three without a stop',
-  async () => {
-    writeVersion(2)
-    await useMachines(3, machines)
-    await whileUsed(machines[0], () => deploy(0))
-    assert.match(await deploy(0, 'status'), /voters: a, b, c/)
-    await assertVersion(2)
-    // A challenge that no machine knows passes each of them once.
-    assert.equal(await get(machines[1], `http://${SITE}/.well-known/acme-challenge/unknown`), '404 ')
-    assert.equal(await get(machines[1], `http://${SITE}/`), '308 ')
-  },
-  true,
-)
+step('one machine becomes three without a stop', async () => {
+  writeVersion(2)
+  await useMachines(3, machines)
+  await whileUsed(machines[0], () => deploy(0))
+  assert.match(await deploy(0, 'status'), /voters: a, b, c/)
+  await assertVersion(2)
+  // A challenge that no machine knows passes each of them once.
+  assert.equal(await get(machines[1], `http://${SITE}/.well-known/acme-challenge/unknown`), '404 ')
+  assert.equal(await get(machines[1], `http://${SITE}/`), '308 ')
+})
 
-step(
-  'a deploy stops at the first node that fails, and goes back',
-  async () => {
-    const ids = await processIds()
-    writeVersion(4, { server: "throw new Error('a secret is missing')" })
-    assert.match(
-      await whileUsed(machines[0], () => deploy(1)),
-      /a secret is missing.*The cluster runs the release \w+ again/s,
-    )
-    assert.equal((await processIds()).filter((id) => ids.includes(id)).length, 2)
-    await assertVersion(2)
-  },
-  true,
-)
+step('a deploy stops at the first node that fails, and goes back', async () => {
+  const ids = await processIds()
+  writeVersion(4, { server: "throw new Error('a secret is missing')" })
+  assert.match(
+    await whileUsed(machines[0], () => deploy(1)),
+    /a secret is missing.*The cluster runs the release \w+ again/s,
+  )
+  assert.equal((await processIds()).filter((id) => ids.includes(id)).length, 2)
+  await assertVersion(2)
+})
 
 async function interrupt(...args) {
   const interrupted = start('npm', ['run', 'deploy', '--', ...args], inProject)
@@ -273,49 +248,37 @@ async function interrupt(...args) {
   await interrupted.kill()
 }
 
-step(
-  'an interrupted deploy is finished by the next, and can be taken back',
-  async () => {
-    writeVersion(5)
-    await whileUsed(machines[2], async () => {
-      await interrupt()
-      await deploy(0)
-      await assertVersion(5)
-      await interrupt('back')
-      await deploy(0, 'back')
-    })
-    await assertVersion(2)
-    writeVersion(2)
-  },
-  true,
-)
+step('an interrupted deploy is finished by the next, and can be taken back', async () => {
+  writeVersion(5)
+  await whileUsed(machines[2], async () => {
+    await interrupt()
+    await deploy(0)
+    await assertVersion(5)
+    await interrupt('back')
+    await deploy(0, 'back')
+  })
+  await assertVersion(2)
+  writeVersion(2)
+})
 
-step(
-  'a lost machine is replaced',
-  async () => {
-    await machines[2].destroy()
-    await until('the trouble', async () => /needs attention \(member\)/.test(await deploy(1, 'status')))
-    await useMachines(3, machines.slice(0, 2))
-    await whileUsed(machines[0], () => deploy(0))
-    await assertVersion(2)
-  },
-  true,
-)
+step('a lost machine is replaced', async () => {
+  await machines[2].destroy()
+  await until('the trouble', async () => /needs attention \(member\)/.test(await deploy(1, 'status')))
+  await useMachines(3, machines.slice(0, 2))
+  await whileUsed(machines[0], () => deploy(0))
+  await assertVersion(2)
+})
 
-step(
-  'a restore beside the running application is refused',
-  async () => {
-    const [settings, spare] = [read('deploy.json'), await createMachine()]
-    write('deploy.json', JSON.stringify({ ...JSON.parse(settings), machines: { a: spare.ssh } }))
-    assert.match(
-      await whileUsed(machines[0], () => deploy(1, 'restore')),
-      /the application still runs elsewhere/,
-    )
-    write('deploy.json', settings)
-    await spare.destroy()
-  },
-  true,
-)
+step('a restore beside the running application is refused', async () => {
+  const [settings, spare] = [read('deploy.json'), await createMachine()]
+  write('deploy.json', JSON.stringify({ ...JSON.parse(settings), machines: { a: spare.ssh } }))
+  assert.match(
+    await whileUsed(machines[0], () => deploy(1, 'restore')),
+    /the application still runs elsewhere/,
+  )
+  write('deploy.json', settings)
+  await spare.destroy()
+})
 
 step('one command brings back the application after all machines are destroyed', async () => {
   assert.match(await deploy(0, 'verify'), /the running cluster has the same digest/)
@@ -326,70 +289,62 @@ step('one command brings back the application after all machines are destroyed',
   await until('the upload', async () => /up to date/.test(await deploy(0, 'status')))
   await Promise.all(machines.map((machine) => machine.destroy()))
   await useMachines(machines.length)
-  if (process.env.WHOLE) assert.match(await deploy(1), /the machines are empty, but .* has a backup/)
+  assert.match(await deploy(1), /the machines are empty, but .* has a backup/)
   assert.match(await deploy(0, 'restore'), /the backup in s3:\/\/backups\/poker is up to date/)
   assert.deepEqual((await notesAt(machines.at(-1))).numbers, answered)
   await assertVersion(2)
 })
 
-step(
-  'a running cluster returns to an earlier time',
-  async () => {
-    const time = new Date().toJSON()
-    const page = openPage(machines[0])
-    await page.perform('add', [-1], ROOM).finally(() => page.close())
-    assert.match(await deploy(1, 'restore', '--time', time), /add --replace/)
-    assert.deepEqual(
-      JSON.parse(
-        await deploy(0, 'run', 'state', '--from', 's3://backups/poker', '--time', time, '--room', ROOM.room),
-      ).state.numbers,
-      answered,
-    )
-    await deploy(0, 'restore', '--time', time, '--replace')
-    assert.deepEqual((await notesAt(machines[1])).numbers, answered)
-    assert.match(await deploy(0, 'run', 'purge'), /s3:\/\/backups\/poker: purged/)
-  },
-  true,
-)
+step('a running cluster returns to an earlier time', async () => {
+  const time = new Date().toJSON()
+  const page = openPage(machines[0])
+  await page.perform('add', [-1], ROOM).finally(() => page.close())
+  assert.match(await deploy(1, 'restore', '--time', time), /add --replace/)
+  assert.deepEqual(
+    JSON.parse(
+      await deploy(0, 'run', 'state', '--from', 's3://backups/poker', '--time', time, '--room', ROOM.room),
+    ).state.numbers,
+    answered,
+  )
+  await deploy(0, 'restore', '--time', time, '--replace')
+  assert.deepEqual((await notesAt(machines[1])).numbers, answered)
+  assert.match(await deploy(0, 'run', 'purge'), /s3:\/\/backups\/poker: purged/)
+})
 
-step(
-  'the instructions of the Dockerfile serve the page and the server functions',
-  async () => {
-    const machine = await createMachine()
-    const ignored = read('.dockerignore')
-      .trim()
-      .split('\n')
-      .map((name) => `--exclude='./${name}'`)
-      .join(' ')
-    // A package from a file outside the build's context would be missing in Docker. Here the machine has this system's files.
-    const script = [
-      'useradd --create-home node',
-      `export GREETING='${GREETING.replace("'", "'\\''")}' npm_config_cache=/var/cache/conflux`,
-      'chmod a+w /var/cache/conflux',
-    ]
-    let user = 'root'
-    for (const [, instruction, rest] of read('Dockerfile').matchAll(/^([A-Z]+) (.*)/gm)) {
-      if (instruction === 'WORKDIR') script.push(`mkdir -p ${rest}; cd ${rest}`)
-      if (instruction === 'USER') user = rest
-      if (instruction === 'COPY')
-        script.push(`tar -c -C /context ${ignored} . | tar -x; chown -R ${/--chown=(\S+)/.exec(rest)[1]} .`)
-      if (instruction === 'RUN') script.push(`runuser -u ${user} -- ${rest}`)
-      if (instruction === 'ENTRYPOINT')
-        script.push(`setsid runuser -u ${user} -- ${JSON.parse(rest).join(' ')} > /log 2>&1 &`)
-    }
-    await run(
-      0,
-      'sh',
-      ['-c', `tar -c --exclude=node_modules . | ssh ${machine.ssh} 'mkdir /context; tar -x -C /context'`],
-      inProject,
-    )
-    await machine.run(`set -e\n${script.join('\n')}`)
-    await until(
-      'the server',
-      async () => (await get(machine, `http://${SITE}:3000/api/hello`)) === `200 version 2 ${GREETING}`,
-    )
-    assert.match(await get(machine, `http://${SITE}:3000/`), /<title>version 2</)
-    assert.match(await machine.run('ls -A /app /data/node'), /^(?!.*(?:keep\.key|\.env)).*\bdisk\b/s)
-  },
-  true,
-)
+step('the instructions of the Dockerfile serve the page and the server functions', async () => {
+  const machine = await createMachine()
+  const ignored = read('.dockerignore')
+    .trim()
+    .split('\n')
+    .map((name) => `--exclude='./${name}'`)
+    .join(' ')
+  // A package from a file outside the build's context would be missing in Docker. Here the machine has this system's files.
+  const script = [
+    'useradd --create-home node',
+    `export GREETING='${GREETING.replace("'", "'\\''")}' npm_config_cache=/var/cache/conflux`,
+    'chmod a+w /var/cache/conflux',
+  ]
+  let user = 'root'
+  for (const [, instruction, rest] of read('Dockerfile').matchAll(/^([A-Z]+) (.*)/gm)) {
+    if (instruction === 'WORKDIR') script.push(`mkdir -p ${rest}; cd ${rest}`)
+    if (instruction === 'USER') user = rest
+    if (instruction === 'COPY')
+      script.push(`tar -c -C /context ${ignored} . | tar -x; chown -R ${/--chown=(\S+)/.exec(rest)[1]} .`)
+    if (instruction === 'RUN') script.push(`runuser -u ${user} -- ${rest}`)
+    if (instruction === 'ENTRYPOINT')
+      script.push(`setsid runuser -u ${user} -- ${JSON.parse(rest).join(' ')} > /log 2>&1 &`)
+  }
+  await run(
+    0,
+    'sh',
+    ['-c', `tar -c --exclude=node_modules . | ssh ${machine.ssh} 'mkdir /context; tar -x -C /context'`],
+    inProject,
+  )
+  await machine.run(`set -e\n${script.join('\n')}`)
+  await until(
+    'the server',
+    async () => (await get(machine, `http://${SITE}:3000/api/hello`)) === `200 version 2 ${GREETING}`,
+  )
+  assert.match(await get(machine, `http://${SITE}:3000/`), /<title>version 2</)
+  assert.match(await machine.run('ls -A /app /data/node'), /^(?!.*(?:keep\.key|\.env)).*\bdisk\b/s)
+})
