@@ -147,7 +147,10 @@ fn an_unknown_outcome_can_be_queried_later() {
     }
     // Whoever leads: this node, which nobody hears, or one of the others, which hears no call.
     terminal.line(":partition a | b c", "partitioned: a | b c");
-    terminal.line("append \"lost\"", "to look up the outcome of this call");
+    // On a busy machine, the answer to the first call may also have advised looking up its outcome.
+    terminal.line("append \"lost\"", "\"unknown\":");
+    terminal
+        .wait("advice", |shown| shown.rsplit("\"unknown\":").next().is_some_and(|rest| rest.contains("of this call")));
     let shown = terminal.shown();
     let id =
         shown.rsplit_once("`:outcome ").and_then(|(_, rest)| rest.split_once('`')).expect("it was told").0.to_owned();
