@@ -6,7 +6,7 @@ use std::net::TcpListener;
 use std::ops::Range;
 use std::sync::{Mutex, PoisonError};
 
-// The system chooses ports from 32768 on. `packages/conflux/test/port.js` uses the same blocks.
+// The system chooses ports from 32768 on. `packages/conflux/lib/launcher.js` uses the same blocks.
 const FIRST_PORT: u16 = 20_000;
 const BLOCK_PORTS: u16 = 100;
 const BLOCKS: u16 = 100;
