@@ -1,7 +1,5 @@
-//! Stands in for the histograms of the engine, which counts whether or not its statistics can be read, and here they
-//! cannot: conflux has its own figures. The real crate makes tables of 26 MB when the first node is opened, and each
-//! message of the engine touches a few of its counters. This one has the names that the engine needs, counts nothing,
-//! and takes no memory. `docs/internals/decisions/0023-the-engines-histograms.md` has the figures.
+//! A deprecated stub with the names that openraft takes from this crate. It counts nothing. See
+//! `docs/internals/decisions/0023-the-engines-histograms.md`.
 
 use std::fmt;
 use std::marker::PhantomData;

@@ -93,6 +93,5 @@ impl Release {
 /// Builds a recent release with the dependencies that the workspace has already compiled.
 ///
 /// `--workspace` and a benchmark give the dependencies the same features as the workspace's tests do. Cargo identifies a
-/// member by its version and relative path. One member has the same version in both, so another profile keeps it apart.
-const SHARED_BUILD: &str = "cargo build --locked --workspace --bin conflux --bench hot_paths \
-    --config profile.dev.package.base2histogram.codegen-units=255";
+/// member by its version and relative path. The versions of the two differ, which keeps their members apart.
+const SHARED_BUILD: &str = "cargo build --locked --workspace --bin conflux --bench hot_paths";
