@@ -257,10 +257,11 @@ pub(crate) fn begin<C: Container>(
     let membership =
         Membership::new(vec![BTreeSet::from([me.clone()])], nodes).map_err(|error| Stop::Engine(error.to_string()))?;
     let meta = SnapshotMeta { last_log_id: Some(last), last_membership: StoredMembership::new(Some(last), membership) };
-    snapshot_rows::write(&**journal, head_of(&meta), saved)?.keep()?;
-    journal.write_now(Change::Purge(entry_id(last)))?;
+    // The snapshot completes the disk, so the vote precedes it. Without the vote, the node would lead the snapshot's term again.
     let vote =
         EngineVote { leader_id: LeaderId { term: last.leader_id.term, voted_for: me.clone() }, committed: false };
     journal.write_now(Change::Vote(vote.encode()))?;
+    snapshot_rows::write(&**journal, head_of(&meta), saved)?.keep()?;
+    journal.write_now(Change::Purge(entry_id(last)))?;
     Ok(())
 }
