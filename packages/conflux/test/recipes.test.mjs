@@ -304,7 +304,7 @@ test('the guide to dividing a product quotes the examples exactly', () => {
   )
   assert.ok(quoted.length > 0)
   assert.deepEqual(
-    quoted.filter((line) => !lines.has(line)),
+    quoted.filter((line) => !lines.has(line.trim())),
     [],
   )
 })

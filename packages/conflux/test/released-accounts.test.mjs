@@ -4,7 +4,7 @@ import { execFileSync } from 'node:child_process'
 import fs from 'node:fs'
 import { test } from 'node:test'
 import { fileURLToPath } from 'node:url'
-import { freePort } from './port.js'
+import { freePort } from 'conflux/testing'
 import { BY_NODE, Programs } from './programs.mjs'
 
 const LAUNCHER = fileURLToPath(new URL('../bin/conflux.js', import.meta.url))

@@ -117,11 +117,8 @@ for (const [name, startProxy] of Object.entries(PROXIES)) {
     }
     const nodes = await Promise.all(IDS.map((_, i) => deploy(i, 1)))
     programs.run('tls', 'init', '.', '--names', 'shop.example')
-    await once(
-      startProxy(programs, front, (recipe) =>
-        recipe.replace(/10\.0\.0\.(\d):3000/g, (_, host) => `127.0.0.1:${ports[host - 1]}`),
-      ),
-      'spawn',
+    const proxy = startProxy(programs, front, (recipe) =>
+      recipe.replace(/10\.0\.0\.(\d):3000/g, (_, host) => `127.0.0.1:${ports[host - 1]}`),
     )
 
     const [origin, tls] = [
@@ -140,7 +137,7 @@ for (const [name, startProxy] of Object.entries(PROXIES)) {
         super(url, { ...tls, origin })
       }
     }
-    const oldScript = await programs.until(() =>
+    const oldScript = await proxy.until(() =>
       get('/').then(
         (body) => typeof body === 'string' && body,
         () => false,
