@@ -2,8 +2,8 @@
 //!
 //! A `with` clause gives each declared name to the rows of the room, but SQL has other ways to reach rows: a name with a
 //! schema, the node's own tables, and those of SQLite. Instead of parsing SQL, the node lets SQLite compile it in a
-//! *decoy*, an empty database that has only the declared names. They are in a schema that the real database lacks, so no
-//! name with a schema compiles in both.
+//! *decoy*, an empty database whose tables have names that the real database lacks. A statement therefore compiles in
+//! both only if it reaches the tables through the `with` clause.
 
 use std::collections::BTreeSet;
 
@@ -15,6 +15,11 @@ use crate::tables::sqlite::layout::{definitions, search_columns};
 
 /// The built-in tables that read nothing but their arguments.
 const TABLE_FUNCTIONS: [&str; 4] = ["json_each", "json_tree", "jsonb_each", "jsonb_tree"];
+
+/// Returns the name under which the decoy stores a declared table.
+pub(super) fn stand_in(table: &str) -> String {
+    format!(r#"decoy."decoy of {table}""#)
+}
 
 /// A table that a compiled statement opens.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -37,8 +42,8 @@ impl Decoy {
         let mut sources = Vec::from(TABLE_FUNCTIONS.map(|name| format!("{name}('[]')")));
         for table in tables {
             let name = &table.name;
-            layout += &format!(r#"create table decoy."{name}" ({});"#, definitions(table));
-            sources.push(format!(r#""{name}""#));
+            layout += &format!("create table {} ({});", stand_in(name), definitions(table));
+            sources.push(stand_in(name));
             if !table.searched.is_empty() {
                 layout += &format!(
                     r#"create virtual table decoy."{name}_text" using fts5({}, content = '');"#,
@@ -59,7 +64,7 @@ impl Decoy {
         Ok(decoy)
     }
 
-    /// Returns whether a statement, which compiles in the real database, reaches rows only by their declared names.
+    /// Returns whether a statement reaches rows only through its `with` clause, which must read from [`stand_in`].
     pub(super) fn admits(&self, sql: &str) -> bool {
         self.opened_by(sql).is_ok_and(|opened| opened.is_subset(&self.allowed))
     }

@@ -13,7 +13,7 @@ use crate::tables::results::Fault;
 use crate::tables::schema::{Prepared, Schema, Statement, TABLES_MAX, TableSet, check_table, positions};
 use crate::tables::source::Declarations;
 use crate::tables::sqlite::database::Database;
-use crate::tables::sqlite::decoy::Decoy;
+use crate::tables::sqlite::decoy::{Decoy, stand_in};
 use crate::tables::sqlite::guard::Used;
 use crate::tables::sqlite::values;
 
@@ -94,10 +94,16 @@ fn after_keyword<'a>(sql: &'a str, keyword: &str) -> Option<&'a str> {
         .then_some(rest)
 }
 
-/// Rewrites a statement so that the names of `tables` stand for the rows of the room `:room`.
-fn confined(sql: &str, schema: &Schema, tables: TableSet) -> String {
+/// Returns the name under which the real database has the rows of all rooms.
+fn all_rows(table: &str) -> String {
+    format!(r#"main."{table}""#)
+}
+
+/// Rewrites a statement so that the name of each of `tables` stands for the rows of the room `:room` in its `source`.
+fn confined(sql: &str, schema: &Schema, tables: TableSet, source: fn(&str) -> String) -> String {
     let own = positions(tables).map(|nth| {
-        format!(r#""{0}" as not materialized (select * from main."{0}" where room = :room)"#, schema.tables[nth].name)
+        let name = &schema.tables[nth].name;
+        format!(r#""{name}" as not materialized (select * from {} where room = :room)"#, source(name))
     });
     let own = Vec::from_iter(own).join(", ");
     match after_keyword(sql, "with") {
@@ -195,16 +201,28 @@ impl Database {
         }
     }
 
-    /// Confines every table, because SQLite does not report all tables that a statement reads. The exception is a name
+    /// Returns the text that runs for a statement of one room, or an error if that text would see other rooms.
+    ///
+    /// It confines every table, because SQLite does not report all tables that a statement reads. The exception is a name
     /// that the statement's own `with` clause defines, which hides the table anyway.
-    fn confine(&self, sql: &str, schema: &Schema) -> String {
+    fn confine(&self, sql: &str, schema: &Schema, decoy: &Decoy) -> Result<String, Fault> {
         let is_redefined = |nth: usize| {
-            let compiled = self.connection.prepare(&confined(sql, schema, 1 << nth));
+            let compiled = self.connection.prepare(&confined(sql, schema, 1 << nth, all_rows));
             compiled.is_err_and(|error| error.to_string().starts_with("duplicate WITH table name"))
         };
         let has_with_clause = after_keyword(sql, "with").is_some();
         let visible = (0..schema.tables.len()).filter(|nth| !(has_with_clause && is_redefined(*nth)));
-        confined(sql, schema, visible.map(|nth| 1 << nth).sum())
+        let visible = visible.map(|nth| 1 << nth).sum();
+
+        let rewritten = confined(sql, schema, visible, all_rows);
+        // SQLite's own error is more precise than the one below.
+        self.compile(&rewritten)?;
+        // The decoy gets the same rewrite, so a mistake in that can refuse a statement, but cannot let one escape.
+        if !decoy.admits(&confined(sql, schema, visible, stand_in)) {
+            let advice = "read only the declared tables, by their plain names, or declare `rooms: 'all'`";
+            return Err(format!("the SQL would see other rooms: {advice}").into());
+        }
+        Ok(rewritten)
     }
 
     /// Checks one statement of a select.
@@ -220,15 +238,11 @@ impl Database {
                 .to_owned()
                 .into());
         }
-        if !select.sees_all_rooms && !decoy.admits(sql) {
-            let advice = "read only the declared tables, by their plain names, or declare `rooms: 'all'`";
-            return Err(format!("the SQL would see other rooms: {advice}").into());
-        }
+        let sql = if select.sees_all_rooms { sql.to_owned() } else { self.confine(sql, schema, decoy)? };
         let mut names = BTreeSet::new();
         if let Some(name) = statement.column_names().find(|name| !names.insert(*name)) {
             return Err(format!("two columns of the result are named {name:?}: rename one with `as`").into());
         }
-        let sql = if select.sees_all_rooms { sql.to_owned() } else { self.confine(sql, schema) };
         let parameters = parameters_of(&self.compile(&sql)?.0)?;
         let (mut plan, mut scanned) = (self.connection.prepare(&format!("explain query plan {sql}"))?, None);
         let mut steps = plan.raw_query();

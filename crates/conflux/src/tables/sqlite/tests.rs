@@ -5,6 +5,7 @@ use serde_json::Value;
 
 use crate::tables::source::Declarations;
 use crate::tables::sqlite::Database;
+use crate::tables::sqlite::decoy::{Decoy, stand_in};
 
 /// Runs a select in the room `own`. That room has the note 1 and the tag 1, and another room has the note 2 and the tag 2.
 fn run(select: Select) -> Result<String, String> {
@@ -61,6 +62,28 @@ fn a_select_of_one_room_cannot_name_other_rows() {
 fn the_schema_of_the_decoy_cannot_be_named() {
     let error = run(Select::new("select id from decoy.notes")).unwrap_err();
     assert!(error.contains("no such table: decoy.notes"), "{error}");
+}
+
+#[test]
+fn the_decoy_refuses_a_table_that_the_rewrite_has_missed() {
+    let decoy = Decoy::new(&[Table::new("notes", "$id").column("id", ColumnType::Integer)]).unwrap();
+    assert!(decoy.admits(&format!("with notes as (select * from {}) select id from notes", stand_in("notes"))));
+    assert!(!decoy.admits("select id from notes"));
+}
+
+#[test]
+fn the_last_of_the_most_tables_is_confined() {
+    let table = |nth| (Table::new(&format!("t{nth}"), "$id").column("id", ColumnType::Integer), String::new());
+    let declare = |sql: &str| {
+        let selects = vec![(None, "it".into(), Select::new(sql).into())];
+        Database::with_schema(Declarations { tables: (0..64).map(table).collect(), selects, clash: None })
+    };
+    let (database, schema) = declare("with t0 as (select 1) select id from t63").unwrap();
+    database.connection.execute_batch("insert into _t63 (room, id) values ('own', 1), ('other', 2)").unwrap();
+    let (_, statement) = &schema.select(None, "it").unwrap().statements[0];
+    let rows = database.select(statement, &["own".into()], (Some(&"own".parse().unwrap()), false));
+    assert_eq!(rows.map_err(|fault| fault.message).as_deref(), Ok(r#"[{"id":1}]"#));
+    assert!(declare("select id from main . t63").is_err_and(|error| error.contains("would see other rooms")));
 }
 
 #[test]
