@@ -24,6 +24,8 @@ pub(super) struct RestartGate {
     /// The leaders whose messages this restarted node rejected before it rejoined Raft, each with the time of the first
     /// rejection.
     pub(super) callers: Mutex<LiteMap<NodeName, Instant>>,
+    /// The candidates whose requests for a vote this restarted node rejected before it rejoined Raft.
+    pub(super) candidates: Mutex<BTreeSet<NodeName>>,
     /// Peers that run a conflux release too old to confirm that this node's data is complete.
     pub(super) strangers: Mutex<BTreeSet<NodeName>>,
     /// Restrictions on this node's votes, learned from its peers. They apply in addition to Raft's own rules.
@@ -45,6 +47,7 @@ impl RestartGate {
             is_open: watch::channel(is_open).0,
             stands: watch::channel(is_open).0,
             callers: Mutex::default(),
+            candidates: Mutex::default(),
             strangers: Mutex::default(),
             known: Mutex::default(),
         }
@@ -89,6 +92,9 @@ impl RestartGate {
         if matches!(head.kind, kind::APPEND | kind::SNAPSHOT) {
             let mut callers = self.callers.lock().unwrap_or_else(PoisonError::into_inner);
             callers.entry(from.clone()).or_insert_with(Instant::now);
+        }
+        if matches!(head.kind, kind::PRE_VOTE | kind::VOTE) {
+            self.candidates.lock().unwrap_or_else(PoisonError::into_inner).insert(from.clone());
         }
     }
 

@@ -16,7 +16,7 @@ use super::log::entry_id;
 use super::network::{Link, RpcError, unreachable};
 use super::types::{AppendResponse, LogId};
 use crate::disk::EntryId;
-use crate::member::{Member, is_quorum};
+use crate::member::{Member, could_be_quorum};
 use crate::message::{Extent, Older, Resume};
 use crate::wire::kind;
 
@@ -72,17 +72,22 @@ impl Engine {
         self.restart_gate.callers.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
+    /// Returns the nodes that have asked this restarted node for its vote.
+    pub(crate) fn candidates(&self) -> BTreeSet<NodeName> {
+        self.restart_gate.candidates.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
     /// Returns the peers that run a conflux release too old to confirm that this restarted node's data is complete.
     pub(crate) fn strangers(&self) -> BTreeSet<NodeName> {
         self.restart_gate.strangers.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Returns whether the nodes selected by `has` are a majority of the voters. During a membership change, they must
-    /// be a majority of both the old and the new voters.
+    /// Returns whether the nodes selected by `has` are a majority of the voters. During a membership change, a majority
+    /// of either the old or the new voters is enough.
     pub(crate) fn is_majority(&self, has: impl Fn(&NodeName) -> bool) -> bool {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow();
-        is_quorum(metrics.membership_config.membership().get_joint_config(), |member| has(&member.name))
+        could_be_quorum(metrics.membership_config.membership().get_joint_config(), |member| has(&member.name))
     }
 
     pub(crate) fn extent(&self) -> Extent {

@@ -48,6 +48,7 @@ impl Membership {
             let voters: BTreeSet<NodeName> =
                 self.node.engine.view().voters.into_iter().map(|voter| voter.name).collect();
             let callers = self.node.engine.callers();
+            let new_voters = &self.node.engine.candidates() - &voters;
             let me = self.node.me();
             let resume = Resume {
                 incarnation: me.incarnation,
@@ -55,7 +56,7 @@ impl Membership {
                 opening,
                 extent: self.node.engine.extent(),
             };
-            let others = voters.iter().chain(callers.keys()).filter(|name| **name != me.name);
+            let others = voters.iter().chain(callers.keys()).chain(&new_voters).filter(|name| **name != me.name);
             let silent: BTreeSet<&NodeName> = others.filter(|name| !answered.contains_key(*name)).collect();
             let asked: Vec<_> = silent
                 .into_iter()
@@ -77,7 +78,11 @@ impl Membership {
             let has_majority = self.node.engine.is_majority(has_answered);
             // The voters may have changed, and a leader of an earlier version does not answer.
             let is_led = callers.iter().any(|(name, since)| answered.contains_key(name) || since.elapsed() >= patience);
-            if voters.iter().all(has_answered) || (is_late && (has_majority || is_led)) {
+            // A candidate that this node does not know as a voter, and whose log is ahead, shows that the voters have
+            // changed. A majority of the former voters may never answer, and the new ones may need this node's vote.
+            let is_ahead = |name| answered.get(name).is_some_and(|extent| extent.last > resume.extent.last);
+            let has_missed_a_change = new_voters.iter().any(is_ahead);
+            if voters.iter().all(has_answered) || (is_late && (has_majority || is_led || has_missed_a_change)) {
                 let extents = answered.into_iter().map(|(_, extent)| extent);
                 return Ok(extents.fold(Extent::default(), |all, one| Extent {
                     term: all.term.max(one.term),
@@ -148,6 +153,35 @@ mod tests {
     use crate::api::node::tests::Idle;
     use crate::channel::MemoryChannel;
     use crate::disk::MemoryDisk;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_restarted_node_votes_for_a_voter_that_joined_without_it() {
+        let channel = MemoryChannel::new();
+        let open = async |name: &str, disk: MemoryDisk| {
+            let builder = Node::builder(Idle, name).founders(["a", "b", "c"]);
+            builder.channel(channel.clone()).disk(disk).open().await.expect("the options are good")
+        };
+        let disk_of_c = MemoryDisk::new();
+        let a = open("a", MemoryDisk::new()).await;
+        let b = open("b", MemoryDisk::new()).await;
+        let c = open("c", disk_of_c.clone()).await;
+        c.linearizable_state().await.expect("all are there");
+        c.close().await;
+
+        let d = open("d", MemoryDisk::new()).await;
+        d.linearizable_state().await.expect("d joins");
+        b.add_member("d").await.expect("a, b and d are a majority");
+        b.remove_member("a").await.expect("b and d are a majority");
+        tokio::time::sleep(std::time::Duration::from_secs(5)).await;
+        a.close().await;
+        b.close().await;
+
+        // Of the voters that c knows, only c is left. Of the current voters, c and d are a majority.
+        let c = open("c", disk_of_c).await;
+        c.linearizable_state().await.expect("c and d elect a leader");
+        c.close().await;
+        d.close().await;
+    }
 
     #[tokio::test(start_paused = true)]
     async fn stopping_during_the_restart_check_does_not_block_the_thread() {
