@@ -71,7 +71,8 @@ pub(crate) fn check(root: &Path) -> Result<(), Failure> {
             Some((arguments, file)) => (arguments, read(&root.join(file.trim()))?),
             None => (rest, String::new()),
         };
-        if rest.contains(" --users ") {
+        // `packages/conflux/test/readme.test.mjs` runs this command.
+        if rest.starts_with("dev examples/poker/") {
             println!("     not run here, because it serves until it is stopped; `check` runs it in a browser: {line}");
             continue;
         }
