@@ -27,6 +27,14 @@ pub(crate) fn tests_without_features(root: &Path) -> Result<(), Failure> {
     ["conflux", "conflux-commands"].into_iter().try_for_each(|package| run(root, &line(package), &[]))
 }
 
+/// Builds the documentation of the API, and packs the crates as a release would.
+pub(crate) fn crates(root: &Path) -> Result<(), Failure> {
+    run(root, "cargo doc --workspace --no-deps", &[("RUSTDOCFLAGS", "-D warnings")])?;
+    // Exclude the packages that depend on unpublished crates.
+    let packages = "--workspace --exclude conflux-example-upgrade --exclude xtask";
+    run(root, &format!("cargo package {packages} --no-verify --allow-dirty --quiet"), &[])
+}
+
 /// Lints `bench/`.
 pub(crate) fn bench(root: &Path) -> Result<(), Failure> {
     lint(root, "bench", &[])

@@ -10,17 +10,13 @@ use crate::workspace::{self, BUILD, PACKAGES};
 use crate::{documents, imports, npm, production, selects, tools, words};
 
 /// The short chaos runs of `check`, with their options.
-const CHAOS: [(&str, &str); 3] = [
+const CHAOS: [(&str, &str); 2] = [
     ("chaos", "--apps ledger --minutes 0.5 --seed 1"),
-    ("chaos with applications", "--apps effects,jobs,users,cards --size 300 --minutes 0.1 --seed 3"),
     (
         "chaos with the bank, the team chat and a learner",
         "--apps bank,chat --learners 1 --size 60 --minutes 0.1 --seed 5",
     ),
 ];
-
-/// The number of fresh simulation seeds to run for each commit.
-const SEEDS: u64 = 2;
 
 /// Runs the quick tests that need only Rust.
 pub(crate) fn test(root: &Path, keep_going: bool) -> bool {
@@ -29,7 +25,7 @@ pub(crate) fn test(root: &Path, keep_going: bool) -> bool {
     steps.step("select!", selects::check);
     steps.step("imports", imports::check);
     // Only `check` runs the examples. Cargo builds the program `conflux` for its integration tests.
-    steps.cargo("build", &BUILD.replace(" --bins --examples", ""), &[]);
+    steps.cargo("build", &BUILD.replace(" --bins --example bench_server", ""), &[]);
     steps.step("tests", tests);
     steps.step("documents", documents::check);
     steps.step("a long input", words::check);
@@ -75,24 +71,19 @@ pub(crate) fn check(root: &Path, keep_going: bool) -> bool {
 
 /// Runs the checks whose results do not depend on the machine's load.
 pub(crate) fn lints(root: &Path, keep_going: bool) -> bool {
-    let mut steps = Steps::new(root, 5, keep_going);
+    let mut steps = Steps::new(root, 3, keep_going);
     steps.step("set-up", tools::install_lints);
     steps.cargo("format", "cargo fmt --all --check", &[]);
     steps.cargo("lints", "cargo clippy --workspace --all-targets -- -D warnings", &[]);
-    steps.cargo("documentation", "cargo doc --workspace --no-deps", &[("RUSTDOCFLAGS", "-D warnings")]);
-    // Exclude the packages that depend on unpublished crates.
-    let packages =
-        "cargo package --workspace --exclude conflux-example-upgrade --exclude xtask --no-verify --allow-dirty --quiet";
-    steps.cargo("packages", packages, &[]);
     steps.finish()
 }
 
 fn tests(root: &Path) -> Result<(), Failure> {
     // Most tests wait more than they compute.
     let threads = 2 * std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    // Each commit tests new seeds, reproducibly.
+    // Each commit tests a new seed, reproducibly.
     let from = commit_number(root).unwrap_or_default();
-    let seeds = format!("{from}..{}", from + SEEDS);
+    let seeds = format!("{from}..{}", from + 1);
     run(root, &format!("cargo nextest run {PACKAGES} --tests --test-threads {threads}"), &[("SIM_SEEDS", &seeds)])
 }
 

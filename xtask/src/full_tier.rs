@@ -36,7 +36,7 @@ const PARTS: &[Part] = &[
     Part { name: "scripts", about: "many seeds for the trees and drafts of scripts", work: scripts },
     Part {
         name: "chaos",
-        about: "short chaos through Redis and a relay, and among nodes of the last release",
+        about: "short chaos with more applications, through Redis and a relay, and among nodes of the last release",
         work: |root, _| workspace::chaos_runs(root, &CHAOS),
     },
     Part {
@@ -71,6 +71,11 @@ const PARTS: &[Part] = &[
     },
     Part { name: "apps", about: "the applications in apps/, with their pages", work: |root, _| apps::check(root) },
     Part {
+        name: "crates",
+        about: "the documentation of the Rust API, and the packages of the crates",
+        work: |root, _| builds::crates(root),
+    },
+    Part {
         name: "variants",
         about: "the lints of reduced feature sets, macOS, Windows, the release workflow, bench/ and fuzz/",
         work: variants,
@@ -88,7 +93,8 @@ const PARTS: &[Part] = &[
     },
 ];
 
-const CHAOS: [&str; 3] = [
+const CHAOS: [&str; 4] = [
+    "--apps effects,jobs,users,cards --size 300 --minutes 0.1 --seed 3",
     "--apps ledger --minutes 0.2 --seed 2 --faults kill,partition,wipe,server --channel redis",
     "--apps ledger --minutes 0.2 --seed 2 --faults kill,partition,wipe,server --channel relay",
     "--old --apps ledger --minutes 1",

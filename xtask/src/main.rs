@@ -75,7 +75,7 @@ Search for bugs, and measure:
 Repeat one step:
   imports       check that files import downward only
   documents     check the links of all pages, and run the README's commands
-  lint          format, lints, the API's documentation, and the crates' packages
+  lint          check the format of Rust code, and run clippy
   site          build the manual as a static site in target/site, and check its links
   npm --check   test the npm package, after `cargo build --workspace --lib --bins --examples`
   instructions [--bless]

@@ -7,7 +7,8 @@ use crate::examples::built;
 use crate::steps::{Failure, execute, run};
 
 /// Builds the programs together with the tests, so that all steps share one build.
-pub(crate) const BUILD: &str = "cargo build --workspace --exclude conflux-model --lib --bins --examples --tests";
+pub(crate) const BUILD: &str =
+    "cargo build --workspace --exclude conflux-model --lib --bins --example bench_server --tests";
 
 /// Selects the packages of [`BUILD`]. Only the full tier runs the model's tests, which are slow to compile and to run.
 pub(crate) const PACKAGES: &str = "--workspace --exclude conflux-model";

@@ -85,7 +85,7 @@ test('check and sim take TypeScript', () => {
   const { cwd, run } = project('checked')
   fs.writeFileSync(path.join(cwd, 'lines.txt'), 'add 1\nadd 2\n')
   run(['check', 'src/app.ts', 'lines.txt'])
-  run(['sim', 'src/app.ts', '--seeds', '1'])
+  run(['sim', 'src/app.ts', '--seeds', '1', '--seconds', '2'])
 })
 
 test('node, upgrade, backup and restore take TypeScript, and an upgrade sees a changed package', async () => {

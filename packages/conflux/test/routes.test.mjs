@@ -13,7 +13,7 @@ import { BY_NODE, Programs } from './programs.mjs'
 import * as server from './routes/handlers.mjs'
 
 const HANDLERS = new URL('routes/handlers.mjs', import.meta.url)
-const [FIRST_SEED, END_SEED] = (process.env.ROUTE_SEEDS ?? '0..60').split('..').map(Number)
+const [FIRST_SEED, END_SEED] = (process.env.ROUTE_SEEDS ?? '0..20').split('..').map(Number)
 const SIZES = [0, 1, 1000, 65_537, 262_144, 262_145, 3_000_000]
 
 const PEER = `

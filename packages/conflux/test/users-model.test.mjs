@@ -9,7 +9,7 @@ import { pathToFileURL } from 'node:url'
 import { connect } from 'conflux/users'
 import { run } from './users-model/page.mjs'
 
-const [FROM, TO] = (process.env.USERS_SEEDS ?? '0..100').split('..').map(Number)
+const [FROM, TO] = (process.env.USERS_SEEDS ?? '0..40').split('..').map(Number)
 
 const WANTED = [
   'status loading',

@@ -227,7 +227,7 @@ fn an_edit_keeps_disk_data_and_a_copy() {
     assert_eq!(dev.end().names("data"), ["a", "a.aside-1"]);
 }
 
-mod slow {
+mod full {
     use super::*;
 
     #[test]

@@ -61,37 +61,6 @@ fn under_way(arguments: &[&str], progress: &str) -> Running {
 }
 
 #[test]
-fn an_import_survives_signals_and_the_loss_of_its_leader() {
-    let (place, [a, b, c]) = (TestDir::new("import-faults"), free());
-    let (app, file, peers) =
-        (place.write("app.js", LISTS), place.write("calls", lines()), format!("a={a},b={b},c={c}"));
-    let start = |id| Node::run(&app, &["--id", id, "--peers", &peers, "--data", &place.path(id), "--rooms-awake", "4"]);
-    let mut nodes = Vec::from(["a", "b", "c"].map(|id| (id, start(id))));
-    let at = Vec::from_iter(nodes.iter().map(|(_, node)| node.at.clone()));
-    let (client, at, progress) = (Client::new(&at).unwrap(), at.join(","), format!("{file}.progress"));
-    let import = ["import", &file, "--at", &at];
-    within(|| client.state(true));
-
-    for signal in ["-KILL", "-INT", "-KILL"] {
-        let mut running = under_way(&import, &progress);
-        running.signal(signal);
-        running.signal("-CONT");
-        running.end();
-    }
-    // A step that was being written.
-    std::fs::write(&progress, std::fs::read_to_string(&progress).unwrap() + r#"{"rounds":99"#).unwrap();
-    let mut running = under_way(&import, &progress);
-    let leader = within(|| client.status().map_err(|error| error.to_string())?.leader.ok_or("no leader".to_owned()));
-    nodes.retain(|(id, _)| *id != leader);
-    running.signal("-CONT");
-    assert_eq!(running.end(), Some(3));
-
-    let again = conflux(&import, "").ended_with(3).says(&["2970 of 3000 calls done, 30 rejected", "has finished 3000"]);
-    assert_eq!(lines_with(&again.answers(), "rejected"), Vec::from_iter((100..=CALLS).step_by(100)));
-    assert_imported(&client);
-}
-
-#[test]
 fn a_late_resume_reports_the_open_lines_and_repeats_none() {
     let place = TestDir::new("import-late");
     let node = Node::start(&place.write("app.js", LISTS), &["--request-id-time", "8s", "--deadline", "2s"]);
@@ -123,14 +92,6 @@ fn an_import_stops_at_another_cluster() {
     running.signal("-CONT");
     assert_eq!(running.end(), Some(2));
     assert_eq!(second.ask(&["rooms"]).ended_with(0).stdout, "");
-}
-
-#[test]
-fn large_calls_with_large_answers_are_imported() {
-    let place = TestDir::new("import-large");
-    let node = Node::start(&place.write("app.js", LISTS), &[]);
-    let line = format!("{}\n", json!({"room": "list/a", "method": "add", "args": ["x".repeat(1_000_000)]}));
-    node.ask(&["import", &place.write("calls", line.repeat(16))]).ended_with(0).says(&["16 of 16 calls done"]);
 }
 
 #[test]
@@ -178,4 +139,50 @@ fn a_mistake_is_refused_before_any_call() {
         .ended_with(2)
         .says(&["not a progress file"]);
     assert_eq!(numbers(&Client::new([&node.at]).unwrap().token("0123456789abcdef"), "list/a"), [1]);
+}
+
+mod full {
+    use super::*;
+
+    #[test]
+    fn an_import_survives_signals_and_the_loss_of_its_leader() {
+        let (place, [a, b, c]) = (TestDir::new("import-faults"), free());
+        let (app, file, peers) =
+            (place.write("app.js", LISTS), place.write("calls", lines()), format!("a={a},b={b},c={c}"));
+        let start =
+            |id| Node::run(&app, &["--id", id, "--peers", &peers, "--data", &place.path(id), "--rooms-awake", "4"]);
+        let mut nodes = Vec::from(["a", "b", "c"].map(|id| (id, start(id))));
+        let at = Vec::from_iter(nodes.iter().map(|(_, node)| node.at.clone()));
+        let (client, at, progress) = (Client::new(&at).unwrap(), at.join(","), format!("{file}.progress"));
+        let import = ["import", &file, "--at", &at];
+        within(|| client.state(true));
+
+        for signal in ["-KILL", "-INT", "-KILL"] {
+            let mut running = under_way(&import, &progress);
+            running.signal(signal);
+            running.signal("-CONT");
+            running.end();
+        }
+        // A step that was being written.
+        std::fs::write(&progress, std::fs::read_to_string(&progress).unwrap() + r#"{"rounds":99"#).unwrap();
+        let mut running = under_way(&import, &progress);
+        let leader =
+            within(|| client.status().map_err(|error| error.to_string())?.leader.ok_or("no leader".to_owned()));
+        nodes.retain(|(id, _)| *id != leader);
+        running.signal("-CONT");
+        assert_eq!(running.end(), Some(3));
+
+        let again =
+            conflux(&import, "").ended_with(3).says(&["2970 of 3000 calls done, 30 rejected", "has finished 3000"]);
+        assert_eq!(lines_with(&again.answers(), "rejected"), Vec::from_iter((100..=CALLS).step_by(100)));
+        assert_imported(&client);
+    }
+
+    #[test]
+    fn large_calls_with_large_answers_are_imported() {
+        let place = TestDir::new("import-large");
+        let node = Node::start(&place.write("app.js", LISTS), &[]);
+        let line = format!("{}\n", json!({"room": "list/a", "method": "add", "args": ["x".repeat(1_000_000)]}));
+        node.ask(&["import", &place.write("calls", line.repeat(16))]).ended_with(0).says(&["16 of 16 calls done"]);
+    }
 }

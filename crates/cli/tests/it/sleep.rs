@@ -193,40 +193,44 @@ fn a_restart_does_not_deploy_a_script_that_drops_a_timer() {
     assert_eq!(refused[0], true);
 }
 
-/// The migration opens an effect in each room. The sweep then halts at 128 rooms, and `r99` is among those that it has not reached.
-#[test]
-fn commands_during_a_halted_sweep_see_all_rooms_or_say_that_they_cannot() {
-    let script = migrating("return { ...state, isHeld: true, notes: state.notes.map(() => 'erased') }");
-    let results = compare("halted", |side| {
-        let sleeps = side.rooms_awake == "1";
-        for room in (ROOMS..150).chain([99, 99]) {
-            side.run(&["perform", "note", "\"secret\"", "--room", &format!("r{room}")]);
-        }
-        side.run(&["perform", "remind", "--room", "last"]);
-        assert_eq!(side.upgrade(&script, &[])[0], 0);
-        let await_halt = |side: &Side| sleeps.then(|| side.await_status("sweep must wait"));
-        await_halt(side);
-        let mut results = vec![side.contents()];
+mod full {
+    use super::*;
 
-        let broken = format!("{script}export const invariant = (state) => state.notes.length < 3\n");
-        let dry_run = side.node().ask(&["upgrade", &side.place.write("broken.js", broken), "--dry-run"]);
-        results.push(json!([dry_run.status, (dry_run.stdout + &dry_run.stderr).contains("r99")]));
+    /// The migration opens an effect in each room. The sweep then halts at 128 rooms, and `r99` is among those that it has not reached.
+    #[test]
+    fn commands_during_a_halted_sweep_see_all_rooms_or_say_that_they_cannot() {
+        let script = migrating("return { ...state, isHeld: true, notes: state.notes.map(() => 'erased') }");
+        let results = compare("halted", |side| {
+            let sleeps = side.rooms_awake == "1";
+            for room in (ROOMS..150).chain([99, 99]) {
+                side.run(&["perform", "note", "\"secret\"", "--room", &format!("r{room}")]);
+            }
+            side.run(&["perform", "remind", "--room", "last"]);
+            assert_eq!(side.upgrade(&script, &[])[0], 0);
+            let await_halt = |side: &Side| sleeps.then(|| side.await_status("sweep must wait"));
+            await_halt(side);
+            let mut results = vec![side.contents()];
 
-        let purge = side.node().ask(&["purge"]).ended_with(i32::from(sleeps));
-        assert_eq!((purge.stdout + &purge.stderr).contains("sleeping rooms"), sleeps);
-        assert_eq!(files_with(&side.place.0.join("a"), "secret").is_empty(), !sleeps);
+            let broken = format!("{script}export const invariant = (state) => state.notes.length < 3\n");
+            let dry_run = side.node().ask(&["upgrade", &side.place.write("broken.js", broken), "--dry-run"]);
+            results.push(json!([dry_run.status, (dry_run.stdout + &dry_run.stderr).contains("r99")]));
 
-        let backup = side.place.path("backup");
-        side.run(&["backup", &backup]);
-        side.node = None;
-        conflux(&["restore", &backup, "--id", "a", "--data", &side.place.path("b")], "").ended_with(0);
-        recover(&side.place.path("next.js"), &side.place, "a", &["--yes"]).ended_with(0);
-        for data in ["a", "b"] {
-            side.start(&script, data);
-            results.push(side.contents());
-        }
-        results.into()
-    });
-    assert_eq!(results[0]["state"]["r99"]["notes"], json!(["erased", "erased", "erased"]));
-    assert_eq!([&results[1], &results[2], &results[3]], [&json!([1, true]), &results[0], &results[0]]);
+            let purge = side.node().ask(&["purge"]).ended_with(i32::from(sleeps));
+            assert_eq!((purge.stdout + &purge.stderr).contains("sleeping rooms"), sleeps);
+            assert_eq!(files_with(&side.place.0.join("a"), "secret").is_empty(), !sleeps);
+
+            let backup = side.place.path("backup");
+            side.run(&["backup", &backup]);
+            side.node = None;
+            conflux(&["restore", &backup, "--id", "a", "--data", &side.place.path("b")], "").ended_with(0);
+            recover(&side.place.path("next.js"), &side.place, "a", &["--yes"]).ended_with(0);
+            for data in ["a", "b"] {
+                side.start(&script, data);
+                results.push(side.contents());
+            }
+            results.into()
+        });
+        assert_eq!(results[0]["state"]["r99"]["notes"], json!(["erased", "erased", "erased"]));
+        assert_eq!([&results[1], &results[2], &results[3]], [&json!([1, true]), &results[0], &results[0]]);
+    }
 }

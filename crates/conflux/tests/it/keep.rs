@@ -132,32 +132,6 @@ async fn an_idle_node_makes_no_request_and_closing_uploads_the_rest() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_hour_without_the_bucket_delays_no_call_and_bounds_the_queue() {
-    let site = Site::new();
-    let node = site.builder("a", &MemoryDisk::new()).keep(site.backup("a").part_bytes(1024)).open().await.unwrap();
-    let before = site.say(&node, "before").await;
-    site.contents().is_down = true;
-    for _ in 0..360 {
-        let begun = Instant::now();
-        node.perform(append("during")).await.unwrap();
-        assert!(begun.elapsed() < Duration::from_millis(5));
-        assert!(node.metrics().backup.unwrap().queued_bytes <= 8 * 1024);
-        sleep(Duration::from_secs(10)).await;
-    }
-    assert_eq!(troubles(&node), ["backup"]);
-    assert!(node.metrics().backup.unwrap().lag_ms >= Some(3_600_000));
-    site.contents().is_down = false;
-    sleep(Duration::from_secs(40)).await;
-    assert_eq!((troubles(&node).len(), node.metrics().backup.unwrap().lag_ms), (0, Some(0)));
-    assert_eq!(site.read(None).unwrap().index(), node.status().index);
-    let Err(KeepError::Gap { last_ms, .. }) = site.read(Some(before + 1_000_000)) else { panic!("there is a gap") };
-    assert_eq!(site.words(Some(last_ms)), "before");
-    let verified = site.backup("a").verify(&Arc::new(Words), true, &MemoryDisk::new(), &mut |_, _| {}).unwrap();
-    assert_eq!((verified.notes.len(), verified.problems), (1, vec![]));
-    node.close().await;
-}
-
-#[tokio::test(start_paused = true)]
 async fn pruning_keeps_the_whole_period_and_the_only_base() {
     let (site, period) = (Site::new(), Duration::from_secs(20));
     let node = site.builder("a", &MemoryDisk::new()).keep(site.backup("a").keep_for(period)).open().await.unwrap();
@@ -345,4 +319,34 @@ async fn a_base_that_was_deleted_is_replaced() {
         assert_eq!(site.read(None).unwrap().index(), node.status().index);
     }
     node.close().await;
+}
+
+mod full {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn an_hour_without_the_bucket_delays_no_call_and_bounds_the_queue() {
+        let site = Site::new();
+        let node = site.builder("a", &MemoryDisk::new()).keep(site.backup("a").part_bytes(1024)).open().await.unwrap();
+        let before = site.say(&node, "before").await;
+        site.contents().is_down = true;
+        for _ in 0..360 {
+            let begun = Instant::now();
+            node.perform(append("during")).await.unwrap();
+            assert!(begun.elapsed() < Duration::from_millis(5));
+            assert!(node.metrics().backup.unwrap().queued_bytes <= 8 * 1024);
+            sleep(Duration::from_secs(10)).await;
+        }
+        assert_eq!(troubles(&node), ["backup"]);
+        assert!(node.metrics().backup.unwrap().lag_ms >= Some(3_600_000));
+        site.contents().is_down = false;
+        sleep(Duration::from_secs(40)).await;
+        assert_eq!((troubles(&node).len(), node.metrics().backup.unwrap().lag_ms), (0, Some(0)));
+        assert_eq!(site.read(None).unwrap().index(), node.status().index);
+        let Err(KeepError::Gap { last_ms, .. }) = site.read(Some(before + 1_000_000)) else { panic!("there is a gap") };
+        assert_eq!(site.words(Some(last_ms)), "before");
+        let verified = site.backup("a").verify(&Arc::new(Words), true, &MemoryDisk::new(), &mut |_, _| {}).unwrap();
+        assert_eq!((verified.notes.len(), verified.problems), (1, vec![]));
+        node.close().await;
+    }
 }

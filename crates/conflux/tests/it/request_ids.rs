@@ -49,33 +49,38 @@ async fn a_retry_finds_its_call_from_before_the_level_rose() {
     node.close().await;
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_room_effect_whose_outcome_was_displaced_or_purged_does_not_run_again() {
-    for (level, purges) in [(3, false), (5, false), (3, true), (5, true)] {
-        let channel = MemoryChannel::new();
-        let nodes = three(&channel, |builder| builder.first_format_level(level)).await;
-        // The sender rejects the effect's result until it is no longer stubborn.
-        perform(&nodes[0], "from", say("stubborn")).await.unwrap();
-        let credit = json!({"room": "to", "method": "say", "args": ["c".repeat(200)]});
-        perform(&nodes[0], "from", Method::Send("room".into(), credit, None)).await.unwrap();
-        until(&nodes[0], |rooms| rooms.get("to").is_some()).await;
-        if purges {
-            nodes[0].purge().await.unwrap();
+mod full {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_room_effect_whose_outcome_was_displaced_or_purged_does_not_run_again() {
+        for (level, purges) in [(3, false), (5, false), (3, true), (5, true)] {
+            let channel = MemoryChannel::new();
+            let nodes = three(&channel, |builder| builder.first_format_level(level)).await;
+            // The sender rejects the effect's result until it is no longer stubborn.
+            perform(&nodes[0], "from", say("stubborn")).await.unwrap();
+            let credit = json!({"room": "to", "method": "say", "args": ["c".repeat(200)]});
+            perform(&nodes[0], "from", Method::Send("room".into(), credit, None)).await.unwrap();
+            until(&nodes[0], |rooms| rooms.get("to").is_some()).await;
+            if purges {
+                nodes[0].purge().await.unwrap();
+            }
+            for nth in 0..if purges { 0 } else { 9 } {
+                let large =
+                    InRoom::new(&room("other"), Method::Alarm(Duration::from_secs(1 << 20), "x".repeat(4_000_000)));
+                nodes[0].perform(large).request_id(format!("large {nth}")).await.unwrap();
+            }
+            nodes[0].transfer_leadership(None).await.unwrap();
+            perform(&nodes[0], "from", say("ready")).await.unwrap();
+            until(&nodes[0], |rooms| rooms.get("from").is_some_and(|table| table.outbox.is_empty())).await;
+            let state = nodes[0].state();
+            assert_eq!(state.get("to").unwrap().words.len(), 1);
+            assert!(
+                matches!(state.get("from").unwrap().outcomes[0], conflux::EffectOutcome::Result(_)),
+                "{:?}",
+                state.get("from")
+            );
+            close(&nodes).await;
         }
-        for nth in 0..if purges { 0 } else { 9 } {
-            let large = InRoom::new(&room("other"), Method::Alarm(Duration::from_secs(1 << 20), "x".repeat(4_000_000)));
-            nodes[0].perform(large).request_id(format!("large {nth}")).await.unwrap();
-        }
-        nodes[0].transfer_leadership(None).await.unwrap();
-        perform(&nodes[0], "from", say("ready")).await.unwrap();
-        until(&nodes[0], |rooms| rooms.get("from").is_some_and(|table| table.outbox.is_empty())).await;
-        let state = nodes[0].state();
-        assert_eq!(state.get("to").unwrap().words.len(), 1);
-        assert!(
-            matches!(state.get("from").unwrap().outcomes[0], conflux::EffectOutcome::Result(_)),
-            "{:?}",
-            state.get("from")
-        );
-        close(&nodes).await;
     }
 }

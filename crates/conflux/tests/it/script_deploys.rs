@@ -204,7 +204,7 @@ async fn newer_features_wait_for_the_format_level() {
     machines.stay_with(NEWER).await;
 }
 
-mod slow {
+mod full {
     use super::*;
 
     /// Only a command, a restore, or new files on all nodes may change the code. `DEPLOY_SEEDS=1000` runs more seeds.

@@ -183,40 +183,6 @@ async fn a_new_leader_loads_rooms_for_their_timers_and_their_visitors() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_backlog_of_effects_stops_only_the_timers_that_add_to_it() {
-    let nodes = three(&MemoryChannel::new(), |builder| builder.rooms_awake(2)).await;
-    fill(&nodes[0], 5).await;
-    wait_for_notice(&nodes[0], "no data directory").await;
-    let due = nodes[0].elapsed() + Duration::from_secs(65);
-    perform(&nodes[0], "r2", Method::Alarm(due, "ring".into())).await.unwrap();
-    put_to_sleep(&nodes[0], "r2").await;
-    let until = due + Duration::from_secs(5);
-    for nth in 0..140 {
-        perform(&nodes[0], &format!("m{nth}"), Method::Send("mail".into(), json!(nth), Some(until))).await.unwrap();
-    }
-    let as_user = |name| nodes[0].perform(InRoom::new(&room(name), say("hello"))).caller(Caller::new("anna").unwrap());
-    for name in ["m0", "r1", "new"] {
-        as_user(name).timeout(Duration::from_secs(1)).await.unwrap();
-    }
-    eventually("a sleeping room's timer fires", || words(&nodes[0], "r2") == ["r2", "ring"]).await;
-    assert!(nodes[0].elapsed() < until);
-    eventually("the effects are given up", || nodes[0].state().len() == 2).await;
-
-    // A room whose timer is rejected cannot sleep either.
-    let due = nodes[0].elapsed() + Duration::from_secs(90);
-    for name in (0..140).map(|nth| format!("t{nth}")) {
-        perform(&nodes[0], &name, say("stubborn")).await.unwrap();
-        perform(&nodes[0], &name, Method::Alarm(due, "ring".into())).await.unwrap();
-    }
-    sleep(Duration::from_secs(90)).await;
-    wait_for_notice(&nodes[leading(&nodes)], "the timers of sleeping rooms must wait").await;
-    assert!((128..=130).contains(&nodes[0].state().len()), "{}", nodes[0].state().len());
-    as_user("r3").timeout(Duration::from_secs(1)).await.unwrap();
-    assert_eq!(words(&nodes[0], "r3"), ["r3", "hello"]);
-    close(&nodes).await;
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_rejected_call_leaves_its_room_asleep() {
     let place = Place::new();
     let nodes = place.filled(5).await;
@@ -428,64 +394,6 @@ async fn a_missing_or_damaged_file_is_repaired_from_a_peer() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_slow_repair_under_load_bounds_the_log_and_copies_the_rooms_once() {
-    const ROOMS_BYTES: usize = 6_000_000;
-    for has_quorum_without_it in [true, false] {
-        let place = Place::new();
-        let open = async |at| {
-            let batches_max = if at == 2 { 4 } else { 64 };
-            place.builder(Rooms::new(Table), at).rooms_awake(2).compaction(batches_max, 8 << 20).open().await.unwrap()
-        };
-        let mut nodes = vec![open(0).await, open(1).await, open(2).await];
-        for nth in 0..30 {
-            perform(&nodes[0], &format!("large{nth}"), say(&"x".repeat(ROOMS_BYTES / 30))).await.unwrap();
-        }
-        fill(&nodes[0], 5).await;
-        for _ in 0..2 {
-            put_to_sleep(&nodes[0], "r4").await;
-            serving(&nodes).await;
-            compact(&nodes).await;
-        }
-        if leading(&nodes) == 2 {
-            nodes[2].transfer_leadership(None).await.unwrap();
-        }
-        serving(&nodes).await;
-        nodes[2].close().await;
-        place.files[2].remove(Path::new(FILE)).unwrap();
-        let copied = Arc::new(AtomicUsize::new(0));
-        let counter = copied.clone();
-        place.channel.tap(move |_, to, frame, fate| {
-            let is_copy = &**to == "c" && fate.is_sending() && frame[frame.len() / 2..].starts_with(b"xxxxxxxx");
-            counter.fetch_add(if is_copy { frame.len() } else { 0 }, Ordering::Relaxed);
-        });
-        ["a", "b"].into_iter().for_each(|from| place.channel.slow(from, "c", Duration::from_millis(200)));
-        nodes[2] = open(2).await;
-        let leader = leading(&nodes[..2]);
-        // Otherwise the calls could leave it behind before its log is full.
-        perform(&nodes[leader], "x", say("again")).await.unwrap();
-        eventually("c accepts entries", || nodes[2].metrics().log.last == nodes[leader].metrics().log.last).await;
-
-        let (mut calls, mut longest_log) = (1, 0);
-        while nodes[2].state_with(&room("large7")).is_err() {
-            if longest_log >= 8 * 4 && !has_quorum_without_it {
-                nodes[1 - leader].close().await;
-            }
-            perform(&nodes[leader], "x", say("again")).await.unwrap();
-            (calls, longest_log) = (calls + 1, longest_log.max(nodes[2].metrics().log.entries));
-            assert!(calls < 1000, "the repair never ends");
-            sleep(Duration::from_millis(20)).await;
-        }
-        assert!((8 * 4..64).contains(&longest_log), "{longest_log} entries after {calls} calls");
-        assert_eq!(calls > 100, has_quorum_without_it, "{calls}");
-        nodes[2].linearizable_index().await.unwrap();
-        assert_eq!(words(&nodes[2], "x").len(), 2 + calls);
-        assert_filled(&nodes[2], 5);
-        assert!((ROOMS_BYTES * 9 / 10..ROOMS_BYTES * 11 / 10).contains(&copied.load(Ordering::Relaxed)), "{copied:?}");
-        close(&nodes).await;
-    }
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_lone_node_without_its_file_fails_calls_and_creates_no_room_again() {
     let files = SimulatedFiles::new(1);
     let builder = || Node::builder(Rooms::new(Table), "a").cluster_size(1).channel(MemoryChannel::new()).rooms_awake(2);
@@ -675,4 +583,110 @@ async fn an_upgrade_is_tried_on_all_sleeping_rooms_and_converts_each_once() {
         assert_eq!(node.state_with(&name(nth)).unwrap().get(&name(nth)), Some(&expected));
     }
     node.close().await;
+}
+
+mod full {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_backlog_of_effects_stops_only_the_timers_that_add_to_it() {
+        let nodes = three(&MemoryChannel::new(), |builder| builder.rooms_awake(2)).await;
+        fill(&nodes[0], 5).await;
+        wait_for_notice(&nodes[0], "no data directory").await;
+        let due = nodes[0].elapsed() + Duration::from_secs(65);
+        perform(&nodes[0], "r2", Method::Alarm(due, "ring".into())).await.unwrap();
+        put_to_sleep(&nodes[0], "r2").await;
+        let until = due + Duration::from_secs(5);
+        for nth in 0..140 {
+            perform(&nodes[0], &format!("m{nth}"), Method::Send("mail".into(), json!(nth), Some(until))).await.unwrap();
+        }
+        let as_user =
+            |name| nodes[0].perform(InRoom::new(&room(name), say("hello"))).caller(Caller::new("anna").unwrap());
+        for name in ["m0", "r1", "new"] {
+            as_user(name).timeout(Duration::from_secs(1)).await.unwrap();
+        }
+        eventually("a sleeping room's timer fires", || words(&nodes[0], "r2") == ["r2", "ring"]).await;
+        assert!(nodes[0].elapsed() < until);
+        eventually("the effects are given up", || nodes[0].state().len() == 2).await;
+
+        // A room whose timer is rejected cannot sleep either.
+        let due = nodes[0].elapsed() + Duration::from_secs(90);
+        for name in (0..140).map(|nth| format!("t{nth}")) {
+            perform(&nodes[0], &name, say("stubborn")).await.unwrap();
+            perform(&nodes[0], &name, Method::Alarm(due, "ring".into())).await.unwrap();
+        }
+        sleep(Duration::from_secs(90)).await;
+        wait_for_notice(&nodes[leading(&nodes)], "the timers of sleeping rooms must wait").await;
+        assert!((128..=130).contains(&nodes[0].state().len()), "{}", nodes[0].state().len());
+        as_user("r3").timeout(Duration::from_secs(1)).await.unwrap();
+        assert_eq!(words(&nodes[0], "r3"), ["r3", "hello"]);
+        close(&nodes).await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_repair_under_load_bounds_the_log_and_copies_the_rooms_once() {
+        const ROOMS_BYTES: usize = 6_000_000;
+        for has_quorum_without_it in [true, false] {
+            let place = Place::new();
+            let open = async |at| {
+                let batches_max = if at == 2 { 4 } else { 64 };
+                place
+                    .builder(Rooms::new(Table), at)
+                    .rooms_awake(2)
+                    .compaction(batches_max, 8 << 20)
+                    .open()
+                    .await
+                    .unwrap()
+            };
+            let mut nodes = vec![open(0).await, open(1).await, open(2).await];
+            for nth in 0..30 {
+                perform(&nodes[0], &format!("large{nth}"), say(&"x".repeat(ROOMS_BYTES / 30))).await.unwrap();
+            }
+            fill(&nodes[0], 5).await;
+            for _ in 0..2 {
+                put_to_sleep(&nodes[0], "r4").await;
+                serving(&nodes).await;
+                compact(&nodes).await;
+            }
+            if leading(&nodes) == 2 {
+                nodes[2].transfer_leadership(None).await.unwrap();
+            }
+            serving(&nodes).await;
+            nodes[2].close().await;
+            place.files[2].remove(Path::new(FILE)).unwrap();
+            let copied = Arc::new(AtomicUsize::new(0));
+            let counter = copied.clone();
+            place.channel.tap(move |_, to, frame, fate| {
+                let is_copy = &**to == "c" && fate.is_sending() && frame[frame.len() / 2..].starts_with(b"xxxxxxxx");
+                counter.fetch_add(if is_copy { frame.len() } else { 0 }, Ordering::Relaxed);
+            });
+            ["a", "b"].into_iter().for_each(|from| place.channel.slow(from, "c", Duration::from_millis(200)));
+            nodes[2] = open(2).await;
+            let leader = leading(&nodes[..2]);
+            // Otherwise the calls could leave it behind before its log is full.
+            perform(&nodes[leader], "x", say("again")).await.unwrap();
+            eventually("c accepts entries", || nodes[2].metrics().log.last == nodes[leader].metrics().log.last).await;
+
+            let (mut calls, mut longest_log) = (1, 0);
+            while nodes[2].state_with(&room("large7")).is_err() {
+                if longest_log >= 8 * 4 && !has_quorum_without_it {
+                    nodes[1 - leader].close().await;
+                }
+                perform(&nodes[leader], "x", say("again")).await.unwrap();
+                (calls, longest_log) = (calls + 1, longest_log.max(nodes[2].metrics().log.entries));
+                assert!(calls < 1000, "the repair never ends");
+                sleep(Duration::from_millis(20)).await;
+            }
+            assert!((8 * 4..64).contains(&longest_log), "{longest_log} entries after {calls} calls");
+            assert_eq!(calls > 100, has_quorum_without_it, "{calls}");
+            nodes[2].linearizable_index().await.unwrap();
+            assert_eq!(words(&nodes[2], "x").len(), 2 + calls);
+            assert_filled(&nodes[2], 5);
+            assert!(
+                (ROOMS_BYTES * 9 / 10..ROOMS_BYTES * 11 / 10).contains(&copied.load(Ordering::Relaxed)),
+                "{copied:?}"
+            );
+            close(&nodes).await;
+        }
+    }
 }

@@ -101,7 +101,7 @@ fn an_invalid_effect_is_listed_apart_from_the_others() {
     }
 }
 
-mod slow {
+mod full {
     use super::*;
 
     #[test]

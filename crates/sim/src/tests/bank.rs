@@ -210,15 +210,6 @@ fn bank(awake: usize) -> Simulation<Rooms<KindSet<Reject>>> {
     simulation.fatal_failures(|_| true).rooms_awake(awake).room_bytes_max(ROOM_BYTES_MAX)
 }
 
-/// In these runs the leader refuses a call in a full room. Its outcome is then erased, or is not visible at the caller's node.
-#[test]
-fn the_checkers_know_the_outcomes_of_refused_calls() {
-    for (seed, kept) in [(1_798_712_533_033, "faults=0-1;asks=13"), (1_798_715_665_240, "faults=1;asks=9,20,31,38")] {
-        let run = bank(2).with_upgrades().run_one(seed, &kept.parse().unwrap(), Looked::default());
-        assert_eq!(run.unwrap().wrong, None, "seed {seed}");
-    }
-}
-
 /// Each bug, the number of rooms that are awake, the fault that exposes it, the seed at which the search starts, and the
 /// promises that may be broken.
 const FOUND: [(Bug, usize, FaultKind, u64, &[Promise]); 5] = [
@@ -259,5 +250,19 @@ mod slow {
             false
         };
         assert_eq!(Vec::from_iter(FOUND.into_iter().filter(is_missed).map(|(bug, ..)| bug)), []);
+    }
+}
+
+mod full {
+    use super::*;
+
+    /// In these runs the leader refuses a call in a full room. Its outcome is then erased, or is not visible at the caller's node.
+    #[test]
+    fn the_checkers_know_the_outcomes_of_refused_calls() {
+        for (seed, kept) in [(1_798_712_533_033, "faults=0-1;asks=13"), (1_798_715_665_240, "faults=1;asks=9,20,31,38")]
+        {
+            let run = bank(2).with_upgrades().run_one(seed, &kept.parse().unwrap(), Looked::default());
+            assert_eq!(run.unwrap().wrong, None, "seed {seed}");
+        }
     }
 }

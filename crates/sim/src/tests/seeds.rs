@@ -75,38 +75,6 @@ const WANTED: [&str; 39] = [
     "write torn",
 ];
 
-/// The trace follows the Trace Event Format.
-#[test]
-fn an_exported_trace_has_the_viewer_format() {
-    let looked = Looked { messages: true, view: true, print: false };
-    let short = ledger(0..0).length(Duration::from_secs(10));
-    let run = short.run_one(3, &Kept::default(), looked).expect("it can be run");
-    let text = run.view.expect("it was asked for");
-    let file: Value = serde_json::from_str(&text).expect("it is JSON");
-    let events = file["traceEvents"].as_array().expect("it has events");
-    assert_eq!(text.lines().count(), events.len() + 2, "one a line");
-    let of = |phase: &'static str| events.iter().filter(move |event| event["ph"] == phase);
-    let number = |event: &Value, part: &str| event[part].as_u64().unwrap_or_else(|| panic!("no {part}: {event}"));
-    assert!(events.iter().filter(|event| event["ph"] != "M").is_sorted_by_key(|event| number(event, "ts")));
-
-    let lanes: BTreeSet<u64> = of("M").map(|name| number(name, "tid")).collect();
-    let mut ends = BTreeMap::new();
-    let mut arrows = [BTreeSet::new(), BTreeSet::new()];
-    for slice in of("X") {
-        let (lane, at) = (number(slice, "tid"), number(slice, "ts"));
-        assert!(lanes.contains(&lane), "its lane has no name: {slice}");
-        let end = ends.insert(lane, at + number(slice, "dur"));
-        assert!(end.is_none_or(|end| end <= at), "it lies over the one before: {slice}");
-        for (side, part) in arrows.iter_mut().zip(["flow_out", "flow_in"]) {
-            assert!(slice[part] != true || side.insert(slice["bind_id"].to_string()), "two arrows are one: {slice}");
-        }
-    }
-    let [begin, end] = arrows;
-    assert!(begin.len() > 100 && begin == end, "each arrow has both ends");
-    let spans = |phase| of(phase).map(|event| event["id2"].to_string()).collect::<BTreeSet<_>>();
-    assert!(!spans("b").is_empty() && spans("b") == spans("e"), "what begins ends");
-}
-
 /// The prefix of the hash in the output for one seed.
 const HASH: &str = "hash ";
 
@@ -173,18 +141,6 @@ pub(super) fn run_seeds<C: Container>(
     assert_eq!(broken, 0, "`SIM_SEED=N` shows one, and `SIM_SEEDS=N..N+1` shrinks it");
 }
 
-mod slow {
-    use super::*;
-
-    #[test]
-    fn a_seed_repeats_its_trace() {
-        let run = || ledger(0..0).run_one(7, &Kept::default(), Looked::default()).expect("it can be run").hash;
-        let first = run();
-        // A second run on the same thread must not be affected by thread-local state.
-        assert_eq!(first, run());
-    }
-}
-
 mod full {
     use super::*;
 
@@ -235,5 +191,48 @@ mod full {
             let _ = run(seed + 1);
             assert_eq!(there, Some(format!("{:016x}", run(seed))), "seed {seed}");
         }
+    }
+
+    #[test]
+    fn a_seed_repeats_its_trace() {
+        let run = || ledger(0..0).run_one(7, &Kept::default(), Looked::default()).expect("it can be run").hash;
+        let first = run();
+        // A second run on the same thread must not be affected by thread-local state.
+        assert_eq!(first, run());
+    }
+
+    /// The trace follows the Trace Event Format.
+    #[test]
+    fn an_exported_trace_has_the_viewer_format() {
+        let looked = Looked { messages: true, view: true, print: false };
+        let short = ledger(0..0).length(Duration::from_secs(10));
+        let run = short.run_one(3, &Kept::default(), looked).expect("it can be run");
+        let text = run.view.expect("it was asked for");
+        let file: Value = serde_json::from_str(&text).expect("it is JSON");
+        let events = file["traceEvents"].as_array().expect("it has events");
+        assert_eq!(text.lines().count(), events.len() + 2, "one a line");
+        let of = |phase: &'static str| events.iter().filter(move |event| event["ph"] == phase);
+        let number = |event: &Value, part: &str| event[part].as_u64().unwrap_or_else(|| panic!("no {part}: {event}"));
+        assert!(events.iter().filter(|event| event["ph"] != "M").is_sorted_by_key(|event| number(event, "ts")));
+
+        let lanes: BTreeSet<u64> = of("M").map(|name| number(name, "tid")).collect();
+        let mut ends = BTreeMap::new();
+        let mut arrows = [BTreeSet::new(), BTreeSet::new()];
+        for slice in of("X") {
+            let (lane, at) = (number(slice, "tid"), number(slice, "ts"));
+            assert!(lanes.contains(&lane), "its lane has no name: {slice}");
+            let end = ends.insert(lane, at + number(slice, "dur"));
+            assert!(end.is_none_or(|end| end <= at), "it lies over the one before: {slice}");
+            for (side, part) in arrows.iter_mut().zip(["flow_out", "flow_in"]) {
+                assert!(
+                    slice[part] != true || side.insert(slice["bind_id"].to_string()),
+                    "two arrows are one: {slice}"
+                );
+            }
+        }
+        let [begin, end] = arrows;
+        assert!(begin.len() > 100 && begin == end, "each arrow has both ends");
+        let spans = |phase| of(phase).map(|event| event["id2"].to_string()).collect::<BTreeSet<_>>();
+        assert!(!spans("b").is_empty() && spans("b") == spans("e"), "what begins ends");
     }
 }

@@ -54,40 +54,6 @@ fn broken(bug: Option<Bug>, fault: FaultKind, seed: u64) -> Option<Promise> {
     Some(run.join().expect("it does not panic").expect("it can be run").wrong?.promise)
 }
 
-/// In this run a room is removed, and created again just before the grace period of its viewers ends.
-#[test]
-fn a_room_that_is_created_again_gets_no_earlier_users() {
-    assert_eq!(games(false).run_one(7376, &Kept::default(), Looked::default()).expect("it can be run").wrong, None);
-}
-
-/// In this run a leader delays the purge of its log for a paused follower, and then loses its leadership.
-#[test]
-fn a_former_leader_completes_its_purge() {
-    assert_eq!(
-        games(false).run_one(7_000_628, &Kept::default(), Looked::default()).expect("it can be run").wrong,
-        None
-    );
-}
-
-/// In this run a node fails to delete its previous snapshot during a purge.
-#[test]
-fn a_purge_removes_a_snapshot_that_an_error_has_left() {
-    let kept = "faults=0-1,5,7;asks=2-3,13,17,22-23".parse().unwrap();
-    assert_eq!(games(false).run_one(1_798_715_665_173, &kept, Looked::default()).unwrap().wrong, None);
-}
-
-#[test]
-fn kinds_of_room_keep_every_promise() {
-    let kinds = (0..6).fold(Kinds::new(), |kinds, nth| kinds.kind(&format!("r{nth}"), Game { leaks: false }));
-    let draw = |random: &mut conflux::Random| {
-        let call = Method::draw(random);
-        InRoom::new(call.room().unwrap(), Encoded::new(call.value().unwrap()).unwrap())
-    };
-    let simulation =
-        crate::check(kinds.build().unwrap()).calls(draw).length(Duration::from_secs(16)).adjusted(make_cheap);
-    simulation.fatal_failures(|_| true).seeds(0..4).try_run().unwrap_or_else(|failed| panic!("{failed}"));
-}
-
 #[test]
 fn a_leak_after_presence_calls_names_its_room() {
     let Err(Failed::Broken(broken)) = games(true).seeds(0..3).threads(1).try_run() else { panic!("it leaks") };
@@ -180,5 +146,39 @@ mod full {
         let simulation =
             crate::check(Game { leaks: false }).calls(draw).length(Duration::from_secs(16)).adjusted(make_cheap);
         simulation.seeds(100..200).try_run().unwrap_or_else(|failed| panic!("{failed}"));
+    }
+
+    #[test]
+    fn kinds_of_room_keep_every_promise() {
+        let kinds = (0..6).fold(Kinds::new(), |kinds, nth| kinds.kind(&format!("r{nth}"), Game { leaks: false }));
+        let draw = |random: &mut conflux::Random| {
+            let call = Method::draw(random);
+            InRoom::new(call.room().unwrap(), Encoded::new(call.value().unwrap()).unwrap())
+        };
+        let simulation =
+            crate::check(kinds.build().unwrap()).calls(draw).length(Duration::from_secs(16)).adjusted(make_cheap);
+        simulation.fatal_failures(|_| true).seeds(0..4).try_run().unwrap_or_else(|failed| panic!("{failed}"));
+    }
+
+    /// In this run a room is removed, and created again just before the grace period of its viewers ends.
+    #[test]
+    fn a_room_that_is_created_again_gets_no_earlier_users() {
+        assert_eq!(games(false).run_one(7376, &Kept::default(), Looked::default()).expect("it can be run").wrong, None);
+    }
+
+    /// In this run a leader delays the purge of its log for a paused follower, and then loses its leadership.
+    #[test]
+    fn a_former_leader_completes_its_purge() {
+        assert_eq!(
+            games(false).run_one(7_000_628, &Kept::default(), Looked::default()).expect("it can be run").wrong,
+            None
+        );
+    }
+
+    /// In this run a node fails to delete its previous snapshot during a purge.
+    #[test]
+    fn a_purge_removes_a_snapshot_that_an_error_has_left() {
+        let kept = "faults=0-1,5,7;asks=2-3,13,17,22-23".parse().unwrap();
+        assert_eq!(games(false).run_one(1_798_715_665_173, &kept, Looked::default()).unwrap().wrong, None);
     }
 }

@@ -5,7 +5,7 @@ const OBJECTS = ['map', 'wide', 'deep.inner']
 const LISTS = ['list', 'rows', 'deep.items']
 const KEYS = ['a', 'b', 'n', 'k39', 'z', '2', '7', '100', 'a/b~c', '']
 
-const [firstSeed, endSeed] = (process.env.CONFORMANCE_SEEDS ?? '0..2').split('..').map(Number)
+const [firstSeed, endSeed] = (process.env.CONFORMANCE_SEEDS ?? '0..1').split('..').map(Number)
 
 export const SEEDS = Array.from({ length: endSeed - firstSeed }, (_, i) => firstSeed + i)
 

@@ -108,38 +108,12 @@ fn container_problems_are_reported() {
 }
 
 #[test]
-fn a_nonterminating_call_stops_the_run() {
-    let script = COUNTER.replace("() => ({ d: 1 })", "() => { for (;;) {} }");
-    let app = TestDir::new("sim-endless").write("app.js", script);
-    let run = || sim(&app, &["--seed", "3", "--seconds", "1", "--nodes", "1"]).ended_with(1);
-    let expected = "the container's calls terminate: up: up ran longer than 500ms and was stopped at ";
-    assert_eq!(run().prints(&[expected, "app.js:3"]).stdout, run().stdout, "it is stopped by its steps");
-}
-
-#[test]
 fn a_report_shows_calls_and_only_the_first_violation() {
     let script = format!("{COUNTER}export const invariant = ({{ n }}) => n >= 0 || `n is ${{n}}`");
     let app = TestDir::new("sim-told").write("app.js", script);
     let parts = ["perform ", ": down ", "whose action is {\"d\":-1}\n  before: {\"n\":0}\n  after:  {\"n\":-1}"];
     let ran = sim(&app, &["--seeds", "3", "--seconds", "5"]).ended_with(1).prints(&parts);
     assert_eq!(ran.stdout.matches("BROKEN").count(), 1, "{}", ran.stdout);
-}
-
-#[test]
-fn failing_calls_are_reported_and_fatal_if_none_succeed() {
-    let place = TestDir::new("sim-failing");
-    let throws = COUNTER.replace("() => ({ d: 1 })", "({ state }) => state.no.way");
-    let app = place.write("app.js", &throws);
-    let ran = sim(&app, &["--seeds", "2", "--seconds", "5"]).ended_with(0);
-    let ran = ran.prints(&[" calls FAILED, for example: up: up: TypeError: ", "app.js:3"]);
-    assert!(!ran.stdout.contains("WARNING"), "{}", ran.stdout);
-    place.write("app.js", throws.replace("(_, why) => ({ d: -1 })", "() => no()"));
-    for options in [["--seeds", "2", "--seconds", "5"], ["--seed", "1", "--seconds", "5"]] {
-        sim(&app, &options).ended_with(1).prints(&["WARNING: no call made an action"]);
-    }
-    // That nobody wants anything is no failure.
-    place.write("app.js", COUNTER.replace("({ d: 1 })", "null").replace("({ d: -1 })", "null"));
-    sim(&app, &["--seeds", "2", "--seconds", "5"]).ended_with(0).prints(&["WARNING: no call made an action"]);
 }
 
 #[test]
@@ -176,58 +150,10 @@ fn invalid_calls_are_reported() {
     sim(&app, &["--seeds", "1"]).refused_with(&["seed 0: no call could be generated: ", "sideways"]);
 }
 
-/// Nodes that stop by a fault say so in their logs, which are not the user's.
-#[test]
-fn simulated_nodes_do_not_log_to_stderr() {
-    let script = COUNTER.replace("() => ({ d: 1 })", "() => { console.log('hello'); return { d: 1 } }");
-    let app = TestDir::new("sim-silent").write("app.js", script);
-    let ran = sim(&app, &["--seeds", "6", "--seconds", "10", "--faults", "disk-full,disk-error"]);
-    // Where that takes long, it is told how far it is.
-    assert!(ran.stderr.lines().all(|line| line.ends_with(" of 6 seeds hold")), "{}", ran.stderr);
-    let ran = sim(&app, &["--seed", "3", "--seconds", "3"]).ended_with(0);
-    assert!(ran.stdout.lines().any(|line| line.contains(" log  ") && line.contains("hello")), "{}", ran.stdout);
-    assert_eq!(ran.stderr, "");
-}
-
 #[cfg(target_os = "linux")]
 #[test]
 fn unwritable_output_is_not_a_violation() {
     conflux_into(&["sim", &container("words.js"), "--seeds", "1", "--seconds", "1"], "", full()).ended_with(2);
-}
-
-#[cfg(unix)]
-#[test]
-fn an_interrupt_reports_the_progress_so_far() {
-    let place = TestDir::new("sim-interrupted");
-    let app = place.write("app.js", COUNTER);
-    let begun = |options: &[&str]| Running::start(program(&[&["sim", &app], options].concat()).stdin(Stdio::null()));
-    let ended = |mut sim: Running, signal: &str, status: i32| {
-        sim.signal(signal);
-        // Whoever writes to a pipe that is full does not hear.
-        std::io::copy(&mut sim.0.stdout.take().expect("it is piped"), &mut std::io::sink()).expect("it is read");
-        assert_eq!(sim.end(), Some(status));
-    };
-
-    // Of many seeds it tells now and then.
-    let mut sim = begun(&["--seeds", "100000", "--threads", "1"]);
-    let mut log = sim.stderr_lines();
-    log.line_with(" of 100000 seeds hold");
-    ended(sim, "-INT", 130);
-    // More reports of progress may precede the last line.
-    let line = log.line_with("interrupted: ");
-    assert!(line.starts_with("interrupted: ") && line.ends_with(" of 100000 seeds hold"), "{line}");
-
-    // One seed is printed as it happens, and its trace is kept as far as it came.
-    let mut sim = begun(&["--seed", "1", "--seconds", "3600", "--trace", &place.path("trace.json")]);
-    let mut log = sim.stderr_lines();
-    let mut printed = BufReader::new(sim.0.stdout.take().expect("it is piped"));
-    printed.read_line(&mut String::new()).expect("it is text");
-    sim.0.stdout = Some(printed.into_inner());
-    ended(sim, "-TERM", 143);
-    let last = log.next().expect("it reports the interrupt");
-    assert!(last.starts_with("interrupted: seed 1 "), "{last}");
-    let trace = place.read("trace.json");
-    assert!(trace.starts_with("{\"traceEvents\":[") && trace.ends_with("]}\n"), "it is whole");
 }
 
 #[test]
@@ -240,4 +166,83 @@ fn the_container_of_the_guide_to_rooms_is_simulated_with_sleeping_rooms() {
     conflux(&[&["sim", &app][..], &options].concat(), "").ended_with(0).prints(&["room loaded"]);
     let plain = place.write("words.js", crate::common::WORDS);
     conflux(&[&["sim", &plain][..], &options].concat(), "").refused_with(&["has no rooms"]);
+}
+
+mod full {
+    use super::*;
+
+    #[cfg(unix)]
+    #[test]
+    fn an_interrupt_reports_the_progress_so_far() {
+        let place = TestDir::new("sim-interrupted");
+        let app = place.write("app.js", COUNTER);
+        let begun =
+            |options: &[&str]| Running::start(program(&[&["sim", &app], options].concat()).stdin(Stdio::null()));
+        let ended = |mut sim: Running, signal: &str, status: i32| {
+            sim.signal(signal);
+            // Whoever writes to a pipe that is full does not hear.
+            std::io::copy(&mut sim.0.stdout.take().expect("it is piped"), &mut std::io::sink()).expect("it is read");
+            assert_eq!(sim.end(), Some(status));
+        };
+
+        // Of many seeds it tells now and then.
+        let mut sim = begun(&["--seeds", "100000", "--threads", "1"]);
+        let mut log = sim.stderr_lines();
+        log.line_with(" of 100000 seeds hold");
+        ended(sim, "-INT", 130);
+        // More reports of progress may precede the last line.
+        let line = log.line_with("interrupted: ");
+        assert!(line.starts_with("interrupted: ") && line.ends_with(" of 100000 seeds hold"), "{line}");
+
+        // One seed is printed as it happens, and its trace is kept as far as it came.
+        let mut sim = begun(&["--seed", "1", "--seconds", "3600", "--trace", &place.path("trace.json")]);
+        let mut log = sim.stderr_lines();
+        let mut printed = BufReader::new(sim.0.stdout.take().expect("it is piped"));
+        printed.read_line(&mut String::new()).expect("it is text");
+        sim.0.stdout = Some(printed.into_inner());
+        ended(sim, "-TERM", 143);
+        let last = log.next().expect("it reports the interrupt");
+        assert!(last.starts_with("interrupted: seed 1 "), "{last}");
+        let trace = place.read("trace.json");
+        assert!(trace.starts_with("{\"traceEvents\":[") && trace.ends_with("]}\n"), "it is whole");
+    }
+
+    /// Nodes that stop by a fault say so in their logs, which are not the user's.
+    #[test]
+    fn simulated_nodes_do_not_log_to_stderr() {
+        let script = COUNTER.replace("() => ({ d: 1 })", "() => { console.log('hello'); return { d: 1 } }");
+        let app = TestDir::new("sim-silent").write("app.js", script);
+        let ran = sim(&app, &["--seeds", "6", "--seconds", "10", "--faults", "disk-full,disk-error"]);
+        // Where that takes long, it is told how far it is.
+        assert!(ran.stderr.lines().all(|line| line.ends_with(" of 6 seeds hold")), "{}", ran.stderr);
+        let ran = sim(&app, &["--seed", "3", "--seconds", "3"]).ended_with(0);
+        assert!(ran.stdout.lines().any(|line| line.contains(" log  ") && line.contains("hello")), "{}", ran.stdout);
+        assert_eq!(ran.stderr, "");
+    }
+
+    #[test]
+    fn failing_calls_are_reported_and_fatal_if_none_succeed() {
+        let place = TestDir::new("sim-failing");
+        let throws = COUNTER.replace("() => ({ d: 1 })", "({ state }) => state.no.way");
+        let app = place.write("app.js", &throws);
+        let ran = sim(&app, &["--seeds", "2", "--seconds", "5"]).ended_with(0);
+        let ran = ran.prints(&[" calls FAILED, for example: up: up: TypeError: ", "app.js:3"]);
+        assert!(!ran.stdout.contains("WARNING"), "{}", ran.stdout);
+        place.write("app.js", throws.replace("(_, why) => ({ d: -1 })", "() => no()"));
+        for options in [["--seeds", "2", "--seconds", "5"], ["--seed", "1", "--seconds", "5"]] {
+            sim(&app, &options).ended_with(1).prints(&["WARNING: no call made an action"]);
+        }
+        // That nobody wants anything is no failure.
+        place.write("app.js", COUNTER.replace("({ d: 1 })", "null").replace("({ d: -1 })", "null"));
+        sim(&app, &["--seeds", "2", "--seconds", "5"]).ended_with(0).prints(&["WARNING: no call made an action"]);
+    }
+
+    #[test]
+    fn a_nonterminating_call_stops_the_run() {
+        let script = COUNTER.replace("() => ({ d: 1 })", "() => { for (;;) {} }");
+        let app = TestDir::new("sim-endless").write("app.js", script);
+        let run = || sim(&app, &["--seed", "3", "--seconds", "1", "--nodes", "1"]).ended_with(1);
+        let expected = "the container's calls terminate: up: up ran longer than 500ms and was stopped at ";
+        assert_eq!(run().prints(&[expected, "app.js:3"]).stdout, run().stdout, "it is stopped by its steps");
+    }
 }

@@ -173,27 +173,6 @@ fn a_dry_run_names_actions_that_it_cannot_try() {
 }
 
 #[test]
-fn a_deploy_with_an_endless_migrate_is_refused() {
-    let place = TestDir::new("endless");
-    let (app, data) = (place.write("app.js", BEFORE), place.path("data"));
-    let node = Node::start(&app, &["--data", &data]);
-    node.ask(&["perform", "clear", "--timeout", "10s"]).ended_with(0);
-    node.ask(&["snapshot"]).ended_with(0);
-    drop(node);
-    place.write("app.js", format!("{BEFORE}\nexport function migrate() {{ for (;;) {{}} }}"));
-    let node = Node::start(&app, &["--data", &data]);
-    within(|| {
-        node.ask(&["perform", "clear", "--timeout", "8s"]).ended_with(0);
-        let status = node.ask(&["status"]).stdout;
-        if status.contains("does not upgrade by itself: migrate") && status.contains("tries again later") {
-            Ok(())
-        } else {
-            Err(status)
-        }
-    });
-}
-
-#[test]
 fn a_frequent_action_hides_no_renamed_one_in_a_large_state() {
     let place = TestDir::new("rare");
     let script = |name: &str| {
@@ -321,4 +300,29 @@ fn a_restart_deploys_only_what_the_dry_run_passes() {
         let list = node.ask(&["upgrade", "--list"]).stdout;
         if list.contains("all voters were started with new files") { Ok(()) } else { Err(list) }
     });
+}
+
+mod full {
+    use super::*;
+
+    #[test]
+    fn a_deploy_with_an_endless_migrate_is_refused() {
+        let place = TestDir::new("endless");
+        let (app, data) = (place.write("app.js", BEFORE), place.path("data"));
+        let node = Node::start(&app, &["--data", &data]);
+        node.ask(&["perform", "clear", "--timeout", "10s"]).ended_with(0);
+        node.ask(&["snapshot"]).ended_with(0);
+        drop(node);
+        place.write("app.js", format!("{BEFORE}\nexport function migrate() {{ for (;;) {{}} }}"));
+        let node = Node::start(&app, &["--data", &data]);
+        within(|| {
+            node.ask(&["perform", "clear", "--timeout", "8s"]).ended_with(0);
+            let status = node.ask(&["status"]).stdout;
+            if status.contains("does not upgrade by itself: migrate") && status.contains("tries again later") {
+                Ok(())
+            } else {
+                Err(status)
+            }
+        });
+    }
 }

@@ -130,7 +130,7 @@ async fn method_and_reducer_share_a_stamp_but_not_randomness() {
     assert_eq!(draws.len(), 40);
 }
 
-mod slow {
+mod full {
     use super::*;
 
     /// The caller slept, or its clock went back: it does not know how long ago its first try was.

@@ -125,7 +125,7 @@ fn rewritten_functions_map_back_to_their_source() {
     assert_eq!(edited.written("s => [...t]"), None);
 }
 
-mod slow {
+mod full {
     use super::*;
 
     #[test]

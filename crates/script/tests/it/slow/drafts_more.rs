@@ -172,40 +172,6 @@ fn aliased_parts_behave_the_same_after_a_restore() {
     assert_eq!(grown.json().unwrap(), restored.json().unwrap());
 }
 
-/// Calls that fail in any way and order leave the same state in a batch as one at a time.
-#[test]
-fn a_batch_equals_its_calls_run_one_by_one() {
-    // Count steps, so that a busy machine does not stop a short call.
-    let options =
-        Options { method_time: Duration::from_millis(80), count_steps: true, memory_bytes: 16 << 20, ..patient() };
-    let reduce = "state.log.push(a); state.by[a] = (state.by[a] ?? 0) + 1; state.last.a = a; delete state.by.gone; state.by.gone = a
-        if (a === 1) throw new Error('no')
-        if (a === 2) { const f = () => f() + 1; try { f() } catch {} }
-        if (a === 3) { const all = []; try { for (;;) all.push(new ArrayBuffer(1 << 20)) } catch {} }
-        if (a === 4) for (;;);
-        if (a === 5) return { ...state, copied: a }
-        if (a === 6) state.last = () => 1
-        if (a === 7) { state.log.shift(); state.log.sort(); state.big.k3 = { a }; delete state.big.k4 }
-        if (a === 8) { const b = state.big; state.big = { ...b, k9: a }; b.k1 = 5 }";
-    let initial = "{ log: [], by: { gone: 0 }, last: {}, big: Object.fromEntries(Array.from({ length: 40 }, (_, i) => ['k' + i, i])) }";
-    let container = container(initial, reduce, options);
-    let kinds = [0, 1, 2, 3, 4, 5, 6, 7, 8];
-    let mut random = conflux_core::Random::new(3);
-    for _ in 0..60 {
-        let calls: Vec<_> = (0..5).map(|_| json!(kinds[random.below(kinds.len() as u64) as usize])).collect();
-        let (mut all, mut single) = (container.initial(), container.initial());
-        // Whether a limit's error has a line depends on when the limit was hit.
-        let limit = |outcome: String| {
-            let limits = ["needed more than", "ran longer than", "recursed deeper than"];
-            limits.into_iter().find(|limit| outcome.contains(limit)).map_or(outcome.clone(), str::to_owned)
-        };
-        let outcome: Vec<_> = together(&container, &mut all, &calls).into_iter().map(limit).collect();
-        let alone = calls.iter().flat_map(|a| together(&container, &mut single, std::slice::from_ref(a)));
-        assert_eq!(outcome, alone.map(limit).collect::<Vec<_>>(), "{calls:?}");
-        assert_eq!(all.json().unwrap(), single.json().unwrap(), "{calls:?}");
-    }
-}
-
 #[test]
 fn an_action_may_have_many_keys() {
     let text = "export const initialState = 0
@@ -265,5 +231,43 @@ fn any_build_of_immer_reads_a_draft() {
         );
         let container = ScriptContainer::from_sources("t.js", [("t.js", text.as_str())], patient()).unwrap();
         assert_eq!(one(&container), ("done".to_owned(), r#"{"n":2}"#.to_owned()), "{base}");
+    }
+}
+
+mod full {
+    use super::*;
+
+    /// Calls that fail in any way and order leave the same state in a batch as one at a time.
+    #[test]
+    fn a_batch_equals_its_calls_run_one_by_one() {
+        // Count steps, so that a busy machine does not stop a short call.
+        let options =
+            Options { method_time: Duration::from_millis(80), count_steps: true, memory_bytes: 16 << 20, ..patient() };
+        let reduce = "state.log.push(a); state.by[a] = (state.by[a] ?? 0) + 1; state.last.a = a; delete state.by.gone; state.by.gone = a
+        if (a === 1) throw new Error('no')
+        if (a === 2) { const f = () => f() + 1; try { f() } catch {} }
+        if (a === 3) { const all = []; try { for (;;) all.push(new ArrayBuffer(1 << 20)) } catch {} }
+        if (a === 4) for (;;);
+        if (a === 5) return { ...state, copied: a }
+        if (a === 6) state.last = () => 1
+        if (a === 7) { state.log.shift(); state.log.sort(); state.big.k3 = { a }; delete state.big.k4 }
+        if (a === 8) { const b = state.big; state.big = { ...b, k9: a }; b.k1 = 5 }";
+        let initial = "{ log: [], by: { gone: 0 }, last: {}, big: Object.fromEntries(Array.from({ length: 40 }, (_, i) => ['k' + i, i])) }";
+        let container = container(initial, reduce, options);
+        let kinds = [0, 1, 2, 3, 4, 5, 6, 7, 8];
+        let mut random = conflux_core::Random::new(3);
+        for _ in 0..60 {
+            let calls: Vec<_> = (0..5).map(|_| json!(kinds[random.below(kinds.len() as u64) as usize])).collect();
+            let (mut all, mut single) = (container.initial(), container.initial());
+            // Whether a limit's error has a line depends on when the limit was hit.
+            let limit = |outcome: String| {
+                let limits = ["needed more than", "ran longer than", "recursed deeper than"];
+                limits.into_iter().find(|limit| outcome.contains(limit)).map_or(outcome.clone(), str::to_owned)
+            };
+            let outcome: Vec<_> = together(&container, &mut all, &calls).into_iter().map(limit).collect();
+            let alone = calls.iter().flat_map(|a| together(&container, &mut single, std::slice::from_ref(a)));
+            assert_eq!(outcome, alone.map(limit).collect::<Vec<_>>(), "{calls:?}");
+            assert_eq!(all.json().unwrap(), single.json().unwrap(), "{calls:?}");
+        }
     }
 }
