@@ -226,11 +226,6 @@ mod asleep {
     }
 
     #[test]
-    fn each_moved_directory_answers_from_its_history() {
-        ASLEEP.assert_moved_directories_answer();
-    }
-
-    #[test]
     fn incident_replays_to_its_state() {
         let expected = ASLEEP.expected();
         let names = expected["replayed"].as_array().expect("it is a list").iter().filter_map(Value::as_str);
@@ -238,8 +233,13 @@ mod asleep {
         assert_eq!(ASLEEP.replayed()["state"], Value::Object(rooms));
     }
 
-    mod slow {
+    mod full {
         use super::*;
+
+        #[test]
+        fn each_moved_directory_answers_from_its_history() {
+            ASLEEP.assert_moved_directories_answer();
+        }
 
         #[test]
         fn recovered_directory_continues_its_open_work() {

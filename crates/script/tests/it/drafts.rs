@@ -417,6 +417,10 @@ mod slow {
             assert!(compare(&bodies) < bodies.len() / 5, "most of them are compared");
         }
     }
+}
+
+mod full {
+    use super::*;
 
     /// Each program continues from the previous one's state, and must behave the same on that state restored from JSON.
     #[test]

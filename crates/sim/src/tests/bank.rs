@@ -246,7 +246,6 @@ mod slow {
             let finds = |seed: &u64| broken(Some(bug), (awake, fault), *seed).is_some_and(|it| promises.contains(&it));
             let Some(seed) = (from..from + SEEDS_MAX).find(finds) else { return true };
             println!("{bug:?} is found by seed {seed}");
-            assert_eq!(broken(None, (awake, fault), seed), None, "seed {seed} with {fault} fails without {bug:?}");
             false
         };
         assert_eq!(Vec::from_iter(FOUND.into_iter().filter(is_missed).map(|(bug, ..)| bug)), []);
@@ -255,6 +254,13 @@ mod slow {
 
 mod full {
     use super::*;
+
+    #[test]
+    fn nothing_is_found_without_a_planted_bug() {
+        for (awake, fault, seed) in BTreeSet::from(FOUND.map(|(_, awake, fault, seed, _)| (awake, fault, seed))) {
+            assert_eq!(broken(None, (awake, fault), seed), None, "seed {seed} with {fault}");
+        }
+    }
 
     /// In these runs the leader refuses a call in a full room. Its outcome is then erased, or is not visible at the caller's node.
     #[test]

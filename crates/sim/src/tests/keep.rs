@@ -42,19 +42,23 @@ mod slow {
     /// Prints the seed that finds each bug. Enter it in `FOUND` if it is not the first that is tried.
     #[test]
     fn each_planted_bug_is_found_by_its_checker() {
-        let seeds = FOUND.map(|(bug, from, promise)| {
-            let seed = (from..from + SEEDS_MAX).find(|seed| broken(Some(bug), *seed) == Some(promise));
-            seed.inspect(|seed| println!("{bug:?} is found by seed {seed}"))
-                .unwrap_or_else(|| panic!("{bug:?} is not found"))
-        });
-        for seed in std::collections::BTreeSet::from(seeds) {
-            assert_eq!(broken(None, seed), None, "seed {seed} fails without a planted bug");
+        for (bug, from, promise) in FOUND {
+            let finds = |seed: &u64| broken(Some(bug), *seed) == Some(promise);
+            let seed = (from..from + SEEDS_MAX).find(finds).unwrap_or_else(|| panic!("{bug:?} is not found"));
+            println!("{bug:?} is found by seed {seed}");
         }
     }
 }
 
 mod full {
     use super::*;
+
+    #[test]
+    fn nothing_is_found_without_a_planted_bug() {
+        for seed in std::collections::BTreeSet::from(FOUND.map(|(_, seed, _)| seed)) {
+            assert_eq!(broken(None, seed), None, "seed {seed}");
+        }
+    }
 
     #[test]
     fn seeds_cover_every_event() {

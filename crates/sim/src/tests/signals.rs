@@ -62,15 +62,6 @@ const FOUND: [(Bug, FaultKind, u64, Promise); 5] = [
 ];
 
 #[test]
-fn signals_and_purges_keep_their_rules_under_all_faults() {
-    let seeds = std::env::var("CONFLUX_SIGNAL_SEEDS").map_or(2, |count| count.parse().unwrap());
-    for seed in (0..).filter(|seed| purges(*seed)).take(seeds) {
-        let wrong = sums(false).run_one(seed, &Kept::default(), Looked::default()).unwrap().wrong;
-        assert!(wrong.is_none(), "seed {seed}: {wrong:?}");
-    }
-}
-
-#[test]
 fn a_signal_that_gives_a_secret_away_is_a_leak() {
     let failed = sums(true).seeds(0..1).try_run().unwrap_err().to_string();
     assert!(failed.contains("the signal wave"), "{failed}");
@@ -93,6 +84,19 @@ mod slow {
             };
             let seed = (from..).filter(|seed| purges(*seed) == purges(from)).take(40).find(finds);
             println!("{bug:?} is found by seed {}", seed.unwrap_or_else(|| panic!("{bug:?} is not found")));
+        }
+    }
+}
+
+mod full {
+    use super::*;
+
+    #[test]
+    fn signals_and_purges_keep_their_rules_under_all_faults() {
+        let seeds = std::env::var("CONFLUX_SIGNAL_SEEDS").map_or(2, |count| count.parse().unwrap());
+        for seed in (0..).filter(|seed| purges(*seed)).take(seeds) {
+            let wrong = sums(false).run_one(seed, &Kept::default(), Looked::default()).unwrap().wrong;
+            assert!(wrong.is_none(), "seed {seed}: {wrong:?}");
         }
     }
 }

@@ -34,7 +34,7 @@ const FOUND: [(Bug, FaultKind, u64, &[Promise]); 12] = [
     (Bug::TimersNotIndexed, FaultKind::Transfer, 2, &[Promise::Timers]),
     (Bug::ViewSkipsColdChanges, FaultKind::Delay, 0, &[Promise::Sleep, Promise::Views]),
     (Bug::FlushBeforeSnapshot, FaultKind::KillAtDisk, 8, &[Promise::Sleep]),
-    (Bug::TransferWithoutDeletions, FaultKind::Partition, 2, &[Promise::Sleep]),
+    (Bug::TransferWithoutDeletions, FaultKind::Partition, 3, &[Promise::Sleep]),
     (Bug::UnconvertedLoad, FaultKind::Delay, 1, &[Promise::Sleep, Promise::Upgrades]),
     (Bug::UnreadMeansMissing, FaultKind::Delay, 0, &[Promise::Sleep]),
     (Bug::ReadOutlivesSleep, FaultKind::Delay, 0, &[Promise::Sleep]),
@@ -77,7 +77,17 @@ mod slow {
             };
             let seed = (from..from + SEEDS_MAX).find(finds).unwrap_or_else(|| panic!("{bug:?} is not found"));
             println!("{bug:?} is found by seed {seed}");
-            assert_eq!(broken(None, fault, seed), None, "seed {seed} with {fault} fails without {bug:?}");
+        }
+    }
+}
+
+mod full {
+    use super::*;
+
+    #[test]
+    fn nothing_is_found_without_a_planted_bug() {
+        for (fault, seed) in std::collections::BTreeSet::from(FOUND.map(|(_, fault, seed, _)| (fault, seed))) {
+            assert_eq!(broken(None, fault, seed), None, "seed {seed} with {fault}");
         }
     }
 
@@ -87,10 +97,6 @@ mod slow {
             |seed| sleeping_games(2).run_one(seed, &Kept::default(), Looked::default()).expect("it can be run").hash;
         (0..2).for_each(|seed| assert_eq!(hash(seed), hash(seed), "seed {seed}"));
     }
-}
-
-mod full {
-    use super::*;
 
     #[test]
     fn seeds_cover_every_event() {

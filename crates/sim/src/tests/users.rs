@@ -38,7 +38,7 @@ const FOUND: [(Bug, FaultKind, u64, &[Promise]); 12] = [
     (Bug::ClosedEffectRecorded, FaultKind::Delay, 0, &[Promise::Effects]),
     (Bug::IdleRoomsForgotten, FaultKind::Transfer, 2, &[Promise::Timers, Promise::Effects, Promise::Rooms]),
     (Bug::RoomEndsWithEffects, FaultKind::Delay, 0, &[Promise::Rooms]),
-    (Bug::PresenceGapIgnored, FaultKind::Loss, 4, &[Promise::Presence]),
+    (Bug::PresenceGapIgnored, FaultKind::Loss, 7, &[Promise::Presence]),
     (Bug::PresenceWithoutGrace, FaultKind::Transfer, 0, &[Promise::Presence]),
     (Bug::AddressNeverPays, FaultKind::Delay, 8, &[Promise::Shares]),
 ];

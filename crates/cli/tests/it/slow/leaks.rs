@@ -72,20 +72,6 @@ fn the_printed_command_repeats_a_leak_with_claims() {
 }
 
 #[test]
-fn a_check_that_cannot_find_a_leak_says_so() {
-    for (from, to, status, message) in [
-        ("if (claims.admin) return", "return", 1, "WARNING: `disguise` never changed the state"),
-        ("if (claims.admin) return", "state.no.way", 1, "`disguise` failed for u1: "),
-        ("views = {", "views = { bad: ({ state }) => state.no.way,", 0, "the view \"bad\" never returned a value"),
-        ("views = {", "views = { spin() { for (;;) {} },", 1, "ended early: `:view u1 spin` failed: "),
-        ("if (!Object.values(state.numbers).includes(number)) ", "", 0, "were not tested: guess."),
-        ("export function disguise", "function unused", 0, "has views, but no `disguise`"),
-    ] {
-        sim("leaks-inconclusive", &HONEST.replace(from, to), &[]).1.ended_with(status).prints(&[message]);
-    }
-}
-
-#[test]
 fn unusable_claims_are_refused() {
     sim("leaks-refused", HONEST, &["--claims", "[]"]).1.ended_with(2).says(&["the claims must be a JSON object"]);
     let without_views = HONEST.replace("export const views", "const views");
@@ -141,4 +127,22 @@ export function disguise(state) { if (state.secret !== null) state.secret = 2 }
 #[test]
 fn a_leak_is_found_after_several_methods_that_rarely_accept_a_call() {
     sim("leaks-steps", CHECKOUT, &[]).1.ended_with(1).prints(&["the view \"secret\" depends on "]);
+}
+
+mod full {
+    use super::*;
+
+    #[test]
+    fn a_check_that_cannot_find_a_leak_says_so() {
+        for (from, to, status, message) in [
+            ("if (claims.admin) return", "return", 1, "WARNING: `disguise` never changed the state"),
+            ("if (claims.admin) return", "state.no.way", 1, "`disguise` failed for u1: "),
+            ("views = {", "views = { bad: ({ state }) => state.no.way,", 0, "the view \"bad\" never returned a value"),
+            ("views = {", "views = { spin() { for (;;) {} },", 1, "ended early: `:view u1 spin` failed: "),
+            ("if (!Object.values(state.numbers).includes(number)) ", "", 0, "were not tested: guess."),
+            ("export function disguise", "function unused", 0, "has views, but no `disguise`"),
+        ] {
+            sim("leaks-inconclusive", &HONEST.replace(from, to), &[]).1.ended_with(status).prints(&[message]);
+        }
+    }
 }

@@ -753,18 +753,6 @@ fn run(actions_max: usize, ops: Vec<Op>) -> Tally {
     tally
 }
 
-proptest! {
-    #![proptest_config(ProptestConfig { cases: 1024, ..ProptestConfig::default() })]
-
-    #[test]
-    fn the_promises_hold_in_any_order_of_events(
-        actions_max in 0..9usize,
-        ops in prop::collection::vec(op(), 1..100),
-    ) {
-        run(actions_max, ops);
-    }
-}
-
 #[test]
 fn generated_runs_cover_every_kind_of_event() {
     let mut runner = proptest::test_runner::TestRunner::deterministic();
@@ -796,5 +784,21 @@ fn generated_runs_cover_every_kind_of_event() {
     ];
     for kind in kinds {
         assert!(total.get(kind).is_some_and(|count| *count >= 50), "{kind} hardly happens: {total:?}");
+    }
+}
+
+mod full {
+    use super::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig { cases: 1024, ..ProptestConfig::default() })]
+
+        #[test]
+        fn the_promises_hold_in_any_order_of_events(
+            actions_max in 0..9usize,
+            ops in prop::collection::vec(op(), 1..100),
+        ) {
+            run(actions_max, ops);
+        }
     }
 }

@@ -140,42 +140,46 @@ fn lists_agree_with_a_plain_model() {
     });
 }
 
-/// A vector is only rebuilt by a snapshot, so the same few operations must not wear it out.
-#[test]
-fn lists_survive_many_repetitions_of_one_change() {
-    for_seeds(0..7, |seed, random| {
-        let size = pick(random, &[200, 700, 5000]);
-        let mut pair = Pair::new(random);
-        pair.splice(0, 0, size);
-        for _ in 0..3000 {
-            let (length, any) = (pair.plain.len(), below(pair.random, size));
-            match seed % 7 {
-                0 => pair.splice(any, 1, 1),
-                1 => pair.splice(length / 2, 0, 1),
-                2 => {
-                    pair.splice(any, 1, 0);
-                    pair.push();
+mod full {
+    use super::*;
+
+    /// A vector is only rebuilt by a snapshot, so the same few operations must not wear it out.
+    #[test]
+    fn lists_survive_many_repetitions_of_one_change() {
+        for_seeds(0..7, |seed, random| {
+            let size = pick(random, &[200, 700, 5000]);
+            let mut pair = Pair::new(random);
+            pair.splice(0, 0, size);
+            for _ in 0..3000 {
+                let (length, any) = (pair.plain.len(), below(pair.random, size));
+                match seed % 7 {
+                    0 => pair.splice(any, 1, 1),
+                    1 => pair.splice(length / 2, 0, 1),
+                    2 => {
+                        pair.splice(any, 1, 0);
+                        pair.push();
+                    }
+                    3 => {
+                        pair.splice(0, 0, 1);
+                        pair.keep_part(0, length);
+                    }
+                    4 => {
+                        pair.splice(length, 0, 70);
+                        pair.splice(0, 70, 0);
+                    }
+                    5 => {
+                        pair.insert_part(length, 0, any);
+                        pair.keep_part(any, length + any);
+                    }
+                    _ => {
+                        pair.splice(any, 0, 1);
+                        pair.splice(0, 1, 0);
+                    }
                 }
-                3 => {
-                    pair.splice(0, 0, 1);
-                    pair.keep_part(0, length);
-                }
-                4 => {
-                    pair.splice(length, 0, 70);
-                    pair.splice(0, 70, 0);
-                }
-                5 => {
-                    pair.insert_part(length, 0, any);
-                    pair.keep_part(any, length + any);
-                }
-                _ => {
-                    pair.splice(any, 0, 1);
-                    pair.splice(0, 1, 0);
-                }
+                pair.check(500);
             }
-            pair.check(500);
-        }
-        pair.check(1);
-        pair.versions.release();
-    });
+            pair.check(1);
+            pair.versions.release();
+        });
+    }
 }
