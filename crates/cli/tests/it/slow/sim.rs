@@ -180,7 +180,7 @@ mod full {
             |options: &[&str]| Running::start(program(&[&["sim", &app], options].concat()).stdin(Stdio::null()));
         let ended = |mut sim: Running, signal: &str, status: i32| {
             sim.signal(signal);
-            // Whoever writes to a pipe that is full does not hear.
+            // A process that is blocked on a full pipe cannot react to the signal.
             std::io::copy(&mut sim.0.stdout.take().expect("it is piped"), &mut std::io::sink()).expect("it is read");
             assert_eq!(sim.end(), Some(status));
         };
@@ -213,7 +213,7 @@ mod full {
         let script = COUNTER.replace("() => ({ d: 1 })", "() => { console.log('hello'); return { d: 1 } }");
         let app = TestDir::new("sim-silent").write("app.js", script);
         let ran = sim(&app, &["--seeds", "6", "--seconds", "10", "--faults", "disk-full,disk-error"]);
-        // Where that takes long, it is told how far it is.
+        // A slow run reports its progress.
         assert!(ran.stderr.lines().all(|line| line.ends_with(" of 6 seeds hold")), "{}", ran.stderr);
         let ran = sim(&app, &["--seed", "3", "--seconds", "3"]).ended_with(0);
         assert!(ran.stdout.lines().any(|line| line.contains(" log  ") && line.contains("hello")), "{}", ran.stdout);
