@@ -20,32 +20,12 @@ impl fmt::Display for Member {
 }
 
 pub(crate) fn is_quorum(groups: &[BTreeSet<Member>], has: impl Fn(&Member) -> bool) -> bool {
-    groups.iter().all(|group| is_majority(group, &has))
-}
-
-/// Returns whether the members selected by `has` could elect a leader, as far as a node with these groups can tell.
-///
-/// Two groups mean that the voters are changing. That change may have been completed or abandoned without this node, so
-/// either group may be the only one by now.
-pub(crate) fn could_be_quorum(groups: &[BTreeSet<Member>], has: impl Fn(&Member) -> bool) -> bool {
-    groups.iter().any(|group| is_majority(group, &has))
-}
-
-fn is_majority(group: &BTreeSet<Member>, has: impl Fn(&Member) -> bool) -> bool {
-    group.iter().filter(|member| has(member)).count() > group.len() / 2
+    groups.iter().all(|group| group.iter().filter(|member| has(member)).count() > group.len() / 2)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_majority_of_the_new_voters_could_be_a_quorum() {
-        let member = |name: &str| Member { name: name.into(), incarnation: Incarnation(1) };
-        let groups = [["b", "c"].map(member).into(), ["a", "b", "c"].map(member).into()];
-        assert!(could_be_quorum(&groups, |member| &*member.name != "b"));
-        assert!(!could_be_quorum(&groups, |member| &*member.name == "c"));
-    }
 
     #[test]
     fn a_joint_quorum_needs_a_majority_of_each_group() {

@@ -16,7 +16,7 @@ use super::log::entry_id;
 use super::network::{Link, RpcError, unreachable};
 use super::types::{AppendResponse, LogId};
 use crate::disk::EntryId;
-use crate::member::{Member, could_be_quorum};
+use crate::member::{Member, is_quorum};
 use crate::message::{Extent, Older, Resume};
 use crate::wire::kind;
 
@@ -82,12 +82,12 @@ impl Engine {
         self.restart_gate.strangers.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Returns whether the nodes selected by `has` are a majority of the voters. During a membership change, a majority
-    /// of either the old or the new voters is enough.
+    /// Returns whether the nodes selected by `has` are a majority of the voters. During a membership change, they must
+    /// be a majority of both the old and the new voters.
     pub(crate) fn is_majority(&self, has: impl Fn(&NodeName) -> bool) -> bool {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow();
-        could_be_quorum(metrics.membership_config.membership().get_joint_config(), |member| has(&member.name))
+        is_quorum(metrics.membership_config.membership().get_joint_config(), |member| has(&member.name))
     }
 
     pub(crate) fn extent(&self) -> Extent {
