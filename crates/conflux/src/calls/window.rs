@@ -16,6 +16,7 @@ use crate::calls::held::{HeldCalls, Turn};
 use crate::calls::outcome::{
     Answers, CallAnswer, Forgotten, Numbers, PerformError, Performed, Prediction, answer, request_id,
 };
+use crate::calls::skipped::SkippedCall;
 use crate::calls::trace;
 use crate::message::{Calls, SentCall};
 
@@ -23,23 +24,6 @@ use crate::message::{Calls, SentCall};
 const LATE_MAX: usize = 4096;
 /// Approximate size limit of one message that forwards calls to the leader.
 const MESSAGE_BYTES_MAX: usize = 256 * 1024;
-
-/// The error text for a call with a caller-chosen request id that the leader skipped. The other cause of a skip, an
-/// undecodable method, cannot occur within a cluster.
-const TOO_MANY_IDS: &str = "the cluster already stores the maximum number of chosen request ids \
-    (`Retention::chosen_ids_max`, --request-ids-max), and forgets none before it expires (`Retention::chosen_id`): \
-    perform the call later, or without an id of your own";
-
-/// Like `TOO_MANY_IDS`, for a call that states when it was first tried. A leader that started from a snapshot may
-/// skip such a call because it cannot rule out that the id was forgotten, although this node can.
-const NOT_TAKEN: &str = "the leader did not accept the request id, and the call never took effect: the cluster \
-    already stores the maximum number of chosen ids (`Retention::chosen_ids_max`), or that leader cannot tell \
-    whether it has forgotten this one since the first try. Perform it as a new call, or later";
-
-/// Like `NOT_TAKEN`, for a call that may wait for its turn. The leader's report of that may have been lost.
-const NOT_TAKEN_IN_ROOM: &str = "the leader did not accept the call, and it never took effect: its room is busy, its \
-    caller has used too much of the leader's time, or the cluster already stores the maximum number of chosen \
-    request ids (`Retention::chosen_ids_max`, --request-ids-max). Perform it again later";
 
 /// The error text for a call that fails because this node was cut off until the cluster stopped tracking its calls.
 const SESSION_OVER: &str = "this node was cut off for so long that its session expired, and the call's request id with it: \
@@ -244,7 +228,8 @@ impl<C: Container> Window<C> {
         let may_wait = pending.turn.is_some();
         if let Some(mut turn) = pending.turn.take() {
             let is_refused = matches!(outcome, Outcome::Void) && pending.method.is_some();
-            // The leader's notice may be lost. It has no other reason to refuse a call without a chosen id.
+            // The leader's notice may be lost. Its only other reason to refuse a call without a chosen id is its disk,
+            // which may recover before the deadline.
             turn.is_postponed |= is_refused && pending.chosen.is_none();
             if is_refused && self.held.must_repeat(&turn) {
                 self.held.end(*turn, Some(PendingCall { left: false, decided: None, ..pending }));
@@ -265,9 +250,10 @@ impl<C: Container> Window<C> {
             // any earlier try is known, unless the id may have been forgotten.
             (Outcome::Void, Some(_)) => match pending.first_try.as_deref() {
                 Some(time) if time.elapsed() < chosen_forgotten => Err(Forgotten),
-                _ if may_wait => Ok(Err(PerformError::NeverProposed { reason: NOT_TAKEN_IN_ROOM.into() })),
-                Some(_) => Ok(Err(PerformError::NeverProposed { reason: NOT_TAKEN.into() })),
-                None => Ok(Err(PerformError::NeverProposed { reason: TOO_MANY_IDS.into() })),
+                first_try => {
+                    let skipped = SkippedCall { may_wait, has_first_try: first_try.is_some() };
+                    Ok(Err(PerformError::NeverProposed { reason: skipped.reason() }))
+                }
             },
             (outcome, chosen) => Ok(answer(outcome, || request_id(&self.session, number, chosen.as_deref()))),
         };

@@ -217,6 +217,7 @@ impl Call {
                     self.chosen.as_deref().map(|id| RequestId::Chosen(id.into())).as_ref(),
                 ),
             may_be_doubted: is_before(by_snapshots),
+            may_meet_damage: one.began < known.damaged_until,
             session_is_over,
             // A node tells its callers that it is stopping before its status shows it.
             node_ended: dead

@@ -31,6 +31,8 @@ pub(crate) struct Given {
     /// Like `may_be_forgotten`, but it is the leader that cannot rule out the expiry. A leader that started from a
     /// snapshot knows less about expired request ids.
     pub(crate) may_be_doubted: bool,
+    /// Whether a node has had damaged files since the call began. A leader refuses a call whose room it cannot read.
+    pub(crate) may_meet_damage: bool,
     /// Whether the node's session (the numbered sequence of its calls) may have expired since it sent the call. If the
     /// answer was "unknown", also requires that the node has loaded a snapshot.
     pub(crate) session_is_over: bool,
@@ -42,8 +44,8 @@ pub(crate) struct Given {
 /// ids needs no such constant, because a run never reaches it.
 const OVERLOADED: &str = "this node is overloaded";
 
-/// The error for a request id that the leader did not accept.
-const PASSED_OVER: &str = "the leader did not accept the request id";
+/// Parts of the errors for a call that the leader has skipped, with and without a caller-chosen request id.
+const SKIPPED: [&str; 2] = ["the leader did not accept the call", "the leader could not take it"];
 
 /// Checks that an unknown outcome or a refusal is only reported at the deadline, or earlier for a valid reason.
 pub(crate) fn waited_out(number: usize, claim: &Claim, given: Given) -> Checked {
@@ -53,8 +55,9 @@ pub(crate) fn waited_out(number: usize, claim: &Claim, given: Given) -> Checked 
         Claim::Decided { .. } => true,
         Claim::NeverProposed { reason } => {
             let session_over = given.session_is_over && reason.contains("its session expired");
-            let passed_over = given.may_be_doubted && reason.starts_with(PASSED_OVER);
-            in_time || session_over || passed_over || reason.starts_with(OVERLOADED)
+            let is_skipped = SKIPPED.iter().any(|text| reason.contains(text));
+            let may_be_skipped = given.may_be_doubted || given.may_meet_damage;
+            in_time || session_over || (is_skipped && may_be_skipped) || reason.starts_with(OVERLOADED)
         }
         // The outcome of a sent call is unknown if its session has since expired.
         Claim::Unknown { .. } => in_time || given.session_is_over || given.may_be_forgotten,

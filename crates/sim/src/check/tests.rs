@@ -378,6 +378,7 @@ fn unanswered_and_prematurely_abandoned_performs_are_found() {
         chosen: false,
         may_be_forgotten: false,
         may_be_doubted: false,
+        may_meet_damage: false,
         session_is_over: false,
         node_ended: false,
     };
@@ -400,7 +401,10 @@ fn unanswered_and_prematurely_abandoned_performs_are_found() {
     }
     assert_eq!(reported(&Claim::Conflict, Given { chosen: true, ..at_once }), Ok(()));
     assert_eq!(reported(&unknown, Given { may_be_forgotten: true, ..at_once }), Ok(()));
-    let passed_over = never("the leader did not accept the request id, and the call never took effect");
+    let passed_over = never("the leader did not accept the call, and it never took effect");
+    let with_damage = Given { may_meet_damage: true, ..at_once };
+    assert_eq!(reported(&passed_over, with_damage), Ok(()));
+    assert_eq!(reported(&never("no leader"), with_damage), Err(Promise::NothingByHand));
     for (may_be_doubted, fair) in [(true, Ok(())), (false, Err(Promise::NothingByHand))] {
         assert_eq!(reported(&passed_over, Given { may_be_doubted, ..at_once }), fair);
         assert_eq!(reported(&unknown, Given { may_be_doubted, ..at_once }), Err(Promise::NothingByHand));

@@ -102,6 +102,8 @@ pub(crate) struct Known {
     pub(crate) members_change: bool,
     /// Whether a fault has temporarily swapped a node's disk for an older one.
     pub(crate) has_disk_aside: bool,
+    /// The trace's time at which the last fault that damages files has ended, or `u64::MAX` during such a fault.
+    pub(crate) damaged_until: u64,
     pub(crate) weather: Weather,
     /// The number of filler bytes for the next call, set by the `HugeCall` fault.
     pub(crate) huge: Option<u32>,
@@ -173,6 +175,7 @@ impl World {
             waiting: 0,
             members_change: false,
             has_disk_aside: false,
+            damaged_until: 0,
             weather: Weather::new(distance(schedule.seed), channel.clone()),
             huge: None,
             guest: false,

@@ -136,6 +136,13 @@ mod slow {
 mod full {
     use super::*;
 
+    /// In this seed, a flipped bit keeps the leader from reading a sleeping room.
+    #[test]
+    fn a_leader_with_a_damaged_file_may_refuse_a_call() {
+        let run = boards().run_one(84_001_098, &Kept::default(), Looked::default()).expect("it can be run");
+        assert_eq!(run.wrong, None);
+    }
+
     #[test]
     fn nothing_is_found_without_a_planted_bug() {
         for (fault, seed) in std::collections::BTreeSet::from(FOUND.map(|(_, fault, seed)| (fault, seed))) {

@@ -481,6 +481,7 @@ async fn damage_rooms(world: &Arc<World>, fault: &Fault) -> bool {
         }
         excuse(world, node, Excuse::Damage);
         world.known().history.had_damage = true;
+        world.known().damaged_until = u64::MAX;
         damaged.push((node, life));
     }
     let nodes = Vec::from_iter(damaged.iter().map(|(node, _)| *node));
@@ -499,6 +500,9 @@ async fn damage_rooms(world: &Arc<World>, fault: &Fault) -> bool {
         if nodes.iter().all(is_repaired) {
             // Until now, the only whole copy must not be wiped.
             world.known().members_change = false;
+            if !nodes.is_empty() {
+                world.known().damaged_until = world.trace.now();
+            }
             break;
         }
         sleep(Duration::from_millis(100)).await;
@@ -537,6 +541,7 @@ async fn flip(world: &Arc<World>, fault: &Fault) -> bool {
         files.set_content(&file, content);
     }
     excuse(world, fault.node, Excuse::Damage);
+    world.known().damaged_until = u64::MAX;
     sleep(fault.lasts).await;
     if world.open(fault.node).await {
         // A snapshot is only verified when it is read, which may be later. Until then the usual checks apply.
@@ -551,6 +556,7 @@ async fn flip(world: &Arc<World>, fault: &Fault) -> bool {
         put_in(world, fault.node, world.new_disk());
         world.open(fault.node).await;
     }
+    world.known().damaged_until = world.trace.now();
     reseat(world, fault.node).await;
     world.known().members_change = false;
     flipped
