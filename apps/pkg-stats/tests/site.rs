@@ -3,17 +3,15 @@
 #[allow(missing_docs, unreachable_pub, reason = "it is an example's, too")]
 mod registry;
 
-use std::io::{BufRead, BufReader};
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use conflux_testkit::{PATIENCE, Running, free_address, within};
 use serde_json::Value;
 
 use crate::registry::{ATTACK, Registry};
-
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Returns a command for the program that ignores the developer's `.npmrc` and proxies.
 fn program() -> Command {
@@ -24,15 +22,9 @@ fn program() -> Command {
 
 /// One process of the program.
 struct Site {
-    process: Child,
+    /// Dropping it kills the process.
+    _process: Running,
     address: String,
-}
-
-impl Drop for Site {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
-    }
 }
 
 struct Answer {
@@ -66,12 +58,11 @@ impl Site {
     }
 
     fn of(command: &mut Command) -> Site {
-        let mut process = command.stdout(Stdio::piped()).spawn().expect("the program starts");
-        let mut line = String::new();
-        BufReader::new(process.stdout.take().expect("it is piped")).read_line(&mut line).expect("it says something");
+        let mut process = Running::start(command.stdout(Stdio::piped()));
+        let line = process.stdout_lines().next().expect("it says something");
         let address = line.split(' ').next().unwrap_or_default().trim().to_owned();
         assert!(address.starts_with("http://"), "it says {line:?}");
-        Site { process, address }
+        Site { _process: process, address }
     }
 
     fn get(&self, path: &str) -> Answer {
@@ -88,15 +79,10 @@ impl Site {
 
     /// Waits until a page contains `text`.
     fn shows(&self, path: &str, text: &str) {
-        let begun = Instant::now();
-        loop {
+        within(|| {
             let page = self.get(path).body;
-            if page.contains(text) {
-                return;
-            }
-            assert!(begun.elapsed() < PATIENCE, "{path} never shows {text:?}, but {page}");
-            std::thread::sleep(Duration::from_millis(20));
-        }
+            if page.contains(text) { Ok(()) } else { Err(format!("{path} does not show {text:?}, but {page}")) }
+        });
     }
 }
 
@@ -329,12 +315,7 @@ fn cross_site_forms_change_nothing() {
 fn three_nodes_share_fetches_and_survive_one_crash() {
     let registry = Registry::new();
     let address = registry.start();
-    let ports: Vec<u16> = {
-        let held: Vec<TcpListener> =
-            (0..3).map(|_| TcpListener::bind("127.0.0.1:0").expect("a port is free")).collect();
-        held.iter().map(|held| held.local_addr().expect("it is bound").port()).collect()
-    };
-    let peers = format!("a=127.0.0.1:{},b=127.0.0.1:{},c=127.0.0.1:{}", ports[0], ports[1], ports[2]);
+    let peers = format!("a={},b={},c={}", free_address(), free_address(), free_address());
     let data = directory();
     let mut sites: Vec<Site> = std::thread::scope(|scope| {
         let starting = ["a", "b", "c"].map(|id| {

@@ -1,15 +1,14 @@
 // Plays a game in Chromium. Anna, Ben and the spectator Cleo each use their own node, and the leader is killed twice.
 
 import assert from 'node:assert/strict'
-import { execFile, spawn } from 'node:child_process'
+import { execFile } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { createServer } from 'node:http'
-import { createInterface } from 'node:readline'
 import { text } from 'node:stream/consumers'
 import { test } from 'node:test'
 import { promisify } from 'node:util'
-import { until } from 'conflux/testing'
+import { launch, until } from 'conflux/testing'
 import puppeteer from 'puppeteer-core'
 import { Webhook } from 'standardwebhooks'
 import { CONFLUX, createCluster } from './cluster.js'
@@ -173,22 +172,21 @@ test('a game and its webhook survive two killed leaders', async (t) => {
   )
 
   // The last player leaves, and the leader removes the room. Its whole history has one outcome of the webhook.
-  const watch = spawn(
-    process.execPath,
-    [CONFLUX, 'watch', '--from', '0', '--at', `http://${cluster.nodes[witness].http}`],
-    { stdio: ['ignore', 'pipe', 'inherit'] },
-  )
-  t.after(() => watch.kill())
-  const history = []
-  createInterface(watch.stdout).on('line', (line) => history.push(JSON.parse(line).action))
+  const watch = launch(['watch', '--from', '0', '--at', `http://${cluster.nodes[witness].http}`])
+  t.after(() => watch.stop())
+  const completeLines = () => watch.stdout.split('\n').slice(0, -1)
+  const history = () => completeLines().map((line) => JSON.parse(line).action)
   await leader.start()
   for (const page of [anna, ben]) {
     await shows(page, 'The result is saved')
     await press(page, '.heading button')
   }
-  await until('the removal of the room', () => history.some((entry) => entry?.room === room && entry.removed))
+  await until('the removal of the room', () =>
+    history().some((entry) => entry?.room === room && entry.removed),
+  )
   assert.equal(
-    history.filter((entry) => entry?.action?.type === 'DELIVERED' && entry.action.id === events[0].id).length,
+    history().filter((entry) => entry?.action?.type === 'DELIVERED' && entry.action.id === events[0].id)
+      .length,
     1,
   )
   await press(anna, '.brand')

@@ -1,18 +1,9 @@
 //! The program around a container in Rust goes through an incident again.
 
-use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output, Stdio};
 
-/// A node in a process of its own, which goes with the test.
-struct Node(Child);
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        drop(self.0.kill());
-        drop(self.0.wait());
-    }
-}
+use conflux_testkit::Running;
 
 fn counter(arguments: &[&str]) -> Output {
     let ran = Command::new(env!("CARGO_BIN_EXE_conflux-example-counter")).args(arguments).stdin(Stdio::null()).output();
@@ -31,19 +22,10 @@ fn incident() -> PathBuf {
     let file = Path::new(env!("CARGO_TARGET_TMPDIR")).join("counter.incident");
     // There from an earlier run, or not.
     drop(std::fs::remove_file(&file));
-    let mut child = Command::new(env!("CARGO_BIN_EXE_conflux-example-counter"))
-        .args(["node", "--id", "a", "--cluster-size", "1", "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"])
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("the program was built for this test");
-    let mut lines = BufReader::new(child.stderr.take().expect("it is piped")).lines();
-    let node = Node(child);
-    let at = lines
-        .find_map(|line| Some(line.expect("it is text").split_once("serves http://")?.1.split(',').next()?.to_owned()));
-    std::thread::spawn(move || lines.for_each(drop));
-    let at = at.expect("it says where it serves");
+    let mut command = Command::new(env!("CARGO_BIN_EXE_conflux-example-counter"));
+    command.args(["node", "--id", "a", "--cluster-size", "1", "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"]);
+    let mut node = Running::start(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()));
+    let at = node.stderr_lines().value_after("serves http://");
     for number in ["5", "7"] {
         assert!(counter(&["perform", "add", number, "--at", &at]).status.success());
     }

@@ -1,8 +1,6 @@
 import assert from 'node:assert/strict'
-import { spawn } from 'node:child_process'
-import { once } from 'node:events'
-import { createInterface } from 'node:readline'
 import { after, before, test } from 'node:test'
+import { launch } from 'conflux/testing'
 import puppeteer from 'puppeteer-core'
 import * as game from './public/game.js'
 
@@ -106,23 +104,16 @@ after(() => browser?.close())
 
 /** Starts the nodes, and opens the page of each in a window of its own. @param {import('node:test').TestContext} t */
 async function opened(t) {
-  const main = spawn(process.execPath, ['main.js', '0', '0', '0'], {
-    cwd: import.meta.dirname,
-    stdio: ['ignore', 'pipe', 'inherit'],
-  })
-  const ended = once(main, 'exit')
-  t.after(async () => {
-    main.kill()
-    await ended
-  })
+  const main = launch(['main.js', '0', '0', '0'], { program: process.execPath, cwd: import.meta.dirname })
+  t.after(() => main.stop('SIGTERM'))
+  const [, ...addresses] = await main.until('three addresses', () => /^(.+)\n(.+)\n(.+)\n/.exec(main.stdout))
   /** @type {Page[]} */
   const pages = []
-  for await (const address of createInterface(main.stdout)) {
+  for (const address of addresses) {
     const page = await (await browser.createBrowserContext()).newPage()
     await page.goto(address)
-    if (pages.push(page) === 3) break
+    pages.push(page)
   }
-  assert.equal(pages.length, 3)
   return pages
 }
 

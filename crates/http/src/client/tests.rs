@@ -60,7 +60,7 @@ fn listen() -> (TcpListener, String) {
 
 /// Returns an address with no listener.
 fn unused_address() -> String {
-    listen().1
+    format!("http://{}", conflux_testkit::free_address())
 }
 
 /// Returns the request's method and path, and its body.

@@ -1,12 +1,9 @@
 import assert from 'node:assert/strict'
-import { spawn } from 'node:child_process'
-import { once } from 'node:events'
 import fs from 'node:fs'
 import os from 'node:os'
 import path from 'node:path'
-import { createInterface } from 'node:readline'
 import { after, before, test } from 'node:test'
-import { freePort } from 'conflux/testing'
+import { freePort, launch } from 'conflux/testing'
 import puppeteer from 'puppeteer-core'
 import { build, createServer } from 'vite'
 import { openNodes } from '../nodes.js'
@@ -182,24 +179,19 @@ test('pages keep working after the leader closes', async () => {
  * @param {import('node:test').TestContext} t @param {string[]} args
  */
 async function start(t, args) {
-  const program = spawn(process.execPath, args, { cwd: root, stdio: ['pipe', 'pipe', 'inherit'] })
-  t.after(async () => {
-    program.kill()
-    if (program.exitCode === null && program.signalCode === null) await once(program, 'exit')
-  })
-  const lines = createInterface(program.stdout)[Symbol.asyncIterator]()
-  const { value } = await lines.next()
-  assert.match(value, /^the page: http/)
-  return { program, lines, page: await visit(value.split(' ')[2]) }
+  const program = launch(args, { program: process.execPath, cwd: root })
+  t.after(() => program.stop('SIGTERM'))
+  const [, address] = await program.prints(/^the page: (http\S+)\s/m)
+  return { program, page: await visit(address) }
 }
 
 test('npm start opens nodes and a page, and closes a node on Enter', async (t) => {
   await Promise.all(nodes.map((node) => node.close()))
-  const { program, lines, page } = await start(t, ['main.js'])
+  const { program, page } = await start(t, ['main.js'])
   await add(page, 'Begin')
-  assert.equal((await lines.next()).value, 'press Enter to close a node')
+  await program.prints(/^press Enter to close a node$/m)
   program.stdin.write('\n')
-  assert.match((await lines.next()).value, /^node-1 is closed/)
+  await program.prints(/^node-1 is closed/m)
   await add(page, 'Continue')
   await shows(page, ['Begin', 'Continue'])
 })

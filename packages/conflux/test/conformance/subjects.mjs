@@ -1,14 +1,13 @@
 // The places where a container runs. Each subject has a cluster of its own, and the same three operations.
 import assert from 'node:assert/strict'
-import { execFile, spawn } from 'node:child_process'
-import { once } from 'node:events'
+import { execFile } from 'node:child_process'
 import fs from 'node:fs'
 import { createRequire } from 'node:module'
 import os from 'node:os'
 import path from 'node:path'
-import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
+import { launch } from 'conflux/testing'
 import { transformSync } from 'esbuild'
 
 export const PACKAGE = fileURLToPath(new URL('../..', import.meta.url))
@@ -72,22 +71,19 @@ async function scriptCluster(
     '--http',
     '127.0.0.1:0',
   ]
-  const child = spawn(command[0], [...command.slice(1), ...flags, ...more], {
-    stdio: ['ignore', 'ignore', 'pipe'],
-  })
-  const ended = once(child, 'exit')
-  const [urls, lines] = [{}, []]
-  await new Promise((resolve, reject) => {
-    createInterface(child.stderr)
-      .on('close', () => reject(new Error(lines.join('\n'))))
-      .on('line', (line) => {
-        lines.push(line)
-        const [found] = /http:\/\/127\.0\.0\.1:\d+/.exec(line) ?? []
-        if (found) urls[/\busers\b/.test(line) ? 'usersUrl' : 'url'] ??= found
-        if (urls.url && (urls.usersUrl || !more.includes('--users'))) resolve()
-      })
-  })
-  return { ...urls, lines, close: () => child.kill() && ended }
+  const [program, ...args] = command
+  const node = launch([...args, ...flags, ...more], { program })
+  // The last line may be incomplete.
+  const log = () => node.log.split('\n').slice(0, -1)
+  function printedUrl({ isForUsers }) {
+    const lines = log().filter((line) => /\busers\b/.test(line) === isForUsers)
+    return /http:\/\/127\.0\.0\.1:\d+/.exec(lines.join('\n'))?.[0]
+  }
+  const url = await node.until("the operators' address", () => printedUrl({ isForUsers: false }))
+  const usersUrl = more.includes('--users')
+    ? await node.until("the users' address", () => printedUrl({ isForUsers: true }))
+    : undefined
+  return { url, usersUrl, log, close: () => node.stop('SIGTERM') }
 }
 
 function openNode({ conflux }, options) {
@@ -111,7 +107,7 @@ const stateAt = async (url) => (await jsonAt(`${url}/state`)).state
 
 /** The reference: a script, through nothing but its HTTP routes. */
 export async function script(file, flags, command, data) {
-  const { url, usersUrl, lines, close } = await scriptCluster(file, flags, command, data)
+  const { url, usersUrl, log, close } = await scriptCluster(file, flags, command, data)
   async function perform(method, args, room) {
     const request = {
       method: 'POST',
@@ -132,7 +128,7 @@ export async function script(file, flags, command, data) {
     state: () => stateAt(url),
     rooms: async () => (await jsonAt(`${url}/rooms`)).rooms,
     status: () => jsonAt(`${url}/status`),
-    log: () => lines,
+    log,
   }
 }
 

@@ -138,11 +138,11 @@ test('a healthy cluster has no alert, and every metric that the rules and the da
 })
 
 test('a bucket that hangs raises alerts, and the backup catches up afterwards', async () => {
-  bucket.server.signal('SIGSTOP')
+  bucket.server.kill('SIGSTOP')
   await set({ during: true })
   await raised('ConfluxBackupLags')
   await troubled('backup')
-  bucket.server.signal('SIGCONT')
+  bucket.server.kill('SIGCONT')
   await cleared('ConfluxBackupLags')
   await until(
     'the upload',
@@ -170,7 +170,7 @@ test('a list of several pages is read to its end, and a purge deletes the batche
   const refused = await run(1, CONFLUX, ['verify', ...KEEP], {
     env: { ...bucket.variables, AWS_SECRET_ACCESS_KEY: 'wrong' },
   })
-  assert.match(refused.output, /403.*check AWS_ACCESS_KEY_ID/)
+  assert.match(refused.log, /403.*check AWS_ACCESS_KEY_ID/)
 })
 
 test('an issuer that is down raises an alert', async () => {
@@ -204,13 +204,13 @@ test('a failing timer and a failing server raise alerts', async () => {
 })
 
 test('lost nodes, a refused deploy and a leader without a backup raise alerts', async () => {
-  await nodes.c.kill()
+  await nodes.c.stop()
   await raised('ConfluxNodeDown')
   await troubled('member')
-  await nodes.b.kill()
+  await nodes.b.stop()
   await raised('ConfluxNoLeader')
   await troubled('quorum')
-  await nodes.a.kill()
+  await nodes.a.stop()
   write('next.js', APP.replace('spin()', 'renamed()'))
   for (const id of IDS) startNode(id, 'next.js', id === 'a' ? [] : undefined)
   await troubled('deploy')

@@ -22,7 +22,7 @@ const read = (file) => fs.readFileSync(path.join(project, file), 'utf8')
 const write = (file, content) => fs.writeFileSync(path.join(project, file), content)
 
 async function deploy(status, ...args) {
-  const { output } = await run(status, 'npm', ['run', '--silent', 'deploy', '--', ...args], inProject)
+  const { log: output } = await run(status, 'npm', ['run', '--silent', 'deploy', '--', ...args], inProject)
   if (process.env.VERBOSE) console.log(output)
   return output
 }
@@ -244,8 +244,8 @@ step('a deploy stops at the first node that fails, and goes back', async () => {
 
 async function interrupt(...args) {
   const interrupted = start('npm', ['run', 'deploy', '--', ...args], inProject)
-  await until('the second restart', () => interrupted.output.match(/: restarting\n/g)?.length === 2, 300)
-  await interrupted.kill()
+  await until('the second restart', () => interrupted.log.match(/: restarting\n/g)?.length === 2, 300)
+  await interrupted.stop()
 }
 
 step('an interrupted deploy is finished by the next, and can be taken back', async () => {

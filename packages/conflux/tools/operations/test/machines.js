@@ -83,11 +83,11 @@ export async function createMachine() {
       const group = fs.mkdtempSync(path.join(cgroup, name))
       system = start('sh', [path.join(import.meta.dirname, 'boot.sh'), layer, group, name])
       await until(`${name} to boot`, () => machine.run('echo up')).catch((error) =>
-        Promise.reject(new Error(`${error.message}\n${system.output}`)),
+        Promise.reject(new Error(`${error.message}\n${system.log}`)),
       )
     },
     /** Kills all processes at once, as a loss of power does. */
-    powerOff: () => system.kill(),
+    powerOff: () => system.stop(),
     async destroy() {
       machines.delete(machine)
       await machine.powerOff()

@@ -1,20 +1,20 @@
 // Starts programs, and ends them with the test.
 import assert from 'node:assert/strict'
-import { execFileSync, spawn } from 'node:child_process'
-import { once } from 'node:events'
+import { execFileSync } from 'node:child_process'
 import fs from 'node:fs'
 import os from 'node:os'
 import path from 'node:path'
-import { eventually } from 'conflux/testing'
+import { eventually, launch } from 'conflux/testing'
 
 export const root = path.join(import.meta.dirname, '..')
 export const CONFLUX = path.join(root, 'node_modules/.bin/conflux')
 export const directory = fs.mkdtempSync(path.join(os.tmpdir(), 'operations-'))
 
 // A user's shell has none of the variables that `npm test` and the test runner add.
-const variables = Object.fromEntries(
-  Object.entries(process.env).filter(([name]) => !/^(npm_|NODE_TEST_CONTEXT|AWS_)|_proxy$/i.test(name)),
+const unwanted = Object.keys(process.env).filter((name) =>
+  /^(npm_|NODE_TEST_CONTEXT|AWS_)|_proxy$/i.test(name),
 )
+const removals = Object.fromEntries(unwanted.map((name) => [name, undefined]))
 
 export const shell = (script) => execFileSync('sh', ['-ec', script], { encoding: 'utf8' })
 
@@ -25,43 +25,25 @@ assert.deepEqual(
 )
 shell('ip link set lo up')
 
-const running = new Set()
+const programs = []
 
 /** Starts a program in a process group of its own. */
-export function start(program, args, { env, ...options } = {}) {
-  const child = spawn(program, args, {
-    cwd: directory,
-    env: { ...variables, ...env },
-    detached: true,
-    stdio: ['ignore', 'pipe', 'pipe'],
-    ...options,
-  })
-  const started = { pid: child.pid, output: '', stdout: '' }
-  child.stdout.setEncoding('utf8').on('data', (text) => {
-    started.stdout += text
-  })
-  for (const stream of [child.stdout, child.stderr])
-    stream.setEncoding('utf8').on('data', (text) => {
-      started.output += text
-    })
-  started.ended = once(child, 'close').then(
-    ([status]) => running.delete(started) && Object.assign(started, { status }),
-  )
-  started.signal = (name) => running.has(started) && process.kill(-child.pid, name)
-  started.kill = (name = 'SIGKILL') => Promise.resolve(started.signal(name)).then(() => started.ended)
-  running.add(started)
+export function start(program, args, { env, cwd = directory } = {}) {
+  const started = launch(args, { program, cwd, env: { ...removals, ...env }, group: true })
+  started.stdin.end()
+  programs.push(started)
   return started
 }
 
 /** Runs a program, and asserts its exit status. */
 export async function run(status, program, args, options) {
-  const ran = await start(program, args, options).ended
-  assert.equal(ran.status, status, `${program} ${args.join(' ')}\n${ran.output}`)
+  const ran = start(program, args, options)
+  assert.equal(await ran.ended, status, `${program} ${args.join(' ')}\n${ran.log}`)
   return ran
 }
 
 export async function endAll() {
-  await Promise.all([...running].map(({ kill }) => kill()))
+  await Promise.all(programs.map((program) => program.stop()))
   fs.rmSync(directory, { recursive: true, force: true })
 }
 

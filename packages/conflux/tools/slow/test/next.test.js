@@ -1,9 +1,8 @@
 import assert from 'node:assert/strict'
-import { spawn, spawnSync } from 'node:child_process'
-import { once } from 'node:events'
+import { spawnSync } from 'node:child_process'
 import path from 'node:path'
-import { createInterface } from 'node:readline'
 import { test } from 'node:test'
+import { launch } from 'conflux/testing'
 import puppeteer from 'puppeteer-core'
 
 const root = path.join(import.meta.dirname, '..')
@@ -14,23 +13,11 @@ const options = {
 }
 
 /** Starts the built application on a free port until the test ends, and returns its address. */
-function start(t) {
-  const server = spawn(next, ['start', '--hostname', '127.0.0.1', '--port', '0'], {
-    ...options,
-    stdio: ['ignore', 'pipe', 'inherit'],
-  })
-  const exited = once(server, 'exit')
-  t.after(async () => {
-    server.kill('SIGKILL')
-    await exited
-  })
-  return new Promise((resolve, reject) => {
-    createInterface(server.stdout).on('line', (line) => {
-      const url = /http:\/\/127\.0\.0\.1:\d+/.exec(line)?.[0]
-      if (url) resolve(url)
-    })
-    exited.then(([status]) => reject(new Error(`next start exited with ${status}`)), reject)
-  })
+async function start(t) {
+  const server = launch(['start', '--hostname', '127.0.0.1', '--port', '0'], { ...options, program: next })
+  t.after(() => server.stop())
+  const [, url] = await server.prints(/(http:\/\/127\.0\.0\.1:\d+)\D/)
+  return url
 }
 
 async function newPage(t) {
