@@ -92,7 +92,7 @@ export async function startRooms(conflux, moreFlags = []) {
   /**
    * Opens a page of the quiet room at each of `nodes`. Returns a function that measures them until `ended` settles.
    *
-   * @param {Quiet} [quiet]
+   * @param {typeof cluster.nodes} [nodes] @param {Quiet} [quiet]
    */
   async function openQuietRoom(nodes = cluster.nodes, { address, homes } = {}) {
     const guests = await Promise.all(nodes.map((node) => guest(node, address)))

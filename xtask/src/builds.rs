@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use crate::examples::target;
+use crate::packing::build_javascript;
 use crate::steps::{Failure, run};
 
 /// Reduced feature sets. A build of the workspace unifies features, so it cannot see these break.
@@ -35,9 +36,25 @@ pub(crate) fn crates(root: &Path) -> Result<(), Failure> {
     run(root, &format!("cargo package {packages} --no-verify --allow-dirty --quiet"), &[])
 }
 
-/// Lints `bench/`.
+/// Lints and tests the benchmarks, without running them.
 pub(crate) fn bench(root: &Path) -> Result<(), Failure> {
-    lint(root, "bench", &[])
+    let bench = root.join("bench");
+    run_in_workspace(root, "bench", "cargo clippy --all-targets -- -D warnings", &[])?;
+    run_in_workspace(root, "bench", "cargo test", &[])?;
+
+    // The checks use the tools and the types of the npm package, and the types of the peers.
+    build_javascript(root)?;
+    for folder in ["cards", "tables"] {
+        run(&bench.join(folder), "npm install --no-package-lock --ignore-scripts --no-audit --no-fund", &[])?;
+    }
+    let unreadable = |error: std::io::Error| format!("cannot list {}: {error}", bench.display());
+    for entry in fs::read_dir(&bench).map_err(unreadable)? {
+        let folder = entry.map_err(unreadable)?.path();
+        if folder.join("package.json").exists() {
+            run(&folder, "npm run --silent check", &[])?;
+        }
+    }
+    Ok(())
 }
 
 /// Lints `fuzz/`, with the workspace's versions of the dependencies.
@@ -45,12 +62,13 @@ pub(crate) fn fuzz(root: &Path) -> Result<(), Failure> {
     let lock = root.join("fuzz/Cargo.lock");
     fs::copy(root.join("Cargo.lock"), &lock).map_err(|error| format!("cannot write {}: {error}", lock.display()))?;
     // With this variable, libFuzzer's C++ is not compiled. Nothing is linked, so the file need not exist.
-    lint(root, "fuzz", &[("CUSTOM_LIBFUZZER_PATH", "/unused/libfuzzer.a")])
+    let environment = [("CUSTOM_LIBFUZZER_PATH", "/unused/libfuzzer.a")];
+    run_in_workspace(root, "fuzz", "cargo clippy -- -D warnings", &environment)
 }
 
-/// Lints another workspace with this one's target directory and profile, so that both share compiled dependencies.
-fn lint(root: &Path, folder: &str, environment: &[(&str, &str)]) -> Result<(), Failure> {
+/// Runs Cargo in another workspace with this one's target directory and profile, so that both share compiled dependencies.
+fn run_in_workspace(root: &Path, folder: &str, line: &str, environment: &[(&str, &str)]) -> Result<(), Failure> {
     let target = target(root).display().to_string();
     let shared = [("CARGO_TARGET_DIR", target.as_str()), ("CARGO_PROFILE_DEV_DEBUG", "false")];
-    run(&root.join(folder), "cargo clippy -- -D warnings", &[&shared, environment].concat())
+    run(&root.join(folder), line, &[&shared, environment].concat())
 }

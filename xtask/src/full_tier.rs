@@ -5,7 +5,7 @@ use std::path::Path;
 use crate::parts::{Options, Part, Suite};
 use crate::steps::{Failure, run};
 use crate::workspace::{self, PACKAGES};
-use crate::{apps, builds, first_project, instructions, npm, release};
+use crate::{apps, builds, first_project, instructions, npm, release, sanitize};
 
 pub(crate) const FULL_TIER: Suite = Suite {
     name: "full",
@@ -77,8 +77,14 @@ const PARTS: &[Part] = &[
     },
     Part {
         name: "variants",
-        about: "the lints of reduced feature sets, macOS, Windows, the release workflow, bench/ and fuzz/",
+        about: "the lints of reduced feature sets, macOS, Windows, the release workflow and fuzz/",
         work: variants,
+    },
+    Part { name: "bench", about: "the lints and the tests of bench/", work: |root, _| builds::bench(root) },
+    Part {
+        name: "sanitizer",
+        about: "the states of scripts, which have most of the unsafe code, under AddressSanitizer",
+        work: |root, _| sanitize::sanitize(root),
     },
     Part {
         name: "instructions",
@@ -132,7 +138,6 @@ fn variants(root: &Path, _: &Options) -> Result<(), Failure> {
     builds::tests_without_features(root)?;
     release::check_types(root)?;
     release::check_workflow(root)?;
-    builds::bench(root)?;
     builds::fuzz(root)
 }
 
