@@ -14,7 +14,7 @@ const RUST: &str = "1.96.0";
 const LLVM: &str = "22.1.2";
 const ZIG: &str = "cargo-zigbuild==0.24.1 ziglang==0.15.2";
 
-/// The targets whose types CI checks. [`rust`] has their standard libraries.
+/// The targets whose types the full tier checks. [`rust`] has their standard libraries.
 pub(super) const CHECKED: [&str; 2] = ["aarch64-apple-darwin", "x86_64-pc-windows-msvc"];
 
 pub(super) fn directory(root: &Path) -> PathBuf {
