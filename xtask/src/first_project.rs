@@ -13,9 +13,10 @@ pub(crate) fn write(root: &Path, directory: &Path) -> Result<(), Failure> {
     // Without a list of packages, Cargo selects the same features as for `cargo run`, and so compiles only the addon.
     run(root, "cargo build", &[])?;
     let file = pack(root)?;
-    println!("\nbuilt {}, which is not optimized", file.display());
-    println!("before you deploy, build the optimized package with `cargo xtask npm`, and install it in the project\n");
-    execute(Command::new(built(root, "conflux")).args(["init", "--web"]).arg(directory).env("CONFLUX_TGZ", &file))
+    execute(Command::new(built(root, "conflux")).args(["init", "--web"]).arg(directory).env("CONFLUX_TGZ", &file))?;
+    println!("\nthe project uses {}, which is not optimized", file.display());
+    println!("before you deploy, build the optimized package with `cargo xtask npm`, and install it in the project");
+    Ok(())
 }
 
 /// Packs the unoptimized binaries with the mark that makes the package warn, and refuse to deploy.

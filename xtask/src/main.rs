@@ -67,8 +67,6 @@ Search for bugs, and measure:
           see `cargo xtask chaos --help`
   soak [--only PART,...] [--minutes N] [--from SEED]
           many seeds, long chaos, earlier releases and other platforms; see `cargo xtask soak --help`
-  sanitize
-          test script states, which contain most of the unsafe code, under AddressSanitizer; x86-64 Linux only
   bench [compare|transfer|users|cards|neighbours|large|sleep|scale|server|tables|devtools|npm|alone]
           benchmark conflux against its peers, the machine's limits and databases, and alone; see `cargo xtask bench --help`
 
@@ -78,6 +76,7 @@ Repeat one step:
   lint          check the format of Rust code, and run clippy
   site          build the manual as a static site in target/site, and check its links
   npm --check   test the npm package, after `cargo build --workspace --lib --bins --examples`
+  sanitize      test the states of scripts under AddressSanitizer; x86-64 Linux only
   instructions [--bless]
                 count the instructions of the hot paths. Lower counts become the baseline, and with --bless higher ones, too";
 

@@ -42,7 +42,8 @@ const target = `${process.platform}-${process.arch}${libc()}`
 /** Returns whether `cargo xtask init` has built this package, for a first try. */
 const isUnoptimized = () => fs.existsSync(path.join(__dirname, '..', 'native', 'UNOPTIMIZED'))
 
-const OPTIMIZE = 'Run `cargo xtask npm` in the repository of conflux, and install the .tgz that it names.'
+const OPTIMIZE =
+  'Run `cargo xtask npm` in the repository of conflux, and then `npm install FILE.tgz` in this project, with the file that it names.'
 
 let hasWarned = false
 
@@ -93,7 +94,7 @@ function whyMissing(file) {
 }
 
 const REBUILD =
-  'Clone the repository on such a machine, run `cargo xtask npm`, and install the .tgz that it names.'
+  'Clone the repository on such a machine, run `cargo xtask npm`, and then `npm install FILE.tgz` in this project, with the file that it names.'
 
 /** Explains a message of the system's loader about a C library that is too old. Returns `null` for others. @param {string} message */
 function oldLibc(message) {
