@@ -120,7 +120,7 @@ impl Hub {
             answers: FuturesUnordered::new(),
             reads: FuturesUnordered::new(),
             readers: Arc::new(Semaphore::new(READS_MAX)),
-            tabs: Tabs::new(),
+            tabs: Tabs::default(),
             by_room: Lookup::new(),
             subscriptions: BTreeSet::new(),
             signalling: Vec::new(),
@@ -662,10 +662,11 @@ impl Hub {
         }
         let ended = Stopwatch::start();
         let now = ended.at;
-        tab.charge(pool, begun.until(ended));
+        let took = begun.until(ended);
+        tab.charge(pool, took);
         if has_views {
-            tab.served = Some((begun.at, begun.until(ended)));
-            tab.quickness.note_update(begun.until(ended));
+            tab.served = Some((begun.at, took));
+            tab.quickness.note_update(took);
         }
         if !is_whole {
             self.unfinished.push(id);

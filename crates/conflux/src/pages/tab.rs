@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::api::json::{JsonOutcome, JsonViews, Principal};
-use crate::base::lookup::Lookup;
+use crate::base::lookup::SerialLookup;
 use crate::base::offload::wake_after_work;
 use crate::pages::account::Account;
 use crate::pages::answer::{Audience, CONFLICT, answer_of};
@@ -117,7 +117,7 @@ impl Link {
     }
 }
 
-pub(super) type Tabs = Lookup<PageId, Box<Tab>>;
+pub(super) type Tabs = SerialLookup<PageId, Box<Tab>>;
 
 /// The part of a page that belongs to the task that computes updates.
 pub(super) struct Tab {

@@ -121,7 +121,13 @@ impl<V> Entries<V> {
     }
 
     fn get(&self, text: &str) -> Option<&V> {
-        let Some(id) = SeriesId::parse(text) else { return self.texts.get(text) };
+        match SeriesId::parse(text) {
+            Some(id) => self.get_numbered(id),
+            None => self.texts.get(text),
+        }
+    }
+
+    fn get_numbered(&self, id: SeriesId<'_>) -> Option<&V> {
         let calls = self.of_series(id)?;
         Some(&calls[search(calls, id.number).ok()?].1)
     }
@@ -197,14 +203,14 @@ impl<C: Container> ChosenIds<C> {
 
     /// Returns the call digest and outcome stored for a request id. A `NumberedCall` whose client has since made a
     /// later call counts as decided, with a forgotten outcome.
-    pub(crate) fn find(&self, id: &str) -> Option<(Digest, Outcome<C>)> {
-        match self.entries.get(id) {
-            Some(entry) => Some((entry.call, entry.outcome.clone())),
-            None => self
-                .series(id)
-                .is_some_and(|id| self.entries.last_of(id) > Some(id.number))
-                .then(|| (ANY_CALL, Outcome::forgotten())),
+    pub(crate) fn find(&self, text: &str) -> Option<(Digest, Outcome<C>)> {
+        let contents = |entry: &Entry<C>| (entry.call, entry.outcome.clone());
+        let Some(id) = SeriesId::parse(text) else { return self.entries.texts.get(text).map(contents) };
+        if let Some(entry) = self.entries.get_numbered(id) {
+            return Some(contents(entry));
         }
+        let has_later_call = self.is_bounded && self.entries.last_of(id) > Some(id.number);
+        has_later_call.then(|| (ANY_CALL, Outcome::forgotten()))
     }
 
     /// Like [`find`](Self::find), but without an operator's call it finds that of another owner. If several have used the id,
