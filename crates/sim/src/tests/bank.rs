@@ -150,7 +150,8 @@ impl Container for Account {
     }
 
     fn ended(&self, state: &State) -> bool {
-        state.is_closed
+        // A call may plan a timer before the leader removes a closed account, and that timer may make another payment.
+        state.is_closed && state.balance == 0
     }
 
     fn invariant(&self, state: &State) -> Result<(), String> {
