@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use crate::common::{action, go};
+use crate::common::{action, go, patient};
 use conflux_script::ScriptContainer;
 use serde_json::{Value, json};
 
@@ -78,7 +78,8 @@ fn results(world: &str, functions: &[String], is_rewritten: bool) -> Vec<Value> 
     }
     // A file that names the loader's own global is left alone.
     text += if is_rewritten { "] // as it is" } else { "] // __conflux_spread" };
-    let container = ScriptContainer::from_source("t.mjs", &text).unwrap_or_else(|error| panic!("{error}\n{text}"));
+    let loaded = ScriptContainer::from_sources("t.mjs", [("t.mjs", text.as_str())], patient());
+    let container = loaded.unwrap_or_else(|error| panic!("{error}\n{text}"));
     let action: Value = serde_json::from_str(&action(go(&container))).unwrap();
     action["all"].as_array().unwrap().clone()
 }

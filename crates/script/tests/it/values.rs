@@ -1,8 +1,6 @@
 //! Tests of the values that states and actions may contain.
 
-use std::time::Duration;
-
-use crate::common::{action, batch, call, failure, go, rejection, saved, script, script_with};
+use crate::common::{action, batch, call, failure, go, patient, rejection, saved, script, script_with};
 use conflux_core::{Container, Decision, Payload, Random, Reject};
 use conflux_script::{Options, ScriptContainer};
 use serde_json::{Value, json};
@@ -335,8 +333,7 @@ const ODD: &[&str] = &[
 
 /// Loads the same script twice, once with the check of every property enabled. No call runs out of time.
 fn both(go: &str, reduce: &str) -> [ScriptContainer; 2] {
-    let options = Options { method_time: Duration::from_secs(600), ..Options::default() };
-    ["", CLOSELY].map(|comment| script_with(&format!("{go} {comment}"), reduce, options.clone()))
+    ["", CLOSELY].map(|comment| script_with(&format!("{go} {comment}"), reduce, patient()))
 }
 
 /// Returns functions of a state that produce each odd or invalid value, alone and nested.
@@ -369,7 +366,7 @@ fn fast_and_thorough_action_checks_agree() {
 /// Numbers are formatted by a library other than the engine, and the text must be the same.
 #[test]
 fn numbers_are_written_as_the_engine_writes_them() {
-    let container = script(
+    let container = script_with(
         "({ random }, kind) => {
           const n = []
           while (n.length < 5000) {
@@ -380,6 +377,7 @@ fn numbers_are_written_as_the_engine_writes_them() {
           return { n, text: n.map(String) }
         }",
         "s => s",
+        patient(),
     );
     for kind in 0..3 {
         let outcome = action(crate::common::decide(&container, &mut container.initial(), "go", &json!([kind])));

@@ -21,6 +21,11 @@ pub(crate) fn batch(base: u64) -> BatchContext {
     BatchContext { base: Index(base), stamps, seed: 7 }
 }
 
+/// Returns options for a method that computes for so long that a slow build or a busy machine could reach the usual limit.
+pub(crate) fn patient() -> Options {
+    Options { method_time: Duration::from_secs(600), ..Options::default() }
+}
+
 /// Builds an ES module from the sources of a method `go` and a reducer.
 pub(crate) fn script(go: &str, reduce: &str) -> ScriptContainer {
     script_with(go, reduce, Options::default())

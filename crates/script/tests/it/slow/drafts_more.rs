@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::common::{batch, call};
+use crate::common::{batch, call, patient};
 use conflux_core::{Container, Decision};
 use conflux_script::{Options, ScriptContainer, ScriptState};
 use serde_json::json;
@@ -14,11 +14,6 @@ fn container(initial: &str, reduce: &str, options: Options) -> ScriptContainer {
          export function reduce(state, {{ a }}) {{ {reduce} }}"
     );
     ScriptContainer::from_sources("t.js", [("t.js", text.as_str())], options).unwrap()
-}
-
-/// Options for tests that are slow on a busy machine.
-fn patient() -> Options {
-    Options { method_time: Duration::from_secs(600), ..Options::default() }
 }
 
 /// Decides all calls in as few batches as possible, and describes each outcome.
