@@ -192,4 +192,6 @@ const loads = [
 ]
 
 /** @type {Load[]} */
-export const PAYER_LOADS = loads.map((load) => ({ ...load, section: 'payers' }))
+export const PAYER_LOADS = loads.map((load) =>
+  Object.assign(load, /** @type {const} */ ({ section: 'payers' })),
+)
