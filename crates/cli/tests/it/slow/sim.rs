@@ -186,7 +186,7 @@ mod full {
         };
 
         // Of many seeds it tells now and then.
-        let mut sim = begun(&["--seeds", "100000", "--threads", "1"]);
+        let mut sim = begun(&["--seeds", "100000", "--seconds", "1", "--threads", "1"]);
         let mut log = sim.stderr_lines();
         log.line_with(" of 100000 seeds hold");
         ended(sim, "-INT", 130);
