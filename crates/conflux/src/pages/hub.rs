@@ -35,7 +35,7 @@ use crate::pages::sent_signals::SentSignals;
 use crate::pages::tab::{Pool, Query, Tab, Tabs};
 use crate::pages::update::{self, Caches, OpenView, Round, Watch};
 use crate::signals::SIGNAL_PAUSE;
-use crate::tables::Reading;
+use crate::tables::{Payer, Reading};
 
 pub(super) const NO_LEADER: &str = "this node has no leader";
 
@@ -98,7 +98,7 @@ pub(super) struct Hub {
     caches: Caches,
     /// The number of pages that the last round served.
     served: usize,
-    /// The pages that wait for their account, and those with a view to run again.
+    /// The pages that wait for their account or the end of a pause, and those with a view to run again.
     postponed: BTreeSet<(Instant, PageId)>,
     retries: BTreeSet<(Instant, PageId)>,
     /// The state of the last round.
@@ -581,6 +581,9 @@ impl Hub {
             let run = || round.state.run_live(rooms, (*reader, name), caller, args, Liveness::Once);
             let (run, ended) = ((!open.result.is_closed()).then(run), Stopwatch::start());
             tab.charge(pool, begun.until(ended));
+            if let Some(selects) = &mut self.selects {
+                selects.pauses.note_turn(|| Some(Payer::of(caller, tab.link.source)), begun.until(ended), ended.at);
+            }
             match run {
                 Some(run) if run.is_trial => {
                     open.reads = run.rooms;
@@ -610,10 +613,16 @@ impl Hub {
         ended
     }
 
-    /// Returns the pool that pays for a page's turn. Returns `None` if the page must wait for its account, or until its
-    /// sleeping rooms are read. Those are read on other threads, so that this task then finds them in the file's cache.
+    /// Returns the pool that pays for a page's turn. Returns `None` if the page must wait for its account, for the end of
+    /// a pause, or until its sleeping rooms are read. Those are read on other threads, so that this task then finds them in
+    /// the file's cache.
     fn admit(&mut self, id: PageId, round: &Round<'_>) -> Option<Pool> {
         let tab = self.tabs.get_mut(&id)?;
+        if let Some(end) = self.selects.as_ref().and_then(|it| it.pauses.end_of(|| tab.payer(), Instant::now())) {
+            tab.is_postponed = true;
+            self.postponed.insert((end, id));
+            return None;
+        }
         let pool = tab.pool().inspect_err(|until| {
             tab.link.account.log("user_views", POSTPONED);
             self.postponed.insert((*until, id));
@@ -665,6 +674,9 @@ impl Hub {
         let now = ended.at;
         let took = begun.until(ended);
         tab.charge(pool, took);
+        if let Some(selects) = &mut self.selects {
+            selects.pauses.note_turn(|| tab.payer(), took, now);
+        }
         if has_views {
             tab.served = Some((begun.at, took));
             tab.quickness.note_update(took);

@@ -9,6 +9,7 @@ mod backlog;
 mod command;
 mod hub;
 mod lending;
+mod pauses;
 mod quickness;
 mod selects;
 mod sent_signals;

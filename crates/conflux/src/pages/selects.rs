@@ -17,6 +17,7 @@ use crate::base::watch;
 use crate::pages::backlog::PageId;
 use crate::pages::command::Command;
 use crate::pages::lending::Returned;
+use crate::pages::pauses::Pauses;
 use crate::pages::tab::{Tab, Tabs};
 use crate::tables::{Progress, Reading, Tables, Versions, value_key};
 
@@ -44,6 +45,7 @@ struct Follower {
 pub(super) struct Selects {
     tables: Arc<Tables>,
     pub(super) progress: watch::Receiver<Progress>,
+    pub(super) pauses: Pauses,
     lender: UnboundedSender<Returned>,
     /// The commands that wait for a pass of the writer, each with its request.
     waiting: VecDeque<(u64, Command)>,
@@ -65,6 +67,7 @@ impl Selects {
         Selects {
             tables,
             progress,
+            pauses: Pauses::default(),
             lender,
             waiting,
             versions,

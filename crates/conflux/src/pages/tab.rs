@@ -20,7 +20,7 @@ use crate::pages::backlog::{Lane, PageId};
 use crate::pages::quickness::Quickness;
 use crate::pages::sent_signals::SentSignals;
 use crate::pages::update::OpenViews;
-use crate::tables::FollowedPage;
+use crate::tables::{FollowedPage, Payer};
 
 /// A single run of a view, of a signal's function or of its audience.
 #[derive(Clone)]
@@ -187,6 +187,12 @@ impl Tab {
             Pool::Main => self.link.account.charge_views(spent),
             Pool::Reserve => self.link.account.charge_reserve(spent),
         };
+    }
+
+    /// Returns the party that the page's slow selects count against. An operator is exempt.
+    pub(super) fn payer(&self) -> Option<Payer> {
+        let caller = self.query.as_ref().map(|open| &open.query.caller).or_else(|| self.principal.user())?;
+        Some(Payer::of(caller, self.link.source))
     }
 
     /// Returns whether the page's next turn runs a select.

@@ -17,9 +17,9 @@ const PAUSE_FACTOR: u32 = 10;
 /// Each abandoned run occupies a thread and a connection until it ends.
 const ABANDONED_MAX: usize = 4;
 
-/// The party that an overrun counts against.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Payer {
+/// The party that a slow select counts against.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Payer {
     User(String),
     /// The hash of a guest's address. A guest can take a new id at will.
     Address(u64),
@@ -27,7 +27,7 @@ pub(super) enum Payer {
 
 impl Payer {
     /// `source` is the hash of the caller's address, or 0 if that is not known.
-    pub(super) fn of(caller: &Caller, source: u64) -> Payer {
+    pub(crate) fn of(caller: &Caller, source: u64) -> Payer {
         if source != 0 && caller.id().starts_with("guest:") {
             Payer::Address(source)
         } else {
