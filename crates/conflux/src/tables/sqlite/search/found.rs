@@ -31,6 +31,11 @@ impl Match {
         self.index().value(&self.room, self.row, column)
     }
 
+    /// Returns the value of the column `_room`.
+    pub(super) fn room_token(&self) -> String {
+        self.room.bytes().fold("r".into(), |token, byte| format!("{token}{byte:02X}"))
+    }
+
     pub(super) fn score(&self, weights: &[f64]) -> Result<f64> {
         self.index().score(self.row, &self.frequencies, weights)
     }

@@ -11,11 +11,14 @@ use crate::tables::sqlite::scope::SharedScope;
 use crate::tables::sqlite::search::found::{Match, Tickets};
 use crate::tables::sqlite::search::index::indexed_text;
 use crate::tables::sqlite::search::marks::{Brackets, Marked};
-use crate::tables::sqlite::search::table::{self, Request};
+use crate::tables::sqlite::search::request::{Request, Requests};
+use crate::tables::sqlite::search::table::{self, Shared};
 use crate::tables::sqlite::values::text_of;
 
 /// The functions that make the argument of a search table.
 pub(in crate::tables::sqlite) const QUERY_FUNCTIONS: [&str; 2] = ["words", "words_in"];
+
+type ReadRooms = fn(String) -> Result<BTreeSet<String>>;
 
 type MatchFunction = fn(&Match, &Context<'_>) -> Result<SqlValue>;
 
@@ -31,15 +34,19 @@ const SNIPPET_TOKENS_MAX: i64 = 64;
 
 /// Adds the module of search tables and its functions to a connection.
 pub(in crate::tables::sqlite) fn register(connection: &Connection, scope: SharedScope) -> Result<()> {
+    let requests = Requests::new(scope.clone());
     let tickets = Tickets::new(scope);
-    table::register(connection, tickets.clone())?;
+    table::register(connection, Shared { tickets: tickets.clone(), requests: requests.clone() })?;
     connection.create_scalar_function("words_of", 2, PURE, |context| {
         Ok(indexed_text(&text_of(context.get_raw(0)), &text_of(context.get_raw(1))))
     })?;
     // One function for both would mistake a room whose name looks like a list for the rooms in that list.
-    connection
-        .create_scalar_function("words", 2, PURE, |context| request(context, |room| Ok(BTreeSet::from([room]))))?;
-    connection.create_scalar_function("words_in", 2, PURE, |context| request(context, rooms_in))?;
+    let readers: [ReadRooms; 2] = [|room| Ok(BTreeSet::from([room])), rooms_in];
+    for (name, read_rooms) in QUERY_FUNCTIONS.into_iter().zip(readers) {
+        let requests = requests.clone();
+        connection
+            .create_scalar_function(name, 2, PURE, move |context| Ok(requests.write(&request(context, read_rooms)?)))?;
+    }
     for (name, arity, function) in MATCH_FUNCTIONS {
         let tickets = tickets.clone();
         connection.create_scalar_function(name, arity, IMPURE, move |context| {
@@ -49,14 +56,13 @@ pub(in crate::tables::sqlite) fn register(connection: &Connection, scope: Shared
     Ok(())
 }
 
-/// Packs a text and the rooms that `read_rooms` finds in the second argument.
-fn request(context: &Context<'_>, read_rooms: fn(String) -> Result<BTreeSet<String>>) -> Result<Vec<u8>> {
+/// Returns a text and the rooms that `read_rooms` finds in the second argument.
+fn request(context: &Context<'_>, read_rooms: ReadRooms) -> Result<Request> {
     let rooms = match context.get_raw(1) {
         ValueRef::Null => BTreeSet::new(),
         rooms => read_rooms(text_of(rooms))?,
     };
-    let request = Request { text: text_of(context.get_raw(0)), rooms };
-    Ok(serde_json::to_vec(&request).expect("JSON can be written to memory"))
+    Ok(Request { text: text_of(context.get_raw(0)), rooms })
 }
 
 fn rooms_in(list: String) -> Result<BTreeSet<String>> {
@@ -73,16 +79,22 @@ fn match_of(tickets: &Tickets, context: &Context<'_>, function: &str) -> Result<
     })
 }
 
-/// Returns the text in a searched column with its occurrences, or `None` if the column is `null`.
+/// Returns the text in a column with its occurrences, or `None` if the column is `null`.
+///
+/// The columns are numbered as in the first release with tables: the searched ones, `_room`, `room`, and the keys.
 fn marked(found: &Match, column: i64) -> Result<Option<Marked>> {
-    let count = found.index().searched_count;
-    let position = usize::try_from(column).ok().filter(|position| *position < count).ok_or_else(|| {
-        function_error(format!("there is no searched column {column}: their numbers are 0 to {}", count - 1))
-    })?;
-    Ok(match found.value(position)? {
-        SqlValue::Text(text) => Some(Marked::new(text, &found.words)),
-        _ => None,
-    })
+    let index = found.index();
+    let count = index.searched_count;
+    let (value, words) = match usize::try_from(column) {
+        Ok(position) if position < count => (found.value(position)?, &*found.words),
+        Ok(position) if position == count => (found.room_token().into(), &[][..]),
+        Ok(position) if position <= index.column_count() => (found.value(position - 1)?, &[][..]),
+        _ => {
+            let last = count - 1;
+            return Err(function_error(format!("there is no column {column}: the searched columns are 0 to {last}")));
+        }
+    };
+    Ok((value != SqlValue::Null).then(|| Marked::new(text_of((&value).into()), words)))
 }
 
 fn brackets(context: &Context<'_>) -> Brackets {

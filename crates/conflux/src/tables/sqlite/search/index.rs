@@ -170,6 +170,10 @@ impl IndexReader {
         self.connection.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub(super) fn column_count(&self) -> usize {
+        self.value_sql.len()
+    }
+
     /// Returns the numbers of a room's rows in ascending order.
     pub(super) fn rows_of(&self, room: &str) -> Result<Vec<i64>> {
         let sql = format!(r#"select _row from "_{}" where room = ? order by _row"#, self.table);

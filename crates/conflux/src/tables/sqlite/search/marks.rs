@@ -111,8 +111,8 @@ impl Marked {
     }
 }
 
-/// Fuzzing hook: highlights a text's own words in it. Panics if it misses them, or changes the text.
-pub fn fuzz_search(text: &str) {
+/// Highlights a text's own words in it. Panics if it misses them, or changes the text.
+pub(super) fn fuzz_marks(text: &str) {
     let brackets = Brackets { open: "\0".into(), close: "\0".into() };
     let text = text.replace('\0', " ");
     let marked = Marked::new(text.clone(), &words_of(&text));

@@ -7,6 +7,7 @@
 //! - `marks` shows where a text has those words.
 //! - `index` stores the tokens of each room apart, finds rows, and scores them.
 //! - `found` hands a row that was found to the functions that mark or score it.
+//! - `request` carries the arguments of `words` to the search table.
 //! - `table` offers the index to SQL as `NAME_text`, and hides the rooms that a select may not see.
 //! - `functions` has the SQL functions that go with that table.
 
@@ -15,6 +16,7 @@ mod functions;
 mod index;
 mod marks;
 mod query;
+mod request;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -22,6 +24,11 @@ mod tokens;
 
 pub(super) use functions::{QUERY_FUNCTIONS, register};
 pub(super) use index::{IndexWriter, create_index, drop_index, fill_index};
-pub use marks::fuzz_search;
 pub(super) use table::{LISTING_PLAN, SEARCHING_PLAN, create_table_sql};
 pub(super) use tokens::unicode_fingerprint;
+
+/// Fuzzing hook: highlights a text's own words in it, and reads it as the argument of a search table.
+pub fn fuzz_search(text: &str) {
+    marks::fuzz_marks(text);
+    request::fuzz_requests(text);
+}

@@ -1,9 +1,10 @@
 //! The virtual table `NAME_text`, through which SQL searches a table.
 //!
-//! Its columns are the searched ones, `room`, the keys, and two hidden ones:
+//! Its columns are the searched ones, `room`, the keys, and three hidden ones:
 //!
 //! - `NAME_text` takes the result of `words`. When it is read, it gives a [ticket](super::found) for the row to `highlight`, `snippet` and `bm25`.
 //! - `rank` is the row's score.
+//! - `_room` is a token for the row's room. It remains because released SQL can name it.
 //!
 //! The table has only the rows of the rooms in the running statement's [`Scope`], whatever its argument is.
 
@@ -11,7 +12,7 @@
 
 use std::borrow::Cow;
 use std::cell::OnceCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{CStr, CString, c_int};
 use std::sync::Arc;
 
@@ -21,21 +22,28 @@ use rusqlite::types::{Null, ValueRef};
 use rusqlite::vtab::IndexConstraintOp::{SQLITE_INDEX_CONSTRAINT_EQ, SQLITE_INDEX_CONSTRAINT_MATCH};
 use rusqlite::vtab::{Context, CreateVTab, Filters, IndexInfo, Module, VTab, VTabConnection, VTabCursor, VTabKind};
 use rusqlite::{Connection, Error, Result, ffi};
-use serde::{Deserialize, Serialize};
 
 use crate::tables::sqlite::scope::Scope;
 use crate::tables::sqlite::search::found::{Match, Tickets};
 use crate::tables::sqlite::search::index::{Frequency, IndexReader};
 use crate::tables::sqlite::search::query::{Word, words_of};
+use crate::tables::sqlite::search::request::{Operator, Request, Requests, Search};
 use crate::tables::sqlite::values::{ROOM_DEFINITION, definition};
 
 /// The ends of the lines of `explain query plan` for a search table with a query, and for one without.
 pub(in crate::tables::sqlite) const SEARCHING_PLAN: &str = "searching";
 pub(in crate::tables::sqlite) const LISTING_PLAN: &str = "listing";
 
-pub(super) fn register(connection: &Connection, tickets: Tickets) -> Result<()> {
+/// The state that the search tables of a connection share with its search functions.
+#[derive(Clone)]
+pub(super) struct Shared {
+    pub(super) tickets: Tickets,
+    pub(super) requests: Requests,
+}
+
+pub(super) fn register(connection: &Connection, shared: Shared) -> Result<()> {
     const MODULE: Module<SearchTable> = Module::read_only_module();
-    connection.create_module("search", &MODULE, Some(tickets))
+    connection.create_module("search", &MODULE, Some(shared))
 }
 
 /// Returns the statement that creates a table's search table in a schema of SQLite.
@@ -47,31 +55,15 @@ pub(in crate::tables::sqlite) fn create_table_sql(schema: &str, table: &Table) -
     format!(r#"create virtual table {schema}."{name}_text" using search("{name}", {searched}{ROOM_DEFINITION}{keys})"#)
 }
 
-/// The arguments of `words` or `words_in`. They travel as JSON in a blob, which no parameter of a statement can be.
-#[derive(Serialize, Deserialize)]
-pub(super) struct Request {
-    pub(super) text: String,
-    pub(super) rooms: BTreeSet<String>,
-}
-
-impl Request {
-    fn read(value: ValueRef<'_>) -> Result<Request> {
-        let request = match value {
-            ValueRef::Null => Some(Request { text: String::new(), rooms: BTreeSet::new() }),
-            ValueRef::Blob(json) => conflux_core::plain_json::from_slice(json).ok(),
-            _ => None,
-        };
-        let advice = "a search must get the unchanged result of words(), as in: from issues_text(words(:text, :room))";
-        request.ok_or_else(|| Error::ModuleError(advice.into()))
-    }
-}
+/// The rows that a search has found, by their rooms and numbers.
+type Found = BTreeMap<(Arc<str>, i64), Vec<Frequency>>;
 
 #[repr(C)]
 struct SearchTable {
     base: ffi::sqlite3_vtab,
     index: Arc<IndexReader>,
-    tickets: Tickets,
-    /// The position of the hidden column `NAME_text`. The column `rank` follows it.
+    shared: Shared,
+    /// The position of the hidden column `NAME_text`. The columns `rank` and `_room` follow it.
     match_column: c_int,
 }
 
@@ -80,13 +72,13 @@ unsafe impl Send for SearchTable {}
 
 // SAFETY: The struct has the C layout, and starts with `sqlite3_vtab`.
 unsafe impl VTab for SearchTable {
-    type Aux = Tickets;
+    type Aux = Shared;
     type Cursor<'a> = Cursor<'a>;
 
     /// `arguments` are those that [`create_table_sql`] has written.
     fn connect(
         database: &mut VTabConnection,
-        tickets: Option<&Tickets>,
+        shared: Option<&Shared>,
         _module: &str,
         _schema: &str,
         name: &str,
@@ -103,10 +95,11 @@ unsafe impl VTab for SearchTable {
         let search_table = SearchTable {
             base: ffi::sqlite3_vtab::default(),
             index: Arc::new(IndexReader::new(connection, table.trim_matches('"'), &columns, searched_count)),
-            tickets: tickets.expect("the module is registered with its tickets").clone(),
+            shared: shared.expect("the module is registered with its state").clone(),
             match_column: c_int::try_from(columns.len()).map_err(|_| malformed())?,
         };
-        let declaration = format!(r#"create table x({}, "{name}" hidden, rank hidden)"#, definitions.join(", "));
+        let declaration =
+            format!(r#"create table x({}, "{name}" hidden, rank hidden, _room hidden)"#, definitions.join(", "));
         Ok((CString::new(declaration).map_err(|_| malformed())?.into(), search_table))
     }
 
@@ -159,54 +152,91 @@ impl CreateVTab for SearchTable {
 impl SearchTable {
     /// Returns the only room that the running statement may see, if it is confined to one.
     fn only_room(&self) -> Option<String> {
-        match self.tickets.scope.get() {
+        match self.shared.tickets.scope.get() {
             Scope::Room(room) if !bugs::is(Bug::SearchIgnoresScope) => Some(room),
             _ => None,
         }
     }
 
     /// Returns all rows in scope.
-    fn list(&self) -> Result<Vec<Match>> {
+    fn list(&self) -> Result<Found> {
         let rooms = match self.only_room() {
             Some(room) => vec![room],
             None => self.index.rooms()?,
         };
-        let mut matches = Vec::new();
-        for room in rooms {
-            let rows = self.index.rows_of(&room)?.into_iter().map(|row| (row, Vec::new()));
-            matches.extend(self.matches(&room, &Arc::default(), rows));
+        let mut found = Found::new();
+        for room in rooms.into_iter().map(Arc::<str>::from) {
+            found.extend(self.index.rows_of(&room)?.into_iter().map(|row| ((room.clone(), row), Vec::new())));
         }
-        Ok(matches)
+        Ok(found)
     }
 
-    /// Returns the rows in scope that satisfy all requests.
-    fn search(&self, requests: &[Request]) -> Result<Vec<Match>> {
-        let words: Arc<[Word]> = requests.iter().flat_map(|request| words_of(&request.text)).collect();
+    fn read_search(&self, argument: ValueRef<'_>) -> Result<Search> {
+        let search = match argument {
+            ValueRef::Null => Some(Search::Words(Request { text: String::new(), rooms: BTreeSet::new() })),
+            argument => argument.as_str().ok().and_then(|text| self.shared.requests.read(text)),
+        };
+        let advice = "a search must get the results of words(), with nothing but AND, OR, NOT and parentheses between them, \
+                      as in: from issues_text(words(:text, :room))";
+        search.ok_or_else(|| Error::ModuleError(advice.into()))
+    }
+
+    /// Returns the rows in scope that satisfy a search, and adds the words to mark in them to `marked`.
+    fn search(&self, search: &Search, marked: &mut Vec<Word>) -> Result<Found> {
+        let (operator, operands) = match search {
+            Search::Words(request) => return self.find(request, marked),
+            Search::Joined(operator, operands) => (*operator, operands),
+        };
+        let mut found = self.search(&operands[0], marked)?;
+        for operand in &operands[1..] {
+            if operator == Operator::Not {
+                let excluded = self.search(operand, &mut Vec::new())?;
+                found.retain(|row, _| !excluded.contains_key(row));
+                continue;
+            }
+            let mut further = self.search(operand, marked)?;
+            if operator == Operator::And {
+                found.retain(|row, _| further.contains_key(row));
+                further.retain(|row, _| found.contains_key(row));
+            }
+            for (row, frequencies) in further {
+                found.entry(row).or_default().extend(frequencies);
+            }
+        }
+        Ok(found)
+    }
+
+    fn find(&self, request: &Request, marked: &mut Vec<Word>) -> Result<Found> {
+        let words = words_of(&request.text);
         let only_room = self.only_room();
-        let is_in_scope = |room: &String| only_room.as_ref().is_none_or(|own| own == room);
-        let is_requested = |room: &String| requests.iter().all(|request| request.rooms.contains(room));
-
-        let mut matches = Vec::new();
-        for room in requests[0].rooms.iter().filter(|room| is_in_scope(room) && is_requested(room)) {
-            matches.extend(self.matches(room, &words, self.index.find(room, &words)?.into_iter()));
+        let mut found = Found::new();
+        for room in request.rooms.iter().filter(|room| only_room.as_ref().is_none_or(|own| own == *room)) {
+            let room = Arc::<str>::from(room.as_str());
+            let rows = self.index.find(&room, &words)?;
+            found.extend(rows.into_iter().map(|(row, frequencies)| ((room.clone(), row), frequencies)));
         }
-        Ok(matches)
+        marked.extend(words);
+        Ok(found)
     }
 
-    fn matches(
-        &self,
-        room: &str,
-        words: &Arc<[Word]>,
-        rows: impl Iterator<Item = (i64, Vec<Frequency>)>,
-    ) -> impl Iterator<Item = Match> {
-        let room = Arc::<str>::from(room);
-        rows.map(move |(row, frequencies)| Match {
+    /// Returns the rows in scope that satisfy all arguments.
+    fn matches<'a>(&self, arguments: impl Iterator<Item = ValueRef<'a>>) -> Result<Vec<Match>> {
+        let searches = arguments.map(|argument| self.read_search(argument)).collect::<Result<Vec<_>>>()?;
+        let mut words = Vec::new();
+        let found = if searches.is_empty() {
+            self.list()?
+        } else {
+            self.search(&Search::Joined(Operator::And, searches), &mut words)?
+        };
+        let words = Arc::<[Word]>::from(words);
+        let matches = found.into_iter().map(|((room, row), frequencies)| Match {
             index: Arc::downgrade(&self.index),
             words: words.clone(),
-            room: room.clone(),
+            room,
             row,
             frequencies,
-        })
+        });
+        Ok(matches.collect())
     }
 }
 
@@ -255,9 +285,7 @@ fn weights_in(text: &str) -> Result<Vec<f64>> {
 unsafe impl VTabCursor for Cursor<'_> {
     fn filter(&mut self, request_count: c_int, _plan: Option<&CStr>, arguments: &Filters<'_>) -> Result<()> {
         let mut arguments = arguments.iter();
-        let requests = arguments.by_ref().take(request_count as usize).map(Request::read);
-        let requests = requests.collect::<Result<Vec<_>>>()?;
-        self.matches = if requests.is_empty() { self.table.list()? } else { self.table.search(&requests)? };
+        self.matches = self.table.matches(arguments.by_ref().take(request_count as usize))?;
         self.position = 0;
         self.weights.clear();
         arguments.try_for_each(|rank| self.restrict_rank(rank))
@@ -275,9 +303,10 @@ unsafe impl VTabCursor for Cursor<'_> {
     fn column(&self, context: &mut Context, column: c_int) -> Result<()> {
         let found = &self.matches[self.position];
         match column - self.table.match_column {
-            0 => context.set_result(self.table.tickets.issue(found.clone())),
+            0 => context.set_result(self.table.shared.tickets.issue(found.clone())),
             1 if found.words.is_empty() => context.set_result(Null),
             1 => context.set_result(found.score(&self.weights)?),
+            2 => context.set_result(found.room_token()),
             _ if column as usize == self.table.index.searched_count => context.set_result(&*found.room),
             _ => context.set_result(found.value(column as usize)?),
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use conflux_core::{Random, Select};
 use serde_json::{Value, json};
 
-use crate::tables::sqlite::search::marks::fuzz_search;
+use crate::tables::sqlite::search::fuzz_search;
 use crate::tables::sqlite::search::query::words_of;
 use crate::tables::sqlite::search::tokens::tokens;
 use crate::tables::sqlite::testing::{Fixture, notes};
@@ -101,10 +101,36 @@ fn the_forms_of_fts5_keep_working() {
         ("(select 'bug' as word) join notes_text(words(word, :room))".into(), vec![3]),
         (format!("{SEARCH} order by bm25(nullif(notes_text, id), length(nullif(id, title)))"), vec![3, 2, 1]),
         ("notes_text(words(:text, null))".into(), vec![]),
+        (format!("{SEARCH} where _room = 'r' || hex(:room) order by id"), vec![1, 2, 3]),
     ] {
         let fixture = with_ranked_notes(&format!("select id from {rest}"));
         assert_eq!(fixture.column(&json!({"text": "login"})), expected, "{rest}");
     }
+}
+
+#[test]
+fn searches_can_be_joined_by_the_operators_of_fts5() {
+    for (expression, expected) in [
+        ("<bug> OR <fails>", vec![2, 3]),
+        ("<login> AND <budget>", vec![1]),
+        ("<login> NOT <bug> NOT <office>", vec![2]),
+        ("<bug> OR <login> AND <fails>", vec![2, 3]),
+        ("(<bug> OR <login>) AND <fails>", vec![2]),
+        ("<login> NOT (<bug> OR <fails>)", vec![1]),
+        ("<login> NOT <>", vec![1, 2, 3]),
+    ] {
+        let argument = expression.replace('<', "' || words('").replace('>', "', :room) || '");
+        let fixture = with_ranked_notes(&format!("select id from notes_text('{argument}') order by id"));
+        fixture.set_note("other", 4, "Bug", "login fails");
+        assert_eq!(fixture.column(&json!({})), expected, "{expression}");
+    }
+}
+
+#[test]
+fn highlight_returns_an_unsearched_column_unchanged() {
+    let columns = [2, 3, 4].map(|column| format!("highlight(notes_text, {column}, '[', ']')")).join(" || ' ' || ");
+    let fixture = with_ranked_notes(&format!("select {columns} from {SEARCH}"));
+    assert_eq!(fixture.column(&json!({"text": "bug"})), ["r6F776E own 3"]);
 }
 
 #[test]
@@ -125,10 +151,14 @@ fn a_misused_search_says_what_to_write() {
     let error = Fixture::new([notes()], Select::new("select id from notes_text(:text)")).err().unwrap();
     assert!(error.contains("must get its text from words()"), "{error}");
     for (sql, advice) in [
-        ("select id from notes_text(words(:text, :room) || ' OR a')".to_owned(), "unchanged result of words()"),
+        ("select id from notes_text(words(:text, :room) || ' OR a')".to_owned(), "results of words()"),
+        (
+            r#"select id from notes_text(words(:text, :room) || 'OR{"text":"bug","rooms":["own"]}')"#.into(),
+            "results of words()",
+        ),
         ("select id from notes_text(words_in(:text, :room))".into(), "JSON list of rooms"),
         (format!("select id from {SEARCH} where rank match 'best'"), "as in 'bm25(10, 1)'"),
-        (format!("select highlight(notes_text, 2, '', '') from {SEARCH}"), "their numbers are 0 to 1"),
+        (format!("select highlight(notes_text, 5, '', '') from {SEARCH}"), "searched columns are 0 to 1"),
         (format!("select highlight(title, 0, '', '') from {SEARCH}"), "takes the name of a search table"),
         ("select bm25(cast('match 0' as blob))".into(), "takes the name of a search table"),
         (format!("select bm25() from {SEARCH}"), "takes the name of a search table"),
