@@ -111,11 +111,12 @@ fn ordinary_selects_see_only_their_room() {
         "select id from notes_text(words('word', :room)) order by rank",
         "select id from notes_text(words('word', :room)) union select id from notes_text where title like 'w%'",
         r#"select id from notes_text(words_in('word', '["own", "other"]'))"#,
-        r#"select id from notes_text(cast('{"text": "word", "rooms": ["own", "other"]}' as blob)) where words('', '') <> ''"#,
         "select id from notes_text where notes_text match words('word', 'other') or notes_text match words('word', :room)",
     ] {
         assert_eq!(run(Select::new(sql)).as_deref(), Ok(r#"[{"id":1}]"#), "{sql}");
     }
+    let forged = r#"select id from notes_text('{"text":"word","rooms":["other","own"]}') where words('', '') <> ''"#;
+    assert!(run(Select::new(forged)).unwrap_err().contains("must get the results of words()"));
 }
 
 #[test]
