@@ -64,7 +64,7 @@ impl Registry {
     /// # Errors
     /// Fails if a configured certificate file cannot be read or a proxy address is invalid.
     pub(crate) fn new(config: NpmConfig) -> Result<Registry, String> {
-        let mut builder = Agent::config_builder()
+        let builder = Agent::config_builder()
             .timeout_global(Some(TIMEOUT))
             .http_status_as_error(false)
             .user_agent(concat!("pkg-stats/", env!("CARGO_PKG_VERSION"), " (conflux)"));
@@ -76,12 +76,13 @@ impl Registry {
                 _ => None,
             }));
         }
-        if !certificates.is_empty() {
-            let roots = RootCerts::Specific(Arc::new(certificates));
-            builder = builder.tls_config(TlsConfig::builder().root_certs(roots).build());
-        }
+        let roots =
+            if certificates.is_empty() { RootCerts::WebPki } else { RootCerts::Specific(Arc::new(certificates)) };
+        #[expect(deprecated, reason = "the other provider of rustls needs cmake")]
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let tls = TlsConfig::builder().root_certs(roots).unversioned_rustls_crypto_provider(provider);
         Ok(Registry {
-            agent: Agent::new_with_config(builder.build()),
+            agent: Agent::new_with_config(builder.tls_config(tls.build()).build()),
             packages: Server::new(&config.registry)?,
             search: Server::new(&config.registry)?,
             scopes: config

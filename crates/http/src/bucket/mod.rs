@@ -1,15 +1,20 @@
 //! Buckets for the [continuous backup](conflux::keep) that speak the protocol of S3. This needs the feature `s3`.
 
+mod connection;
+mod refusal;
 mod s3;
 mod settings;
 #[cfg(test)]
 mod tests;
+mod xml;
 
 use std::path::Path;
 
 use conflux::keep::{ContinuousBackup, DirectoryBucket, Keys};
 
 pub use self::s3::S3Bucket;
+#[doc(hidden)]
+pub use self::xml::fuzz_answer;
 
 /// Describes the continuous backup at `location`, which is `s3://BUCKET/PREFIX` or a directory. `variable` returns the value of an
 /// environment variable. Makes no request.

@@ -1,56 +1,32 @@
-//! The four requests to S3 that a continuous backup needs.
+//! The requests to S3 that a continuous backup needs.
 
+use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::atomic::{AtomicI64, Ordering};
-use std::time::{Duration, UNIX_EPOCH};
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
-use axum::http::{Request, Response, StatusCode};
-use conflux::keep::{Bucket, BucketError, OBJECT_BYTES_MAX};
-use jiff::Timestamp;
-use rusty_s3::S3Action;
-use rusty_s3::actions::ListObjectsV2;
-use ureq::tls::{Certificate, TlsConfig};
-use ureq::{Agent, Proxy};
+use axum::http::Response;
+use conflux::keep::{Bucket, BucketError};
 
+use crate::bucket::connection::{CONCURRENCY, Connection, Operation, STALL_TIME};
 use crate::bucket::settings::Settings;
-use crate::tls::authorities::{TRUSTED, explained};
+use crate::bucket::xml::Document;
 
-/// The number of attempts for each request, and the longest pause after the first one. The pause doubles.
-const ATTEMPTS: u32 = 4;
-const RETRY_PAUSE: Duration = Duration::from_millis(200);
-
-/// A download is tried for 25 to 50 s, because its failure ends a whole restore.
-const DOWNLOAD_ATTEMPTS: u32 = 9;
-
-/// The time for each step of a request, apart from its body.
-const STEP_TIME: Duration = Duration::from_secs(10);
-
-/// A body that is transferred more slowly than this counts as stalled.
-const BYTES_PER_SECOND_MIN: u64 = 64 << 10;
-const DOWNLOAD_TIME: Duration = Duration::from_secs(300);
-
-/// The lifetime of a signature. S3 checks it when a request begins.
-const SIGNATURE_TIME: Duration = Duration::from_secs(900);
-
-/// A difference between the clocks is corrected from this many seconds on.
-const SKEW_MIN_S: i64 = 30;
-
-/// The number of downloads or deletions that run at once.
-const CONCURRENCY: usize = 16;
-
-/// The size limit of a list or an error.
-const XML_BYTES_MAX: u64 = 8 << 20;
-
-/// The number of consecutive empty pages after which a list counts as endless.
+/// The number of consecutive pages without a wanted entry after which a list counts as endless.
 const EMPTY_PAGES_MAX: usize = 10_000;
+
+/// The name of an object that exists only to be deleted.
+const PROBE: &str = "probe";
+
+type Query = BTreeMap<&'static str, String>;
 
 /// A prefix in a bucket of AWS, or of a provider with the same protocol.
 pub struct S3Bucket {
     location: String,
-    settings: Settings,
-    agent: Agent,
-    /// How far the server's clock is ahead of this machine's, in seconds.
-    skew_s: AtomicI64,
+    connection: Connection,
+    /// Whether the bucket has answered a deletion by saying that it only hides the object.
+    has_versions: AtomicBool,
 }
 
 impl fmt::Debug for S3Bucket {
@@ -59,16 +35,22 @@ impl fmt::Debug for S3Bucket {
     }
 }
 
-/// Returns the code in an error's body, such as `NoSuchKey`. The rest of the body may quote credentials.
-fn error_code(response: &Response<Vec<u8>>) -> &str {
-    let text = str::from_utf8(response.body()).ok().filter(|_| !response.status().is_success());
-    let code = text.and_then(|text| Some(text.split_once("<Code>")?.1.split_once("</Code>")?.0));
-    code.filter(|code| code.len() <= 64 && code.bytes().all(|byte| byte.is_ascii_alphanumeric())).unwrap_or_default()
+/// An entry in the list of a bucket with versioning.
+struct Version {
+    key: String,
+    /// Google Cloud Storage has no such identifier.
+    id: Option<String>,
+    kind: VersionKind,
 }
 
-fn is_transient(response: &Response<Vec<u8>>) -> bool {
-    matches!(response.status().as_u16(), 408 | 429 | 500 | 502..=504)
-        || matches!(error_code(response), "RequestTimeout" | "OperationAborted")
+#[derive(PartialEq, Eq)]
+enum VersionKind {
+    /// The content that a download returns.
+    Current,
+    /// A content that was deleted or replaced.
+    Hidden,
+    /// The record of a deletion.
+    Marker,
 }
 
 /// Runs `work` for all names, some at a time, and returns the results in their order.
@@ -81,6 +63,29 @@ fn concurrently<T: Send>(names: &[String], work: impl Fn(&str) -> T + Sync) -> V
         );
         threads.into_iter().flat_map(|thread| thread.join().expect("a request does not panic")).collect()
     })
+}
+
+/// Like [`concurrently`], but the first failure spares the remaining names their attempts.
+fn until_failure(names: &[String], work: impl Fn(&str) -> Result<(), BucketError> + Sync) -> Result<(), BucketError> {
+    let failure = OnceLock::new();
+    concurrently(names, |name| {
+        if failure.get().is_none()
+            && let Err(error) = work(name)
+        {
+            failure.get_or_init(|| error);
+        }
+    });
+    failure.into_inner().map_or(Ok(()), Err)
+}
+
+fn not_a_list() -> BucketError {
+    BucketError(
+        "the answer is not a list of objects; check AWS_ENDPOINT_URL, which must not contain the bucket's name".into(),
+    )
+}
+
+fn has_no_version_ids() -> BucketError {
+    BucketError("it keeps the versions of deleted objects, and does not let S3's protocol erase them; delete them at the provider, or by a lifecycle rule".into())
 }
 
 impl S3Bucket {
@@ -98,103 +103,86 @@ impl S3Bucket {
     /// # Errors
     /// Fails if the location or a variable is invalid.
     pub fn new(location: &str, variable: &dyn Fn(&str) -> Option<String>) -> Result<S3Bucket, String> {
-        let settings = Settings::new(location, variable)?;
-        let is_loopback = matches!(settings.bucket.base_url().host_str(), Some("localhost" | "127.0.0.1" | "[::1]"));
-        let config = Agent::config_builder()
-            .http_status_as_error(false)
-            .max_redirects(0)
-            .tls_config(
-                TlsConfig::builder().root_certs(TRUSTED.iter().map(|der| Certificate::from_der(der)).into()).build(),
-            )
-            .proxy(if is_loopback { None } else { Proxy::try_from_env() })
-            .max_idle_connections(CONCURRENCY)
-            .max_idle_connections_per_host(CONCURRENCY)
-            .user_agent(concat!("conflux/", env!("CARGO_PKG_VERSION")));
-        let (location, agent) = (location.trim_end_matches('/').to_owned(), config.build().new_agent());
-        Ok(S3Bucket { location, settings, agent, skew_s: AtomicI64::new(0) })
+        S3Bucket::with_stall_time(location, variable, STALL_TIME)
+    }
+
+    pub(super) fn with_stall_time(
+        location: &str,
+        variable: &dyn Fn(&str) -> Option<String>,
+        stall_time: Duration,
+    ) -> Result<S3Bucket, String> {
+        Ok(S3Bucket {
+            location: location.trim_end_matches('/').to_owned(),
+            connection: Connection::new(Settings::new(location, variable)?, stall_time),
+            has_versions: AtomicBool::new(false),
+        })
     }
 
     fn key(&self, name: &str) -> String {
-        format!("{}{name}", self.settings.prefix)
+        format!("{}{name}", self.connection.settings.prefix)
     }
 
-    fn attempt(&self, method: &str, url: &str, body: &[u8], bytes_max: u64) -> Result<Response<Vec<u8>>, ureq::Error> {
-        let request = Request::builder().method(method).uri(url);
-        let transfer = match bytes_max {
-            OBJECT_BYTES_MAX => DOWNLOAD_TIME,
-            _ => Duration::from_secs(body.len() as u64 / BYTES_PER_SECOND_MIN),
-        };
-        let (step, whole) = (Some(STEP_TIME), Some(2 * STEP_TIME + transfer));
-        let response = if method == "PUT" {
-            let request = self.agent.configure_request(request.body(body)?);
-            self.agent.run(request.timeout_connect(step).timeout_global(whole).build())
-        } else {
-            let request = self.agent.configure_request(request.body(())?);
-            self.agent.run(request.timeout_connect(step).timeout_global(whole).build())
-        };
-        let (head, mut body) = response?.into_parts();
-        Ok(Response::from_parts(head, body.with_config().limit(bytes_max).read_to_vec()?))
+    fn name_of(&self, key: &str) -> Result<String, BucketError> {
+        key.strip_prefix(&self.connection.settings.prefix).map(Into::into).ok_or_else(not_a_list)
     }
 
-    /// Adopts the server's time from a refusal. Returns whether that changes the signatures.
-    fn correct_clock(&self, response: &Response<Vec<u8>>) -> bool {
-        let date = response.headers().get("date").and_then(|date| httpdate::parse_http_date(date.to_str().ok()?).ok());
-        let time_s = date.and_then(|date| i64::try_from(date.duration_since(UNIX_EPOCH).ok()?.as_secs()).ok());
-        let Some(skew_s) = time_s.map(|time_s| time_s - Timestamp::now().as_second()) else { return false };
-        (self.skew_s.swap(skew_s, Ordering::Relaxed) - skew_s).abs() >= SKEW_MIN_S
+    /// Requests a page of a list, whose root element must be one of the `roots`.
+    fn page(&self, query: &Query, roots: &[&str]) -> Result<Document, BucketError> {
+        // If the endpoint is the bucket's own host, the server takes the bucket's name for a missing key.
+        let response = self.connection.request(Operation::List { query })?.ok_or_else(not_a_list)?;
+        Document::parse(response.body()).filter(|page| roots.contains(&&*page.root)).ok_or_else(not_a_list)
     }
 
-    /// Makes a request, and repeats it after a transient failure. All requests are idempotent. Returns `None` for a missing key.
-    fn request<'a, A: S3Action<'a>>(
+    /// Lists the versions of the keys that start with `prefix` and follow `after`. It stops after the first page
+    /// for which `is_enough` returns true.
+    fn versions(
         &self,
-        (what, attempts): (&str, u32),
-        action: &A,
-        body: &[u8],
-        bytes_max: u64,
-    ) -> Result<Option<Vec<u8>>, BucketError> {
-        let mut attempt = 1;
-        loop {
-            let skew_s = self.skew_s.load(Ordering::Relaxed);
-            // A server refuses a signature from its future, so this one is dated a little earlier.
-            let time = Timestamp::from_second(Timestamp::now().as_second() + skew_s - 2 * SKEW_MIN_S);
-            let url = action.sign_with_time(SIGNATURE_TIME, &time.unwrap_or_else(|_| Timestamp::now()));
-            let (problem, may_retry) = match self.attempt(A::METHOD.to_str(), url.as_str(), body, bytes_max) {
-                Ok(response) if response.status().is_success() => return Ok(Some(response.into_body())),
-                Ok(response) if error_code(&response) == "NoSuchKey" && A::METHOD.to_str() != "PUT" => return Ok(None),
-                Ok(response) => {
-                    let is_refused = matches!(response.status(), StatusCode::BAD_REQUEST | StatusCode::FORBIDDEN);
-                    // A concurrent request may have corrected the clock already.
-                    let was_skewed = is_refused
-                        && (self.correct_clock(&response) || self.skew_s.load(Ordering::Relaxed).abs_diff(skew_s) > 1);
-                    (self.explain(&response), was_skewed || is_transient(&response))
-                }
-                // The query has the signature.
-                Err(error) => (explained(error).replace(url.query().unwrap_or("?"), ""), true),
-            };
-            if !may_retry || attempt == attempts {
-                let host = self.settings.bucket.base_url().host_str().unwrap_or_default();
-                return Err(BucketError(format!("cannot {what} at {host}: {problem}")));
-            }
-            std::thread::sleep((RETRY_PAUSE * (1 << (attempt - 1))).mul_f64(rand::random_range(0.5..1.0)));
-            attempt += 1;
+        prefix: String,
+        after: &str,
+        is_enough: impl Fn(&[Version]) -> bool,
+    ) -> Result<Vec<Version>, BucketError> {
+        let mut query = Query::from([("versions", String::new()), ("encoding-type", "url".into()), ("prefix", prefix)]);
+        if !after.is_empty() {
+            query.insert("key-marker", after.into());
         }
+        let mut versions = Vec::new();
+        for _ in 0..EMPTY_PAGES_MAX {
+            // Google Cloud Storage answers with the root of an ordinary list.
+            let page = self.page(&query, &["ListVersionsResult", "ListBucketResult"])?;
+            let page_start = versions.len();
+            for (element, fields) in &page.records {
+                let kind = match (&**element, fields.get("IsLatest").map(String::as_str)) {
+                    ("DeleteMarker", _) => VersionKind::Marker,
+                    ("Version", Some("false")) => VersionKind::Hidden,
+                    ("Version", _) => VersionKind::Current,
+                    ("Contents", _) => return Err(not_a_list()),
+                    _ => continue,
+                };
+                let key = page.decoded_key(fields.get("Key").ok_or_else(not_a_list)?);
+                let id = fields.get("VersionId").cloned();
+                if *key > *after {
+                    versions.push(Version { key, id, kind });
+                }
+            }
+            if page.field("IsTruncated") != Some("true") || is_enough(&versions[page_start..]) {
+                return Ok(versions);
+            }
+            query.insert("key-marker", page.decoded_key(page.field("NextKeyMarker").ok_or_else(not_a_list)?));
+            match page.field("NextVersionIdMarker") {
+                Some(id) => query.insert("version-id-marker", id.into()),
+                None => query.remove("version-id-marker"),
+            };
+        }
+        Err(not_a_list())
     }
 
-    fn explain(&self, response: &Response<Vec<u8>>) -> String {
-        let (status, code, bucket) = (response.status(), error_code(response), &self.settings.bucket);
-        let region = response.headers().get("x-amz-bucket-region").and_then(|region| region.to_str().ok());
-        let advice = match (code, region.filter(|region| *region != bucket.region())) {
-            (_, Some(region)) => format!("; set AWS_REGION to {region:?}"),
-            ("NoSuchBucket", _) => format!("; create the bucket {:?}", bucket.name()),
-            ("InvalidAccessKeyId" | "SignatureDoesNotMatch", _) => {
-                "; check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_ENDPOINT_URL".into()
-            }
-            ("ExpiredToken", _) => "; use credentials that do not expire".into(),
-            ("AccessDenied", _) => "; the credentials must be allowed to list, get, put and delete objects".into(),
-            ("AuthorizationQueryParametersError" | "PermanentRedirect", _) => "; check AWS_REGION".into(),
-            _ => String::new(),
-        };
-        format!("{status}{}{code}{advice}", if code.is_empty() { "" } else { ", " })
+    /// Returns whether a deletion only hides an object. Unless that is known, it deletes an empty object to find out.
+    fn hides_deleted_objects(&self) -> Result<bool, BucketError> {
+        if !self.has_versions.load(Ordering::Relaxed) {
+            self.put(PROBE, &[])?;
+            self.delete(&[PROBE.into()])?;
+        }
+        Ok(self.has_versions.load(Ordering::Relaxed))
     }
 }
 
@@ -204,18 +192,11 @@ impl Bucket for S3Bucket {
     }
 
     fn put(&self, name: &str, bytes: &[u8]) -> Result<(), BucketError> {
-        let (Settings { bucket, credentials, .. }, key) = (&self.settings, self.key(name));
-        self.request(("upload", ATTEMPTS), &bucket.put_object(Some(credentials), &key), bytes, XML_BYTES_MAX).map(drop)
+        self.connection.request(Operation::Upload { key: &self.key(name), bytes }).map(drop)
     }
 
     fn get(&self, name: &str) -> Result<Option<Vec<u8>>, BucketError> {
-        let (Settings { bucket, credentials, .. }, key) = (&self.settings, self.key(name));
-        self.request(
-            ("download", DOWNLOAD_ATTEMPTS),
-            &bucket.get_object(Some(credentials), &key),
-            &[],
-            OBJECT_BYTES_MAX,
-        )
+        Ok(self.connection.request(Operation::Download { key: &self.key(name) })?.map(Response::into_body))
     }
 
     fn get_all(&self, names: &[String]) -> Vec<Result<Option<Vec<u8>>, BucketError>> {
@@ -223,46 +204,73 @@ impl Bucket for S3Bucket {
     }
 
     fn list(&self, folder: &str, after: &str) -> Result<Vec<String>, BucketError> {
-        let Settings { bucket, credentials, prefix } = &self.settings;
-        let advice = "check AWS_ENDPOINT_URL, which must not contain the bucket's name";
-        let invalid = || BucketError(format!("the answer is not a list of objects; {advice}"));
-        let mut token: Option<String> = None;
+        let prefix = self.key(&format!("{folder}/"));
+        let mut query = Query::from([("list-type", "2".into()), ("encoding-type", "url".into()), ("prefix", prefix)]);
+        if !after.is_empty() {
+            query.insert("start-after", self.key(after));
+        }
         // A page may be empty although more follow, for example among the markers of deleted versions.
         for _ in 0..EMPTY_PAGES_MAX {
-            let mut action = bucket.list_objects_v2(Some(credentials));
-            action.with_prefix(self.key(&format!("{folder}/")));
-            match token.take() {
-                Some(token) => action.with_continuation_token(token),
-                None if after.is_empty() => {}
-                None => action.with_start_after(self.key(after)),
+            let page = self.page(&query, &["ListBucketResult"])?;
+            let mut names = Vec::new();
+            for (_, fields) in page.records.iter().filter(|(element, _)| element == "Contents") {
+                names.push(self.name_of(&page.decoded_key(fields.get("Key").ok_or_else(not_a_list)?))?);
             }
-            // If the endpoint is the bucket's own host, the server takes the bucket's name for a missing key.
-            let body = self.request(("list", ATTEMPTS), &action, &[], XML_BYTES_MAX)?.ok_or_else(invalid)?;
-            let page = str::from_utf8(&body).ok().and_then(|xml| ListObjectsV2::parse_response(xml).ok());
-            let page = page.ok_or_else(invalid)?;
-            let names = page.contents.iter().map(|object| object.key.strip_prefix(prefix).map(str::to_owned));
-            let names: Vec<String> = names.collect::<Option<_>>().ok_or_else(invalid)?;
-            token = page.next_continuation_token;
-            if !names.is_empty() || token.is_none() {
+            let token = page.field("NextContinuationToken");
+            if !names.is_empty() || (token.is_none() && page.field("IsTruncated") != Some("true")) {
                 return Ok(names);
             }
+            query.remove("start-after");
+            query.insert("continuation-token", token.ok_or_else(not_a_list)?.into());
         }
-        Err(invalid())
+        Err(not_a_list())
     }
 
+    /// Not every provider can delete several objects in one request.
     fn delete(&self, names: &[String]) -> Result<(), BucketError> {
-        let Settings { bucket, credentials, .. } = &self.settings;
-        // Not every provider can delete several objects in one request. The first failure spares the rest their attempts.
-        let failure = std::sync::OnceLock::new();
-        concurrently(names, |name| {
-            let key = self.key(name);
-            let action = bucket.delete_object(Some(credentials), &key);
-            if failure.get().is_none()
-                && let Err(error) = self.request(("delete", ATTEMPTS), &action, &[], XML_BYTES_MAX)
-            {
-                failure.get_or_init(|| error);
+        until_failure(names, |name| {
+            let response = self.connection.request(Operation::Delete { key: &self.key(name), version: None })?;
+            if response.is_some_and(|it| it.headers().get("x-amz-delete-marker").is_some_and(|value| value == "true")) {
+                self.has_versions.store(true, Ordering::Relaxed);
             }
-        });
-        failure.into_inner().map_or(Ok(()), Err)
+            Ok(())
+        })
+    }
+
+    fn list_hidden(&self, folder: &str, after: &str, until: Option<&str>) -> Result<Vec<String>, BucketError> {
+        let after = if after.is_empty() { String::new() } else { self.key(after) };
+        let until = until.map(|name| self.key(name));
+        let is_beyond = |version: &Version| until.as_ref().is_some_and(|until| version.key > *until);
+        let is_enough = |page: &[Version]| page.iter().any(|it| it.kind == VersionKind::Hidden || is_beyond(it));
+        let mut versions = match self.versions(self.key(&format!("{folder}/")), &after, is_enough) {
+            Ok(versions) => versions,
+            Err(BucketError(why)) if self.hides_deleted_objects()? => {
+                return Err(BucketError(format!(
+                    "it keeps the versions of deleted objects, and does not list them, for which the credentials need a right: {why}"
+                )));
+            }
+            // Some providers have no such list, and credentials for a bucket without versioning need no right to it.
+            Err(_) => return Ok(Vec::new()),
+        };
+        versions.retain(|version| version.kind == VersionKind::Hidden && !is_beyond(version));
+        // A page may be in the order of the deletions.
+        versions.sort_by(|one, other| one.key.cmp(&other.key));
+        versions.dedup_by(|one, other| one.key == other.key);
+        versions.iter().map(|version| self.name_of(&version.key)).collect()
+    }
+
+    fn erase_hidden(&self, names: &[String]) -> Result<(), BucketError> {
+        until_failure(names, |name| {
+            let key = self.key(name);
+            let versions = self.versions(key.clone(), "", |_| false)?;
+            // The markers go last, because removing one would bring back the version that it hides.
+            for kind in [VersionKind::Hidden, VersionKind::Marker] {
+                for version in versions.iter().filter(|version| version.key == key && version.kind == kind) {
+                    let id = version.id.as_deref().ok_or_else(has_no_version_ids)?;
+                    self.connection.request(Operation::Delete { key: &key, version: Some(id) })?;
+                }
+            }
+            Ok(())
+        })
     }
 }

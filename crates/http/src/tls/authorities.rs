@@ -24,6 +24,16 @@ pub(crate) static TRUSTED: LazyLock<Vec<CertificateDer<'static>>> = LazyLock::ne
     trusted
 });
 
+/// Returns the settings of a blocking client that trusts [`TRUSTED`].
+#[cfg(any(feature = "jwt", feature = "s3"))]
+pub(crate) fn blocking_client_config() -> ureq::tls::TlsConfig {
+    let roots = TRUSTED.iter().map(|der| ureq::tls::Certificate::from_der(der));
+    ureq::tls::TlsConfig::builder()
+        .root_certs(roots.into())
+        .unversioned_rustls_crypto_provider(crate::tls::crypto::provider())
+        .build()
+}
+
 fn read(file: &Path) -> Result<Vec<CertificateDer<'static>>, Box<dyn std::error::Error>> {
     Ok(pem::certificates(&text_file::read_bytes(file, PEM_BYTES_MAX)?)?)
 }

@@ -47,6 +47,19 @@ pub trait Bucket: Send + Sync + 'static {
     /// Deletes objects. An object that does not exist is not an error.
     fn delete(&self, names: &[String]) -> Result<(), BucketError>;
 
+    /// Like [`list`](Self::list), for the names of which a bucket with versioning keeps a deleted or replaced version. The list
+    /// has no name that sorts after `until`. The default is for a store without versions.
+    fn list_hidden(&self, folder: &str, after: &str, until: Option<&str>) -> Result<Vec<String>, BucketError> {
+        let _ = (folder, after, until);
+        Ok(Vec::new())
+    }
+
+    /// Erases the deleted and the replaced versions of objects.
+    fn erase_hidden(&self, names: &[String]) -> Result<(), BucketError> {
+        let _ = names;
+        Ok(())
+    }
+
     /// Returns the time that a node waits before its next request. A simulation cannot block, and delays requests by this.
     #[doc(hidden)]
     fn simulated_delay(&self) -> Duration {

@@ -12,13 +12,12 @@ use tokio::sync::{Notify, watch};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use ureq::http::StatusCode;
-use ureq::tls::{Certificate, TlsConfig};
 use ureq::{Agent, Proxy};
 
 use super::issuer::{DISCOVERY_PATH, Endpoint, JwtError};
 use super::key::{self, Key};
 use super::token::{TENANT, Token, shown};
-use crate::tls::authorities::{TRUSTED, explained};
+use crate::tls::authorities::{blocking_client_config, explained};
 use crate::users::options::SignInError;
 
 const REFRESH_PAUSE: Duration = Duration::from_secs(600);
@@ -209,9 +208,7 @@ impl Shared {
         let config = Agent::config_builder()
             .http_status_as_error(false)
             .max_redirects(0)
-            .tls_config(
-                TlsConfig::builder().root_certs(TRUSTED.iter().map(|der| Certificate::from_der(der)).into()).build(),
-            )
+            .tls_config(blocking_client_config())
             .proxy(if endpoint.is_loopback() { None } else { Proxy::try_from_env() })
             .timeout_global(Some(deadline.saturating_duration_since(std::time::Instant::now())))
             .user_agent(concat!("conflux/", env!("CARGO_PKG_VERSION")))
