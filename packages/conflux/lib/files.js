@@ -4,6 +4,7 @@
 const { randomUUID } = require('node:crypto')
 const fs = require('node:fs/promises')
 const path = require('node:path')
+const { clearTimeout, setTimeout } = require('node:timers')
 const { setTimeout: sleep } = require('node:timers/promises')
 const { AwsClient } = require('aws4fetch')
 const { checkNames, failure, shown, wrong } = require('./error')
@@ -16,6 +17,9 @@ const ID = /^\w(?:[\w.-]{0,198}[\w-])?$/
 /** S3 asks its clients to repeat a request after these statuses. */
 const TRANSIENT = new Set([429, 500, 502, 503, 504])
 const PAUSES_MS = [100, 400, 1600]
+
+/** A request without a body is repeated if the bucket has not begun to answer after this long. */
+const ANSWER_MS = 10_000
 
 const CHUNK_BYTES = 64 << 10
 
@@ -145,13 +149,18 @@ function s3Store(bucketUrl, options) {
     if (typeof options?.[name] !== 'string' || options[name] === '') wrong(name, 'is required by s3Store')
   }
   const s3 = new AwsClient({ ...options, service: 's3' })
+  // In a path, some providers take a plus for a space, and others do not.
+  const base = bucket.href.replace(/\/+$/, '').replaceAll('+', '%2B')
 
   /** @param {string} method @param {string} id @param {{ headers?: HeadersInit, body?: ReadableStream }} init @returns {Promise<ReadableStream | null>} */
   async function request(method, id, init = {}, [pause, ...pauses] = PAUSES_MS) {
-    const { url, headers } = await s3.sign(`${bucket?.href.replace(/\/+$/, '')}/${id}`, {
+    const { url, headers } = await s3.sign(`${base}/${id}`, {
       method,
       headers: init.headers,
     })
+    const patience = new AbortController()
+    const giveUp = () => patience.abort(new Error(`there was no answer within ${ANSWER_MS / 1000} s`))
+    const timer = init.body ? undefined : setTimeout(giveUp, ANSWER_MS)
     // To be able to follow a redirect, `fetch` would keep the whole body.
     const sent = fetch(
       url,
@@ -161,9 +170,10 @@ function s3Store(bucketUrl, options) {
         body: init.body,
         duplex: 'half',
         redirect: 'error',
+        signal: patience.signal,
         window: null,
       }),
-    )
+    ).finally(() => clearTimeout(timer))
     // A stream cannot be sent twice.
     const mayRepeat = !init.body && pause !== undefined
     const response = await sent.catch((/** @type {any} */ error) => {

@@ -172,6 +172,18 @@ test('transient errors of S3 are repeated, and others are named', async (t) => {
   assert.throws(() => s3Store(origin, { ...KEYS, bucket: 'b' }), /"bucket" is not an option/)
 })
 
+test('a plus in the prefix is escaped, and an unanswered download is repeated', async (t) => {
+  const paths = []
+  const server = http.createServer(
+    (request, response) => paths.push(request.url) > 1 && response.end('whole'),
+  )
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  t.after(() => server.close().closeAllConnections())
+  const store = s3Store(`http://127.0.0.1:${server.address().port}/bucket/a+b`, KEYS)
+  assert.equal(await textOf(store, 'c'), 'whole')
+  assert.deepEqual(new Set(paths), new Set(['/bucket/a%2Bb/c']))
+})
+
 test("the guide's functions upload and download", async (t) => {
   const source = blockOf(manualPage('guide/files.md'), 'js')
     .replace('conflux/files', import.meta.resolve('conflux/files'))
