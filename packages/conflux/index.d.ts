@@ -632,6 +632,8 @@ declare namespace conflux {
     index: number
     time: number
     earliest: number
+    /** The number of earlier bases that were not read, because `all` was not set. */
+    skippedBases: number
     compared: number[]
     notes: string[]
     problems: string[]
@@ -838,8 +840,11 @@ declare namespace conflux {
     roomsDamaged: boolean
     /** The conditions in which this node needs a person. */
     troubles: { kind: string; problem: string; nextStep: string }[]
-    /** The continuous backup. `lag` is the age of the oldest call that it lacks, in milliseconds, and `null` unless this node leads. */
-    backup: { location: string; lag: number | null } | null
+    /**
+     * The continuous backup. `lag` is the age of the oldest call that it lacks, in milliseconds. The leader has read back everything that
+     * a restore of the time `readBack` needs. Both are `null` unless this node leads.
+     */
+    backup: { location: string; lag: number | null; readBack: number | null } | null
     /** The counters of each kind of effect. */
     effects: EffectStatus[]
     /** Up to five rooms and methods, and 64 views, that took the most time on this node in the last five to ten seconds, the busiest first. Only the leader runs methods. */
@@ -955,6 +960,11 @@ declare namespace conflux {
      * the paths in a member's data directory that a purge does not touch. See `docs/operating/backups.md`.
      */
     purge(): Promise<{ before: number; members: { name: string; pending: string | null; left: string[] }[] }>
+    /**
+     * Makes the leader upload the whole state to the continuous backup, and resolves once it has read that back. With `takeOver`, the cluster
+     * takes the location from a copy of itself, or from its original. See `docs/operating/continuous-backup.md`.
+     */
+    takeBase(options?: { takeOver?: boolean }): Promise<void>
     /** Sends a signal with the caller `null`, for `ttl` milliseconds (10,000 by default, at most 60,000). `null` withdraws it. */
     publish(name: string, value: unknown, options?: { room?: string; ttl?: number }): Promise<void>
     /**

@@ -10,7 +10,7 @@ use crate::commands::bench::args::{BENCH_EXAMPLES, BenchOptions};
 use crate::commands::dev::DevOptions;
 use crate::commands::init::{INIT_HELP, InitOptions};
 use crate::commands::node::NodeArguments;
-use crate::commands::recover::kept::{VERIFY_HELP, VerifyOptions};
+use crate::commands::recover::verify::{VERIFY_HELP, VerifyOptions};
 use crate::commands::recover::{RecoverArguments, RestoreOptions};
 #[cfg(feature = "relay")]
 use crate::commands::relay::RELAY_EXAMPLES;
@@ -325,7 +325,7 @@ Examples:
   conflux recover app.js --id a --data ./copy-of-a --moved --yes
   conflux recover new.js --id a --data ./a --changed --yes     the container was changed, and continues with its data
 
-Exit status: 0 done, 2 not possible, or not confirmed.";
+Exit status: 0 done, 1 the dry run has found actions that the changed code would lose, 2 not possible, or not confirmed.";
 
 const RESTORE_EXAMPLES: &str = "\
 The new cluster sends no effects, and writes no continuous backup, until its nodes are started with the --release-effects GENERATION that this prints.

@@ -39,7 +39,7 @@ use crate::commands::bench::Counter;
 use crate::commands::bench::args::BenchOptions;
 use crate::commands::dev::hot_reload::Edits;
 use crate::commands::node::Settings;
-use crate::commands::recover::kept;
+use crate::commands::recover::{kept, verify};
 use crate::commands::remote::RemoteCommand;
 use crate::container::factory::{Factory, SharedFactory};
 use crate::container::invariant::Guarding;
@@ -106,7 +106,7 @@ pub fn program() -> ExitCode {
         // `check` replaces the container's own development check, and can report line numbers.
         ProgramCommand::Check { app, options } => commands::check::run(&ScriptFactory::advising(&app)?, &options.files),
         ProgramCommand::Verify { options, app } => {
-            kept::verify(&name, &ScriptFactory::named(app.as_deref())?.for_nodes()?, &options)
+            verify::verify(&name, &ScriptFactory::named(app.as_deref())?.for_nodes()?, &options)
         }
         ProgramCommand::Deploy { .. } => {
             Err(Refusal::new("`deploy` is part of the npm package: run `npx conflux deploy` in a project that has it"))
@@ -162,7 +162,7 @@ pub fn main<C: Container>(container: C) -> ExitCode {
         }
         OwnCommand::Check { options } => commands::check::run(&factory, &options.files),
         OwnCommand::Upgrade(how) => commands::remote::upgrade::run_own(&name, &how),
-        OwnCommand::Verify(options) => kept::verify(&name, &unchecked(factory), &options),
+        OwnCommand::Verify(options) => verify::verify(&name, &unchecked(factory), &options),
         OwnCommand::Remote(RemoteCommand::State { from: Some(location), time, room, read, .. }) => {
             kept::state(&unchecked(factory), (&location, &read), time, room.as_ref())
         }

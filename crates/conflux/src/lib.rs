@@ -161,12 +161,14 @@ pub use json::{JsonChange, JsonEvent, JsonNews, JsonNode, JsonOutcome, JsonPerfo
 pub use metrics::Metrics;
 pub use node::effect_call::{EFFECT_ATTEMPT_MAX, EFFECT_TIMEOUT_MAX, EffectCall, EffectError, ROOM_EFFECT};
 pub use node::export::{CompactError, Compacted, TakeError};
+pub use node::keep::BaseRequest;
 pub use node::leader_requests::MemberError;
 pub use node::membership::reconfigure::MemberStatus;
 pub use node::purge::{FORGET_AFTER_MIN, MemberPurge, Purge};
 pub use node::read::ReadError;
 pub use node::upgrade::{UPGRADE_IN_PROGRESS, UpgradeError};
 pub use raft::seed_thread;
+pub use replica::state_changes::StateChange;
 pub use replica::subscription::{Change, Event, Guard, Subscription};
 #[doc(hidden)]
 pub use signals::{Board, fuzz_signals};

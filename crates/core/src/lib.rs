@@ -89,6 +89,8 @@ pub use state::outcome;
 pub use state::session;
 pub use state::snapshot;
 pub use state::store;
+#[doc(hidden)]
+pub use value::change_groups;
 pub use value::difference;
 #[doc(hidden)]
 pub use value::json_patch;

@@ -113,6 +113,7 @@ fn routes() -> Vec<Route> {
         ("/backup", Need::ADMIN, get(admin::backup)),
         ("/snapshot", Need::ADMIN, post(admin::snapshot)),
         ("/purge", Need::ADMIN, post(admin::purge)),
+        ("/base", Need::ADMIN, post(admin::base)),
         ("/incident", Need::ADMIN, get(admin::incident)),
         ("/subscribe", Need::FOLLOW, get(subscribe::subscribe)),
         ("/follow", Need::FOLLOW, get(follow::follow)),

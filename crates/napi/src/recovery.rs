@@ -69,7 +69,7 @@ impl Kept {
         let found = verified.map_err(|error| format!("{}: {error}", backup.location()))?;
         let answer = json!({
             "index": found.latest.index(), "time": found.latest.time_ms(), "earliest": found.earliest_ms,
-            "compared": found.compared, "notes": found.notes, "problems": found.problems,
+            "skippedBases": found.skipped_bases, "compared": found.compared, "notes": found.notes, "problems": found.problems,
         });
         Ok(answer.to_string())
     }

@@ -41,6 +41,10 @@ pub(crate) enum Question {
     Backup(String),
     Compact,
     Purge,
+    /// Takes a base of the continuous backup.
+    TakeBase {
+        take_over: bool,
+    },
     /// The JSON of an operation of the server functions.
     Operation(String),
     /// Opens the socket through which `fetch` gets its requests. The answer is the invitation to it.
@@ -177,7 +181,7 @@ impl OpenNode {
                 let trouble = |it: &conflux::metrics::Trouble| serde_json::json!({"kind": it.kind, "problem": it.problem, "nextStep": it.next_step});
                 status["troubles"] = troubles.iter().map(trouble).collect();
                 status["backup"] =
-                    backup.map(|it| serde_json::json!({"location": it.location, "lag": it.lag_ms})).into();
+                    backup.map(|it| serde_json::json!({"location": it.location, "lag": it.lag_ms, "readBack": it.read_back_ms})).into();
                 status["effects"] = effects.iter().map(effect_status).collect();
                 json(&status)
             }
@@ -195,6 +199,10 @@ impl OpenNode {
             }
             Question::FailedEntry(why) => json(&node.record_failed_entry(&why).await),
             Question::Compact => node.compact().await.map(|_| "null".into()).map_err(|error| error.to_string()),
+            Question::TakeBase { take_over } => {
+                let request = if take_over { conflux::BaseRequest::TakeOver } else { conflux::BaseRequest::Always };
+                node.take_base(request).await.map(|()| "null".into()).map_err(|error| error.to_string())
+            }
             Question::Purge => json(&node.purge().await.map_err(|error| error.to_string())?),
             Question::Operation(operation) => {
                 Ok(self.functions().operations.run(&self.json_node, operation.as_bytes()).await)

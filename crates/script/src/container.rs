@@ -56,6 +56,19 @@ pub struct ScriptContainer {
     users: AssertUnwindSafe<Users<ScriptState, Method>>,
 }
 
+/// Returns a file of the script, which may be followed by its line, as seen from the working directory.
+///
+/// A bundle names the files of packages as if they lay beside the entry file, so that its digest is the same on every machine.
+fn shown_path(directory: &Path, name: &str) -> String {
+    let package = name.strip_prefix("node_modules/").and_then(|rest| rest.split('/').next());
+    let holder = package.and_then(|package| {
+        let holds_package = |holder: &&Path| holder.join("node_modules").join(package).exists();
+        let absolute = std::path::absolute(directory.join(".")).ok()?;
+        directory.ancestors().chain(absolute.ancestors()).find(holds_package).map(Path::to_path_buf)
+    });
+    holder.as_deref().unwrap_or(directory).join(name).display().to_string()
+}
+
 impl ScriptContainer {
     /// Loads a file and its imports with the default limits.
     ///
@@ -103,13 +116,13 @@ impl ScriptContainer {
     #[doc(hidden)]
     pub fn warn(&self) {
         for (place, missing) in self.sources.missing_features() {
-            tracing::warn!("{}: in a script, {}", self.shown.join(place).display(), missing.advice());
+            tracing::warn!("{}: in a script, {}", shown_path(&self.shown, &place), missing.advice());
         }
         if let Some(place) = self.sources.power_of_a_fraction() {
             tracing::warn!(
                 "{}: with fractional operands, the result of `**` can differ between machines in the last digit; in a \
                  reducer, write Math.pow(a, b)",
-                self.shown.join(place).display()
+                shown_path(&self.shown, &place)
             );
         }
     }
@@ -186,7 +199,7 @@ impl ScriptContainer {
     }
 
     fn new(sources: Arc<Sources>, options: Options, shown: PathBuf) -> Result<ScriptContainer, ScriptError> {
-        let show = |name: &str| shown.join(name).display().to_string();
+        let show = |name: &str| shown_path(&shown, name);
         let engine = Engine::load(&sources, &options, &show, Purpose::Node)?;
         let check = options.check.then(|| Check::new(sources.clone(), &options));
         if let Some(check) = &check {

@@ -514,6 +514,12 @@ class ConfluxNode {
     return { before, members }
   }
 
+  /** Uploads the whole state to the continuous backup, and reads it back. @param {{ takeOver?: boolean }} [options] */
+  async takeBase(options = {}) {
+    checkNames('takeBase', options, ['takeOver'])
+    await this.#ask({ takeBase: { takeOver: Boolean(options.takeOver) } })
+  }
+
   /** Sends a signal to the audience of a room. @param {string} name @param {unknown} value @param {{ room?: string, ttl?: number }} [options] */
   async publish(name, value, { room, ...options } = {}) {
     const handle = /** @type {any} */ (this.operator.handle)

@@ -453,6 +453,8 @@ const WAY_FORWARD =
 /** Replaces the program's flags in a message from Rust by this package's options. @param {string} text */
 const withoutFlags = (text) =>
   text
+    .replaceAll('run `conflux base --take-over`', 'call node.takeBase({ takeOver: true })')
+    .replaceAll('run `conflux base`', 'call node.takeBase()')
     .replace('or webhook for them (`--effect`)', 'for them in `runEffects`')
     .replace(/`--([a-z-]+)(?: (\d+))?`/g, (whole, flag, value) => {
       const name =

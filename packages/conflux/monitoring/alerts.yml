@@ -30,6 +30,19 @@ groups:
         annotations:
           summary: "The backup lacks the calls of the last {{ $value | humanizeDuration }}"
           description: "Run `conflux status` on the leader, and check the bucket and its credentials."
+      - alert: ConfluxBackupUnverified
+        expr: time() - conflux_backup_read_back_timestamp_seconds > 600
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "The leader {{ $labels.node }} has not read the backup back for over an hour"
+          description: "Run `conflux status` on the leader, and then `conflux verify`."
+      - alert: ConfluxTablesRepaired
+        expr: increase(conflux_tables_repairs_total[1h]) > 0 or (conflux_tables_repairs_total > 0 unless conflux_tables_repairs_total offset 1h)
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.node }} has found its tables damaged, and has built them again"
+          description: "Check that node's disk, and whatever else changes its data directory."
       - alert: ConfluxLeaderWithoutBackup
         expr: (conflux_node_role{role="leader"} == 1 unless on (job, node) conflux_backup_uploads_total) and on (job) conflux_backup_uploads_total
         for: 5m

@@ -77,6 +77,8 @@ test('sleeping rooms are restored from before and after an upgrade', async (t) =
   )
   await node.close()
   node = conflux({ ...second, ...options, disk: at('b'), releaseEffects: generation })
+  await node.takeBase({ takeOver: true })
+  assert.ok((await node.status()).backup.readBack > restored)
   await node.perform('note', ['again'], { room: 'y', timeout: 60_000 })
   assert.deepEqual(
     (await node.purge()).members.map(({ pending }) => pending),

@@ -81,6 +81,7 @@ fn sleeping_rooms_are_restored_from_before_and_after_a_migration() {
     let generation = restored.stdout.split("--release-effects ").nth(1).unwrap().lines().next().unwrap();
     let node = site.start(NOTES, "b", &[&awake[..], &["--release-effects", generation]].concat());
     node.ask(&["perform", "note", "\"again\"", "--room", "r0", "--timeout", "60s"]).ended_with(0);
+    node.ask(&["base", "--take-over"]).ended_with(0);
     node.ask(&["purge"]).ended_with(0).prints(&["bucket: purged"]).says(&["no earlier time can be restored"]);
     assert_eq!(site.state(&["--room", "r0"])["state"]["notes"], json!(["secret", "again"]));
     site.run(&["state", "--from"], &["--time", &before])
@@ -105,6 +106,24 @@ fn a_damaged_object_names_the_last_time_that_is_left() {
     assert_eq!(site.state(&["--time", time])["state"], json!(["one", "two"]));
     site.place.write("key", "x".repeat(32));
     site.run(&["verify"], &[]).ended_with(1).says(&["which the key file lacks"]);
+}
+
+#[test]
+fn verify_notices_lost_last_calls_and_has_them_repaired() {
+    let site = Site::new("keep-lost-calls");
+    let node = site.start(WORDS, "a", &[]);
+    node.ask(&["base"]).ended_with(0).prints(&["has read it back"]);
+    node.ask(&["perform", "append", "\"one\"", "--timeout", "60s"]).ended_with(0);
+    await_status(&node, "up to date, read back");
+    for name in site.place.names("bucket/batches") {
+        fs::remove_file(site.place.path(&format!("bucket/batches/{name}"))).unwrap();
+    }
+    site.run(&["verify"], &[]).ended_with(0).prints(&["not checked: whether the last calls are missing"]);
+    site.run(&["verify"], &["--at", &node.at]).ended_with(1).prints(&["problem: the backup"]);
+    node.ask(&["status"]).ended_with(1).prints(&["was damaged", "run `conflux base`"]);
+    assert_eq!(site.state(&[])["state"], json!(["one"]));
+    node.ask(&["base"]).ended_with(0);
+    site.run(&["verify"], &["--at", &node.at]).ended_with(0).prints(&["same digest", "before the last two bases"]);
 }
 
 #[test]

@@ -216,7 +216,10 @@ mod moved {
             if is_built { Ok(()) } else { Err(answer.to_string()) }
         });
         let status = within(|| ask_http(node, "GET /status", ""));
-        assert!(list(&status["troubles"]).iter().all(|trouble| trouble["kind"] != "disk"), "{status}");
+        assert!(
+            list(&status["troubles"]).iter().all(|trouble| trouble["kind"] != "disk" && trouble["kind"] != "tables"),
+            "{status}"
+        );
     }
 
     fn assert_answers(id: &str) {

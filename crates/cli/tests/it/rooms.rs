@@ -203,7 +203,7 @@ fn remote_commands_and_upgrades_support_rooms() {
 
     let migrate = "export const version = 2, migrate = (state) => ({ ...state, n: state.n * 10 })";
     let next = place.write("next.js", format!("{TABLES}{migrate}"));
-    node.ask(&["upgrade", &next, "--dry-run"]).prints(&["state.n: 1 | 10 (in room \"a\", and in at least 1 more)"]);
+    node.ask(&["upgrade", &next, "--dry-run"]).prints(&["state.n: 1 | 10 (changed in 2 places, such as room \"a\")"]);
     let plain = place.write("plain.js", TABLES.replace("export const rooms = true", ""));
     node.ask(&["upgrade", &plain]).ended_with(1).says(&["cannot add or remove rooms"]);
     node.ask(&["upgrade", &next]).ended_with(0);

@@ -234,3 +234,28 @@ mod full {
         assert_eq!([&results[1], &results[2], &results[3]], [&json!([1, true]), &results[0], &results[0]]);
     }
 }
+
+mod slow {
+    use super::*;
+
+    #[test]
+    fn a_recovery_notices_and_repairs_a_damaged_index_of_timers() {
+        let mut side = Side::new("timers", "1");
+        side.run(&["snapshot"]);
+        side.node = None;
+        let (file, app, data) = (side.place.path("a/rooms"), side.place.path("app.js"), side.place.path("a"));
+        let recover = |flag| conflux(&["recover", &app, "--id", "a", "--data", &data, flag], "");
+
+        // The name of the room with the timer occurs among the rows, and in the index of timers.
+        let whole = std::fs::read(&file).unwrap();
+        let is_noticed = (0..whole.len()).filter(|at| whole[*at..].starts_with(b"r0")).any(|at| {
+            let mut damaged = whole.clone();
+            damaged[at] ^= 1;
+            std::fs::write(&file, damaged).unwrap();
+            recover("--dry-run").stdout.contains("is damaged, but every room can be read")
+        });
+        assert!(is_noticed);
+        recover("--yes").ended_with(0);
+        assert!(!recover("--dry-run").ended_with(0).stdout.contains("damaged"));
+    }
+}

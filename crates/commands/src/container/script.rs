@@ -3,6 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use conflux_core::reach::ALSO;
+use conflux_core::tables::TABLES;
 use conflux_core::{Container, Digest};
 use conflux_script::{Options, ScriptContainer};
 
@@ -123,6 +125,11 @@ impl ScriptFactory {
     /// Returns the script's files as the JSON that nodes store, if `with_editions` has enabled that.
     pub(crate) fn edition(&self) -> Option<Arc<[u8]>> {
         self.first.edition()
+    }
+
+    /// Returns whether only the releases with format level 5 can run the script.
+    pub(crate) fn needs_parts_level(&self) -> bool {
+        self.first.runtime().newer_features().iter().any(|feature| [ALSO, TABLES].contains(feature))
     }
 
     /// Returns the digest that identifies the code.

@@ -15,6 +15,7 @@ use crate::incident::replay::{self, Found};
 use crate::process::new_file;
 use crate::ui::exit::{Exit, Refusal};
 use crate::ui::output::{say, tell};
+use crate::ui::progress::waiting;
 use crate::ui::quote::quoted_path;
 
 /// Writes the incident and its expected results into `directory`, creating it if needed. `check` is the command that
@@ -41,7 +42,7 @@ pub(crate) fn write<F: Factory>(
     let container = Arc::new(factory.make()?);
     let code = replay::code_of(&factory.name(), &*container, incident);
     let scope = Scope { to: options.to.map(Index), uncommitted: options.uncommitted, code };
-    let regression = match Regression::of(incident, &replayed, container, scope) {
+    let regression = match waiting("replaying", || Regression::of(incident, &replayed, container, scope)) {
         Ok(regression) => regression,
         Err(error @ RegressionError::Diverged { .. }) => {
             tell!("no test was written: {error}");
@@ -68,6 +69,12 @@ pub(crate) fn write<F: Factory>(
         say!("wrote {}", kept.display())?;
     }
     say!("wrote {}: {} after index {}", test.display(), actions(&regression), regression.begin())?;
+    let uncommitted = incident.batches().filter(|(id, _)| Some(*id) > incident.committed.max(incident.applied)).count();
+    if uncommitted > 0 && !options.uncommitted && options.to.is_none() {
+        tell!(
+            "batches left out because they were not known to be committed: {uncommitted}; --uncommitted includes them"
+        );
+    }
     say!("now: {check} {}", quoted_path(&test))?;
     let Some(broken) = regression.broken() else { return Ok(Exit::Good) };
     let name = factory.name();
@@ -96,7 +103,8 @@ fn holds(path: &Path, incident: &Incident) -> Result<bool, Refusal> {
 }
 
 pub(crate) fn run<F: Factory>(factory: &F, path: &Path, test: &Regression) -> Result<bool, Refusal> {
-    let Err(unmet) = test.run(&Arc::new(factory.make()?)) else {
+    let container = Arc::new(factory.make()?);
+    let Err(unmet) = waiting("replaying", || test.run(&container)) else {
         say!("{}: {}, all as expected", path.display(), actions(test))?;
         return Ok(true);
     };

@@ -26,7 +26,7 @@ use crate::process::interrupt::Interrupt;
 use crate::ui::exit::{Exit, Refusal};
 use crate::ui::json::{change_value, state_text};
 use crate::ui::output::{say, tell};
-use crate::ui::progress::Progress;
+use crate::ui::progress::{Progress, waiting};
 use crate::ui::text::shortened;
 
 const INCIDENT_BYTES_MAX: u64 = 64 << 30;
@@ -102,7 +102,7 @@ fn replay<F: Factory>(
     describe(path, incident);
     let container = Arc::new(factory.make()?);
     let code = code_of(&factory.name(), &*container, incident);
-    let store = match incident.store_by(container, code) {
+    let store = match waiting("loading the snapshot", || incident.store_by(container, code)) {
         Ok(store) => store,
         Err(IncidentError::Restore(error @ (RestoreError::Payload(_) | RestoreError::Halt(_)))) => {
             tell!("stopped at the beginning: {error}");

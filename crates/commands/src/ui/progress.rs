@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::fmt;
 use std::io::IsTerminal;
+use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -130,6 +131,28 @@ impl Progress {
             bar.finish_and_clear();
         }
     }
+}
+
+/// Runs work that cannot report its progress. If it takes long, a terminal shows `what` with the elapsed time.
+pub(crate) fn waiting<T>(what: &'static str, work: impl FnOnce() -> T) -> T {
+    if !std::io::stderr().is_terminal() {
+        return work();
+    }
+    let (running, ended) = channel::<()>();
+    std::thread::scope(|scope| {
+        scope.spawn(move || {
+            if ended.recv_timeout(TIME_BEFORE) == Err(RecvTimeoutError::Timeout) {
+                let style =
+                    ProgressStyle::with_template("{spinner} {msg}  {elapsed}").expect("the template is well-formed");
+                let bar = ProgressBar::new_spinner().with_style(style).with_message(what).with_elapsed(TIME_BEFORE);
+                bar.enable_steady_tick(DRAW_EVERY);
+                let _ = ended.recv();
+                bar.finish_and_clear();
+            }
+        });
+        let _running = running;
+        work()
+    })
 }
 
 #[cfg(test)]

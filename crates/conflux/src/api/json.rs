@@ -24,6 +24,7 @@ use crate::node::export::{CompactError, Compacted, TakeError};
 use crate::node::files::FileSource;
 use crate::node::health::metrics::Metrics;
 use crate::node::health::status::Status;
+use crate::node::keep::BaseRequest;
 use crate::node::leader_requests::MemberError;
 use crate::node::membership::reconfigure::MemberStatus;
 use crate::node::purge::Purge;
@@ -580,6 +581,12 @@ pub trait JsonNode: Send + Sync {
     /// See [`Node::purge`](crate::Node::purge). The default implementation refuses.
     fn purge(&self) -> BoxFuture<'static, Result<Purge, MemberError>> {
         Box::pin(std::future::ready(Err(MemberError::Refused("this node cannot purge".into()))))
+    }
+
+    /// See [`Node::take_base`](crate::Node::take_base). The default implementation refuses.
+    fn take_base(&self, request: BaseRequest) -> BoxFuture<'static, Result<(), MemberError>> {
+        let _ = request;
+        Box::pin(std::future::ready(Err(MemberError::Refused("this node has no continuous backup".into()))))
     }
 
     /// Returns the node's status.

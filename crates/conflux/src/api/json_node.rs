@@ -33,6 +33,7 @@ use crate::calls::outcome::{CallAnswer, Done, Forgotten, PerformError, Performed
 use crate::node::export::{CompactError, Compacted, TakeError};
 use crate::node::health::metrics::Metrics;
 use crate::node::health::status::Status;
+use crate::node::keep::BaseRequest;
 use crate::node::leader_requests::MemberError;
 use crate::node::membership::reconfigure::MemberStatus;
 use crate::node::purge::Purge;
@@ -344,6 +345,11 @@ impl<C: Container> JsonNode for Node<C> {
     fn purge(&self) -> BoxFuture<'static, Result<Purge, MemberError>> {
         let node = self.clone();
         async move { Node::purge(&node).await }.boxed()
+    }
+
+    fn take_base(&self, request: BaseRequest) -> BoxFuture<'static, Result<(), MemberError>> {
+        let node = self.clone();
+        async move { Node::take_base(&node, request).await }.boxed()
     }
 
     fn provisional_state(&self) -> (Index, Value) {

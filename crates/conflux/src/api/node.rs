@@ -27,6 +27,7 @@ use crate::node::export::{CompactError, Compacted, TakeError};
 use crate::node::health::metrics::Metrics;
 use crate::node::health::status::{Status, StatusWatch};
 use crate::node::instance::Instance;
+use crate::node::keep::BaseRequest;
 use crate::node::leader_requests::MemberError;
 use crate::node::membership::reconfigure::MemberStatus;
 use crate::node::purge::Purge;
@@ -325,6 +326,14 @@ impl<C: Container> Node<C> {
     /// Fails if no leader commits the purge in time, or the cluster's format level is below 3.
     pub async fn purge(&self) -> Result<Purge, MemberError> {
         self.core().purges.purge().await
+    }
+
+    /// Makes the leader upload the whole state to the [continuous backup](crate::keep), and waits until it has read that base back.
+    ///
+    /// # Errors
+    /// Fails if this node or the leader has no continuous backup, if the bucket fails, or if no leader answers in time.
+    pub async fn take_base(&self, request: BaseRequest) -> Result<(), MemberError> {
+        self.core().take_base(request).await
     }
 
     /// Returns a new sender of signals, for values that do not come from a user.

@@ -445,6 +445,7 @@ impl Expected {
                         let [expected, is] = difference.shown();
                         format!("state{} is {is}, expected {expected}", difference.path)
                     })
+                    .chain((differences.len() > PATHS_MAX).then(|| "and more".to_owned()))
                     .collect::<Vec<_>>(),
             )
         };

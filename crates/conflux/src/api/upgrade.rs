@@ -18,6 +18,7 @@ use crate::node::upgrade::objection::Objection;
 use crate::node::upgrade::request::UpgradeWanted;
 use crate::replica::examination::examine;
 use crate::replica::fit;
+use crate::replica::state_changes::StateChange;
 use crate::timeline::rehearsal;
 
 /// A dry run tries sleeping rooms for this long. The check of a deploy by restarts tries them all.
@@ -113,6 +114,11 @@ pub struct UpgradeTrial {
     pub gone_methods: Vec<String>,
     /// The first hundred paths at which the state would change.
     pub differences: Vec<Difference>,
+    /// All changes to the state and to the sleeping rooms that were tried, grouped by their paths. It is empty if the upgrade sorts
+    /// rooms into kinds.
+    pub changes: Vec<StateChange>,
+    /// Descriptions of what the trial has left out, besides the sleeping rooms, actions and calls that other fields count.
+    pub skipped: Vec<String>,
     /// The number of recent actions that were replayed with the new code, counting only those that have an effect under
     /// the current code. A node holds no actions from before the last upgrade, or from before the snapshot that it
     /// started from.
@@ -211,9 +217,10 @@ impl<C: Container> Node<C> {
         let (container, bytes) = (self.container(), code.clone());
         let loaded = process::off_task(move || {
             let new = load::<C>(&container, &bytes)?;
-            Ok(Source { version: new.version(), code: new.code() })
+            Ok((Source { version: new.version(), code: new.code() }, fit::added_features(&*container, &new)))
         });
-        let to = loaded.await.map_err(|_| UpgradeError::Closed)?.map_err(UpgradeError::Refused)?;
+        let (to, features) = loaded.await.map_err(|_| UpgradeError::Closed)?.map_err(UpgradeError::Refused)?;
+        self.core().upgrades.check_for_earlier_leader(&features, &without).await.map_err(UpgradeError::Refused)?;
         let from = Source { code: tested_on.unwrap_or(running.source.code), ..running.source };
         let (id, since) = (self.core().node.next_batch().1, since.unwrap_or_else(|| running.since()));
         self.core()
@@ -300,6 +307,7 @@ impl<C: Container> Node<C> {
     }
 
     fn tried(&self, code: &[u8], time_max: Duration) -> Result<UpgradeTrial, String> {
+        let _shown_in_status = self.core().upgrades.trials.begin();
         let store = self.local().store().clone();
         let running = store.container();
         let begun = Instant::now();
@@ -320,6 +328,13 @@ impl<C: Container> Node<C> {
         passing.extend(untried_calls);
         passing
             .extend(found.unreadable.map(|why| format!("not all sleeping rooms were tried with the new code: {why}")));
+        let mut skipped = found.views.skipped();
+        if found.changes.uncompared > 0 {
+            skipped.push(format!(
+                "how the state changes in {} sleeping rooms, because of their size",
+                found.changes.uncompared
+            ));
+        }
         let ignored = self.local().ignored_by(&store, &new);
         Ok(UpgradeTrial {
             code: new.code(),
@@ -328,6 +343,8 @@ impl<C: Container> Node<C> {
             new_methods: methods_beyond(&new, running),
             gone_methods: methods_beyond(&**running, &new),
             differences: fit::changes(&store, &new, &converted),
+            changes: found.changes.summary(),
+            skipped,
             tried: ignored.tried,
             calls_tried,
             ignored: ignored.kinds,
@@ -340,7 +357,7 @@ impl<C: Container> Node<C> {
             broken: found.broken,
             wake_failure: found.wake_failure,
             obstacle: None,
-            warnings: warnings.into_iter().flatten().chain(found.views).chain(passing.clone()).collect(),
+            warnings: warnings.into_iter().flatten().chain(found.views.warnings).chain(passing.clone()).collect(),
             passing,
             newer_features: fit::added_features(&**running, &new),
         })

@@ -57,6 +57,7 @@ pub struct Preview<C: Container> {
     recovered: Recovered,
     state: Arc<C::State>,
     rooms_asleep: u64,
+    is_salvaged: bool,
     lost_rooms: Option<String>,
     ignored: Ignored,
 }
@@ -78,6 +79,12 @@ impl<C: Container> Preview<C> {
     #[must_use]
     pub fn rooms_asleep(&self) -> u64 {
         self.rooms_asleep
+    }
+
+    /// Returns whether the file of the sleeping rooms is damaged. The recovery then writes it again.
+    #[must_use]
+    pub fn are_rooms_damaged(&self) -> bool {
+        self.is_salvaged
     }
 
     /// Describes the sleeping rooms that the recovery loses. See [`Recovery::skip_damaged`].
@@ -271,11 +278,12 @@ impl<C: Container> Recovery<C> {
     /// # Errors
     /// As [`recover`](Self::recover).
     pub fn preview(&self, disk: &dyn Disk) -> Result<Preview<C>, RecoverError> {
-        let (Planned { held, recovered, lost_rooms, .. }, _) = self.planned_from(disk)?;
+        let (Planned { held, recovered, is_salvaged, lost_rooms, .. }, _) = self.planned_from(disk)?;
         Ok(Preview {
             recovered,
             state: held.store.state().clone(),
             rooms_asleep: held.store.sleeping().count(),
+            is_salvaged,
             lost_rooms,
             ignored: held.ignored,
         })

@@ -16,8 +16,8 @@ use crate::node::effects::EffectRunner;
 use crate::node::files::Files;
 use crate::node::handle::Handle;
 use crate::node::health::Health;
-use crate::node::keep::Uploader;
-use crate::node::leader_requests::LeaderRequests;
+use crate::node::keep::{BaseRequest, Uploader};
+use crate::node::leader_requests::{LeaderRequests, MemberError};
 use crate::node::mailbox::Mailbox;
 use crate::node::membership::Membership;
 use crate::node::presence::Attendance;
@@ -62,6 +62,12 @@ impl Core {
         let Proposer { is_wake_failing, is_presence_failing, waking_notice, .. } = &*self.proposer;
         let is_failing = is_wake_failing.load(Ordering::Relaxed) || is_presence_failing.load(Ordering::Relaxed);
         waking_notice.get().filter(|_| is_failing)
+    }
+
+    pub(crate) async fn take_base(&self, request: BaseRequest) -> Result<(), MemberError> {
+        let no_backup =
+            || MemberError::Refused("this node has no continuous backup: start all voters with --keep".into());
+        self.uploader.as_ref().ok_or_else(no_backup)?.order_base(&self.requests, request).await
     }
 
     pub(super) fn new(node: Handle, founding: (Founders, Random), shapes: Shapes) -> Core {

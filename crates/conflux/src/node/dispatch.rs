@@ -10,6 +10,7 @@ use crate::channel::Inbox;
 use crate::message::{Calls, Compared, DecidedCalls, Expect, Message, Postponed, Predicted, StateWanted};
 use crate::node::cold_store;
 use crate::node::core::Core;
+use crate::node::keep::NoBackup;
 use crate::node::presence::report::PresenceReport;
 use crate::raft::Engine;
 use crate::signals::SignalMessage;
@@ -91,6 +92,10 @@ impl Core {
             kind::ROSTER | kind::HAND_OVER => self.requests.serve(self.membership.clone(), arrival),
             kind::UPGRADE | kind::LEVEL => self.requests.serve(self.upgrades.clone(), arrival),
             kind::PURGE => self.requests.serve(self.purges.clone(), arrival),
+            kind::BASE => match &self.uploader {
+                Some(uploader) => self.requests.serve(uploader.clone(), arrival),
+                None => self.requests.serve(Arc::new(NoBackup), arrival),
+            },
             kind::ROWS => cold_store::answer_rows(&self.node, arrival),
             kind::PURGED => self.purges.answer_progress(arrival),
             kind::CALLS => {

@@ -6,6 +6,7 @@ use conflux_core::{Container, Digest};
 
 use crate::identity::{Identity, follows};
 use crate::message::Source;
+use crate::replica::fit::needs_parts_level;
 
 /// Properties of the container that the node was started with. They are cached because every `Hello` message needs
 /// them, and a running reducer holds the lock on the state.
@@ -21,6 +22,8 @@ pub(crate) struct Program {
     pub(crate) codes: Vec<Digest>,
     /// The code itself, if it can be replicated; `None` if it is compiled into the program.
     pub(crate) edition: Option<Arc<[u8]>>,
+    /// Whether the code has a feature that only the releases with format level 5 can run.
+    pub(crate) needs_parts_level: bool,
     /// Set if the program includes earlier versions of its container. Returns whether a version and code digest belong
     /// to one of them.
     pub(crate) is_earlier: Option<Box<dyn Fn(Source) -> bool + Send + Sync>>,
@@ -43,6 +46,7 @@ impl Program {
             code,
             codes,
             edition: container.edition(),
+            needs_parts_level: needs_parts_level(&container.runtime().newer_features()),
             is_earlier,
         }
     }

@@ -28,8 +28,9 @@ impl Core {
             self.node.activity.notice.get(),
             self.purges.notice(),
             cold_store::notice(&self.node),
-            self.node.tables.notice.get(),
+            self.node.tables.notice(),
             self.upgrades.notice.get(),
+            self.upgrades.trials.notice(),
             self.discovery.unwanted_vote(),
             self.backup_notice(),
         ];
@@ -51,7 +52,7 @@ impl Core {
             (TroubleKind::Stopped, self.node.stopped.borrow().clone()),
             (TroubleKind::Diverged, repaired),
             (TroubleKind::Disk, cold.as_ref().and_then(|cold| cold.failure.get())),
-            (TroubleKind::Disk, tables.notice.get().filter(|_| tables.is_failing.load(Ordering::Relaxed))),
+            (TroubleKind::Tables, tables.problem()),
             (
                 TroubleKind::Rooms,
                 cold.and_then(|cold| cold_store::notice(&self.node).or(cold.damage.get())).filter(|_| is_damaged),
@@ -141,6 +142,8 @@ impl Core {
             is_purging: self.purges.is_pending(),
             troubles: self.troubles(&effects, divergences),
             backup: self.uploader.as_ref().map(|uploader| uploader.report.metrics()),
+            table_repairs: self.node.tables.repairs(),
+            tables_lag: self.node.tables.are_declared().then(|| self.node.tables.lag()),
             server: self.node.activity.server(),
             effects,
             followers: self.node.engine.follower_metrics(),

@@ -25,9 +25,13 @@ const FAILURE_PAUSE: Duration = Duration::from_secs(1);
 /// The file is checked for damage after the first pass, and then this often.
 const CHECK_PAUSE: Duration = Duration::from_secs(6 * 3600);
 
+/// The file is opened this often, which shows at little cost whether readers could use it.
+const PROBE_PAUSE: Duration = Duration::from_secs(10);
+
 pub(super) async fn write_tables(node: Arc<Handle>) {
     let (tables, mut news) = (&node.tables, node.published.news());
     let (mut write_at, mut check_at) = (Instant::now(), Instant::now());
+    let mut probe_at = Instant::now() + PROBE_PAUSE;
     let mut check: Option<BoxFuture<'static, ()>> = None;
     loop {
         if !tables.are_declared() {
@@ -52,12 +56,17 @@ pub(super) async fn write_tables(node: Arc<Handle>) {
             check = Some(process::spawn(async move { tables.verify().await }).map(drop).boxed());
             check_at = begun + CHECK_PAUSE;
         }
+        if probe_at <= begun {
+            tables.probe().await;
+            probe_at = begun + PROBE_PAUSE;
+        }
         tokio::select! {
             biased;
             _ = news.changed() => {}
             () = tables.requested() => {}
             Some(()) = OptionFuture::from(check.as_mut()) => check = None,
             () = sleep_until(check_at), if check.is_none() => {}
+            () = sleep_until(probe_at), if tables.has_file() => {}
         }
         if node.published.index() != index {
             sleep_until(write_at).await;

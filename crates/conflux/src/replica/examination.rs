@@ -8,7 +8,8 @@ use conflux_core::{Container, Store, check_agendas, hints};
 use tokio::time::Instant;
 
 use crate::replica::fit::{self, LostWork};
-use crate::replica::view_fit;
+use crate::replica::state_changes::StateChanges;
+use crate::replica::view_fit::{self, ViewFindings};
 
 /// Views are tried on further rooms for this long, plus a quarter of the time of the other checks. They are the slowest check,
 /// because their arguments are guessed.
@@ -19,7 +20,8 @@ const VIEWS_TIME: Duration = Duration::from_secs(1);
 pub(crate) struct Examination {
     pub(crate) version_mismatch: Option<String>,
     pub(crate) missing_fields: Option<String>,
-    pub(crate) views: Vec<String>,
+    pub(crate) views: ViewFindings,
+    pub(crate) changes: StateChanges,
     pub(crate) lost_work: LostWork,
     pub(crate) broken: Option<String>,
     pub(crate) wake_failure: Option<String>,
@@ -58,13 +60,14 @@ pub(crate) fn examine<C: Container>(
         let states = (&*state, own.as_ref().unwrap_or(converted));
         found.version_mismatch = found.version_mismatch.or_else(|| fit::version_mismatch(store, new, states));
         found.missing_fields = found.missing_fields.or_else(|| fit::missing_fields(store, new, states.1));
+        found.changes.add(running, new, states.0, states.1);
         found.lost_work.add(store, new, states);
         found.broken = found.broken.or_else(|| holds(new, states.1).err());
         found.wake_failure =
             found.wake_failure.or_else(|| Some(check_agendas(new, states.1, elapsed).err()?.to_string()));
-        if found.views.is_empty() && views_time <= VIEWS_TIME + begun.elapsed() / 5 {
+        if found.views.warnings.is_empty() && views_time <= VIEWS_TIME + begun.elapsed() / 5 {
             let views_begun = Instant::now();
-            found.views = view_fit::warnings((running, states.0), (new, states.1));
+            view_fit::compare((running, states.0), (new, states.1), &mut found.views);
             views_time += if nth > 0 { views_begun.elapsed() } else { Duration::ZERO };
         }
         if nth > 0 && begun.elapsed() > time_max {

@@ -16,7 +16,7 @@ use serde_json::Value;
 use crate::replica::rooms::state_text;
 use crate::tables::changes_sql;
 
-fn text(state: &impl Payload) -> String {
+pub(super) fn text_of(state: &impl Payload) -> String {
     let mut text = Vec::new();
     state.write_json(&mut text).ok().and_then(|()| String::from_utf8(text).ok()).unwrap_or_else(|| "null".into())
 }
@@ -25,7 +25,7 @@ fn text(state: &impl Payload) -> String {
 pub(crate) fn differences<S: Payload>(before: &S, after: &S) -> Vec<Difference> {
     match after.patch_from(before) {
         Some(patch) if patch == b"[]" => Vec::new(),
-        _ => paths_in_texts(&text(before), &text(after)),
+        _ => paths_in_texts(&text_of(before), &text_of(after)),
     }
 }
 

@@ -543,7 +543,7 @@ impl<C: Container> Local<C> {
             let mut history = self.history.lock().unwrap_or_else(PoisonError::into_inner);
             history.reset(index, restored.state().clone());
             self.recent_calls().reset(place_of(&restored));
-            self.unsent.iter().for_each(|unsent| unsent.reset(place_of(&restored).key));
+            self.unsent.iter().for_each(|unsent| unsent.reset(place_of(&restored)));
             // The snapshot that a node opens with continues its own history.
             self.recorder.iter().filter(|_| store.head() != BatchId::ROOT).for_each(Recorder::restart);
             self.published.publish_roster(restored.roster());

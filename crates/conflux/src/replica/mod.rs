@@ -10,6 +10,7 @@ pub(crate) mod published;
 pub(crate) mod recent_calls;
 pub(crate) mod recorder;
 pub(crate) mod rooms;
+pub(crate) mod state_changes;
 pub(crate) mod subscription;
 pub(crate) mod unsent;
 pub(crate) mod view_fit;

@@ -7,6 +7,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use conflux_core::Index;
 use tokio::time::Instant;
 
 use crate::disk::history::segment::{BatchKey, Place};
@@ -18,6 +19,8 @@ struct Entry {
     /// The positions before and after the batch.
     from: BatchKey,
     to: Place,
+    /// The index of the state before the batch.
+    from_index: Index,
     bytes: Bytes,
     applied_at: Instant,
 }
@@ -29,6 +32,7 @@ struct Queue {
     bytes: usize,
     /// The position of the replica's state.
     head: BatchKey,
+    head_index: Index,
     /// When the oldest unsent batch was applied, even if it was dropped since.
     waiting_since: Option<Instant>,
 }
@@ -76,19 +80,26 @@ impl Unsent {
         // A copy does not keep the larger buffer alive in which the batch has arrived.
         let (bytes, applied_at, mut queue) = (Bytes::copy_from_slice(batch), Instant::now(), self.lock());
         let from = std::mem::replace(&mut queue.head, to.key);
-        queue.entries.push_back(Entry { from, to, bytes, applied_at });
+        let from_index = std::mem::replace(&mut queue.head_index, to.index);
+        queue.entries.push_back(Entry { from, to, from_index, bytes, applied_at });
         queue.bytes += ENTRY_BYTES + batch.len();
         queue.waiting_since.get_or_insert(applied_at);
         queue.pop_while(|_, bytes| bytes > self.bytes_max);
     }
 
     /// Starts again, because a snapshot has replaced the state.
-    pub(super) fn reset(&self, head: BatchKey) {
-        *self.lock() = Queue { head, ..Queue::default() };
+    pub(super) fn reset(&self, head: Place) {
+        *self.lock() = Queue { head: head.key, head_index: head.index, ..Queue::default() };
     }
 
     pub(crate) fn head(&self) -> BatchKey {
         self.lock().head
+    }
+
+    /// Returns the index of the state that the first batch in the queue follows.
+    pub(crate) fn index_before(&self) -> Index {
+        let queue = self.lock();
+        queue.entries.front().map_or(queue.head_index, |first| first.from_index)
     }
 
     pub(crate) fn waiting_since(&self) -> Option<Instant> {
@@ -141,6 +152,10 @@ mod tests {
         BatchKey { counter, ..BatchKey::default() }
     }
 
+    fn place(counter: u64) -> Place {
+        Place { key: key(counter), index: Index(counter), time_ms: 0 }
+    }
+
     /// The model is the range of the batches that are held. Each batch consists of its own number.
     #[test]
     fn the_queue_behaves_like_a_bounded_range() {
@@ -151,11 +166,11 @@ mod tests {
                 match random.below(10) {
                     0..5 => {
                         held = held.start.max(held.end.saturating_sub(4))..held.end + 1;
-                        unsent.push(Place { key: key(held.end), ..Place::default() }, &held.end.to_le_bytes());
+                        unsent.push(place(held.end), &held.end.to_le_bytes());
                     }
                     5 => {
                         held = held.end + 3..held.end + 3;
-                        unsent.reset(key(held.end));
+                        unsent.reset(place(held.end));
                     }
                     6 | 7 => {
                         let continues = (held.start..=held.end).contains(&position);
@@ -172,6 +187,7 @@ mod tests {
                     }
                 }
                 assert_eq!(unsent.bytes(), held.clone().count() * (ENTRY_BYTES + 8), "seed {seed}");
+                assert_eq!(unsent.index_before(), Index(held.start), "seed {seed}");
                 assert_eq!(unsent.waiting_since().is_some(), !held.is_empty(), "seed {seed}");
             }
         }

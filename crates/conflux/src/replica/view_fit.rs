@@ -3,6 +3,7 @@
 //! Both versions of each view run on a few rooms. Callers and arguments are guessed from the keys and values of the
 //! state, so a failure counts only if the running view succeeds with the same guess, or if nothing was guessed.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use conflux_core::addressing::{kinds, sorts_rooms, views_beyond};
@@ -20,6 +21,9 @@ const GUESSES_MAX: usize = 12;
 /// The number of results of one view that are compared in each room.
 const COMPARED_MAX: usize = 3;
 
+/// A warning names this many fields, because the keys of an object may be ids. A view gets as many warnings of each kind.
+const NAMED_MAX: usize = 20;
+
 /// After this time, a view is not tried with further guesses or rooms.
 const VIEW_TIME_MAX: Duration = Duration::from_millis(500);
 
@@ -29,18 +33,48 @@ const LEVELS_MAX: usize = 4;
 /// A container's views and the state that they see.
 struct Side<'a, C: Container>(Users<C::State, C::Method>, &'a C::State);
 
-/// Returns a warning for each way in which the views of `new`, on the `converted` state, would break open pages.
-pub(crate) fn warnings<C: Container>(
+#[derive(Default)]
+pub(crate) struct ViewFindings {
+    /// The ways in which the new views would break open pages.
+    pub(crate) warnings: Vec<String>,
+    /// The views that both versions have, and those of them for which both have returned a value that is not empty.
+    kept: BTreeSet<String>,
+    compared: BTreeSet<String>,
+}
+
+impl ViewFindings {
+    /// Describes what the comparison has left out.
+    pub(crate) fn skipped(&self) -> Vec<String> {
+        let uncompared = Vec::from_iter(self.kept.difference(&self.compared).map(String::as_str)).join(", ");
+        let mut skipped = Vec::new();
+        if !uncompared.is_empty() {
+            skipped.push(format!("the results of these views, for which no guessed user, room and argument gave something to compare: {uncompared}"));
+        }
+        if !self.compared.is_empty() {
+            skipped.push(
+                "the results of views, except for a few guessed users and arguments in a sample of the state".into(),
+            );
+        }
+        skipped
+    }
+}
+
+/// Compares the views of `running` with those of `new`, which see the `converted` state.
+pub(crate) fn compare<C: Container>(
     (running, state): (&C, &C::State),
     (new, converted): (&C, &C::State),
-) -> Vec<String> {
+    found: &mut ViewFindings,
+) {
     let (before, after) = (Side::<C>(running.users(), state), Side::<C>(new.users(), converted));
     let removed = views_beyond(running, new);
-    let lost =
-        (!removed.is_empty()).then(|| format!("pages that are open would lose these views: {}", removed.join(", ")));
+    if !removed.is_empty() {
+        found.warnings.push(format!("pages that are open would lose these views: {}", removed.join(", ")));
+    }
+    let is_kept = |name: &&str| before.0.views().any(|known| known == *name);
+    found.kept.extend(after.0.views().filter(is_kept).map(String::from));
     // Pages must open the rooms by their new names in any case.
     if after.0.views().next().is_none() || sorts_rooms(running, new) {
-        return lost.into_iter().collect();
+        return;
     }
     let rooms = running.rooms().map_or(vec![None], |rooms| {
         let names = rooms.names(state);
@@ -57,13 +91,12 @@ pub(crate) fn warnings<C: Container>(
         (room, guesses)
     };
     let rooms: Vec<_> = rooms.into_iter().map(with_guesses).collect();
-    let tried = after.0.views().filter_map(|name| {
+    for name in after.0.views() {
         let has_view = |room: Option<&RoomName>| {
             room_kind::find(kinds(new), room).is_none_or(|kind| kind.views.iter().any(|view| view == name))
         };
-        try_view(name, &before, &after, rooms.iter().filter(|(room, _)| has_view(room.as_ref())))
-    });
-    lost.into_iter().chain(tried).collect()
+        try_view(name, &before, &after, rooms.iter().filter(|(room, _)| has_view(room.as_ref())), found);
+    }
 }
 
 fn try_view<'a, C: Container>(
@@ -71,9 +104,11 @@ fn try_view<'a, C: Container>(
     before: &Side<'_, C>,
     after: &Side<'_, C>,
     rooms: impl Iterator<Item = &'a (Option<RoomName>, Vec<Value>)>,
-) -> Option<String> {
+    found: &mut ViewFindings,
+) {
     let (is_new, is_bare) = (before.0.views().all(|known| known != name), !after.0.may_take_arguments(name));
     let (mut failure, mut has_answered, begun) = (None, false, Instant::now());
+    let mut changes = ShapeChanges::default();
     'rooms: for (room, guesses) in rooms {
         let place = room.as_ref().map(|room| format!(" in room {room:?}")).unwrap_or_default();
         let callers = guesses.iter().filter_map(|guess| Caller::new(guess.as_str()?).ok());
@@ -88,15 +123,18 @@ fn try_view<'a, C: Container>(
                         let is_certain = is_bare && new.is_shared;
                         let warning = format!("the view {name} would fail{place}: {why}");
                         if is_certain && old.is_ok() {
-                            return Some(warning);
+                            return found.warnings.push(warning);
                         }
                         failure = failure.or((old.is_ok() || is_certain && is_new).then_some(warning));
                     }
                     (Ok(old), Ok(new)) => {
-                        if let Some(change) = changed_shape(name, &old, &new, 0) {
-                            return Some(format!("pages that are open would {change}"));
+                        has_answered = true;
+                        changes.add(name, &old, &new, 0);
+                        // An empty result has no fields to lose, so it does not count as a comparison.
+                        if !matches!(&*old, "null" | "[]" | "{}") {
+                            found.compared.insert(name.into());
+                            compared += 1;
                         }
-                        (has_answered, compared) = (true, compared + 1);
                     }
                     _ => has_answered = true,
                 }
@@ -112,7 +150,8 @@ fn try_view<'a, C: Container>(
             }
         }
     }
-    failure.filter(|_| !has_answered)
+    found.warnings.extend(failure.filter(|_| !has_answered));
+    found.warnings.extend(changes.describe().map(|change| format!("pages that are open would {change}")));
 }
 
 /// Collects values that may be ids: the first key of each collection, and the scalars of its first item.
@@ -152,39 +191,114 @@ fn kind(text: &str) -> Option<&'static str> {
     })
 }
 
-/// Describes what a page would notice at the first place where the new result lacks a field, or has another kind of value.
-fn changed_shape(path: &str, old: &str, new: &str, level: usize) -> Option<String> {
-    let (was, is) = (kind(old)?, kind(new)?);
-    if was != is {
-        return Some(format!("get another kind of value from the view {path}: {is} instead of {was}"));
+/// The differences between the results of one view that a page would notice.
+#[derive(Default)]
+struct ShapeChanges {
+    /// The fields that the new results lack, by the path of their object.
+    lost: BTreeMap<String, BTreeSet<String>>,
+    /// The old and the new kind of a value, by its path.
+    retyped: BTreeMap<String, (&'static str, &'static str)>,
+}
+
+impl ShapeChanges {
+    fn count(&self) -> usize {
+        self.lost.values().map(BTreeSet::len).sum::<usize>() + self.retyped.len()
     }
-    if old == new || level == LEVELS_MAX {
-        return None;
+
+    fn add(&mut self, path: &str, old: &str, new: &str, level: usize) {
+        let (Some(was), Some(is)) = (kind(old), kind(new)) else { return };
+        if was != is {
+            self.retyped.insert(path.into(), (was, is));
+        }
+        if was != is || old == new || level == LEVELS_MAX {
+            return;
+        }
+        if let (Some(old), Some(new)) = (entries(old), entries(new)) {
+            let new = BTreeMap::from_iter(new);
+            for (key, old) in old {
+                match new.get(&key) {
+                    Some(new) => self.add(&format!("{path}.{key}"), old, new, level + 1),
+                    None if kind(old).is_some() => {
+                        _ = self.lost.entry(path.into()).or_default().insert(key.into_owned())
+                    }
+                    None => {}
+                }
+            }
+        } else if let Some(closest) = Self::of_lists(path, old, new, level) {
+            self.retyped.extend(closest.retyped);
+            for (path, fields) in closest.lost {
+                self.lost.entry(path).or_default().extend(fields);
+            }
+        }
     }
-    if let (Some(old), Some(new)) = (entries(old), entries(new)) {
-        let new: std::collections::BTreeMap<_, _> = new.into_iter().collect();
-        return old.iter().find_map(|(key, old)| match new.get(key) {
-            Some(new) => changed_shape(&format!("{path}.{key}"), old, new, level + 1),
-            None => kind(old).map(|_| format!("no longer get the field {key:?} from the view {path}")),
+
+    /// Compares the first item of the old list with the most similar item of the new one, because the order may have changed.
+    /// Only lists whose items are of one kind can be compared.
+    fn of_lists(path: &str, old: &str, new: &str, level: usize) -> Option<ShapeChanges> {
+        let alike = |text| items(text).filter(|all| all.iter().all(|item| kind(item) == kind(all[0])));
+        let first = *alike(old)?.first()?;
+        let mut closest: Option<ShapeChanges> = None;
+        for item in alike(new)? {
+            let mut changes = ShapeChanges::default();
+            changes.add(&format!("{path}[0]"), first, item, level + 1);
+            if changes.count() == 0 {
+                return None;
+            }
+            if closest.as_ref().is_none_or(|closest| changes.count() < closest.count()) {
+                closest = Some(changes);
+            }
+        }
+        closest
+    }
+
+    fn describe(&self) -> impl Iterator<Item = String> {
+        let lost = self.lost.iter().take(NAMED_MAX).map(|(path, fields)| {
+            let noun = if fields.len() == 1 { "field" } else { "fields" };
+            let named = Vec::from_iter(fields.iter().take(NAMED_MAX).map(|field| format!("{field:?}"))).join(", ");
+            let more = if fields.len() > NAMED_MAX {
+                format!(" and {} more", fields.len() - NAMED_MAX)
+            } else {
+                String::new()
+            };
+            format!("no longer get the {noun} {named}{more} from the view {path}")
         });
+        let retyped = self.retyped.iter().take(NAMED_MAX);
+        let retyped = retyped
+            .map(|(path, (was, is))| format!("get another kind of value from the view {path}: {is} instead of {was}"));
+        let unnamed = self.lost.len().saturating_sub(NAMED_MAX) + self.retyped.len().saturating_sub(NAMED_MAX);
+        lost.chain(retyped)
+            .chain((unnamed > 0).then(|| format!("notice such changes at {unnamed} further paths of that view")))
     }
-    // The order of the items may have changed, so only lists of one kind can be compared, and any new item may match.
-    let alike = |text| items(text).filter(|all| all.iter().all(|item| kind(item) == kind(all[0])));
-    let (first, path) = (*alike(old)?.first()?, format!("{path}[0]"));
-    let changes = alike(new)?.into_iter().map(|item| changed_shape(&path, first, item, level + 1));
-    changes.collect::<Option<Vec<_>>>()?.into_iter().next()
 }
 
 #[cfg(test)]
 mod tests {
-    use super::changed_shape;
+    use super::ShapeChanges;
+
+    fn changes(old: &str, new: &str) -> Vec<String> {
+        let mut changes = ShapeChanges::default();
+        changes.add("feed", old, new, 0);
+        changes.describe().collect()
+    }
 
     #[test]
     fn a_list_loses_a_field_only_if_no_item_has_it() {
         let old = r#"[{"image":1,"text":"a"},{"text":"b"}]"#;
-        assert_eq!(changed_shape("feed", old, r#"[{"text":"b"},{"image":1,"text":"a"}]"#, 0), None);
-        assert_eq!(changed_shape("feed", old, "[]", 0), None);
-        let change = changed_shape("feed", old, r#"[{"text":"a"},{"text":"b"}]"#, 0);
-        assert_eq!(change.as_deref(), Some(r#"no longer get the field "image" from the view feed[0]"#));
+        assert!(changes(old, r#"[{"text":"b"},{"image":1,"text":"a"}]"#).is_empty());
+        assert!(changes(old, "[]").is_empty());
+        assert_eq!(
+            changes(old, r#"[{"text":"a"},{"text":"b"}]"#),
+            [r#"no longer get the field "image" from the view feed[0]"#]
+        );
+    }
+
+    #[test]
+    fn every_lost_field_is_named() {
+        let expected = [
+            r#"no longer get the fields "a", "b" from the view feed"#,
+            r#"no longer get the field "d" from the view feed.c"#,
+            "get another kind of value from the view feed.e: a string instead of a number",
+        ];
+        assert_eq!(changes(r#"{"a":1,"b":2,"c":{"d":3},"e":4,"f":null}"#, r#"{"c":{},"e":"4"}"#), expected);
     }
 }

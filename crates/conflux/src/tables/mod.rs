@@ -5,6 +5,7 @@
 
 #![cfg_attr(not(feature = "tables"), allow(dead_code))]
 
+mod condition;
 mod copy;
 mod moment;
 mod overruns;

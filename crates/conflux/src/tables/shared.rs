@@ -13,20 +13,23 @@ use serde_json::{Map, Value, json};
 use tokio::sync::{Notify, OwnedMutexGuard, Semaphore};
 use tokio::time::{Instant, timeout};
 
-use crate::base::notice::Notice;
 use crate::base::{process, watch};
+use crate::tables::condition::Condition;
 use crate::tables::copy::{Copy, Pass, Selected};
 use crate::tables::moment::{Origin, Versions};
 use crate::tables::results::{Fault, FaultKind, SqlError, SqlRows};
 use crate::tables::run::SelectRequest;
 use crate::tables::schema::{Schema, TableSet};
-use crate::tables::sqlite::Database;
+use crate::tables::sqlite::{Database, missing_file};
 
 /// The tables are behind once a pass, or a series of failed ones, has taken this long.
 const LAG_MAX: Duration = Duration::from_secs(1);
 
 /// An operator's statement waits this long for the tables, and may then run as long.
 pub(super) const OPERATOR_TIME: Duration = Duration::from_secs(30);
+
+/// While the file cannot be written, a reader waits only for the writer's next attempt.
+const FAILING_PATIENCE: Duration = Duration::from_secs(3);
 
 /// The queue in which an operator's statement waits for a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,12 +83,13 @@ pub struct Tables {
     pages: Mutex<BTreeMap<u128, usize>>,
     /// Whether a database or a file may exist.
     is_in_use: AtomicBool,
-    is_damaged: AtomicBool,
+    /// The damage that a reader has found, until the writer acts on it.
+    damage: Mutex<Option<String>>,
     is_closing: Arc<AtomicBool>,
-    /// The progress of a build, or why the last pass has failed.
-    pub(crate) notice: Notice,
-    /// Whether `notice` describes a failure, and not the progress of a build.
-    pub(crate) is_failing: AtomicBool,
+    condition: Mutex<Condition>,
+    /// The progress of a build.
+    building: Mutex<Option<String>>,
+    repairs: AtomicU64,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -107,16 +111,21 @@ impl Tables {
             wake: Notify::new(),
             busy_since: Mutex::default(),
             pages: Mutex::default(),
-            is_damaged: false.into(),
+            damage: Mutex::default(),
             is_closing: Arc::default(),
-            notice: Notice::default(),
-            is_failing: AtomicBool::new(false),
+            condition: Mutex::default(),
+            building: Mutex::default(),
+            repairs: AtomicU64::new(0),
         }
     }
 
     /// Returns whether the running code declares a table or a select.
     pub(crate) fn are_declared(&self) -> bool {
         self.origin.has_tables()
+    }
+
+    pub(crate) fn has_file(&self) -> bool {
+        self.path.is_some()
     }
 
     /// Returns for how long the writer has been at its current pass.
@@ -127,6 +136,23 @@ impl Tables {
     /// Returns whether pages should no longer wait for the tables.
     pub(crate) fn are_behind(&self) -> bool {
         self.lag() > LAG_MAX
+    }
+
+    /// Describes why this node's tables cannot answer, unless the reason is a build that new code has asked for.
+    #[must_use]
+    pub fn problem(&self) -> Option<String> {
+        lock(&self.condition).problem(self.lag(), self.path.as_deref())
+    }
+
+    /// Returns the text for the node's status.
+    pub(crate) fn notice(&self) -> Option<String> {
+        let building = lock(&self.building).clone();
+        self.problem().into_iter().chain(building).reduce(|problem, building| format!("{problem}; {building}"))
+    }
+
+    /// Returns how often the file was built again because it was damaged.
+    pub(crate) fn repairs(&self) -> u64 {
+        self.repairs.load(Ordering::Relaxed)
     }
 
     /// Asks for a pass that starts after now. It is over once [`Progress::served`] has reached the result.
@@ -178,43 +204,58 @@ impl Tables {
     }
 
     fn write(&self, copy: &mut Copy, cluster: u64) -> Pass {
-        let (path, served) = (self.path.as_deref(), self.requested.load(Ordering::SeqCst));
-        let is_missing = copy.database.is_some() && path.is_some_and(|path| !path.exists());
-        if self.is_damaged.swap(false, Ordering::Relaxed) || is_missing {
-            tracing::warn!("the file of the tables is damaged or missing, so it is built again");
-            copy.close(path, true);
+        let path = self.path.as_deref();
+        let served = self.requested.load(Ordering::SeqCst);
+        let missing = path.filter(|_| copy.database.is_some()).and_then(missing_file);
+        let damage = lock(&self.damage).take();
+        if let Some(damage) = damage.or(missing) {
+            self.begin_repair(copy, damage);
         }
+
         let pages = Vec::from_iter(lock(&self.pages).keys().copied());
         let now = self.origin.capture(copy.state.as_ref().map(|state| state.version), &pages);
         let pass = panics::caught("the writer of the tables", || copy.advance(path, cluster, now));
-        let pass = match pass.unwrap_or_else(|failure| Err(failure.to_string().into())) {
+        match pass.unwrap_or_else(|failure| Err(failure.to_string().into())) {
             Ok(Pass::Waiting) => Pass::Waiting,
             Ok(pass) => {
                 *lock(&self.busy_since) = None;
                 *lock(&self.settled) = Inspected::of(copy).map(Arc::new);
-                self.notice.set(copy.database.as_deref().and_then(Database::build_progress));
+                *lock(&self.building) = copy.database.as_deref().and_then(Database::build_progress);
+                let mut condition = lock(&self.condition);
+                if copy.building == 0 || matches!(*condition, Condition::Failing(_)) {
+                    *condition = Condition::Good;
+                }
+                drop(condition);
                 self.progress.send(Progress { served, serial: copy.versions.serial });
                 pass
             }
-            Err(Fault { message, kind: FaultKind::Damage }) if self.notice.get().is_none() => {
-                let notice = format!("the file of the tables is built again, because it is damaged: {message}");
-                tracing::warn!("{notice}");
-                self.notice.set(Some(notice));
-                copy.close(path, true);
+            // Damage in a file that was just built is a failure, so that the next attempt waits.
+            Err(Fault { message, kind: FaultKind::Damage }) if *lock(&self.condition) == Condition::Good => {
+                self.begin_repair(copy, message);
                 Pass::Waiting
             }
             Err(Fault { message, kind }) => {
-                let notice = format!("the tables cannot be written, and the node keeps trying: {message}");
-                if self.notice.get().as_ref() != Some(&notice) {
-                    tracing::error!("{notice}");
-                }
-                self.notice.set(Some(notice));
+                self.set_condition(Condition::Failing(message));
                 copy.close(path, kind == FaultKind::Damage);
                 Pass::Failed
             }
-        };
-        self.is_failing.store(matches!(pass, Pass::Failed), Ordering::Relaxed);
-        pass
+        }
+    }
+
+    /// Deletes the files, so that the next pass builds them again.
+    fn begin_repair(&self, copy: &mut Copy, damage: String) {
+        self.repairs.fetch_add(1, Ordering::Relaxed);
+        self.set_condition(Condition::Repairing(damage));
+        copy.close(self.path.as_deref(), true);
+    }
+
+    fn set_condition(&self, condition: Condition) {
+        let is_news = std::mem::replace(&mut *lock(&self.condition), condition.clone()) != condition;
+        match (self.problem().filter(|_| is_news), condition) {
+            (Some(problem), Condition::Failing(_)) => tracing::error!("{problem}"),
+            (Some(problem), _) => tracing::warn!("{problem}"),
+            (None, _) => {}
+        }
     }
 
     /// Deletes the tables, because the running code has none.
@@ -223,7 +264,8 @@ impl Tables {
             self.with_copy(|tables, copy| copy.close(tables.path.as_deref(), true)).await;
             self.is_in_use.store(false, Ordering::SeqCst);
             *lock(&self.busy_since) = None;
-            self.notice.set(None);
+            *lock(&self.condition) = Condition::Good;
+            *lock(&self.building) = None;
         }
     }
 
@@ -249,6 +291,8 @@ impl Tables {
 
     /// Like [`read`](Self::read), for a state that is at least as new as the node's is now.
     pub(crate) async fn read_current(self: &Arc<Self>, patience: Duration) -> Result<Reading, String> {
+        let is_failing = matches!(*lock(&self.condition), Condition::Failing(_));
+        let patience = if is_failing { patience.min(FAILING_PATIENCE) } else { patience };
         let reading = async {
             self.next_pass().await?;
             self.read_unless_closing().await
@@ -268,7 +312,7 @@ impl Tables {
     }
 
     fn why_behind(&self) -> String {
-        format!("{BEHIND}: {}", self.notice.get().unwrap_or_else(|| "this node is still catching up".into()))
+        format!("{BEHIND}: {}", self.notice().unwrap_or_else(|| "this node is still catching up".into()))
     }
 
     /// Returns whether the file has the rows of the node's state.
@@ -337,7 +381,7 @@ impl Tables {
         if kind != FaultKind::Damage {
             return message;
         }
-        self.is_damaged.store(true, Ordering::Relaxed);
+        *lock(&self.damage) = Some(message.clone());
         self.request();
         format!("{BEHIND}: their file is damaged, and is being built again: {message}")
     }
@@ -376,6 +420,17 @@ impl Tables {
             Ok((*index, database.export(schema, *building, *index)?))
         };
         self.inspect(SqlLane::Reports, export).await
+    }
+
+    /// Opens the file as a reader would, and starts a rebuild if that shows damage. It takes no turn, and reads only the first pages.
+    pub(crate) async fn probe(&self) {
+        let settled = lock(&self.settled).clone();
+        let Some((path, before)) = self.path.clone().zip(settled) else { return };
+        let Ok(Err(fault)) = process::off_task(move || Database::snapshot(&path).map(drop)).await else { return };
+        // The writer may have replaced the file meanwhile.
+        if lock(&self.settled).as_ref().is_some_and(|after| Arc::ptr_eq(&before, after)) {
+            self.noted(fault);
+        }
     }
 
     /// Reads the whole file, and starts a rebuild if it is damaged.

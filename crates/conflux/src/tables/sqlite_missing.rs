@@ -21,6 +21,10 @@ pub(super) enum Database {}
 /// Leaves the files of another build, which a purge then reports.
 pub(super) fn delete(_: &Path) {}
 
+pub(super) fn missing_file(_: &Path) -> Option<String> {
+    None
+}
+
 macro_rules! never {
     ($(fn $name:ident($($argument:ty),*) -> $result:ty;)+) => {$(
         pub(super) fn $name(&self $(, _: $argument)*) -> $result {

@@ -32,6 +32,8 @@ pub(crate) const LEVEL: Kind = Kind(28);
 pub(crate) const PURGE: Kind = Kind(29);
 /// Asks a node how far it has carried out purges. Older conflux releases do not answer.
 pub(crate) const PURGED: Kind = Kind(30);
+/// Asks the leader for a new base of the continuous backup. Older conflux releases do not answer.
+pub(crate) const BASE: Kind = Kind(31);
 pub(crate) const CALLS: Kind = Kind(32);
 pub(crate) const EXPECT: Kind = Kind(33);
 pub(crate) const LEADING: Kind = Kind(34);
@@ -79,6 +81,7 @@ pub(crate) fn name(kind: Kind) -> &'static str {
         LEVEL => "level",
         PURGE => "purge",
         PURGED => "purged",
+        BASE => "base",
         CALLS => "calls",
         EXPECT => "expect",
         LEADING => "leading",

@@ -5,10 +5,16 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use conflux::keep::{Bucket, BucketError, ContinuousBackup, KeepError, Keys, PastState};
-use conflux::{MemoryChannel, MemoryDisk, Node, NodeBuilder, Recovery};
+use conflux::{BaseRequest, MemoryChannel, MemoryDisk, Node, NodeBuilder, Recovery};
 use tokio::time::{Instant, sleep};
 
 use crate::common::{Words, append, close, leading, open_each, wait_for_notice};
+
+/// A node reports each trouble within this time.
+const MINUTE: Duration = Duration::from_secs(60);
+
+/// A restored cluster has taken over a quiet backup within this time.
+const TAKEOVER: Duration = Duration::from_secs(15);
 
 const START_MS: u64 = 1_000_000_000_000;
 
@@ -20,7 +26,16 @@ struct Contents {
     refused: Option<&'static str>,
     lists_nothing: bool,
     is_unsorted: bool,
+    /// Uploads fail if the objects would exceed this size.
+    quota: Option<usize>,
+    /// Downloads of parts fail, or return other bytes than were uploaded.
+    refuses_parts: bool,
+    damages_parts: bool,
+    /// The deleted objects of a bucket with versioning.
+    hidden: Option<BTreeMap<String, Vec<u8>>>,
+    is_locked: bool,
     requests: usize,
+    uploads: usize,
 }
 
 #[derive(Clone)]
@@ -46,6 +61,17 @@ impl Site {
 
     fn names(&self, folder: &str) -> Vec<String> {
         self.contents().objects.keys().filter(|name| name.starts_with(folder)).cloned().collect()
+    }
+
+    fn size(&self) -> usize {
+        self.contents().objects.values().map(Vec::len).sum()
+    }
+
+    /// Restores the latest state, and starts it with the flag that releases its effects.
+    async fn released_copy(&self) -> Node<Words> {
+        let disk = MemoryDisk::new();
+        let restored = Recovery::new(Words, "a").restore_past(&disk, &self.read(None).unwrap()).unwrap();
+        self.builder("a", &disk).release_effects(restored.generation).open().await.unwrap()
     }
 
     fn now_ms(&self) -> u64 {
@@ -92,10 +118,19 @@ impl Bucket for Site {
         if self.contents().refused.is_some_and(|end| name.ends_with(end)) {
             return Err(BucketError("it refuses".into()));
         }
-        self.request(|objects| drop(objects.insert(name.into(), bytes.into())))
+        let size = self.size() + bytes.len();
+        if self.contents().quota.is_some_and(|quota| size > quota) {
+            return Err(BucketError("it is full".into()));
+        }
+        self.contents().uploads += 1;
+        let is_damaged = self.contents().damages_parts && name.starts_with("parts");
+        self.request(|objects| drop(objects.insert(name.into(), bytes[usize::from(is_damaged)..].into())))
     }
 
     fn get(&self, name: &str) -> Result<Option<Vec<u8>>, BucketError> {
+        if self.contents().refuses_parts && name.starts_with("parts") {
+            return Err(BucketError("it refuses".into()));
+        }
         self.request(|objects| objects.get(name).cloned())
     }
 
@@ -110,7 +145,27 @@ impl Bucket for Site {
     }
 
     fn delete(&self, names: &[String]) -> Result<(), BucketError> {
-        self.request(|objects| objects.retain(|name, _| !names.contains(name)))
+        let deleted = self.request(|objects| Vec::from_iter(objects.extract_if(.., |name, _| names.contains(name))))?;
+        if let Some(hidden) = &mut self.contents().hidden {
+            hidden.extend(deleted);
+        }
+        Ok(())
+    }
+
+    fn list_hidden(&self, folder: &str, after: &str, until: Option<&str>) -> Result<Vec<String>, BucketError> {
+        let contents = self.contents();
+        let names = contents.hidden.iter().flat_map(BTreeMap::keys);
+        let names = names.filter(|name| until.is_none_or(|until| name.as_str() <= until));
+        Ok(names.filter(|name| name.starts_with(folder) && ***name > *after).cloned().collect())
+    }
+
+    fn erase_hidden(&self, names: &[String]) -> Result<(), BucketError> {
+        let mut contents = self.contents();
+        if contents.is_locked {
+            return Err(BucketError("the versions are locked".into()));
+        }
+        contents.hidden.as_mut().unwrap().retain(|name, _| !names.contains(name));
+        Ok(())
     }
 }
 
@@ -119,12 +174,16 @@ fn troubles(node: &Node<Words>) -> Vec<String> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_idle_node_makes_no_request_and_closing_uploads_the_rest() {
+async fn an_idle_node_only_reads_and_closing_uploads_the_rest() {
     let site = Site::new();
     let node = site.builder("a", &MemoryDisk::new()).open().await.unwrap();
-    let (first, requests) = (site.say(&node, "one").await, site.contents().requests);
-    sleep(Duration::from_secs(600)).await;
-    assert_eq!(site.contents().requests, requests);
+    let first = site.say(&node, "one").await;
+    let Contents { requests, uploads, .. } = *site.contents();
+    sleep(10 * MINUTE).await;
+    assert_eq!(site.contents().uploads, uploads);
+    // Each of the 20 rounds has two lists, and downloads the marker, the part and the batches.
+    assert!(site.contents().requests - requests <= 20 * 5 + 5);
+    assert!(site.now_ms() - node.metrics().backup.unwrap().read_back_ms.unwrap() <= 31_000);
     node.perform(append("two")).await.unwrap();
     node.close().await;
     assert_eq!([site.words(Some(first)), site.words(None)], ["one", "one two"]);
@@ -178,6 +237,7 @@ async fn only_a_released_copy_takes_over_and_its_purge_erases_the_original() {
     assert_eq!((site.names(""), troubles(&copy)), (objects, vec!["backup".into()]));
     copy.close().await;
     let copy = site.builder("a", &disks[1]).release_effects(generation).open().await.unwrap();
+    sleep(TAKEOVER).await;
     site.say(&copy, "best").await;
     assert_eq!([site.words(Some(bad)), site.words(None)], ["good bad", "good better best"]);
 
@@ -261,6 +321,7 @@ async fn a_replaced_copy_stays_replaced_after_its_bases_are_deleted() {
         let disk = MemoryDisk::new();
         let generation = Recovery::new(Words, "a").restore_past(&disk, &site.read(None).unwrap()).unwrap().generation;
         node = site.builder("a", &disk).release_effects(generation).open().await.unwrap();
+        sleep(TAKEOVER).await;
         copies.push(site.builder("a", &disk).release_effects(generation));
     }
     site.say(&node, "three").await;
@@ -314,10 +375,227 @@ async fn a_base_that_was_deleted_is_replaced() {
     for folder in ["parts", ""] {
         site.say(&node, "before").await;
         site.delete(&site.names(folder)).unwrap();
-        sleep(Duration::from_secs(600)).await;
+        sleep(MINUTE).await;
         site.say(&node, "after").await;
         assert_eq!(site.read(None).unwrap().index(), node.status().index);
     }
+    node.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn damage_is_repaired_and_stays_a_trouble_until_an_operator_takes_a_base() {
+    for folder in ["bases", "parts", "batches"] {
+        for is_deleted in [false, true] {
+            let site = Site::new();
+            let node = site.builder("a", &MemoryDisk::new()).open().await.unwrap();
+            site.say(&node, "one").await;
+            site.say(&node, "two").await;
+            sleep(MINUTE).await;
+            let name = site.names(folder).pop().unwrap();
+            match is_deleted {
+                true => site.delete(&[name]).unwrap(),
+                false => site.contents().objects.get_mut(&name).unwrap()[20] ^= 1,
+            }
+
+            sleep(MINUTE).await;
+            assert_eq!(site.words(None), "one two", "{folder}");
+            assert!(node.status().notice.unwrap().contains("was damaged"), "{folder}");
+            assert_eq!(troubles(&node), ["backup"]);
+            node.take_base(BaseRequest::Always).await.unwrap();
+            assert!(troubles(&node).is_empty());
+            node.close().await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn any_node_can_ask_the_leader_to_look_for_damage() {
+    let (site, channel) = (Site::new(), MemoryChannel::new());
+    let builder = |name: &str| site.builder(name, &MemoryDisk::new()).cluster_size(3).channel(channel.clone());
+    let nodes = open_each(&["a", "b", "c"], builder).await;
+    site.say(&nodes[0], "one").await;
+    site.say(&nodes[0], "two").await;
+    let follower = &nodes[(leading(&nodes) + 1) % 3];
+    follower.take_base(BaseRequest::IfDamaged).await.unwrap();
+    assert_eq!(site.names("bases").len(), 1);
+
+    site.delete(&site.names("batches")).unwrap();
+    follower.take_base(BaseRequest::IfDamaged).await.unwrap();
+    assert_eq!((site.names("bases").len(), site.words(None)), (2, "one two".into()));
+    site.contents().is_down = true;
+    assert!(follower.take_base(BaseRequest::Always).await.unwrap_err().to_string().contains("it is down"));
+    close(&nodes).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_backup_that_cannot_be_read_is_unverified() {
+    let site = Site::new();
+    site.contents().refuses_parts = true;
+    let node = site.builder("a", &MemoryDisk::new()).open().await.unwrap();
+    sleep(MINUTE).await;
+    assert!(node.status().notice.unwrap().contains("is unverified"));
+    assert_eq!(node.metrics().backup.unwrap().read_back_ms, None);
+    site.contents().refuses_parts = false;
+    sleep(MINUTE).await;
+    assert!(troubles(&node).is_empty());
+    node.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_bucket_that_damages_every_base_is_not_flooded() {
+    let site = Site::new();
+    site.contents().damages_parts = true;
+    let node = site.builder("a", &MemoryDisk::new()).open().await.unwrap();
+    sleep(10 * MINUTE).await;
+    assert!(node.status().notice.unwrap().contains("the latest state cannot be restored"));
+    assert!((3..10).contains(&site.names("bases").len()), "{:?}", site.names("bases"));
+    assert!(node.take_base(BaseRequest::Always).await.unwrap_err().to_string().contains("cannot be read back"));
+    node.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_bucket_is_pruned_and_the_backup_continues() {
+    let site = Site::new();
+    let node = site.builder("a", &MemoryDisk::new()).keep(site.backup("a").keep_for(MINUTE)).open().await.unwrap();
+    while site.names("bases").len() < 2 {
+        site.say(&node, "word").await;
+    }
+    site.contents().quota = Some(0);
+    site.say(&node, "last").await;
+    sleep(MINUTE / 2).await;
+    assert_eq!(troubles(&node), ["backup"]);
+
+    // The first base expires when the third is due, which does not fit beside it.
+    let size = site.size();
+    site.contents().quota = Some(size);
+    sleep(MINUTE).await;
+    assert!(troubles(&node).is_empty(), "{:?}", node.status().notice);
+    assert!(site.words(None).ends_with("word last"));
+    node.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_released_copy_does_not_take_over_a_backup_that_grows() {
+    let site = Site::new();
+    let original = site.builder("a", &MemoryDisk::new()).open().await.unwrap();
+    site.say(&original, "one").await;
+    let copy = site.released_copy().await;
+    site.say(&copy, "staging").await;
+    site.say(&original, "two").await;
+    sleep(5 * MINUTE).await;
+    assert!(copy.status().notice.unwrap().contains("was still writing there"));
+    assert!(copy.take_base(BaseRequest::Always).await.is_err());
+    assert_eq!((site.words(None), troubles(&original)), ("one two".into(), vec![]));
+
+    original.close().await;
+    copy.take_base(BaseRequest::TakeOver).await.unwrap();
+    assert_eq!((site.words(None), troubles(&copy)), ("one staging".into(), vec![]));
+    copy.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_that_was_refused_does_not_take_over_after_a_restart() {
+    let site = Site::new();
+    let original = site.builder("a", &MemoryDisk::new()).open().await.unwrap();
+    site.say(&original, "one").await;
+    let disk = MemoryDisk::new();
+    let generation = Recovery::new(Words, "a").restore_past(&disk, &site.read(None).unwrap()).unwrap().generation;
+    for word in [Some("two"), None] {
+        let copy = site.builder("a", &disk).release_effects(generation).open().await.unwrap();
+        if let Some(word) = word {
+            sleep(Duration::from_secs(2)).await;
+            site.say(&original, word).await;
+        }
+        sleep(MINUTE).await;
+        assert!(copy.status().notice.unwrap().contains("was still writing there"));
+        copy.close().await;
+    }
+    original.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_generation_that_has_lost_its_base_is_not_mistaken_for_the_previous_one() {
+    let site = Site::new();
+    let original = site.builder("a", &MemoryDisk::new()).open().await.unwrap();
+    let before = site.say(&original, "one").await;
+    original.close().await;
+    let successor = site.released_copy().await;
+    sleep(TAKEOVER).await;
+    site.say(&successor, "two").await;
+    successor.close().await;
+
+    site.delete(&[site.names("bases").pop().unwrap()]).unwrap();
+    assert!(site.read(None).unwrap_err().to_string().contains("its base is missing"));
+    assert!(site.backup("a").verify(&Arc::new(Words), true, &MemoryDisk::new(), &mut |_, _| {}).is_err());
+    assert_eq!(site.words(Some(before)), "one");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_purge_whose_base_does_not_fit_is_a_trouble() {
+    let site = Site::new();
+    let node = site.builder("a", &MemoryDisk::new()).open().await.unwrap();
+    site.say(&node, "secret").await;
+    site.contents().quota = Some(0);
+    assert!(node.purge().await.unwrap().members[1].pending.is_some());
+    let requests = site.contents().requests;
+    sleep(MINUTE).await;
+    assert_eq!(troubles(&node), ["backup"]);
+    assert!(site.contents().requests - requests < 500);
+    site.contents().quota = None;
+    sleep(MINUTE).await;
+    assert!(troubles(&node).is_empty());
+    node.close().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_original_notices_a_takeover_and_takes_the_backup_back() {
+    for delay in [TAKEOVER, MINUTE] {
+        let site = Site::new();
+        let original = site.builder("a", &MemoryDisk::new()).open().await.unwrap();
+        site.say(&original, "one").await;
+        let copy = site.released_copy().await;
+        sleep(delay).await;
+        let taken_over = site.say(&copy, "staging").await;
+        assert_eq!(site.words(None), "one staging");
+        if delay == MINUTE {
+            assert!(original.status().notice.unwrap().contains("conflux base --take-over"));
+        }
+
+        original.take_base(BaseRequest::TakeOver).await.unwrap();
+        site.say(&original, "two").await;
+        site.say(&copy, "more").await;
+        sleep(MINUTE).await;
+        assert_eq!((site.words(None), troubles(&original)), ("one two".into(), vec![]));
+        assert!(copy.status().notice.unwrap().contains("this one seems to be its copy"));
+        assert!(
+            matches!(site.read(Some(taken_over)), Err(KeepError::Gap { .. })),
+            "it must not return the copy's state"
+        );
+        close([original, copy]).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_purge_erases_the_versions_from_before_it_or_stays_pending() {
+    let site = Site::new();
+    *site.contents() = Contents { hidden: Some(BTreeMap::new()), is_locked: true, ..Contents::default() };
+    let hidden = || site.contents().hidden.as_ref().unwrap().len();
+    let disk = MemoryDisk::new();
+    let open = async || site.builder("a", &disk).keep(site.backup("a").keep_for(MINUTE)).open().await.unwrap();
+    let node = open().await;
+    site.say(&node, "secret").await;
+    assert!(node.purge().await.unwrap().members[1].pending.as_ref().unwrap().contains("the versions are locked"));
+    site.contents().is_locked = false;
+    sleep(MINUTE).await;
+    assert_eq!((hidden(), troubles(&node)), (0, vec![]));
+
+    // The versions of expired objects are left to the bucket's owner, also under the next leader.
+    site.say(&node, "later").await;
+    sleep(3 * MINUTE).await;
+    node.close().await;
+    let (expired, node) = (hidden(), open().await);
+    sleep(MINUTE / 2).await;
+    assert!(expired > 0 && hidden() == expired);
     node.close().await;
 }
 

@@ -244,6 +244,50 @@ async fn a_purge_erases_the_words() -> Checked {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_changed_index_in_the_file_causes_a_rebuild() {
+    let (directory, mut model) = (tempfile::tempdir().unwrap(), Model::new());
+    let open = async || builder(Rooms::new(Board(1)), FileDisk::new(directory.path())).open().await.unwrap();
+    let node = open().await;
+    change(&node, &mut model, "a", Method::Put(1, "w1".into())).await;
+    compare(&node, &model).await.unwrap();
+    node.close().await;
+    replace_in(&directory.path().join("tables"), br#""index":1,"#, br#""index":9,"#);
+    let node = open().await;
+    compare(&node, &model).await.unwrap();
+    assert_eq!(node.metrics().table_repairs, 1);
+    node.close().await;
+}
+
+/// Windows cannot remove an open file.
+#[cfg(unix)]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lost_file_is_replaced_and_one_that_cannot_be_is_a_trouble() {
+    let (directory, mut model) = (tempfile::tempdir().unwrap(), Model::new());
+    let node = builder(Rooms::new(Board(1)), FileDisk::new(directory.path())).open().await.unwrap();
+    change(&node, &mut model, "a", Method::Put(0, "w1".into())).await;
+    for (repairs, file) in (1..).zip(["tables-wal", "tables-shm", "tables"]) {
+        compare(&node, &model).await.unwrap();
+        std::fs::remove_file(directory.path().join(file)).unwrap();
+        change(&node, &mut model, "a", Method::Put(repairs, "w1".into())).await;
+        compare(&node, &model).await.unwrap();
+        assert_eq!((node.metrics().table_repairs, node.metrics().troubles), (repairs, vec![]), "{file}");
+    }
+    node.close().await;
+
+    let file = directory.path().join("tables");
+    std::fs::remove_file(&file).unwrap();
+    std::fs::create_dir(&file).unwrap();
+    let node = builder(Rooms::new(Board(1)), FileDisk::new(directory.path())).open().await.unwrap();
+    while !node.metrics().troubles.iter().any(|trouble| trouble.kind == "tables") {
+        sleep(Duration::from_millis(20)).await;
+    }
+    std::fs::remove_dir(&file).unwrap();
+    compare(&node, &model).await.unwrap();
+    assert_eq!(node.metrics().troubles, []);
+    node.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_changed_value_in_the_file_causes_a_rebuild() {
     let (directory, mut model) = (tempfile::tempdir().unwrap(), Model::new());
     let open = async || builder(Rooms::new(Board(1)), FileDisk::new(directory.path())).open().await.unwrap();

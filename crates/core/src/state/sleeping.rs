@@ -10,7 +10,7 @@ use imbl::{OrdMap, OrdSet};
 use crate::base::bugs::{self, Bug};
 use crate::base::ids::Index;
 use crate::base::room::RoomName;
-use crate::base::transition::{Due, Transition};
+use crate::base::transition::{Clock, Due, Transition};
 use crate::state::damage::{self, Gap, Patch, Patched};
 use crate::state::rows::{ColdRows, RoomError, RowChange, Stream, Totals, after, entries, entry_bytes};
 
@@ -221,19 +221,28 @@ impl Sleeping {
         Ok(Sleeping { totals, ..patched })
     }
 
-    /// Reads all rows. If the cold store is damaged, returns the rooms that can be read, with a description of the others if
+    /// Reads all rows and timers. If the cold store is damaged, returns the rooms that can be read, with a description of the others if
     /// there are any. Blocks.
     ///
     /// # Errors
     /// Fails if the damage changes meanwhile.
     pub fn salvaged(&self) -> Result<Option<(Sleeping, Option<String>)>, RoomError> {
         let patch = self.gaps();
-        if patch.gaps.is_empty() {
+        // The index of timers follows from the rows, so a copy of the rows repairs it.
+        if patch.gaps.is_empty() && self.has_readable_timers() {
             return Ok(None);
         }
         let rest = self.patched(patch.clone())?;
         let lost = (rest.totals != self.totals).then(|| patch.describe(self.count().saturating_sub(rest.count())));
         Ok(Some((rest, lost)))
+    }
+
+    /// Reads the cold store's whole index of timers. Blocks.
+    fn has_readable_timers(&self) -> bool {
+        let Ok(Some(flushed)) = self.flushed() else { return true };
+        [Clock::Elapsed, Clock::Wall]
+            .into_iter()
+            .all(|clock| flushed.timers_from((Due { clock, at_ms: 0 }, ""), &mut |due, _| due.clock == clock).is_ok())
     }
 
     /// Returns the first `most` timers on the clock of `from`, from that time on. May block.

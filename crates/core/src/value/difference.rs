@@ -238,7 +238,7 @@ fn add(path: String, left: Option<Value>, right: Option<Value>, found: &mut Vec<
     }
 }
 
-fn member(key: &str) -> String {
+pub(super) fn member(key: &str) -> String {
     let first = key.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_' || c == '$');
     if first && key.chars().all(|c| c.is_ascii_alphanumeric() || c == '_' || c == '$') {
         format!(".{key}")

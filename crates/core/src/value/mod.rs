@@ -1,6 +1,7 @@
 //! Encoding, decoding and hashing of users' values.
 
 mod alignment;
+pub mod change_groups;
 pub(crate) mod depth;
 pub mod difference;
 pub(crate) mod hashing;

@@ -36,6 +36,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use conflux::BaseRequest;
 use conflux::ids::NumberedCall;
 use conflux::{Caller, Index, RoomName};
 use rand::RngExt;
@@ -164,6 +165,11 @@ pub struct TrialDetails {
     /// Whether the upgrade migrates them, after a trial of its own.
     #[serde(default)]
     pub migrates_sleeping: bool,
+    /// The [grouped changes](conflux::UpgradeTrial::changes) of the state; `None` from a node of an earlier release.
+    pub changes: Option<Vec<conflux::StateChange>>,
+    /// Descriptions of [what the trial has left out](conflux::UpgradeTrial::skipped).
+    #[serde(default)]
+    pub skipped: Vec<String>,
 }
 
 /// The application's state at one position in the history of actions.
@@ -586,6 +592,21 @@ impl Client {
     pub fn purge(&self) -> Result<conflux::Purge, ClientError> {
         let ask = |address: &Address, turn| self.post(address, "/purge", &json!({}), turn);
         self.in_turn_until(Need::Node, ask, WORK_TIME, read_good, may_be_asked_again)
+    }
+
+    /// Makes the leader upload the whole state to the continuous backup. See [`conflux::Node::take_base`].
+    ///
+    /// # Errors
+    /// Fails with the code `refused` if the bucket fails or the cluster has no such backup. Returns [`ClientError::Lost`] if
+    /// the leader needs more than ten minutes; it then continues.
+    pub fn take_base(&self, request: BaseRequest) -> Result<(), ClientError> {
+        let body =
+            json!({"take_over": request == BaseRequest::TakeOver, "if_damaged": request == BaseRequest::IfDamaged});
+        // A repetition at the next address would upload a second base, so each address may use the whole timeout.
+        let turn = Turn { head: WORK_TIME, whole: WORK_TIME };
+        let ask = |address: &Address, _| self.post(address, "/base", &body, turn);
+        let lost = |address: &Address, why| Err(ClientError::Lost { address: address.to_string(), why });
+        self.in_turn_until(Need::Leader, ask, WORK_TIME, read_good::<Value>, lost).map(drop)
     }
 
     /// Downloads the snapshot, log and status of the first node that responds, so that a failure can be replayed.

@@ -9,7 +9,7 @@ use axum::extract::{Request, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_TYPE};
 use axum::http::{HeaderValue, Response, StatusCode, Uri};
 use bytes::Bytes;
-use conflux::{CompactError, MemberError, TakeError};
+use conflux::{BaseRequest, CompactError, MemberError, TakeError};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -77,6 +77,33 @@ pub(crate) async fn purge(State(app): State<Arc<AppState>>) -> Result<Response<B
     match app.node.purge().await {
         Ok(purge) => Ok(response::value(StatusCode::OK, &json!(purge))),
         Err(MemberError::Pending(time, why)) => not_changed(&MemberError::Deadline(time, why)),
+        Err(error) => not_changed(&error),
+    }
+}
+
+/// The body of `POST /base`.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Base {
+    #[serde(default)]
+    take_over: bool,
+    #[serde(default)]
+    if_damaged: bool,
+}
+
+/// `POST /base`: makes the leader upload the whole state to the continuous backup.
+pub(crate) async fn base(State(app): State<Arc<AppState>>, request: Request) -> Result<Response<Body>, Refused> {
+    let form = "at most one of the fields `take_over` and `if_damaged`";
+    let request = match body::read(request, &app.options.limits, form).await? {
+        Base { take_over: true, if_damaged: true } => {
+            return Err(Refused::bad("bad_body", "take_over and if_damaged cannot be combined"));
+        }
+        Base { take_over: true, .. } => BaseRequest::TakeOver,
+        Base { if_damaged: true, .. } => BaseRequest::IfDamaged,
+        Base { .. } => BaseRequest::Always,
+    };
+    match app.node.take_base(request).await {
+        Ok(()) => Ok(response::value(StatusCode::OK, &json!({"status": "ok"}))),
         Err(error) => not_changed(&error),
     }
 }

@@ -81,14 +81,19 @@ pub(crate) async fn upgrade(State(app): State<Arc<AppState>>, request: Request) 
     new = new.note(&by, &note).without(without.iter().map(|name| NodeName::from(&**name)));
     let report = if dry_run {
         let tried = app.node.try_upgrade(new).await.map_err(refused)?;
-        let (warnings, calls_tried, rooms_asleep) = (json!(tried.warnings), tried.calls_tried, tried.rooms_asleep);
-        let (migrates_sleeping, sleeping_tried) = (tried.migrates_sleeping, tried.sleeping_tried);
+        let details = [
+            ("warnings", json!(tried.warnings)),
+            ("calls_tried", json!(tried.calls_tried)),
+            ("rooms_asleep", json!(tried.rooms_asleep)),
+            ("sleeping_tried", json!(tried.sleeping_tried)),
+            ("migrates_sleeping", json!(tried.migrates_sleeping)),
+            ("changes", json!(tried.changes)),
+            ("skipped", json!(tried.skipped)),
+        ];
         serde_json::to_value(TrialReport::from(tried)).map(|mut report| {
-            report["warnings"] = warnings;
-            report["calls_tried"] = json!(calls_tried);
-            report["rooms_asleep"] = json!(rooms_asleep);
-            report["sleeping_tried"] = json!(sleeping_tried);
-            report["migrates_sleeping"] = json!(migrates_sleeping);
+            for (name, value) in details {
+                report[name] = value;
+            }
             report
         })
     } else {

@@ -140,11 +140,25 @@ fn render_upkeep(out: &mut Exposition, metrics: &Metrics) {
         out.gauge("conflux_server_running", "Whether the server functions answer.", u8::from(server.running));
         out.counter("conflux_server_failures_total", "How often their process has ended by itself.", server.failures);
     }
+    if let Some(lag) = metrics.tables_lag {
+        out.gauge(
+            "conflux_tables_lag_seconds",
+            "For how long the tables have been behind the state.",
+            lag.as_secs_f64(),
+        );
+        out.counter(
+            "conflux_tables_repairs_total",
+            "How often their file was damaged, and was built again.",
+            metrics.table_repairs,
+        );
+    }
     let Some(backup) = &metrics.backup else { return };
     let seconds = |ms| std::time::Duration::from_millis(ms).as_secs_f64();
     if let Some(lag_ms) = backup.lag_ms {
         let help = "The age of the oldest batch that cannot be restored from the bucket. Only the leader has this.";
         out.gauge("conflux_backup_lag_seconds", help, seconds(lag_ms));
+        let help = "The latest time whose state the leader has read back from the bucket, or 0 if there is none yet.";
+        out.gauge("conflux_backup_read_back_timestamp_seconds", help, seconds(backup.read_back_ms.unwrap_or(0)));
     }
     if let Some(base_ms) = backup.base_ms {
         out.gauge("conflux_backup_base_timestamp_seconds", "The time of the latest base.", seconds(base_ms));

@@ -175,6 +175,7 @@ pub(crate) async fn readiness(State(app): State<Arc<AppState>>, headers: HeaderM
         _ if status.is_mending => status.notice.unwrap_or_else(|| "the node's state is being replaced".into()),
         _ if !status.has_quorum => status.notice.unwrap_or_else(|| "no contact with a majority of the voters".into()),
         _ if status.leader.is_none() => "there is no leader".into(),
+        _ if let Some(problem) = lacks_tables(&*app.node) => problem,
         // The status may be stale or loaded from disk. Only a reply from a leader with a quorum proves readiness.
         _ => match app.node.serves(READY_WITHIN).await {
             Ok(()) => return response::value(StatusCode::OK, &json!({"status": "ok"})),
@@ -182,6 +183,13 @@ pub(crate) async fn readiness(State(app): State<Arc<AppState>>, headers: HeaderM
         },
     };
     not_well(&app, &headers, "not_ready", why)
+}
+
+/// Returns why users should prefer another node's tables.
+///
+/// The leader is exempt. If the tables failed on all nodes, or on the only one, no client could otherwise make a call.
+pub(crate) fn lacks_tables(node: &dyn conflux::JsonNode) -> Option<String> {
+    node.users()?.tables().problem().filter(|_| node.status().role != Role::Leader)
 }
 
 /// Builds a 503 response. The reason may name nodes, files and addresses, so it requires read access.

@@ -39,7 +39,7 @@ use tokio::net::TcpListener;
 
 use crate::config::options::{Access, Options};
 use crate::functions::Route;
-use crate::handlers::read::READY_WITHIN;
+use crate::handlers::read::{READY_WITHIN, lacks_tables};
 use crate::protocol::assets::USERS_JS;
 use crate::protocol::refusals;
 use crate::protocol::response::{self, Refused};
@@ -120,7 +120,8 @@ async fn other(State(port): State<Arc<Port>>, request: Request) -> Response {
             let admits_users = || port.node.users().is_some_and(|users| users.obstacle().is_none());
             // A rolling deploy must stop at a server that cannot load.
             let has_loaded = port.options.functions.as_ref().is_none_or(|functions| functions.has_loaded());
-            Some(health(has_loaded && port.node.serves(READY_WITHIN).await.is_ok() && admits_users(), "not_ready"))
+            let is_fit = has_loaded && lacks_tables(&*port.node).is_none();
+            Some(health(is_fit && port.node.serves(READY_WITHIN).await.is_ok() && admits_users(), "not_ready"))
         }
         (_, Some(site)) => site.respond(&uri, &headers, true).await,
         (_, None) => None,

@@ -298,6 +298,7 @@ async fn responses_match_the_documented_set_exactly() {
     {
         let server = Server::start(Scripted { no_upgrade, ..Scripted::default() }, Options::default()).await;
         walk.ask(&server, "post /editions", "/editions", &headers, "{}").await;
+        walk.ask(&server, "post /base", "/base", &headers, "{}").await;
         for path in IGNORE_BODY {
             walk.ask(&server, path, &actual(path), &headers, "{}").await;
         }

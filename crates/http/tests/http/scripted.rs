@@ -301,6 +301,15 @@ impl JsonNode for Scripted {
         Box::pin(std::future::ready(self.no_upgrade.clone().map_or(Ok(()), Err)))
     }
 
+    fn take_base(&self, _: conflux::BaseRequest) -> BoxFuture<'static, Result<(), MemberError>> {
+        Box::pin(std::future::ready(match self.no_upgrade.clone() {
+            None => Ok(()),
+            Some(UpgradeError::Refused(why)) => Err(MemberError::Refused(why)),
+            Some(UpgradeError::Deadline(time, why)) => Err(MemberError::Deadline(time, why)),
+            Some(_) => Err(MemberError::Closed),
+        }))
+    }
+
     fn purge(&self) -> BoxFuture<'static, Result<conflux::Purge, MemberError>> {
         let purge = serde_json::json!({"before_ms": 1, "members": [{"name": "a", "pending": null, "left": []}]});
         Box::pin(std::future::ready(match self.no_upgrade.clone() {

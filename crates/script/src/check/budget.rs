@@ -2,15 +2,22 @@
 
 #![expect(clippy::disallowed_methods, reason = "checking may take a part of real time")]
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, Once, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Number of initial calls that are always checked, whatever the cost.
+/// The number of initial calls that are checked regardless of the budget, unless the checks are slow.
 const FIRST: usize = 64;
+
+/// Each check loads the script again. After this many consecutive checks of at least `SLOW_CHECK`, the budget applies at once.
+const SLOW_CHECKS_MAX: u32 = 3;
+const SLOW_CHECK: Duration = Duration::from_millis(150);
 
 /// Maximum unused time that the budget saves up, so that a node that was idle does not later spend so long on checks
 /// that it falls behind.
 const KEPT_MAX: Duration = Duration::from_millis(500);
+
+/// All nodes of a process run the same script, so one warning is enough.
+static SAID_SLOW: Once = Once::new();
 
 /// A budget that earns `1 / part` of the elapsed time and is spent on checking.
 ///
@@ -22,6 +29,8 @@ pub(crate) struct Allowance {
 
 struct Account {
     calls: usize,
+    /// The number of consecutive slow checks.
+    slow_checks: u32,
     kept: Duration,
     /// Checking time that was spent beyond the budget, and must be earned back before the next check.
     debt: Duration,
@@ -30,7 +39,8 @@ struct Account {
 
 impl Allowance {
     pub(crate) fn one_in(part: u32) -> Allowance {
-        let account = Account { calls: 0, kept: Duration::ZERO, debt: Duration::ZERO, at: Instant::now() };
+        let account =
+            Account { calls: 0, slow_checks: 0, kept: Duration::ZERO, debt: Duration::ZERO, at: Instant::now() };
         Allowance { part, account: Mutex::new(account) }
     }
 
@@ -45,6 +55,17 @@ impl Allowance {
         let paid = account.kept.min(spent);
         account.kept -= paid;
         account.debt = account.debt.saturating_add(spent - paid);
+        account.slow_checks = if spent >= SLOW_CHECK { account.slow_checks.saturating_add(1) } else { 0 };
+        if account.slow_checks == SLOW_CHECKS_MAX && account.calls < FIRST {
+            account.calls = FIRST;
+            drop(account);
+            SAID_SLOW.call_once(|| {
+                tracing::warn!(
+                    "the check for nondeterminism takes {spent:.1?} for one call, because it loads the script again. It now checks \
+                     only some of the calls, and --no-check turns it off"
+                );
+            });
+        }
     }
 
     fn permits_at(&self, calls: usize, now: Instant) -> bool {
@@ -63,6 +84,17 @@ impl Allowance {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn slow_checks_end_the_free_calls() {
+        let allowance = Allowance::one_in(4);
+        let start = allowance.account.lock().unwrap().at;
+        for spent in [SLOW_CHECK, Duration::ZERO, SLOW_CHECK, SLOW_CHECK, SLOW_CHECK] {
+            assert!(allowance.permits_at(1, start));
+            allowance.spend(spent);
+        }
+        assert!(!allowance.permits_at(1, start));
+    }
 
     #[test]
     fn checks_are_rate_limited_after_the_first_calls() {

@@ -73,3 +73,13 @@ fn the_starter_application_works() {
     // A second time, everything is there.
     conflux(&["init", &directory], "").refused_with(&["app.js", "conflux.d.ts", "lines.txt", "README.md"]);
 }
+
+#[test]
+fn a_difference_at_the_end_of_a_long_action_is_found() {
+    let place = TestDir::new("long-action");
+    let script = "let calls = 0
+        export const initialState = 0, reduce = (state) => state + 1
+        export const methods = { pad: () => ({ pad: 'x'.repeat(500), call: calls++ }), other: () => ({}) }";
+    let ran = conflux(&["check", &place.write("app.js", script), "-"], "pad\n");
+    ran.ended_with(1).prints(&["1 difference"]).says(&["not checked, because no line calls them: other"]);
+}

@@ -19,6 +19,41 @@ export const migrate = (state, version) => ({ words: state.words.toSorted(), cou
 export const invariant = (state) => state.count === state.words.length
 ";
 
+const FIRMS: &str = "
+export const rooms = true, initialState = { customers: {}, invoices: [] }
+export const methods = { fill: (_, count) => ({ count }) }
+export function reduce(state, { count }) {
+  for (let id = 0; id < count; id++) { state.customers['c' + id] = { name: 'A' }; state.invoices.push(id) }
+}
+export const views = {
+  first: ({ state }) => state.customers.c0 ?? null,
+  secret: ({ caller, reject }) => (caller === 'the owner' ? { all: 1 } : reject('no')),
+}
+";
+
+#[test]
+fn a_dry_run_names_every_part_of_the_state_and_what_it_has_not_compared() {
+    let place = TestDir::new("grouped");
+    let migration = "export const version = 2
+        export const migrate = ({ customers }) => ({ customers: Object.fromEntries(Object.keys(customers).map((id) => [id, {}])), invoices: [] })";
+    let after = place.write("after.js", [FIRMS, migration].concat());
+    let node = Node::start(&place.write("before.js", FIRMS), &["--data", &place.path("a"), "--rooms-awake", "1"]);
+    for room in ["a", "b", "c"] {
+        node.ask(&["perform", "fill", "200", "--room", room, "--timeout", "60s"]).ended_with(0);
+    }
+    within(|| {
+        Some(())
+            .filter(|()| node.ask(&["status"]).stdout.contains("of which 2 sleep"))
+            .ok_or("rooms are awake".to_owned())
+    });
+    node.ask(&["upgrade", &after, "--dry-run"]).ended_with(1).prints(&[
+        "state.customers[*].name: \"A\" | nothing (removed in 600 places, such as room ",
+        "state.invoices[*]: 0 | nothing (removed in 600 places, such as room ",
+        "no longer get the field \"name\" from the view first",
+        "refused for all guessed users and arguments: secret",
+    ]);
+}
+
 #[test]
 fn a_cluster_upgrades_to_another_script() {
     let place = TestDir::new("upgraded");

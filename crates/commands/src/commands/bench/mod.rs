@@ -10,6 +10,7 @@ mod report;
 mod resource_usage;
 mod run;
 
+use std::io::IsTerminal;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -34,7 +35,7 @@ use self::report::Figures;
 use self::run::Length;
 
 /// When the progress of `--fill` is first reported. It is reported again each time the elapsed time doubles.
-const FILL_REPORT_AFTER: Duration = Duration::from_secs(5);
+const FILL_REPORT_AFTER: Duration = Duration::from_secs(2);
 
 /// The longest warm-up before each measurement.
 const WARM_UP: Duration = Duration::from_millis(300);
@@ -89,6 +90,9 @@ async fn rows<F: Factory>(
     let data = directory(&options)?;
     let mut figures = Figures::new(factory.name(), &options);
     figures.begin()?;
+    if factory.has_rooms() {
+        tell!("all calls go to one room");
+    }
     let mut limits = options.limits.then(Limits::new);
     let mut failed = false;
     for (nth, &callers) in options.callers.iter().enumerate() {
@@ -97,6 +101,9 @@ async fn rows<F: Factory>(
         let bed = Bed::make(factory.clone(), callers, &options, disks.as_deref()).await?;
         if let Some(method) = &fill {
             self::fill(&bed.at()[0], method).await?;
+        }
+        if std::io::stderr().is_terminal() {
+            tell!("measuring {callers} callers ({} of {})", nth + 1, options.callers.len());
         }
         let row = run::run(bed.at(), &method, callers, length, bed.processes_of_members()).await;
         bed.end().await;

@@ -5,7 +5,7 @@ use std::fmt;
 
 use conflux_core::addressing::{check_room, kinds, method_in};
 use conflux_core::container::holds;
-use conflux_core::difference::paths_that_differ;
+use conflux_core::difference::{LISTED_MAX, excerpts, paths_that_differ};
 use conflux_core::runtime::Submission;
 use conflux_core::runtime::{Liveness, Reader};
 use conflux_core::{
@@ -16,6 +16,7 @@ use serde_json::Value;
 
 use crate::container::factory::Factory;
 use crate::ui::exit::Refusal;
+use crate::ui::output::tell;
 use crate::ui::text::shortened;
 
 /// The number of initial calls that are each repeated in a new container instance, which exposes hidden state that one
@@ -265,10 +266,14 @@ impl<'a, F: Factory> Trial<'a, F> {
             let call = Call { method: step.method.clone(), origin: self.origin.clone() };
             drop(decide(&fresh, &mut state.clone(), &step.batch, call, step.caller.clone()));
         }
+        let last_line = steps.last().map_or(0, |step| step.line);
         for step in steps {
             if let Some(divergence) = self.step_again(&fresh, &mut state, &step)? {
                 self.differ(step.line, &step.text, divergence);
                 // Later steps would only repeat this difference.
+                if step.line < last_line {
+                    tell!("not checked: the calls after line {}, up to line {last_line}", step.line);
+                }
                 break;
             }
         }
@@ -292,8 +297,10 @@ impl<'a, F: Factory> Trial<'a, F> {
             Decision::Nothing | Decision::Rejected(_) => None,
             Decision::Failed(failure) => return Ok(Some(Divergence::Failed(failure))),
         };
-        let (first, again) = (shown(action.as_ref())?, shown(again.as_ref())?);
+        let first = text_of(action.as_ref())?;
+        let again = text_of(again.as_ref())?;
         if first != again {
+            let [first, again] = excerpts([Some(&first), Some(&again)], SHOWN_CHARS).map(Option::unwrap_or_default);
             return Ok(Some(Divergence::Decision { first, again }));
         }
         let Some(action) = action else { return Ok(None) };
@@ -309,7 +316,7 @@ impl<'a, F: Factory> Trial<'a, F> {
         if digest(state)? == step.digest {
             return Ok(None);
         }
-        Ok(Some(Divergence::State { action: first, paths: paths(&step.state, state)? }))
+        Ok(Some(Divergence::State { action: shortened(&first, SHOWN_CHARS), paths: paths(&step.state, state)? }))
     }
 
     fn differ(&mut self, line: u64, text: &str, what: Divergence) {
@@ -372,17 +379,18 @@ fn paths<T: Payload>(first: &T, again: &T) -> Result<Vec<String>, Refusal> {
     match differences.len().saturating_sub(PATHS_MAX) {
         _ if paths.is_empty() => paths.push("a place that JSON does not show".into()),
         0 => {}
+        more if differences.len() >= LISTED_MAX => paths.push(format!("and at least {more} more places")),
         more => paths.push(format!("and {more} more places")),
     }
     Ok(paths)
 }
 
-fn shown<T: Payload>(action: Option<&T>) -> Result<String, Refusal> {
+fn text_of<T: Payload>(action: Option<&T>) -> Result<String, Refusal> {
     match action {
         None => Ok("nothing".into()),
         Some(action) => {
             let value = action.to_json().map_err(|error| unusable("the action", &error))?;
-            Ok(shortened(&value.to_string(), SHOWN_CHARS))
+            Ok(value.to_string())
         }
     }
 }

@@ -17,6 +17,7 @@ use crate::input::parser::{Body, Line, LineError, invalid_call};
 use crate::input::reader::Lines;
 use crate::ui::exit::{Exit, Refusal};
 use crate::ui::output::{say, tell};
+use crate::ui::progress::Progress;
 
 use self::double_run::{Answered, Trial};
 
@@ -65,7 +66,10 @@ fn perform<F: Factory>(factory: &F, path: &Path, lines: Box<dyn BufRead>, method
     let mut trial = Trial::new(factory, factory.make()?)?;
     counts.print_findings(&mut trial)?;
     let (mut untried_views, mut last_caller) = (factory.views(), None);
+    let mut uncalled = methods.to_vec();
+    let mut progress = Progress::new(None, "lines", true);
     for input in Lines::new(lines) {
+        progress.advance(1, 0);
         let line = input.text.and_then(|text| Line::parse_with_users(&text));
         let (caller, request) = match line {
             Ok(Some(Line { caller, body: Body::Request(request), .. })) => (caller, request),
@@ -109,6 +113,7 @@ fn perform<F: Factory>(factory: &F, path: &Path, lines: Box<dyn BufRead>, method
             Some(caller) => format!("as {} {request}", Value::from(caller.id())),
             None => request.to_string(),
         };
+        uncalled.retain(|method| *method != request.method);
         last_caller = caller.clone().or(last_caller);
         match trial.call(input.number, text, caller, &request.method, request.arguments)? {
             Ok(Answered::Action) => counts.actions += 1,
@@ -123,12 +128,16 @@ fn perform<F: Factory>(factory: &F, path: &Path, lines: Box<dyn BufRead>, method
         counts.print_findings(&mut trial)?;
     }
     trial.finish()?;
+    progress.finish();
     counts.print_findings(&mut trial)?;
     try_views(&trial, &untried_views, last_caller)?;
     for advice in factory.advice() {
         say!("advice: {advice}")?;
     }
     say!("{counts}")?;
+    if !uncalled.is_empty() {
+        tell!("not checked, because no line calls them: {}", uncalled.join(", "));
+    }
     Ok(counts.bad + counts.failed + counts.differences + counts.broken + counts.failed_agendas == 0)
 }
 
@@ -206,6 +215,8 @@ impl Counts {
             *count += 1;
             if *count <= DIFFERENCES_MAX {
                 say!("{difference}")?;
+            } else if *count == DIFFERENCES_MAX + 1 {
+                tell!("further findings of this kind are counted, but not shown");
             }
         }
         Ok(())

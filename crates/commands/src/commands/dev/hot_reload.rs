@@ -7,7 +7,7 @@ use std::future::pending;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
-use conflux_core::difference::{Difference, paths_that_differ};
+use conflux_core::difference::{Difference, LISTED_MAX, paths_that_differ};
 use conflux_core::{Digest, Index};
 use tokio::sync::mpsc;
 
@@ -130,7 +130,8 @@ fn describe(
         text += &format!("\n  state{difference}");
     }
     if differences.len() > SHOWN_MAX {
-        text += &format!("\n  and {} more differences in the state", differences.len() - SHOWN_MAX);
+        let least = if differences.len() >= LISTED_MAX { "at least " } else { "" };
+        text += &format!("\n  and {least}{} more differences in the state", differences.len() - SHOWN_MAX);
     }
     for note in notes {
         text += &format!("\n  {note}");

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use conflux::json::JsonChange;
-use conflux_core::difference::Difference;
+use conflux_core::difference::{Difference, LISTED_MAX};
 use conflux_core::{Index, RoomName};
 use serde_json::{Value, json};
 
@@ -57,7 +57,11 @@ impl Report {
             Report::Log(changes) => json!({"log": changes.iter().map(change_value).collect::<Vec<_>>()}),
             Report::Difference { from, to, differences } => {
                 let paths: Vec<String> = differences.iter().map(path).collect();
-                json!({"from": from, "to": to, "changed": paths})
+                let mut value = json!({"from": from, "to": to, "changed": paths});
+                if differences.len() >= LISTED_MAX {
+                    value["more"] = true.into();
+                }
+                value
             }
             Report::Quit => json!({"quit": true}),
             Report::Help => {
@@ -125,13 +129,14 @@ impl fmt::Display for Report {
             Report::Difference { from, to, differences } if differences.is_empty() => {
                 write!(f, "nothing differs between index {from} and {to}")
             }
-            Report::Difference { differences, .. } => lines(
-                f,
-                differences.iter().map(|difference| {
+            Report::Difference { differences, .. } => {
+                let shown = differences.iter().map(|difference| {
                     let [before, after] = difference.shown_within(SHOWN_CHARS);
                     format!("{}: {before} -> {after}", path(difference))
-                }),
-            ),
+                });
+                let is_cut = differences.len() >= LISTED_MAX;
+                lines(f, shown.chain(is_cut.then(|| format!("only the first {LISTED_MAX} differences are shown"))))
+            }
             Report::Quit => f.write_str("the end"),
             Report::Help => {
                 let performs = [

@@ -333,6 +333,8 @@ async fn reword_timeout(node: Arc<dyn JsonNode>, outcome: BoxFuture<'static, Jso
 }
 
 fn state_at(node: &dyn JsonNode, index: Index) -> Result<Value, Refusal> {
+    // An earlier state would lack the sleeping rooms, too.
+    node.check_state().map_err(Refusal::new)?;
     node.state_at(index).ok_or_else(|| {
         let (id, latest) = (node.id(), node.status().index);
         Refusal::new(if index > latest {

@@ -40,6 +40,7 @@ use crate::local_cluster::node_channel::NodeChannel;
 use crate::local_cluster::user_server::{UserServer, check_public, check_views};
 use crate::ui::exit::{Exit, Refusal};
 use crate::ui::output::{LogMode, say, tell};
+use crate::ui::progress::waiting;
 
 /// How long a leader that is shutting down waits for the leadership transfer.
 const HAND_OVER_WAIT: Duration = Duration::from_secs(2);
@@ -77,7 +78,7 @@ async fn check<F: Factory>(factory: F, settings: &Settings, loaded: &Loaded) -> 
             .map_err(|error| Refusal::new(format!("--data {} cannot be created: {error}", missing.display())))?;
     }
     let builder = describe(factory.make()?, &Settings { data, ..settings.clone() }, loaded);
-    match channel.give(builder).check() {
+    match waiting("checking the data", || channel.give(builder).check()) {
         Ok(()) => {}
         Err(OpenError::Disk(error @ DiskError::InUse { .. })) => {
             tell!("warning: the node's data was not checked: {error}");

@@ -4,6 +4,7 @@ pub(crate) mod extract_script;
 pub(crate) mod kept;
 mod options;
 mod outcome;
+pub(crate) mod verify;
 
 use std::io::{IsTerminal, Read, Write};
 use std::sync::Arc;
@@ -20,6 +21,7 @@ use crate::container::factory::Factory;
 use crate::local_cluster::changed_code::{idle, lost, migration_note, refuse_loss, refuse_older};
 use crate::ui::exit::{Exit, Refusal};
 use crate::ui::output::say;
+use crate::ui::progress::waiting;
 
 /// Starts a one-node cluster from the contents of a data directory.
 pub(crate) fn recover<F: Factory>(factory: &F, arguments: &RecoverArguments) -> Result<Exit, Refusal> {
@@ -38,7 +40,7 @@ pub(crate) fn recover<F: Factory>(factory: &F, arguments: &RecoverArguments) -> 
     }
     let disk = disk(data, *moved, machine.as_deref());
     let recovery = Recovery::new(factory.make()?, id).changed(*changed).skip_damaged(*skip_damaged);
-    let preview = recovery.preview(&disk).map_err(Refusal::in_flags)?;
+    let preview = waiting("reading the data", || recovery.preview(&disk)).map_err(Refusal::in_flags)?;
     refuse_older(factory, preview.recovered())?;
     if *yes && !ignore_actions {
         refuse_loss(preview.ignored())?;
@@ -52,6 +54,8 @@ pub(crate) fn recover<F: Factory>(factory: &F, arguments: &RecoverArguments) -> 
     }
     if let Some(lost) = preview.lost_rooms() {
         say!("  {lost}. They would be lost")?;
+    } else if preview.are_rooms_damaged() {
+        say!("  the file `rooms` is damaged, but every room can be read. The recovery would write that file again")?;
     }
     if let Some(lost) = lost(preview.ignored()) {
         say!("  {lost}")?;
@@ -59,15 +63,16 @@ pub(crate) fn recover<F: Factory>(factory: &F, arguments: &RecoverArguments) -> 
     if let Some(idle) = idle(preview.partly_ignored()) {
         say!("  {idle}")?;
     }
+    let loses_actions = !ignore_actions && refuse_loss(preview.ignored()).is_err();
     drop(preview);
     if *dry_run {
-        return Ok(Exit::Good);
+        return Ok(if loses_actions { Exit::BadLines } else { Exit::Good });
     }
     let is_meant = *yes || std::io::stdin().is_terminal() && ask(id)?;
     if !is_meant {
         return Err(Refusal::new("nothing was changed; pass --yes to proceed"));
     }
-    let done = recovery.recover(&disk).map_err(Refusal::in_flags)?;
+    let done = waiting("writing the new cluster", || recovery.recover(&disk)).map_err(Refusal::in_flags)?;
     say!("done: {id:?} is cluster {:x}, generation {}", done.cluster, done.generation)?;
     next(id, &done)?;
     Ok(Exit::Good)
@@ -128,7 +133,7 @@ pub(crate) fn restore<F: Factory>(factory: &F, options: &RestoreOptions) -> Resu
         return kept::restore(factory, options);
     }
     let of_file = |error| Refusal::of_file(file, &error);
-    let opened = BackupFile::open(file).map_err(of_file)?.map_err(|error| {
+    let opened = waiting("checking the file", || BackupFile::open(file)).map_err(of_file)?.map_err(|error| {
         let mut start = Vec::new();
         let _ = std::fs::File::open(file).and_then(|file| file.take(64).read_to_end(&mut start));
         Refusal::of_bytes(file, &start, &error)
@@ -157,6 +162,8 @@ pub(crate) fn restore<F: Factory>(factory: &F, options: &RestoreOptions) -> Resu
     };
     let script = script.map(|edition| CarriedScript::of_edition(&edition)).transpose()?;
     let recovery = Recovery::new(container, id).changed(*changed);
-    let restored = recovery.restore_file(&disk(data, false, machine.as_deref()), &opened).map_err(Refusal::in_flags)?;
+    let disk = disk(data, false, machine.as_deref());
+    let restored =
+        waiting("writing the data directory", || recovery.restore_file(&disk, &opened)).map_err(Refusal::in_flags)?;
     report_restored(&options.place, &restored, script)
 }

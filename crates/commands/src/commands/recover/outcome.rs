@@ -47,7 +47,7 @@ pub(super) fn next(id: &str, recovered: &Recovered) -> Result<(), Refusal> {
     let others: Vec<&str> = recovered.voters.iter().map(|name| &**name).filter(|name| name != &id).collect();
     match others.as_slice() {
         [] => say!(
-            "  other nodes join with empty data directories; those without a seat vote after `conflux member add NAME`"
+            "  other nodes join with empty data directories; one that then is only a learner votes after `conflux member add NAME`"
         ),
         others => say!("  then start {} with empty data directories: they join, and vote again", others.join(", ")),
     }

@@ -176,7 +176,7 @@ Examples:
 
 Asks every address, and compares the states of several nodes at the newest position that all of them have reached.
 Also shows the number of rooms and, if the leader is among the addresses, the effects and why any are stuck.
-Names the busiest rooms, methods and views. Exits with 1 while a node needs a person, and says what to do.
+Names the busiest rooms, methods and views. Exits with 1 while a node needs a person or does not answer, and says what to do.
 {AT_HELP}
 {STATUS_HELP}"))]
     Status {
@@ -269,6 +269,22 @@ Backup files stay as they are.
 {AT_HELP}
 {STATUS_HELP}"))]
     Purge {
+        #[command(flatten)]
+        at: At,
+    },
+    /// Upload the whole state to the continuous backup now, and read it back
+    #[command(after_help = format!("\
+Examples:
+  conflux base                  after a failure of the backup: test that it works, and end the warning about damage
+  conflux base --take-over      take the location back from a copy of this cluster, or from the cluster that this one replaces
+
+The leader also takes bases by itself. The command exits with 0 once the latest state can be restored from the bucket.
+{AT_HELP}
+{STATUS_HELP}"))]
+    Base {
+        /// Write to the location even if a copy of this cluster, or its original, writes there. That cluster stops its uploads
+        #[arg(long)]
+        take_over: bool,
         #[command(flatten)]
         at: At,
     },

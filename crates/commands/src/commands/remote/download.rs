@@ -10,6 +10,7 @@ use crate::commands::remote::exit_status::End;
 use crate::commands::remote::progress::with_progress;
 use crate::ui::exit::{Exit, Refusal};
 use crate::ui::output::tell;
+use crate::ui::progress::waiting;
 
 /// Downloads a file from a node. Writes it under a temporary name first, so that `path` is never incomplete. `validate`
 /// checks the file and describes it.
@@ -45,7 +46,7 @@ pub(super) fn keep(
     with_progress(progress, || download(client, part.as_file()))?.map_err(of_file)?;
     let bytes = length();
     // Do not keep a damaged download.
-    let summary = validate(part.path()).map_err(of_file)?.map_err(|problem| {
+    let summary = waiting("checking the file", || validate(part.path())).map_err(of_file)?.map_err(|problem| {
         let address = client.addresses().next().unwrap_or_default().to_owned();
         ClientError::BadAnswer { address, problem }
     })?;

@@ -13,6 +13,7 @@ use crate::commands::remote::target::At;
 use crate::ui::exit::Exit;
 use crate::ui::json::state_text;
 use crate::ui::output::{tell, timestamp_of_ms};
+use crate::ui::progress::waiting;
 
 /// The arguments of `diff`.
 #[derive(Debug, Args)]
@@ -35,7 +36,8 @@ pub(crate) struct DiffOptions {
 
 impl DiffOptions {
     pub(super) fn run(self) -> Result<Exit, End> {
-        let diff = self.at.client_in(self.room.as_ref())?.diff(Index(self.from), Index(self.to))?;
+        let client = self.at.client_in(self.room.as_ref())?;
+        let diff = waiting("comparing the states", || client.diff(Index(self.from), Index(self.to)))?;
         if self.json {
             print_line(&json!({"from": diff.from, "to": diff.to, "differences": diff.differences, "more": diff.more}))?;
         } else {
@@ -58,7 +60,7 @@ impl DiffOptions {
 }
 
 pub(super) fn show_state_at(client: &Client, index: Index) -> Result<Exit, End> {
-    let (state, reach) = client.state_at(index)?;
+    let (state, reach) = waiting("computing the state", || client.state_at(index))?;
     print_line(&state_text(index, &state))?;
     print_reach(&reach);
     Ok(Exit::Good)

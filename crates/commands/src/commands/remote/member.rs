@@ -7,6 +7,7 @@ use crate::commands::remote::args::{MemberCommand, Named};
 use crate::commands::remote::exit_status::{End, print_answer, print_line};
 use crate::ui::columns::aligned;
 use crate::ui::exit::Exit;
+use crate::ui::progress::waiting;
 
 pub(super) fn run(command: MemberCommand) -> Result<Exit, End> {
     let (change, Named { name, at }) = match command {
@@ -16,7 +17,8 @@ pub(super) fn run(command: MemberCommand) -> Result<Exit, End> {
         MemberCommand::Demote(named) => (MemberChange::Demote, named),
         MemberCommand::Remove(named) => (MemberChange::Remove, named),
     };
-    match at.client()?.change_member(change, &name)? {
+    let client = at.client()?;
+    match waiting("changing the members", || client.change_member(change, &name))? {
         Some(members) => show(&members, false),
         None => {
             print_line(&format!("{}: the change is recorded, but not complete yet", conflux::text::one_line(&name)))?;

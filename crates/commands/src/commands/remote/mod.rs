@@ -12,14 +12,15 @@ mod progress;
 mod sql;
 mod status;
 mod target;
+mod trial;
 pub(crate) mod upgrade;
 
+use std::cell::Cell;
 use std::fs::File;
 use std::io::Write;
 use std::path::Path;
 
-use conflux::MemberPurge;
-use conflux::{BackupFile, Incident, JsonEvent};
+use conflux::{BackupFile, BaseRequest, Incident, JsonEvent, MemberPurge};
 use conflux_core::{Index, RoomName};
 use conflux_http::SnapshotReport;
 use conflux_http::client::{Client, ClientError, State};
@@ -29,6 +30,7 @@ use crate::process::terminal::end_with_the_reader;
 use crate::ui::exit::{Exit, Refusal};
 use crate::ui::json::{change_value, state_text};
 use crate::ui::output::tell;
+use crate::ui::progress::waiting;
 
 use self::args::LeaderCommand;
 use self::download::keep;
@@ -89,6 +91,7 @@ fn ask(name: &str, command: RemoteCommand) -> Result<Exit, End> {
         RemoteCommand::Incident { output, at } => incident(&at.client()?, &output),
         RemoteCommand::Snapshot { at } => snapshot(&at.client()?),
         RemoteCommand::Purge { at } => purge(&at.client()?),
+        RemoteCommand::Base { take_over, at } => base(&at.client()?, take_over),
         RemoteCommand::Methods { at } => {
             at.client()?.methods()?.iter().try_for_each(print_line)?;
             Ok(Exit::Good)
@@ -191,24 +194,30 @@ fn watch(client: &Client, from: Option<Index>) -> Result<Exit, End> {
 
 /// Downloads a backup of the committed state, validates it and saves it at `path`.
 fn backup(client: &Client, path: &Path, skips_damaged: bool) -> Result<Exit, End> {
+    let is_partial = Cell::new(false);
     // The refusal of a whole backup names the rooms that are left out.
     let download = |client: &Client, file: &File| match client.backup_into(file) {
         Err(error) if skips_damaged && !matches!(error, ClientError::Unreachable { .. }) => {
             tell!("{error}\nsaving the other rooms ...");
+            is_partial.set(true);
             client.backup_of_undamaged_into(file)
         }
         result => result,
     };
-    keep(client, path, download, |part| {
-        Ok(BackupFile::open(part)?
-            .map(|it| format!("everything up to {}", it.description().index))
-            .map_err(|it| it.to_string()))
-    })
+    let describe = |file: BackupFile| {
+        let backup = file.description();
+        let content = if is_partial.get() { "only the undamaged rooms" } else { "everything" };
+        let code = if backup.carries_code() { "" } else { ", without the code that `restore` will need" };
+        format!("{content} up to {}{code}", backup.index)
+    };
+    keep(client, path, download, |part| Ok(BackupFile::open(part)?.map(describe).map_err(|error| error.to_string())))
 }
 
 /// Downloads a node's incident file (its snapshot, log and status), validates it and saves it at `path`.
 fn incident(client: &Client, path: &Path) -> Result<Exit, End> {
-    let download = |client: &Client, mut file: &File| client.incident().map(|bytes| file.write_all(&bytes));
+    let download = |client: &Client, mut file: &File| {
+        waiting("receiving the incident", || client.incident()).map(|bytes| file.write_all(&bytes))
+    };
     keep(client, path, download, |part| {
         let describe = |incident: Incident| {
             let snapshot = if incident.snapshot.is_some() { "a snapshot" } else { "no snapshot" };
@@ -219,8 +228,14 @@ fn incident(client: &Client, path: &Path) -> Result<Exit, End> {
 }
 
 fn snapshot(client: &Client) -> Result<Exit, End> {
-    let SnapshotReport { index, bytes, log_entries, took_ms } = client.snapshot()?;
+    let SnapshotReport { index, bytes, log_entries, took_ms } = waiting("taking the snapshot", || client.snapshot())?;
     print_answer(&json!({"index": index, "bytes": bytes, "log_entries": log_entries, "took_ms": took_ms}))
+}
+
+fn base(client: &Client, takes_over: bool) -> Result<Exit, End> {
+    let request = if takes_over { BaseRequest::TakeOver } else { BaseRequest::Always };
+    waiting("uploading the state, and reading it back", || client.take_base(request))?;
+    print_answer(&"the leader has uploaded a new base, and has read it back")
 }
 
 fn purge(client: &Client) -> Result<Exit, End> {
@@ -228,7 +243,7 @@ fn purge(client: &Client) -> Result<Exit, End> {
         tell!("after this purge, no earlier time can be restored from {}", conflux::text::one_line(&backup.location));
     }
     tell!("purging; each member writes a snapshot first");
-    let members = client.purge()?.members;
+    let members = waiting("purging", || client.purge())?.members;
     for MemberPurge { name, pending, left, .. } in &members {
         match pending {
             None => print_line(&format!("{name}: purged"))?,

@@ -7,6 +7,7 @@ use conflux::ClusterTime;
 use conflux::digits::too_long;
 use conflux::text::one_line;
 use conflux::timeline::{CallOutcome, DryRunQuery};
+use conflux_core::difference::LISTED_MAX;
 use conflux_core::{Caller, RoomName};
 use conflux_http::client::{Client, ClientError, PerformOptions, random_request_id};
 use serde_json::{Map, Value, json};
@@ -155,6 +156,9 @@ impl Call {
                 });
                 let differences = &run.differences;
                 print_line(&json!({"index": index, "action": action, "differences": differences, "dry_run": true}))?;
+                if differences.len() >= LISTED_MAX {
+                    tell!("only the first {LISTED_MAX} differences are shown");
+                }
                 Exit::Good
             }
         };

@@ -16,6 +16,7 @@ use crate::commands::remote::exit_status::{End, print_line};
 use crate::commands::remote::target::At;
 use crate::ui::exit::{Exit, Refusal};
 use crate::ui::output::{exact_line, tell};
+use crate::ui::progress::waiting;
 
 /// The arguments of `sql`.
 #[derive(Debug, Args)]
@@ -50,7 +51,7 @@ impl SqlOptions {
         match (self.statement, self.output) {
             (_, Some(file)) => return export(&client, &file),
             (Some(statement), _) => {
-                let rows = client.sql(&statement, &Map::from_iter(self.params))?;
+                let rows = waiting("running the statement", || client.sql(&statement, &Map::from_iter(self.params)))?;
                 if self.csv { print_csv(rows, self.exact)? } else { print_lines(rows)? }
             }
             _ => client.tables()?["tables"].as_array().into_iter().flatten().try_for_each(print_line)?,
@@ -108,7 +109,9 @@ fn harmless(text: &str) -> String {
 }
 
 fn export(client: &Client, path: &Path) -> Result<Exit, End> {
-    let download = |client: &Client, mut file: &File| client.export_tables().map(|bytes| file.write_all(&bytes));
+    let download = |client: &Client, mut file: &File| {
+        waiting("receiving the tables", || client.export_tables()).map(|bytes| file.write_all(&bytes))
+    };
     keep(client, path, download, |part| {
         let mut start = Vec::new();
         File::open(part)?.take(16).read_to_end(&mut start)?;

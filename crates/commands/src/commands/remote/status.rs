@@ -6,6 +6,7 @@ use std::io::{self, IsTerminal, Write as _};
 use std::thread;
 use std::time::Duration;
 
+use conflux::keep::format_time;
 use conflux::metrics::Trouble;
 use conflux::text::one_line;
 use conflux_core::Index;
@@ -140,12 +141,10 @@ impl Rows {
         {
             return Ok(Exit::BadLines);
         }
-        let mut errors = Vec::new();
-        for row in self.rows {
-            match row.report {
-                Ok(_) => return Ok(Exit::Good),
-                Err(error) => errors.push(error),
-            }
+        let count = self.rows.len();
+        let mut errors = Vec::from_iter(self.rows.into_iter().filter_map(|row| row.report.err()));
+        if errors.len() < count {
+            return Ok(if errors.is_empty() { Exit::Good } else { Exit::BadLines });
         }
         // Every node failed. Prefer a refusal, which is more informative than an unreachable node.
         let first_relevant = errors.iter().position(|error| !matches!(error, ClientError::Unreachable { .. }));
@@ -237,7 +236,36 @@ impl Rows {
             + &self.backup()
             + &self.busiest()
             + &notes
+            + &self.unchecked()
             + &self.troubles()
+    }
+
+    /// Returns a line for each part of the cluster's health that these reports do not show.
+    fn unchecked(&self) -> String {
+        let Some(first) = self.reports().next() else { return String::new() };
+        let is_asked = |name: &&String| self.reports().any(|report| report.status.id == **name);
+        let members = BTreeSet::from_iter(first.status.voters.iter().chain(&first.status.learners));
+        let unasked = Vec::from_iter(members.into_iter().filter(|name| !is_asked(name)).map(String::as_str));
+        let uncompared = self.rows.iter().filter(|row| self.at.is_some() && row.digest.is_none());
+        let uncompared = Vec::from_iter(uncompared.filter_map(|row| Some(&*row.status().ok()?.id)));
+
+        let mut lines = Vec::new();
+        if !unasked.is_empty() {
+            lines.push(format!(
+                "the troubles of {}, because no address of --at has answered for them",
+                unasked.join(", ")
+            ));
+        }
+        if let Some(leader) = first.status.leader.as_ref().filter(|leader| !is_asked(leader)) {
+            lines.push(format!("timers, effects and the backup, because only the leader {leader} reports them"));
+        }
+        if !uncompared.is_empty() {
+            lines.push(format!(
+                "the state of {}, because the digest at that index was not available",
+                uncompared.join(", ")
+            ));
+        }
+        lines.iter().map(|line| ["\nnot checked: ", &one_line(line)].concat()).collect()
     }
 
     /// Returns the name of the leader if it lacks the continuous backup that another node has. No node can see that by itself.
@@ -259,10 +287,18 @@ impl Rows {
                 ),
                 None => "only the leader reports its lag".to_owned(),
             },
+            Some(_) if self.reports().flat_map(|report| &report.troubles).any(|trouble| trouble.kind == "backup") => {
+                "needs attention".to_owned()
+            }
             Some(0) => "up to date".to_owned(),
             Some(lag_ms) => format!("{:.1} s behind", Duration::from_millis(lag_ms).as_secs_f64()),
         };
-        format!("\nbackup: {}, {condition}", one_line(&backup.location))
+        let read_back = match (backup.lag_ms, backup.read_back_ms) {
+            (None, _) => String::new(),
+            (Some(_), None) => ", not read back yet".to_owned(),
+            (Some(_), Some(time_ms)) => format!(", read back up to {}", format_time(time_ms)),
+        };
+        format!("\nbackup: {}, {condition}{read_back}", one_line(&backup.location))
     }
 
     /// Returns a line with the next step for each trouble. It repeats no problem that the node's notice has shown.

@@ -1,23 +1,23 @@
 //! `conflux upgrade`: switches a running cluster to another script.
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use conflux::UPGRADE_IN_PROGRESS;
 use conflux::status::NOTICES;
 use conflux::text::one_line;
+use conflux_core::level::PARTS_LEVEL;
 use conflux_core::{Digest, Index};
-use conflux_http::client::{ClientError, TrialDetails, Upgrade};
-use conflux_http::{EditionReport, TrialReport};
+use conflux_http::EditionReport;
+use conflux_http::client::{ClientError, Upgrade};
 use serde_json::Value;
 
 use crate::commands::remote::progress::with_progress;
-use crate::commands::remote::{At, End, aligned, finish, print_answer, print_line};
+use crate::commands::remote::{At, End, aligned, finish, print_answer, print_line, trial};
 use crate::container::factory::Factory;
 #[cfg(feature = "scripts")]
 use crate::container::script::ScriptFactory;
@@ -100,12 +100,18 @@ struct NewScript {
     name: String,
     code: Digest,
     edition: Option<Arc<[u8]>>,
+    needs_parts_level: bool,
 }
 
 #[cfg(feature = "scripts")]
 fn loaded(app: &Path) -> Result<NewScript, Refusal> {
     let factory = ScriptFactory::load(app, false)?.with_editions()?;
-    Ok(NewScript { name: factory.name(), code: factory.code(), edition: factory.edition() })
+    Ok(NewScript {
+        name: factory.name(),
+        code: factory.code(),
+        edition: factory.edition(),
+        needs_parts_level: factory.needs_parts_level(),
+    })
 }
 
 fn ask(flags: &UpgradeFlags, script: Option<&NewScript>, is_back: bool, tested_on: Option<&str>) -> Result<Exit, End> {
@@ -115,6 +121,9 @@ fn ask(flags: &UpgradeFlags, script: Option<&NewScript>, is_back: bool, tested_o
     }
     let (editions, can_upgrade) = client.editions()?;
     if flags.list {
+        if editions.first().is_some_and(|first| first.index > Index(0)) {
+            tell!("earlier versions are no longer recorded");
+        }
         return print_answer(&listed(&editions));
     }
     let present = editions
@@ -146,29 +155,28 @@ fn ask(flags: &UpgradeFlags, script: Option<&NewScript>, is_back: bool, tested_o
     };
     // Try on a copy first, so that a failing or endless `migrate` blocks no calls.
     tell!("trying {what} on a copy of the state ...");
-    let TrialDetails {
-        report: trial,
-        warnings: others,
-        calls_tried,
-        rooms_asleep,
-        sleeping_tried,
-        migrates_sleeping,
-        ..
-    } = client.try_upgrade_in_detail(&upgrade)?;
-    let warnings = warnings(&trial, &others);
-    let sleeping = (rooms_asleep > 0).then(|| {
-        let next = match migrates_sleeping {
-            true => "The upgrade first runs `migrate` on them all, and then migrates them in the background",
-            false => "They stay as they are: `migrate` runs for them only with a new `version`",
-        };
-        format!("{sleeping_tried} of {rooms_asleep} sleeping rooms were tried. {next}")
-    });
-    if flags.dry_run {
-        let has_rooms = client.report()?.rooms.is_some();
-        print_line(&shown(&trial, calls_tried, &warnings, &what, has_rooms))?;
-        if let Some(sleeping) = sleeping {
-            print_line(&format!("  {sleeping}"))?;
+    let begun = Instant::now();
+    let elapsed =
+        || Some(format!("still trying, after more than {} s", 1u64 << begun.elapsed().as_secs().max(1).ilog2()));
+    let mut details = with_progress(elapsed, || client.try_upgrade_in_detail(&upgrade))?;
+    // Only a node of this release reports `changes`. An earlier one may not know what the script needs.
+    if details.changes.is_none()
+        && script.is_some_and(|script| script.needs_parts_level && !is_repeated)
+        && client.report()?.format_level.is_some_and(|level| level < PARTS_LEVEL)
+    {
+        let why = format!(
+            "the new code uses `also` or tables, which need format level {PARTS_LEVEL}: start all nodes with this release of \
+             conflux, and run `conflux upgrade --format-level`"
+        );
+        if !flags.dry_run {
+            tell!("not upgraded: {why}");
+            return Ok(Exit::BadLines);
         }
+        details.report.obstacle.get_or_insert(why);
+    }
+    let warnings = trial::warnings(&details);
+    if flags.dry_run {
+        print_line(&trial::shown(&details, &what))?;
         if script.is_some() {
             print_line(&format!(
                 "To upgrade only from what was tested here, add --tested-on {}",
@@ -176,9 +184,9 @@ fn ask(flags: &UpgradeFlags, script: Option<&NewScript>, is_back: bool, tested_o
             ))?;
         }
         // As with `recover --dry-run`, a result that would lose data is a failure.
-        return Ok(if warnings.is_empty() && trial.obstacle.is_none() { Exit::Good } else { Exit::BadLines });
+        return Ok(if warnings.is_empty() && details.report.obstacle.is_none() { Exit::Good } else { Exit::BadLines });
     }
-    for warning in warnings.into_iter().chain(sleeping) {
+    for warning in warnings.into_iter().chain(trial::sleeping_rooms(&details)) {
         tell!("{}", one_line(&warning));
     }
     let progress = || {
@@ -213,90 +221,6 @@ fn who() -> String {
     // Containers and scheduled jobs set neither.
     let asked = || String::from_utf8(Command::new("whoami").output().ok()?.stdout).ok();
     named.or_else(asked).unwrap_or_default().trim().to_owned()
-}
-
-fn shown(trial: &TrialReport, calls_tried: Option<u64>, warnings: &[String], what: &str, has_rooms: bool) -> String {
-    let mut lines =
-        vec![format!("{what}: nothing has changed yet. Calls would wait for about {:.0} ms", trial.took_ms.max(1.0))];
-    for (label, names) in [("new methods", &trial.new_methods), ("removed methods", &trial.gone_methods)] {
-        if !names.is_empty() {
-            lines.push(format!("  {label}: {}", names.join(", ")));
-        }
-    }
-    lines.extend(differences(&trial.differences, has_rooms));
-    if trial.differences.is_empty() {
-        lines.push("  the state stays as it is".into());
-    }
-    if trial.broken.is_none() {
-        lines.push("  the invariant holds, or the new code has none".into());
-    }
-    lines.push(match trial.tried {
-        0 => {
-            "  the new reducer was not tried: no action since the node's start or the last upgrade could be used".into()
-        }
-        tried => format!("  recent actions that the new reducer was tried on: {tried}"),
-    });
-    lines.extend(calls_tried.map(|count| match count {
-        0 => "  no recent call was run again with the new code: --audit records calls for this".to_owned(),
-        count => format!("  recent calls that were run again with the new code: {count}"),
-    }));
-    lines.extend(warnings.iter().map(|warning| format!("  {warning}")));
-    lines.extend(trial.obstacle.iter().map(|obstacle| format!("  warning: it would be refused now: {obstacle}")));
-    lines.iter().map(|line| one_line(line)).collect::<Vec<_>>().join("\n")
-}
-
-/// Returns a line for each path at which the state would change. With rooms, a path within a room gets only one line,
-/// with the values of the first room in which it changes.
-fn differences(all: &[[String; 3]], has_rooms: bool) -> Vec<String> {
-    let mut seen = BTreeSet::new();
-    let mut lines = Vec::new();
-    for [path, before, after] in all {
-        match split_room(path).filter(|_| has_rooms) {
-            None => lines.push(format!("  state{path}: {before} | {after}")),
-            Some((room, field)) if seen.insert(field) => {
-                let rooms = all.iter().filter(|[path, ..]| split_room(path).is_some_and(|it| it.1 == field)).count();
-                // The node lists only the first differences.
-                let others = if rooms > 1 { format!(", and in at least {} more", rooms - 1) } else { String::new() };
-                lines.push(format!("  state{field}: {before} | {after} (in room {room:?}{others})"));
-            }
-            Some(_) => {}
-        }
-    }
-    lines
-}
-
-/// Splits a path such as `.lobby.seats` or `["table 1"].seats` into its first key and the rest.
-fn split_room(path: &str) -> Option<(String, &str)> {
-    if let Some(rest) = path.strip_prefix('.') {
-        let (room, field) = rest.split_at(rest.find(['.', '[', ' ']).unwrap_or(rest.len()));
-        return Some((room.to_owned(), field));
-    }
-    let rest = path.strip_prefix('[')?;
-    let mut keys = serde_json::Deserializer::from_str(rest).into_iter::<String>();
-    let room = keys.next()?.ok()?;
-    Some((room, rest[keys.byte_offset()..].strip_prefix(']')?))
-}
-
-fn warnings(trial: &TrialReport, others: &[String]) -> Vec<String> {
-    let none_of = |(kind, count): &(String, u64), what: &str| {
-        let kind = if kind.is_empty() { "without a type" } else { &format!("of type {kind}") };
-        format!("warning: none of the {count} recent actions {kind} {what}")
-    };
-    let has_no_effect = "changes anything any more: was it renamed? Or does the reducer throw?";
-    let ignored = trial.ignored.iter().map(|actions| none_of(actions, has_no_effect));
-    let is_untried = "could be tried: time ran out, or `migrate` fails on the state before them";
-    let untried = trial.untried.iter().map(|actions| none_of(actions, is_untried));
-    let broken = trial.broken.iter().map(|broken| format!("warning: the invariant does not hold: {broken}"));
-    let wake = trial
-        .wake_failure
-        .iter()
-        .map(|failure| format!("warning: `wake`, `effects`, `present` or `ended` would fail: {failure}"));
-    ignored
-        .chain(untried)
-        .chain(broken)
-        .chain(wake)
-        .chain(others.iter().map(|other| format!("warning: {other}")))
-        .collect()
 }
 
 /// Formats the time since `time_ms` in the largest unit that fits.

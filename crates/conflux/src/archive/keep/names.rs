@@ -25,6 +25,11 @@ pub(crate) const BASES: &str = "bases";
 pub(crate) const PARTS: &str = "parts";
 pub(crate) const BATCHES: &str = "batches";
 
+/// Returns the name of the empty object which records that a restored cluster has found its original still writing.
+pub(crate) fn refusal(Lineage { cluster, generation }: Lineage) -> String {
+    format!("refused/{cluster:x}-{generation:x}")
+}
+
 /// The objects of one generation of one cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Series {
@@ -111,6 +116,11 @@ impl Base {
         let (series, key, [time_ms, index, purged_before, parts]) = fields(name)?;
         let base = Base { series, place: Place { key, index: Index(index), time_ms }, purged_before, parts };
         (base.name() == name).then_some(base)
+    }
+
+    /// Returns a name that precedes this base, and follows all earlier ones.
+    pub(crate) fn before_name(&self) -> String {
+        Stem(BASES, self.series, self.place.key).to_string()
     }
 
     pub(crate) fn before_parts(&self) -> String {

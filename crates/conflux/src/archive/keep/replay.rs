@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::archive::backup;
 use crate::archive::keep::error::KeepError;
-use crate::archive::keep::names::{self, Base, Batches};
+use crate::archive::keep::names::{self, BATCHES, Base, Batches, Series};
 use crate::archive::keep::stream::ContinuousBackup;
 use crate::archive::keep::{cipher, objects};
 use crate::disk::history::segment::{BatchKey, Place};
@@ -267,7 +267,7 @@ impl ContinuousBackup {
         scratch: &dyn Disk,
         progress: Progress<'_>,
     ) -> Result<PastState<C>, KeepError> {
-        let (bases, time_ms) = (self.complete_bases()?, time_ms.unwrap_or(u64::MAX));
+        let (bases, time_ms) = (self.bases_without_copies()?, time_ms.unwrap_or(u64::MAX));
         let earliest_ms = bases.iter().map(|base| base.place.time_ms).min().unwrap_or_default();
         let last = bases.iter().rposition(|base| base.place.time_ms <= time_ms);
         let last = last.ok_or(KeepError::TooEarly { earliest_ms })?;
@@ -283,17 +283,68 @@ impl ContinuousBackup {
                 loaded => break loaded?,
             }
         };
-        let next = bases.get(last + 1).filter(|base| base.series == series).map(|base| base.place.key);
+        let next =
+            bases.get(last + 1).filter(|base| base.series.lineage() == series.lineage()).map(|base| base.place.key);
         let objects = self.batches_after(series, past.position(), next)?;
         let chain = names::chain(past.position(), &objects);
         let is_exact = past.advance((self, &chain), (time_ms, None), &mut counter)?;
         let end = [next, objects.last().map(|object| object.to), Some(bases[last].place.key)].into_iter().max();
         let is_short = end.flatten() > Some(past.position()) && past.time_ms() < time_ms;
-        if is_short && !is_exact && !bugs::is(Bug::RestoreIgnoresGap) { Err(past.missing_batches()) } else { Ok(past) }
+        if is_short && !is_exact && !bugs::is(Bug::RestoreIgnoresGap) {
+            let was_taken_over = bases.get(last + 1).is_some_and(|base| next.is_some() && base.series != series)
+                && objects.last().is_none_or(|object| object.to <= past.position());
+            return Err(if was_taken_over {
+                past.gap("a copy held the backup at that time")
+            } else {
+                past.missing_batches()
+            });
+        }
+        if last + 1 == bases.len() {
+            self.check_later_series(series, &past, time_ms)?;
+        }
+        Ok(past)
+    }
+
+    /// Fails if a successor of the `last` series had calls by `time_ms`, which no base makes restorable. `past` is the latest
+    /// state of that series.
+    pub(super) fn check_later_series<C: Container>(
+        &self,
+        last: Series,
+        past: &PastState<C>,
+        time_ms: u64,
+    ) -> Result<(), KeepError> {
+        let mut first_ms = None;
+        self.scan(BATCHES, last.end(BATCHES), |name| {
+            first_ms = Batches::parse(name).filter(|it| it.series.number > last.number).map(|it| it.first_time_ms);
+            first_ms.is_none()
+        })?;
+        match first_ms {
+            Some(first_ms) if past.time_ms() < first_ms && first_ms <= time_ms => {
+                Err(past
+                    .gap("a later generation has calls in the backup, but its base is missing or was never completed"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Lists the bases, except those of a copy from which another cluster has taken the location back.
+    pub(super) fn bases_without_copies(&self) -> Result<Vec<Base>, KeepError> {
+        let bases = self.complete_bases()?;
+        let all_series = self.series()?;
+        let latest = bases.last().map(|base| base.series.lineage());
+        let is_of_copy = |base: &Base| {
+            let wrote_before =
+                |lineage| all_series.iter().any(|it| it.lineage() == lineage && it.number < base.series.number);
+            let mut later =
+                bases.iter().filter(|it| it.series.number > base.series.number).map(|it| it.series.lineage());
+            Some(base.series.lineage()) != latest
+                && later.any(|lineage| lineage != base.series.lineage() && wrote_before(lineage))
+        };
+        Ok(bases.iter().filter(|base| !is_of_copy(base)).copied().collect())
     }
 
     /// Lists the bases, of which there is at least one.
-    pub(super) fn complete_bases(&self) -> Result<Vec<Base>, KeepError> {
+    fn complete_bases(&self) -> Result<Vec<Base>, KeepError> {
         if let Some(why) = cipher::MISSING {
             return Err(unreadable(why));
         }

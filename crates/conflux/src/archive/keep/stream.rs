@@ -107,28 +107,19 @@ impl ContinuousBackup {
     }
 
     /// Passes the names in `folder` that follow `after` to `visit`, until that returns `false`.
-    pub(crate) fn scan(
+    pub(crate) fn scan(&self, folder: &str, after: String, visit: impl FnMut(&str) -> bool) -> Result<(), BucketError> {
+        visit_pages(|after| self.bucket.list(folder, after), after, visit)
+    }
+
+    /// Like [`scan`](Self::scan), for the [hidden](Bucket::list_hidden) names.
+    pub(crate) fn scan_hidden(
         &self,
         folder: &str,
-        mut after: String,
-        mut visit: impl FnMut(&str) -> bool,
+        after: String,
+        until: Option<&str>,
+        visit: impl FnMut(&str) -> bool,
     ) -> Result<(), BucketError> {
-        loop {
-            let names = self.bucket.list(folder, &after)?;
-            if names.is_empty() {
-                return Ok(());
-            }
-            for name in names {
-                // An unsorted list would make a restore end early, and pruning delete the wrong objects.
-                if name <= after {
-                    return Err(BucketError("it does not list its objects in the order of their names".into()));
-                }
-                if !visit(&name) {
-                    return Ok(());
-                }
-                after = name;
-            }
-        }
+        visit_pages(|after| self.bucket.list_hidden(folder, after, until), after, visit)
     }
 
     fn list_all<T>(&self, folder: &str, parse: fn(&str) -> Option<T>) -> Result<Vec<T>, BucketError> {
@@ -192,5 +183,29 @@ impl ContinuousBackup {
             batches.series == series && until.is_none_or(|until| batches.from < until)
         })?;
         Ok(found)
+    }
+}
+
+/// Passes the names that follow `after` to `visit`, until that returns `false`. `list` returns the page after a name.
+fn visit_pages(
+    list: impl Fn(&str) -> Result<Vec<String>, BucketError>,
+    mut after: String,
+    mut visit: impl FnMut(&str) -> bool,
+) -> Result<(), BucketError> {
+    loop {
+        let names = list(&after)?;
+        if names.is_empty() {
+            return Ok(());
+        }
+        for name in names {
+            // An unsorted list would make a restore end early, and pruning delete the wrong objects.
+            if name <= after {
+                return Err(BucketError("it does not list its objects in the order of their names".into()));
+            }
+            if !visit(&name) {
+                return Ok(());
+            }
+            after = name;
+        }
     }
 }

@@ -20,6 +20,8 @@ pub struct Verified<C: Container> {
     pub earliest_ms: u64,
     /// The number of objects that were read.
     pub objects: u64,
+    /// The number of earlier bases that were not read, together with their batches. It is 0 with `all`.
+    pub skipped_bases: usize,
     /// The indexes at which the replayed batches gave the same digest as the next base.
     pub compared: Vec<Index>,
     /// Descriptions of earlier times that cannot be restored for a known reason, such as an outage of the bucket.
@@ -41,10 +43,11 @@ impl ContinuousBackup {
         scratch: &dyn Disk,
         progress: Progress<'_>,
     ) -> Result<Verified<C>, KeepError> {
-        let (bases, scratch) = (self.complete_bases()?, Scratch::open(scratch)?);
+        let (bases, scratch) = (self.bases_without_copies()?, Scratch::open(scratch)?);
         let mut counter = Counter { read: 0, needed: 0, progress };
         let (mut compared, mut notes, mut problems, mut replayed) = (Vec::new(), Vec::new(), Vec::new(), None);
-        let mut remaining = bases[if all { 0 } else { bases.len().saturating_sub(2) }..].iter().peekable();
+        let skipped_bases = if all { 0 } else { bases.len().saturating_sub(2) };
+        let mut remaining = bases[skipped_bases..].iter().peekable();
         let latest = loop {
             let (base, next) = (remaining.next().expect("the last base ends the loop"), remaining.peek().copied());
             let (until, expected) = (next.filter(|next| next.series == base.series), replayed.take());
@@ -63,7 +66,12 @@ impl ContinuousBackup {
             let Some(next) = next else { break result? };
             let (from, to) = (format_time(base.place.time_ms), format_time(next.place.time_ms));
             match result {
-                Ok(past) => replayed = until.map(|_| past.digest()).transpose()?,
+                Ok(past) if until.is_some() => replayed = Some(past.digest()?),
+                Ok(past) if next.series.lineage() == base.series.lineage() => notes.push(format!(
+                    "nothing was kept between {} and {to}, because a copy held the backup",
+                    format_time(past.time_ms())
+                )),
+                Ok(_) => notes.push(format!("since {to}, the backup is that of a restored cluster")),
                 Err(error @ (KeepError::Bucket(_) | KeepError::Scratch(_))) => return Err(error),
                 Err(KeepError::Gap { last_ms, .. }) if self.get(&next.name()).is_ok_and(|content| content == [1]) => {
                     notes.push(format!("nothing was kept between {} and {to}", format_time(last_ms)));
@@ -72,7 +80,17 @@ impl ContinuousBackup {
                 Err(error) => problems.push(format!("between {from} and {to}: {error}")),
             }
         };
-        Ok(Verified { latest, earliest_ms: bases[0].place.time_ms, objects: counter.read, compared, notes, problems })
+        let last = bases.last().expect("a backup has a base");
+        self.check_later_series(last.series, &latest, u64::MAX)?;
+        Ok(Verified {
+            latest,
+            earliest_ms: bases[0].place.time_ms,
+            objects: counter.read,
+            skipped_bases,
+            compared,
+            notes,
+            problems,
+        })
     }
 
     /// Applies the batches after `base`, up to the base `until` or to the end of the series.

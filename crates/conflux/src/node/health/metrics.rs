@@ -2,6 +2,8 @@
 //!
 //! Frequent events are counted once per batch, or under a lock that is held anyway. Queue depths are read on request.
 
+use std::time::Duration;
+
 use conflux_core::{Index, NodeName};
 use serde::{Deserialize, Serialize};
 
@@ -67,6 +69,10 @@ pub struct Metrics {
     pub troubles: Vec<Trouble>,
     /// The figures of the continuous backup, if the node has one.
     pub backup: Option<BackupMetrics>,
+    /// How often the node has built its tables again because their file was damaged or missing.
+    pub table_repairs: u64,
+    /// For how long the tables have been behind the committed state. It is `None` if the container has no tables.
+    pub tables_lag: Option<Duration>,
     /// The condition of the process that runs the server functions, if the node has one.
     pub server: Option<ServerStatus>,
     /// The effects by kind: those that this node has a function for, and those that are open while it leads.
@@ -126,6 +132,12 @@ pub struct BackupMetrics {
     pub lag_ms: Option<u64>,
     /// The time of the latest base that this leader continues, in milliseconds since 1970.
     pub base_ms: Option<u64>,
+    /// The leader has read back everything that a restore of this time needs. The time is in milliseconds since 1970.
+    #[serde(default)]
+    pub read_back_ms: Option<u64>,
+    /// The index up to which this leader has uploaded the calls. It is `None` while the backup has a gap or is damaged.
+    #[serde(default)]
+    pub uploaded_index: Option<Index>,
     /// The size of the batches that the node holds for the bucket.
     pub queued_bytes: u64,
     /// The number of objects that the node has uploaded.
@@ -162,6 +174,8 @@ impl Metrics {
             is_purging: false,
             troubles: Vec::new(),
             backup: None,
+            table_repairs: 0,
+            tables_lag: None,
             server: None,
             effects: Vec::new(),
             log: LogMetrics::default(),

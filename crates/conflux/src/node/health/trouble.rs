@@ -60,14 +60,14 @@ kinds! {
     Diverged "diverged": "Save a `conflux incident`, find the nondeterminism with `conflux check`, and restart the node.",
     /// A reducer takes so long that no call is answered.
     Reducer "reducer": "If this lasts, save a `conflux incident` and replay it.",
-    /// A snapshot, the sleeping rooms or the tables cannot be written.
+    /// A snapshot or the sleeping rooms cannot be written.
     Disk "disk": "Free space on the disk of the data directory, or replace the disk.",
     /// The file of the sleeping rooms is damaged.
     Rooms "rooms": "Check the disk. If no other node has the rooms, restore the backup.",
     /// The cluster's time is ahead of the leader's clock.
     Clock "clock": "Synchronize the clocks of all machines.",
     /// Timers, presence or the end of rooms fail.
-    Timers "timers": "Fix the function that fails, and deploy it.",
+    Timers "timers": "Fix the function that fails, and deploy it. If a migration has damaged the state, restore the time before it: `conflux restore --time`.",
     /// Effects have been stuck for a minute.
     Effects "effects": "Repair the receiver, or give all nodes the setting that the reason names.",
     /// The server functions are down.
@@ -82,8 +82,10 @@ kinds! {
     Code "code": "Restart all nodes with the code that the cluster should run. `conflux upgrade --list` shows what it runs.",
     /// The node was started as a learner, but has a vote.
     Vote "vote": "Demote the node, or start it as a voter.",
-    /// The continuous backup fails, lags or is not written.
-    Backup "backup": "Check the bucket and its credentials, unless the reason names another step. A lost disk may now lose data.",
+    /// The continuous backup fails, lags, is damaged, cannot be read back or is not written.
+    Backup "backup": "Check the bucket and its credentials, unless the reason names another step. Then run `conflux base`, which tests the backup.",
     /// The process is close to its memory limit.
     Memory "memory": "Give the process more memory, or let rooms sleep with `--rooms-awake`.",
+    /// The tables are behind, damaged, or cannot be written.
+    Tables "tables": "Check the disk and its free space. It is safe to run `rm -r tables*` in the data directory, because the node builds those files again.",
 }

@@ -1,20 +1,32 @@
 //! Uploads the [continuous backup](crate::keep) while this node leads.
 //!
-//! `term.rs` uploads the batches and the bases of one term, `uploader.rs` has what all terms share, `prune.rs` decides what to
-//! delete, and `report.rs` has what the rest of the node learns.
+//! The modules build on each other in this order:
+//!
+//! - `report` holds the status of the backup, and `orders` the requests of operators.
+//! - `uploader` holds the state that all terms share.
+//! - `term` uploads the batches and the bases of one term.
+//! - `survey` decides whether this cluster may write to the bucket, `prune` deletes, and `read_back` looks for damage.
+//! - `upkeep` decides which of those steps comes next.
 
+mod orders;
 mod prune;
+mod read_back;
 pub(crate) mod report;
+mod survey;
 mod term;
+mod upkeep;
 mod uploader;
 
 use std::sync::atomic::Ordering;
 
+use futures_util::future::join;
 use tokio::time::{sleep, timeout};
 
+pub use self::orders::BaseRequest;
 use self::term::Term;
-pub(crate) use self::uploader::Uploader;
+use self::upkeep::Upkeep;
 use self::uploader::{LAST_UPLOAD_MAX, POLL};
+pub(crate) use self::uploader::{NoBackup, Uploader};
 
 impl Uploader {
     /// Runs until the node closes.
@@ -42,11 +54,12 @@ impl Uploader {
                 tokio::select! {
                     biased;
                     () = ends => {}
-                    () = term.run(&mut based_code) => {}
+                    _ = join(Upkeep::new(&term, &mut based_code).run(), term.run()) => {}
                 }
                 // The next leader may be closing, too.
                 let _ = timeout(LAST_UPLOAD_MAX, term.send_all()).await;
                 self.report.end_term();
+                self.orders.clear();
                 self.is_active.store(false, Ordering::Relaxed);
             } else if self.node.engine.view().leader.is_some() {
                 self.trim();

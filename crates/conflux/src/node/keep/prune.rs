@@ -2,7 +2,7 @@
 
 use conflux_core::bugs::{self, Bug};
 
-use crate::archive::keep::names::{self, BATCHES, Base, PARTS};
+use crate::archive::keep::names::{self, BASES, BATCHES, Base, Batches, PARTS};
 use crate::archive::keep::{BucketError, ContinuousBackup};
 
 /// One step deletes at most this many objects, so that a base that becomes due need not wait for the rest.
@@ -44,8 +44,14 @@ pub(super) enum Pruned {
     NeedsBase,
 }
 
-/// Deletes some of the objects that precede the first base that is kept. Blocks.
-pub(super) fn step(backup: &ContinuousBackup, bases: &[Base], horizon: Horizon) -> Result<Pruned, BucketError> {
+/// Deletes some of the objects that precede the first base that is kept. If it `is_purging`, it finally erases the versions that
+/// the bucket keeps of them. Blocks.
+pub(super) fn step(
+    backup: &ContinuousBackup,
+    bases: &[Base],
+    horizon: Horizon,
+    is_purging: bool,
+) -> Result<Pruned, BucketError> {
     let mut first = horizon.first_kept(bases);
     while first < bases.len() && needs_purged_batches(backup, &bases[first], horizon.purged_before)? {
         first += 1;
@@ -58,16 +64,12 @@ pub(super) fn step(backup: &ContinuousBackup, bases: &[Base], horizon: Horizon) 
     }
     let mut names = Vec::new();
     for folder in [PARTS, BATCHES] {
-        let is_earlier = |series, key| match folder {
-            PARTS => (series, key) < (kept.series, kept.place.key),
-            _ => (series, key) <= (kept.series, kept.place.key),
-        };
         // A cluster that never completed a base may have left objects under the same number.
         let is_orphan = |series: names::Series| series > last.series && series.number == last.series.number;
         for after in [String::new(), last.series.end(folder)] {
             backup.scan(folder, after, |name| {
-                let Some((series, key)) = names::position_of(name) else { return true };
-                let is_deleted = names.len() < STEP_OBJECTS && (is_earlier(series, key) || is_orphan(series));
+                let Some((series, _)) = names::position_of(name) else { return true };
+                let is_deleted = names.len() < STEP_OBJECTS && (precedes(name, kept) || is_orphan(series));
                 names.extend(is_deleted.then(|| name.to_owned()));
                 is_deleted
             })?;
@@ -75,7 +77,56 @@ pub(super) fn step(backup: &ContinuousBackup, bases: &[Base], horizon: Horizon) 
     }
     names.sort_unstable();
     names.dedup();
-    if names.is_empty() { Ok(Pruned::Done) } else { backup.bucket.delete(&names).map(|()| Pruned::More(0)) }
+    if !names.is_empty() {
+        return backup.bucket.delete(&names).map(|()| Pruned::More(0));
+    }
+    let hidden = if is_purging { hidden_by_purge(backup, bases, horizon.purged_before)? } else { Vec::new() };
+    if hidden.is_empty() { Ok(Pruned::Done) } else { backup.bucket.erase_hidden(&hidden).map(|()| Pruned::More(0)) }
+}
+
+/// Returns whether `name` is that of an object which only the times before `base` need.
+fn precedes(name: &str, base: &Base) -> bool {
+    let start = (base.series, base.place.key);
+    let of_base = || Base::parse(name).map(|it| (it.series, it.place.key));
+    // The batches that end at a base come before it, and the parts at that position are its own.
+    let is_earlier = |position| if name.starts_with(BATCHES) { position <= start } else { position < start };
+    of_base().or_else(|| names::position_of(name)).is_some_and(is_earlier)
+}
+
+/// Returns some of the deleted objects from before a purge that a bucket with versioning still has.
+///
+/// The versions of objects that have merely expired stay, because the owner of the bucket may keep them on purpose.
+fn hidden_by_purge(backup: &ContinuousBackup, bases: &[Base], purged_before: u64) -> Result<Vec<String>, BucketError> {
+    let (first, last) = bases.first().zip(bases.last()).expect("a base is kept");
+    let mut all = bases.to_vec();
+    backup.scan_hidden(BASES, String::new(), None, |name| {
+        all.extend(Base::parse(name));
+        true
+    })?;
+    all.sort_by_key(Base::name);
+    let first_clean = Horizon { kept_from: 0, purged_before }.first_kept(&all);
+    let kept = all.get(first_clean).unwrap_or(first);
+    let is_purged =
+        |name: &str| precedes(name, kept) || Batches::parse(name).is_some_and(|it| it.first_time_ms <= purged_before);
+
+    // The bases go last, because they say which other objects are from before the purge.
+    let mut names = Vec::new();
+    for folder in [PARTS, BATCHES, BASES] {
+        // Nothing was deleted between these two ranges, where a bucket has most of its objects.
+        let until = first.series.after(folder, first.place.key);
+        for (after, until) in [(String::new(), Some(&*until)), (last.series.end(folder), None)] {
+            backup.scan_hidden(folder, after, until, |name| {
+                if is_purged(name) {
+                    names.push(name.to_owned());
+                }
+                names.len() < STEP_OBJECTS
+            })?;
+        }
+        if !names.is_empty() {
+            break;
+        }
+    }
+    Ok(names)
 }
 
 /// Returns whether an object has batches from before a purge together with some after `base`. A leader ends an object at its

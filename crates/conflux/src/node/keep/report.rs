@@ -12,11 +12,14 @@ use crate::node::handle::Handle;
 use crate::node::health::metrics::BackupMetrics;
 use crate::replica::unsent::Unsent;
 
-/// Requests must fail for this long before they need a person, because buckets fail now and then.
+/// Requests must fail for this long before that is reported as a trouble, because buckets fail now and then.
 const FAILURE_TIME: Duration = Duration::from_secs(10);
 
-/// A lag needs a person if it exceeds the interval between uploads by this much.
-const LAG_MAX: Duration = Duration::from_secs(60);
+/// A lag is reported as a trouble if it exceeds the interval between uploads by this much.
+const LAG_MAX: Duration = Duration::from_secs(30);
+
+/// A step of reading back is reported as a trouble if it has not ended after this long.
+const READING_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// How far a purge has reached the bucket.
 #[derive(Clone, Serialize, Deserialize)]
@@ -28,10 +31,36 @@ pub(crate) struct BucketPurge {
 }
 
 /// The tasks that fail independently.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Task {
     Batches,
+    Listing,
     Bases,
+    Reading,
+    Pruning,
+}
+
+impl Task {
+    pub(super) const COUNT: usize = Task::ALL.len();
+
+    /// The tasks, from the one whose failure matters most.
+    const ALL: [Task; 5] = [Task::Batches, Task::Listing, Task::Bases, Task::Reading, Task::Pruning];
+
+    /// Says what a failure of the task means for the backup.
+    fn consequence(self) -> &'static str {
+        match self {
+            Task::Batches | Task::Listing | Task::Bases => "fails",
+            Task::Reading => "is unverified, because it cannot be read back",
+            Task::Pruning => "keeps what should be deleted",
+        }
+    }
+}
+
+/// An object that the latest state has needed, and that the bucket no longer returns.
+pub(super) struct Damage {
+    pub(super) problem: String,
+    /// Whether a later base has made the object unnecessary for the latest state.
+    pub(super) is_repaired: bool,
 }
 
 /// The facts that last for one term.
@@ -40,7 +69,13 @@ pub(super) struct Facts {
     /// Why this cluster must not write to the bucket.
     pub(super) refusal: Option<String>,
     /// For each [`Task`], since when it fails, and its last error.
-    failing: [Option<(Instant, String)>; 2],
+    failing: [Option<(Instant, String)>; Task::COUNT],
+    /// The damage remains after the repair, until an operator has seen it: some times are lost, and the cause may persist.
+    pub(super) damage: Option<Damage>,
+    /// The start of the running step of reading back.
+    pub(super) reading_since: Option<Instant>,
+    /// See [`BackupMetrics::read_back_ms`].
+    pub(super) read_back_ms: Option<u64>,
     /// Since when batches are committed that only a new base can cover.
     pub(super) gap_since: Option<Instant>,
     pub(super) base_ms: Option<u64>,
@@ -54,7 +89,7 @@ pub(crate) struct Report {
     every: Duration,
     facts: Mutex<Facts>,
     counters: Mutex<BackupMetrics>,
-    /// The status warning while the backup needs a person.
+    /// The status warning while the backup has a trouble.
     pub(crate) notice: Notice,
 }
 
@@ -93,6 +128,34 @@ impl Report {
         self.facts().failing[task as usize].is_some()
     }
 
+    /// Returns the last error of a task that has been failing for too long to be a transient failure of the bucket.
+    pub(super) fn lasting_failure(&self, task: Task) -> Option<String> {
+        let (since, why) = self.facts().failing[task as usize].clone()?;
+        (since.elapsed() >= FAILURE_TIME).then_some(why)
+    }
+
+    /// Records that this cluster must not write to the bucket. Whatever else was known about it no longer matters.
+    pub(super) fn refuse(&self, why: String) {
+        let facts = &mut *self.facts();
+        *facts = Facts {
+            refusal: Some(why),
+            gap_since: facts.gap_since.or_else(|| Some(Instant::now())),
+            ..Facts::default()
+        };
+    }
+
+    /// Returns whether the latest state cannot be restored because of damage.
+    pub(super) fn is_damaged(&self) -> bool {
+        self.facts().damage.as_ref().is_some_and(|damage| !damage.is_repaired)
+    }
+
+    /// Records that a new base has replaced whatever was damaged.
+    pub(super) fn note_repair(&self) {
+        if let Some(damage) = &mut self.facts().damage {
+            damage.is_repaired = true;
+        }
+    }
+
     /// Returns when the oldest batch was applied that this node should upload, and that cannot be restored yet.
     pub(super) fn lags_since(&self) -> Option<Instant> {
         let facts = self.facts();
@@ -104,19 +167,43 @@ impl Report {
         self.lags_since().or(gap_since).map_or(Duration::ZERO, |since| since.elapsed())
     }
 
-    /// Brings the status warning up to date. Its text has no changing figure, because each change is logged.
-    pub(super) fn update_notice(&self) {
-        let (location, is_late) = (lock(&self.counters).location.clone(), self.lag() > LAG_MAX + self.every);
-        let Facts { refusal, failing, is_taking_base, .. } = &*self.facts();
-        let failure = failing.iter().flatten().find(|(since, _)| since.elapsed() >= FAILURE_TIME);
-        let notice = match (refusal, failure) {
-            (Some(why), _) => Some(format!("nothing is kept in {location}, because {why}")),
-            (None, Some((_, why))) => Some(format!("the backup in {location} fails: {why}")),
-            (None, None) => is_late.then(|| {
-                let why = if *is_taking_base { "a base is being uploaded" } else { "uploads are too slow" };
-                format!("the backup in {location} lags by more than a minute, because {why}")
-            }),
+    /// Describes the worst trouble. The text has no changing figure, because each change is logged.
+    fn problem(&self, location: &str) -> Option<String> {
+        let failure = |task: &Task| {
+            Some(format!("the backup in {location} {}: {}", task.consequence(), self.lasting_failure(*task)?))
         };
+        let failure = Task::ALL.iter().find_map(failure);
+        let is_late = self.lag() > LAG_MAX + self.every;
+        let facts = self.facts();
+        if let Some(why) = &facts.refusal {
+            return Some(format!("nothing is kept in {location}, because {why}"));
+        }
+        if let Some(Damage { problem, is_repaired: false }) = &facts.damage {
+            let damage =
+                format!("the latest state cannot be restored from {location} until there is a new base: {problem}");
+            return Some(failure.map_or_else(|| damage.clone(), |failure| format!("{damage}, and {failure}")));
+        }
+        if failure.is_some() {
+            return failure;
+        }
+        if is_late {
+            let why = if facts.is_taking_base { "a base is being uploaded" } else { "the bucket answers too slowly" };
+            return Some(format!("the backup in {location} lags by more than {LAG_MAX:?}, because {why}"));
+        }
+        if facts.reading_since.is_some_and(|since| since.elapsed() > READING_TIME_MAX) {
+            return Some(format!("the backup in {location} is unverified, because the bucket answers too slowly"));
+        }
+        let Damage { problem, .. } = facts.damage.as_ref()?;
+        Some(format!(
+            "the backup in {location} was damaged: {problem}. A new base has the latest state, but some earlier times may be lost. \
+             Find out what changes the objects, such as a lifecycle rule"
+        ))
+    }
+
+    /// Brings the status warning up to date.
+    pub(super) fn update_notice(&self) {
+        let location = lock(&self.counters).location.clone();
+        let notice = self.problem(&location);
         if self.notice.set(notice.clone()) {
             let node = &*self.node.me().name;
             match notice {
@@ -128,12 +215,25 @@ impl Report {
 
     pub(crate) fn metrics(&self) -> BackupMetrics {
         let lag_ms = self.node.engine.leading().map(|_| self.lag().as_micros().div_ceil(1000) as u64);
-        let (base_ms, queued_bytes) = (self.facts().base_ms, self.unsent.bytes() as u64);
-        BackupMetrics { lag_ms, base_ms, queued_bytes, ..lock(&self.counters).clone() }
+        let Facts { base_ms, read_back_ms, gap_since, .. } = *self.facts();
+        let is_unbroken = base_ms.is_some() && gap_since.is_none() && !self.is_damaged();
+        BackupMetrics {
+            lag_ms,
+            base_ms,
+            read_back_ms,
+            uploaded_index: is_unbroken.then(|| self.unsent.index_before()),
+            queued_bytes: self.unsent.bytes() as u64,
+            ..lock(&self.counters).clone()
+        }
     }
 
     pub(crate) fn purge(&self) -> BucketPurge {
-        let (location, before_ms) = (lock(&self.counters).location.clone(), self.facts().purged_before);
-        BucketPurge { location, before_ms, problem: self.notice.get() }
+        let location = lock(&self.counters).location.clone();
+        let before_ms = self.facts().purged_before;
+        // Damage that was repaired is still a trouble, but does not hold up a purge.
+        let is_refused = self.facts().refusal.is_some();
+        let is_stuck = is_refused || Task::ALL.iter().any(|task| self.lasting_failure(*task).is_some());
+        let problem = self.problem(&location).filter(|_| is_stuck);
+        BucketPurge { location, before_ms, problem }
     }
 }

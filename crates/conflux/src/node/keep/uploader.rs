@@ -5,16 +5,20 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use conflux_core::bugs::{self, Bug};
+use futures_util::future::BoxFuture;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
+use super::orders::{BaseRequest, Order, Orders};
 use super::report::Report;
 use crate::archive::keep::ContinuousBackup;
 use crate::base::process;
 use crate::node::handle::Handle;
+use crate::node::leader_requests::{LeaderReply, LeaderRequests, LeaderService, MemberError};
 use crate::node::mailbox::Mailbox;
 use crate::node::read::Reader;
 use crate::replica::unsent::Unsent;
+use crate::wire::{Kind, kind};
 
 /// The interval at which the tasks look for work that no upload causes.
 pub(super) const POLL: Duration = Duration::from_millis(200);
@@ -28,6 +32,9 @@ const HOLD_TIME: Duration = Duration::from_secs(30);
 /// The longest pause before a bucket that has failed or was refused is listed again.
 pub(super) const RETRY_PAUSE_MAX: Duration = Duration::from_secs(30);
 
+/// The answer of a leader that is carrying out an order. The node that has asked repeats its request.
+const ORDER_IN_PROGRESS: &str = "the leader is still working on the base";
+
 pub(crate) struct Uploader {
     pub(super) node: Arc<Handle>,
     pub(super) reader: Arc<Reader>,
@@ -35,7 +42,8 @@ pub(crate) struct Uploader {
     pub(super) backup: ContinuousBackup,
     pub(super) unsent: Arc<Unsent>,
     pub(crate) report: Report,
-    /// Makes the batches leave before their interval has passed.
+    pub(super) orders: Orders,
+    /// Triggers an upload before the interval has passed.
     pub(super) hurry: Notify,
     /// Whether a term of this node is uploading, which continues briefly after the term has ended.
     pub(super) is_active: AtomicBool,
@@ -48,7 +56,7 @@ impl Uploader {
         let report = Report::new(node.clone(), &backup, unsent.clone());
         node.founding_obstacle.set(Some(format!("checking that {} has no backup yet", backup.location())));
         let (hurry, is_active) = (Notify::new(), AtomicBool::new(false));
-        Some(Uploader { node, reader, mailbox, backup, unsent, report, hurry, is_active })
+        Some(Uploader { node, reader, mailbox, backup, unsent, report, orders: Orders::default(), hurry, is_active })
     }
 
     /// Allows this node to found a cluster once the bucket is known to have no backup. A node that has lost its volume would
@@ -72,6 +80,24 @@ impl Uploader {
             }
             pause = (2 * pause).min(RETRY_PAUSE_MAX);
             sleep(pause).await;
+        }
+    }
+
+    /// Waits until this node has applied everything that is committed.
+    pub(super) async fn catch_up(&self) -> Result<(), String> {
+        self.reader.read_barrier(self.node.options.deadline).await.map_err(|error| error.to_string())
+    }
+
+    /// Asks the leader for a base, and waits for as long as the leader works on it.
+    pub(crate) async fn order_base(&self, requests: &LeaderRequests, request: BaseRequest) -> Result<(), MemberError> {
+        let body = bytes::Bytes::from(Order { id: self.node.next_batch().1, request }.encode());
+        let patience = self.node.options.deadline;
+        let answer_time = self.node.options.timing.election_timeout_max * 4 + POLL;
+        loop {
+            match requests.ask(self, kind::BASE, body.clone(), Instant::now() + patience, patience, answer_time).await {
+                Err(MemberError::Deadline(_, why)) if why.contains(ORDER_IN_PROGRESS) => {}
+                outcome => return outcome,
+            }
         }
     }
 
@@ -104,5 +130,35 @@ impl Uploader {
             self.hurry.notify_one();
             sleep(POLL / 10).await;
         }
+    }
+}
+
+impl LeaderService for Uploader {
+    fn answer<'a>(&'a self, _: Kind, body: &'a [u8]) -> BoxFuture<'a, LeaderReply> {
+        Box::pin(async move {
+            let Some(order) = Order::decode(body) else {
+                return LeaderReply::Refused(
+                    "the leader does not know this request: start it with this release".into(),
+                );
+            };
+            match self.orders.place(order) {
+                Some(Ok(())) => LeaderReply::Done,
+                Some(Err(why)) => LeaderReply::Refused(format!("{} has no new base: {why}", self.backup.location())),
+                None => {
+                    sleep(POLL).await;
+                    LeaderReply::NotLeading(ORDER_IN_PROGRESS.into())
+                }
+            }
+        })
+    }
+}
+
+/// Answers the requests for a base in a node without a continuous backup.
+pub(crate) struct NoBackup;
+
+impl LeaderService for NoBackup {
+    fn answer<'a>(&'a self, _: Kind, _: &'a [u8]) -> BoxFuture<'a, LeaderReply> {
+        let why = "the leader has no continuous backup: start all voters with --keep";
+        Box::pin(std::future::ready(LeaderReply::Refused(why.into())))
     }
 }

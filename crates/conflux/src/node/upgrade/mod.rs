@@ -8,6 +8,7 @@ pub(crate) mod objection;
 pub(crate) mod request;
 mod rollback_window;
 mod rolling;
+mod running_trials;
 
 use std::collections::VecDeque;
 use std::sync::atomic::AtomicBool;
@@ -35,6 +36,7 @@ use crate::node::membership::Membership;
 use crate::node::read::{ReadError, Reader};
 use crate::node::upgrade::objection::Examiner;
 use crate::node::upgrade::request::{DeployNews, Offer, UpgradeWanted};
+use crate::node::upgrade::running_trials::RunningTrials;
 use crate::raft::View;
 use crate::replica::fit::{KINDS, NEWER_SQL, needs_parts_level};
 use crate::wire::{Arrival, Kind, kind};
@@ -132,6 +134,7 @@ pub(crate) struct Upgrades {
     pub(crate) notice: Notice,
     /// The kind of trouble that `notice` describes, if any.
     trouble: Mutex<Option<TroubleKind>>,
+    pub(crate) trials: RunningTrials,
 }
 
 impl LeaderService for Upgrades {
@@ -163,6 +166,7 @@ impl Upgrades {
             is_level_overdue: AtomicBool::new(false),
             notice: Notice::default(),
             trouble: Mutex::default(),
+            trials: RunningTrials::default(),
         }
     }
 
@@ -316,6 +320,15 @@ impl Upgrades {
         checked.and_then(|()| self.check_features(features, raises_level, &offers)).err()
     }
 
+    /// Makes the leader's check of `features` on this node, because a leader of an earlier release does not know all of them.
+    pub(crate) async fn check_for_earlier_leader(&self, features: &[&str], without: &[NodeName]) -> Result<(), String> {
+        if features.is_empty() || self.node.engine.leading().is_some() {
+            return Ok(());
+        }
+        let offers = self.offers(without).await;
+        self.check_features(features, without.is_empty() && behind(&offers).is_empty(), &offers)
+    }
+
     /// Checks that an upgrade introduces no `features` while nodes that lack them may serve, now or after a rollback.
     fn check_features(&self, features: &[&str], raises_level: bool, offers: &Offers) -> Result<(), String> {
         for (nth, feature) in ASKED_FEATURES.iter().enumerate().filter(|(_, feature)| features.contains(feature)) {
@@ -447,16 +460,10 @@ impl Upgrades {
             let methods = if follows && running.carried.is_some() { running.methods.clone() } else { Vec::new() };
             let level = arrival.body.first().map_or(FORMAT_LEVEL_MIN, |asked| FORMAT_LEVEL.min(*asked));
             let features = arrival.body.len().saturating_sub(1).min(ASKED_FEATURES.len());
+            // A leader upgrades by itself once all voters have fresh code, and an earlier release would not check this level.
+            let is_fresh = self.is_fresh() && (level >= PARTS_LEVEL || !self.node.program.needs_parts_level);
             reply.send(
-                Offer {
-                    source: self.node.program.own_source(),
-                    follows,
-                    is_fresh: self.is_fresh(),
-                    methods,
-                    level,
-                    features,
-                }
-                .encode(),
+                Offer { source: self.node.program.own_source(), follows, is_fresh, methods, level, features }.encode(),
             );
         }
     }

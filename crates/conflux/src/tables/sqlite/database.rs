@@ -1,7 +1,7 @@
 //! A connection to the tables, and the record of what the file contains.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
@@ -9,7 +9,7 @@ use conflux_core::Index;
 use conflux_core::bugs::{self, Bug};
 use rusqlite::config::DbConfig;
 use rusqlite::limits::Limit;
-use rusqlite::{Connection, ErrorCode, OpenFlags};
+use rusqlite::{Connection, ErrorCode, OpenFlags, ffi};
 use serde::{Deserialize, Serialize};
 
 use crate::base::platform;
@@ -20,7 +20,7 @@ use crate::tables::sqlite::scope::SharedScope;
 use crate::tables::sqlite::{dates, functions, math, search};
 
 /// The version of the file's layout. A file of another one is rebuilt.
-const LAYOUT: u32 = 3000;
+const LAYOUT: u32 = 3001;
 
 /// The size of the writer's cache of pages, in KiB.
 const CACHE_KIB: usize = 64 << 10;
@@ -28,12 +28,20 @@ const CACHE_KIB: usize = 64 << 10;
 /// The longest text that SQL may produce.
 const VALUE_BYTES_MAX: i32 = 128 << 20;
 
+fn is_failed_read(error: &ffi::Error) -> bool {
+    matches!(
+        error.extended_code.get(),
+        ffi::SQLITE_IOERR_READ | ffi::SQLITE_IOERR_SHORT_READ | ffi::SQLITE_IOERR_CORRUPTFS
+    )
+}
+
 impl From<rusqlite::Error> for Fault {
     fn from(error: rusqlite::Error) -> Fault {
         let kind = match error.sqlite_error_code() {
             Some(ErrorCode::DatabaseCorrupt | ErrorCode::NotADatabase) => FaultKind::Damage,
             // The writer inserts only rows that it has not found, so a conflict means that an index is wrong.
             Some(ErrorCode::ConstraintViolation) => FaultKind::Damage,
+            Some(ErrorCode::SystemIoFailure) if error.sqlite_error().is_some_and(is_failed_read) => FaultKind::Damage,
             Some(ErrorCode::OperationInterrupted) => FaultKind::Overrun,
             _ => FaultKind::Sql,
         };
@@ -59,6 +67,16 @@ pub(super) struct Meta {
     pub(super) asleep: u64,
     pub(super) purged_before: u64,
     pub(super) tables: BTreeMap<String, Stored>,
+    /// The checksum of the other fields. With a wrong index, the writer would wait forever, or miss changes.
+    #[serde(default)]
+    sum: u32,
+}
+
+impl Meta {
+    fn with_sum(&self) -> Meta {
+        let plain = Meta { sum: 0, ..self.clone() };
+        Meta { sum: crc32fast::hash(&serde_json::to_vec(&plain).expect("JSON can be written to memory")), ..plain }
+    }
 }
 
 /// One table in the file.
@@ -82,19 +100,31 @@ pub(in crate::tables) struct Database {
     pub(super) guard: Guard,
 }
 
-/// Removes the files of a database. The journal goes first, so that it is never applied to another file.
-pub(in crate::tables) fn delete(path: &Path) {
-    for suffix in ["-wal", "-shm", ""] {
+/// Returns the files of a database. The journal is first, so that a deletion never leaves it beside another file.
+fn files_of(path: &Path) -> [PathBuf; 3] {
+    ["-wal", "-shm", ""].map(|suffix| {
         let mut name = path.as_os_str().to_owned();
         name.push(suffix);
-        if let Some(error) = std::fs::remove_file(&name).err().filter(|it| it.kind() != std::io::ErrorKind::NotFound) {
-            tracing::error!("cannot remove {}: {error}", name.display());
+        name.into()
+    })
+}
+
+pub(in crate::tables) fn delete(path: &Path) {
+    for file in files_of(path) {
+        if let Some(error) = std::fs::remove_file(&file).err().filter(|it| it.kind() != std::io::ErrorKind::NotFound) {
+            tracing::error!("cannot remove {}: {error}", file.display());
         }
     }
 }
 
+/// Describes a missing file of an open database. The writer would not notice that loss, but each new reader would.
+pub(in crate::tables) fn missing_file(path: &Path) -> Option<String> {
+    let missing = files_of(path).into_iter().rfind(|file| matches!(file.try_exists(), Ok(false)))?;
+    Some(format!("{} is missing", missing.display()))
+}
+
 impl Database {
-    /// Opens the file at `path`, or a database in memory. A file of another cluster or generation counts as damaged.
+    /// Opens the file at `path`, or a database in memory. A file of another cluster or generation is replaced.
     pub(in crate::tables) fn open(path: Option<&Path>, lineage: (u64, u64)) -> Result<Database, Fault> {
         let is_new = path.is_none_or(|path| !path.exists());
         if let Some(path) = path.filter(|_| is_new) {
@@ -117,10 +147,15 @@ impl Database {
         }
         let json = database.connection.query_row("select json from __meta", [], |row| row.get::<_, String>(0));
         let meta = json.ok().and_then(|json| conflux_core::plain_json::from_str::<Meta>(&json).ok());
+        // The checksum of another layout may follow other rules.
+        let meta = meta.filter(|meta| meta.layout != LAYOUT || *meta == meta.with_sum());
         let meta = meta.map(|meta| if bugs::is(Bug::TableSurvivesRestore) { Meta { lineage, ..meta } } else { meta });
         let is_of_this_release = |meta: &Meta| meta.layout == LAYOUT && meta.unicode == search::unicode_fingerprint();
-        if let Some(path) = path.filter(|_| meta.as_ref().is_some_and(|meta| !is_of_this_release(meta))) {
-            tracing::info!("the tables are built again, because another release of conflux has written their file");
+        let is_outdated = |meta: &Meta| !is_of_this_release(meta) || meta.lineage != lineage;
+        if let Some(path) = path.filter(|_| meta.as_ref().is_some_and(is_outdated)) {
+            tracing::info!(
+                "the tables are built again, because another release of conflux or another cluster has written their file"
+            );
             drop(database);
             delete(path);
             if path.exists() {
@@ -128,8 +163,7 @@ impl Database {
             }
             return Database::open(Some(path), lineage);
         }
-        let unfit = || Fault::damage("it is incomplete, or belongs to another cluster or generation".into());
-        database.meta = meta.filter(|meta| meta.lineage == lineage).ok_or_else(unfit)?;
+        database.meta = meta.ok_or_else(|| Fault::damage("the record of its contents cannot be read".into()))?;
         Ok(database)
     }
 
@@ -154,8 +188,11 @@ impl Database {
 
     /// Opens a further connection that keeps seeing the current rows.
     pub(in crate::tables) fn snapshot(path: &Path) -> Result<Database, Fault> {
-        let reader = Database::connect(Some(path));
-        let reader = reader.map_err(|fault| if path.exists() { fault } else { Fault::damage(fault.message) })?;
+        // SQLite would create a journal that the writer does not use.
+        if let Some(missing) = missing_file(path) {
+            return Err(Fault::damage(missing));
+        }
+        let reader = Database::connect(Some(path))?;
         reader.connection.execute_batch("begin")?;
         reader.connection.query_row("select count(*) from __meta", [], |_| Ok(()))?;
         Ok(reader)
@@ -174,7 +211,7 @@ impl Database {
 
     /// Writes `meta`, and ends the transaction.
     pub(super) fn commit(&self) -> Result<(), Fault> {
-        let json = serde_json::to_string(&self.meta).expect("JSON can be written to memory");
+        let json = serde_json::to_string(&self.meta.with_sum()).expect("JSON can be written to memory");
         self.connection.prepare_cached("update __meta set json = ?")?.execute([json])?;
         Ok(self.connection.execute_batch("commit")?)
     }

@@ -23,5 +23,5 @@ mod tests;
 mod upkeep;
 mod values;
 
-pub(super) use database::{Database, delete};
+pub(super) use database::{Database, delete, missing_file};
 pub use search::fuzz_search;

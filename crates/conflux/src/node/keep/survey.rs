@@ -1,0 +1,206 @@
+//! Finds out what the bucket has, and whether this cluster may write there.
+
+use std::time::Duration;
+
+use conflux_core::bugs::{self, Bug};
+use tokio::time::sleep;
+
+use super::term::Term;
+use super::uploader::Uploader;
+use crate::archive::keep::names::{self, Base, Series};
+use crate::archive::keep::{ContinuousBackup, KeepError, objects};
+use crate::disk::history::segment::Lineage;
+
+/// A restored cluster takes over a backup only once that has not grown for this long, plus one interval between uploads. A
+/// cluster that only waits for a timer uploads every 10 s.
+const QUIET_TIME: Duration = Duration::from_secs(12);
+
+/// The restored cluster watches for at least this long, plus one interval, because the other cluster's clock may be slow.
+const WATCH_TIME_MIN: Duration = Duration::from_millis(500);
+
+/// A longer interval between uploads counts as this one, because nothing is uploaded during the watch.
+const WATCHED_INTERVAL_MAX: Duration = Duration::from_secs(30);
+
+/// The contents of the bucket, as last listed.
+pub(super) struct Survey {
+    pub(super) bases: Vec<Base>,
+    /// The series that this cluster writes.
+    pub(super) series: Series,
+    /// The time of the last purge when the bases were listed.
+    pub(super) purged_before: u64,
+    /// The last base, if it belongs to this cluster and all its parts are listed.
+    pub(super) whole_base: Option<Base>,
+    /// Whether that base was sealed with the key that seals new objects.
+    pub(super) has_current_key: bool,
+}
+
+impl Survey {
+    /// Returns the last base, if it belongs to this cluster.
+    pub(super) fn own_base(&self) -> Option<Base> {
+        self.bases.last().copied().filter(|base| base.series == self.series)
+    }
+}
+
+pub(super) enum SurveyError {
+    /// A request has failed.
+    Failed(String),
+    /// This cluster must not write to the bucket. It asks again unless the refusal `is_final`.
+    Refused { why: String, is_final: bool },
+}
+
+impl From<String> for SurveyError {
+    fn from(why: String) -> SurveyError {
+        SurveyError::Failed(why)
+    }
+}
+
+/// The right of this cluster to replace the backup of its original, or of a copy.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Claim {
+    /// A restored cluster may replace a backup that no longer grows.
+    #[default]
+    IfQuiet,
+    /// The backup grew while a leader of this cluster watched it. A later pause proves nothing.
+    Lost,
+    /// An operator has ordered this cluster to take the location.
+    Ordered,
+}
+
+/// Lists the bases, and makes the term continue after the last uploaded batch.
+pub(super) async fn survey(term: &Term<'_>, claim: &mut Claim) -> Result<Survey, SurveyError> {
+    let uploader = term.uploader;
+    let Uploader { node, backup, .. } = uploader;
+    uploader.catch_up().await?;
+    let news = node.published.news_now();
+    let lineage = Lineage { cluster: node.cluster(), generation: news.generation };
+    check_release(uploader, lineage.generation)?;
+
+    let list = |backup: &ContinuousBackup| {
+        let bases = backup.bases()?;
+        let marker = bases.last().map(|last| backup.bucket.get(&last.name())).transpose()?;
+        Ok::<_, KeepError>((bases, marker.flatten()))
+    };
+    let (bases, marker) = uploader.request(list).await?;
+    let last = bases.last().copied();
+    let marker_error = last.and_then(|last| objects::open(&backup.keys, &last.name(), marker.clone()).err());
+    let own = last.filter(|last| last.series.lineage() == lineage);
+    let foreign = last.filter(|_| own.is_none());
+    if let Some(foreign) = foreign {
+        check_succession(uploader, lineage, foreign, marker_error, claim).await?;
+    } else if let Some(error @ KeepError::Key(_)) = marker_error {
+        tracing::warn!("{error}. Unless you have replaced that key, give all nodes the same key file");
+    }
+
+    let number = foreign.map_or(1, |last| last.series.number + 1);
+    let begun = term.series().filter(|series| series.number >= number);
+    let Lineage { cluster, generation } = lineage;
+    let series = own.map(|last| last.series).or(begun).unwrap_or(Series { number, cluster, generation });
+    if term.series() != Some(series) && !term.resume(series, own).await? {
+        let why = "it has later calls than this cluster, whose data directory must be an old copy. Restore from the backup, or \
+            continue without those calls by `conflux recover`";
+        return Err(SurveyError::Refused { why: why.into(), is_final: true });
+    }
+    let is_whole = match own {
+        Some(base) => uploader.request(move |backup| backup.has_parts(&base)).await?,
+        None => false,
+    };
+    if own.is_some() {
+        *claim = Claim::IfQuiet;
+    }
+    Ok(Survey {
+        bases,
+        series,
+        purged_before: news.purged_before,
+        whole_base: own.filter(|_| is_whole),
+        has_current_key: marker.is_some_and(|marker| objects::has_first_key(&backup.keys, &marker)),
+    })
+}
+
+fn check_release(uploader: &Uploader, generation: u64) -> Result<(), SurveyError> {
+    let is_released = generation == 0 || uploader.node.options.settings.release_effects() == Some(generation);
+    if is_released || bugs::is(Bug::CopyUploads) {
+        return Ok(());
+    }
+    let why = format!(
+        "this cluster was restored or recovered, and may be a copy. If it replaces the original, start all its nodes with \
+         `--release-effects {generation}`"
+    );
+    Err(SurveyError::Refused { why, is_final: true })
+}
+
+/// Checks that this cluster may begin a series after `last`, which is the base of another cluster.
+async fn check_succession(
+    uploader: &Uploader,
+    lineage: Lineage,
+    last: Base,
+    marker_error: Option<KeepError>,
+    claim: &mut Claim,
+) -> Result<(), SurveyError> {
+    let refuse = |why: String| Err(SurveyError::Refused { why, is_final: false });
+    let other = last.series.cluster;
+    let advice = "Give each cluster a location of its own";
+
+    // The bases of this cluster may have been deleted by its successor.
+    let is_earlier = |series: &Series| series.lineage() == lineage && series.number <= last.series.number;
+    let all_series = uploader.request(ContinuousBackup::series).await?;
+    let own_position = all_series.iter().position(is_earlier);
+    let is_replaced = own_position.is_some();
+    if let Some(own_position) = own_position.filter(|_| *claim != Claim::Ordered) {
+        let is_other_older = all_series[..own_position].iter().any(|it| it.lineage() == last.series.lineage());
+        let next_step = match is_other_older {
+            true => {
+                "That cluster wrote there first, so this one seems to be its copy. Give this one a location of its own"
+            }
+            false => {
+                "If that cluster is a copy, run `conflux base --take-over` here. Otherwise stop this cluster, or use another location"
+            }
+        };
+        return refuse(format!("the cluster {other:x} has replaced this one there. {next_step}"));
+    }
+    if !is_replaced && lineage.generation == 0 {
+        return refuse(format!("it has the backup of the cluster {other:x}. {advice}"));
+    }
+    if let Some(error) = marker_error.filter(|_| !is_replaced) {
+        return refuse(format!("it may belong to another application: {error}. {advice}"));
+    }
+    if *claim == Claim::IfQuiet && is_lost(uploader, lineage, last).await? {
+        *claim = Claim::Lost;
+    }
+    if *claim == Claim::Lost {
+        return refuse(format!(
+            "the cluster {other:x} was still writing there when this one began. If this cluster is a copy, give it a location of \
+             its own. If it replaces that cluster, stop that one, and run `conflux base --take-over` here"
+        ));
+    }
+    Ok(())
+}
+
+/// Returns whether the cluster of `last` has been seen writing. The bucket has a record of that, which outlasts a restart.
+async fn is_lost(uploader: &Uploader, lineage: Lineage, last: Base) -> Result<bool, String> {
+    let was_refused = move |backup: &ContinuousBackup| backup.bucket.get(&names::refusal(lineage));
+    if uploader.request(was_refused).await?.is_some() {
+        return Ok(true);
+    }
+    let has_grown = grows(uploader, last).await?;
+    if has_grown {
+        let recorded = uploader.request(move |backup| backup.bucket.put(&names::refusal(lineage), &[])).await;
+        recorded.unwrap_or_else(|why| tracing::warn!("the bucket has no record that this cluster is a copy: {why}"));
+    }
+    Ok(has_grown)
+}
+
+/// Watches the series of the bucket's last base. Returns whether its cluster uploads anything meanwhile.
+async fn grows(uploader: &Uploader, last: Base) -> Result<bool, String> {
+    let objects = uploader.request(move |backup| backup.batches_after(last.series, last.place.key, None)).await?;
+    let end = objects.last().map_or(last.place.key, |object| object.to);
+    let written_ms = objects.last().map_or(0, |object| object.first_time_ms).max(last.place.time_ms);
+    let age = Duration::from_millis(uploader.node.options.wall_clock.now_ms().saturating_sub(written_ms));
+    let interval = uploader.backup.every.min(WATCHED_INTERVAL_MAX);
+    sleep(QUIET_TIME.saturating_sub(age).max(WATCH_TIME_MIN) + interval).await;
+
+    let has_grown = move |backup: &ContinuousBackup| {
+        let has_batches = !backup.batches_after(last.series, end, Some(end))?.is_empty();
+        Ok::<_, KeepError>(has_batches || backup.bases()?.last() != Some(&last))
+    };
+    uploader.request(has_grown).await
+}

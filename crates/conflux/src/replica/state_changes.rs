@@ -1,0 +1,100 @@
+//! Summarizes how an upgrade would change the state, in all rooms that it was tried on.
+
+use std::collections::BTreeMap;
+
+use conflux_core::addressing::{kinds, sorts_rooms};
+use conflux_core::change_groups::change_groups;
+use conflux_core::plain_json::entries;
+use conflux_core::{Container, Payload, room_kind};
+use serde::{Deserialize, Serialize};
+
+use crate::replica::fit::text_of;
+
+/// Further sleeping rooms are not compared once the texts of the changed rooms have this size.
+const TEXT_BYTES_MAX: usize = 64 << 20;
+
+/// The places at which an upgrade would add, remove or replace a value in the same way.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct StateChange {
+    /// The path within the state, or within each room's state, such as `.jobs[*].owner`. `[*]` stands for several indexes or keys.
+    pub path: String,
+    /// The number of places.
+    pub count: u64,
+    /// The room of the first place, if the container has rooms. The other places are in rooms of the same kind.
+    pub room: Option<String>,
+    /// The start of the present value at the first place, as JSON. It is `None` if the upgrade adds the value.
+    pub before: Option<String>,
+    /// The start of the new value at the first place, as JSON. It is `None` if the upgrade removes the value.
+    pub after: Option<String>,
+}
+
+/// A state that would change, as JSON.
+struct Changed {
+    room: Option<String>,
+    before: Option<String>,
+    after: Option<String>,
+}
+
+#[derive(Default)]
+pub(crate) struct StateChanges {
+    by_kind: BTreeMap<String, Vec<Changed>>,
+    bytes: usize,
+    /// The number of rooms that were left out because of their size.
+    pub(crate) uncompared: usize,
+}
+
+impl StateChanges {
+    /// Adds a state, which may be a part of all rooms, and the state into which `new` has converted it.
+    pub(crate) fn add<C: Container>(&mut self, running: &C, new: &C, state: &C::State, converted: &C::State) {
+        // A renamed room would look like a removed one.
+        if sorts_rooms(running, new) || converted.patch_from(state).is_some_and(|patch| patch == b"[]") {
+            return;
+        }
+        if self.bytes > TEXT_BYTES_MAX {
+            self.uncompared += running.rooms().map_or(0, |rooms| rooms.count(state));
+            return;
+        }
+        let before = text_of(state);
+        let after = text_of(converted);
+        let rooms = running.rooms().and_then(|_| entries(&before).zip(entries(&after)));
+        let Some((rooms_before, rooms_after)) = rooms else { return self.push("", None, Some(&before), Some(&after)) };
+
+        let mut rooms = BTreeMap::<_, (Option<&str>, Option<&str>)>::new();
+        for (room, text) in rooms_before {
+            rooms.entry(room).or_default().0 = Some(text);
+        }
+        for (room, text) in rooms_after {
+            rooms.entry(room).or_default().1 = Some(text);
+        }
+        for (room, (before, after)) in rooms {
+            let kind = if kinds(new).is_empty() { "" } else { room_kind::kind_name(&room) };
+            self.push(kind, Some(&room), before, after);
+        }
+    }
+
+    fn push(&mut self, kind: &str, room: Option<&str>, before: Option<&str>, after: Option<&str>) {
+        if before == after {
+            return;
+        }
+        self.bytes += before.map_or(0, str::len) + after.map_or(0, str::len);
+        let changed =
+            Changed { room: room.map(Into::into), before: before.map(Into::into), after: after.map(Into::into) };
+        self.by_kind.entry(kind.into()).or_default().push(changed);
+    }
+
+    pub(crate) fn summary(&self) -> Vec<StateChange> {
+        let mut summary = Vec::new();
+        for states in self.by_kind.values() {
+            let groups = change_groups(states.iter().map(|state| (state.before.as_deref(), state.after.as_deref())));
+            summary.extend(groups.into_iter().map(|group| StateChange {
+                path: group.path,
+                count: group.count,
+                room: states[group.source].room.clone(),
+                before: group.before,
+                after: group.after,
+            }));
+        }
+        summary
+    }
+}
