@@ -4,8 +4,11 @@
 //     /opt/conflux/current         a link to the release that the service starts
 //     /opt/conflux/running         what the node was last started with, once it was ready
 //     /opt/conflux/history         the releases whose deploys were completed, oldest first
+//     /opt/conflux/deploys         the time and the release of each completed deploy
+//     /opt/conflux/parcels         what the machines that have missed the last deploy can fetch
 //     /etc/conflux                 the node's id, the certificates, the key of the backup, and the released generation
 //     /var/lib/conflux/data        the node's data
+//     /var/lib/conflux/files       the files that the commands of operators have written
 
 import net from 'node:net'
 import { quoted } from './machine.js'
@@ -15,13 +18,17 @@ import { quoted } from './machine.js'
 /**
  * @typedef {object} Cluster
  * @property {import('./project.js').Project} project
- * @property {Machine[]} machines
+ * @property {Machine[]} machines all that deploy.json names
+ * @property {Machine[]} reachable those that have answered
  * @property {string} key the content of the key file, or nothing without a backup
  * @property {string} generation of the last restore, or nothing
  */
 
 export const HOME = '/opt/conflux'
 export const DATA = '/var/lib/conflux/data'
+export const FILES = '/var/lib/conflux/files'
+export const PARCELS = `${HOME}/parcels`
+export const PARCEL_HOST = 'parcels.conflux.internal'
 export const KEY = '/etc/conflux/keep.key'
 export const UNIT = '/etc/systemd/system/conflux.service'
 export const OPERATORS = '127.0.0.1:8001'
@@ -125,6 +132,19 @@ const ONE_REQUEST = `
 			keepalive off
 		}`
 
+/** Caddy replaces a visitor's `X-Forwarded-For`, but would pass on these other claims of an address. */
+const NO_CLAIMS = `
+		header_up -X-Real-IP
+		header_up -Forwarded`
+
+/** Serves the parcels for machines that have missed a deploy. They are encrypted, and their names are secret. */
+const PARCEL_SITE = `
+http://${PARCEL_HOST} {
+	root * ${PARCELS}
+	file_server
+}
+`
+
 /** Returns Caddy's configuration. It prefers its own node, and uses the others only in a private network. @param {Cluster} cluster @param {Machine} machine */
 export function caddyfileOf(cluster, machine) {
   const others = cluster.machines.filter((other) => other !== machine && other.isPrivate && machine.isPrivate)
@@ -136,9 +156,9 @@ ${cluster.project.site.origin} {
 	forward_auth @write ${upstreams} {
 		uri /readyz${WAITING}${ONE_REQUEST}
 	}
-	reverse_proxy @write {http.reverse_proxy.upstream.hostport} {${ONE_REQUEST}
+	reverse_proxy @write {http.reverse_proxy.upstream.hostport} {${NO_CLAIMS}${ONE_REQUEST}
 	}
-	reverse_proxy ${upstreams} {${WAITING}${ONE_REQUEST}
+	reverse_proxy ${upstreams} {${NO_CLAIMS}${WAITING}${ONE_REQUEST}
 	}
 }
 
@@ -147,5 +167,5 @@ ${LOCAL_URL} {
 	reverse_proxy ${usersOf(machine)} {${ONE_REQUEST}
 	}
 }
-${challengesOf(cluster, machine)}`
+${cluster.machines.length > 1 ? PARCEL_SITE : ''}${challengesOf(cluster, machine)}`
 }

@@ -4,7 +4,7 @@ import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import net from 'node:net'
 import path from 'node:path'
-import { indented, refuse } from './report.js'
+import { Refusal, indented, refuse } from './report.js'
 
 /** The exit status of `ssh` when the connection fails. */
 const NO_CONNECTION = 255
@@ -23,6 +23,9 @@ for (const [prefix, bits] of /** @type {const} */ ([
 PRIVATE.addSubnet('fc00::', 7, 'ipv6')
 
 /** @typedef {{ status: number, stdout: string, errors: string, output: string }} Ran `output` has both streams */
+
+/** The error of a connection that has failed, or could not be made. */
+export class Unreachable extends Refusal {}
 
 export class Machine {
   /** @type {string[]} */
@@ -88,7 +91,7 @@ export class Machine {
       })
     ran.status = (await once(child, 'close'))[0] ?? NO_CONNECTION
     if (ran.status === NO_CONNECTION)
-      refuse(`the connection to ${this.id} (${this.ssh}) has failed:\n${indented(ran.output)}`)
+      throw new Unreachable(`the connection to ${this.id} (${this.ssh}) has failed:\n${indented(ran.output)}`)
     return ran
   }
 

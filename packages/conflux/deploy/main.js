@@ -1,61 +1,98 @@
-// `conflux deploy`: sets up and updates Debian machines with ssh, systemd and Caddy. It leaves no agent on them.
+// `conflux deploy`: sets up and updates Debian machines with ssh, systemd and Caddy.
 
 import fs from 'node:fs'
 import os from 'node:os'
 import path from 'node:path'
 import { parseArgs } from 'node:util'
 import { OPTIMIZE, isUnoptimized } from '../lib/native.js'
-import { back, deploy, restore } from './commands.js'
+import { back, deploy } from './commands.js'
 import { HOME, KEY, OPERATORS, inRelease } from './layout.js'
 import { Machine, quoted } from './machine.js'
 import { readProject } from './project.js'
-import { Refusal, indented, printable, refuse, say } from './report.js'
+import { Refusal, indented, printable, refuse, reminding, say } from './report.js'
+import { restore } from './restore.js'
+import { rescueFiles } from './saved-files.js'
 import { healthOf } from './survey.js'
 
-/** @typedef {import('./commands.js').Task} Task */
+/** @typedef {import('./task.js').Task} Task */
 
 const HELP = `Set up and update the machines of deploy.json over SSH
 
 Usage: npm run deploy [-- COMMAND]
 
 Without a command, it deploys the container, the server and the page. It is safe to repeat and to interrupt.
+A minority of the machines may be down. They catch up when they return.
   --dry-run             Stop after the checks and the dry run
   --force               Continue despite the findings of the dry run, a removed variable, a failing bucket, or a cluster that is down
 
 Commands:
   back                  Return to the previous release
-  restore               Bring the application back from its backup, onto empty machines
+  restore               Bring the application back from its backup, onto empty machines, with the code of that moment
       --time TIME       As it was then: 2026-12-28T14:00Z, or an age such as 90m
       --replace         Also if the machines have data, which is put aside
       --force           Also if the application seems to run on other machines
   status                Show each node. The exit status is 1 if one needs a person
   logs                  Show the end of each node's log
   verify                Test the backup by restoring it into a scratch directory
+      --all             Check every time that the backup has, and not only the latest ones
   run ARGUMENT...       Run \`conflux ARGUMENT...\` on the first machine, as in: run purge
+                        A file that it writes is kept in /var/lib/conflux/files on that machine
 
 Exit status: 0 done, 1 failed or refused, 2 usage.`
 
 const SET_UP = `[ -e ${HOME}/current ] || { echo 'this machine has no release yet: deploy or restore first' >&2; exit 1; }`
 
-/** Runs a script on each machine, and prints the results. @param {Task} task @param {string} script */
-async function onEach({ machines }, script) {
-  let exit = 0
+/** Runs a script on each machine, and prints the lines of its output that are `isShown`. @param {Task} task @param {string} script @param {(line: string) => boolean} [isShown] */
+async function onEach({ machines }, script, isShown = () => true) {
+  const results = []
   for (const machine of machines) {
-    const { status, output } = await machine
-      .attempt(script, false)
-      .catch((error) => ({ status: 1, output: error.message }))
-    say(`${machine.id} (${machine.ssh}):\n${indented(output)}`)
-    if (status !== 0) exit = 1
+    const attempt = () =>
+      machine.attempt(script, false).catch((error) => ({ status: 1, output: String(error.message) }))
+    const result = await reminding(machine.id, attempt)
+    say(`${machine.id} (${machine.ssh}):\n${indented(result.output.split('\n').filter(isShown).join('\n'))}`)
+    results.push(result)
   }
-  return exit
+  return results
 }
+
+/** @param {{ status: number }[]} results */
+const exitOf = (results) => (results.every(({ status }) => status === 0) ? 0 : 1)
+
+/** Shows each node with its release. @param {Task} task */
+async function showStatus(task) {
+  const script = `${SET_UP}\necho "release $(basename "$(readlink ${HOME}/current)")"\n${inRelease()} conflux status`
+  // Each node names the members that it has not asked, but this command asks them itself.
+  const isAboutListed = (/** @type {string} */ line) => {
+    const [, unasked, leader] =
+      /^not checked: (?:the troubles of (.*), because|.* only the leader (\S+) reports)/.exec(line) ?? []
+    return (unasked ?? leader)?.split(', ').every((name) => task.machines.some(({ id }) => id === name))
+  }
+  const results = await onEach(task, script, (line) => !isAboutListed(line))
+  const outputs = results.map(({ output }) => output).join('\n')
+  if (outputs.includes('needs attention'))
+    say(
+      'To run a command of conflux, write `npm run deploy -- run` in place of `conflux`. For a restore, write `npm run deploy -- restore --replace`',
+    )
+  if (new Set(outputs.match(/^release \w+$/gm)).size <= 1) return exitOf(results)
+  say('the machines run different releases. If that lasts, run `npm run deploy`')
+  return 1
+}
+
+/** Returns the script that runs the program, and then saves the files that it has written. @param {string[]} words */
+const programScript = (words) => `${SET_UP}
+release=$(readlink -f ${HOME}/current)
+stamp=$(mktemp)
+status=0
+${inRelease()} conflux ${words.map(quoted).join(' ')} || status=$?
+${rescueFiles('"$release"', '"$stamp"')}
+rm "$stamp"
+exit $status`
 
 /** Runs the program on the first machine that answers. @param {Task} task @param {string[]} words @returns {Promise<number>} */
 async function runProgram({ machines: [first, ...others], ...rest }, words) {
   try {
-    const { status, stdout, errors } = await first.attempt(
-      `${SET_UP}\n${inRelease()} conflux ${words.map(quoted).join(' ')}`,
-      false,
+    const { status, stdout, errors } = await reminding(first.id, () =>
+      first.attempt(programScript(words), false),
     )
     process.stderr.write(printable(errors))
     process.stdout.write(printable(stdout))
@@ -87,6 +124,7 @@ async function verify(task) {
     KEY,
     '--at',
     OPERATORS,
+    ...(task.flags.all ? ['--all'] : []),
   ])
 }
 
@@ -95,9 +133,9 @@ const COMMANDS = {
   deploy: [deploy, ['dry-run', 'force']],
   back: [back, []],
   restore: [restore, ['time', 'replace', 'force']],
-  status: [(task) => onEach(task, `${SET_UP}\n${inRelease()} conflux status`), []],
-  logs: [(task) => onEach(task, 'journalctl --unit conflux --lines 100 --no-pager'), []],
-  verify: [verify, []],
+  status: [showStatus, []],
+  logs: [(task) => onEach(task, 'journalctl --unit conflux --lines 100 --no-pager').then(exitOf), []],
+  verify: [verify, ['all']],
   run: [
     (task, words) =>
       runProgram(
@@ -117,7 +155,7 @@ function parse(words) {
   if (!Object.hasOwn(COMMANDS, name)) throw new TypeError(`there is no command ${name}`)
   const [command, known] = COMMANDS[name]
   // `npm run deploy --dry-run` gives the flag to npm, and would deploy.
-  for (const flag of ['dry-run', 'force', 'time', 'replace']) {
+  for (const flag of ['dry-run', 'force', 'time', 'replace', 'all']) {
     if (process.env[`npm_config_${flag.replace('-', '_')}`])
       throw new TypeError(
         `npm has taken --${flag} for itself: write \`npm run deploy --\` before the arguments`,

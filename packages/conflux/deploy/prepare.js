@@ -28,18 +28,23 @@ id conflux >/dev/null 2>&1 || useradd --system --home-dir /var/lib/conflux --she
 install -d -m 755 ${HOME} ${HOME}/releases /etc/conflux
 install -d -m 700 -o conflux -g conflux /var/lib/conflux /var/cache/conflux`
 
-/** Installs the packages of an uploaded release, and gives it its name. Equal packages are shared with the current release. @param {string} id */
-const installPackages = (id) => `
-cd ${HOME}/upload
-chown -R conflux: .
-node --version > .node
-if cmp -s package-lock.json ../current/package-lock.json && cmp -s .node ../current/.node && [ -d ../current/node_modules ]; then
-  cp -al ../current/node_modules .
-else
-  runuser -u conflux -- npm ci --omit=dev --no-audit --no-fund --cache /var/cache/conflux
-fi
-sync --file-system .
-mv ${HOME}/upload ${HOME}/releases/${id}`
+/**
+ * Returns the script that turns the directory `upload` into a release, unless the machine has that release.
+ *
+ * Each release gets its own `npm ci`, in its final place and with its variables, because a `postinstall` script may use any file of
+ * the project, and may write down paths. The file `.node` marks a complete release.
+ *
+ * @param {string} id
+ */
+export const installPackages = (id) => `
+if [ ! -e ${HOME}/releases/${id}/.node ]; then
+  rm -rf ${HOME}/releases/${id}
+  chown -R conflux: ${HOME}/upload
+  mv ${HOME}/upload ${HOME}/releases/${id}
+  ${inRelease(id)} npm ci --omit=dev --no-audit --no-fund --prefer-offline --cache /var/cache/conflux
+  sync --file-system ${HOME}
+  ${written(`${HOME}/releases/${id}/.node`, '')}
+fi`
 
 /** @param {string} keep */
 const createBackupDirectory = (keep) => `
@@ -120,11 +125,13 @@ export async function prepare(cluster, all, release) {
   }
   const check = (/** @type {Machine} */ machine) =>
     machine.attempt(`${inRelease(release.id)} start ${flagsOf(cluster, machine)} --check`)
-  const checks = await step('checking the settings of each node', () => allEnded(cluster.machines.map(check)))
+  const checks = await step('checking the settings of each node', () =>
+    allEnded(cluster.reachable.map(check)),
+  )
   for (const [nth, { status, output }] of checks.entries()) {
     if (status !== 0)
       refuse(
-        `nothing was changed, because ${cluster.machines[nth].id} cannot run this release:\n${indented(output)}`,
+        `nothing was changed, because ${cluster.reachable[nth].id} cannot run this release:\n${indented(output)}`,
       )
   }
   const output = checks.map((ran) => ran.output).join('\n')

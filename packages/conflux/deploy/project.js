@@ -4,8 +4,8 @@ import { spawnSync } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import fs from 'node:fs'
 import path from 'node:path'
-import { parseEnv } from 'node:util'
 import { refuse, say } from './report.js'
+import { parseVariables } from './variables.js'
 
 export const KEY_FILE = 'keep.key'
 
@@ -95,20 +95,11 @@ function destinationsOf(machines) {
 /** @param {URL} site */
 function variablesOf(site) {
   const files = VARIABLE_FILES.filter((file) => fs.existsSync(file))
-  for (const file of files) {
-    // Node would cut these values short.
-    for (const [, name] of readText(file).matchAll(/^(?:export )?(\w+) *= *(?:"[^"\n]*\\"|[^\s"'`#]+#)/gm))
-      refuse(`${file}: put the value of ${name} in single quotes, because it contains # or "`)
-  }
+  const fromFiles = files.toReversed().map((file) => parseVariables(readText(file), file))
   /** @type {Record<string, string>} */
-  const variables = Object.assign({}, ...files.toReversed().map((file) => parseEnv(readText(file))), {
-    NODE_ENV: 'production',
-    SITE_URL: site.origin,
-  })
+  const variables = Object.assign({}, ...fromFiles, { NODE_ENV: 'production', SITE_URL: site.origin })
   // The deploy chooses the port.
   delete variables.PORT
-  if (Object.keys(variables).some((name) => !/^[A-Za-z_]\w*$/.test(name)))
-    refuse(`${files.join(' or ')} has a line that is not NAME=VALUE`)
   return variables
 }
 

@@ -17,19 +17,28 @@ export const say = (text) => console.log(printable(text))
 /** @param {string} text */
 export const indented = (text) => text.trimEnd().replaceAll(/^/gm, '    ')
 
-/**
- * Announces some work, and shows that it continues if it is long.
- *
- * @template T @param {string} title @param {() => Promise<T>} work
- */
-export async function step(title, work) {
-  const begun = performance.now()
-  const seconds = () => Math.round((performance.now() - begun) / 1000)
+/** Long work is first mentioned after this time, and then at growing intervals. */
+const REMINDER_MS = 2000
+const REMINDER_MS_MAX = 20_000
+
+/** Announces some work, and shows that it continues if it is long. @template T @param {string} title @param {() => Promise<T>} work */
+export function step(title, work) {
   say(title)
-  const reminder = setInterval(() => say(`${title}: still at work after ${seconds()} s`), 20_000)
+  return reminding(title, work)
+}
+
+/** Shows on standard error that some work continues, if it is long. @template T @param {string} title @param {() => Promise<T>} work */
+export async function reminding(title, work) {
+  const begun = performance.now()
+  let reminder = setTimeout(remind, REMINDER_MS)
+  function remind() {
+    const elapsedMs = performance.now() - begun
+    console.error(printable(`${title}: still at work after ${Math.round(elapsedMs / 1000)} s`))
+    reminder = setTimeout(remind, Math.min(3 * elapsedMs, REMINDER_MS_MAX))
+  }
   try {
     return await work()
   } finally {
-    clearInterval(reminder)
+    clearTimeout(reminder)
   }
 }

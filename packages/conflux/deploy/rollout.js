@@ -2,6 +2,7 @@
 
 import { createHash } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { historyOf } from './history.js'
 import { HOME, KEY, UNIT, caddyfileOf, inRelease, unitOf, written } from './layout.js'
 import { quoted } from './machine.js'
 import { allEnded } from './prepare.js'
@@ -12,43 +13,43 @@ import { awaitReady, healthOf } from './survey.js'
 /** @typedef {import('./machine.js').Machine} Machine */
 /** @typedef {import('./survey.js').Facts} Facts */
 
-/** The number of completed releases that stay on a machine. */
-const RELEASES_KEPT = 3
-
 /** The first base of the backup is awaited for this long. */
 const BACKUP_WAIT_MS = 30_000
+
+/** A node notices only after a moment that a restarted member is back. */
+const TROUBLE_WAIT_MS = 5000
 
 /** Identifies everything that a node reads when it starts. @param {string[]} parts */
 const fingerprintOf = (...parts) => createHash('sha256').update(parts.join('\0')).digest('hex')
 
-/** Restarts a node, and waits until it is ready. @param {Cluster} cluster @param {Machine} machine @param {string} release @param {string} [unit] */
-export async function restart(cluster, machine, release, unit = unitOf(cluster, machine)) {
-  const { key, generation } = cluster
-  await machine.run(
-    'start its node',
-    `
+/** Returns the script that starts a node with a release. @param {Cluster} cluster @param {Machine} machine @param {string} release @param {string} [unit] */
+export function startScript(cluster, machine, release, unit = unitOf(cluster, machine)) {
+  return `
 rm -f ${HOME}/running
-${key === '' ? '' : written(KEY, key, 'conflux')}
-${written('/etc/conflux/generation', generation)}
+${cluster.key === '' ? '' : written(KEY, cluster.key, 'conflux')}
+${written('/etc/conflux/generation', cluster.generation)}
 ${written(UNIT, unit)}
 ln -sfn releases/${release} ${HOME}/current.new
 mv -T ${HOME}/current.new ${HOME}/current
 systemctl daemon-reload
 systemctl enable --quiet conflux
 sync --file-system ${HOME} /etc
-systemctl restart conflux`,
-  )
-  await awaitReady(machine)
-  await machine.run('record its release', written(`${HOME}/running`, fingerprintOf(release, unit, key)))
+systemctl restart conflux`
 }
 
-/** Updates Caddy. A reload closes its WebSockets, so an unchanged configuration is left alone. @param {Cluster} cluster */
-export function configureCaddy(cluster) {
-  return allEnded(
-    cluster.machines.map((machine) =>
-      machine.run(
-        'configure Caddy',
-        `
+/** Returns the script that records what a node was started with. @param {Cluster} cluster @param {Machine} machine @param {string} release @param {string} [unit] */
+export const runningScript = (cluster, machine, release, unit = unitOf(cluster, machine)) =>
+  written(`${HOME}/running`, fingerprintOf(release, unit, cluster.key))
+
+/** Restarts a node, and waits until it is ready. @param {Cluster} cluster @param {Machine} machine @param {string} release @param {string} [unit] */
+export async function restart(cluster, machine, release, unit) {
+  await machine.run('start its node', startScript(cluster, machine, release, unit))
+  await awaitReady(machine)
+  await machine.run('record its release', runningScript(cluster, machine, release, unit))
+}
+
+/** Returns the script that updates Caddy. A reload closes its WebSockets, so an unchanged configuration is left alone. @param {Cluster} cluster @param {Machine} machine */
+export const caddyScript = (cluster, machine) => `
 cd /etc/caddy
 ${written('conflux.caddy', caddyfileOf(cluster, machine))}
 grep -qx 'import conflux.caddy' Caddyfile || printf '\\nimport conflux.caddy\\n' >> Caddyfile
@@ -56,16 +57,19 @@ systemctl enable --quiet caddy
 if ! systemctl is-active --quiet caddy || ! cmp -s conflux.caddy ${HOME}/caddy.loaded; then
   systemctl reload-or-restart caddy || { journalctl --unit caddy --lines 10 --output cat --no-pager; exit 1; }
   cp conflux.caddy ${HOME}/caddy.loaded
-fi`,
-      ),
-    ),
+fi`
+
+/** @param {Cluster} cluster */
+export function configureCaddy(cluster) {
+  return allEnded(
+    cluster.reachable.map((machine) => machine.run('configure Caddy', caddyScript(cluster, machine))),
   )
 }
 
 /** Starts the nodes of a new cluster together, because none is ready alone. @param {Cluster} cluster @param {string} release */
 export async function found(cluster, release) {
   await step('starting the cluster', () =>
-    allEnded(cluster.machines.map((machine) => restart(cluster, machine, release))),
+    allEnded(cluster.reachable.map((machine) => restart(cluster, machine, release))),
   )
 }
 
@@ -98,8 +102,8 @@ async function upgradeCommand(machines, release) {
  *
  * @param {Cluster} cluster @param {Machine} machine @param {string} release
  */
-export async function dryRun({ machines }, machine, release) {
-  const command = `${await upgradeCommand(machines, release)} --dry-run`
+export async function dryRun({ reachable }, machine, release) {
+  const command = `${await upgradeCommand(reachable, release)} --dry-run`
   const { status, stdout, output } = await step('trying the container on a copy of the state', () =>
     machine.attempt(command),
   )
@@ -110,21 +114,35 @@ export async function dryRun({ machines }, machine, release) {
 }
 
 /** @param {Cluster} cluster @param {Machine} machine @param {string} release */
-export async function switchContainer({ machines }, machine, release) {
-  const command = `${await upgradeCommand(machines, release)} --note 'release ${release}'`
+export async function switchContainer({ reachable }, machine, release) {
+  const command = `${await upgradeCommand(reachable, release)} --note 'release ${release}'`
   await step('switching the container', () => machine.run('switch the container', command))
 }
 
-/** Fails if the cluster would stop serving while `machine` restarts. One machine has no choice. @param {Machine[]} machines @param {Machine} machine */
-async function requireMajority(machines, machine) {
-  for (const end = Date.now() + 20_000; machines.length > 1; await sleep(500)) {
-    const all = await Promise.all(machines.map(healthOf))
-    const down = machines.filter((_, nth) => !all[nth].isReady)
-    if (down.includes(machine) || 2 * (machines.length - down.length - 1) > machines.length) return
-    if (Date.now() > end)
+/**
+ * Fails if the cluster would stop serving while `machine` restarts, because another node is not ready. If that is unavoidable, as
+ * with one machine or with an unreachable one, requests wait in Caddy.
+ *
+ * @param {Cluster} cluster @param {Machine} machine
+ */
+async function requireMajority({ machines, reachable }, machine) {
+  const isMajority = (/** @type {number} */ count) => 2 * count > machines.length
+  const end = Date.now() + 20_000
+  while (machines.length > 1) {
+    const health = await Promise.all(reachable.map(healthOf))
+    const down = reachable.filter((_, nth) => !health[nth].isReady)
+    if (down.includes(machine) || isMajority(reachable.length - down.length - 1)) return
+    if (down.length === 0) {
+      say(`${machine.id}: calls wait during this restart, because the cluster has no node to spare`)
+      return
+    }
+    if (Date.now() > end) {
+      const names = down.map(({ id }) => id).join(' and ')
       refuse(
-        `${machine.id} was not restarted, because the cluster would lose its majority: ${down.map(({ id }) => id).join(' and ')} must be ready first`,
+        `${machine.id} was not restarted, because the cluster would lose its majority: ${names} must be ready first`,
       )
+    }
+    await sleep(500)
   }
 }
 
@@ -151,7 +169,7 @@ export async function roll(cluster, all, release, touched) {
     ) {
       say(`${machine.id}: runs this release already`)
     } else {
-      if (!isNew(facts)) await requireMajority(cluster.machines, machine)
+      if (!isNew(facts)) await requireMajority(cluster, machine)
       touched.push(facts)
       await step(`${machine.id}: ${facts.hasData ? 'restarting' : 'joining'}`, () =>
         restart(cluster, machine, release),
@@ -166,7 +184,7 @@ export async function roll(cluster, all, release, touched) {
 
 /** Returns the machines that a failed deploy has changed, and the container, to the last completed release. @param {Cluster} cluster @param {Facts[]} all @param {Facts[]} touched */
 export async function revert(cluster, all, touched) {
-  const release = all.find(({ history }) => history.length > 0)?.history.at(-1)
+  const release = historyOf(all).releases.at(-1)
   if (release === undefined) return 'There is no earlier release. Fix the cause, and deploy again'
   // An earlier, interrupted run may have changed further machines.
   const others = all.filter((facts) => !touched.includes(facts) && facts.current !== release)
@@ -179,50 +197,46 @@ export async function revert(cluster, all, touched) {
     all.filter(({ releases }) => releases.includes(release)).map(({ machine }) => machine),
   )
   const ran = await serving?.machine.attempt(
-    `${await upgradeCommand(cluster.machines, release)} --note 'a deploy has failed'`,
+    `${await upgradeCommand(cluster.reachable, release)} --note 'a deploy has failed'`,
   )
   if (ran?.status === 0) return `The cluster runs the release ${release} again`
   return `The nodes run the release ${release} again, but the cluster keeps the new container. Fix the cause, and deploy again:\n${indented(ran?.output ?? 'no node is ready')}`
 }
 
-/** Records a completed deploy, and removes the releases that are no longer needed. @param {Facts[]} all @param {string} release */
-export function complete(all, release) {
-  const earlier = all.map(({ history }) => history).toSorted((one, other) => other.length - one.length)[0]
-  const history = [...earlier.filter((id) => id !== release), release].slice(-RELEASES_KEPT)
-  return allEnded(
-    all.map(({ machine }) =>
-      machine.run(
-        'remove old releases',
-        `
-${written(`${HOME}/history`, history.map((id) => `${id}\n`).join(''))}
-for id in $(ls ${HOME}/releases); do grep -qx "$id" ${HOME}/history || { rm -rf ${HOME}/upload; mv ${HOME}/releases/"$id" ${HOME}/upload; }; done
-rm -rf ${HOME}/upload`,
-      ),
-    ),
-  )
-}
-
-/** Waits for the backup, and prints the troubles of all nodes. Returns whether there are none. @param {Cluster} cluster */
-export async function reportHealth({ machines, project: { keep } }) {
-  for (const end = Date.now() + BACKUP_WAIT_MS; ; await sleep(500)) {
-    const all = (await Promise.all(machines.map(healthOf))).map(({ status }) => status)
+/**
+ * Waits until the backup has been read back, and prints the troubles of all nodes. Returns whether they have none, apart from missing
+ * a machine that the deploy could not reach either.
+ *
+ * @param {Cluster} cluster
+ */
+export async function reportHealth({ machines, reachable, project: { keep } }) {
+  const begun = Date.now()
+  const isExpected = (/** @type {any} */ trouble) =>
+    trouble.kind === 'member' && reachable.length < machines.length
+  for (;;) {
+    const statuses = (await Promise.all(reachable.map(healthOf))).flatMap(({ status }) => status ?? [])
+    const troubles = statuses.flatMap(({ id, troubles: own = [] }) =>
+      own.map((/** @type {any} */ trouble) => ({ id, ...trouble })),
+    )
+    const isWell = statuses.length === reachable.length && troubles.every(isExpected)
     const isKept =
-      keep === null || all.some((status) => status?.backup?.base_ms && status.backup.lag_ms < 5000)
-    const troubles = all.flatMap((status) =>
-      (status?.troubles ?? []).map(
-        (/** @type {any} */ it) => `${status.id} needs attention: ${it.problem}. ${it.next_step}`,
-      ),
-    )
-    // A node notices only after a moment that a restarted member is back.
-    if ((!isKept || troubles.length > 0) && Date.now() < end - (isKept ? BACKUP_WAIT_MS - 5000 : 0)) continue
-    troubles.forEach(say)
-    say(
-      keep === null
-        ? 'there is no backup, because "keep" is false'
-        : isKept
-          ? `the backup in ${keep} is up to date`
-          : `the backup in ${keep} is not complete yet: check it with \`npm run deploy -- status\``,
-    )
-    return troubles.length === 0
+      statuses.some(({ backup }) => isUpToDate(backup)) && troubles.every(({ kind }) => kind !== 'backup')
+    const patience = keep !== null && !isKept ? BACKUP_WAIT_MS : isWell ? 0 : TROUBLE_WAIT_MS
+    if (Date.now() - begun < patience) {
+      await sleep(500)
+      continue
+    }
+
+    for (const { id, problem, next_step: nextStep } of troubles)
+      say(`${id} needs attention: ${problem}. ${nextStep}`)
+    if (statuses.length < reachable.length) say('not every node has answered: see `npm run deploy -- status`')
+    if (keep === null) say('there is no backup, because "keep" is false')
+    else if (isKept) say(`the backup in ${keep} is up to date`)
+    else say(`the backup in ${keep} is not complete yet: check it with \`npm run deploy -- status\``)
+    return isWell
   }
 }
+
+/** The leader of conflux 0.1.12 does not read back, and lacks the field for that. @param {any} backup from the status of a node */
+const isUpToDate = (backup) =>
+  Boolean(backup?.base_ms) && backup.lag_ms < 5000 && backup.read_back_ms !== null

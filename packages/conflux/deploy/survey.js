@@ -12,6 +12,8 @@ const PATIENCE_MS = 60_000
 /** Reading or copying its data may take a node this long. */
 const CATCH_UP_MS = 3_600_000
 
+const CURL = 'curl --silent --fail --globoff --noproxy "*" --max-time 5'
+
 /** The command that prints each fact. */
 const FACTS = {
   id: 'cat /etc/conflux/id',
@@ -23,9 +25,10 @@ const FACTS = {
   snapshots: `ls ${DATA} | grep '^snapshot-.*[0-9a-f]$'`,
   current: `basename "$(readlink ${HOME}/current)"`,
   variables: `grep -o '^export [A-Za-z0-9_]*=' ${HOME}/current/.run | cut -c8- | tr -d =`,
-  releases: `ls ${HOME}/releases`,
+  releases: `ls ${HOME}/releases/*/.node | xargs -r -n 1 dirname | xargs -r -n 1 basename`,
   running: `cat ${HOME}/running`,
   history: `cat ${HOME}/history`,
+  deploys: `cat ${HOME}/deploys`,
 }
 
 /**
@@ -51,11 +54,20 @@ async function outputsOf(machine, commands) {
 /** @param {string} text */
 const linesOf = (text) => text.split('\n').filter((line) => line !== '')
 
+/** @param {string} line */
+function deployOf(line) {
+  const [time, release] = line.split(' ')
+  return { timeMs: Number(time), release }
+}
+
 /** @typedef {Awaited<ReturnType<typeof survey>>} Facts */
 
 /** @param {Machine} machine */
 export async function survey(machine) {
-  const { id, snapshots, current, releases, history, variables, ...facts } = await outputsOf(machine, FACTS)
+  const { id, snapshots, current, releases, history, deploys, variables, ...facts } = await outputsOf(
+    machine,
+    FACTS,
+  )
   if (facts.unit !== '' && !facts.unit.startsWith(HEADER))
     refuse(
       `${machine.id} has a conflux.service that was set up by hand: use a new machine, or remove that service first`,
@@ -71,6 +83,7 @@ export async function survey(machine) {
     current: current.trim(),
     releases: linesOf(releases),
     history: linesOf(history),
+    deploys: linesOf(deploys).map(deployOf),
     variables: linesOf(variables),
   }
 }
@@ -84,17 +97,31 @@ export async function survey(machine) {
 
 /** @param {Machine} machine @returns {Promise<Health>} */
 export async function healthOf(machine) {
-  const curl = 'curl --silent --fail --globoff --noproxy "*" --max-time 5'
   const { service, ready, status } = await outputsOf(machine, {
     service: 'systemctl show conflux --property SubState --value',
-    ready: `${curl} http://${usersOf(machine)}/readyz >/dev/null && echo yes`,
-    status: `${curl} http://${OPERATORS}/status`,
+    ready: `${CURL} http://${usersOf(machine)}/readyz >/dev/null && echo yes`,
+    status: `${CURL} http://${OPERATORS}/status`,
   })
   return {
     isUp: service.trim() === 'running',
     isReady: ready !== '',
     status: status === '' ? undefined : JSON.parse(status),
   }
+}
+
+/** Returns the time by a machine's clock, in milliseconds since 1970. @param {Machine} machine */
+export async function clockOf(machine) {
+  const { time } = await outputsOf(machine, { time: 'date +%s%3N' })
+  return Number(time)
+}
+
+/** Returns the last moment before the cluster's latest migration, if it had one. @param {Machine} machine */
+export async function timeBeforeMigration(machine) {
+  const { answer } = await outputsOf(machine, { answer: `${CURL} http://${OPERATORS}/editions` })
+  /** @type {{ converted: boolean, time_ms: number }[]} */
+  const editions = answer === '' ? [] : JSON.parse(answer).editions
+  const migration = editions.findLast(({ converted }) => converted)
+  return migration && new Date(migration.time_ms - 1).toISOString()
 }
 
 /** @param {Machine} machine @param {string} why @returns {Promise<never>} */
