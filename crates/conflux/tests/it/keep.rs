@@ -531,6 +531,21 @@ async fn a_generation_that_has_lost_its_base_is_not_mistaken_for_the_previous_on
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_ordered_base_succeeds_as_soon_as_the_bucket_has_room() {
+    let site = Site::new();
+    let node = site.builder("a", &MemoryDisk::new()).open().await.unwrap();
+    site.say(&node, "one").await;
+    site.contents().quota = Some(0);
+    site.say(&node, "two").await;
+    sleep(MINUTE).await;
+    assert!(node.take_base(BaseRequest::Always).await.is_err());
+    site.contents().quota = None;
+    node.take_base(BaseRequest::Always).await.unwrap();
+    assert_eq!((site.words(None), troubles(&node)), ("one two".into(), vec![]));
+    node.close().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_purge_whose_base_does_not_fit_is_a_trouble() {
     let site = Site::new();
     let node = site.builder("a", &MemoryDisk::new()).open().await.unwrap();

@@ -216,6 +216,8 @@ impl Bucket for S3Bucket {
             for (_, fields) in page.records.iter().filter(|(element, _)| element == "Contents") {
                 names.push(self.name_of(&page.decoded_key(fields.get("Key").ok_or_else(not_a_list)?))?);
             }
+            // With versioning, SeaweedFS repeats the name after which the list should start.
+            names.retain(|name| name != after);
             let token = page.field("NextContinuationToken");
             if !names.is_empty() || (token.is_none() && page.field("IsTruncated") != Some("true")) {
                 return Ok(names);

@@ -67,6 +67,12 @@ fn a_list_continues_after_an_empty_page() {
 }
 
 #[test]
+fn a_list_may_repeat_the_name_after_which_it_starts() {
+    let list = "<ListBucketResult><Contents><Key>shop/bases/1</Key></Contents></ListBucketResult>";
+    assert_eq!(serving(vec![answer(200, "", list)]).0.list("bases", "bases/1"), Ok(Vec::new()));
+}
+
+#[test]
 fn a_page_that_is_not_a_list_is_not_an_empty_bucket() {
     let (bucket, _) =
         serving(vec![answer(200, "", "<html>Sign in</html>"), answer(404, "", ""), error(404, "", "NoSuchBucket")]);

@@ -56,6 +56,15 @@ impl Task {
     }
 }
 
+/// The failures of a task since its last success.
+#[derive(Clone)]
+pub(super) struct Failing {
+    since: Instant,
+    /// The time of the latest failure.
+    pub(super) at: Instant,
+    pub(super) why: String,
+}
+
 /// An object that the latest state has needed, and that the bucket no longer returns.
 pub(super) struct Damage {
     pub(super) problem: String,
@@ -68,8 +77,8 @@ pub(super) struct Damage {
 pub(super) struct Facts {
     /// Why this cluster must not write to the bucket.
     pub(super) refusal: Option<String>,
-    /// For each [`Task`], since when it fails, and its last error.
-    failing: [Option<(Instant, String)>; Task::COUNT],
+    /// The condition of each [`Task`].
+    failing: [Option<Failing>; Task::COUNT],
     /// The damage remains after the repair, until an operator has seen it: some times are lost, and the cause may persist.
     pub(super) damage: Option<Damage>,
     /// The start of the running step of reading back.
@@ -121,17 +130,18 @@ impl Report {
     pub(super) fn set_failure(&self, task: Task, error: Option<String>) {
         lock(&self.counters).failures += u64::from(error.is_some());
         let failing = &mut self.facts().failing[task as usize];
-        *failing = error.map(|error| (failing.take().map_or_else(Instant::now, |(since, _)| since), error));
+        let at = Instant::now();
+        let since = failing.as_ref().map_or(at, |failing| failing.since);
+        *failing = error.map(|why| Failing { since, at, why });
     }
 
     pub(super) fn is_failing(&self, task: Task) -> bool {
         self.facts().failing[task as usize].is_some()
     }
 
-    /// Returns the last error of a task that has been failing for too long to be a transient failure of the bucket.
-    pub(super) fn lasting_failure(&self, task: Task) -> Option<String> {
-        let (since, why) = self.facts().failing[task as usize].clone()?;
-        (since.elapsed() >= FAILURE_TIME).then_some(why)
+    /// Returns the failures of a task that has been failing for too long to be a transient failure of the bucket.
+    pub(super) fn lasting_failure(&self, task: Task) -> Option<Failing> {
+        self.facts().failing[task as usize].clone().filter(|failing| failing.since.elapsed() >= FAILURE_TIME)
     }
 
     /// Records that this cluster must not write to the bucket. Whatever else was known about it no longer matters.
@@ -170,7 +180,7 @@ impl Report {
     /// Describes the worst trouble. The text has no changing figure, because each change is logged.
     fn problem(&self, location: &str) -> Option<String> {
         let failure = |task: &Task| {
-            Some(format!("the backup in {location} {}: {}", task.consequence(), self.lasting_failure(*task)?))
+            Some(format!("the backup in {location} {}: {}", task.consequence(), self.lasting_failure(*task)?.why))
         };
         let failure = Task::ALL.iter().find_map(failure);
         let is_late = self.lag() > LAG_MAX + self.every;

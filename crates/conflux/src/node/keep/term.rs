@@ -219,9 +219,12 @@ impl<'a> Term<'a> {
 
     /// Waits until the batches up to `position` are uploaded or lost. Fails if they keep failing, as they do in a full bucket.
     async fn wait_for_batches(&self, position: BatchKey) -> Result<(), String> {
+        // The cause of earlier failures may be gone, so only a new attempt counts.
+        let begun = Instant::now();
+        self.uploader.hurry.notify_one();
         while self.sent().is_some_and(|sent| sent < position) {
-            if let Some(why) = self.uploader.report.lasting_failure(Task::Batches) {
-                return Err(why);
+            if let Some(failing) = self.uploader.report.lasting_failure(Task::Batches).filter(|it| it.at > begun) {
+                return Err(failing.why);
             }
             sleep(POLL / 10).await;
         }
