@@ -4,9 +4,9 @@ import fs from 'node:fs'
 import path from 'node:path'
 import { after, before, test } from 'node:test'
 import { startBucket } from './bucket.js'
-import { CONFLUX, directory, endAll, root, run, start, until } from './processes.js'
+import { CONFLUX, directory, endAll, run, start, until } from './processes.js'
+import { alerts, prometheus, shipped, startPrometheus } from './prometheus.js'
 
-const shipped = (name) => fs.readFileSync(path.join(root, 'node_modules/conflux/monitoring', name), 'utf8')
 const write = (name, content) => fs.writeFileSync(path.join(directory, name), content, { mode: 0o600 })
 const IDS = ['a', 'b', 'c']
 const AT = IDS.map((_, nth) => `127.0.0.1:${8001 + nth}`)
@@ -18,6 +18,7 @@ export const methods = {
   ring: ({ reject }) => reject('the bell is broken'),
   spin() { let sum = 0; for (let step = 0; step < 3e5; step++) sum += step; return { sum } },
 }
+export const tables = { flags: { from: '$name' } }
 export const internal = { sent: () => ({ mail: false }) }
 export const views = { all: ({ state }) => state }
 export const wake = ({ alarm }) => (alarm ? { at: 0, method: 'ring' } : null)
@@ -62,20 +63,6 @@ const conflux = (status, ...args) =>
 const set = (change) =>
   conflux(0, 'perform', 'set', JSON.stringify(change), '--room', 'one', '--timeout', '60s')
 
-async function prometheus(route) {
-  const answer = await (await fetch(`http://127.0.0.1:9090/api/v1/${route}`)).json()
-  assert.equal(answer.status, 'success', `${route}: ${answer.error}`)
-  return answer.data
-}
-
-/** Returns the alerts that fire, or whose condition holds and that wait for their `for`. */
-async function alerts() {
-  return (await prometheus('alerts')).alerts.map(({ labels, annotations }) => {
-    assert.doesNotMatch(annotations.summary, /error expanding|<no value>|^ | $| {2}/)
-    return labels.alertname === 'ConfluxNeedsAttention' ? labels.kind : labels.alertname
-  })
-}
-
 const raised = (name) => until(name, async () => (await alerts()).includes(name))
 const cleared = (name) => until(`the end of ${name}`, async () => !(await alerts()).includes(name))
 
@@ -87,27 +74,20 @@ async function troubled(kind) {
   )
 }
 
+const isBusy = async () =>
+  (await conflux(0, 'perform', 'spin', '--room', 'one')) &&
+  (await prometheus('label/__name__/values')).includes('conflux_busiest_room_ratio')
+
 before(async () => {
   bucket = await startBucket('127.0.0.1')
   write('app.js', APP)
   write('server.mjs', SERVER)
   write('keep.key', '0123456789abcdef'.repeat(4))
   // Only the lag that raises an alert is shortened, from minutes to seconds.
-  write('alerts.yml', shipped('alerts.yml').replace('lag_seconds > 300', 'lag_seconds > 3'))
-  const scraped = { job_name: 'conflux', static_configs: [{ targets: AT }] }
-  write(
-    'prometheus.yml',
-    JSON.stringify({
-      global: { scrape_interval: '1s', evaluation_interval: '1s' },
-      rule_files: ['alerts.yml'],
-      scrape_configs: [scraped],
-    }),
-  )
-  start('prometheus', [
-    '--config.file=prometheus.yml',
-    '--storage.tsdb.path=series',
-    '--web.listen-address=127.0.0.1:9090',
-  ])
+  startPrometheus({
+    targets: AT,
+    rules: shipped('alerts.yml').replace('lag_seconds > 300', 'lag_seconds > 3'),
+  })
   for (const id of IDS) startNode(id)
   await until('the cluster', () => set({}))
 })
@@ -121,9 +101,6 @@ test('a healthy cluster has no alert, and every metric that the rules and the da
   )
   const named = new Set((shipped('alerts.yml') + shipped('dashboard.json')).match(/\bconflux_\w+/g))
   // Only a busy room has its metric.
-  const isBusy = async () =>
-    (await conflux(0, 'perform', 'spin', '--room', 'one')) &&
-    (await prometheus('label/__name__/values')).includes('conflux_busiest_room_ratio')
   await until('a busy room', isBusy)
   const known = await prometheus('label/__name__/values')
   assert.deepEqual(
@@ -171,6 +148,38 @@ test('a list of several pages is read to its end, and a purge deletes the batche
     env: { ...bucket.variables, AWS_SECRET_ACCESS_KEY: 'wrong' },
   })
   assert.match(refused.log, /403.*check AWS_ACCESS_KEY_ID/)
+})
+
+test('a purge erases the versions that a bucket keeps of deleted objects', async () => {
+  const versioning = '<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>'
+  assert.ok((await bucket.request('?versioning', { method: 'PUT', body: versioning })).ok)
+  const versions = async () =>
+    (await (await bucket.request('?versions&prefix=notes/batches/')).text()).match(/<Version>/g) ?? []
+  await set({ secret: true })
+  await until('the upload', async () => (await versions()).length > 0)
+  assert.match((await conflux(0, 'purge')).stdout, /s3:\/\/backups\/notes: purged/)
+  assert.deepEqual(await versions(), [])
+})
+
+test('a bucket with Object Lock takes the backup, and holds up a purge', async () => {
+  const locked = (query, options) => bucket.request(`-locked${query}`, options)
+  assert.ok((await locked('', { method: 'PUT', headers: { 'x-amz-bucket-object-lock-enabled': 'true' } })).ok)
+  const rule = '<Rule><DefaultRetention><Mode>COMPLIANCE</Mode><Days>1</Days></DefaultRetention></Rule>'
+  const body = `<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>${rule}</ObjectLockConfiguration>`
+  assert.ok((await locked('?object-lock', { method: 'PUT', body })).ok)
+
+  const keep = ['s3://backups-locked/notes', '--keep-key-file', 'keep.key']
+  const at = '127.0.0.1:8009'
+  const flags = ['--id', 'locked', '--data', 'locked', '--http', at, '--keep', ...keep]
+  const node = start(CONFLUX, ['node', 'app.js', ...flags], { env: bucket.variables })
+  await until('the node', () => conflux(0, 'perform', 'set', '{"secret":true}', '--room', 'one', '--at', at))
+  await conflux(0, 'base', '--at', at)
+  await conflux(0, 'verify', ...keep, '--at', at)
+  assert.match(
+    (await conflux(1, 'purge', '--at', at)).log,
+    /backups-locked\/notes: .*(Object Lock|AccessDenied)/,
+  )
+  await node.stop()
 })
 
 test('an issuer that is down raises an alert', async () => {

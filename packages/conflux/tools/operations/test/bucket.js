@@ -40,7 +40,12 @@ export async function startBucket(address) {
     retries: 0,
   })
   const request = (name, options) => client.fetch(`${variables.AWS_ENDPOINT_URL}/backups${name}`, options)
-  await until('the bucket', async () => (await request('', { method: 'PUT' })).ok)
+  await until('the bucket', async () => {
+    const answer = await request('', { method: 'PUT' })
+    // An attempt that seemed to fail may have created the bucket.
+    if (!answer.ok && answer.status !== 409) throw new Error(`${answer.status}: ${await answer.text()}`)
+    return true
+  })
   // SeaweedFS creates a bucket's volumes at its first object.
   await until('the volumes', async () => (await request('/first', { method: 'PUT', body: 'x' })).ok)
   return { variables, server, request }

@@ -1,56 +1,24 @@
 // Deploys what `conflux init` writes to machines with real sshd, systemd and Caddy. Each step needs the ones before it.
 import assert from 'node:assert/strict'
-import fs from 'node:fs'
 import http from 'node:http'
 import https from 'node:https'
-import path from 'node:path'
 import { text } from 'node:stream/consumers'
-import { after, before, test } from 'node:test'
+import { after, before } from 'node:test'
 import { setTimeout as pause } from 'node:timers/promises'
-import { connect } from 'conflux/users'
-import { WebSocket } from 'ws'
+import { ROOM, SITE, notesAt, openPage, openProject, steps, via } from './application.js'
 import { startBucket } from './bucket.js'
-import { ACCESS, HUB, createMachine, createNetwork, removeNetwork } from './machines.js'
-import { endAll, root, run, start, until } from './processes.js'
+import { HUB, createMachine, createNetwork, removeNetwork } from './machines.js'
+import { endAll, run, start, until } from './processes.js'
 
-/** Caddy signs the certificate of such a name itself. */
-const SITE = 'poker.localhost'
-
-const project = path.join(root, 'poker')
-const inProject = { cwd: project, env: ACCESS }
-const read = (file) => fs.readFileSync(path.join(project, file), 'utf8')
-const write = (file, content) => fs.writeFileSync(path.join(project, file), content)
-
-async function deploy(status, ...args) {
-  const { log: output } = await run(status, 'npm', ['run', '--silent', 'deploy', '--', ...args], inProject)
-  if (process.env.VERBOSE) console.log(output)
-  return output
-}
+const { inProject, read, write, deploy, keptNumbers, writeMachines, writeVariables, addNotes } =
+  openProject('poker')
 
 let machines = []
-let hasFailed = false
-
-function step(name, work) {
-  test(name, async () => {
-    assert.ok(!hasFailed, 'an earlier step has failed')
-    hasFailed = true
-    await work().catch(async (error) => {
-      for (const machine of machines)
-        console.log(await machine.run('journalctl --unit conflux --lines 15 --output cat').catch(String))
-      throw error
-    })
-    hasFailed = false
-  })
-}
+const step = steps(() => machines)
 
 async function useMachines(count, kept = []) {
   machines = [...kept, ...(await Promise.all(Array.from({ length: count - kept.length }, createMachine)))]
-  const settings = {
-    site: SITE,
-    machines: Object.fromEntries(machines.map(({ ssh }, nth) => ['abc'[nth], ssh])),
-    keep: 's3://backups/poker',
-  }
-  write('deploy.json', JSON.stringify({ ...JSON.parse(read('deploy.json')), ...settings }))
+  writeMachines(machines, 's3://backups/poker')
 }
 
 /** Gives the container, the server and the page one version. */
@@ -74,10 +42,6 @@ function writeVersion(
 }
 
 const GREETING = "it's $HOME `id`"
-const via = ({ address }) => ({
-  rejectUnauthorized: false,
-  lookup: (_, { all }, found) => (all ? found(null, [{ address, family: 4 }]) : found(null, address, 4)),
-})
 const get = (machine, url, sent) =>
   new Promise((resolve, reject) => {
     const answer = (response) =>
@@ -89,22 +53,6 @@ const get = (machine, url, sent) =>
     )
     request.on('error', reject).end(sent)
   })
-
-function openPage(machine) {
-  class Socket extends WebSocket {
-    constructor(url) {
-      super(url, via(machine))
-    }
-  }
-  return connect(`https://${SITE}`, { WebSocket: Socket, guest: 'a'.repeat(32) })
-}
-
-const ROOM = { room: 'notes/one' }
-
-function notesAt(machine) {
-  const page = openPage(machine)
-  return page.query('all', [], { ...ROOM, timeout: 120_000 }).finally(() => page.close())
-}
 
 async function assertVersion(version) {
   for (const machine of machines) {
@@ -153,16 +101,11 @@ const processIds = () =>
 before(async () => {
   createNetwork()
   const { variables } = await startBucket(HUB)
-  write(
-    '.env.production',
-    Object.entries({ ...variables, GREETING })
-      .map(([name, value]) => `${name}="${value}"\r\n`)
-      .join(''),
-  )
-  write(
-    'src/app.ts',
-    `import * as notes from './notes.ts'\n${read('src/app.ts').replace('{ poker,', '{ poker, notes,')}`,
-  )
+  writeVariables({ ...variables, GREETING })
+  addNotes()
+  const manifest = JSON.parse(read('package.json'))
+  manifest.scripts.postinstall = 'echo "$GREETING" > node_modules/installed'
+  write('package.json', JSON.stringify(manifest))
   writeVersion(1)
 })
 
@@ -176,6 +119,11 @@ step('one command sets up a machine', async () => {
   assert.match(
     await machines[0].run("sh /opt/conflux/current/.run sh -c 'curl -s $LOCAL_URL/api/hello'"),
     /^version 1/,
+  )
+  assert.equal(await machines[0].run('cat /opt/conflux/current/node_modules/installed'), `${GREETING}\n`)
+  assert.match(
+    await deploy(0, 'run', 'backup', 'first.backup'),
+    /is now \/var\/lib\/conflux\/files\/first.backup/,
   )
 })
 
@@ -262,6 +210,7 @@ step('an interrupted deploy is finished by the next, and can be taken back', asy
 })
 
 step('a lost machine is replaced', async () => {
+  await machines[0].run('test -s /var/lib/conflux/files/first.backup')
   await machines[2].destroy()
   await until('the trouble', async () => /needs attention \(member\)/.test(await deploy(1, 'status')))
   await useMachines(3, machines.slice(0, 2))
@@ -300,12 +249,7 @@ step('a running cluster returns to an earlier time', async () => {
   const page = openPage(machines[0])
   await page.perform('add', [-1], ROOM).finally(() => page.close())
   assert.match(await deploy(1, 'restore', '--time', time), /add --replace/)
-  assert.deepEqual(
-    JSON.parse(
-      await deploy(0, 'run', 'state', '--from', 's3://backups/poker', '--time', time, '--room', ROOM.room),
-    ).state.numbers,
-    answered,
-  )
+  assert.deepEqual(await keptNumbers('s3://backups/poker', '--time', time), answered)
   await deploy(0, 'restore', '--time', time, '--replace')
   assert.deepEqual((await notesAt(machines[1])).numbers, answered)
   assert.match(await deploy(0, 'run', 'purge'), /s3:\/\/backups\/poker: purged/)

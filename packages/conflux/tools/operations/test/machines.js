@@ -33,7 +33,7 @@ export async function removeNetwork() {
   await until('the control groups to be empty', () =>
     shell(`find ${cgroup} -depth -type d -delete 2>/dev/null; echo done`),
   )
-  shell(`umount ${layers} ${cgroups}`)
+  shell(`umount ${layers} ${cgroups}; ip link delete hub`)
 }
 
 /** Returns the script that makes a fresh machine of this system. It has no registry, so its npm installs from this system's cache. */
