@@ -69,7 +69,7 @@ impl Refusal {
             }
             "ExpiredToken" => "use credentials that do not expire",
             "AccessDenied" => {
-                "the credentials must be allowed to list, get, put and delete objects, and any versions of them"
+                "the credentials must be allowed to list, get, put and delete objects, and any versions of them. Object Lock also denies deletions"
             }
             "AuthorizationQueryParametersError" | "PermanentRedirect" | "InvalidRegionName" => "check AWS_REGION",
             "InvalidObjectState" => "the object is archived: restore it at the provider, and remove the lifecycle rule",

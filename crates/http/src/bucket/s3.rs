@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use axum::http::Response;
@@ -27,6 +27,26 @@ pub struct S3Bucket {
     connection: Connection,
     /// Whether the bucket has answered a deletion by saying that it only hides the object.
     has_versions: AtomicBool,
+    last_deletion: LastRemoval,
+    last_erasure: LastRemoval,
+}
+
+/// The first name of the last successful removal. A bucket that keeps listing it would otherwise be asked to remove it forever.
+#[derive(Default)]
+struct LastRemoval(Mutex<Option<String>>);
+
+impl LastRemoval {
+    /// Records a successful removal. Fails if it has repeated the last one.
+    fn record(&self, names: &[String]) -> Result<(), BucketError> {
+        let Some(name) = names.first() else { return Ok(()) };
+        let last = self.0.lock().unwrap_or_else(PoisonError::into_inner).replace(name.clone());
+        match last.as_ref() == Some(name) {
+            true => Err(BucketError(format!(
+                "it still lists {name} after its deletion; remove that object at the provider"
+            ))),
+            false => Ok(()),
+        }
+    }
 }
 
 impl fmt::Debug for S3Bucket {
@@ -115,6 +135,8 @@ impl S3Bucket {
             location: location.trim_end_matches('/').to_owned(),
             connection: Connection::new(Settings::new(location, variable)?, stall_time),
             has_versions: AtomicBool::new(false),
+            last_deletion: LastRemoval::default(),
+            last_erasure: LastRemoval::default(),
         })
     }
 
@@ -176,11 +198,19 @@ impl S3Bucket {
         Err(not_a_list())
     }
 
+    fn delete_one(&self, name: &str) -> Result<(), BucketError> {
+        let response = self.connection.request(Operation::Delete { key: &self.key(name), version: None })?;
+        if response.is_some_and(|it| it.headers().get("x-amz-delete-marker").is_some_and(|value| value == "true")) {
+            self.has_versions.store(true, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+
     /// Returns whether a deletion only hides an object. Unless that is known, it deletes an empty object to find out.
     fn hides_deleted_objects(&self) -> Result<bool, BucketError> {
         if !self.has_versions.load(Ordering::Relaxed) {
             self.put(PROBE, &[])?;
-            self.delete(&[PROBE.into()])?;
+            self.delete_one(PROBE)?;
         }
         Ok(self.has_versions.load(Ordering::Relaxed))
     }
@@ -230,13 +260,8 @@ impl Bucket for S3Bucket {
 
     /// Not every provider can delete several objects in one request.
     fn delete(&self, names: &[String]) -> Result<(), BucketError> {
-        until_failure(names, |name| {
-            let response = self.connection.request(Operation::Delete { key: &self.key(name), version: None })?;
-            if response.is_some_and(|it| it.headers().get("x-amz-delete-marker").is_some_and(|value| value == "true")) {
-                self.has_versions.store(true, Ordering::Relaxed);
-            }
-            Ok(())
-        })
+        until_failure(names, |name| self.delete_one(name))?;
+        self.last_deletion.record(names)
     }
 
     fn list_hidden(&self, folder: &str, after: &str, until: Option<&str>) -> Result<Vec<String>, BucketError> {
@@ -273,6 +298,7 @@ impl Bucket for S3Bucket {
                 }
             }
             Ok(())
-        })
+        })?;
+        self.last_erasure.record(names)
     }
 }

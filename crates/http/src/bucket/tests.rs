@@ -211,6 +211,14 @@ fn a_refused_list_of_versions_matters_only_if_deletions_hide_objects() {
 }
 
 #[test]
+fn a_deletion_that_has_had_no_effect_is_an_error() {
+    let (bucket, _) = serving(vec![answer(204, "", ""); 3]);
+    bucket.delete(&["parts/1".into()]).unwrap();
+    assert!(bucket.delete(&["parts/1".into()]).unwrap_err().0.contains("still lists parts/1"));
+    bucket.delete(&["parts/2".into()]).unwrap();
+}
+
+#[test]
 fn a_list_of_hidden_versions_ends_at_its_limit() {
     let page = versions(&[("Version", "parts/1", "a", true), ("Version", "parts/3", "b", false)], Some("parts/3"));
     let (bucket, requests) = serving(vec![page]);
