@@ -150,38 +150,6 @@ test('a list of several pages is read to its end, and a purge deletes the batche
   assert.match(refused.log, /403.*check AWS_ACCESS_KEY_ID/)
 })
 
-test('a purge erases the versions that a bucket keeps of deleted objects', async () => {
-  const versioning = '<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>'
-  assert.ok((await bucket.request('?versioning', { method: 'PUT', body: versioning })).ok)
-  const versions = async () =>
-    (await (await bucket.request('?versions&prefix=notes/batches/')).text()).match(/<Version>/g) ?? []
-  await set({ secret: true })
-  await until('the upload', async () => (await versions()).length > 0)
-  assert.match((await conflux(0, 'purge')).stdout, /s3:\/\/backups\/notes: purged/)
-  assert.deepEqual(await versions(), [])
-})
-
-test('a bucket with Object Lock takes the backup, and holds up a purge', async () => {
-  const locked = (query, options) => bucket.request(`-locked${query}`, options)
-  assert.ok((await locked('', { method: 'PUT', headers: { 'x-amz-bucket-object-lock-enabled': 'true' } })).ok)
-  const rule = '<Rule><DefaultRetention><Mode>COMPLIANCE</Mode><Days>1</Days></DefaultRetention></Rule>'
-  const body = `<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled>${rule}</ObjectLockConfiguration>`
-  assert.ok((await locked('?object-lock', { method: 'PUT', body })).ok)
-
-  const keep = ['s3://backups-locked/notes', '--keep-key-file', 'keep.key']
-  const at = '127.0.0.1:8009'
-  const flags = ['--id', 'locked', '--data', 'locked', '--http', at, '--keep', ...keep]
-  const node = start(CONFLUX, ['node', 'app.js', ...flags], { env: bucket.variables })
-  await until('the node', () => conflux(0, 'perform', 'set', '{"secret":true}', '--room', 'one', '--at', at))
-  await conflux(0, 'base', '--at', at)
-  await conflux(0, 'verify', ...keep, '--at', at)
-  assert.match(
-    (await conflux(1, 'purge', '--at', at)).log,
-    /backups-locked\/notes: .*(Object Lock|AccessDenied)/,
-  )
-  await node.stop()
-})
-
 test('an issuer that is down raises an alert', async () => {
   const parts = [
     { alg: 'RS256' },

@@ -30,7 +30,7 @@ export async function startBucket(address) {
     `-ip=${address}`,
     `-ip.bind=${address}`,
     '-master.volumeSizeLimitMB=200',
-    '-volume.max=20',
+    '-volume.max=40',
     ...PORTS,
   ])
   const client = new AwsClient({
