@@ -150,7 +150,8 @@ async fn check_strangers(world: &World, bucket: &SimulatedBucket, past: &PastSta
             process.spawn(builder.disk(disk).keep(bucket.backup()).open()).await.map_err(broken)?.map_err(broken)?,
         );
     }
-    sleep(Duration::from_secs(3)).await;
+    // A copy that ignored its missing release would first watch the backup for up to 13 s.
+    sleep(Duration::from_secs(20)).await;
     let has_founded = nodes[1].status().cluster.is_some();
     process.kill();
     hold!(Backup, !has_founded, "an empty node has founded a cluster over the backup")?;
