@@ -241,14 +241,22 @@ mod slow {
     #[test]
     fn a_recovery_notices_and_repairs_a_damaged_index_of_timers() {
         let mut side = Side::new("timers", "1");
+        // The index needs several pages, because its first page is read when the file opens.
+        for room in 10..50 {
+            side.run(&["perform", "remind", "--room", &format!("timer{room}{}", "x".repeat(115))]);
+        }
+        side.await_status("of which 51 sleep");
+        // Only the second snapshot relies on the file for those rooms.
+        side.run(&["snapshot"]);
+        side.run(&["perform", "note", "\"last\"", "--room", "r1"]);
         side.run(&["snapshot"]);
         side.node = None;
         let (file, app, data) = (side.place.path("a/rooms"), side.place.path("app.js"), side.place.path("a"));
         let recover = |flag| conflux(&["recover", &app, "--id", "a", "--data", &data, flag], "");
 
-        // The name of the room with the timer occurs among the rows, and in the index of timers.
+        // The name of a room with a timer occurs among the rows, and in the index of timers.
         let whole = std::fs::read(&file).unwrap();
-        let is_noticed = (0..whole.len()).filter(|at| whole[*at..].starts_with(b"r0")).any(|at| {
+        let is_noticed = (0..whole.len()).filter(|at| whole[*at..].starts_with(b"timer10")).any(|at| {
             let mut damaged = whole.clone();
             damaged[at] ^= 1;
             std::fs::write(&file, damaged).unwrap();

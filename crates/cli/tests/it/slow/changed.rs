@@ -155,7 +155,7 @@ fn newly_ignored_actions_are_counted_and_block_recovery() {
     let app = App::new("renamed", &one, WORDS, "append \"foo\"\nappend \"bar\"\n");
     app.edit(RENAMED);
     let lost = "2 actions APPEND no longer do anything";
-    app.recover(&["--changed", "--dry-run"]).ended_with(0).prints(&[lost, "its state would be []"]);
+    app.recover(&["--changed", "--dry-run"]).ended_with(1).prints(&[lost, "its state would be []"]);
     app.recover(&["--changed", "--yes"]).refused_with(&["nothing was changed", lost, "--ignore-actions"]);
     app.edit(WORDS);
     let ran = app.dev(&one, ":state\n").ended_with(0);

@@ -159,14 +159,14 @@ fn states_and_methods_are_shown() {
 fn status_shows_every_node_that_is_named() {
     let node = with(&["foo"], &[]);
     let gone = unused_address();
-    let shown = node.ask(&["status", "--at", &gone]).ended_with(0).prints(&["voters: a", "refused"]);
+    let shown = node.ask(&["status", "--at", &gone]).ended_with(1).prints(&["voters: a", "refused"]);
     let lines: Vec<Vec<&str>> = shown.stdout.lines().map(|line| line.split_whitespace().collect()).collect();
     assert_eq!(lines[0], ["at", "id", "role", "term", "leader", "index"]);
     assert_eq!(lines[1][1..], ["-", "-", "-", "-", "-"]);
     assert_eq!(lines[2][..3], [&*format!("http://{}", node.at), "a", "leader"]);
     assert_eq!(lines[2][4..], ["a", "1"]);
 
-    let output = node.ask(&["status", "--json", "--at", &gone]).ended_with(0).answers();
+    let output = node.ask(&["status", "--json", "--at", &gone]).ended_with(1).answers();
     assert!(output[0][0]["error"].is_string() && output[0][1]["role"] == "leader", "{output:?}");
 
     // Two addresses of one node: what they hold is the same.
@@ -185,7 +185,7 @@ fn status_shows_other_nodes_when_one_hangs() {
     let hung = TcpListener::bind("127.0.0.1:0").expect("a port is free");
     let address = hung.local_addr().expect("it is bound").to_string();
     let begun = Instant::now();
-    let shown = node.ask(&["status", "--at", &address, "--at", &node.at]).ended_with(0);
+    let shown = node.ask(&["status", "--at", &address, "--at", &node.at]).ended_with(1);
     assert!(begun.elapsed() < Duration::from_secs(15), "{:?}", begun.elapsed());
     shown.prints(&["leader", "digest at 1", "did not answer in time"]);
 }

@@ -50,7 +50,7 @@ fn a_dry_run_names_every_part_of_the_state_and_what_it_has_not_compared() {
         "state.customers[*].name: \"A\" | nothing (removed in 600 places, such as room ",
         "state.invoices[*]: 0 | nothing (removed in 600 places, such as room ",
         "no longer get the field \"name\" from the view first",
-        "refused for all guessed users and arguments: secret",
+        "gave something to compare: secret",
     ]);
 }
 
