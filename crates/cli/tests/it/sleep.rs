@@ -264,6 +264,13 @@ mod slow {
         });
         assert!(is_noticed);
         recover("--yes").ended_with(0);
+        side.start(APP, "a");
+        within(|| match std::fs::read(&file).unwrap().windows(7).any(|name| name == b"uimer10") {
+            true => Err("the file still has the damaged name".to_owned()),
+            false => Ok(()),
+        });
+        side.await_status("of which 51 sleep");
+        side.node = None;
         assert!(!recover("--dry-run").ended_with(0).stdout.contains("damaged"));
     }
 }

@@ -55,7 +55,9 @@ pub(crate) fn recover<F: Factory>(factory: &F, arguments: &RecoverArguments) -> 
     if let Some(lost) = preview.lost_rooms() {
         say!("  {lost}. They would be lost")?;
     } else if preview.are_rooms_damaged() {
-        say!("  the file `rooms` is damaged, but every room can be read. The recovery would write that file again")?;
+        say!(
+            "  the file `rooms` is damaged, but every room can be read. The recovered node would write that file again"
+        )?;
     }
     if let Some(lost) = lost(preview.ignored()) {
         say!("  {lost}")?;
