@@ -213,5 +213,7 @@ fn a_closed_output_pipe_stops_dev_quietly() {
         stderr.contains("digest at") && !stderr.contains("did not close cleanly"),
         "the nodes end as ever: {stderr}"
     );
-    assert_eq!(stderr.lines().count(), 5, "only the devtools' address and the table are printed: {stderr}");
+    // On a busy machine, the check for nondeterminism warns that it is slow.
+    let lines = stderr.lines().filter(|line| !line.starts_with("the check for nondeterminism takes "));
+    assert_eq!(lines.count(), 5, "only the devtools' address and the table are printed: {stderr}");
 }
