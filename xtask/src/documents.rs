@@ -15,7 +15,7 @@ use crate::steps::{Failure, feed};
 const PROGRAM: &str = "cargo run -- ";
 
 /// The folders whose pages are checked.
-const FOLDERS: [&str; 9] = [
+const FOLDERS: [&str; 19] = [
     "",
     "docs",
     "docs/guide",
@@ -25,6 +25,16 @@ const FOLDERS: [&str; 9] = [
     "docs/internals",
     "docs/internals/decisions",
     "bench",
+    "bench/cards",
+    "bench/devtools",
+    "bench/keep",
+    "bench/large",
+    "bench/neighbours",
+    "bench/npm",
+    "bench/scale",
+    "bench/server",
+    "bench/sleep",
+    "bench/tables",
 ];
 
 const PATIENCE: Duration = Duration::from_secs(60);
