@@ -398,7 +398,7 @@ fn large_copies_for_small_changes_are_reported() {
         ),
         ("looked", ""),
     ] {
-        let options = Options { check: true, ..Options::default() };
+        let options = Options { check: true, ..crate::common::patient() };
         let container = ScriptContainer::from_sources("t.js", [("t.js", text)], options).unwrap();
         let mut state = container.initial();
         for n in [3, 4] {
