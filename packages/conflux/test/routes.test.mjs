@@ -111,6 +111,10 @@ class Target {
     const handler = JSON.parse(await this.get(`/api/record?id=${id}${abort ? '&aborted' : ''}`))
     // Whether the client had left in time for the signal depends on timing.
     if (plan.failure || (upload && plan.reads !== 'all')) handler.signal = undefined
+    // A response whose body fails ends the request, so an upload that is still arriving fails too. It must not look shorter.
+    const breaksRequest = plan.failure && !plan.failure.startsWith('throws')
+    if (breaksRequest && plan.reads === 'afterwards' && handler.body === 'broken')
+      handler.body = server.hashOf(server.bytesOf(upload ?? 0))
     return { client, handler }
   }
 }
