@@ -214,11 +214,11 @@ mod full {
         let app = TestDir::new("sim-silent").write("app.js", script);
         let ran = sim(&app, &["--seeds", "6", "--seconds", "10", "--faults", "disk-full,disk-error"]);
         // A slow run reports its progress.
-        let is_progress = |line: &str| line.ends_with(" seeds hold") || line == "no seed has finished yet";
+        let is_progress = |line: &str| line.ends_with(" of 6 seeds hold") || line == "no seed has finished yet";
         assert!(ran.stderr.lines().all(is_progress), "{}", ran.stderr);
         let ran = sim(&app, &["--seed", "3", "--seconds", "3"]).ended_with(0);
         assert!(ran.stdout.lines().any(|line| line.contains(" log  ") && line.contains("hello")), "{}", ran.stdout);
-        assert!(ran.stderr.lines().all(is_progress), "{}", ran.stderr);
+        assert_eq!(ran.stderr, "");
     }
 
     #[test]
